@@ -4,6 +4,7 @@ import type { PanicThreshold } from "./panic-threshold.js";
 import {
   addDesiredServer,
   getHealthCheckTarget,
+  getRemovalOverride,
   getServerRemovalDelay,
   type PoolContext,
   recordActiveSafeguard,
@@ -29,7 +30,7 @@ export interface ClassifiedPoolServers {
   readonly alive: readonly PoolEntry[];
   /** Servers whose members are failed according to gossip, but whose health checks pass. */
   readonly disputed: readonly DownPoolEntry[];
-  /** Number of alive and disputed servers. */
+  /** Number of alive and disputed servers, excluding those that an override takes out of rotation. */
   readonly present: number;
   /** Servers whose members failed, vanished or are now rejected, excluding the disputed ones. */
   readonly down: readonly DownPoolEntry[];
@@ -45,7 +46,7 @@ const maxAwareness = 3;
 
 /**
  * Adds a shared pool's servers to the desired state with their admin states. Call this after
- * failures have been evaluated. Returns true if a ready server is either held by a safeguard, or
+ * failures have been evaluated. Returns true if a ready server is either held or disputed, or
  * alive and past its initial health check.
  */
 export function assignAdminStates(
@@ -62,12 +63,16 @@ export function assignAdminStates(
     if (isDamped) addDesiredServer(ctx, endpoint, "drain", "damped");
     else addDesiredServer(ctx, withReducedWeight(endpoint), "ready", "disputed");
   }
+  // An operator override takes precedence over whatever keeps a server in rotation.
+  const kept = [...held, ...disputed];
+  for (const { endpoint } of kept) {
+    const override = getRemovalOverride(ctx, endpoint);
+    if (override !== undefined) addDesiredServer(ctx, endpoint, override, "overridden");
+  }
   for (const entry of entries.all()) addFailedServer(ctx, entry);
   addDrainingServers(ctx);
-  return (
-    addAliveServers(ctx, alive, entries.panicThreshold, held.length + disputed.length) ||
-    held.length > 0
-  );
+  const serving = kept.filter(({ endpoint }) => getRemovalOverride(ctx, endpoint) === undefined);
+  return addAliveServers(ctx, alive, entries.panicThreshold, serving.length) || serving.length > 0;
 }
 
 /**

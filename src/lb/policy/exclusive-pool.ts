@@ -7,6 +7,7 @@ import {
   addDesiredServer,
   getHealthCheckTarget,
   getHealthCheckTimeout,
+  getRemovalOverride,
   getServerRemovalDelay,
   type PoolContext,
   type PoolPolicy,
@@ -91,9 +92,11 @@ export class ExclusivePoolPolicy implements PoolPolicy {
     if (winner !== undefined) this.#promote(ctx, winner);
     else if (last?.gone === false) {
       const cause = this.#evaluateLastPrimary(ctx, last);
-      if (cause)
+      const override = getRemovalOverride(ctx, last.endpoint);
+      if (cause && override) addDesiredServer(ctx, last.endpoint, override, "overridden");
+      else if (cause)
         addDesiredServer(ctx, last.endpoint, cause === "failed" ? "drain" : "ready", cause);
-      if (cause === "held") {
+      if (cause === "held" && !override) {
         const unclaimed =
           "no member claims to be the primary; keeping the previous primary until a member claims the role";
         recordActiveSafeguard(ctx, "no single primary", [last.endpoint], problem ?? unclaimed);

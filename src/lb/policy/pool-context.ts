@@ -98,6 +98,15 @@ export function recordActiveSafeguard(
   ctx.holds.push({ pool: ctx.pool.name, kind, nodes, reason, until });
 }
 
+/** Returns the admin state of an operator override that takes a member out of rotation, if any. */
+export function getRemovalOverride(
+  { overrides }: PoolContext,
+  { node }: ServiceEndpoint,
+): "drain" | "out" | undefined {
+  const override = overrides.get(node);
+  return override === "ready" ? undefined : override;
+}
+
 /** Returns a member's requested state with any operator override applied. */
 export function resolveRequestedState(
   { overrides }: PoolContext,

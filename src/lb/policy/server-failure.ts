@@ -52,7 +52,8 @@ export function crossCheckFailureWithHealthChecks(
 
 /** Returns true if the service has passed every health check since its member failed. */
 export function hasPassedAllHealthChecks(ctx: PoolContext, entry: DownPoolEntry): boolean {
-  const { orphaned, checkFailed } = entry.state.failure;
+  const { orphaned, checkFailed, reason } = entry.state.failure;
+  if (reason !== "failed") return false;
   if (!isHealthChecked(ctx, entry) || ctx.isolated || checkFailed || orphaned) return false;
   return checkAddress(ctx, entry) === "service";
 }
@@ -90,7 +91,11 @@ export function getDrainDeadline(ctx: PoolContext, state: OutState): Instant | u
   return now < end || failure.orphaned ? end : undefined;
 }
 
-function updateFailure(
+/**
+ * Records what health checks show about a server that is down, and confirms the failure if another
+ * service has taken its address. `held` lists all held servers of the pool.
+ */
+export function updateFailure(
   ctx: PoolContext,
   entry: DownPoolEntry,
   held: readonly DownPoolEntry[],
@@ -138,6 +143,16 @@ function checkAddress(
     : "service";
 }
 
+/**
+ * Returns true if health checks can show that the server of a failed member is still up, or that
+ * another service has taken the address of a server that stays in rotation without a member.
+ */
 function isHealthChecked({ pool }: PoolContext, { state }: DownPoolEntry): boolean {
-  return pool.probe !== undefined && state.failure.reason === "failed" && !isFinal(state);
+  const { reason } = state.failure;
+  if (pool.probe === undefined || isFinal(state)) return false;
+  return (
+    reason === "failed" ||
+    state.name === "retained" ||
+    (reason === "vanished" && state.name === "held")
+  );
 }

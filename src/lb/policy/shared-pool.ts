@@ -2,7 +2,12 @@ import { compareStrings } from "../../base/compare-strings.js";
 import { pluralize } from "../../base/format-text.js";
 import type { Instant } from "../../base/units.js";
 import { assignAdminStates, type ClassifiedPoolServers } from "./admin-states.js";
-import { type PoolContext, type PoolPolicy, recordActiveSafeguard } from "./pool-context.js";
+import {
+  getRemovalOverride,
+  type PoolContext,
+  type PoolPolicy,
+  recordActiveSafeguard,
+} from "./pool-context.js";
 import { correlatedFailureWindow, type PoolEntryTable } from "./pool-entries.js";
 import {
   compareEntriesByKey,
@@ -15,6 +20,7 @@ import {
   crossCheckFailureWithHealthChecks,
   hasPassedAllHealthChecks,
   isPossibleFalseFailure,
+  updateFailure,
 } from "./server-failure.js";
 import { createServerFailure, isOut, isUp } from "./server-state.js";
 
@@ -92,7 +98,8 @@ export class SharedPoolPolicy implements PoolPolicy {
       } else if (!["absent", "restored", "retained"].includes(entry.state.name)) down.push(entry);
     }
     alive.sort(compareEntriesByKey);
-    return { alive, disputed, down, present: alive.length + disputed.length };
+    const serving = disputed.filter(({ endpoint }) => !getRemovalOverride(ctx, endpoint));
+    return { alive, disputed, down, present: alive.length + serving.length };
   }
 
   /**
@@ -156,11 +163,8 @@ export class SharedPoolPolicy implements PoolPolicy {
   }
 
   /** Removes departing members, but keeps the last server unless `allowEmpty` is set. */
-  #keepLastServer(
-    { guard, now }: PoolContext,
-    departing: readonly PoolEntry[],
-    present: number,
-  ): void {
+  #keepLastServer(ctx: PoolContext, departing: readonly PoolEntry[], present: number): void {
+    const { guard, now } = ctx;
     const left = this.#entries
       .all()
       .filter(({ state }) => !isUp(state) && state.failure.reason === "left");
@@ -172,6 +176,10 @@ export class SharedPoolPolicy implements PoolPolicy {
       : undefined;
     for (const entry of leaving) if (entry !== last) this.#entries.removeGracefully(now, entry);
     last?.apply("retain", now, { ...createServerFailure("left", now), counted: true });
+    if (last === undefined || !isServerDown(last)) return;
+    // Once the service has stopped, whatever responds at its address is not a member.
+    updateFailure(ctx, last, [last]);
+    if (isOut(last.state)) this.#entries.removeGracefully(now, last);
   }
 
   #countHeldFailures(): number {
