@@ -115,7 +115,6 @@ export interface DesiredPool {
    * is not empty.
    */
   readonly isUnverified?: boolean;
-  readonly awaited?: undefined;
   /** The static servers that stay in the managed block unchanged, beside the members' lines. */
   readonly staticServers?: readonly StaticServer[];
 }
