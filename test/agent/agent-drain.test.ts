@@ -167,3 +167,20 @@ test("responds to an lb-state query only on the named member, with an error if t
   expect(await sendQuery("web starting")).toEqual({ web: "starting\n" });
   expect(await cluster.getStateTag()).toBe("starting");
 });
+
+test("stays in maintenance across a restart if it has a snapshot, until ready is run", async ({
+  directory,
+  start,
+}) => {
+  const args = [`-snapshot=${join(directory, "snapshot")}`];
+  const restartAfter = async (agent: Agent, command: string) => {
+    expect(await agent.cli([command])).toMatchObject({ code: 0, stderr: "" });
+    agent.signal("SIGKILL");
+    await agent.exited;
+    return await start(args);
+  };
+  const inMaintenance = await restartAfter(await start(args), "maint");
+  expect((await inMaintenance.members())[0]?.tags.state).toBe("maint");
+  const ready = await restartAfter(inMaintenance, "ready");
+  expect((await ready.members())[0]?.tags.state).toBeUndefined();
+});

@@ -23,7 +23,7 @@ export interface BuiltinQueryDeps {
   readonly respond: (id: number, payload: Bytes) => void;
   readonly peerQueries: ReadonlyMap<string, PeerQueryHandler>;
   /** Returns true if the member's maintenance lasts across a restart. */
-  readonly isMaintenanceStored?: () => boolean;
+  readonly isMaintenanceStored: () => boolean;
   readonly lbComponent: Pick<LbComponent, "handleQuery">;
 }
 
@@ -79,7 +79,7 @@ export function createBuiltinQueryHandler(deps: BuiltinQueryDeps): (query: Query
   /** Handles `lb-state-stored`, whose payload is the name of a member in maintenance. */
   function handleStoredQuery(query: QueryEvent): boolean {
     if (new TextDecoder().decode(query.payload).replace(/\n$/, "") !== self) return false;
-    respond(query, `${deps.isMaintenanceStored?.() === true}\n`);
+    respond(query, `${deps.isMaintenanceStored()}\n`);
     return true;
   }
 

@@ -112,7 +112,7 @@ export const poolConfigSchema = {
   ),
   serverOptions: optionalKey(
     serverOptionsDecoder,
-    "for HAProxy, the options shared by the servers in the managed block, or else by the other servers in its section; for nginx, none",
+    "for HAProxy, the options shared by the servers in the managed block, or else by the other servers in its section; for nginx, the options shared by the servers in the managed block",
   ).describe("Options appended verbatim to each server line, for example `check inter 1s`."),
   onSuspect: keyWithDefault(enumDecoder("drain", "weight", "out", "none"), "drain").describe(
     "Action to take when a member is suspected of having failed. `drain` stops sending new requests to the server. `weight` reduces the server's weight to one tenth. `out` stops sending new requests and closes existing sessions. `none` takes no action. Failover is fastest with `out`, but if the member turns out to be healthy, any interrupted requests that the proxy cannot retry are lost unnecessarily.",
