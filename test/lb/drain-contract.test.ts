@@ -43,7 +43,8 @@ describe.for([
     { timeout: undefined, limit: seconds(15), closedAfter: 15 },
     { timeout: seconds(20), limit: undefined, closedAfter: 20 },
     { timeout: seconds(20), limit: seconds(4), closedAfter: 4 },
-    { timeout: seconds(2), limit: seconds(15), closedAfter: 2 },
+    { timeout: seconds(2), limit: undefined, closedAfter: 2 },
+    { timeout: seconds(2), limit: seconds(5), closedAfter: 5 },
   ])(
     "closes connections after $closedAfter s with timeout $timeout and drain_limit $limit",
     async ({ timeout, limit, closedAfter }) => {

@@ -64,7 +64,7 @@ function createStateCommand(name: string, state: MemberState, description: strin
       "-timeout DURATION":
         state === "ready"
           ? `Maximum time to wait for the load balancers (default ${formatDuration(defaultTimeout)}).`
-          : `Maximum time that in-flight requests may take before their connections are closed (default ${formatDuration(defaultTimeout)}). A lower drain_limit on a load balancer takes precedence.`,
+          : `Maximum time that in-flight requests may take before their connections are closed (default ${formatDuration(defaultTimeout)}). If a pool sets drain_limit, its connections are closed after that time instead.`,
       "-no-wait": "Update the tag without waiting for the load balancers.",
     }),
     run: async (args, terminal) => {

@@ -130,7 +130,7 @@ export const poolConfigSchema = {
     durationDecoder(0, minutes(60)),
     "the drain's own deadline, or 10s if it has none",
   ).describe(
-    "Maximum time to wait for in-flight requests on a draining server before closing its connections. A drain normally has its own deadline, from `gossipd drain -timeout` or the member's `drain_timeout`. This key can shorten that deadline but cannot extend it.",
+    "Maximum time to wait for in-flight requests on a draining server before closing its connections. If set, it replaces the drain's own deadline, which comes from `gossipd drain -timeout` or the member's `drain_timeout`. A drain with a shorter timeout then fails if requests are still in flight.",
   ),
 };
 

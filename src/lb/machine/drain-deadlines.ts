@@ -47,14 +47,16 @@ export class DrainDeadlines {
   /**
    * Returns when to close the connections of a server that left the rotation at `removedAt`.
    *
-   * A deadline that had already passed at that time is ignored. Its command has failed, and
+   * A configured `drain_limit` takes precedence, also if it is longer: the operator has stated that
+   * the pool's requests may need that time, so a shorter drain fails rather than cutting them off.
+   * A deadline that had already passed at `removedAt` is ignored. Its command has failed, and
    * enforcing it would close requests that have only just started.
    */
   closeAt(node: string | undefined, removedAt: Instant, pool: PoolConfig): Instant {
-    const limit = removedAt + getDrainLimit(pool);
     const deadline = this.#find(node)?.request?.deadline;
-    if (deadline === undefined || deadline < removedAt) return limit;
-    return pool.drainLimit === undefined ? deadline : Math.min(deadline, limit);
+    const applies =
+      pool.drainLimit === undefined && deadline !== undefined && deadline >= removedAt;
+    return applies ? deadline : removedAt + getDrainLimit(pool);
   }
 
   recordClosed(node: string, count: number): void {
