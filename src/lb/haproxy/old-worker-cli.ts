@@ -4,7 +4,7 @@ import { destroyTcpConnections } from "../destroy-connections.js";
 import type { OldWorker, OldWorkerActivity, OldWorkerServer } from "./old-worker.js";
 import { findProcessTree } from "./process-table.js";
 import { getShowInfoField, parseServerAddresses, parseStatRows } from "./responses.js";
-import type { MasterSocket, RuntimeApi } from "./sockets.js";
+import { type MasterSocket, type RuntimeApi, WorkerNotFoundError } from "./sockets.js";
 
 /** A line of `show sess`. */
 interface Session {
@@ -40,7 +40,8 @@ export class CliOldWorker implements OldWorker {
 
   async listServers(): Promise<readonly OldWorkerServer[]> {
     if (this.#servers !== undefined) return this.#servers;
-    const responses = await this.#socket.send([...activityCommands, "show servers state"]);
+    const responses = await this.#query([...activityCommands, "show servers state"]);
+    if (responses === undefined) return [];
     const activity = this.#parseActivity(responses);
     const servers = parseServerAddresses(responses.at(-1) ?? "");
     if (!isStopping(responses[0])) return servers;
@@ -51,7 +52,9 @@ export class CliOldWorker implements OldWorker {
   }
 
   async readActivity(): Promise<OldWorkerActivity> {
-    return this.#parseActivity(await this.#socket.send(activityCommands));
+    const responses = await this.#query(activityCommands);
+    if (responses !== undefined) return this.#parseActivity(responses);
+    return { countSessions: () => 0, hasWaitingClients: () => false, sessionCount: 0 };
   }
 
   async closeSessions({ backend, name }: OldWorkerServer): Promise<void> {
@@ -87,10 +90,17 @@ export class CliOldWorker implements OldWorker {
     return (await findProcessTree(this.pid))?.master === master;
   }
 
-  #parseActivity([info = "", stat = "", response = ""]: readonly string[]): OldWorkerActivity {
-    if (info.startsWith("Can't find the target")) {
-      return { countSessions: () => 0, hasWaitingClients: () => false, sessionCount: 0 };
+  /** Returns undefined if the worker has exited. */
+  async #query(commands: readonly string[]): Promise<readonly string[] | undefined> {
+    try {
+      return await this.#socket.send(commands);
+    } catch (error) {
+      if (error instanceof WorkerNotFoundError) return undefined;
+      throw error;
     }
+  }
+
+  #parseActivity([info = "", stat = "", response = ""]: readonly string[]): OldWorkerActivity {
     const sessions = parseSessions(response);
     // The list always includes the session of the command itself.
     if (sessions.length === 0 || !stat.startsWith("# "))

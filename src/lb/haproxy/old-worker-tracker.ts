@@ -1,4 +1,5 @@
 import { ignoreOperatorError } from "../../base/errors.js";
+import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { compareByPoolAndName, type LiveServer } from "../model.js";
 import { getAddressKey, type HaproxyServer } from "./haproxy-server.js";
 import type { HaproxyPoolLayout } from "./observe.js";
@@ -15,6 +16,12 @@ import { freeSlotAddress } from "./server-lines.js";
  * number far below this. The connections of any others count as unknown.
  */
 const maxQueriedWorkers = 64;
+
+/**
+ * How long a worker is not inspected again once it has finished with all servers that are out of
+ * rotation. It may live for hours, and listing its connections is expensive.
+ */
+const finishedRecheckInterval: Millis = seconds(5);
 
 /** A server of one of our pools in an old worker. */
 interface PoolServer extends OldWorkerServer {
@@ -38,6 +45,8 @@ export class OldWorkerTracker {
   /** The old workers at the last inspection, each with the servers that it may use. */
   #inspected: readonly { readonly worker: OldWorker; readonly servers: readonly PoolServer[] }[] =
     [];
+  /** The addresses that each worker has finished with, and when that was seen. Pruned likewise. */
+  readonly #finished = new Map<number, { readonly addresses: string; readonly at: Instant }>();
 
   /**
    * Returns `servers`, those of the current worker `pid`, combined with what the old `workers` do.
@@ -50,8 +59,9 @@ export class OldWorkerTracker {
     pools: readonly HaproxyPoolLayout[],
   ): Promise<readonly HaproxyServer[]> {
     const pids = new Set(workers.map((worker) => worker.pid));
-    for (const known of this.#lastServers.keys())
-      if (!pids.has(known)) this.#lastServers.delete(known);
+    for (const byPid of [this.#lastServers, this.#finished]) {
+      for (const known of byPid.keys()) if (!pids.has(known)) byPid.delete(known);
+    }
     this.#lastServers.set(pid, servers);
     const usage = new Map<string, Usage>();
     const inspected = [];
@@ -68,7 +78,14 @@ export class OldWorkerTracker {
         : guessServers(servers, this.#lastServers.get(worker.pid) ?? [], pools);
       inspected.push({ worker, servers: candidates });
       const leaving = candidates.filter((server) => !ready.has(getAddressKey(server)));
-      if (leaving.length > 0) await addUsage(usage, worker, leaving, isQueried);
+      const addresses = leaving.map(getAddressKey).join();
+      const finished = this.#finished.get(worker.pid);
+      const at = performance.now();
+      const isFinished =
+        finished?.addresses === addresses && at < finished.at + finishedRecheckInterval;
+      if (leaving.length === 0 || isFinished) continue;
+      if (await addUsage(usage, worker, leaving, isQueried)) this.#finished.delete(worker.pid);
+      else this.#finished.set(worker.pid, { addresses, at });
     }
     this.#inspected = inspected;
     return usage.size === 0 ? servers : mergeUsage(servers, usage);
@@ -133,12 +150,14 @@ function guessServers(
   return [...byAddress.values()];
 }
 
+/** Adds what `worker` does with `servers` to `usage`. Returns false if it uses none of them. */
 async function addUsage(
   usage: Map<string, Usage>,
   worker: OldWorker,
   servers: readonly PoolServer[],
   isQueried: boolean,
-): Promise<void> {
+): Promise<boolean> {
+  let isUsed = false;
   const activity = isQueried ? await worker.readActivity().catch(ignoreOperatorError) : undefined;
   const backends = [...new Set(servers.map(({ backend }) => backend))];
   const reachable = backends.filter((backend) => activity?.hasWaitingClients(backend));
@@ -158,7 +177,9 @@ async function addUsage(
     total.canSend ||= canSend;
     total.isUnknown ||= activity === undefined;
     usage.set(key, total);
+    isUsed = true;
   }
+  return isUsed;
 }
 
 function mergeUsage(

@@ -6,7 +6,7 @@
 // request, or that `option idle-close-on-response` keeps connected can each send one more. These
 // are called waiting clients here.
 import { setTimeout as sleep } from "node:timers/promises";
-import { OperatorError } from "../../base/errors.js";
+import { ignoreOperatorError, OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
 import { isRunningHaproxy } from "./process-table.js";
 
@@ -48,7 +48,7 @@ export type CloseScope = "sessions" | "clients" | "worker";
 
 /** A closed session disappears once the worker's thread has run it, which is polled for. */
 const closePollInterval: Millis = 10;
-const maxClosePolls = 10;
+const closeTimeout: Millis = 100;
 
 /** Closes an old worker's connections to a server. Throws OperatorError if any remain. */
 export async function closeOldWorkerConnections(
@@ -57,21 +57,24 @@ export async function closeOldWorkerConnections(
   scope: CloseScope,
 ): Promise<void> {
   const mustCloseClients = scope !== "sessions" && !server.isInMaintenance;
-  const isClosed = (activity: OldWorkerActivity): boolean =>
-    activity.countSessions(server) === 0 &&
+  // A request also fails if the worker exits meanwhile, so only the final state counts.
+  const readActivity = () => worker.readActivity().catch(ignoreOperatorError);
+  const isClosed = (activity: OldWorkerActivity | undefined): boolean =>
+    activity?.countSessions(server) === 0 &&
     !(mustCloseClients && activity.hasWaitingClients(server.backend));
-  let activity = await worker.readActivity();
-  if (isClosed(activity)) return;
+  if (isClosed(await readActivity())) return;
   // Close the waiting clients first, so that none of them starts a session in the meantime.
-  if (mustCloseClients) await worker.closeWaitingClients(server.backend);
-  await worker.closeSessions(server);
-  activity = await worker.readActivity();
-  for (let poll = 0; poll < maxClosePolls && !isClosed(activity); poll += 1) {
+  if (mustCloseClients) await worker.closeWaitingClients(server.backend).catch(ignoreOperatorError);
+  await worker.closeSessions(server).catch(ignoreOperatorError);
+  let activity = await readActivity();
+  const deadline = performance.now() + closeTimeout;
+  while (!isClosed(activity) && performance.now() < deadline) {
     await sleep(closePollInterval);
-    activity = await worker.readActivity();
+    activity = await readActivity();
   }
   if (isClosed(activity)) return;
-  const hasOtherSessions = activity.sessionCount > activity.countSessions(server);
+  const hasOtherSessions =
+    activity === undefined || activity.sessionCount > activity.countSessions(server);
   const mayStop = scope === "worker" || (scope === "clients" && !hasOtherSessions);
   if (mayStop && (await stopWorker(worker))) return;
   throw new OperatorError(

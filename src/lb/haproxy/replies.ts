@@ -8,6 +8,7 @@ const replyPatterns = [
   ["server-deleted", /^Server deleted\.$/],
   ["server-busy", /^Server still has connections/],
   ["backend-not-found", /^Can't find backend/],
+  ["worker-not-found", /Can't find the target PID/],
   ["not-found", /^(Can't find|No such (server|backend))/],
   ["reload-in-progress", /^Success=0.*\n?.*still in progress/m],
   ["reload-failed", /^Success=0/m],

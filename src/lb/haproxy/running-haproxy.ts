@@ -190,6 +190,14 @@ export class HaproxyInspector {
     config: ParsedHaproxyConfig | undefined,
   ): Promise<readonly OldWorker[]> {
     const state = this.#masterState;
+    const known = this.#last?.workers ?? [];
+    // Workers in another container stay unknown, rather than gone, while the master is unreachable.
+    if (
+      state === undefined &&
+      known[0] instanceof CliOldWorker &&
+      !(await isRunningHaproxy(current))
+    )
+      return known;
     const master = state && this.#deps.endpoints.master;
     // During a reload, the master may still name the previous worker as the current one.
     const pids = state
@@ -197,8 +205,8 @@ export class HaproxyInspector {
       : await this.#scanWorkers(current);
     const open = (pid: number): OldWorker => {
       if (master === undefined) return new SocketOldWorker(pid);
-      const known = this.#last?.workers.find((worker) => worker.pid === pid);
-      if (known instanceof CliOldWorker) return known;
+      const existing = known.find((worker) => worker.pid === pid);
+      if (existing instanceof CliOldWorker) return existing;
       return new CliOldWorker(pid, master, (frontend, backend) =>
         canRouteTo(config, frontend, backend),
       );

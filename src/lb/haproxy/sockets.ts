@@ -6,6 +6,10 @@ import { pluralize } from "../../base/format-text.js";
 import { getErrnoCode } from "../../base/system-errors.js";
 import type { Millis } from "../../base/units.js";
 import { scheduleTimeout } from "../../system/timers.js";
+import { classifyHaproxyReply } from "./replies.js";
+
+/** Thrown when the master has no such worker, which is the case once an old worker has exited. */
+export class WorkerNotFoundError extends OperatorError {}
 
 /** Hints for the errors caused by a missing socket or by insufficient permissions. */
 const hints = {
@@ -62,6 +66,9 @@ function connect(kind: SocketKind, path: string, timeout: Millis, describeMissin
 const prompts = { runtime: /\n> /g, master: /\nmaster(?:\[\w{1,32}\])?> /g };
 const maxPromptLength = 48;
 
+/** Extra time for each command that the master forwards, which takes a new internal connection. */
+const forwardingTime: Millis = 5;
+
 /** Maximum total size of the responses to one batch. 5,000 servers take about 3 MB. */
 const maxBatchResponseBytes = 64 * 1024 * 1024;
 
@@ -109,6 +116,7 @@ export class RuntimeSocket {
     let received = "\n";
     let promptCount = 0;
     let tail = received;
+    let isWorkerMissing = false;
     const progress = (): string =>
       `${Math.max(0, promptCount - 1)} of ${pluralize(commands.length, "response")}`;
     const describeMissing = (): string =>
@@ -116,7 +124,7 @@ export class RuntimeSocket {
     const { socket, outcome, succeed, fail } = connect(
       kind,
       this.path,
-      this.#timeout,
+      this.#timeout + (prefix === undefined ? 0 : forwardingTime * commands.length),
       describeMissing,
     );
     socket.once("connect", () => socket.write(`prompt\n${lines.join("\n")}\n`));
@@ -127,11 +135,17 @@ export class RuntimeSocket {
       received += chunk;
       if (received.length > maxBatchResponseBytes)
         fail(`responses exceed ${maxBatchResponseBytes} bytes`);
-      promptCount += countPrompts(tail + chunk) - countPrompts(tail);
-      tail = (tail + chunk).slice(-maxPromptLength);
-      if (promptCount > commands.length) succeed();
+      const recent = tail + chunk;
+      promptCount += countPrompts(recent) - countPrompts(tail);
+      tail = recent.slice(-maxPromptLength);
+      // The master does not respond to the rest of a batch once it has failed to find the worker.
+      isWorkerMissing ||=
+        prefix !== undefined && classifyHaproxyReply(recent) === "worker-not-found";
+      if (isWorkerMissing || promptCount > commands.length) succeed();
     });
     await outcome;
+    if (isWorkerMissing)
+      throw new WorkerNotFoundError(`master socket ${this.path}: HAProxy has no worker ${prefix}`);
     const [, ...responses] = received.split(prompt);
     if (responses.pop() !== "" || responses.length !== commands.length) {
       const detail = `got ${pluralize(responses.length, "response")} to ${pluralize(commands.length, "command")}`;
