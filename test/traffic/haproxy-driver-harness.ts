@@ -138,7 +138,16 @@ export class HaproxyDriverHarness {
   }
 
   /** Reconciles until the plan is empty. Returns a description of each action taken. */
-  async converge(desired: DesiredState): Promise<readonly string[]> {
+  converge(desired: DesiredState): Promise<readonly string[]> {
+    return this.#reconcile(desired, true);
+  }
+
+  /** Like {@link converge}, but does not wait for requests in flight. */
+  applyChanges(desired: DesiredState): Promise<readonly string[]> {
+    return this.#reconcile(desired, false);
+  }
+
+  async #reconcile(desired: DesiredState, waits: boolean): Promise<readonly string[]> {
     const actions: string[] = [];
     const text = await this.render(desired);
     if (text !== this.configText) await this.validateAndCommit(text);
@@ -146,7 +155,11 @@ export class HaproxyDriverHarness {
       const observed = await this.observe();
       if (observed.error !== undefined) throw new OperatorError(observed.error);
       const plan = this.proxy.plan(performance.now(), desired, text, observed);
-      if (plan.steps.length === 0 && plan.reload === undefined && plan.waits.length === 0) {
+      if (
+        plan.steps.length === 0 &&
+        plan.reload === undefined &&
+        (!waits || plan.waits.length === 0)
+      ) {
         return actions;
       }
       for (const wait of plan.waits) this.waits.add(wait);
@@ -154,7 +167,11 @@ export class HaproxyDriverHarness {
         await this.proxy.perform(plan.steps);
       } catch (error) {
         if (!(error instanceof RuntimeFallbackError)) throw error;
-        return [...actions, `fallback: ${error.message}`, ...(await this.converge(desired))];
+        return [
+          ...actions,
+          `fallback: ${error.message}`,
+          ...(await this.#reconcile(desired, waits)),
+        ];
       }
       this.steps += plan.steps.length;
       actions.push(...plan.steps.map(({ description }) => description));

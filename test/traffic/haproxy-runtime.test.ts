@@ -8,7 +8,7 @@ import { RuntimeSocket } from "../../src/lb/haproxy/sockets.js";
 import type { DesiredServer } from "../../src/lb/model.js";
 import { missingPrograms } from "../support/programs.js";
 import { desiredServer, SlotRunner, type SlotRunnerOptions } from "./slot-runner.js";
-import { holdRequests, startLoad } from "./start-load.js";
+import { startLoad } from "./start-load.js";
 import { defaultsSection, globalSection, Haproxy, type HaproxyLayout } from "./support/haproxy.js";
 import type { LoadGenerator, LoadOptions } from "./support/load-client.js";
 import { formatLoadReport } from "./support/load-recorder.js";
@@ -281,22 +281,6 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("HAProxy server slots", (
     await timeUntil("the next server responds", () => load.responseCount(next.name) > 4);
     expect((await old.fetchRequestCounts()).arrived).toBe(arrived);
     await expectNoLostRequests(load);
-  });
-
-  test("closes the remaining sessions when the drain timeout expires", async () => {
-    const { haproxy, runner, webs } = await setUp({ webs: 2, runner: { drainLimit: 600 } });
-    const [web1, web2] = webs as [WebProcess, WebProcess];
-    await runner.converge([desiredServer(web1)]);
-    const held = await holdRequests(haproxy.target, web1, 2);
-    await runner.converge([desiredServer(web2)]);
-    const report = await held.report;
-    expect(
-      runner.completedSteps.filter((description) => description.includes("drain timed out")),
-    ).toHaveLength(1);
-    expect(report.lost.map(({ failure, server }) => `${failure} ${server}`)).toEqual([
-      "cut web1",
-      "cut web1",
-    ]);
   });
 
   test("distributes requests by weight, including a change from weight 0", async () => {

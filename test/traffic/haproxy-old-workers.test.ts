@@ -1,0 +1,130 @@
+import { describe, expect, onTestFinished, test } from "vitest";
+import { timeUntil } from "#harness/waiting.js";
+import { HaproxyScenario } from "./haproxy-scenario.js";
+import type { HaproxyLayout } from "./support/haproxy.js";
+import { HttpConnection } from "./support/http-connection.js";
+
+const withMaster = () => ({});
+const withoutMaster = ({ pidFile }: HaproxyLayout) => ({
+  master_socket: undefined,
+  pid_file: pidFile,
+});
+
+/** Opens a keep-alive connection and completes one request on it. */
+async function connectIdleClient({ haproxy }: HaproxyScenario) {
+  const connection = new HttpConnection(haproxy.target);
+  onTestFinished(() => connection.destroy());
+  const send = () =>
+    connection.send({ method: "POST", path: "/", host: "test", keepAlive: true }, 20_000);
+  expect(await send()).toMatchObject({ kind: "answer", willClose: false });
+  return { connection, send };
+}
+
+describe.for([
+  ["with a master socket", withMaster],
+  ["without a master socket", withoutMaster],
+] as const)("old workers %s", ([, balancer]) => {
+  test("counts and closes the connections to a drained server", async () => {
+    const scenario = await HaproxyScenario.start({ balancer });
+    const { harness } = scenario;
+    await harness.converge(scenario.desired("ready"));
+    const held = await scenario.send("/held");
+    await scenario.reloadExternally();
+    const draining = scenario.desired("drain", "ready");
+    await harness.applyChanges(draining);
+    const server = await scenario.findServer("web1");
+    expect(server.inUse).toBe(1);
+    await harness.proxy.closeConnections(server);
+    expect(await held.body).toBeUndefined();
+    await harness.converge(draining);
+  });
+
+  test("ignores a connection to another server", async () => {
+    const scenario = await HaproxyScenario.start({ balancer });
+    const { harness, webs } = scenario;
+    await harness.converge(scenario.desired(undefined, "ready"));
+    const held = await scenario.send("/held");
+    await harness.converge(scenario.desired("ready", "ready"));
+    await scenario.reloadExternally();
+    await harness.converge(scenario.desired("drain", "ready"));
+    expect(await scenario.findServer("web1")).toMatchObject({ state: "maint", inUse: 0 });
+    await webs[1].release();
+    expect(await held.body).toBe("..");
+  });
+
+  test("keeps a server draining while an idle client can still reach it", async () => {
+    const scenario = await HaproxyScenario.start({
+      balancer,
+      backend: ["option http-server-close"],
+    });
+    const { harness } = scenario;
+    await harness.converge(scenario.desired("ready"));
+    const client = await connectIdleClient(scenario);
+    await scenario.reloadExternally();
+    const draining = scenario.desired("drain", "ready");
+    await harness.applyChanges(draining);
+    expect(await scenario.findServer("web1")).toMatchObject({ state: "drain", inUse: 0 });
+    expect(await client.send()).toMatchObject({ server: "web1", willClose: true });
+    await harness.converge(draining);
+    expect(await scenario.findServer("web1")).toMatchObject({ state: "maint" });
+  });
+
+  test("closes sessions and idle clients when the primary changes", async () => {
+    const scenario = await HaproxyScenario.start({ balancer, pool: { exclusive: true } });
+    const { harness } = scenario;
+    await harness.converge(scenario.desired("ready"));
+    const held = await scenario.send("/held");
+    const client = await connectIdleClient(scenario);
+    await scenario.reloadExternally();
+    await harness.applyChanges(scenario.desired("out", "ready"));
+    expect(await held.body).toBeUndefined();
+    expect(await client.send()).toMatchObject({ kind: "loss" });
+  });
+});
+
+test("closes one server's sessions in an old worker and keeps those of another", async () => {
+  const scenario = await HaproxyScenario.start();
+  const { harness, webs } = scenario;
+  await harness.converge(scenario.desired("ready", "ready"));
+  const held = [await scenario.send("/held"), await scenario.send("/held")];
+  held.sort((a, b) => a.server.localeCompare(b.server));
+  await scenario.reloadExternally();
+  await harness.applyChanges(scenario.desired("drain", "ready"));
+  await harness.proxy.closeConnections(await scenario.findServer("web1"));
+  await webs[1].release();
+  expect(await Promise.all(held.map(({ body }) => body))).toEqual([undefined, ".."]);
+});
+
+describe("reload mode", () => {
+  test("takes a leaving server out of rotation in the outgoing worker", async () => {
+    const scenario = await HaproxyScenario.start({
+      balancer: () => ({ mode: "reload" }),
+      backend: ["balance first"],
+    });
+    await scenario.harness.converge(scenario.desired("ready", "ready"));
+    const client = await connectIdleClient(scenario);
+    await scenario.harness.converge(scenario.desired("drain", "ready"));
+    expect(await client.send()).toMatchObject({ server: "web2" });
+  });
+
+  test.for([
+    ["a stats socket", (text: string) => text],
+    ["no socket at all", (text: string) => text.replace(/ +stats socket.*\n/, "")],
+  ] as const)("lists a removed server that only an old worker has, with %s", async ([, edit]) => {
+    const scenario = await HaproxyScenario.start({
+      balancer: (layout) => ({ ...withoutMaster(layout), mode: "reload" }),
+    });
+    const { harness } = scenario;
+    harness.write(edit(harness.configText));
+    await harness.converge(scenario.desired("ready"));
+    const held = await scenario.send("/held");
+    await harness.applyChanges(scenario.desired(undefined, "ready"));
+    const server = await scenario.findServer("web1");
+    expect(server).toMatchObject({ state: "drain", inUse: 1 });
+    await harness.proxy.closeConnections(server);
+    expect(await held.body).toBeUndefined();
+    await timeUntil("the server is no longer listed", async () =>
+      (await harness.observe()).servers.every(({ node }) => node !== "web1"),
+    );
+  });
+});
