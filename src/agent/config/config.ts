@@ -80,7 +80,7 @@ export function loadConfig(
     mistakes.push(mistake);
     warn?.(mistake);
   };
-  for (const mistake of findIgnoredArguments(inputs)) report(mistake);
+  for (const mistake of findIgnoredArguments(inputs.flags, inputs.positionals)) report(mistake);
   const flags = readFlagLayer(inputs.flags, onError);
   const environment = readEnvironmentLayer(inputs.environment, onError, report);
   const paths = [environment, flags].flatMap(({ values }) => values.configPaths ?? []);

@@ -1,7 +1,6 @@
 import { pluralize } from "../../base/format-text.js";
 import { quoteValue } from "../../base/input-mistakes.js";
 import { describeIgnoredTagPairs } from "../../base/tag-mistakes.js";
-import type { ConfigInputs } from "./config.js";
 import { type ConfigLayer, formatConfigSource } from "./merge.js";
 import {
   formatOptionName,
@@ -18,10 +17,10 @@ const fixByRepeatedFlag: Readonly<Record<string, string>> = {
 };
 
 /** Returns a warning for each part of the command line that has no effect. */
-export function findIgnoredArguments({
-  flags,
-  positionals = [],
-}: Pick<ConfigInputs, "flags" | "positionals">): string[] {
+export function findIgnoredArguments(
+  flags: readonly Readonly<{ flag: string; value: string }>[],
+  positionals: readonly string[] = [],
+): string[] {
   const getValues = (name: string): string[] =>
     flags.filter(({ flag }) => flag === name).map(({ value }) => value);
   const tags = describeIgnoredTagPairs(

@@ -1,8 +1,9 @@
+import { statSync } from "node:fs";
 import { dirname } from "node:path";
 import { runIgnoringOperatorError } from "../../base/errors.js";
 import { quoteValue } from "../../base/input-mistakes.js";
-import { getPathKind } from "../../system/paths.js";
-import { findKeyringModeWarning } from "../disk/keyring-file.js";
+import { shellQuoteIfNeeded } from "../../base/shell-words.js";
+import { getPathKind, trySyscall } from "../../system/paths.js";
 import { defaultGossipPort, parseListenAddress, splitHostPort } from "../net/addresses.js";
 import type { Settings } from "./settings.js";
 
@@ -20,10 +21,12 @@ const maxComparedListeners = 64;
 
 /** Returns warnings for well-formed settings that conflict with each other or with the file system. */
 export function findUnusableSettings(settings: Settings): string[] {
-  const problems = [...describeUnusablePaths(settings), ...describePortConflicts(settings)];
-  const keyringWarning = findKeyringModeWarning(settings.keyringFile);
-  const warnings = problems.map((problem) => `Warning: ${problem}`);
-  return keyringWarning === undefined ? warnings : [...warnings, keyringWarning];
+  const problems = [
+    ...describeUnusablePaths(settings),
+    ...describeKeyringMode(settings.keyringFile),
+    ...describePortConflicts(settings),
+  ];
+  return problems.map((problem) => `Warning: ${problem}`);
 }
 
 /** Checks the files that the agent creates later, so that their absence is not an error. */
@@ -40,6 +43,17 @@ function describeUnusablePaths({ handlerJournal, httpAddr, tagsFile }: Settings)
     if (getPathKind(dirname(path)) === "folder") return [];
     return `${flag}: the directory of ${quoteValue(path)} does not exist; create it or correct the path`;
   });
+}
+
+/** Reports a keyring file that every user of the host may read or modify. */
+function describeKeyringMode(path: string): string[] {
+  const stats = trySyscall(() => statSync(path));
+  if (stats === undefined || !stats.isFile() || (stats.mode & 0o006) === 0) return [];
+  const access = (stats.mode & 0o004) === 0 ? "world-writable" : "world-readable";
+  const mode = (stats.mode & 0o777).toString(8).padStart(4, "0");
+  return [
+    `keyring file ${path} is ${access} (mode ${mode}); run: chmod 600 ${shellQuoteIfNeeded(path)}`,
+  ];
 }
 
 function describePortConflicts(settings: Settings): string[] {

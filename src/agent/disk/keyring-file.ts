@@ -1,13 +1,10 @@
-import { statSync } from "node:fs";
 import { encodeBase64 } from "../../base/base64.js";
 import { OperatorError, withErrorPrefix } from "../../base/errors.js";
 import { warnAboutIgnoredJson } from "../../base/ignored-json.js";
 import { isStringArray } from "../../base/json-object.js";
 import { parseFirstJsonValue } from "../../base/json-value.js";
-import { shellQuoteIfNeeded } from "../../base/shell-words.js";
 import type { WarningCallback } from "../../base/trailing-data.js";
 import type { Bytes } from "../../base/units.js";
-import { trySyscall } from "../../system/paths.js";
 import { readTextFile } from "../../system/read-text.js";
 import { wrapSystemError } from "../../system/system-errors.js";
 import { Keyring } from "../../wire/keyring.js";
@@ -60,15 +57,6 @@ export function saveKeyring(path: string, keys: readonly Bytes[]): void {
 export function createKeyringFromKey(text: string): Keyring | undefined {
   if (text === "") return undefined;
   return withErrorPrefix("Invalid encryption key", () => new Keyring([decodeEncryptionKey(text)]));
-}
-
-/** Returns a warning if every user of the host may read or modify the keyring file. */
-export function findKeyringModeWarning(path: string): string | undefined {
-  const stats = trySyscall(() => statSync(path));
-  if (stats === undefined || !stats.isFile() || (stats.mode & 0o006) === 0) return undefined;
-  const access = (stats.mode & 0o004) === 0 ? "world-writable" : "world-readable";
-  const mode = (stats.mode & 0o777).toString(8).padStart(4, "0");
-  return `Warning: keyring file ${path} is ${access} (mode ${mode}); run: chmod 600 ${shellQuoteIfNeeded(path)}`;
 }
 
 function readKeyringFile(path: string, warn?: WarningCallback): readonly string[] {
