@@ -283,7 +283,7 @@ const help: Readonly<Record<keyof Settings, string>> = {
   skipLeaveOnInterrupt:
     "Whether to skip the graceful leave and exit immediately on SIGINT (default false).",
   drainTimeout:
-    'Maximum time to wait for load balancers to drain this member during a graceful leave (default 6s; 0 disables draining). The load balancers close any connections that are still open after this time. Any member that has the "balancer" tag is treated as a load balancer. Not available in Serf.',
+    'Maximum time to wait for load balancers to drain this member during a graceful leave (default 6s; 0 disables draining). The load balancers close any connections that are still open after this time, unless the pool sets drain_limit. Any member that has the "balancer" tag is treated as a load balancer. Not available in Serf.',
   reconnectInterval: "Interval between attempts to reconnect to failed members (default 30s).",
   reconnectTimeout:
     "How long a failed member remains in the member list before it is reaped (default 24h).",
