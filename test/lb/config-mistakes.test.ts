@@ -2,7 +2,7 @@ import { readFileSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
-import { findProxyFileProblem } from "../../src/lb/config/proxy-file-warnings.js";
+import { findProxyFileProblem } from "../../src/lb/proxy-file-problem.js";
 import { tempDir } from "../agent/temp-dir.js";
 
 const markers = "# gossipd begin web\n# gossipd end web\n";

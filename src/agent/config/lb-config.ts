@@ -47,9 +47,7 @@ export async function loadAndCheckLbConfig(
 ): Promise<LbConfig | undefined> {
   const lb = await loadLbConfig(config, warn);
   if (lb === undefined || warn === undefined) return lb;
-  const { findProxyFileProblem } = await lazyImport(
-    () => import("../../lb/config/proxy-file-warnings.js"),
-  );
+  const { findProxyFileProblem } = await lazyImport(() => import("../../lb/proxy-file-problem.js"));
   for (const balancer of lb.balancers) {
     const problem = findProxyFileProblem(balancer);
     if (problem !== undefined) warn(`Warning: ${problem}`);

@@ -3,7 +3,6 @@ import { quoteValue } from "../../base/input-mistakes.js";
 import { getPathKind } from "../../system/paths.js";
 import { maxProxyConfigBytes, readFileBytes } from "../../system/read-text.js";
 import { decodeFileLossless } from "../../system/text-encoding.js";
-import { findManagedBlocks, formatMarkers } from "../file/marker.js";
 import type { BalancerConfig } from "./config.js";
 
 /** Maximum number of mistyped markers that are reported for one file. */
@@ -48,29 +47,12 @@ export function findMistypedMarkers({ file, template }: BalancerConfig): string[
   return mistakes;
 }
 
-/**
- * Describes why the balancer cannot manage its file at present. This is not an error, because the
- * file may be created or corrected after the agent has started.
- */
-export function findProxyFileProblem(balancer: BalancerConfig): string | undefined {
-  const { file, name, pools, template } = balancer;
-  const [key, path] = template === undefined ? ["config", file] : ["template", template];
-  const text = tryReadProxyFile(path);
-  if (typeof text !== "string")
-    return `balancer ${name}: cannot read ${path}: ${text.message}; check the file and the balancer's "${key}" key`;
-  if (template !== undefined) return undefined;
-  const names = pools.map((pool) => pool.name);
-  const blocks = catchOperatorError(() => findManagedBlocks(text, names, { file }));
-  return blocks instanceof OperatorError ? `balancer ${name}: ${blocks.message}` : undefined;
-}
-
 /** Returns the marker that an unindented line was meant to be, unless it is a valid marker. */
 function suggestMarker(line: string): string | undefined {
   const match = line.length > maxMarkerLength ? null : markerLikePattern.exec(line.trim());
   if (match === null) return undefined;
   const [, verbAfter, verbBefore, name = ""] = match;
-  const [begin, end] = formatMarkers(name);
-  const marker = (/begin|start/i.test(verbAfter ?? verbBefore ?? "") ? begin : end).trim();
+  const verb = /begin|start/i.test(verbAfter ?? verbBefore ?? "") ? "begin" : "end";
   const isValid = /^# gossipd (begin|end)([ \t]+\S+)?[ \t]*\r?$/.test(line);
-  return isValid ? undefined : marker;
+  return isValid ? undefined : `# gossipd ${verb} ${name}`.trim();
 }
