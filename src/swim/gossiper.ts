@@ -1,8 +1,9 @@
-import type { Instant, Millis } from "../base/units.js";
+import type { Instant } from "../base/units.js";
 import type { SwimContext } from "./context.js";
 import { isDeadOrLeft, type ReadonlyMemberRecord } from "./member.js";
 import { getPacketBudgetBytes } from "./packet-budget.js";
 import { createDeadMessage } from "./suspect-dead.js";
+import { TokenBucket } from "./token-bucket.js";
 
 /** The members that one gossip tick sends packets to. */
 interface GossipTargets {
@@ -138,10 +139,20 @@ export class Gossiper {
     const { dead, targets } = this.#selectTargets(now, this.#cycleIndex, packets);
     this.#cycleIndex = (this.#cycleIndex + 1) % ticksPerCycle;
     this.#tokens.consume(now, targets.length);
-    // A dead member is sent only what it needs in order to refute. memberlist sends it any broadcast,
-    // which merges two clusters if a node of another cluster has taken over the address.
-    if (dead !== undefined) sender.sendToEach([dead], createDeadMessage(this.#ctx, dead));
+    if (dead !== undefined) this.#notifyDead(dead, targets.length === 0);
     for (const target of targets) if (!sender.gossip(target)) return;
+  }
+
+  /**
+   * Sends a dead member only what it needs in order to refute. memberlist sends it any broadcast,
+   * which merges two clusters if a node of another cluster has taken over the address.
+   */
+  #notifyDead(member: ReadonlyMemberRecord, isOnlyTarget: boolean): void {
+    const { config, queue, sender } = this.#ctx;
+    sender.sendToEach([member], createDeadMessage(this.#ctx, member));
+    // Count the tick as a transmission. Otherwise a node without peers would keep its verdicts
+    // queued and spread them when it reconnects, long after they became stale.
+    if (isOnlyTarget) queue.take(0, getPacketBudgetBytes(config));
   }
 
   #selectTargets(now: Instant, cycleIndex: number, count: number): GossipTargets {
@@ -158,43 +169,5 @@ export class Gossiper {
       return false;
     });
     return { targets: [...neighbourTargets, ...randomTargets], dead };
-  }
-}
-
-/** A token bucket that permits bursts of packets without exceeding a long-term rate. */
-export class TokenBucket {
-  readonly #burst: number;
-  readonly #ratePerMilli: number;
-  #available: number;
-  #refilledAt: Instant = Number.NEGATIVE_INFINITY;
-
-  /** Refills `count` tokens per `interval`, up to a capacity of `burst`. */
-  constructor(count: number, interval: Millis, burst: number) {
-    this.#burst = burst;
-    this.#ratePerMilli = count / interval;
-    this.#available = burst;
-  }
-
-  /** Consumes `count` tokens. Returns false and consumes nothing if too few are available. */
-  tryConsume(now: Instant, count: number): boolean {
-    this.#refill(now);
-    if (this.#available < count) return false;
-    this.#available -= count;
-    return true;
-  }
-
-  /** Consumes `count` tokens unconditionally. The balance never drops below zero. */
-  consume(now: Instant, count: number): void {
-    this.#refill(now);
-    this.#available = Math.max(0, this.#available - count);
-  }
-
-  #refill(now: Instant): void {
-    if (now <= this.#refilledAt) return;
-    this.#available = Math.min(
-      this.#burst,
-      this.#available + (now - this.#refilledAt) * this.#ratePerMilli,
-    );
-    this.#refilledAt = now;
   }
 }

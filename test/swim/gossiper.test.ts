@@ -193,3 +193,14 @@ test.for([
     expect(collectGossip(bench, 200)).toHaveLength(packets);
   },
 );
+
+test("discards its verdict about the last peer instead of gossiping it after reconnecting", () => {
+  const bench = SwimHarness.started({ timing });
+  bench.receive("10.0.0.2:7946", makeAliveMessage("m2"));
+  bench.receive("10.0.0.2:7946", { kind: "dead", node: "m2", incarnation: 1, from: "m3" });
+  const kinds = collectGossip(bench, 5_000).flatMap(({ messages }) =>
+    messages.map(({ kind }) => kind),
+  );
+  expect(new Set(kinds)).toEqual(new Set(["dead"]));
+  expect(bench.swim.queuedBroadcasts).toBe(0);
+});
