@@ -1,5 +1,6 @@
 import { type Address, formatAddress } from "../base/address.js";
 import type { MetricsRecorder } from "../base/metrics-recorder.js";
+import { type Instant, minutes } from "../base/units.js";
 import { emptyBytes } from "../wire/bytes.js";
 import { DecodeError } from "../wire/errors.js";
 import { maxPushPullMembers } from "../wire/limits.js";
@@ -22,6 +23,7 @@ import { PendingAcks } from "./pending-acks.js";
 import type { PushPullCodec } from "./push-pull-codec.js";
 import { RingNeighbours } from "./ring-neighbours.js";
 import { getRetransmitClusterSize } from "./scaling.js";
+import { TokenBucket } from "./token-bucket.js";
 
 /**
  * Capacity of the broadcast queue, which holds at most one update per member plus a refutation. If
@@ -63,6 +65,8 @@ export interface SwimBaseContext {
   /** Lifeguard's local health multiplier. */
   readonly awareness: Awareness;
   readonly counters: SwimCounters;
+  /** Limits the warnings about messages that cannot be decrypted to one per minute. */
+  readonly keyMismatchWarnings: TokenBucket;
 }
 
 export function createSwimBaseContext(
@@ -98,6 +102,7 @@ export function createSwimBaseContext(
       host.observe?.({ kind: "health", node: name, score }),
     ),
     counters: new SwimCounters(),
+    keyMismatchWarnings: new TokenBucket(1, minutes(1), 1),
   };
 }
 
@@ -118,7 +123,8 @@ export function pickRandomAlivePeers(
 
 /** Counts and logs a {@link DecodeError} caused by `peer`. Rethrows any other error. */
 export function recordDecodeError(
-  { counters, host }: SwimBaseContext,
+  { counters, host, keyMismatchWarnings }: SwimBaseContext,
+  now: Instant,
   peer: Address,
   error: unknown,
 ): DecodeError {
@@ -126,5 +132,11 @@ export function recordDecodeError(
   counters.decodeErrors[error.reason] += 1;
   const fields = { from: formatAddress(peer), reason: error.reason, error: error.message };
   host.log.debug(fields, "failed to decode message");
+  if (error.reason === "encryption" && keyMismatchWarnings.tryConsume(now, 1)) {
+    host.log.warn(
+      { from: fields.from, error: fields.error },
+      "cannot decrypt a message; check that all members use the same encryption key",
+    );
+  }
   return error;
 }

@@ -44,10 +44,10 @@ export class MessageDispatcher implements StreamListener {
       const packet = decodePacket(openPacket(datagram, config));
       const [first] = packet.messages;
       if (first !== undefined) kind = classifyPacket(first);
-      for (const error of packet.errors) recordDecodeError(this.#ctx, from, error);
+      for (const error of packet.errors) recordDecodeError(this.#ctx, now, from, error);
       this.#handlePacket(now, from, packet.messages);
     } catch (error) {
-      recordDecodeError(this.#ctx, from, error);
+      recordDecodeError(this.#ctx, now, from, error);
     } finally {
       recordTraffic(counters.traffic.received[kind], datagram.length);
     }
@@ -133,7 +133,7 @@ export class MessageDispatcher implements StreamListener {
     } catch (error) {
       // An invalid message must not affect the rest of the packet, even if it is the delegate that
       // rejects it.
-      recordDecodeError(ctx, from, error);
+      recordDecodeError(ctx, now, from, error);
     }
   }
 

@@ -158,7 +158,7 @@ function mergeState(
   } catch (error) {
     // Count the decode error without failing the push/pull. The member lists are already merged,
     // and Serf also treats this case as a success.
-    recordDecodeError(ctx, peer, error);
+    recordDecodeError(ctx, now, peer, error);
   }
   return undefined;
 }

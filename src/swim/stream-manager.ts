@@ -145,6 +145,7 @@ export class StreamManager {
     } catch (error) {
       const { notifyPeer, message: errorText } = recordDecodeError(
         this.#ctx,
+        now,
         connection.peer,
         error,
       );
@@ -223,7 +224,7 @@ export class StreamManager {
         this.#write(connection, reply),
       );
     } catch (error) {
-      recordDecodeError(this.#ctx, connection.peer, error);
+      recordDecodeError(this.#ctx, now, connection.peer, error);
     }
     this.#close(connection);
   }
