@@ -42,6 +42,26 @@ export interface AgentOptions {
    * peers. Default: true.
    */
   readonly isolationCheck?: boolean | undefined;
+  /**
+   * Whether a load balancer pings the servers in its pools every 100 ms, so that it stops using an
+   * unresponsive host before the cluster has detected the failure. Default: true.
+   */
+  readonly serverPings?: boolean | undefined;
+  /**
+   * Whether a load balancer holds a TCP connection to each server in its pools, so that it detects a
+   * crashed agent within milliseconds. Default: true.
+   */
+  readonly serverConnections?: boolean | undefined;
+  /**
+   * Whether to hold a TCP connection to a neighbouring member, so that a crash of that member is
+   * probed immediately. Default: true.
+   */
+  readonly neighbourConnections?: boolean | undefined;
+  /**
+   * Maximum UDP payload of a gossip packet in bytes, from 512 to 65,507. Set it to the network's MTU
+   * minus 48 on every member. Default: no limit beyond Serf's.
+   */
+  readonly maxPacketSize?: number | undefined;
 
   /**
    * Gossip encryption key: 16, 24 or 32 bytes, base64-encoded. All members must use the same key.

@@ -39,10 +39,15 @@ export function parseMetricSinkAddresses(
   };
 }
 
-export function openMetricSinks({ statsd, statsite }: MetricSinkAddresses, log: StructuredLogger) {
+/** Opens the configured sinks. `maxPacketSize` is the setting of that name, or 0 if it is not set. */
+export function openMetricSinks(
+  { statsd, statsite }: MetricSinkAddresses,
+  log: StructuredLogger,
+  maxPacketSize = 0,
+) {
   const sinks = [
     statsite && openStatsiteSink(statsite, log),
-    statsd && openStatsdSink(statsd, log),
+    statsd && openStatsdSink(statsd, log, maxPacketSize),
   ];
   return sinks.filter((sink) => sink !== undefined);
 }
@@ -153,8 +158,9 @@ const outageResetTime = minutes(1);
 export function openStatsdSink(
   { host, ip, port }: MetricSinkAddress,
   log: StructuredLogger,
+  maxPacketSize = 0,
 ): BatchingSink {
-  const sink = new BatchingSink(maxPacketBytes);
+  const sink = new BatchingSink(Math.min(maxPacketSize || maxPacketBytes, maxPacketBytes));
   let lastErrorAt = Number.NEGATIVE_INFINITY;
   const logError = (error: Error | null): void => {
     if (error === null || sink.isClosed) return;

@@ -135,3 +135,17 @@ test("flushes pending lines to statsite on close", async () => {
   await eventually("the connection is closed", () => closed, { interval: 10 });
   expect(text).toBe("last:1.000000|c\n");
 });
+
+test("keeps statsd packets within max_packet_size", async () => {
+  const server = createSocket("udp4").bind(0, "127.0.0.1");
+  onTestFinished(() => void server.close());
+  await once(server, "listening");
+  const sizes: number[] = [];
+  server.on("message", ({ length }) => sizes.push(length));
+  const sink = openStatsdSink(serverAt("127.0.0.1", server.address().port), new RecordedLog(), 600);
+  onTestFinished(() => sink.close());
+  await waitForConnection(sink);
+  for (let index = 0; index < 100; index += 1) sink.write("line:10|c\n");
+  await eventually("both packets have arrived", () => sizes.length === 2, { interval: 10 });
+  expect(sizes).toEqual([600, 400]);
+});
