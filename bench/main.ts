@@ -1,3 +1,4 @@
+import { benchChurn, churnUsage } from "./churn/run.js";
 import { benchCodec } from "./codec.js";
 import { benchCost, costUsage } from "./cost/run.js";
 import { benchDns } from "./dns.js";
@@ -14,7 +15,7 @@ import { benchStorm, stormUsage } from "./storm/run.js";
 const usage = `Usage: npm run bench -- BENCHMARK [OPTIONS]
 
 Benchmarks with real processes:
-${peersUsage}${costUsage}${lbUsage}  lb-idle
+${peersUsage}${churnUsage}${costUsage}${lbUsage}  lb-idle
       Measure the CPU usage of an idle load balancer.
   dns
       Measure DNS throughput and CPU usage.
@@ -32,6 +33,9 @@ See docs/benchmarks.md for results.
 
 const [benchmark = "", ...args] = process.argv.slice(2);
 switch (benchmark) {
+  case "churn":
+    await benchChurn(args);
+    break;
   case "codec":
     process.stdout.write(`Node.js ${process.version}, medians of interleaved runs\n`);
     await benchCodec();
