@@ -87,3 +87,35 @@ describe("TimerQueue", () => {
     );
   });
 });
+
+describe("TimerQueue.cancellableAt", () => {
+  test("runs the remaining timers in order, whichever are cancelled and whenever", () => {
+    const timer = fc.record({ when: fc.nat(20), cancelAt: fc.option(fc.nat(25)) });
+    fc.assert(
+      fc.property(fc.array(timer, { maxLength: 200, size: "max" }), (timers) => {
+        const queue = new TimerQueue();
+        const called: number[] = [];
+        const cancels = timers.map(({ when }, index) =>
+          queue.cancellableAt(when, () => called.push(index)),
+        );
+        for (let now = 0; now <= 25; now += 1) {
+          for (const [index, { cancelAt }] of timers.entries()) {
+            if (cancelAt !== null && cancelAt <= now) cancels[index]?.();
+          }
+          queue.runDue(now);
+        }
+        const expected = [...timers.entries()]
+          .filter(([, { cancelAt, when }]) => cancelAt === null || cancelAt > when)
+          .sort(([, a], [, b]) => a.when - b.when);
+        expect(called).toEqual(expected.map(([index]) => index));
+        expect(queue.length).toBe(0);
+      }),
+    );
+  });
+
+  test("does not accumulate cancelled timers", () => {
+    const queue = new TimerQueue();
+    for (let count = 0; count < 10_000; count += 1) queue.cancellableAt(1e9, () => {})();
+    expect(queue.length).toBeLessThan(20);
+  });
+});

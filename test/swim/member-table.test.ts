@@ -113,3 +113,27 @@ test("tracks the active count and updates changedAt only when the state changes"
   members.setState(member, "alive", 8);
   expect(members.activeCount).toBe(3);
 });
+
+test.for([1, 2, 10])(
+  "probes every lasting member within 2.5 probes per active member while %i members join per probe",
+  (joinsPerProbe) => {
+    const { members, local } = createTable(6);
+    const lifetime = 4;
+    const lastProbedAt = new Map(["m1", "m2", "m3", "m4", "m5"].map((name) => [name, 0]));
+    let longestGap = 0;
+    for (let step = 1; step <= 1_000; step += 1) {
+      for (let job = 0; job < joinsPerProbe; job += 1) {
+        members.add(createRecord(`job${step}-${job}`));
+        const finished = members.get(`job${step - lifetime}-${job}`);
+        if (finished !== undefined) members.setState(members.getMutable(finished), "left", step);
+      }
+      // Reaping in the middle of a round must not make the round skip a member.
+      members.reap(step, local, 1);
+      const name = members.nextToProbe(local)?.name ?? "";
+      if (lastProbedAt.has(name)) lastProbedAt.set(name, step);
+      longestGap = Math.max(longestGap, step - Math.min(...lastProbedAt.values()));
+    }
+    expect(longestGap).toBeLessThanOrEqual(2.5 * members.activeCount);
+    expect(members.totalCount).toBe(members.activeCount + 11 * joinsPerProbe);
+  },
+);
