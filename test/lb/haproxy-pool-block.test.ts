@@ -162,6 +162,14 @@ test("removes the address of a draining server that an agent check could enable 
   ]);
 });
 
+test("gives each member that inherits from the same line its own cookie", () => {
+  const line = "server a app:80 id 7 cookie A check";
+  expect(render(buildConfig([line]), [heir(1, line), heir(2, line)])).toEqual([
+    "server a 10.0.0.1:80 id 7 weight 1 cookie A check # web1 [adopted]",
+    expect.stringMatching(/^server \* 10\.0\.0\.2:80 weight 1 check cookie [0-9a-f]{12} # web2/),
+  ]);
+});
+
 test("appends server_options to an adopted line once", () => {
   const line = "server a 10.0.0.1:80 backup";
   const scenario = { kind: "named", serverOptions: "check" } as const;

@@ -1,7 +1,9 @@
 import { type DesiredPool, type DesiredServer, getServerKey } from "../model.js";
+import { computeShortHash } from "../text-hash.js";
 import type { BlockEntry, StaticEntry } from "./block-entries.js";
 import { findEffectiveDirective, type PoolLocation } from "./parsed-config.js";
 import {
+  appendCookieOption,
   buildNamedServerLines,
   freeSlotAddress,
   type ServerLine,
@@ -93,12 +95,26 @@ function appendMissingLines(
   const heirs = pool.servers.filter(
     (server) => server.inheritedOptions !== undefined && !owned.has(server),
   );
+  const cookies = new Set(
+    entries.map(
+      (entry) => entry.kind === "adopted" && getOptionValue(entry.line.options, "cookie"),
+    ),
+  );
   const added = buildNamedServerLines(heirs, "", false, [], "adopted").map((line, index) => {
-    const options = heirs[index]?.inheritedOptions ?? "";
-    // Another member may hold the original line, and HAProxy rejects duplicate IDs.
-    const own = removeOptions(options, ["weight", "id", "guid"], stateFlags);
-    const adopted = { weight: parseWeightOption(options) };
-    return { kind: "adopted", line: { ...line, options: own, adopted } } as const;
+    const inherited = heirs[index]?.inheritedOptions ?? "";
+    // Several members inherit from a line whose host name has several addresses. Each of them needs
+    // its own ID and cookie.
+    const shared = removeOptions(inherited, ["weight", "id", "guid", "cookie"], stateFlags);
+    const cookie = getOptionValue(inherited, "cookie");
+    const isTaken =
+      cookies.has(cookie) || [...owned].some((other) => other.inheritedOptions === inherited);
+    cookies.add(cookie);
+    const options =
+      cookie === undefined
+        ? shared
+        : appendCookieOption(shared, isTaken ? computeShortHash(line.name) : cookie);
+    const adopted = { weight: parseWeightOption(inherited) };
+    return { kind: "adopted", line: { ...line, options, adopted } } as const;
   });
   return [...entries, ...added];
 }
