@@ -25,6 +25,10 @@ function createHarness(pool = webPool): PolicyHarness {
 
 const departures: Readonly<Record<string, (harness: PolicyHarness) => unknown>> = {
   left: (harness) => harness.setMembers([member("web1", { status: "left" })]),
+  "left the agent without peers": (harness) =>
+    harness.setMembers([member("web1", { status: "left" })], {
+      health: { isolated: true, awareness: 0 },
+    }),
   "is leaving": (harness) => harness.setMembers([member("web1", { status: "leaving" })]),
   "changed its role": (harness) => harness.setMembers([member("web1", { tags: { role: "db" } })]),
   failed: (harness) => harness.setMembers([member("web1", { status: "failed" })]),

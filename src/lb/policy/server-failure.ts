@@ -102,8 +102,9 @@ export function updateFailure(
 ): void {
   const { failure } = entry.state;
   if (!isHealthChecked(ctx, entry)) return;
-  if (ctx.isolated) {
-    // An isolated agent cannot reach any service either, so failed checks prove nothing.
+  // An isolated agent cannot reach any service either, so failed checks prove nothing. A retained
+  // server is exempt, because an agent whose last peer has left also counts as isolated.
+  if (ctx.isolated && entry.state.name !== "retained") {
     failure.checkFailed = false;
     return;
   }
