@@ -93,6 +93,18 @@ test("replaces a line once its member passes the health check that it had failed
   expect(await harness.settle()).toEqual(["options web1 ssl"]);
 });
 
+test("adds a member beside the static servers once it passes the health check that it had failed", async () => {
+  const pools = [{ ...webPool, probe: tcpCheck }];
+  const harness = new AdoptingBalancer(["10.0.0.8 ssl", "10.0.0.9 ssl"], { pools });
+  harness.unhealthyIps.add("10.0.0.1");
+  harness.setMember("web1");
+  await harness.settle();
+  expect(harness.proxy.ready).toEqual([]);
+  harness.unhealthyIps.clear();
+  expect(await harness.settle()).toHaveLength(2);
+  expect(harness.proxy.ready).toEqual(["web1"]);
+});
+
 test("resolves the host name of a static server to find its member", async () => {
   const harness = new AdoptingBalancer(["localhost ssl", "10.0.0.2 check"]);
   harness.setMember("web1", { ip: "127.0.0.1" });

@@ -88,6 +88,7 @@ export class ManagedConfigFile {
       this.#setText(text);
     }
     this.#recordWritten(text, desired.version);
+    this.adopter.finishWrite(desired);
   }
 
   /**
@@ -229,6 +230,7 @@ export class ManagedConfigFile {
     if (this.#managedHash === undefined) return undefined;
     if (text === undefined) return "the config file is missing";
     if (hashText(text) === this.#managedHash) return undefined;
+    if (this.#hasStaticEdits) return "the static servers were edited";
     if (config.template === undefined) {
       if (!isSettled) return undefined;
       if ((yield* this.#tryRender(text, desired, observed)) === text) {

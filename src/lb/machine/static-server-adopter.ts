@@ -1,4 +1,5 @@
 import { formatHostPort } from "../../base/address.js";
+import { weakMemoize } from "../../base/collections.js";
 import { runIgnoringOperatorError } from "../../base/errors.js";
 import { pluralize } from "../../base/format-text.js";
 import { isStringArray } from "../../base/json-object.js";
@@ -12,6 +13,7 @@ import {
   parseAdoptionRecord,
 } from "../policy/adoption-record.js";
 import { listHostNames, type ResolvedHosts } from "../policy/static-claims.js";
+import { computeShortHash } from "../text-hash.js";
 import { type Coroutine, runBalancerTask } from "./coroutine.js";
 import type { ReconcilerContext } from "./reconcile-run.js";
 
@@ -36,6 +38,7 @@ export class StaticServerAdopter {
   /** The records of the pools that have been written, by pool name. */
   readonly #records = new Map<string, AdoptionRecord>();
   #text: string | undefined;
+  #writtenHash: string | undefined;
   #statics: ReadonlyMap<string, readonly StaticServer[]> = new Map();
   /** The addresses of the host names in {@link #statics}. */
   #resolved: ResolvedHosts = new Map();
@@ -54,11 +57,16 @@ export class StaticServerAdopter {
     }
   }
 
-  /** Whether the file has static servers that the latest desired state removes. */
+  /**
+   * Whether adoption now lists other servers than it did for the last write. The version of the
+   * desired state does not show this, because it depends only on the members.
+   */
+  get hasPendingChanges(): boolean {
+    return hashListedServers(this.apply(this.#ctx.desired)).hash !== this.#writtenHash;
+  }
+
   get hasPendingRemovals(): boolean {
-    return this.#adopt(this.#ctx.desired).adoptions.some(
-      ({ pool }) => pool.staticServers?.length !== this.#listStatics(pool.name).length,
-    );
+    return this.hasPendingChanges;
   }
 
   /** Sets the current contents of the file. */
@@ -117,6 +125,11 @@ export class StaticServerAdopter {
       const { accepted } = this.#records.get(pool.name) ?? record;
       this.#store(pool.name, { ...record, accepted });
     }
+  }
+
+  /** Records that the file was written for `desired`, a result of {@link apply}. */
+  finishWrite(desired: DesiredState): void {
+    this.#writtenHash = hashListedServers(desired).hash;
   }
 
   /** Forgets the lines that are gone. Call this once the proxy has loaded the current file. */
@@ -197,6 +210,16 @@ export class StaticServerAdopter {
     this.#cache = new WeakMap();
   }
 }
+
+/** Hashes the parts of a desired state that adoption determines. */
+const hashListedServers = weakMemoize(({ pools }: DesiredState) => {
+  const listed = pools.map(({ name, servers, staticServers }) => [
+    name,
+    servers.map(({ node, inheritedOptions }) => [node, inheritedOptions]),
+    staticServers?.map(({ line }) => line),
+  ]);
+  return { hash: computeShortHash(JSON.stringify(listed)) };
+});
 
 function getRecordKey(pool: string): string {
   return `adoption of ${pool}`;

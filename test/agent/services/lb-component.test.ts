@@ -38,10 +38,6 @@ class FakeProxy implements lb.ProxyDriver {
     return `${JSON.stringify(desired.pools, (_, value) => (value instanceof Map ? [...value] : value))}\n`;
   }
 
-  populatedPools(): ReadonlySet<string> {
-    return new Set();
-  }
-
   copyManagedBlocks(_text: string, otherText: string): string {
     return otherText;
   }
