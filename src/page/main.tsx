@@ -40,7 +40,9 @@ function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX
   const actions = useMemo(() => ({ select, searchFor }), []);
 
   const onKeyDown = (event: KeyboardEvent) => {
-    if (event.ctrlKey || event.metaKey || event.altKey || isLegendOpen) return;
+    // `isLegendOpen` is still true for a moment after the dialog has closed, so ask the DOM.
+    const isDialogOpen = document.querySelector("dialog[open]") !== null;
+    if (event.ctrlKey || event.metaKey || event.altKey || isDialogOpen) return;
     const typing = event.target instanceof HTMLInputElement && event.target.type !== "checkbox";
     if (event.key === "Escape") {
       if (typing) searchInputRef.current?.blur();
