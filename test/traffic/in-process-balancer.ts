@@ -15,6 +15,7 @@ export interface NamedMember {
   readonly ip: string;
   readonly port: number;
   readonly tags?: Readonly<Record<string, string>>;
+  readonly status?: LbMember["status"];
 }
 
 /**
@@ -105,7 +106,7 @@ export class InProcessBalancer {
   }
 }
 
-function toLbMember({ name, ip, port, tags = {} }: NamedMember): LbMember {
+function toLbMember({ name, ip, port, tags = {}, status = "alive" }: NamedMember): LbMember {
   const allTags = { role: "web", port: String(port), ...tags };
-  return { name, ip, tags: new Map(Object.entries(allTags)), status: "alive", suspected: false };
+  return { name, ip, tags: new Map(Object.entries(allTags)), status, suspected: false };
 }

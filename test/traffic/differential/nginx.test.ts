@@ -1,0 +1,17 @@
+import { describe, it } from "vitest";
+import { missingPrograms } from "../../support/programs.js";
+import { createCertificate } from "./certificate.js";
+import { compareWithHandWritten } from "./compare.js";
+import { createNginxSubject, isValidNginxCase, nginxDimensions } from "./nginx-subject.js";
+import { selectCombinations } from "./sample.js";
+
+const isMissing = missingPrograms("nginx", "openssl").length > 0;
+
+describe.skipIf(isMissing)("a managed block in nginx behaves like hand-written servers", () => {
+  if (isMissing) return;
+  const certificate = createCertificate();
+
+  it.each(selectCombinations(nginxDimensions, isValidNginxCase, 6))("%s", (_, combination) =>
+    compareWithHandWritten(createNginxSubject(combination), certificate),
+  );
+});
