@@ -63,7 +63,11 @@ export class Agent {
       logs.forComponent("memberlist"),
     );
     const metrics = new MetricsAggregator({
-      sinks: openMetricSinks(plan.metricServers, logs.forComponent("agent")),
+      sinks: openMetricSinks(
+        plan.metricServers,
+        logs.forComponent("agent"),
+        plan.config.settings.maxPacketSize,
+      ),
       hostName: hostname(),
       clock: () => performance.timeOrigin + performance.now(),
       startedAt: performance.timeOrigin,
