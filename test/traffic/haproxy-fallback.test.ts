@@ -1,8 +1,11 @@
 import { describe, expect, test } from "vitest";
+import { missingPrograms } from "../support/programs.js";
 import { HaproxyDriverHarness, makeDesiredState } from "./haproxy-driver-harness.js";
 import { toTestMember } from "./haproxy-helpers.js";
 import { HaproxyScenario } from "./haproxy-scenario.js";
 import type { HaproxyLayout } from "./support/haproxy.js";
+
+const testWithHaproxy = test.skipIf(missingPrograms("haproxy").length > 0);
 
 const withoutAdminLevel = (text: string): string => text.replace("level admin", "level operator");
 const withoutMaster = ({ pidFile }: HaproxyLayout) => ({
@@ -15,28 +18,35 @@ async function listFallbackReasons(harness: HaproxyDriverHarness): Promise<reado
 }
 
 describe("fallback to reloads", () => {
-  test("uses reloads after a refused weight, across restarts, until the backend changes", async () => {
-    const scenario = await HaproxyScenario.start({ backend: ["balance static-rr"] });
-    const { haproxy, harness, webs } = scenario;
-    await harness.converge(scenario.desired("ready"));
-    const weighted = makeDesiredState([
-      toTestMember(webs[0]),
-      { ...toTestMember(webs[1]), weight: 200 },
-    ]);
-    await harness.converge(weighted);
-    expect((await haproxy.servers()).map(({ weight }) => weight)).toEqual([1, 2]);
+  testWithHaproxy(
+    "uses reloads after a refused weight, across restarts, until the backend changes",
+    async () => {
+      const scenario = await HaproxyScenario.start({ backend: ["balance static-rr"] });
+      const { haproxy, harness, webs } = scenario;
+      await harness.converge(scenario.desired("ready"));
+      const weighted = makeDesiredState([
+        toTestMember(webs[0]),
+        { ...toTestMember(webs[1]), weight: 200 },
+      ]);
+      await harness.converge(weighted);
+      expect((await haproxy.servers()).map(({ weight }) => weight)).toEqual([1, 2]);
 
-    const restarted = new HaproxyDriverHarness(haproxy.layout, harness.config, harness.stateStore);
-    expect(await restarted.converge(weighted)).toEqual([]);
-    expect(await listFallbackReasons(restarted)).toEqual([expect.stringContaining("static LB")]);
+      const restarted = new HaproxyDriverHarness(
+        haproxy.layout,
+        harness.config,
+        harness.stateStore,
+      );
+      expect(await restarted.converge(weighted)).toEqual([]);
+      expect(await listFallbackReasons(restarted)).toEqual([expect.stringContaining("static LB")]);
 
-    restarted.write(restarted.configText.replace("static-rr", "roundrobin"));
-    await restarted.converge(weighted);
-    expect(await listFallbackReasons(restarted)).toEqual([]);
-    expect(restarted.configText).toContain("server s01 ");
-  });
+      restarted.write(restarted.configText.replace("static-rr", "roundrobin"));
+      await restarted.converge(weighted);
+      expect(await listFallbackReasons(restarted)).toEqual([]);
+      expect(restarted.configText).toContain("server s01 ");
+    },
+  );
 
-  test("uses reloads if HAProxy refuses to add a server", async () => {
+  testWithHaproxy("uses reloads if HAProxy refuses to add a server", async () => {
     const scenario = await HaproxyScenario.start({
       backend: ["balance uri"],
       balancer: () => ({ mode: "dynamic" }),
@@ -48,7 +58,7 @@ describe("fallback to reloads", () => {
     expect(await listFallbackReasons(harness)).toEqual([expect.stringContaining("add server")]);
   });
 
-  test("uses reloads if the only socket is not at the admin level", async () => {
+  testWithHaproxy("uses reloads if the only socket is not at the admin level", async () => {
     const scenario = await HaproxyScenario.start({
       edit: withoutAdminLevel,
       balancer: withoutMaster,
@@ -61,7 +71,7 @@ describe("fallback to reloads", () => {
     ]);
   });
 
-  test("uses reloads if a command is accepted but keeps being undone", async () => {
+  testWithHaproxy("uses reloads if a command is accepted but keeps being undone", async () => {
     const scenario = await HaproxyScenario.start();
     const { haproxy, harness } = scenario;
     const desired = scenario.desired("ready", "ready");
@@ -81,7 +91,7 @@ describe("fallback to reloads", () => {
   });
 });
 
-test.for([
+testWithHaproxy.for([
   ["is not at the admin level", withoutAdminLevel],
   ["is not configured", (text: string) => text.replace(/ +stats socket.*\n/, "")],
 ] as const)("changes servers through the master if the stats socket %s", async ([, edit]) => {
@@ -95,7 +105,7 @@ test.for([
   expect(harness.reloads).toBe(reloads);
 });
 
-test("does not reload after an operator has edited the file and reloaded", async () => {
+testWithHaproxy("does not reload after an operator has edited the file and reloaded", async () => {
   const scenario = await HaproxyScenario.start();
   const { harness } = scenario;
   await harness.converge(scenario.desired("ready"));

@@ -1,8 +1,11 @@
 import { describe, expect, onTestFinished, test } from "vitest";
 import { timeUntil } from "#harness/waiting.js";
+import { missingPrograms } from "../support/programs.js";
 import { HaproxyScenario } from "./haproxy-scenario.js";
 import type { HaproxyLayout } from "./support/haproxy.js";
 import { HttpConnection } from "./support/http-connection.js";
+
+const testWithHaproxy = test.skipIf(missingPrograms("haproxy").length > 0);
 
 const withMaster = () => ({});
 const withoutMaster = ({ pidFile }: HaproxyLayout) => ({
@@ -24,7 +27,7 @@ describe.for([
   ["with a master socket", withMaster],
   ["without a master socket", withoutMaster],
 ] as const)("old workers %s", ([, balancer]) => {
-  test("counts and closes the connections to a drained server", async () => {
+  testWithHaproxy("counts and closes the connections to a drained server", async () => {
     const scenario = await HaproxyScenario.start({ balancer });
     const { harness } = scenario;
     await harness.converge(scenario.desired("ready"));
@@ -39,7 +42,7 @@ describe.for([
     await harness.converge(draining);
   });
 
-  test("ignores a connection to another server", async () => {
+  testWithHaproxy("ignores a connection to another server", async () => {
     const scenario = await HaproxyScenario.start({ balancer });
     const { harness, webs } = scenario;
     await harness.converge(scenario.desired(undefined, "ready"));
@@ -52,7 +55,7 @@ describe.for([
     expect(await held.body).toBe("..");
   });
 
-  test("keeps a server draining while an idle client can still reach it", async () => {
+  testWithHaproxy("keeps a server draining while an idle client can still reach it", async () => {
     const scenario = await HaproxyScenario.start({
       balancer,
       backend: ["option http-server-close"],
@@ -69,7 +72,7 @@ describe.for([
     expect(await scenario.findServer("web1")).toMatchObject({ state: "maint" });
   });
 
-  test("closes sessions and idle clients when the primary changes", async () => {
+  testWithHaproxy("closes sessions and idle clients when the primary changes", async () => {
     const scenario = await HaproxyScenario.start({ balancer, pool: { exclusive: true } });
     const { harness } = scenario;
     await harness.converge(scenario.desired("ready"));
@@ -82,21 +85,24 @@ describe.for([
   });
 });
 
-test("closes one server's sessions in an old worker and keeps those of another", async () => {
-  const scenario = await HaproxyScenario.start();
-  const { harness, webs } = scenario;
-  await harness.converge(scenario.desired("ready", "ready"));
-  const held = [await scenario.send("/held"), await scenario.send("/held")];
-  held.sort((a, b) => a.server.localeCompare(b.server));
-  await scenario.reloadExternally();
-  await harness.applyChanges(scenario.desired("drain", "ready"));
-  await harness.proxy.closeConnections(await scenario.findServer("web1"));
-  await webs[1].release();
-  expect(await Promise.all(held.map(({ body }) => body))).toEqual([undefined, ".."]);
-});
+testWithHaproxy(
+  "closes one server's sessions in an old worker and keeps those of another",
+  async () => {
+    const scenario = await HaproxyScenario.start();
+    const { harness, webs } = scenario;
+    await harness.converge(scenario.desired("ready", "ready"));
+    const held = [await scenario.send("/held"), await scenario.send("/held")];
+    held.sort((a, b) => a.server.localeCompare(b.server));
+    await scenario.reloadExternally();
+    await harness.applyChanges(scenario.desired("drain", "ready"));
+    await harness.proxy.closeConnections(await scenario.findServer("web1"));
+    await webs[1].release();
+    expect(await Promise.all(held.map(({ body }) => body))).toEqual([undefined, ".."]);
+  },
+);
 
 describe("reload mode", () => {
-  test("takes a leaving server out of rotation in the outgoing worker", async () => {
+  testWithHaproxy("takes a leaving server out of rotation in the outgoing worker", async () => {
     const scenario = await HaproxyScenario.start({
       balancer: () => ({ mode: "reload" }),
       backend: ["balance first"],
@@ -107,7 +113,7 @@ describe("reload mode", () => {
     expect(await client.send()).toMatchObject({ server: "web2" });
   });
 
-  test.for([
+  testWithHaproxy.for([
     ["a stats socket", (text: string) => text],
     ["no socket at all", (text: string) => text.replace(/ +stats socket.*\n/, "")],
   ] as const)("lists a removed server that only an old worker has, with %s", async ([, edit]) => {

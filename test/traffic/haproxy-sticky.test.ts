@@ -1,14 +1,17 @@
 import { createServer } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { timeUntil } from "#harness/waiting.js";
+import { missingPrograms } from "../support/programs.js";
 import { HaproxyScenario } from "./haproxy-scenario.js";
+
+const testWithHaproxy = test.skipIf(missingPrograms("haproxy").length > 0);
 
 const cookie = "cookie SRV insert";
 
 describe.for(["slots", "dynamic", "reload"])("in %s mode", (mode) => {
   const balancer = () => ({ mode });
 
-  test.for([
+  testWithHaproxy.for([
     ["a cookie", [cookie]],
     ["a dynamic cookie", [`${cookie} dynamic`, "dynamic-cookie-key secret"]],
     ["a stick table", ["stick-table type ip size 100", "stick on src"]],
@@ -40,55 +43,61 @@ describe.for(["slots", "dynamic", "reload"])("in %s mode", (mode) => {
     await harness.converge(draining);
   });
 
-  test("leaves a ready server to its agent check, and keeps a drained one from it", async () => {
-    let reply = "up";
-    let checks = 0;
-    const agent = createServer((socket) => {
-      checks += 1;
-      socket.on("error", () => {}).end(`${reply}\n`);
-    });
-    onTestFinished(() => void agent.close());
-    await new Promise<void>((resolve) => agent.listen(0, "127.0.0.1", resolve));
-    const { port } = agent.address() as { port: number };
-    const scenario = await HaproxyScenario.start({
-      backend: [
-        `default-server weight 10 agent-check agent-addr 127.0.0.1 agent-port ${port} agent-inter 50ms`,
-      ],
-      balancer,
-    });
-    const { haproxy, harness, webs } = scenario;
-    const both = scenario.desired("ready", "ready");
-    await harness.converge(scenario.desired("ready"));
-    await harness.converge(both);
-    for (const [text, state, weight] of [
-      ["drain", "drain", 10],
-      ["maint", "maint", 10],
-      ["ready 50%", "ready", 5],
-    ] as const) {
-      reply = text;
-      await timeUntil(`both servers obey "${text}"`, async () => {
-        const servers = (await haproxy.servers()).filter(({ ip }) =>
-          webs.some((web) => web.ip === ip),
-        );
-        return servers.every((server) => server.state === state && server.weight === weight);
+  testWithHaproxy(
+    "leaves a ready server to its agent check, and keeps a drained one from it",
+    async () => {
+      let reply = "up";
+      let checks = 0;
+      const agent = createServer((socket) => {
+        checks += 1;
+        socket.on("error", () => {}).end(`${reply}\n`);
       });
-      expect(await harness.converge(both)).toEqual([]);
-    }
+      onTestFinished(() => void agent.close());
+      await new Promise<void>((resolve) => agent.listen(0, "127.0.0.1", resolve));
+      const { port } = agent.address() as { port: number };
+      const scenario = await HaproxyScenario.start({
+        backend: [
+          `default-server weight 10 agent-check agent-addr 127.0.0.1 agent-port ${port} agent-inter 50ms`,
+        ],
+        balancer,
+      });
+      const { haproxy, harness, webs } = scenario;
+      const both = scenario.desired("ready", "ready");
+      await harness.converge(scenario.desired("ready"));
+      await harness.converge(both);
+      for (const [text, state, weight] of [
+        ["drain", "drain", 10],
+        ["maint", "maint", 10],
+        ["ready 50%", "ready", 5],
+      ] as const) {
+        reply = text;
+        await timeUntil(`both servers obey "${text}"`, async () => {
+          const servers = (await haproxy.servers()).filter(({ ip }) =>
+            webs.some((web) => web.ip === ip),
+          );
+          return servers.every((server) => server.state === state && server.weight === weight);
+        });
+        expect(await harness.converge(both)).toEqual([]);
+      }
 
-    const draining = scenario.desired("drain", "ready");
-    await harness.converge(draining);
-    const before = checks;
-    await timeUntil("more agent checks have run", () => checks > before + 4);
-    expect(await scenario.listResponders()).toEqual(["web2"]);
-    expect(await harness.converge(draining)).toEqual([]);
-  });
+      const draining = scenario.desired("drain", "ready");
+      await harness.converge(draining);
+      const before = checks;
+      await timeUntil("more agent checks have run", () => checks > before + 4);
+      expect(await scenario.listResponders()).toEqual(["web2"]);
+      expect(await harness.converge(draining)).toEqual([]);
+    },
+  );
 });
 
-test("counts the requests of a backend that shares its name with a frontend", async () => {
-  const scenario = await HaproxyScenario.start({
-    edit: (text) => text.replace("frontend users", "frontend web"),
-  });
-  await scenario.harness.converge(scenario.desired("ready"));
-  await scenario.send("/held");
-  expect(await scenario.findServer("web1")).toMatchObject({ inUse: 1 });
-});
+testWithHaproxy(
+  "counts the requests of a backend that shares its name with a frontend",
+  async () => {
+    const scenario = await HaproxyScenario.start({
+      edit: (text) => text.replace("frontend users", "frontend web"),
+    });
+    await scenario.harness.converge(scenario.desired("ready"));
+    await scenario.send("/held");
+    expect(await scenario.findServer("web1")).toMatchObject({ inUse: 1 });
+  },
+);

@@ -19,9 +19,6 @@ export interface LoadTime {
   readonly latest: Millis;
 }
 
-/** File times come from a coarser clock than HAProxy's, which lags by up to one kernel tick. */
-const fileClockLag: Millis = 10;
-
 /**
  * Records which configuration the serving process has loaded, because HAProxy cannot report this.
  * The record determines whether a reload is needed, including after a gossipd restart or an
@@ -77,7 +74,7 @@ export class LoadedConfigTracker {
   adoptProcess(process: string, loadTime: LoadTime | undefined): boolean {
     if (this.#file === undefined || loadTime === undefined) return false;
     const { config, shapeSince } = this.#file;
-    if (shapeSince + fileClockLag < loadTime.earliest) this.record(process, config);
+    if (shapeSince < loadTime.earliest) this.record(process, config);
     return shapeSince >= loadTime.latest;
   }
 }
