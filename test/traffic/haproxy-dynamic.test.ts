@@ -15,7 +15,7 @@ import {
   toTestMember,
 } from "./haproxy-helpers.js";
 import { startLoad } from "./start-load.js";
-import { type Haproxy, recommendedConfig } from "./support/haproxy.js";
+import type { Haproxy } from "./support/haproxy.js";
 
 const testWithHaproxy = test.skipIf(missingPrograms("haproxy").length > 0);
 
@@ -159,14 +159,10 @@ testWithHaproxy(
   "falls back to a reload for a server option that the runtime API does not support",
   async () => {
     const web = await startWebServer("web1", 41);
-    const haproxy = await startHaproxy({
-      renderConfig: (layout) =>
-        recommendedConfig(layout).replace(
-          "balance roundrobin",
-          "balance roundrobin\n    cookie C insert",
-        ),
-    });
-    const pools = [{ name: "web", members: "role=web", port: 80, server_options: "cookie c1" }];
+    const haproxy = await startHaproxy();
+    const pools = [
+      { name: "web", members: "role=web", port: 80, server_options: "init-addr none" },
+    ];
     const harness = new HaproxyDriverHarness(
       haproxy.layout,
       makeBalancerConfig(haproxy.layout, { ...dynamic, pools }),

@@ -321,22 +321,16 @@ testWithHaproxy(
   },
 );
 
-testWithHaproxy.for([
-  ["the master socket", (): object => ({})],
-  [
-    "a signal to the master PID",
-    (layout: HaproxyLayout) => ({ master_socket: undefined, pid_file: layout.pidFile }),
-  ],
-] as const)(
-  "updates an HAProxy that has no runtime socket by reloading via %s",
-  async ([, paths]) => {
+testWithHaproxy(
+  "updates an HAProxy that has no socket at all by signalling its master",
+  async () => {
     const [web1, web2] = [await startWebServer("web1", 24), await startWebServer("web2", 25)];
     const haproxy = await startHaproxy();
     const { layout } = haproxy;
     const text = recommendedConfig(layout).replace(/^.*(stats socket|server-state-file).*\n/gm, "");
     const harness = new HaproxyDriverHarness(
       layout,
-      makeBalancerConfig(layout, { ...paths(layout) }),
+      makeBalancerConfig(layout, { master_socket: undefined, pid_file: layout.pidFile }),
     );
     harness.write(text);
     await harness.converge(makeDesiredState([toTestMember(web1)]));

@@ -9,11 +9,7 @@ import type { ProxyDriverDeps } from "../proxy.js";
 import { hashText } from "../text-hash.js";
 import { listStaticServers } from "./block-entries.js";
 import type { HaproxyConfigCache } from "./config-cache.js";
-import {
-  getPoolServerDefaults,
-  listDeclaredServers,
-  parseCheckTransport,
-} from "./config-servers.js";
+import { getPoolServerDefaults, parseCheckTransport } from "./config-servers.js";
 import { isManagedLine } from "./line-origin.js";
 import type { ParsedHaproxyConfig, PoolLocation } from "./parsed-config.js";
 import { type PoolBlock, renderPoolBlock } from "./pool-block.js";
@@ -136,17 +132,6 @@ export class HaproxyConfigRenderer {
     if (this.#config.template !== undefined) return new Map();
     const locations = this.#deps.configs.requirePools(config);
     return new Map(locations.map((location) => [location.pool, listStaticServers(location)]));
-  }
-
-  populatedPools(config: ParsedHaproxyConfig): ReadonlySet<string> {
-    if (this.#config.template !== undefined) return new Set();
-    const servers = listDeclaredServers(config).filter(({ disabled }) => !disabled);
-    const locations = this.#deps.configs
-      .locatePools(config)
-      .filter(({ lineNumbers, section }) =>
-        servers.some(({ backend, line }) => backend === section.name && lineNumbers.has(line)),
-      );
-    return new Set(locations.map(({ pool }) => pool));
   }
 
   /** Returns the config's text without the values that the runtime API can change. */

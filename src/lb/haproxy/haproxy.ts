@@ -149,10 +149,6 @@ export class HaproxyDriver implements ProxyDriver {
     return text;
   }
 
-  populatedPools(text: string): ReadonlySet<string> {
-    return this.#renderer.populatedPools(this.#configs.parse(text));
-  }
-
   listStaticServers(text: string): ReadonlyMap<string, readonly StaticServer[]> {
     return this.#renderer.listStaticServers(this.#configs.parse(text));
   }
