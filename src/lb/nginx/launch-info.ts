@@ -1,4 +1,4 @@
-import { stat } from "node:fs/promises";
+import { readlink, stat } from "node:fs/promises";
 import { isAbsolute, resolve } from "node:path";
 import type { Millis } from "../../base/units.js";
 import {
@@ -70,7 +70,7 @@ export async function readNginxLaunchInfo(
     path !== undefined && isAbsolute(path) && (await seesSameFile(pid, path)) ? path : undefined;
   // After a package upgrade the executable is deleted, and the new one is at the original path.
   const program = await ifShared((await readProcessLink(pid, "exe")) ?? args.program);
-  const cwd = await ifShared(await readProcessLink(pid, "cwd"));
+  const cwd = await ifShared(await readWorkingDirectory(pid));
   const build = await getBuildDefaults(program ?? "nginx", timeout).catch(() => undefined);
   const prefix = resolve(cwd ?? "/", args.p ?? build?.prefix ?? "");
   const mainFile = args.c ?? build?.mainFile;
@@ -103,6 +103,13 @@ export function parseMasterTitle(title: string): MasterCommandLine | undefined {
     if (letter === "c" || letter === "e" || letter === "p") args[letter] = value;
   }
   return args;
+}
+
+/** Returns the working directory of a process as that process names it, even in a chroot. */
+async function readWorkingDirectory(pid: number): Promise<string | undefined> {
+  const cwd = await readProcessLink(pid, "cwd");
+  const root = await readlink(`/proc/${pid}/root`).catch(() => "/");
+  return root !== "/" && cwd?.startsWith(`${root}/`) ? cwd.slice(root.length) : cwd;
 }
 
 /**
