@@ -1,7 +1,6 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import type { SrvRecord } from "node:dns";
 import { lookup, Resolver } from "node:dns/promises";
-import { readFile } from "node:fs/promises";
 import type { LookupFunction } from "node:net";
 import { hostname } from "node:os";
 import { basename } from "node:path";
@@ -10,6 +9,7 @@ import { createDeferred } from "../../base/deferred.js";
 import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import { getErrnoCode } from "../../base/system-errors.js";
 import { type Bytes, type Millis, maxTimerDelay } from "../../base/units.js";
+import { readTextAnyEncoding } from "../../system/read-text.js";
 import { expandSearchDomains } from "./search-domains.js";
 
 /**
@@ -54,7 +54,7 @@ const srvAttempts = 2;
  * the search domains, so they are applied here. Throws {@link OperatorError}.
  */
 export async function lookupSrv(service: string): Promise<readonly SrvRecord[]> {
-  const resolvConf = await readFile("/etc/resolv.conf", "utf8").catch(() => "");
+  const resolvConf = await readTextAnyEncoding("/etc/resolv.conf").catch(() => "");
   const names = expandSearchDomains(service, {
     resolvConf,
     env: process.env,
