@@ -11,7 +11,7 @@ import {
   formatNameList,
   quotePositionalArgument,
 } from "./finding.js";
-import { isKeyMismatch, keyMismatchDetails, reportKeyMismatch } from "./key-mismatch.js";
+import { ignoredPingsDetails, isIgnoringPings, keyMismatchDetails } from "./key-mismatch.js";
 import { checkLocalLoopback, checkPeerLoopback } from "./loopback.js";
 import type { PeerDiagnosticsClient } from "./peer-client.js";
 import { describePingOutcome } from "./peer-client.js";
@@ -97,7 +97,7 @@ async function checkFailedMembers(context: ClusterCheckContext): Promise<readonl
 
 async function checkFailedMember(
   member: Member,
-  { members, peers, self }: ClusterCheckContext,
+  { members, peers, self, setup }: ClusterCheckContext,
 ): Promise<readonly Finding[]> {
   const loopback = checkPeerLoopback(self, members, [member.name]);
   if (loopback.length > 0) return loopback;
@@ -127,7 +127,6 @@ async function checkFailedMember(
       remedy: `allow UDP in both directions on ${name}: iptables -I INPUT -p udp --dport ${member.address.port} -j ACCEPT`,
     });
   }
-  if (isKeyMismatch(reachability)) return reportKeyMismatch(name, reachability);
   const seenAt = await peers.findObservedAddress(name);
   if (seenAt !== undefined) {
     return findings.warn(
@@ -144,6 +143,11 @@ async function checkFailedMember(
   const remedy = `restart its agent, or remove the member permanently: gossipd force-leave ${quotePositionalArgument(name)}`;
   const isRefused = reachability.tcp === "refused";
   const summary = `marked as failed and not responding (${describePingOutcome(reachability.tcp)})`;
+  if (isIgnoringPings(reachability)) {
+    return setup?.decryptionFailures
+      ? createFindings("keys").fail(summary, keyMismatchDetails)
+      : findings.warn(summary, { cause: ignoredPingsDetails.cause, remedy });
+  }
   const cause = isRefused
     ? "its agent stopped without leaving the cluster"
     : "its host is down, or a firewall or network problem is blocking traffic";
@@ -164,9 +168,8 @@ async function checkQueryAcks(context: ClusterCheckContext): Promise<readonly Fi
   const results = await Promise.all(
     unresponsive.slice(0, 4).map((name) => context.peers.probe(name)),
   );
-  if (results.every(isKeyMismatch)) {
-    const keys = findings.forSubject("query delivery", "keys");
-    return keys.fail(`no acknowledgement from ${listed}`, keyMismatchDetails);
+  if (results.every(isIgnoringPings)) {
+    return findings.fail(`no acknowledgement from ${listed}`, ignoredPingsDetails);
   }
   if (results.some(respondsOnTcpAndUdp) && unresponsive.length === alivePeers.length) {
     // The peers respond to pings sent from another local port, so the problem must be inbound

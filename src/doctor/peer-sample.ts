@@ -8,7 +8,7 @@ import {
   formatNameList,
   type RemediationStep,
 } from "./finding.js";
-import { isKeyMismatch, keyMismatchDetails, reportKeyMismatch } from "./key-mismatch.js";
+import { ignoredPingsDetails, isIgnoringPings, keyMismatchDetails } from "./key-mismatch.js";
 import type { PeerDiagnosticsClient, ReachabilityResponses } from "./peer-client.js";
 
 /** Maximum number of peers to query. A small sample is enough to reveal network problems. */
@@ -51,12 +51,12 @@ function checkInbound(
   const all = [...responses].flatMap(([name, { response }]) =>
     response.reach === null ? [] : [{ name, reach: response.reach }],
   );
-  const mismatched = all.filter(({ reach }) => isKeyMismatch(reach));
+  const mismatched = all.filter(({ reach }) => isIgnoringPings(reach));
   if (mismatched.length > 0) {
     const summary = `${self} does not reply to the pings of ${formatNameList(mismatched, 5)}`;
     findings.forSubject("inbound connectivity", "keys").fail(summary, keyMismatchDetails);
   }
-  const results = all.filter(({ reach }) => !isKeyMismatch(reach));
+  const results = all.filter(({ reach }) => !isIgnoringPings(reach));
   const failingOn = (protocol: "tcp" | "udp") =>
     results.filter(({ reach: reachability }) => reachability[protocol] !== "answers");
   const [noTcp, noUdp] = [failingOn("tcp"), failingOn("udp")];
@@ -106,8 +106,9 @@ async function checkOutbound(
   );
   for (const { name, reach: reachability } of results) {
     if (reachability === undefined || respondsOnTcpAndUdp(reachability)) continue;
-    if (isKeyMismatch(reachability)) {
-      findings.addAll(reportKeyMismatch(name, reachability));
+    if (isIgnoringPings(reachability)) {
+      const summary = `${name} at ${reachability.address}: accepts connections but does not reply`;
+      findings.fail(summary, ignoredPingsDetails);
       continue;
     }
     let problem = "unreachable over TCP and UDP";

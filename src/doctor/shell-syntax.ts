@@ -81,8 +81,8 @@ async function findBashism(script: ShellScript, shellName: string): Promise<Bash
   const report = await runShellcheck(script, dialects.get(shellName) ?? "sh");
   if (report !== undefined) {
     // Only portability problems are reported. Their codes are SC3000 and up, except for `function`.
-    const [, line, cause] = /:(\d+):\d+: \w+: (.* \[SC(?:3\d{3}|211[23])\])$/m.exec(report) ?? [];
-    return cause === undefined ? undefined : { line: Number(line), cause };
+    const match = /:(\d+):\d+: \w+: (.* \[SC(?:3\d{3}|211[23])\])$/m.exec(report);
+    return match === null ? undefined : { line: Number(match[1]), cause: String(match[2]) };
   }
   const bashism = shellName === "dash" ? await findBashCommand(script) : undefined;
   if (bashism === undefined) {
