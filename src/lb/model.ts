@@ -14,6 +14,11 @@ export interface LbMember extends Pick<Member, "name" | "status" | "tags"> {
   readonly gossipPort?: number;
   /** Whether the member is suspect and has not refuted yet. Always false over RPC. */
   readonly suspected: boolean;
+  /**
+   * Whether the member has just stopped responding to the local agent. Two lost packets can cause
+   * this, so it counts as a suspicion only in pools whose health check can confirm it.
+   */
+  readonly locallySuspected?: boolean;
 }
 
 /** A snapshot of cluster membership. */

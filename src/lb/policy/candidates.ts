@@ -273,7 +273,8 @@ function validateCandidate(
   const { tags } = entry;
   const key = getServerKey({ node, ip, port });
   const requestedState = getRequestedState(member, weight);
-  const suspected = member.suspected && requestedState === "ready";
+  const isLocalSuspect = member.locallySuspected === true && pool.probe !== undefined;
+  const suspected = (member.suspected || isLocalSuspect) && requestedState === "ready";
   const agentPort = usesOwnAddress ? member.gossipPort : undefined;
   return {
     error: undefined,

@@ -93,15 +93,17 @@ export class BalancerPolicy {
     const { settleLimit } = this.#settle;
     for (const [config, pool] of this.#pools) {
       const { name } = config;
+      const canCheck = healthChecks.canCheck?.(name) !== false;
+      const poolConfig = canCheck ? config : { ...config, probe: undefined };
       const ctx: PoolContext = {
         isolated: view.health.isolated,
         reconnectedAt: this.#reconnectedAt,
         awareness: view.health.awareness,
-        pool: healthChecks.canCheck?.(name) === false ? { ...config, probe: undefined } : config,
+        pool: poolConfig,
         guard: this.#config.guard,
         settleLimit,
         now,
-        candidates: new PoolCandidates(config, membersByName),
+        candidates: new PoolCandidates(poolConfig, membersByName),
         healthChecks,
         damping: this.#damping,
         overrides: this.#overrides,
