@@ -142,6 +142,16 @@ test("a partitioned holder releases the virtual IP and does not take it back whe
   expect(cluster.holders).toBe("lb2");
 });
 
+test.each([1, 2, 3])(
+  "%i balancers that see each other keep the virtual IP when all web servers die",
+  async (count) => {
+    const cluster = await createStableCluster(count, 5);
+    for (const n of [1, 2, 3, 4, 5]) cluster.machine(`web${n}`).isAlive = false;
+    expect(await cluster.downtime(120_000)).toBe(0);
+    expect(cluster.holders).toBe("lb1");
+  },
+);
+
 test("both nodes of a two-node cluster hold the virtual IP during a partition, and only one after it heals", async () => {
   const cluster = await createStableCluster(2, 0);
   cluster.isolate("lb2");

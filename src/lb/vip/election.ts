@@ -112,9 +112,9 @@ export class VirtualIpElection {
    * Records whether the operator prefers this node or another one as the holder. The preference
    * applies only to the next takeover.
    */
-  prefer(now: Instant, isLocal: boolean): void {
-    this.#preferredUntil = isLocal ? now + preferenceTtl : Number.NEGATIVE_INFINITY;
-    this.#handoverUntil = isLocal ? Number.NEGATIVE_INFINITY : now + preferenceTtl;
+  prefer(now: Instant, holder: "local" | "peer" | "none"): void {
+    this.#preferredUntil = holder === "local" ? now + preferenceTtl : Number.NEGATIVE_INFINITY;
+    this.#handoverUntil = holder === "peer" ? now + preferenceTtl : Number.NEGATIVE_INFINITY;
   }
 
   /** Called after the address was added to the local interface. */
@@ -132,9 +132,9 @@ export class VirtualIpElection {
 
   decide(now: Instant, input: ElectionInput): ElectionDecision {
     const { view } = input;
-    this.quorum.update(now, view);
     this.#losses = this.#losses.filter((at) => now - at < lossWindow);
     const peers = findPeersClaimingVip(view, stripPrefixLength(this.#config));
+    this.quorum.update(now, view, peers);
     this.holder = peers.filter(isPresentHolder).sort(compareVipClaims)[0];
     if (view.joined) this.#joinedAt ??= now;
     // Without quorum our view of the peers is stale, so restart the settle time.

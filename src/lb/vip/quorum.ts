@@ -7,7 +7,8 @@ const memberExpiry: Millis = seconds(60);
 /**
  * Detects when this node is on the minority side of a partition and should not hold the virtual IP:
  * it sees fewer than half of the recently alive members. All members count, so web servers act as
- * witnesses for the balancers.
+ * witnesses for the balancers. A node that sees every other balancer keeps its quorum however many
+ * witnesses are down, because no balancer can be on the other side.
  *
  * Gossip provides no lease, so a holder on the minority side keeps the address until it notices. A
  * cluster of two never loses quorum, because neither node could otherwise take over from the other.
@@ -17,7 +18,12 @@ export class QuorumTracker {
   readonly #lastSeenAlive = new Map<string, Instant>();
   isLost = false;
 
-  update(now: Instant, { self, members, health }: MembershipView): void {
+  /** `peers` are the other members that can hold the virtual IP. */
+  update(
+    now: Instant,
+    { self, members, health }: MembershipView,
+    peers: readonly LbMember[],
+  ): void {
     const known = new Set(members.map(({ name }) => name));
     for (const name of this.#lastSeenAlive.keys())
       if (!known.has(name)) this.#lastSeenAlive.delete(name);
@@ -30,7 +36,10 @@ export class QuorumTracker {
       } else this.#expire(now, member.name);
     }
     const { size } = this.#lastSeenAlive;
-    this.isLost = size > 2 && (health.isolated || alive * 2 < size);
+    const isPeerMissing = peers.some(
+      (peer) => this.#lastSeenAlive.has(peer.name) && (health.isolated || isSuspectOrDown(peer)),
+    );
+    this.isLost = isPeerMissing && size > 2 && (health.isolated || alive * 2 < size);
   }
 
   /**

@@ -96,9 +96,12 @@ export class VirtualIpController {
    */
   prefer(node: string | undefined): string {
     const self = this.#view?.self;
-    const isLocal = node !== undefined && node === self;
-    this.#election.prefer(this.#deps.host.now(), isLocal);
-    if (node === undefined) return `preference for ${this.#ip} cleared`;
+    const isLocal = node === self;
+    if (node === undefined) {
+      this.#election.prefer(this.#deps.host.now(), "none");
+      return `preference for ${this.#ip} cleared`;
+    }
+    this.#election.prefer(this.#deps.host.now(), isLocal ? "local" : "peer");
     if (!isLocal) return `yielding ${this.#ip} to ${node}`;
     if (this.#deps.address.isAssigned()) return `already holds ${this.#ip}`;
     this.evaluate();
