@@ -231,16 +231,28 @@ describe("lb status server table", () => {
     );
   });
 
-  test("shows the WEIGHT and FILE columns when a server has non-default values", async () => {
-    const [titles] = await renderServerTable([
-      createServerStatus("web1"),
-      createServerStatus("web2", { weight: 5, inFile: false }),
+  test("prints every column in the released order when stdout is not a TTY", async () => {
+    const server = createServerStatus("web1", { served: null });
+    const rows = await renderServerTable([server]);
+    expect(rows.map((row) => row.trim().split(/ {2,}/))).toEqual([
+      ["SERVER", "ADDRESS", "WEIGHT", "WANTED", "FILE", "SERVED", "IN USE", "SINCE"],
+      ["web1", "10.20.30.40:8080", "100", "ready (alive)", "yes", "-", "-", server.since],
     ]);
+  });
+
+  test("shows the WEIGHT and FILE columns when a server has non-default values", async () => {
+    const [titles] = await renderServerTable(
+      [createServerStatus("web1"), createServerStatus("web2", { weight: 5, inFile: false })],
+      new FakeScreen(),
+    );
     expect(titles).toMatch(/ADDRESS +WEIGHT +WANTED +FILE +SERVED/);
   });
 
   test("omits the live state columns when the proxy reports no server state", async () => {
-    const [titles] = await renderServerTable([createServerStatus("web1", { served: null })]);
+    const [titles] = await renderServerTable(
+      [createServerStatus("web1", { served: null })],
+      new FakeScreen(),
+    );
     expect(titles?.trim().split(/ {2,}/)).toEqual(["SERVER", "ADDRESS", "WANTED"]);
   });
 });

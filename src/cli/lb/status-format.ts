@@ -18,7 +18,7 @@ import { sortUnhealthyFirst } from "../output.js";
 /**
  * Renders the human-readable status, unhealthy balancers first. `now` is an ISO timestamp like
  * {@link LbStatus.at} and is used for relative times. Server tables are shrunk to `width` as far as
- * their addresses allow.
+ * their addresses allow. An infinite `width` stands for a pipe, which gets every column.
  */
 export function formatLbStatus(status: LbStatus, now: string, width: number): string {
   if (status.balancers.length === 0) return "No balancers are configured.\n";
@@ -89,6 +89,9 @@ function formatBalancer(balancer: BalancerStatus, now: string, width: number): s
     error: last !== null && reason === null ? formatLastError(last, now) : null,
     next: next && formatNextAction(next, now),
     waiting: waits,
+    fallback: (balancer.reloadFallbacks ?? []).map(
+      ({ pool, reason: cause }) => `pool ${pool} is updated by reloads: ${cause}`,
+    ),
     held: balancer.holds.map((hold) => {
       const nodeList = hold.nodes.length === 0 ? "" : ` [${formatNodeNames(hold.nodes)}]`;
       const remaining = hold.until === null ? "" : `, ${formatTimeSpan(now, hold.until)} left`;
@@ -161,10 +164,12 @@ function formatCounters({ counters }: BalancerStatus): string {
 
 interface ServerColumn extends TableColumn {
   readonly render: (server: ServerStatus, now: string) => string;
-  /** The column is hidden if all of its cells contain this text. */
+  /** On a terminal, the column is hidden if all of its cells contain this text. */
   readonly defaultText?: string;
+  readonly isHiddenOnTerminal?: boolean;
 }
 
+// Scripts parse the piped table, so new columns must be added at the end.
 const columns: readonly ServerColumn[] = [
   { title: "SERVER", shrinkable: true, render: ({ node }) => (node === "" ? "?" : node) },
   { title: "ADDRESS", render: ({ ip, port }) => formatHostPort(ip, port) },
@@ -188,6 +193,7 @@ const columns: readonly ServerColumn[] = [
     defaultText: "-",
     render: ({ served: live }) => (live === null ? "-" : String(live.inUse)),
   },
+  { title: "SINCE", isHiddenOnTerminal: true, render: ({ since }) => since },
   { title: "FOR", render: ({ since }, now) => formatTimeSpan(since, now) },
 ];
 
@@ -195,10 +201,9 @@ function formatPool({ name, servers, free }: PoolStatus, now: string, width: num
   const title = `  pool ${name}${free === 0 ? "" : `, ${pluralize(free, "free slot")}`}`;
   if (servers.length === 0) return [title, "    no servers"];
   const sorted = sortUnhealthyFirst(servers, isServerHealthy);
-  const visibleColumns = columns.filter(
-    ({ render, defaultText }) =>
-      defaultText === undefined || sorted.some((server) => render(server, now) !== defaultText),
-  );
+  const isInformative = ({ render, defaultText, isHiddenOnTerminal }: ServerColumn): boolean =>
+    isHiddenOnTerminal !== true && sorted.some((server) => render(server, now) !== defaultText);
+  const visibleColumns = Number.isFinite(width) ? columns.filter(isInformative) : columns;
   const rows = sorted.map((server) =>
     visibleColumns.map(({ render }) => ({ text: escapeControlCharacters(render(server, now)) })),
   );
