@@ -1,9 +1,12 @@
 import { execFile } from "node:child_process";
 import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { gossipdBin } from "#harness/agent-process.js";
+import { freshIp } from "#harness/loopback.js";
+import { eventually } from "#harness/waiting.js";
 import { runCommandLine } from "../../src/cli/main.js";
 import { StateDir } from "../../src/lb/file/state-dir.js";
 import { member } from "../rpc/scripted-api.js";
@@ -32,6 +35,7 @@ class LbFixture {
   readonly directory = mkdtempSync(join(tmpdir(), "gossipd-lb-apply-"));
   readonly file = join(this.directory, "proxy.conf");
   readonly config = join(this.directory, "lb.json");
+  handlerEnv: Record<string, string> = {};
 
   static async create(...members: readonly ReturnType<typeof member>[]): Promise<LbFixture> {
     const fakeAgent = await TestRpcServer.start();
@@ -100,7 +104,8 @@ class LbFixture {
   }
 
   get env(): Record<string, string> {
-    return { GOSSIPD_LB: this.config, SERF_RPC_ADDR: `127.0.0.1:${this.fakeAgent.port}` };
+    const SERF_RPC_ADDR = `127.0.0.1:${this.fakeAgent.port}`;
+    return { GOSSIPD_LB: this.config, SERF_RPC_ADDR, ...this.handlerEnv };
   }
 }
 
@@ -271,4 +276,26 @@ describe("lb apply", () => {
     expect(result.stdout.match(/^edge: rejected: /gm)?.length).toBe(2);
     expect(fixture.text).toBe(configWithServers("server web1 10.0.0.1:80"));
   });
+});
+
+test("as an event handler, lb apply adds a member whose service starts after the event", async () => {
+  const [early, late] = [freshIp(), freshIp()];
+  const startService = (ip: string) => {
+    const server = createServer((_, response) => response.end()).listen(8080, ip);
+    onTestFinished(() => void server.close());
+  };
+  const toMember = (name: string, ip: string) =>
+    member(name, { ip: ip.split(".").map(Number), tags: { role: "web", port: "8080" } });
+  const fixture = await LbFixture.create(toMember("early", early), toMember("late", late));
+  fixture.configure({ pools: [{ members: "role=web", probe: { timeout: "30s" } }] });
+  fixture.handlerEnv = { SERF_EVENT: "member-join" };
+  startService(early);
+  expect(await fixture.spawnLb("apply", "-q")).toMatchObject({ code: 0 });
+  expect(fixture.text).toBe(configWithServers(`server early ${early}:8080`));
+  startService(late);
+  await eventually("the late member is added", () => fixture.text.includes(late));
+  const openRetryLock = () =>
+    StateDir.open(join(fixture.directory, "state/retry"), new RecordedLog());
+  const lock = await eventually("the background process releases its lock", openRetryLock);
+  await lock.close();
 });

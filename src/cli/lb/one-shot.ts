@@ -13,6 +13,12 @@ import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
 import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
 import { defineFlagsWithRpc, rpcFlags, withAgentConnection } from "../rpc-options.js";
+import {
+  isRetryProcess,
+  listPendingServers,
+  retryWhilePending,
+  spawnRetryProcess,
+} from "./apply-retry.js";
 import { createLbTextLogger, fetchClusterView, openLoadBalancer } from "./host.js";
 import {
   balancerSelectionFlags,
@@ -43,30 +49,39 @@ export const lbApplyCommand: CliCommand = {
   ],
   epilogue: `To run it as an event handler of a gossipd or Serf agent:
 
-  -event-handler 'member-join,member-leave,member-failed,member-update,member-reap=gossipd lb apply -q -lb /etc/gossipd/lb/lb.json'`,
+  -event-handler 'member-join,member-leave,member-failed,member-update,member-reap=gossipd lb apply -q -lb /etc/gossipd/lb/lb.json'
+
+If a member's service is not responding yet, the handler leaves a background process that adds the member once it responds. That process gives up after 15 minutes, or when the agent stops.`,
   run: withErrorExitCode(1, async (args, terminal) => {
     const config = await loadLbConfigFromFlags(args, terminal);
     const timeout = args.duration("timeout") ?? defaultTimeout;
-    const deadline = performance.now() + timeout;
-    const isQuiet = args.isEnabled("q");
     const log = createLbTextLogger("warn", (line) => terminal.err(line));
-    const balancer = await openLoadBalancer(config, log, "manage", timeout);
-    try {
-      // Read the members only after acquiring the lock. A list read earlier could be older than one
-      // that a concurrent run applied while we were waiting.
-      const view = await withAgentConnection(args, terminal, fetchClusterView);
-      const { ok, balancers } = await balancer.reconcileOnce(
-        view,
-        Math.max(0, deadline - performance.now()),
-      );
-      for (const status of balancers) {
-        if (!status.ok) terminal.err(formatApplyResult(status));
-        else if (!isQuiet) terminal.out(formatApplyResult(status));
+    const sync = async () => {
+      const deadline = performance.now() + timeout;
+      const balancer = await openLoadBalancer(config, log, "manage", timeout);
+      try {
+        // Read the members only after acquiring the lock. A list read earlier could be older than
+        // one that a concurrent run applied while we were waiting.
+        const view = await withAgentConnection(args, terminal, fetchClusterView);
+        return await balancer.reconcileOnce(view, Math.max(0, deadline - performance.now()));
+      } finally {
+        await balancer.stop();
       }
-      return ok ? 0 : 1;
-    } finally {
-      await balancer.stop();
+    };
+    if (isRetryProcess(terminal.env)) {
+      await retryWhilePending(config.stateDir, log, async () => (await sync()).balancers);
+      return 0;
     }
+    const { ok, balancers } = await sync();
+    for (const status of balancers) {
+      const isApplied =
+        status.dryRun || (status.applied !== null && status.applied === status.version);
+      if (!status.ok || !isApplied) terminal.err(formatApplyResult(status));
+      else if (!args.isEnabled("q")) terminal.out(formatApplyResult(status));
+    }
+    const isHandler = terminal.env.SERF_EVENT !== undefined;
+    if (isHandler && listPendingServers(balancers).length > 0) spawnRetryProcess(terminal.env, log);
+    return ok ? 0 : 1;
   }),
 };
 
@@ -182,6 +197,8 @@ function formatApplyResult(status: BalancerStatus): string {
     `${outcome ?? formatBalancerCondition(condition)}, version ${version ?? "unknown"}`,
   ];
   if (reason !== null) lines.push(`failed: ${reason}`);
+  if (condition === "paused")
+    lines.push('to apply changes, start "gossipd lb watch" and run "gossipd lb resume"');
   return formatWithUnresolved(name, lines, status);
 }
 
