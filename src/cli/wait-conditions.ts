@@ -1,9 +1,8 @@
 import { sortEntriesByKey } from "../base/compare-strings.js";
 import { withErrorPrefixAsync } from "../base/errors.js";
 import { formatTruncatedList, pluralize } from "../base/format-text.js";
-import { balancerTagName, type Member } from "../base/member.js";
+import type { Member } from "../base/member.js";
 import { type Millis, seconds } from "../base/units.js";
-import { type LbStatusResponse, parseStatusResponses } from "../lb/queries.js";
 import type { LocalAgentInfo } from "../observe/member-info.js";
 import type { MemberListDigestResponse } from "../observe/view/view-query.js";
 import type { MemberFilter } from "../rpc/api.js";
@@ -11,7 +10,7 @@ import type { RpcClient } from "../rpc/client.js";
 import { createMemberListDigest, queryMemberListDigests } from "./members/agreement.js";
 import { diffMemberLists } from "./members/changes.js";
 import { escapeControlCharacters, escapeControlsAndWhitespace } from "./output.js";
-import { fetchMembers, getAliveMemberNames, sendBuiltinQuery } from "./rpc-requests.js";
+import { fetchMembers, getAliveMemberNames } from "./rpc-requests.js";
 
 /**
  * A condition for `gossipd wait`. Each call evaluates it once, and rejects with `OperatorError` if
@@ -113,7 +112,7 @@ export async function checkMemberListsConverged(agent: RpcClient): Promise<WaitC
  * Returns an unmet state that names the members whose digests differ from `members`, or undefined
  * if all agree.
  */
-function findDisagreement(
+export function findDisagreement(
   members: readonly Member[],
   digests: ReadonlyMap<string, MemberListDigestResponse>,
 ) {
@@ -130,55 +129,6 @@ function findDisagreement(
 }
 
 /** Formats names as `a, b and 3 more`. */
-function summarizeNames(names: readonly string[]): string {
+export function summarizeNames(names: readonly string[]): string {
   return formatTruncatedList(names.map(escapeControlsAndWhitespace), maxListedNames);
-}
-
-/**
- * Checks that every balancer has applied its desired state and has the same view of membership as
- * the agent. The view cannot be verified for a balancer that runs next to a Serf agent.
- */
-export async function checkBalancersInSync(agent: RpcClient): Promise<WaitConditionState> {
-  const members = await fetchMembers(agent);
-  const balancerNodes = getAliveMemberNames(
-    members.filter(({ tags }) => tags.has(balancerTagName)),
-  );
-  if (balancerNodes.length === 0)
-    return { isMet: false, description: "no member is running a load balancer" };
-  const recipients = { filterTags: new Map([[balancerTagName, "."]]), awaited: balancerNodes };
-  const differing = findDisagreement(members, await queryMemberListDigests(agent, recipients));
-  if (differing !== undefined) return differing;
-  const responses = await sendBuiltinQuery(agent, { name: "lb-status", ...recipients });
-  const unresponsive = balancerNodes.filter((name) => !responses.has(name));
-  if (unresponsive.length > 0) {
-    return {
-      isMet: false,
-      description: `no response from the load balancers on ${summarizeNames(unresponsive)}`,
-    };
-  }
-  const balancers = [...responses].flatMap(([member, payload]) =>
-    parseStatusResponses(payload).map((response) => ({ member, answer: response })),
-  );
-  const waiting = balancers.flatMap(({ member, answer: response }) => {
-    const reason = explainNotApplied(response);
-    return reason === undefined ? [] : `${response.balancer} on ${member}: ${reason}`;
-  });
-  if (waiting.length > 0)
-    return { isMet: false, description: escapeControlCharacters(formatTruncatedList(waiting, 1)) };
-  const description = `${pluralize(balancers.length, "load balancer")} in sync`;
-  return { isMet: balancers.length > 0, description };
-}
-
-/** Returns why a balancer is not in sync, or undefined if it is. */
-function explainNotApplied({
-  applied,
-  holds,
-  ok,
-  reason,
-  version,
-}: LbStatusResponse): string | undefined {
-  if (!ok) return reason ?? "failed";
-  if (holds > 0) return `${pluralize(holds, "pool")} on hold`;
-  if (version === null) return "waiting for the member list";
-  return applied === version ? undefined : "changes not applied yet";
 }

@@ -301,6 +301,26 @@ describe("wait -lb-applied", () => {
     expect(result.code).toBe(code);
   });
 
+  test.for([
+    [[], 2, "Condition not met: no traffic is sent to b yet\n"],
+    [["-name=a"], 0, "1 member alive with name a, 1 load balancer in sync\n"],
+  ] as const)(
+    "with %j, requires that the matching members receive traffic",
+    async ([flags, code, stdout]) => {
+      const members = [...all, web("b")];
+      const fakeAgent = await startFakeAgent(...members);
+      const respond = createResponder({ lb: members }, { lb: { condition: "waiting" } });
+      fakeAgent.api.onQuery = (query) => {
+        if (query.name !== "lb-drained") return respond(query);
+        const node = Buffer.from(query.payload).toString();
+        const line = { balancer: "edge", node, state: "out", inUse: 0, missing: node === "b" };
+        return [{ kind: "response", from: "lb", payload: Buffer.from(JSON.stringify(line)) }];
+      };
+      const result = await runCliCommand(fakeAgent, "wait", "-lb-applied", "-timeout=0", ...flags);
+      expect(result).toMatchObject({ code, stdout });
+    },
+  );
+
   test("wait -lb-applied keeps waiting while the balancer's member list differs from the local one", async () => {
     const fakeAgent = await startFakeAgent(...all);
     fakeAgent.api.onQuery = createResponder({ lb: [lb] }, { lb: {} });

@@ -4,6 +4,7 @@ import { type Millis, seconds } from "../../base/units.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { scheduleTimeout } from "../../system/timers.js";
 import { UsageError } from "../argv.js";
+import { checkBalancersInSync } from "../balancer-wait-condition.js";
 import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
 import { type AgentWatchState, watchAgent } from "../live/watch-agent.js";
 import { escapeControlCharacters } from "../output.js";
@@ -15,7 +16,6 @@ import {
 } from "../rpc-options.js";
 import { StatusLine } from "../status-line.js";
 import {
-  checkBalancersInSync,
   checkMemberListsConverged,
   createMemberCountCondition,
   createMembershipSettledCondition,
@@ -56,7 +56,7 @@ export const waitCommand: CliCommand = {
     "-agree":
       "Wait until all members have the same view of the cluster membership as the agent. Serf agents are ignored.",
     "-lb-applied":
-      "Wait until every load balancer in the cluster is in sync with the agent's member list.",
+      "Wait until every load balancer in the cluster is in sync with the agent's member list, and sends traffic to all members of its pools that are not draining or in maintenance. With -name or -tag, only the matching members must receive traffic.",
     "-timeout DURATION": "Maximum time to wait (default 1m; 0 checks once).",
   }),
   run: async (args, terminal) => {
@@ -86,7 +86,7 @@ function parseConditions(args: ParsedArgs): WaitCondition[] {
   if (args.isEnabled("settled"))
     conditions.push(createMembershipSettledCondition(() => performance.now()));
   if (args.isEnabled("agree")) conditions.push(checkMemberListsConverged);
-  if (args.isEnabled("lb-applied")) conditions.push(checkBalancersInSync);
+  if (args.isEnabled("lb-applied")) conditions.push((agent) => checkBalancersInSync(agent, filter));
   if (conditions.length === 0)
     throw new UsageError(
       "A condition must be specified: -members, -settled, -agree or -lb-applied.",
