@@ -63,6 +63,7 @@ const busyboxTools = [
   "dirname",
   "find",
   "ln",
+  "ls",
   "mkdir",
   "mv",
 ];

@@ -1,13 +1,16 @@
 import { spawnSync } from "node:child_process";
 import {
   chmodSync,
+  closeSync,
   existsSync,
   lstatSync,
   lutimesSync,
+  openSync,
   readlinkSync,
   renameSync,
   statSync,
   symlinkSync,
+  writeSync,
 } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
@@ -268,6 +271,57 @@ test("writes the config while the proxy is down and retries the reload on the ne
   await sandbox.update();
   expect(sandbox.calls()).toBe("check reload check reload check reload");
 });
+
+test("keeps the operator's edits when a reload fails long after one was left pending", async () => {
+  const sandbox = new FakeProxySandbox();
+  sandbox.setMembers([web1]);
+  sandbox.write("stuck", "2");
+  await sandbox.update();
+  const edited = `${sandbox.read("proxy.cfg")}maxconn 2000\n`;
+  sandbox.write("proxy.cfg", edited);
+  sandbox.setMembers([web1, web2]);
+  sandbox.write("stuck", "1");
+  expect(await sandbox.update()).toMatchObject({ status: 1 });
+  expect(sandbox.read("proxy.cfg")).toBe(edited);
+});
+
+test("keeps an edit that is made while a reload is failing", async () => {
+  const sandbox = new FakeProxySandbox();
+  sandbox.setMembers([web1]);
+  const { stderr } = await sandbox.update({
+    HAPROXY_RELOAD: 'echo edit >>"$DIR/proxy.cfg"; exit 1',
+  });
+  expect(stderr).toContain("not restoring the previous version");
+  expect(sandbox.read("proxy.cfg")).toMatch(/edit\n$/);
+});
+
+test("starts over if the config file is edited during validation", async () => {
+  const sandbox = new FakeProxySandbox();
+  sandbox.setMembers([web1]);
+  const editOnce = 'grep -q edit "$DIR/proxy.cfg" || echo edit >>"$DIR/proxy.cfg"';
+  expect(await sandbox.update({ HAPROXY_CHECK: editOnce })).toMatchObject({ status: 0 });
+  expect(sandbox.read("loaded")).toBe(
+    `${surroundingText.before}${web1Line}${surroundingText.after}edit\n`,
+  );
+});
+
+test.runIf(process.platform === "linux")(
+  "waits for a program that has the config file open for writing",
+  async () => {
+    const sandbox = new FakeProxySandbox();
+    sandbox.setMembers([web1]);
+    const writer = openSync(sandbox.path("proxy.cfg"), "a");
+    sandbox.writeScript("sleep", 'touch "$DIR/waiting"; exec /bin/sleep 0.05');
+    const update = sandbox.update({ PATH: `${sandbox.path("")}:${process.env.PATH}` });
+    await eventually("the script waits", () => existsSync(sandbox.path("waiting")));
+    writeSync(writer, "last line\n");
+    closeSync(writer);
+    expect(await update).toMatchObject({ status: 0 });
+    expect(sandbox.read("loaded")).toBe(
+      `${surroundingText.before}${web1Line}${surroundingText.after}last line\n`,
+    );
+  },
+);
 
 test("completes the reload of a run that was killed after writing the config", async () => {
   const sandbox = new FakeProxySandbox();
