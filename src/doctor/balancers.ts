@@ -289,16 +289,30 @@ function describeMemberTags(
 /** Reports the agent's summary of a balancer whose status file cannot be read from here. */
 export function checkReportedBalancerStatus({
   balancer,
+  condition,
   ok,
   reason,
+  applied,
+  version,
 }: LbStatusResponse): readonly Finding[] {
   const findings = new FindingCollector("balancer", `balancer ${balancer}`);
-  if (ok) return findings.ok("healthy, according to the agent");
+  if (condition === "paused") return reportPaused(balancer, findings);
+  if (ok && applied !== null && applied === version)
+    return findings.ok("healthy, according to the agent");
   const remedy = createHostRemediationStep(
     "the agent's host, as the agent's user",
     "gossipd lb status",
   );
+  if (ok) return findings.warn(unconfirmedSummary, { remedy });
   return findings.fail(reason ?? "unhealthy, according to the agent", { remedy });
+}
+
+const unconfirmedSummary = "the proxy has not confirmed the latest configuration";
+
+function reportPaused(balancer: string, findings: FindingCollector): readonly Finding[] {
+  return findings.fail("paused, so membership changes are not applied", {
+    remedy: `gossipd lb resume -balancer ${shellQuoteIfNeeded(balancer)}`,
+  });
 }
 
 function formatCondition(condition: BalancerStatus["condition"]): string {
@@ -320,15 +334,14 @@ function checkBalancerStatus(status: BalancerStatus): readonly Finding[] {
       },
     );
   }
-  if (condition === "paused") {
-    findings.fail("paused, so membership changes are not applied", {
-      remedy: `gossipd lb resume -balancer ${shellQuoteIfNeeded(name)}`,
-    });
-  }
+  if (condition === "paused") reportPaused(name, findings);
   for (const hold of holds) {
     if (hold.kind === "takeover") {
-      const remedy = "check that the members' tags match the pool's selector: gossipd members";
-      findings.warn(`pool ${hold.pool} is not being updated yet: ${hold.reason}`, { remedy });
+      const remedy = [
+        "start an agent on each of these hosts, and check that its tags match the pool's selector: gossipd members",
+        `or remove the static servers: gossipd lb accept -balancer ${shellQuoteIfNeeded(name)}`,
+      ];
+      findings.warn(`pool ${hold.pool} has static servers: ${hold.reason}`, { remedy });
     } else {
       const nodes = hold.nodes.slice(0, 5).join(", ");
       const remedy = `if the members have been removed permanently, run: gossipd lb accept -balancer ${shellQuoteIfNeeded(name)}`;
@@ -360,11 +373,10 @@ function checkBalancerStatus(status: BalancerStatus): readonly Finding[] {
     findings.warn("running in dry-run mode, so changes are not applied", {
       remedy: 'remove "dry_run": true',
     });
-  if (status.version !== null && status.applied !== status.version && condition === "in step") {
-    findings.fail("the proxy has not confirmed the latest configuration", {
-      remedy: "gossipd lb status",
-    });
-  }
+  const isUnconfirmed = status.version !== null && status.applied !== status.version;
+  const showStatus = { remedy: "gossipd lb status" };
+  if (isUnconfirmed && condition === "in step") findings.fail(unconfirmedSummary, showStatus);
   if (findings.all.length > 0) return findings.all;
+  if (isUnconfirmed) return findings.warn(unconfirmedSummary, showStatus);
   return findings.ok(`${formatCondition(condition)}, serving version ${status.applied ?? "none"}`);
 }

@@ -37,10 +37,10 @@ interface ControlCommandSpec extends Pick<CliCommand, "name" | "description"> {
 const controlCommands: readonly ControlCommandSpec[] = [
   {
     name: "accept",
-    summary: "Confirm a mass failure and remove the held servers",
+    summary: "Remove held servers and unclaimed static servers",
     description:
-      "Confirms that a mass failure is real. When too many members fail at the same time, balancers keep the failed servers in their pools as a precaution. This command tells them to remove those servers.",
-    options: defineFlags({ "-pool NAME": "Remove held servers from this pool only." }),
+      "Confirms that a mass failure is real. When too many members fail at the same time, balancers keep the failed servers in their pools as a precaution. This command tells them to remove those servers. It also removes the hand-written server lines in a managed block that no member has claimed.",
+    options: defineFlags({ "-pool NAME": "Remove servers from this pool only." }),
     parse: (args) => ({ kind: "accept", pool: args.string("pool") }),
   },
   {
