@@ -145,6 +145,16 @@ describe("removals that need a reload", () => {
   });
 });
 
+test("removes a suspect promptly if its service stops just after the first health check", async () => {
+  const probe = { path: undefined, timeout: 200, tries: 1 };
+  const harness = await createSyncedBalancer(["web1", "web2"], withPool({ probe }));
+  harness.setMember("web2", { suspected: true });
+  await harness.host.advance(20);
+  harness.unhealthyIps.add("10.0.0.2");
+  await harness.host.advance(100);
+  expect(harness.proxy.ready).toEqual(["web1"]);
+});
+
 describe("drain responses", () => {
   test("names the pool only when its last server is drained", async () => {
     const harness = await createSyncedBalancer(["web1", "web2"]);

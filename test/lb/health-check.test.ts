@@ -106,7 +106,7 @@ describe("HealthChecker", () => {
     let isHealthy = true;
     const checker = createChecker(host, () => host.sleep(10).then(() => isHealthy));
     checker.setTargets([target]);
-    await host.advance(2_015);
+    await host.advance(65);
     isHealthy = false;
     checker.setTargets([]);
     await host.advance(10);

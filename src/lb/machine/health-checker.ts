@@ -9,8 +9,11 @@ import {
 import type { TaskExecutor } from "./coroutine.js";
 import { computeRetryBackoff } from "./reload-throttle.js";
 
-/** Interval between checks of a healthy service. */
-const healthyInterval: Millis = seconds(2);
+/**
+ * Backoff range for rechecking a healthy service. It starts short, because the service of a member
+ * that has just become suspect often stops a moment after its agent.
+ */
+const healthyBackoff: readonly [Millis, Millis] = [50, seconds(2)];
 
 /** Backoff range for rechecking an unhealthy service; see {@link computeRetryBackoff}. */
 const unhealthyBackoff: readonly [Millis, Millis] = [250, seconds(1)];
@@ -34,6 +37,8 @@ interface CheckedService {
   fingerprint: string;
   checkedAt: Instant;
   isWatched: boolean;
+  /** Number of consecutive checks that have passed or failed since the service became watched. */
+  successes: number;
   failures: number;
   /** Time at which the next check is due. */
   nextCheckAt: Instant;
@@ -43,6 +48,7 @@ const initialCheckState = {
   result: "unknown",
   fingerprint: "",
   isWatched: false,
+  successes: 0,
   failures: 0,
 } as const;
 
@@ -114,6 +120,7 @@ export class HealthChecker implements HealthCheckResults {
     if (service.isWatched) return;
     if (!this.#isResultValid(service)) service.result = "unknown";
     service.isWatched = true;
+    service.successes = 0;
     service.failures = 0;
     this.#startCheck(service);
   }
@@ -153,7 +160,10 @@ export class HealthChecker implements HealthCheckResults {
     if (!service.isWatched) return;
     service.nextCheckAt =
       service.checkedAt +
-      (isHealthy ? healthyInterval : computeRetryBackoff(unhealthyBackoff, service.failures));
+      (isHealthy
+        ? computeRetryBackoff(healthyBackoff, service.successes)
+        : computeRetryBackoff(unhealthyBackoff, service.failures));
+    service.successes = isHealthy ? service.successes + 1 : 0;
     service.failures = isHealthy ? 0 : service.failures + 1;
     // Call `onChange` before setting the timer. Setting it resolves the scheduler's waiters, which
     // must see the policy decision that `onChange` triggers.
