@@ -119,12 +119,8 @@ function createWriteHandlers(
     perform: async (steps) =>
       proxy.perform &&
       (await withTimeout(proxy.perform(steps), proxyTimeout, "runtime update", host)),
-    close: async (server) => {
-      if (proxy.closeConnections === undefined)
-        throw new OperatorError("this kind of proxy cannot close connections");
-      const closing = proxy.closeConnections(server);
-      return await withTimeout(closing, proxyTimeout, "closing connections", host);
-    },
+    close: async (server) =>
+      await withTimeout(proxy.closeConnections(server), proxyTimeout, "closing connections", host),
     reload: async (desired, text) => {
       const timeout = 2 * reloadTimeout + proxyTimeout;
       await reloads.run(() => withTimeout(proxy.reload(desired, text), timeout, "reload", host));

@@ -70,9 +70,6 @@ export interface ProxyDriver {
     observed: ProxyObservation,
   ): Promise<string>;
 
-  /** Unused. Returns the pools whose managed block in `text` contains enabled servers. */
-  populatedPools?(text: string): ReadonlySet<string>;
-
   /**
    * Returns, by pool, the enabled server lines in the managed blocks of `text` that gossipd did not
    * write. The map is empty in template mode. Throws OperatorError if a pool has no block.
@@ -116,7 +113,7 @@ export interface ProxyDriver {
    * workers. Returns how many were closed, or undefined if that is the server's `inUse`. Throws
    * OperatorError if they cannot be closed.
    */
-  closeConnections?(server: LiveServer): Promise<number | undefined>;
+  closeConnections(server: LiveServer): Promise<number | undefined>;
 
   /**
    * Reloads the proxy without dropping connections, and verifies the result from its processes

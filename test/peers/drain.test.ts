@@ -210,7 +210,7 @@ describe.skipIf(missing.length > 0)("drain acknowledgement by balancers", () => 
     const tags = ["-tag=role=web", `-tag=port=${server.port}`];
     await start("gossipd", "stream1", hostCount, [...tags, `-join=${builtIn.gossip}`]);
     await waitForServed(proxies[0], server, true);
-    const { ip: host, port } = proxies[0].target;
+    const { host, port } = proxies[0].target;
     const [stream] = (await once(get({ host, port, path: "/events" }), "response")) as [
       IncomingMessage,
     ];

@@ -241,7 +241,7 @@ export class Reconciler {
     const { config, counters, host } = this.#ctx;
     const desired = this.file.effectiveDesired();
     const isSettled =
-      this.applied === desired.version && !this.#isWaiting && !this.file.adopter.hasPendingRemovals;
+      this.applied === desired.version && !this.#isWaiting && !this.file.adopter.hasPendingChanges;
     let drift = yield* this.file.detectDrift(desired, observed, isSettled);
     const expectedProcess = this.updater.process ?? observed.process;
     if (observed.process !== expectedProcess) {

@@ -65,10 +65,6 @@ export class StaticServerAdopter {
     return hashListedServers(this.apply(this.#ctx.desired)).hash !== this.#writtenHash;
   }
 
-  get hasPendingRemovals(): boolean {
-    return this.hasPendingChanges;
-  }
-
   /** Sets the current contents of the file. */
   setText(text: string | undefined): void {
     if (text === this.#text) return;
