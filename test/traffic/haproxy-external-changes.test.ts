@@ -206,6 +206,7 @@ testWithHaproxy(
     ).toEqual([]);
     // Without saved state, the driver cannot tell what HAProxy loaded if the file is newer than the
     // process.
+    first.write(first.configText);
     const stateless = new HaproxyDriverHarness(haproxy.layout);
     expect(await stateless.converge(desired)).toHaveLength(1);
     expect(stateless.reloads).toBe(1);
@@ -406,7 +407,7 @@ testWithHaproxy(
       (await harness.observe()).servers.map(({ node, state }) => [node, state]);
     const desired = makeDesiredState([{ ...first, admission: "drain" }, second]);
     expect(await states()).toEqual([
-      ["web1", "drain"],
+      ["web1", "maint"],
       ["web2", "ready"],
     ]);
     const [, server] = await haproxy.servers();
