@@ -201,9 +201,12 @@ describe.skipIf(missing.length > 0)("drain acknowledgement by balancers", () => 
 
   test("closes an endless response at the requested deadline and reports it", async () => {
     hostCount += 1;
-    const service = createServer(({ url }, response) =>
-      url === "/events" ? response.write("open\n") : response.end(),
-    ).listen(0, ip(hostCount));
+    const service = createServer(({ url }, response) => {
+      if (url !== "/events") return void response.end();
+      // The heartbeat keeps HAProxy's inactivity timeouts from ending the response.
+      const heartbeat = setInterval(() => response.write("\n"), 100);
+      response.on("close", () => clearInterval(heartbeat));
+    }).listen(0, ip(hostCount));
     onTestFinished(() => void service.close().closeAllConnections());
     await once(service, "listening");
     const server = { ip: ip(hostCount), port: (service.address() as AddressInfo).port };
