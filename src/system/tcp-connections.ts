@@ -86,7 +86,7 @@ export function filterConnectionsTo<Connection extends SocketTableRow>(
  * Returns an identifier for the network namespace of a process, or undefined if this user cannot
  * inspect the process.
  */
-export function readNetworkNamespace(pid: number | "self"): Promise<string | undefined> {
+function readNetworkNamespace(pid: number | "self"): Promise<string | undefined> {
   return readlink(`/proc/${pid}/ns/net`).catch(() => undefined);
 }
 

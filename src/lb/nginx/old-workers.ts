@@ -22,7 +22,7 @@ import type { RemovedServer } from "./worker-config-tracker.js";
 // upload that it is buffering. That request can still go to any server of the worker's config.
 
 /** How the old workers use a removed server. */
-export interface ServerUsage {
+interface ServerUsage {
   readonly connections: readonly TcpConnection[];
   /** The workers that have, or may have, one of those connections. */
   readonly holders: readonly NginxWorker[];
