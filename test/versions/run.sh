@@ -1,47 +1,14 @@
 #!/usr/bin/env bash
 # Usage: npm run test:versions [-- VITEST_ARGUMENT...]
 # Runs the core load balancer tests and a mixed-cluster test against the packages of newer Debian
-# releases. Each release is bootstrapped into a chroot that is cached in GOSSIPD_VERSIONS_DIR.
-# Requires root.
+# releases. Requires root.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-root=${GOSSIPD_VERSIONS_DIR:-/var/cache/gossipd-versions}
+# shellcheck source=test/versions/releases.sh
+. test/versions/releases.sh
 releases=(trixie sid)
-programs=(/usr/sbin/haproxy /usr/sbin/nginx /usr/sbin/keepalived)
-traffic=(samples haproxy-start haproxy-runtime haproxy-rollback nginx dns vip)
+traffic=(samples haproxy-start haproxy-runtime haproxy-rollback haproxy-adoption nginx nginx-drain dns vip)
 peers=(address-change)
-
-# Bootstraps into a temporary directory, so that an interrupted run is not mistaken for a complete
-# one.
-bootstrap_release() {
-  local release=$1 include
-  [ -x "$root/$release/usr/bin/socat" ] && return
-  include=$(printf '%s,' haproxy nginx-light keepalived serf socat)
-  mkdir -p "$root"
-  rm -rf "${root:?}/$release" "$root/$release.new"
-  debootstrap --variant=minbase --include="${include%,}" "$release" "$root/$release.new" >"$root/$release.log" || {
-    tail -5 "$root/$release.log" >&2
-    return 1
-  }
-  mv "$root/$release.new" "$root/$release"
-}
-
-# Creates a PATH directory of wrappers that run the release's programs in its chroot, with access to
-# the host's files and processes.
-create_wrappers() {
-  local release=$1 program
-  mkdir -p "$root/$release.path"
-  for program in "${programs[@]}"; do
-    cat >"$root/$release.path/${program##*/}" <<END
-#!/bin/sh
-exec unshare -m "$PWD/test/versions/inside.sh" "$root/$release" "$program" "\$@"
-END
-    chmod +x "$root/$release.path/${program##*/}"
-  done
-  # serf runs outside the chroot: it needs nothing from it, and its handlers need the host's
-  # programs.
-  ln -sf "$root/$release/usr/bin/serf" "$root/$release.path/serf"
-}
 
 for release in "${releases[@]}"; do bootstrap_release "$release" & done
 wait

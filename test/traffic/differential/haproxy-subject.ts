@@ -198,7 +198,7 @@ function describeLaunch(
     case "signal":
       return { files, command: ["haproxy", "-W", "-f", config] };
     case "relative paths":
-      return { files, command: ["haproxy", "-W", "-C", "conf", "-f", "web.cfg"] };
+      return { files, command: ["haproxy", "-W", "-C", `${directory}/conf`, "-f", "web.cfg"] };
     case "directory":
       return {
         files: { "conf/base.cfg": head, "conf/web.cfg": tail },
