@@ -167,6 +167,17 @@ describe("drain responses", () => {
     expect(emptied).toEqual([undefined, ["web"]]);
   });
 
+  test("names the pool if its other servers are failing the proxy's health checks", async () => {
+    const harness = await createSyncedBalancer(["web1", "web2"]);
+    harness.proxy.observe = async () => {
+      const observed = harness.proxy.observeNow();
+      return { ...observed, servers: observed.servers.map((server) => ({ ...server, up: false })) };
+    };
+    harness.setMember("web2", draining);
+    await harness.host.advance(500);
+    expect(harness.balancer.drainStatus("web2").emptied).toEqual(["web"]);
+  });
+
   test("reports a returning member as missing until the throttled reload has added it", async () => {
     const harness = await createSyncedBalancer(["web1", "web2"], {}, false);
     harness.setMember("db1", { tag: ["role", "db"] });

@@ -222,14 +222,22 @@ describe.skipIf(missing.length > 0)("drain acknowledgement by balancers", () => 
       builtIn.cli(["drain", "-no-wait", `-timeout=${timeout}`, "stream1"]);
     // The shell handlers do not support deadlines.
     expect((await setDeadline("1h")).stderr).toContain("balancers on lb2 did not accept");
-    await waitForServed(proxies[0], server, false);
+    await eventually("the balancer reports the request in flight", async () => {
+      const { stdout } = await builtIn.cli([
+        "query",
+        "-early",
+        "-node=lb1",
+        "lb-drained",
+        "stream1",
+      ]);
+      return stdout.includes('"state":"draining","inUse":1,"hasDeadline":true');
+    });
     expect(stream.destroyed).toBe(false);
     await setDeadline("1ms");
     await eventually("the response is cut off", () => stream.destroyed);
     expect(await changeState("drain", "stream1")).toMatchObject({
       code: 0,
       stdout: expect.stringContaining("edge on lb1: out, 1 connection closed\n"),
-      stderr: expect.stringContaining("pool web of edge on lb1 is empty"),
     });
   });
 

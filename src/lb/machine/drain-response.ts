@@ -11,6 +11,7 @@ import {
 import { matchesSelector } from "../selector.js";
 import type { DrainDeadlines } from "./drain-deadlines.js";
 import type { DrainTracker } from "./drain-tracker.js";
+import { getAddress } from "./removals.js";
 
 /** Maximum number of emptied pools in a response, which must fit in one packet. */
 const maxEmptiedPools = 3;
@@ -56,9 +57,12 @@ export function buildDrainResponse(node: string, inputs: DrainResponseInputs): D
   };
 }
 
+/** Returns true if no server other than `node`'s is taking the pool's requests or is about to. */
 function isEmptied(pool: DesiredPool, node: string, live: readonly LiveServer[]): boolean {
-  if (pool.servers.some(receivesTraffic) || (pool.staticServers ?? []).length > 0) return false;
-  return !live.some((server) => server.pool === pool.name && server.node !== node && isUp(server));
+  const others = live.filter((server) => server.pool === pool.name && server.node !== node);
+  if (others.some(isUp) || (pool.staticServers ?? []).length > 0) return false;
+  const failing = new Set(others.filter(({ state }) => state === "ready").map(getAddress));
+  return pool.servers.filter(receivesTraffic).every((server) => failing.has(getAddress(server)));
 }
 
 /** Returns true if a pool that selects `node`, and would accept it, is not sending it traffic. */
