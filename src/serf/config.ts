@@ -101,4 +101,7 @@ export const serfDefaults: Omit<SerfConfig, RequiredSerfConfigKey> = {
   snapshot: undefined,
   validateNames: false,
   refusals: true,
+  watchPings: true,
+  watchConnections: true,
+  neighbourConnections: true,
 };

@@ -288,6 +288,22 @@ export class Serf {
   }
 
   /**
+   * Replaces the list of members that this node watches directly. `onChange` is called, while an
+   * input is being handled, when the result of {@link isLocallySuspected} may have changed.
+   */
+  watchMembers(now: Instant, names: Iterable<string>, onChange: () => void): void {
+    this.#enter(now).swim.watcher.watch(now, names, onChange);
+  }
+
+  /**
+   * Returns true if `node` is watched and has just stopped responding to this node. Other members do
+   * not know of this suspicion, and it is wrong much more often than {@link isSuspected}.
+   */
+  isLocallySuspected(node: string): boolean {
+    return this.#swim.watcher.isSuspected(node);
+  }
+
+  /**
    * Returns the suspicions for which {@link isSuspected} is true. The iterable is valid only until
    * the node handles its next input.
    */

@@ -16,7 +16,7 @@ import {
 import { SwimCounters } from "./counters.js";
 import type { SwimDelegate, SwimHost } from "./host.js";
 import { IsolationTracker } from "./isolation.js";
-import { createMemberRecord, type MemberRecord } from "./member.js";
+import { createMemberRecord, isEstablished, type MemberRecord } from "./member.js";
 import { createMemberStore } from "./member-store.js";
 import { MemberTable } from "./member-table.js";
 import { PendingAcks } from "./pending-acks.js";
@@ -119,6 +119,22 @@ export function pickRandomAlivePeers(
     count,
     (member) => member.state === "alive" && member !== local && member.name !== except,
   );
+}
+
+/** Like {@link pickRandomAlivePeers}, but picks new members only if too few are established. */
+export function pickEstablishedPeers(
+  { local, members }: SwimBaseContext,
+  now: Instant,
+  count: number,
+  except: string,
+) {
+  const pick = (wanted: number, established: boolean) =>
+    members.sample(wanted, (member) => {
+      const isPeer = member.state === "alive" && member !== local && member.name !== except;
+      return isPeer && isEstablished(member, now) === established;
+    });
+  const picked = pick(count, true);
+  return [...picked, ...pick(count - picked.length, false)];
 }
 
 /** Counts and logs a {@link DecodeError} caused by `peer`. Rethrows any other error. */

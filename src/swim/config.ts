@@ -142,7 +142,8 @@ export interface SwimConfig {
    */
   readonly isolation?: boolean;
   /**
-   * Whether to ping the watched members several times per second. Defaults to false.
+   * Whether to ping the watched members several times per second. This and the next two options
+   * enable the mechanisms of {@link MemberWatcher}. Defaults to false.
    */
   readonly watchPings?: boolean;
   /** Whether to hold a TCP connection to each watched member. Defaults to false. */

@@ -17,8 +17,16 @@ export type StreamId = number;
 export type SwimOutput =
   /** Send one datagram from the gossip socket. */
   | { readonly kind: "packet"; readonly to: Address; readonly payload: Bytes }
-  /** Open a connection. Writes are buffered until it is established. */
-  | { readonly kind: "dial"; readonly stream: StreamId; readonly to: Address }
+  /**
+   * Open a connection. Writes are buffered until it is established. `isHeld` marks a long-lived
+   * connection, which the driver may reject in favour of others.
+   */
+  | {
+      readonly kind: "dial";
+      readonly stream: StreamId;
+      readonly to: Address;
+      readonly isHeld?: true;
+    }
   | { readonly kind: "write"; readonly stream: StreamId; readonly bytes: Bytes }
   /** Flush pending writes and close. The driver reports no further events for the stream. */
   | { readonly kind: "close"; readonly stream: StreamId };

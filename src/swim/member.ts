@@ -1,5 +1,5 @@
 import type { Address } from "../base/address.js";
-import type { Bytes, Instant } from "../base/units.js";
+import { type Bytes, type Instant, type Millis, seconds } from "../base/units.js";
 import type { AliveMessage, NodeState, PushNodeState } from "../wire/swim-messages.js";
 import type { Suspicion } from "./suspicion.js";
 
@@ -29,6 +29,17 @@ const maxNodeNameLength = 128;
 
 export function isDeadOrLeft(member: Pick<SwimMember, "state">): boolean {
   return member.state === "dead" || member.state === "left";
+}
+
+/** How long a member must have been in its current state to count as established. */
+export const establishedAge: Millis = seconds(10);
+
+/**
+ * Returns true if the member has not joined or changed its state recently. Under churn, such a
+ * member is much more likely to be still running than a new one.
+ */
+export function isEstablished({ changedAt }: SwimMember, now: Instant): boolean {
+  return now >= changedAt + establishedAge;
 }
 
 /** Returns true if the member supports the given memberlist protocol version. */

@@ -9,6 +9,7 @@ import { isPingFor } from "./peer-contact.js";
 import { startPushPull } from "./push-pull.js";
 import type { StreamReplyCallback } from "./stream-manager.js";
 import { createDeadMessage } from "./suspect-dead.js";
+import { holdAckPayload, isWatchPing } from "./watch-messages.js";
 
 /**
  * How long to wait for gossip to announce an unknown sender before starting a push/pull with it.
@@ -37,17 +38,17 @@ export class PingHandler {
     if (!this.#acceptPing(now, ping, from)) return;
     const { delegate, sender } = this.#ctx;
     const replyTo = replyAddress(ping, from);
-    sender.sendWithPiggyback(replyTo, {
-      kind: "ack",
-      seq: ping.seq,
-      payload: delegate.ackPayload(),
-    });
+    const { seq } = ping;
+    // A watcher pings so often that piggybacking would use up the transmissions of our broadcasts.
+    if (isWatchPing(ping)) sender.sendBare(replyTo, { kind: "ack", seq, payload: undefined });
+    else sender.sendWithPiggyback(replyTo, { kind: "ack", seq, payload: delegate.ackPayload() });
     this.#reconcileSender(now, ping.sourceNode, replyTo);
   }
 
   handleTcpPing(now: Instant, ping: PingMessage, from: Address, reply: StreamReplyCallback): void {
     if (!this.#acceptPing(now, ping, from)) return;
-    reply({ kind: "ack", seq: ping.seq, payload: observedIpPayload(ping, from) });
+    const payload = isWatchPing(ping) ? holdAckPayload : observedIpPayload(ping, from);
+    reply({ kind: "ack", seq: ping.seq, payload });
   }
 
   /** Handles a ping-req by pinging the target on behalf of the requester (SWIM section 3.1). */
@@ -85,7 +86,7 @@ export class PingHandler {
   #acceptPing(now: Instant, ping: PingMessage, from: Address): boolean {
     if (isPingFor(this.#ctx.local.name, ping)) {
       this.#ctx.nameProbe.handlePing(now, ping);
-      this.#checkSourceAddress(now, ping.sourceNode, from);
+      if (!isWatchPing(ping)) this.#checkSourceAddress(now, ping.sourceNode, from);
       return true;
     }
     const message = `Got ping for unexpected node '${ping.node}' from=${formatAddress(from)}`;

@@ -13,6 +13,7 @@ export class Probe {
   readonly incarnation: number;
   readonly sentAt: Instant;
   readonly deadline: Instant;
+  isFinished = false;
   /**
    * Whether an ack may now come from a relay or belong to a repeated ping, which makes it unusable
    * as an RTT sample.

@@ -2,11 +2,14 @@ import { type Address, formatAddress, isSameAddress } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { pickRandomAlivePeers } from "./base-context.js";
 import type { SwimContext } from "./context.js";
-import { supportsProtocol } from "./member.js";
+import { type ReadonlyMemberRecord, supportsProtocol } from "./member.js";
 import { Probe } from "./probe.js";
 import { recordTimerLag, reportProbe } from "./probe-report.js";
 import type { RefusalDetector } from "./refusal-detector.js";
 import { createSuspectMessage, handleSuspectMessage } from "./suspect-dead.js";
+
+/** Maximum number of concurrent probes out of turn. Further members wait for their regular probe. */
+const maxExtraProbes = 16;
 
 /**
  * The failure detector. It sends a direct ping, then indirect pings, and suspects the target if
@@ -15,7 +18,10 @@ import { createSuspectMessage, handleSuspectMessage } from "./suspect-dead.js";
 export class Prober {
   readonly #ctx: SwimContext;
   readonly #refusalDetector: RefusalDetector;
+  /** The regular probe in flight. */
   #current: Probe | undefined;
+  /** Names of the members that are being probed out of turn. Bounded by {@link maxExtraProbes}. */
+  readonly #extraTargets = new Set<string>();
   /**
    * Whether a tick fired while a probe was in flight. The next probe then starts as soon as that
    * one ends.
@@ -38,10 +44,27 @@ export class Prober {
     const onTick = (time: Instant): void => {
       due += probeInterval * (Math.floor((time - due) / probeInterval) + 1);
       host.timers.at(due, onTick);
-      if (this.#current === undefined) this.#startProbe(time);
+      if (this.#current === undefined) this.#probeNextMember(time);
       else this.#tickMissed = true;
     };
     host.timers.at(due, onTick);
+  }
+
+  /**
+   * Probes a member out of turn because its host has just refused a connection. That counts as the
+   * probe's first refusal. The second connection is timed so that the member is declared dead after
+   * 1.25 probe timeouts at the earliest, which leaves a process half a second to restart.
+   */
+  probeAfterRefusal(now: Instant, target: ReadonlyMemberRecord): void {
+    const { config, counters, host, members } = this.#ctx;
+    if (this.#extraTargets.has(target.name) || this.#extraTargets.size >= maxExtraProbes) return;
+    this.#extraTargets.add(target.name);
+    const probe = this.#startProbe(now, members.getMutable(target));
+    probe.refusalState.refusals = 1;
+    counters.refusalsSeen += 1;
+    const { probeTimeout } = config.timing;
+    host.timers.at(now + probeTimeout / 4, () => this.#repeatPing(probe));
+    host.timers.at(now + 0.75 * probeTimeout, (time) => this.#pingOverTcp(time, probe));
   }
 
   /** Records whether a packet came from the target of the current probe, for the probe's report. */
@@ -73,7 +96,7 @@ export class Prober {
     const { probeTimeout } = config.timing;
     probe.retryDeadline = now + 2 * probeTimeout;
     // The current packet may be an ack or a nack, which makes the retry unnecessary.
-    const needsRetry = (): boolean => this.#current === probe && probe.nacks === 0;
+    const needsRetry = (): boolean => !probe.isFinished && probe.nacks === 0;
     host.sendTimers.at(now, () => {
       if (needsRetry()) this.#ping(probe);
     });
@@ -84,11 +107,15 @@ export class Prober {
     });
   }
 
-  #startProbe(now: Instant): void {
-    const { acks, awareness, config, counters, host, lifeguard, local, members } = this.#ctx;
-    const { probeInterval, probeTimeout } = config.timing;
+  #probeNextMember(now: Instant): void {
+    const { local, members } = this.#ctx;
     const target = members.nextToProbe(local);
-    if (target === undefined) return;
+    if (target !== undefined) this.#current = this.#startProbe(now, target);
+  }
+
+  #startProbe(now: Instant, target: ReadonlyMemberRecord): Probe {
+    const { acks, awareness, config, counters, host, lifeguard } = this.#ctx;
+    const { probeInterval, probeTimeout } = config.timing;
     const interval = lifeguard.probe ? awareness.scale(probeInterval) : probeInterval;
     counters.probes += 1;
     if (interval > probeInterval) counters.probesDegraded += 1;
@@ -101,11 +128,11 @@ export class Prober {
       },
     });
     const probe = new Probe(now, seq, target, interval);
-    this.#current = probe;
     this.#ping(probe);
     // Almost all probes are acked within half the timeout, so the later timers are set only if this
     // one finds no ack.
     host.timers.at(now + probeTimeout / 2, (time) => this.#onHalfTimeout(time, probe));
+    return probe;
   }
 
   /**
@@ -113,10 +140,11 @@ export class Prober {
    * now, so that two refused connections can be observed by the time the ping times out.
    */
   #onHalfTimeout(now: Instant, probe: Probe): void {
-    if (this.#current !== probe) return;
+    if (probe.isFinished) return;
     const { config, host } = this.#ctx;
     recordTimerLag(probe, now, config.timing.probeTimeout / 2);
-    if (config.refusals === true) this.#pingOverTcp(now, probe);
+    if (config.refusals === true && probe.refusalState.refusals === 0)
+      this.#pingOverTcp(now, probe);
     // The timeout is not scaled by local health, because waiting longer does not help a lost packet
     // (Lifeguard).
     const timeout = probe.sentAt + config.timing.probeTimeout;
@@ -156,7 +184,7 @@ export class Prober {
    * starts the TCP fallback.
    */
   #onProbeTimeout(now: Instant, probe: Probe): void {
-    if (this.#current !== probe) return;
+    if (probe.isFinished) return;
     const { config, host } = this.#ctx;
     const { target } = probe;
     recordTimerLag(probe, now, config.timing.probeTimeout);
@@ -184,7 +212,7 @@ export class Prober {
    * UDP.
    */
   #pingOverTcp(now: Instant, probe: Probe): void {
-    if (this.#current !== probe || !supportsProtocol(probe.target, 3)) return;
+    if (probe.isFinished || !supportsProtocol(probe.target, 3)) return;
     const { host, sender, streams } = this.#ctx;
     const { address, name } = probe.target;
     const ping = sender.ping(probe.seq, name);
@@ -193,7 +221,10 @@ export class Prober {
     probe.tcpStream = streams.dial(address, ping, deadline, (time, outcome) => {
       if (outcome.kind !== "failure") {
         probe.tcpAcked ||= outcome.kind === "ack" && outcome.seq === probe.seq;
-        if (probe.tcpAcked) this.#refusalDetector.handleTcpAck(probe.target);
+        if (!probe.tcpAcked) return;
+        this.#refusalDetector.handleTcpAck(probe.target);
+        // The member has restarted since the refusal, and was not listening for the earlier pings.
+        if (probe.refusalState.refusals > 0) this.#repeatPing(probe);
       } else {
         probe.diagnostics.dialFailed = true;
         const fields = { to: formatAddress(address), reason: outcome.reason };
@@ -213,7 +244,7 @@ export class Prober {
     const { refusalState, target } = probe;
     refusalState.refusals += 1;
     counters.refusalsSeen += 1;
-    if (this.#current !== probe || !this.#refusalDetector.trustsRefusals(target)) return;
+    if (probe.isFinished || !this.#refusalDetector.trustsRefusals(target)) return;
     if (refusalState.refusals === 1) {
       // If a firewall rejects TCP, the member may be healthy and only the UDP ping was lost, so
       // repeat it.
@@ -230,13 +261,13 @@ export class Prober {
   }
 
   #repeatPing(probe: Probe): void {
-    if (this.#current !== probe) return;
+    if (probe.isFinished) return;
     probe.indirect = true;
     this.#ping(probe);
   }
 
   #onProbeDeadline(now: Instant, probe: Probe): void {
-    if (this.#current !== probe) return;
+    if (probe.isFinished) return;
     const { config, counters, host, isolation } = this.#ctx;
     const { target } = probe;
     const { name } = target;
@@ -281,9 +312,14 @@ export class Prober {
     meter.sample("memberlist.probeNode", now - probe.sentAt);
     acks.unregister(probe.seq);
     awareness.apply(awarenessDelta);
+    probe.isFinished = true;
+    if (probe !== this.#current) {
+      this.#extraTargets.delete(probe.target.name);
+      return;
+    }
     this.#current = undefined;
     if (!this.#tickMissed) return;
     this.#tickMissed = false;
-    this.#startProbe(now);
+    this.#probeNextMember(now);
   }
 }

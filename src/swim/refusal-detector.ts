@@ -1,7 +1,7 @@
 import { type Address, isSameAddress } from "../base/address.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { SuspectMessage } from "../wire/swim-messages.js";
-import { pickRandomAlivePeers } from "./base-context.js";
+import { pickEstablishedPeers, pickRandomAlivePeers } from "./base-context.js";
 import type { SwimContext } from "./context.js";
 import type { MemberRecord } from "./member.js";
 import {
@@ -123,7 +123,7 @@ export class RefusalDetector {
     if (check === undefined) return;
     check.accused = true;
     // Notify some peers directly, because gossip alone would take a few hundred milliseconds.
-    sender.sendToEach(pickRandomAlivePeers(this.#ctx, this.#sampleSize, name), message);
+    sender.sendToEach(pickEstablishedPeers(this.#ctx, now, this.#sampleSize, name), message);
     this.#reprobe(now, check);
   }
 
@@ -234,6 +234,8 @@ export class RefusalDetector {
       acks.unregister(seq);
       check.probing = false;
       this.#activeProbes -= 1;
+      // A process that restarted after the UDP pings has not seen the accusation that it must refute.
+      if (result === "ack") ping();
       this.#finishRound(time, check, acked, result);
     };
     const roundDuration = this.#roundDuration;
@@ -326,7 +328,7 @@ export class RefusalDetector {
     ctx.counters.suspicionsShortened += 1;
     declareDead(ctx, now, suspect, "refused");
     ctx.sender.sendToEach(
-      pickRandomAlivePeers(ctx, maxDirectNotifications, suspect.name),
+      pickEstablishedPeers(ctx, now, maxDirectNotifications, suspect.name),
       createDeadMessage(ctx, suspect),
     );
   }

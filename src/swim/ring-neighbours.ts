@@ -42,6 +42,8 @@ export class RingNeighbours {
   readonly #local: SwimMember;
   /** Computed lazily, and invalidated when a neighbour is removed. */
   #sides: Sides | undefined;
+  /** Called whenever any member joins, moves or departs. */
+  onMembersChanged: () => void = () => {};
 
   constructor(members: MemberTable, local: SwimMember) {
     this.#members = members;
@@ -65,13 +67,26 @@ export class RingNeighbours {
     return [...names].slice(nearerCount).flatMap((name) => this.#members.get(name) ?? []);
   }
 
+  /** The next active member on the ring, or undefined if there is none. */
+  get successor(): ReadonlyMemberRecord | undefined {
+    this.#sides ??= this.#computeSides();
+    return this.#getFirst(this.#sides.successors);
+  }
+
+  /** Returns the next active member on the ring that passes `filter`. This scans all members. */
+  findSuccessor(filter: (member: SwimMember) => boolean): ReadonlyMemberRecord | undefined {
+    return this.#getFirst(this.#computeSides(filter).successors);
+  }
+
   /** Called when the local address, and with it our ring position, changes. */
   invalidate(): void {
+    this.onMembersChanged();
     this.#sides = undefined;
   }
 
   /** Called when a member joins or changes its address. */
   add(member: SwimMember): void {
+    this.onMembersChanged();
     if (this.#sides === undefined) return;
     this.remove(member);
     if (this.#sides !== undefined) this.#consider(this.#sides, member);
@@ -82,15 +97,20 @@ export class RingNeighbours {
    * all members.
    */
   remove({ name }: SwimMember): void {
+    this.onMembersChanged();
     const { successors = [], predecessors = [] } = this.#sides ?? {};
     const isSameMember = (neighbour: Neighbour): boolean => neighbour.name === name;
     if (successors.some(isSameMember) || predecessors.some(isSameMember)) this.#sides = undefined;
   }
 
-  #computeSides(): Sides {
+  #getFirst([first]: readonly Neighbour[]): ReadonlyMemberRecord | undefined {
+    return first && this.#members.get(first.name);
+  }
+
+  #computeSides(filter?: (member: SwimMember) => boolean): Sides {
     const sides: Sides = { successors: [], predecessors: [] };
     for (const member of this.#members.all())
-      if (!isDeadOrLeft(member)) this.#consider(sides, member);
+      if (!isDeadOrLeft(member) && filter?.(member) !== false) this.#consider(sides, member);
     return sides;
   }
 

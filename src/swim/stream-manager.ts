@@ -1,12 +1,18 @@
 import { type Address, formatAddress } from "../base/address.js";
 import type { CancelTimer } from "../base/timers.js";
-import type { Bytes, Instant } from "../base/units.js";
+import { type Bytes, type Instant, type Millis, seconds } from "../base/units.js";
 import { encodeStreamMessage, StreamReader } from "../wire/stream.js";
-import type { ErrorMessage, PushPullMessage, StreamMessage } from "../wire/swim-messages.js";
+import type {
+  ErrorMessage,
+  PingMessage,
+  PushPullMessage,
+  StreamMessage,
+} from "../wire/swim-messages.js";
 import { recordDecodeError, type SwimBaseContext } from "./base-context.js";
 import { recordTraffic } from "./counters.js";
 import type { StreamId } from "./host.js";
 import type { OutgoingPushPull } from "./push-pull-codec.js";
+import { isHoldAck } from "./watch-messages.js";
 
 /** Maximum number of concurrent inbound connections. */
 const maxInboundStreams = 2_048;
@@ -22,6 +28,9 @@ const maxInboundReading = 127;
  * `maxStreamBytes`, so the largest message fits.
  */
 const maxInboundBytes = 64 * 1_048_576;
+
+/** How long an inbound connection stays open for a peer that watches this node. */
+export const maxHoldTime: Millis = seconds(90);
 
 /** The result of an outbound request: the peer's response, or the reason for the failure. */
 export type StreamOutcome =
@@ -53,6 +62,13 @@ export type StreamReplyCallback = (message: OutgoingStreamMessage) => void;
 /** The status of an outbound connection. */
 export type OutboundStreamStatus = Readonly<Pick<OpenStream, "connected" | "ended">>;
 
+/** An outbound connection that was opened with {@link StreamManager.hold}. */
+export interface HeldStream {
+  readonly status: OutboundStreamStatus;
+  /** Closes the connection without calling its listener. */
+  close(): void;
+}
+
 interface OpenStream {
   readonly stream: StreamId;
   readonly peer: Address;
@@ -66,17 +82,19 @@ interface OpenStream {
   /** Whether the peer closed the connection or it failed. */
   ended: boolean;
   receivedBytes: number;
-  readonly cancelTimeout: CancelTimer;
+  cancelTimeout: CancelTimer;
+  /** `requested` if the connection may stay open after the ack, and `held` once it does. */
+  hold: "requested" | "held" | undefined;
 }
 
 /**
  * Manages TCP connections. Each one carries a single request, usually a single response, and has a
- * deadline.
+ * deadline. A held connection stays open after the response (see held-connection.ts).
  */
 export class StreamManager {
   /**
    * All open streams. Inbound streams are bounded by `maxInboundStreams`; outbound ones belong to
-   * probes, push/pulls and joins.
+   * probes, push/pulls, joins and held connections.
    */
   readonly #connections = new Map<StreamId, OpenStream>();
   readonly #ctx: SwimBaseContext;
@@ -109,6 +127,29 @@ export class StreamManager {
   }
 
   /**
+   * Opens a connection that stays open until `deadline`, and sends `ping` if there is one. `listener`
+   * is called for the response and when the connection ends. Any response other than a hold ack ends
+   * the connection without a further call.
+   */
+  hold(
+    to: Address,
+    ping: PingMessage | undefined,
+    deadline: Instant,
+    listener: (now: Instant, outcome: StreamOutcome) => void,
+  ): HeldStream {
+    const connection = this.#register(to, deadline, listener);
+    const { stream } = connection;
+    connection.hold = "requested";
+    this.#ctx.counters.streamsDialled += 1;
+    this.#ctx.host.emit({ kind: "dial", stream, to, isHeld: true });
+    if (ping !== undefined) this.#write(connection, ping);
+    const close = (): void => {
+      if (this.#connections.has(stream)) this.#close(connection);
+    };
+    return { status: connection, close };
+  }
+
+  /**
    * Called when an outbound connection is established. This is used only to classify a later
    * failure.
    */
@@ -135,6 +176,10 @@ export class StreamManager {
   receive(now: Instant, stream: StreamId, chunk: Bytes, listener: StreamListener): void {
     const connection = this.#connections.get(stream);
     if (connection === undefined) return;
+    if (connection.hold === "held") {
+      this.#fail(now, stream, "unexpected data on a held connection");
+      return;
+    }
     const { counters } = this.#ctx;
     counters.streamBytesReceived += chunk.length;
     connection.connected = true;
@@ -173,7 +218,7 @@ export class StreamManager {
   }
 
   #register(peer: Address, deadline: Instant, done: OpenStream["done"]): OpenStream {
-    const { config, host, pushPullCodec } = this.#ctx;
+    const { config, pushPullCodec } = this.#ctx;
     const { keyring, label } = config;
     const stream = ++this.#lastStream;
     const secrets = { keyring, label, isInitiator: done !== undefined };
@@ -186,12 +231,17 @@ export class StreamManager {
       connected: false,
       ended: false,
       receivedBytes: 0,
-      cancelTimeout: host.timers.cancellableAt(deadline, (now) =>
-        this.#fail(now, stream, "i/o timeout"),
-      ),
+      cancelTimeout: this.#scheduleTimeout(stream, deadline),
+      hold: undefined,
     };
     this.#connections.set(stream, connection);
     return connection;
+  }
+
+  #scheduleTimeout(stream: StreamId, deadline: Instant): CancelTimer {
+    return this.#ctx.host.timers.cancellableAt(deadline, (now) =>
+      this.#fail(now, stream, "i/o timeout"),
+    );
   }
 
   /** Closes a stream that did not deliver a message. Does nothing if it is already closed. */
@@ -214,19 +264,27 @@ export class StreamManager {
       meter.sample("memberlist.size.remote", connection.receivedBytes);
     listener.handleDecoded(now, connection.peer, message);
     if (connection.done !== undefined) {
-      this.#close(connection);
+      if (connection.hold === "requested" && isHoldAck(message)) connection.hold = "held";
+      else this.#close(connection);
       if (message.kind !== "error") connection.done(now, message);
       else connection.done(now, { kind: "failure", reason: `remote error: ${message.error}` });
       return;
     }
     try {
-      listener.handleRequest(now, connection.peer, message, (reply) =>
-        this.#write(connection, reply),
-      );
+      listener.handleRequest(now, connection.peer, message, (reply) => {
+        this.#write(connection, reply);
+        if (reply.kind === "ack" && isHoldAck(reply)) connection.hold = "held";
+      });
     } catch (error) {
       recordDecodeError(this.#ctx, now, connection.peer, error);
     }
-    this.#close(connection);
+    if (connection.hold !== "held") {
+      this.#close(connection);
+      return;
+    }
+    this.#partiallyRead.delete(connection);
+    connection.cancelTimeout();
+    connection.cancelTimeout = this.#scheduleTimeout(connection.stream, now + maxHoldTime);
   }
 
   /**

@@ -11,6 +11,7 @@ import { type JoinResult, joinKnownMember, joinSequentially } from "./join.js";
 import type { LocalStateBroadcaster } from "./local-state-broadcaster.js";
 import { isDeadOrLeft, type SwimMember } from "./member.js";
 import type { MemberTable } from "./member-table.js";
+import { MemberWatcher } from "./member-watcher.js";
 import { MessageDispatcher } from "./message-dispatcher.js";
 import type { NodeIdentityProbe } from "./name-probe.js";
 import { Prober } from "./prober.js";
@@ -44,6 +45,7 @@ export class Swim {
   readonly nameProbe: Pick<NodeIdentityProbe, "probe">;
   /** Receives connection lifecycle events. Received data goes to {@link receiveStream}. */
   readonly streams: Pick<StreamManager, "accept" | "handleClose" | "handleConnect">;
+  readonly watcher: Pick<MemberWatcher, "isSuspected" | "start" | "watch">;
   readonly #ctx: SwimContext;
   readonly #gossiper: Gossiper;
   readonly #prober: Prober;
@@ -63,6 +65,7 @@ export class Swim {
     this.#gossiper = new Gossiper(ctx);
     const refusalDetector = new RefusalDetector(ctx);
     this.#prober = new Prober(ctx, refusalDetector);
+    this.watcher = new MemberWatcher(ctx, this.#prober);
     this.#dispatcher = new MessageDispatcher(ctx, this.#prober, refusalDetector);
   }
 
@@ -128,6 +131,7 @@ export class Swim {
     this.self.setAlive(now, ctx.delegate.meta());
     this.#prober.start(now);
     this.#gossiper.start(now);
+    this.watcher.start(now);
     startAntiEntropy(ctx, now);
     scheduleRepeating(ctx.host.timers, now, ctx.config.timing.gossipToTheDeadTime, (time) =>
       this.#reap(time),

@@ -99,12 +99,11 @@ test("a node rejoins from its snapshot unless the disk was lost", () => {
   const node = world.node(2);
   world.crash(node);
   const restarted = world.start(node, { snapshot: true });
+  expect(restarted.serf.swimCounters.streamsDialled).toBe(1);
   world.run(seconds(10));
   expect(getStatuses(node)).toEqual(allAlive(3));
-  expect(restarted.serf.swimCounters.streamsDialled).toBeGreaterThan(0);
   world.crash(node, "lost");
   const { serf } = world.start(node, { snapshot: true });
-  world.run(seconds(1));
   expect(serf.swimCounters.streamsDialled).toBe(0);
 });
 

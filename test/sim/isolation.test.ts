@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { seconds } from "../../src/base/units.js";
 import { timingProfiles } from "../../src/swim/config.js";
+import { encodePacketMessage } from "../../src/wire/packet.js";
 import { seeds } from "../support/seeds.js";
 import { type ClusterNode, SerfCluster } from "../support/serf-cluster.js";
 import { type IsolationScenario, runIsolation } from "./isolation-scenario.js";
@@ -73,9 +74,12 @@ describe.for(seeds(4))("isolation detection (SEED=%i)", (seed) => {
     const nodes = cluster.addJoined(["a", "b", "c", "d", "e"], options);
     const [a, b] = nodes as [ClusterNode, ClusterNode];
     cluster.pause(b);
-    const isConfirmed = (): boolean =>
-      [...a.serf.suspicions()].some(({ node, accusers }) => node === "b" && accusers.length > 1);
-    expect(cluster.runUntil(isConfirmed, seconds(10))).toBe(true);
+    expect(cluster.runUntil(() => a.serf.isSuspected("b"), seconds(10))).toBe(true);
+    // Confirm at once, so that the timeout falls after the two seconds that reveal the isolation.
+    for (const { address, name: from } of nodes.slice(2)) {
+      const confirmation = { kind: "suspect", node: "b", incarnation: 1, from } as const;
+      a.serf.receivePacket(cluster.now, address, encodePacketMessage(confirmation));
+    }
     cluster.isolate(a);
     cluster.resume(b);
     cluster.run(seconds(6));

@@ -1,6 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { StreamId } from "../../src/swim/host.js";
+import { maxHoldTime } from "../../src/swim/stream-manager.js";
 import { packCompound } from "../../src/wire/compound.js";
 import { sealPacket } from "../../src/wire/envelope.js";
 import { Keyring } from "../../src/wire/keyring.js";
@@ -171,7 +172,7 @@ test("closes every stream without throwing when it receives arbitrary bytes", ()
         }
         checkInvariants(bench, 1);
       }
-      bench.run(10_000);
+      bench.run(maxHoldTime);
       for (const output of bench.takeOutputs())
         if (output.kind === "close") open.delete(output.stream);
       expect(open).toEqual(new Set());

@@ -40,7 +40,7 @@ describe("TCP ping", () => {
     ["me", "you"],
   ] as const)("acks a TCP ping addressed to '%s' with an empty payload", ([node, sourceNode]) => {
     const bench = SwimHarness.started();
-    expect(bench.request({ ...ping, node, sourceNode })).toEqual({
+    expect(bench.request({ ...ping, node, sourceNode, sourcePort: 7_946 })).toEqual({
       reply: { kind: "ack", seq: 5, payload: undefined },
       closed: true,
     });

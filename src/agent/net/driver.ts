@@ -149,7 +149,7 @@ export class SerfDriver {
         this.#send(output.to, output.payload);
         return;
       case "dial":
-        tcp.dial(output.stream, output.to);
+        tcp.dial(output.stream, output.to, output.isHeld);
         return;
       case "write":
         tcp.write(output.stream, output.bytes);

@@ -122,10 +122,12 @@ export class TcpStreamTransport {
     this.#handler = handler;
   }
 
-  dial(stream: StreamId, to: Address): void {
+  /** Held connections may use only half of the limit, which leaves room for probes and joins. */
+  dial(stream: StreamId, to: Address, isHeld = false): void {
+    const limit = isHeld ? this.#limits.dialled / 2 : this.#limits.dialled;
     let socket: Socket;
     try {
-      if (this.#outbound >= this.#limits.dialled) throw new Error("too many open connections");
+      if (this.#outbound >= limit) throw new Error("too many open connections");
       const host = this.#ipCache.format(to.ip);
       socket = connect({ host, port: to.port, allowHalfOpen: true, noDelay: true });
     } catch (error) {

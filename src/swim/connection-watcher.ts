@@ -1,0 +1,114 @@
+import type { CancelTimer } from "../base/timers.js";
+import type { Instant } from "../base/units.js";
+import type { SwimContext } from "./context.js";
+import { HeldConnection } from "./held-connection.js";
+import {
+  establishedAge,
+  isDeadOrLeft,
+  isEstablished,
+  type SwimMember,
+  supportsProtocol,
+} from "./member.js";
+
+/** Maximum number of watched members to which a connection is held. The rest are only pinged. */
+const maxWatchedConnections = 100;
+
+/** The memberlist protocol version that introduced TCP pings. */
+const tcpPingProtocolVersion = 3;
+
+/**
+ * Maintains the {@link HeldConnection}s to the watched members and to the next member on the hash
+ * ring. Every node computes the same ring, so each member is watched by its predecessor.
+ */
+export class ConnectionWatcher {
+  readonly #ctx: SwimContext;
+  readonly #onRefused: (now: Instant, name: string) => void;
+  /** Connections by member name: at most {@link maxWatchedConnections} plus two neighbours. */
+  readonly #connections = new Map<string, HeldConnection>();
+  #watched: ReadonlySet<string> = new Set();
+  /** The earliest time of the next update. It limits the rate of new connections under churn. */
+  #nextUpdateAt: Instant = 0;
+  #isUpdateScheduled = false;
+  #cancelRecheck: CancelTimer = () => {};
+
+  constructor(ctx: SwimContext, onRefused: (now: Instant, name: string) => void) {
+    this.#ctx = ctx;
+    this.#onRefused = onRefused;
+  }
+
+  start(now: Instant): void {
+    const { config, neighbours } = this.#ctx;
+    this.#nextUpdateAt = now;
+    if (config.neighbourConnections !== true && config.watchConnections !== true) return;
+    neighbours.onMembersChanged = () => this.#scheduleUpdate();
+    this.#scheduleUpdate();
+  }
+
+  setWatched(names: ReadonlySet<string>): void {
+    if (this.#ctx.config.watchConnections !== true) return;
+    this.#watched = names;
+    this.#scheduleUpdate();
+  }
+
+  #scheduleUpdate(): void {
+    // A held connection serves only to provoke a refusal, so it is useless if refusals are ignored.
+    if (this.#isUpdateScheduled || this.#ctx.config.refusals !== true) return;
+    this.#isUpdateScheduled = true;
+    this.#ctx.host.timers.at(this.#nextUpdateAt, (now) => this.#update(now));
+  }
+
+  #update(now: Instant): void {
+    const { config, self } = this.#ctx;
+    this.#isUpdateScheduled = false;
+    this.#nextUpdateAt = now + config.timing.probeTimeout;
+    const selected = self.leaving ? [] : [...this.#selectWatched(), ...this.#selectNeighbours(now)];
+    const wanted = new Map(selected.map((member) => [member.name, member]));
+    for (const [name, connection] of this.#connections) {
+      if (wanted.get(name)?.address === connection.address) continue;
+      connection.close();
+      this.#connections.delete(name);
+    }
+    for (const [name, member] of wanted) {
+      if (this.#connections.has(name) || !supportsProtocol(member, tcpPingProtocolVersion))
+        continue;
+      const connection = new HeldConnection(this.#ctx, member, (time) =>
+        this.#onRefused(time, name),
+      );
+      this.#connections.set(name, connection);
+      connection.open(now);
+    }
+  }
+
+  #selectWatched(): SwimMember[] {
+    const selected: SwimMember[] = [];
+    for (const name of this.#watched) {
+      const member = this.#ctx.members.get(name);
+      if (member !== undefined && !isDeadOrLeft(member)) selected.push(member);
+      if (selected.length === maxWatchedConnections) break;
+    }
+    return selected;
+  }
+
+  /**
+   * Selects the successor on the ring. If it has only just joined, it may leave again at once, so the
+   * first established member behind it is selected too. Under sustained churn, the established
+   * members then still watch each other.
+   */
+  #selectNeighbours(now: Instant): SwimMember[] {
+    const { config, local, neighbours } = this.#ctx;
+    const successor = config.neighbourConnections === true ? neighbours.successor : undefined;
+    if (successor === undefined) return [];
+    if (isEstablished(successor, now)) return [successor];
+    this.#scheduleRecheck(successor.changedAt + establishedAge);
+    // A node that has just started regards no member as established, so the search would be in vain.
+    const fallback = isEstablished(local, now)
+      ? neighbours.findSuccessor((member) => isEstablished(member, now))
+      : undefined;
+    return fallback === undefined ? [successor] : [successor, fallback];
+  }
+
+  #scheduleRecheck(when: Instant): void {
+    this.#cancelRecheck();
+    this.#cancelRecheck = this.#ctx.host.timers.cancellableAt(when, () => this.#scheduleUpdate());
+  }
+}

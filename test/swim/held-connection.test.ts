@@ -1,0 +1,165 @@
+import { expect, test } from "vitest";
+import { type Millis, minutes, seconds } from "../../src/base/units.js";
+import { type SwimConfig, timingProfiles } from "../../src/swim/config.js";
+import type { StreamId } from "../../src/swim/host.js";
+import { createWatchPing, holdAckPayload } from "../../src/swim/watch-messages.js";
+import { makeAliveMessage, SwimHarness } from "../support/swim-host.js";
+
+/** Disables probes and push/pull, so that every connection is a held one. */
+const quiet = { probeInterval: 1e9, pushPullInterval: 1e9 };
+
+/** Starts a node that watches `count` members, and lets it dial them. */
+function watchMembers(count: number, overrides: Partial<SwimConfig> = {}): SwimHarness {
+  const timing = { ...timingProfiles.lan, ...quiet };
+  const gossipExtensions = {
+    neighbours: false,
+    eagerGossip: false,
+    joinStormSync: false,
+    earlyPushPull: false,
+  };
+  const node = SwimHarness.started({
+    timing,
+    gossipExtensions,
+    refusals: true,
+    watchConnections: true,
+    ...overrides,
+  });
+  const names = Array.from({ length: count }, (_, index) => `m${index + 2}`);
+  for (const name of names) node.receive("10.0.0.2:7946", makeAliveMessage(name));
+  node.swim.watcher.watch(node.now, names, () => {});
+  node.run(0);
+  return node;
+}
+
+function takeStream(node: SwimHarness): StreamId {
+  return node.takeDial()?.stream as StreamId;
+}
+
+/** Acks the node's ping as Serf does, and returns the idle connection that the node opens next. */
+function ackLikeSerf(node: SwimHarness): StreamId | undefined {
+  node.reply(takeStream(node), { kind: "ack", seq: 0, payload: undefined });
+  const dial = node.takeDial();
+  expect(dial?.message).toBeUndefined();
+  if (dial !== undefined) node.swim.streams.handleConnect(dial.stream);
+  return dial?.stream;
+}
+
+/** Runs for `duration`, and returns the lowest number of open connections and the longest lifetime. */
+function observeConnections(node: SwimHarness, first: StreamId, duration: Millis) {
+  const openedAt = new Map([[first, node.now]]);
+  const result = { fewest: 1, longest: 0, writes: 0 };
+  for (const end = node.now + duration; node.now < end; node.run(50)) {
+    for (const output of node.takeOutputs()) {
+      if (output.kind === "dial") openedAt.set(output.stream, node.now);
+      if (output.kind === "write") result.writes += 1;
+      if (output.kind === "close") openedAt.delete(output.stream);
+      result.fewest = Math.min(result.fewest, openedAt.size);
+    }
+    result.longest = Math.max(result.longest, node.now - Math.min(...openedAt.values()));
+  }
+  return result;
+}
+
+test("replaces an idle connection to a Serf agent within 8 s, opening the new one first", () => {
+  const node = watchMembers(1);
+  const { fewest, longest, writes } = observeConnections(
+    node,
+    ackLikeSerf(node) as StreamId,
+    minutes(2),
+  );
+  expect({ fewest, writes }).toEqual({ fewest: 1, writes: 0 });
+  expect(longest).toBeLessThanOrEqual(seconds(8));
+});
+
+test("keeps a connection that a gossipd agent holds open for most of a minute", () => {
+  const node = watchMembers(1);
+  node.reply(takeStream(node), { kind: "ack", seq: 0, payload: holdAckPayload });
+  node.run(seconds(50));
+  expect(node.takeOutputs().filter(({ kind }) => kind !== "packet")).toEqual([]);
+});
+
+test("stops opening idle connections to a running peer that closes them early", () => {
+  const node = watchMembers(1);
+  const idle = ackLikeSerf(node) as StreamId;
+  node.run(seconds(1));
+  node.swim.streams.handleClose(node.now, idle, undefined);
+  node.run(0);
+  expect(ackLikeSerf(node)).toBeUndefined();
+});
+
+test("keeps opening idle connections if the peer timed out during a local pause", () => {
+  const node = watchMembers(1);
+  const idle = ackLikeSerf(node) as StreamId;
+  node.now += seconds(11);
+  node.swim.streams.handleClose(node.now, idle, undefined);
+  node.run(0);
+  expect(ackLikeSerf(node)).toBeDefined();
+});
+
+test("opens no idle connection with the local profile, whose stream timeout is too short", () => {
+  const node = watchMembers(1, { timing: { ...timingProfiles.local, ...quiet } });
+  expect(ackLikeSerf(node)).toBeUndefined();
+});
+
+test("redials if the dying listener accepts the first new connection", () => {
+  const node = watchMembers(1);
+  const { streams, watcher } = node.swim;
+  streams.handleClose(node.now, ackLikeSerf(node) as StreamId, undefined);
+  node.run(0);
+  const accepted = takeStream(node);
+  streams.handleConnect(accepted);
+  streams.handleClose(node.now, accepted, "connection reset by peer");
+  expect(watcher.isSuspected("m2")).toBe(false);
+  node.run(5);
+  streams.handleClose(node.now, takeStream(node), "connection refused", true);
+  expect(watcher.isSuspected("m2")).toBe(true);
+});
+
+test("backs off without suspecting a member whose host has always refused connections", () => {
+  const node = watchMembers(1);
+  for (let step = 0; step < 1_200; step += 1) {
+    const dial = node.takeDial();
+    if (dial !== undefined) node.swim.streams.handleClose(node.now, dial.stream, "refused", true);
+    expect(node.swim.watcher.isSuspected("m2")).toBe(false);
+    node.run(100);
+  }
+  expect(node.swim.counters.streamsDialled).toBeLessThan(10);
+});
+
+test("holds connections to at most 100 members", () => {
+  expect(watchMembers(300).swim.resourceCounts().openStreams).toBe(100);
+});
+
+test("keeps a watcher's connection open for 90 s", () => {
+  const node = SwimHarness.started();
+  expect(node.request(createWatchPing(0, "me", "m2"))).toEqual({
+    reply: { kind: "ack", seq: 0, payload: holdAckPayload },
+    closed: false,
+  });
+  node.run(seconds(89));
+  expect(node.swim.resourceCounts().openStreams).toBe(1);
+  node.run(seconds(2));
+  expect(node.swim.resourceCounts().openStreams).toBe(0);
+});
+
+test("closes a watcher's connection that is meant for another node", () => {
+  const node = SwimHarness.started();
+  expect(node.request(createWatchPing(0, "other", "m2"))).toEqual({
+    reply: undefined,
+    closed: true,
+  });
+});
+
+test("keeps watching an established member when a new one takes its place on the ring", () => {
+  const node = watchMembers(1, { watchConnections: false, neighbourConnections: true });
+  const established = takeStream(node);
+  node.run(seconds(11));
+  for (let number = 10; number < 50; number += 1) {
+    node.receive("10.0.0.2:7946", makeAliveMessage(`m${number}`));
+  }
+  node.run(seconds(1));
+  expect(node.swim.resourceCounts().openStreams).toBe(2);
+  node.run(seconds(10));
+  expect(node.swim.resourceCounts().openStreams).toBe(1);
+  expect(node.takeOutputs()).toContainEqual({ kind: "close", stream: established });
+});
