@@ -275,11 +275,10 @@ function wireMember(member: UnwiredMember): ConnectedStage {
       member.exit("failed", reason);
     },
   });
-  const { nodeName: self, protocol, tags: configured, tagsFile: file } = settings;
+  const { nodeName: self, tags: configured, tagsFile: file } = settings;
   const tags = new LocalTagStore({
     serf,
     driver,
-    protocol,
     file,
     configured,
     defaults: defaultTags,
@@ -297,6 +296,10 @@ function wireMember(member: UnwiredMember): ConnectedStage {
     ...view,
     log: logs.forComponent("agent.lb"),
     tags,
+    watcher: {
+      watch: (names, onChange) => driver.dispatch((at) => serf.watchMembers(at, names, onChange)),
+      isSuspected: (name) => serf.isLocallySuspected(name),
+    },
     onReconciled: (round) => history.record(round),
   });
   const handleBuiltinQuery = createBuiltinQueryHandler({

@@ -1,6 +1,6 @@
 import { isDrainingOrInMaintenance, stateTagName } from "../../base/member.js";
 import type { Serf } from "../../serf/serf.js";
-import { encodeLocalTags, tagsEqual } from "../../serf/tags.js";
+import { tagsEqual } from "../../serf/tags.js";
 import { writeTagsFile } from "../disk/agent-files.js";
 import type { SerfDriver } from "../net/driver.js";
 
@@ -19,8 +19,6 @@ export interface TagLayers {
 export interface LocalTagStoreDeps {
   readonly serf: Serf;
   readonly driver: SerfDriver;
-  /** The Serf protocol version, which determines how tags are encoded. */
-  readonly protocol: number;
   /** Path of the tags file, or an empty string if there is none. */
   readonly file: string;
   /** The tags from the configuration. Empty if a tags file is used. */
@@ -113,9 +111,9 @@ export class LocalTagStore {
   }
 
   async #apply(layers: TagLayers, file = ""): Promise<void> {
-    const { driver, protocol, serf } = this.#deps;
+    const { driver, serf } = this.#deps;
     const tags = mergeTagLayers(layers);
-    encodeLocalTags(tags, protocol);
+    serf.validateTags(tags);
     // Write the file first, so that a write error leaves the tags unchanged.
     if (file !== "") writeTagsFile(file, layers.persistent);
     this.#layers = layers;

@@ -7,6 +7,7 @@ import type { LbConfig } from "../../lb/config/config.js";
 import type { LoadBalancerDeps } from "../../lb/host.js";
 import type { LoadBalancer } from "../../lb/load-balancer.js";
 import type { LbStatus } from "../../lb/report/status.js";
+import type { selectWatchedMembers } from "../../lb/watched-members.js";
 import type { Serf } from "../../serf/serf.js";
 import { resolvesWithin, type scheduleTimeout } from "../../system/timers.js";
 import type { LocalTagStore } from "../member/local-tags.js";
@@ -36,6 +37,11 @@ export interface LbComponentDeps
   /** Returns false while the member list may be incomplete. */
   readonly isJoined: () => boolean;
   readonly tags: Pick<LocalTagStore, "setTransient">;
+  /** Watches the servers directly. Without it, the balancers rely on gossip alone. */
+  readonly watcher?: {
+    readonly watch: (names: readonly string[], onChange: () => void) => void;
+    readonly isSuspected: (name: string) => boolean;
+  };
 }
 
 /**
@@ -45,6 +51,7 @@ interface LbInstance {
   readonly config: LbConfig;
   readonly loadBalancer: LoadBalancer;
   readonly queries: typeof import("../../lb/queries.js");
+  readonly selectWatched: typeof selectWatchedMembers;
 }
 
 /**
@@ -182,6 +189,7 @@ export class LbComponent {
 
   async #close(): Promise<void> {
     this.#cancelTick();
+    this.#watch([]);
     // Wait for a pending reload, which may open a new load balancer.
     const stopped = this.#reloadQueue.then(() => this.#instance?.loadBalancer.stop());
     if (!(await resolvesWithin(stopTimeout, stopped))) {
@@ -195,6 +203,7 @@ export class LbComponent {
   async #createInstance(config: LbConfig): Promise<LbInstance> {
     const { LoadBalancer } = await lazyImport(() => import("../../lb/load-balancer.js"));
     const queries = await lazyImport(() => import("../../lb/queries.js"));
+    const watched = await lazyImport(() => import("../../lb/watched-members.js"));
     const host: LoadBalancerDeps = {
       ...this.#deps,
       wallClock: () => new Date().toISOString(),
@@ -202,7 +211,7 @@ export class LbComponent {
       publishClaim: (text) => this.#setVipTag(text),
     };
     const loadBalancer = await LoadBalancer.open(config, host, "manage", openTimeout);
-    return { config, loadBalancer, queries };
+    return { config, loadBalancer, queries, selectWatched: watched.selectWatchedMembers };
   }
 
   async #replace(config: LbConfig | undefined): Promise<void> {
@@ -224,6 +233,7 @@ export class LbComponent {
       // Withdraw from the virtual IP election, or the other balancers would still consider this
       // member a candidate.
       if (previous?.config.virtualIp && !this.#instance?.config.virtualIp) this.#setVipTag("");
+      if (this.#instance === undefined) this.#watch([]);
       this.#setBalancerTag();
       this.onMembersChanged();
     }
@@ -284,13 +294,20 @@ export class LbComponent {
     return JSON.stringify(serf.health(now()));
   }
 
+  #watch(names: readonly string[]): void {
+    this.#deps.watcher?.watch(names, () => this.onMembersChanged());
+  }
+
   #pushMembers(): void {
     this.#isDirty = false;
     if (this.#instance === undefined || !this.#isRunning || this.#stopped !== undefined) return;
     this.#lastHealth = this.#serializeHealth();
-    const { loadBalancer } = this.#instance;
-    const { isJoined, now, serf } = this.#deps;
-    const members = getLbMembers(serf);
+    const { config, loadBalancer, selectWatched } = this.#instance;
+    const { isJoined, now, serf, watcher } = this.#deps;
+    const members = getLbMembers(serf).map((member) =>
+      watcher?.isSuspected(member.name) ? { ...member, locallySuspected: true } : member,
+    );
+    this.#watch(selectWatched(config, members));
     // Report a member without peers as not joined, because it may join a cluster later and the
     // balancer must keep its existing servers until then. The exception is a member whose balancer
     // routes traffic to the member itself.

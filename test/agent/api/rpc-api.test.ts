@@ -64,7 +64,6 @@ async function startApi(
   const tags = new LocalTagStore({
     serf,
     driver,
-    protocol: 5,
     file,
     configured: initial,
     defaults: new Map(),

@@ -16,7 +16,6 @@ async function setUpTags(defaults: Pairs = {}, initial: Pairs = {}) {
   const tags = new LocalTagStore({
     serf,
     driver,
-    protocol: 5,
     file,
     configured,
     defaults: new Map(Object.entries(defaults)),

@@ -1,6 +1,9 @@
+import { once } from "node:events";
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
+import { freshIp } from "#harness/loopback.js";
 import type { AgentConfig } from "../../../src/agent/config/config.js";
 import { createConfigFromSettings } from "../../../src/agent/config/config.js";
 import { loadLbConfig } from "../../../src/agent/config/lb-config.js";
@@ -72,6 +75,7 @@ async function createHarness() {
   let joined = true;
   let health = { isolated: false, awareness: 0 };
   const suspects = new Set<string>();
+  const watch = { names: [] as readonly string[], suspects: new Set<string>(), onChange: () => {} };
   const config = (changes: object = {}, overrides: object = {}): LbConfig =>
     decodeLbConfig(
       {
@@ -104,6 +108,10 @@ async function createHarness() {
       health: () => health,
     },
     isJoined: () => joined,
+    watcher: {
+      watch: (names, onChange) => void Object.assign(watch, { names, onChange }),
+      isSuspected: (name) => watch.suspects.has(name),
+    },
     tags: {
       setTransient: async (set) => {
         tags.push(Object.fromEntries(set));
@@ -128,6 +136,7 @@ async function createHarness() {
     tags,
     config,
     sendQuery,
+    watch,
     setMembers: (...peers: Member[]) => {
       members = [member("lb"), ...peers];
       component.onMembersChanged();
@@ -209,6 +218,41 @@ describe("LbComponent", () => {
     await waitForDesired(harness, "w1 ready (alive)", "w2 ready (alive)");
     harness.suspect("w1");
     await waitForDesired(harness, "w1 drain (suspected)", "w2 ready (alive)");
+  });
+
+  test("drains a locally suspected member only in pools whose health check fails", async () => {
+    const harness = await createHarness();
+    const { component, watch } = harness;
+    const ips = [freshIp(), freshIp()];
+    const services = ips.map((ip) =>
+      createServer((_, response) => response.end()).listen(8_080, ip),
+    );
+    onTestFinished(() => {
+      for (const service of services) service.close();
+    });
+    await Promise.all(services.map((service) => once(service, "listening")));
+    const checked = { name: "checked", members: "role=web", port: 8_080 };
+    await component.open(
+      harness.config({ pools: [checked, { ...checked, name: "unchecked", probe: false }] }),
+    );
+    component.start();
+    const servers = ips.map((ip, index) =>
+      member(`w${index + 1}`, { ip: ip.split(".").map(Number), tags: { role: "web" } }),
+    );
+    harness.setMembers(...servers, member("other"));
+    const ready = ["w1 ready (alive)", "w2 ready (alive)"];
+    await waitForDesired(harness, ...ready, ...ready);
+    expect(watch.names).toEqual(["w1", "w2"]);
+
+    services[1]?.close();
+    watch.suspects.add("w1").add("w2");
+    watch.onChange();
+    await waitForDesired(harness, "w1 ready (alive)", "w2 drain (suspected)", ...ready);
+    watch.suspects.clear();
+    watch.onChange();
+    await waitForDesired(harness, ...ready, ...ready);
+    await component.reload(async () => undefined);
+    expect(watch.names).toEqual([]);
   });
 
   test("does not write the proxy config until the agent has joined", async () => {

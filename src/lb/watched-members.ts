@@ -1,0 +1,22 @@
+import type { LbConfig } from "./config/config.js";
+import type { LbMember } from "./model.js";
+import { matchesSelector } from "./selector.js";
+
+/**
+ * Returns the names of the members that the agent should watch directly: the alive members of every
+ * pool that can act on a local suspicion. Such a pool needs a health check to confirm it.
+ */
+export function selectWatchedMembers(
+  { balancers }: LbConfig,
+  members: readonly LbMember[],
+): string[] {
+  const pools = balancers
+    .flatMap((balancer) => balancer.pools)
+    .filter(({ onSuspect, probe }) => probe !== undefined && onSuspect !== "none");
+  return members
+    .filter(
+      ({ status, tags }) =>
+        status === "alive" && pools.some(({ select }) => matchesSelector(select, tags)),
+    )
+    .map(({ name }) => name);
+}
