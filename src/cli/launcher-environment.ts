@@ -1,3 +1,5 @@
+import type { Environment } from "../system/process-group.js";
+
 /**
  * Undoes the changes that the shell launchers (bin/gossipd.js and docker/image/gossipd.sh) make to
  * the environment, so that the application and handlers inherit the original one.
@@ -21,4 +23,10 @@ export function restoreLauncherEnvironment(env: NodeJS.ProcessEnv): void {
   delete env.GOSSIPD_NODE_OPTIONS;
   delete env.GOSSIPD_SAVED_NODE_OPTIONS;
   delete env.GOSSIPD_SAVED_VARIABLES;
+}
+
+/** Returns the environment for a gossipd child process that is started without a launcher. */
+export function hideNodeOptions(env: Environment): Environment {
+  const saved = env.NODE_OPTIONS === undefined ? "" : `=${env.NODE_OPTIONS}`;
+  return { ...env, NODE_OPTIONS: "", GOSSIPD_SAVED_NODE_OPTIONS: saved };
 }

@@ -5,6 +5,7 @@ import type { StructuredLogger } from "../../base/log.js";
 import { type Millis, minutes, seconds } from "../../base/units.js";
 import type { BalancerStatus } from "../../lb/report/status.js";
 import type { Environment } from "../../system/process-group.js";
+import { hideNodeOptions } from "../launcher-environment.js";
 
 // An agent usually joins before its service listens, and no event is fired when the service starts.
 // As an event handler, `lb apply` therefore repeats the sync until the service responds. It does so
@@ -37,7 +38,7 @@ export function isRetryProcess(env: Environment): boolean {
 /** Runs the current command again in the background. */
 export function spawnRetryProcess(env: Environment, log: StructuredLogger): void {
   spawn(process.execPath, [...process.execArgv, ...process.argv.slice(1)], {
-    env: { ...env, [retryVariable]: "1" },
+    env: { ...hideNodeOptions(env), [retryVariable]: "1" },
     detached: true,
     stdio: "ignore",
   })

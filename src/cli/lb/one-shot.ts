@@ -53,7 +53,7 @@ export const lbApplyCommand: CliCommand = {
 
 If a member's service is not responding yet, the handler leaves a background process that adds the member once it responds. That process gives up after 15 minutes, or when the agent stops.`,
   run: withErrorExitCode(1, async (args, terminal) => {
-    const config = await loadLbConfigFromFlags(args, terminal);
+    let config = await loadLbConfigFromFlags(args, terminal);
     const timeout = args.duration("timeout") ?? defaultTimeout;
     const log = createLbTextLogger("warn", (line) => terminal.err(line));
     const sync = async () => {
@@ -69,7 +69,11 @@ If a member's service is not responding yet, the handler leaves a background pro
       }
     };
     if (isRetryProcess(terminal.env)) {
-      await retryWhilePending(config.stateDir, log, async () => (await sync()).balancers);
+      await retryWhilePending(config.stateDir, log, async () => {
+        // The operator may have edited the file since this process started.
+        config = await loadLbConfigFromFlags(args, terminal);
+        return (await sync()).balancers;
+      });
       return 0;
     }
     const { ok, balancers } = await sync();
