@@ -1,4 +1,5 @@
 import { type DesiredPool, type DesiredServer, getServerKey, type LiveServer } from "./model.js";
+import { chooseWeightFactor } from "./weight-factor.js";
 
 // The policy, the status and templates use nominal weights, where a member without a weight tag has
 // 100. A hand-written server line without a weight has 1, so writing nominal weights would starve
@@ -32,8 +33,8 @@ export interface ScaledPool {
 /**
  * Converts a pool's nominal weights to the proxy's scale. A member without a weight tag gets the
  * weight of the line that it replaced, or else that of a hand-written line. All weights are then
- * multiplied by the smallest factor that makes them integers. Weights that the operator chose for
- * every member are used as they are.
+ * multiplied by the smallest factor that brings them close to integers. Weights that the operator
+ * chose for every member are used as they are.
  */
 export function scalePoolWeights(pool: DesiredPool, context: WeightContext): ScaledPool {
   const { weight: configured, weightTag } = context.settings;
@@ -48,7 +49,7 @@ export function scalePoolWeights(pool: DesiredPool, context: WeightContext): Sca
     // The policy lowers the weight of a suspect, which must lower an inherited weight too.
     return Math.round((100 * inherited * server.weight) / Math.max(poolWeight, 1));
   });
-  const divisor = isLiteral ? 100 : chooseDivisor(hundredths, context.maxWeight);
+  const divisor = isLiteral ? 100 : chooseDivisor(pool, hundredths, context.maxWeight);
   const scaleWeight = (value = 0): number => value && Math.max(1, Math.round(value / divisor));
   const servers = pool.servers.map((server, index) => ({
     ...server,
@@ -83,14 +84,23 @@ function chooseBaseWeight(pool: DesiredPool, context: WeightContext): number {
 }
 
 /**
- * Returns the number by which to divide weights that are given in hundredths. The results are
- * rounded only if no exact ratios fit within `maxWeight`.
+ * Returns the number by which to divide the weights of a pool's servers, which are given in
+ * hundredths, so that the results fit within `maxWeight`.
  */
-function chooseDivisor(hundredths: readonly number[], maxWeight: number): number {
+function chooseDivisor(
+  pool: DesiredPool,
+  hundredths: readonly number[],
+  maxWeight: number,
+): number {
   const smallest = hundredths.reduce((a, b) => Math.max(a, b), 0) / maxWeight;
-  const common = hundredths.reduce(greatestCommonDivisor, 0);
-  const exact = [greatestCommonDivisor(common, 100), common];
-  return exact.find((divisor) => divisor >= smallest) ?? smallest;
+  // A disputed member has a tenth of its weight. Keeping that ratio would multiply the weights of
+  // all other members, and starve the hand-written servers.
+  const regular = hundredths.filter((_, index) => pool.servers[index]?.cause !== "disputed");
+  const divisors = [
+    100 / chooseWeightFactor(regular, 100),
+    regular.reduce(greatestCommonDivisor, 0),
+  ];
+  return divisors.find((divisor) => divisor >= smallest) ?? smallest;
 }
 
 function greatestCommonDivisor(a: number, b: number): number {

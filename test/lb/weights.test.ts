@@ -5,7 +5,11 @@ import { scalePoolWeights, type WeightContext } from "../../src/lb/weights.js";
 /** A weight tag, the options that a member inherited, or null for a member that has neither. */
 type MemberSpec = number | string | null;
 
-function scale(members: readonly MemberSpec[], overrides: Partial<WeightContext> = {}) {
+function scale(
+  members: readonly MemberSpec[],
+  overrides: Partial<WeightContext> = {},
+  edit = (server: DesiredServer, _index: number) => server,
+) {
   const context: WeightContext = {
     settings: { weight: undefined, weightTag: "weight" },
     implicitWeight: 1,
@@ -23,7 +27,7 @@ function scale(members: readonly MemberSpec[], overrides: Partial<WeightContext>
       ...(typeof spec === "string" ? { inheritedOptions: spec } : {}),
     }),
   );
-  return scalePoolWeights({ name: "web", servers }, context);
+  return scalePoolWeights({ name: "web", servers: servers.map(edit) }, context);
 }
 
 test.each<[string, MemberSpec[], Partial<WeightContext>, number[]]>([
@@ -37,12 +41,25 @@ test.each<[string, MemberSpec[], Partial<WeightContext>, number[]]>([
   ["a pool weight of 100", [null], { settings: { weight: 100, weightTag: "weight" } }, [100]],
   ["neighbours of weight 100", [null], { neighbourWeights: [100, 100] }, [100]],
   ["a neighbour without a weight", [null], { neighbourWeights: [100, 1] }, [1]],
-  ["a product above the maximum", [null, 33], { implicitWeight: 3 }, [100, 33]],
+  ["a product above the maximum", [null, 150], { implicitWeight: 200 }, [2, 3]],
+  ["a tag close to the default", [null, 99], {}, [1, 1]],
+  ["a tag close to a third", [null, 33], {}, [3, 1]],
+  ["a ratio that a small factor makes exact", [null, 90], {}, [10, 9]],
   ["inherited weights", ["weight 3", "", null], {}, [3, 1, 1]],
   ["a weight that all replaced lines share", ["weight 10", "weight 10", null], {}, [10, 10, 10]],
   ["ratios that cannot be exact", ["weight 256", "", 1], {}, [256, 1, 1]],
 ])("scales the weights of a pool with %s", (_, members, context, expected) => {
   expect(scale(members, context).pool.servers.map(({ weight }) => weight)).toEqual(expected);
+});
+
+test.each([
+  [1, [1, 1]],
+  [20, [20, 2]],
+])("keeps the weight %i of other members while one is disputed", (implicitWeight, expected) => {
+  const { pool } = scale([null, null], { implicitWeight }, (server, index) =>
+    index === 1 ? { ...server, cause: "disputed", weight: 10 } : server,
+  );
+  expect(pool.servers.map(({ weight }) => weight)).toEqual(expected);
 });
 
 test("converts live weights back to the nominal scale", () => {
