@@ -1,4 +1,4 @@
-import type { Instant, Millis } from "../../base/units.js";
+import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { ProxyPlan } from "../model.js";
 import { type HaproxyServer, listManagedServers } from "./haproxy-server.js";
 import { planReloadOnlyUpdate } from "./reload-plan.js";
@@ -6,8 +6,12 @@ import { type DrainStartTimes, planRuntimeUpdates } from "./runtime-plan.js";
 import type { PoolPlanInput } from "./runtime-slot.js";
 import { describeInFlight } from "./slot-action.js";
 
-/** Polling interval while old workers use a server that is out of rotation. */
-const oldWorkerPollInterval: Millis = 100;
+/**
+ * Bounds of the polling interval while old workers use a server that is out of rotation. It grows
+ * with the wait, because an old worker can live for hours.
+ */
+const minOldWorkerPollInterval: Millis = 100;
+const maxOldWorkerPollInterval: Millis = seconds(5);
 
 /** A balancer's pools, by how they are updated. */
 export interface PoolsByUpdateMethod {
@@ -18,6 +22,7 @@ export interface PoolsByUpdateMethod {
 /** Combines the plans for the pools that use the runtime API and those that use reloads. */
 export class HaproxyPlanner {
   #drains: DrainStartTimes = new Map();
+  #oldWorkerWaitStart: Instant | undefined;
 
   plan(now: Instant, pools: PoolsByUpdateMethod, servers: readonly HaproxyServer[]): ProxyPlan {
     const current = listManagedServers(servers);
@@ -26,7 +31,12 @@ export class HaproxyPlanner {
     const reloads = planReloadOnlyUpdate(pools.reload, current);
     const oldWorkerWaits = servers.flatMap(describeOldWorkerWait);
     const delays = [runtime, reloads].flatMap(({ recheckAfter }) => recheckAfter ?? []);
-    if (oldWorkerWaits.length > 0) delays.push(oldWorkerPollInterval);
+    this.#oldWorkerWaitStart =
+      oldWorkerWaits.length > 0 ? (this.#oldWorkerWaitStart ?? now) : undefined;
+    if (this.#oldWorkerWaitStart !== undefined) {
+      const delay = Math.max((now - this.#oldWorkerWaitStart) / 20, minOldWorkerPollInterval);
+      delays.push(Math.min(delay, maxOldWorkerPollInterval));
+    }
     return {
       steps: runtime.steps,
       reload: runtime.reload ?? reloads.reload,

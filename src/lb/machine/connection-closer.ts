@@ -24,6 +24,8 @@ interface ServerDrain {
   readonly removal: Removal;
   readonly removedAt: Instant;
   nextAttemptAt: Instant;
+  /** When closing the connections was first attempted. */
+  firstAttemptAt?: Instant;
   wasClosed: boolean;
   /** The error of the last attempt to close the connections, if it failed. */
   error: string | undefined;
@@ -82,6 +84,7 @@ export class ConnectionCloser {
     const now = this.#ctx.host.now();
     const waits = [...plan.waits];
     let delay = Math.min(plan.recheckAfter ?? pollInterval, hasClosed ? verifyDelay : pollInterval);
+    delay = Math.max(delay, this.#backoff(now));
     for (const drain of this.#drains.values()) {
       const { pool, name } = drain.removal.live;
       if (drain.error !== undefined)
@@ -89,6 +92,15 @@ export class ConnectionCloser {
       delay = Math.min(delay, Math.max(0, this.#dueAt(drain) - now));
     }
     return { ...plan, waits, recheckAfter: delay };
+  }
+
+  /**
+   * Returns the minimum delay between checks, which grows while the only connections left are those
+   * that closing did not end. They can stay open for hours. The next attempt limits the delay.
+   */
+  #backoff(now: Instant): Millis {
+    const attempts = [...this.#drains.values()].map(({ firstAttemptAt = now }) => firstAttemptAt);
+    return (now - attempts.reduce((a, b) => Math.max(a, b))) / 4;
   }
 
   #dueAt({ removal, removedAt, nextAttemptAt }: ServerDrain): Instant {
@@ -108,6 +120,7 @@ export class ConnectionCloser {
     const { live, node } = drain.removal;
     const address = formatHostPort(live.ip, live.port);
     const fields = { balancer: config.name, pool: live.pool, member: node, address };
+    drain.firstAttemptAt ??= host.now();
     try {
       const reported = yield* this.#tracker.trackChange(desired, runBalancerTask("close", live));
       // A connection that is slow to disappear must not be counted again when the close is repeated.
