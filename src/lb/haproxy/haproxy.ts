@@ -202,8 +202,8 @@ export class HaproxyDriver implements ProxyDriver {
     const next = this.#configs.parse(text);
     await this.#checker.revalidate(next, this.#loaded.get(this.#process)?.binds);
     const pools = this.#planPools(next, desired, this.#configs.locatePools(next));
-    const servers =
-      pools.reload.length === 0 ? [] : listManagedServers((await this.observe()).servers);
+    // This also records the outgoing worker's final servers, which it cannot list without a master.
+    const servers = listManagedServers((await this.observe()).servers);
     const handovers = pools.reload.map((pool) => planReloadHandover(pool, servers));
     await this.#reloader.reload(next, [...pools.runtime, ...pools.reload], handovers);
     const { process } = await this.#running.observe(next, []);

@@ -90,6 +90,10 @@ export class CliOldWorker implements OldWorker {
     return (await findProcessTree(this.pid))?.master === master;
   }
 
+  async isNewest(): Promise<boolean> {
+    return (await this.#master.state()).worker === this.pid;
+  }
+
   /** Returns undefined if the worker has exited. */
   async #query(commands: readonly string[]): Promise<readonly string[] | undefined> {
     try {

@@ -3,13 +3,13 @@ import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { compareByPoolAndName, type LiveServer } from "../model.js";
 import { getAddressKey, type HaproxyServer } from "./haproxy-server.js";
 import type { HaproxyPoolLayout } from "./observe.js";
+import { type CloseScope, closeOldWorkerConnections, type OldWorker } from "./old-worker.js";
 import {
-  type CloseScope,
-  closeOldWorkerConnections,
-  type OldWorker,
-  type OldWorkerServer,
-} from "./old-worker.js";
-import { freeSlotAddress } from "./server-lines.js";
+  inferPoolServers,
+  type PoolServer,
+  type ServerSnapshot,
+  selectPoolServers,
+} from "./old-worker-servers.js";
 
 /**
  * Maximum number of old workers to query, newest first. The reload throttle normally keeps their
@@ -23,11 +23,6 @@ const maxQueriedWorkers = 64;
  */
 const finishedRecheckInterval: Millis = seconds(5);
 
-/** A server of one of our pools in an old worker. */
-interface PoolServer extends OldWorkerServer {
-  readonly pool: string;
-}
-
 /** What old workers do with one address. */
 interface Usage {
   sessions: number;
@@ -40,13 +35,18 @@ interface Usage {
 
 /** Adds the connections of old workers to the servers that are out of rotation, and closes them. */
 export class OldWorkerTracker {
+  readonly #isExclusive: (pool: string) => boolean;
   /** The last known servers of each worker, for one that cannot list them. Pruned as they exit. */
-  readonly #lastServers = new Map<number, readonly HaproxyServer[]>();
+  readonly #lastServers = new Map<number, ServerSnapshot>();
   /** The old workers at the last inspection, each with the servers that it may use. */
   #inspected: readonly { readonly worker: OldWorker; readonly servers: readonly PoolServer[] }[] =
     [];
   /** The addresses that each worker has finished with, and when that was seen. Pruned likewise. */
   readonly #finished = new Map<number, { readonly addresses: string; readonly at: Instant }>();
+
+  constructor(isExclusive: (pool: string) => boolean) {
+    this.#isExclusive = isExclusive;
+  }
 
   /**
    * Returns `servers`, those of the current worker `pid`, combined with what the old `workers` do.
@@ -62,7 +62,7 @@ export class OldWorkerTracker {
     for (const byPid of [this.#lastServers, this.#finished]) {
       for (const known of byPid.keys()) if (!pids.has(known)) byPid.delete(known);
     }
-    this.#lastServers.set(pid, servers);
+    this.#lastServers.set(pid, { servers, isObserved: true });
     const usage = new Map<string, Usage>();
     const inspected = [];
     const ready = new Set(
@@ -73,9 +73,11 @@ export class OldWorkerTracker {
     for (const [index, worker] of workers.entries()) {
       const isQueried = index < maxQueriedWorkers;
       const listed = isQueried ? await worker.listServers().catch(ignoreOperatorError) : undefined;
+      const snapshot = this.#lastServers.get(worker.pid) ?? { servers, isObserved: false };
+      this.#lastServers.set(worker.pid, snapshot);
       const candidates = listed
         ? selectPoolServers(listed, pools)
-        : guessServers(servers, this.#lastServers.get(worker.pid) ?? [], pools);
+        : inferPoolServers(snapshot, servers, pools, this.#isExclusive);
       inspected.push({ worker, servers: candidates });
       const leaving = candidates.filter((server) => !ready.has(getAddressKey(server)));
       const addresses = leaving.map(getAddressKey).join();
@@ -107,47 +109,6 @@ export class OldWorkerTracker {
     }
     if (errors.length > 0) throw errors[0];
   }
-}
-
-/** Returns the servers that belong to `pools`, which excludes free slots and unmanaged servers. */
-function selectPoolServers(
-  servers: readonly OldWorkerServer[],
-  pools: readonly HaproxyPoolLayout[],
-): readonly PoolServer[] {
-  return servers.flatMap((server) => {
-    const { backend, name, ip, port } = server;
-    if (ip === freeSlotAddress.ip && port === freeSlotAddress.port) return [];
-    const siblings = pools.filter((pool) => pool.backend === backend);
-    const hasLine = ({ lines }: HaproxyPoolLayout): boolean =>
-      lines.some((line) => line.ip === ip && line.port === port);
-    const owner = siblings.length > 1 ? siblings.find(hasLine) : undefined;
-    return (owner === undefined ? siblings : [owner])
-      .filter(({ statics, unmanaged }) => !unmanaged?.has(name) && !statics?.has(name))
-      .map(({ pool }) => ({ ...server, pool }));
-  });
-}
-
-/**
- * Returns the servers that a worker may have if it cannot list them: those that were `observed` in
- * it while it was serving, and the `current` worker's, whose state in it is unknown.
- */
-function guessServers(
-  current: readonly HaproxyServer[],
-  observed: readonly HaproxyServer[],
-  pools: readonly HaproxyPoolLayout[],
-): readonly PoolServer[] {
-  const byAddress = new Map<string, PoolServer>();
-  for (const [index, { pool, name, node, ip, port, state }] of [
-    ...current,
-    ...observed,
-  ].entries()) {
-    const backend = pools.find((layout) => layout.pool === pool)?.backend;
-    if (node === undefined || backend === undefined) continue;
-    const isInMaintenance = index >= current.length && state === "maint";
-    const server = { pool, backend, name, ip, port, isInMaintenance };
-    byAddress.set(getAddressKey(server), server);
-  }
-  return [...byAddress.values()];
 }
 
 /** Adds what `worker` does with `servers` to `usage`. Returns false if it uses none of them. */

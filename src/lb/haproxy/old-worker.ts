@@ -17,6 +17,8 @@ export interface OldWorkerServer {
   readonly ip: string;
   readonly port: number;
   readonly isInMaintenance: boolean;
+  /** True if the worker may not have the server at all. */
+  readonly isGuessed?: boolean;
 }
 
 /** A snapshot of an old worker's connections. */
@@ -38,6 +40,8 @@ export interface OldWorker {
   closeWaitingClients(backend: string): Promise<void>;
   /** Returns true if {@link pid} identifies the worker in our own PID namespace. */
   isLocal(): Promise<boolean>;
+  /** Returns true if the worker is not old after all, because the outgoing one was observed. */
+  isNewest(): Promise<boolean>;
 }
 
 /**
@@ -63,6 +67,8 @@ export async function closeOldWorkerConnections(
     activity?.countSessions(server) === 0 &&
     !(mustCloseClients && activity.hasWaitingClients(server.backend));
   if (isClosed(await readActivity())) return;
+  if (await worker.isNewest())
+    throw new OperatorError(`HAProxy is reloading, and worker ${worker.pid} is taking over`);
   // Close the waiting clients first, so that none of them starts a session in the meantime.
   if (mustCloseClients) await worker.closeWaitingClients(server.backend).catch(ignoreOperatorError);
   await worker.closeSessions(server).catch(ignoreOperatorError);
@@ -76,7 +82,8 @@ export async function closeOldWorkerConnections(
   const hasOtherSessions =
     activity === undefined || activity.sessionCount > activity.countSessions(server);
   const mayStop = scope === "worker" || (scope === "clients" && !hasOtherSessions);
-  if (mayStop && (await stopWorker(worker))) return;
+  const isKnownToUseServer = !server.isGuessed || (activity?.countSessions(server) ?? 0) > 0;
+  if (mayStop && isKnownToUseServer && (await stopWorker(worker))) return;
   throw new OperatorError(
     `cannot close the connections of old HAProxy worker ${worker.pid} that use ${server.backend}/${server.name}; set "master_socket" and run gossipd as root on the same host, or limit the lifetime of old workers with "hard-stop-after"`,
   );
@@ -84,6 +91,7 @@ export async function closeOldWorkerConnections(
 
 async function stopWorker(worker: OldWorker): Promise<boolean> {
   if (!(await worker.isLocal()) || !(await isRunningHaproxy(worker.pid))) return false;
+  if (await worker.isNewest()) return false;
   try {
     return process.kill(worker.pid, "SIGTERM");
   } catch {

@@ -37,7 +37,7 @@ interface InspectorDeps {
  * no connection open.
  */
 export class HaproxyInspector {
-  readonly oldWorkers = new OldWorkerTracker();
+  readonly oldWorkers = new OldWorkerTracker((pool) => this.#deps.isExclusive(pool));
   readonly owners = new ServerOwners();
   readonly #deps: InspectorDeps;
   readonly #agents = new AgentCheckTracker();
@@ -184,7 +184,10 @@ export class HaproxyInspector {
     }
   }
 
-  /** Returns all workers other than `current`, newest first. */
+  /**
+   * Returns all workers other than `current`, newest first. During a reload, `current` may be the
+   * outgoing worker. Its successor is then included, so that its connections are counted.
+   */
   async #findOldWorkers(
     current: number,
     config: ParsedHaproxyConfig | undefined,
@@ -222,7 +225,8 @@ export class HaproxyInspector {
     if (tree !== undefined) return tree.workers;
     // Without a master, a process that was replaced with -sf is known only from having served.
     const known = this.#last ? [this.#last.pid, ...this.#last.workers.map(({ pid }) => pid)] : [];
-    const others = known.filter((pid) => pid !== current);
+    // The outgoing process can still answer after its successor has, which is not old.
+    const others = known.slice(known.indexOf(current) + 1);
     const isRunning = await Promise.all(others.map(isRunningHaproxy));
     return others.filter((_, index) => isRunning[index]);
   }
