@@ -98,6 +98,11 @@ export interface DesiredServer {
   readonly inheritedOptions?: string;
   /** The {@link StaticServer.line} that this member replaced, if any. */
   readonly inheritedLine?: string;
+  /**
+   * True if the address in {@link inheritedLine} does not lead to this server alone, because the
+   * member has moved or the line's host name has several addresses.
+   */
+  readonly needsOwnAddress?: boolean;
 }
 
 /** A server line that the operator wrote inside a managed block. */
@@ -165,6 +170,8 @@ export interface DesiredState {
   readonly version: string;
   readonly refused: readonly MemberRejection[];
   readonly holds: readonly ActiveSafeguard[];
+  /** The members that should be out of rotation, but that a static server still leads to. */
+  readonly undrainedNodes?: readonly string[];
   /**
    * True during warm-up, when there is no stable cluster view and nothing may be written or
    * applied.
@@ -194,6 +201,8 @@ export interface LiveServer {
   readonly inUse: number;
   /** True if some connections cannot be counted, which makes {@link inUse} a lower bound. */
   readonly hasUncountedConnections?: boolean;
+  /** True if only old workers still use the server, so that a reload does nothing to remove it. */
+  readonly isOnlyInOldWorkers?: boolean;
   /** Number of idle keep-alive connections, or undefined if the proxy does not report it. */
   readonly idle?: number;
   /** Time since the server's last state change, or undefined if the proxy does not report it. */
