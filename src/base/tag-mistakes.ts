@@ -23,8 +23,9 @@ const wellKnownTags: ReadonlyMap<string, TagFormat> = new Map<string, TagFormat>
   [
     stateTagName,
     {
-      isValid: (value) => getMemberServiceState(new Map([[stateTagName, value]])) === value,
-      expected: "ready, starting, draining or maintenance; any other value means maintenance",
+      isValid: (value) =>
+        value === "maint" || getMemberServiceState(new Map([[stateTagName, value]])) === value,
+      expected: "ready, starting, draining or maint; any other value means maintenance",
     },
   ],
 ]);

@@ -1,7 +1,7 @@
 import { existsSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import type { StructuredLogger } from "../../base/log.js";
-import { stateTagName } from "../../base/member.js";
+import { getMemberServiceState, stateTagName } from "../../base/member.js";
 import { formatSystemError } from "../../base/system-errors.js";
 import { replaceFile } from "../../system/replace-file.js";
 import type { Settings } from "../config/settings.js";
@@ -75,5 +75,5 @@ function getMarkerPath(snapshotPath: string, stateDir: string | undefined): stri
 }
 
 function isInMaintenance(tags: Tags): boolean {
-  return tags.get(stateTagName) === "maint";
+  return getMemberServiceState(tags) === "maintenance";
 }

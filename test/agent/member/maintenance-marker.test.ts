@@ -47,3 +47,9 @@ test("reports maintenance as not stored if there is no place for it or the write
   }
   expect(log.messagesAt("error")).toEqual(["failed to update the maintenance marker"]);
 });
+
+test("stores state=maintenance like state=maint", () => {
+  const directory = createDirectory();
+  open("", directory).update(inState("maintenance"), none);
+  expect(open("", directory).restore(none)).toEqual(inState("maint"));
+});
