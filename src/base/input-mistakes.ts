@@ -39,11 +39,33 @@ export const pathRules: readonly MistakeRule[] = [
 /** Maximum number of characters of a value that a warning shows. */
 const maxQuotedLength = 80;
 
-/** Quotes a value for a warning, shortening it and escaping invisible characters. */
-export function quoteValue(text: string): string {
+/**
+ * Quotes a value for a warning. It hides the credentials of URLs, shortens the value and escapes
+ * invisible characters.
+ */
+export function quoteValue(value: string): string {
+  const text = hideUrlSecrets(value);
   const shown = text.length > maxQuotedLength ? `${text.slice(0, maxQuotedLength)}...` : text;
   return JSON.stringify(shown).replace(
     /[\p{Cf}\u00a0]/gu,
     (character) => `\\u${character.codePointAt(0)?.toString(16).padStart(4, "0")}`,
   );
+}
+
+/**
+ * Replaces with "..." whatever may be the credentials, query or fragment of a URL. Unlike
+ * `redactUrl`, this expects malformed input: several URLs, no scheme, or an unescaped password.
+ */
+export function hideUrlSecrets(text: string): string {
+  const [colon, at] = [text.indexOf(":"), text.lastIndexOf("@")];
+  if (colon < 0 || at < colon) return text.replace(/(\?|(?<=\S)#).+/s, "$1...");
+  const start = text.slice(0, colon + (text.startsWith("://", colon) ? 3 : 1));
+  // After a "?" or "#", the "@" may belong to the query, in which case the rest is secret too.
+  const rest = /[?#]/.test(text.slice(0, at)) ? "" : hideUrlSecrets(text.slice(at));
+  return `${start.replace(/[?#].*/s, "")}...${rest}`;
+}
+
+/** Replaces with "..." everything after the first whitespace, where a command's arguments start. */
+export function hideArguments(text: string): string {
+  return hideUrlSecrets(text).replace(/(\S\s).+/s, "$1...");
 }

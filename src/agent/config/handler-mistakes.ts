@@ -1,5 +1,11 @@
 import { runIgnoringOperatorError } from "../../base/errors.js";
-import { findMistake, type MistakeRule, quoteValue, textRules } from "../../base/input-mistakes.js";
+import {
+  findMistake,
+  hideArguments,
+  type MistakeRule,
+  quoteValue,
+  textRules,
+} from "../../base/input-mistakes.js";
 import { memberEventKinds } from "../../base/member.js";
 import { findClosestMatch } from "../../base/suggest.js";
 import { findTagNameMistake } from "../../base/tag-mistakes.js";
@@ -61,7 +67,7 @@ export function describeHandlerMistake(text: string): string | undefined {
 function describeSpecMistake(spec: AnyHandlerSpec): string | undefined {
   const filter = isStateHandlerSpec(spec) ? spec.filter : formatEventFilter(spec.filter);
   const describe = (part: string, mistake: string | undefined): string | undefined =>
-    mistake && `in the handler for ${quoteValue(filter)}, ${part} ${mistake}`;
+    mistake && `in the handler for ${quoteFilterPart(filter)}, ${part} ${mistake}`;
   const filterMistake = isStateHandlerSpec(spec)
     ? describe("the tag", findStateFilterMistake(spec))
     : describe("the name", findMistake(eventNameRules, spec.filter.name));
@@ -73,15 +79,15 @@ function findStateFilterMistake({ script, tags }: StateHandlerSpec): string | un
     const nameMistake = /^!|!$/.test(name)
       ? 'contains "!", but a state filter cannot be negated; list the tags that members must have'
       : findTagNameMistake(name);
-    if (nameMistake !== undefined) return `name ${quoteValue(name)} ${nameMistake}`;
+    if (nameMistake !== undefined) return `name ${quoteFilterPart(name)} ${nameMistake}`;
     const valueMistake = findMistake(stateValueRules, value);
-    if (valueMistake !== undefined) return `value ${quoteValue(value)} ${valueMistake}`;
+    if (valueMistake !== undefined) return `value ${quoteFilterPart(value)} ${valueMistake}`;
   }
   // With "role=web zone=a=SCRIPT" or "role==web=SCRIPT", the rest of the filter ends up in the
   // script, where the shell accepts it as a variable assignment.
   const last = [...tags.values()].at(-1);
   if (last === undefined || !/^$|\s/.test(last) || !/^[^\s=]*=/.test(script)) return undefined;
-  return `value ${quoteValue(last)} ends the filter, and the rest is run as the script; write state:TAG=VALUE,TAG=VALUE=SCRIPT`;
+  return `value ${quoteFilterPart(last)} ends the filter, and the rest is run as the script; write state:TAG=VALUE,TAG=VALUE=SCRIPT`;
 }
 
 /** Suggests a spelling for a rejected filter, because Serf's error message does not. */
@@ -93,4 +99,9 @@ function describeMistypedFilter(text: string): string | undefined {
   return suggestion
     ? `${quoteValue(unknown)} is not an event filter, did you mean "${suggestion}"?`
     : undefined;
+}
+
+/** If the "=" after the filter is missing, the filter includes the script and its arguments. */
+function quoteFilterPart(text: string): string {
+  return quoteValue(hideArguments(text));
 }

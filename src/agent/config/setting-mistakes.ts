@@ -1,6 +1,7 @@
-import { redactUrl } from "../../base/address.js";
 import {
   findMistake,
+  hideArguments,
+  hideUrlSecrets,
   invisibleCharacterRules,
   type MistakeRule,
   pathRules,
@@ -136,7 +137,9 @@ function describeTextMistake(option: SettingDefinition, text: string): string | 
     return mistake && `the value ${mistake}`;
   }
   const mistake = findMistake(value === "path" ? pathRules : textRules, text);
-  return describe(text.includes("/") ? redactUrl(text) : text, mistake ?? findSpecific?.(text));
+  // An HTTP check may include curl's arguments, and any value may include another setting.
+  const shown = field === "checkHttp" ? hideArguments(text) : hideUrlSecrets(text);
+  return describe(shown.replace(/=.+/s, "=..."), mistake ?? findSpecific?.(text));
 }
 
 function describe(text: string, mistake: string | undefined): string | undefined {

@@ -87,6 +87,7 @@ test.for([
   "-tag=note=two words",
   "-tag=url=http://a/?b=1&c=2",
   "-tag=key=ssh-ed25519 AAAA==",
+  "-tag=state=maint",
   "-tag=state=maintenance",
   'GOSSIPD_TAGS={"dn":"cn=a,dc=b"}',
   "GOSSIPD_TAGS=role=web, port=8080,\n",
@@ -127,6 +128,18 @@ test.for([
   "-node=-encrypt=hunter2",
   "-check-http=http://user:hunter2@host/a b",
   "-event-handler=member-join notify --token hunter2",
+  "-check-http=http://a/health,http://user:hunter2@b/health",
+  "-check-http=user:hunter2$word@host/health",
+  "-check-http=http://user:hunter2/ ?x@host/health",
+  "-check-http=http://host/a b?mail=a@hunter2",
+  "-check-http=8080?token=hunter2",
+  "-check-http=8080/health -H Authorization:hunter2",
+  "-check-tcp=redis://:hunter2@host:6379",
+  "-retry-join=provider=aws secret_access_key=hunter2",
+  "-node=web1 # GOSSIPD_ENCRYPT=hunter2",
+  "-tag=db=postgres://user:hunter2@$HOST/app",
+  "-event-handler=user:deploy ./notify --token hunter2 --level=1",
+  "-event-handler=state:role=web;./notify --token hunter2 --level=1",
 ])("warns about %j without revealing the secret", (word) => {
   expect(load(word).mistakes).toEqual([expect.not.stringContaining("hunter2")]);
 });
