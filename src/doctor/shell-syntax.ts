@@ -24,6 +24,8 @@ interface ShellScript {
 interface Bashism {
   readonly line: number;
   readonly cause: string;
+  /** `warn` if only shellcheck objects, because it also reports harmless code such as `$HOSTNAME`. */
+  readonly severity: "fail" | "warn";
 }
 
 const timeout: Millis = seconds(10);
@@ -40,7 +42,7 @@ const bashCommands = "[[ declare mapfile popd pushd readarray shopt source types
 
 /**
  * Checks a script with its own shell's `-n` and, because that accepts bash commands such as `[[`, with
- * shellcheck. The script is never executed. Returns false if a problem was reported.
+ * shellcheck. The script is never executed. Returns false if a failure was reported.
  */
 export async function checkShellSyntax(script: ShellScript): Promise<boolean> {
   const { file, findings, shell } = script;
@@ -61,7 +63,7 @@ export async function checkShellSyntax(script: ShellScript): Promise<boolean> {
     const remedy = argv.map(shellQuoteIfNeeded).join(" ");
     findings.fail(`${shellName} reports a syntax error: ${message}`, { remedy });
   }
-  return code === 0 && bashism === undefined;
+  return code === 0 && bashism?.severity !== "fail";
 }
 
 /** Attributes a syntax error to bash syntax if bash accepts the script. */
@@ -73,24 +75,25 @@ async function blameBashSyntax(
   const line = parseErrorLine(message);
   if (bash === undefined || line === undefined) return undefined;
   const { code } = await runProgram([bash, "-n", escapeLeadingDash(file)], { timeout });
-  return code === 0 ? { line, cause: message } : undefined;
+  return code === 0 ? { line, cause: message, severity: "fail" } : undefined;
 }
 
 /** Finds bash syntax in a script that its shell can parse. */
 async function findBashism(script: ShellScript, shellName: string): Promise<Bashism | undefined> {
+  const command = shellName === "dash" ? await findBashCommand(script) : undefined;
+  if (command !== undefined) return command;
   const report = await runShellcheck(script, dialects.get(shellName) ?? "sh");
   if (report !== undefined) {
     // Only portability problems are reported. Their codes are SC3000 and up, except for `function`.
     const match = /:(\d+):\d+: \w+: (.* \[SC(?:3\d{3}|211[23])\])$/m.exec(report);
-    return match === null ? undefined : { line: Number(match[1]), cause: String(match[2]) };
+    return match === null
+      ? undefined
+      : { line: Number(match[1]), cause: String(match[2]), severity: "warn" };
   }
-  const bashism = shellName === "dash" ? await findBashCommand(script) : undefined;
-  if (bashism === undefined) {
-    script.findings.skip(
-      `not fully checked for bash syntax: this requires a version of shellcheck that supports ${shellName}`,
-    );
-  }
-  return bashism;
+  script.findings.skip(
+    `not fully checked for bash syntax: this requires a version of shellcheck that supports ${shellName}`,
+  );
+  return undefined;
 }
 
 /** Returns shellcheck's report, or undefined if it is not installed or cannot check the script. */
@@ -117,7 +120,7 @@ async function findBashCommand({ file, shell, text }: ShellScript): Promise<Bash
   const line = code === 2 ? parseErrorLine(output) : undefined;
   return line === undefined
     ? undefined
-    : { line: line - 1, cause: "dash does not have this command" };
+    : { line: line - 1, cause: "dash does not have this command", severity: "fail" };
 }
 
 /** Parses the line number in `NAME: 3: Syntax error` (dash) or `NAME: line 3: syntax error` (ash). */
@@ -126,7 +129,11 @@ function parseErrorLine(message: string): number | undefined {
   return line === undefined ? undefined : Number(line);
 }
 
-function reportBashism(script: ShellScript, shellName: string, { cause, line }: Bashism): void {
+function reportBashism(
+  script: ShellScript,
+  shellName: string,
+  { cause, line, severity }: Bashism,
+): void {
   const { file, findings, interpreter, path, text } = script;
   const bash = findInPath("bash", path);
   const useBash =
@@ -134,8 +141,11 @@ function reportBashism(script: ShellScript, shellName: string, { cause, line }: 
       ? `change line 1 of ${file} to: #!${bash ?? "/bin/bash"}`
       : `replace ${interpreter} with bash in the handler`;
   const source = text.split("\n")[line - 1]?.trim().slice(0, 80) ?? "";
-  findings.fail(`line ${line} uses bash syntax, but the script is run by ${shellName}: ${source}`, {
-    cause,
-    remedy: bash === undefined ? `install bash, then ${useBash}` : useBash,
-  });
+  findings[severity](
+    `line ${line} uses bash syntax, but the script is run by ${shellName}: ${source}`,
+    {
+      cause,
+      remedy: bash === undefined ? `install bash, then ${useBash}` : useBash,
+    },
+  );
 }

@@ -57,6 +57,14 @@ test.skipIf(missingPrograms("dash", "shellcheck").length > 0)(
   },
 );
 
+test.skipIf(missingPrograms("dash", "shellcheck").length > 0).for([
+  ['echo "$HOSTNAME"\n', "warn"],
+  ['echo "$HOSTNAME"\n[[ -n $1 ]]\n', "fail"],
+] as const)("reports %j with shellcheck as %s", async ([text, result]) => {
+  const findings = summarizeFindings(await check(text, ["dash", "shellcheck"]));
+  expect(findings[0]).toMatch(new RegExp(`^${result}: line . uses bash`));
+});
+
 test.for(['echo "don\'t"\ncurl x\n', 'echo "<<END"\nx="$(curl x)"\n'])(
   "reports the missing tool in line 2 of %j",
   async (text) => {
