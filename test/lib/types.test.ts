@@ -32,6 +32,7 @@ type StandaloneOnlySettings =
   | "checkFall"
   | "restart"
   | "stopSignal"
+  | "stopMainOnly"
   | "stopDelay"
   | "stopTimeout";
 
