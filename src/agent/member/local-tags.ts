@@ -27,7 +27,7 @@ export interface LocalTagStoreDeps {
   readonly defaults: Tags;
   /** The initial persistent tags. */
   readonly initial: Tags;
-  /** Called with the persistent and the configured tags after {@link LocalTagStore.update}. */
+  /** Called with the persistent and the configured tags before an update is broadcast. */
   readonly onUpdate?: (persistent: Tags, configured: Tags) => void;
 }
 
@@ -60,8 +60,10 @@ export class LocalTagStore {
     for (const key of remove) persistent.delete(key);
     for (const [key, value] of set) persistent.set(key, value);
     const layers = { defaults, persistent: omitManagedState(persistent, defaults), transient };
-    await this.#apply(layers, this.#deps.file);
-    this.#deps.onUpdate?.(this.#layers.persistent, this.#configured);
+    this.#store(layers, this.#deps.file);
+    // The change takes effect even if its broadcast times out.
+    this.#deps.onUpdate?.(layers.persistent, this.#configured);
+    await this.#broadcast();
   }
 
   /**
@@ -72,10 +74,11 @@ export class LocalTagStore {
     const defaults = new Map([...this.#layers.defaults, ...set]);
     this.#layers = { ...this.#layers, defaults };
     if (tagsEqual(mergeTagLayers(this.#layers), this.#deps.serf.local.tags)) return;
-    await this.#apply({
+    this.#store({
       ...this.#layers,
       persistent: omitManagedState(this.#layers.persistent, defaults),
     });
+    await this.#broadcast();
   }
 
   /**
@@ -86,7 +89,8 @@ export class LocalTagStore {
     const transient = new Map([...this.#layers.transient, ...set]);
     for (const [key, value] of set) if (value === "") transient.delete(key);
     if (tagsEqual(transient, this.#layers.transient)) return;
-    await this.#apply({ ...this.#layers, transient });
+    this.#store({ ...this.#layers, transient });
+    await this.#broadcast();
   }
 
   /**
@@ -110,13 +114,16 @@ export class LocalTagStore {
     }
   }
 
-  async #apply(layers: TagLayers, file = ""): Promise<void> {
-    const { driver, serf } = this.#deps;
-    const tags = mergeTagLayers(layers);
-    serf.validateTags(tags);
+  #store(layers: TagLayers, file = ""): void {
+    this.#deps.serf.validateTags(mergeTagLayers(layers));
     // Write the file first, so that a write error leaves the tags unchanged.
     if (file !== "") writeTagsFile(file, layers.persistent);
     this.#layers = layers;
+  }
+
+  async #broadcast(): Promise<void> {
+    const { driver, serf } = this.#deps;
+    const tags = mergeTagLayers(this.#layers);
     await driver.runCommand((at, done) => serf.setTags(at, tags, done));
   }
 }

@@ -1,17 +1,23 @@
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { LocalTagStore } from "../../../src/agent/member/local-tags.js";
 import { OperatorError } from "../../../src/base/errors.js";
+import type { SerfConfig } from "../../../src/serf/config.js";
 import { startMember } from "../loopback-member.js";
 import { tempDir } from "../temp-dir.js";
 
 type Pairs = Readonly<Record<string, string>>;
 
 /** Starts a member with the tag role=web, a tags file and the given default tags. */
-async function setUpTags(defaults: Pairs = {}, initial: Pairs = {}) {
+async function setUpTags(
+  defaults: Pairs = {},
+  initial: Pairs = {},
+  config: Partial<SerfConfig> = {},
+) {
   const configured = new Map(Object.entries({ role: "web", ...initial }));
-  const { driver, serf } = await startMember("a", "127.0.0.1", { tags: configured });
+  const { driver, serf } = await startMember("a", "127.0.0.1", { ...config, tags: configured });
+  const onUpdate = vi.fn();
   const file = join(tempDir(), "tags.json");
   const tags = new LocalTagStore({
     serf,
@@ -20,8 +26,11 @@ async function setUpTags(defaults: Pairs = {}, initial: Pairs = {}) {
     configured,
     defaults: new Map(Object.entries(defaults)),
     initial: serf.local.tags,
+    onUpdate,
   });
   return {
+    driver,
+    onUpdate,
     tags,
     update: (set: Pairs, ...remove: string[]) => tags.update(new Map(Object.entries(set)), remove),
     setDefaults: (set: Pairs) => tags.setDefaults(new Map(Object.entries(set))),
@@ -133,4 +142,20 @@ describe("state tag of a supervised application", () => {
     await setDefaults({ state: "starting" });
     expect(snapshot().told).toEqual({ role: "web", state: "draining" });
   });
+});
+
+test("does not store tags that exceed the maximum packet size", async () => {
+  const { onUpdate, snapshot, update } = await setUpTags({}, {}, { maxPacketBytes: 512 });
+  await expect(update({ note: "x".repeat(480) })).rejects.toThrow(/packet/);
+  expect(snapshot()).toEqual({ told: { role: "web" }, kept: undefined });
+  expect(onUpdate).not.toHaveBeenCalled();
+  await update({ zone: "b" });
+  expect(snapshot().told).toEqual({ role: "web", zone: "b" });
+});
+
+test("reports an update whose broadcast times out", async () => {
+  const { driver, onUpdate, update } = await setUpTags();
+  vi.spyOn(driver, "runCommand").mockRejectedValue(new OperatorError("timeout"));
+  await expect(update({ state: "maint" })).rejects.toThrow("timeout");
+  expect(onUpdate.mock.lastCall?.[0].get("state")).toBe("maint");
 });
