@@ -75,7 +75,8 @@ export class SerfDelegate implements SwimDelegate {
     // Rebroadcast the original bytes, so that fields unknown to this version still reach newer
     // members.
     if (kind !== undefined) broadcasts.add(kind, internBytes(payload, 0, payload.length));
-    return true;
+    // Behind NAT, the responses to our own queries arrive from an address that is not ours.
+    return message.kind !== "query-response" || message.from !== this.#ctx.config.name;
   }
 
   localState(): Bytes {

@@ -109,7 +109,8 @@ export interface SwimDelegate {
   handleRoundTrip(member: SwimMember, rtt: Millis, payload: Bytes | undefined): void;
   /**
    * Called for each user message. `payload` is a non-empty view into the receive buffer and must be
-   * copied to be retained. Returns false if it could not be decoded.
+   * copied to be retained. Returns false if it is no evidence of contact with a peer, because it
+   * could not be decoded or the local node sent it.
    */
   handleUserMessage(now: Instant, payload: Bytes): boolean;
   /** Returns the user state to send in a push/pull. */

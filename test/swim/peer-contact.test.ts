@@ -91,15 +91,18 @@ function isolateNode(keyring?: Keyring): { cluster: SerfCluster; node: ClusterNo
   return { cluster, node };
 }
 
-test("the ack of a node's own query does not end its isolation", () => {
-  const { cluster, node } = isolateNode();
-  const query = startRecordedQuery(cluster, node);
-  for (const { payload, to } of node.sent.splice(0)) {
-    if (to.ip.at(-1) === 1) node.serf.receivePacket(cluster.now, node.address, payload);
-  }
-  expect(query.acks).toEqual(["a"]);
-  expect(node.serf.health(cluster.now).isolated).toBe(true);
-});
+test.for(["10.0.0.1:7946", stranger])(
+  "a node's own query ack from %s does not end its isolation",
+  (from) => {
+    const { cluster, node } = isolateNode();
+    const query = startRecordedQuery(cluster, node);
+    for (const { payload, to } of node.sent.splice(0)) {
+      if (to.ip.at(-1) === 1) node.serf.receivePacket(cluster.now, address(from), payload);
+    }
+    expect(query.acks).toEqual(["a"]);
+    expect(node.serf.health(cluster.now).isolated).toBe(true);
+  },
+);
 
 test("a datagram that only starts like a user message does not end an isolation", () => {
   const { cluster, node } = isolateNode();
