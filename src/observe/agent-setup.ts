@@ -19,7 +19,10 @@ export interface AgentDiagnosticInfo {
   /** Whether remote hosts can use RPC without a token. Undefined for older agents. */
   readonly isRpcOpen?: boolean;
   readonly encrypted: boolean;
-  /** Number of messages rejected because of their encryption. Undefined for older agents. */
+  /**
+   * Number of gossip messages rejected because of their encryption. It returns to zero after five
+   * minutes without one. Undefined for older agents.
+   */
   readonly decryptionFailures?: number;
   /** The `-event-handler` values, verbatim. */
   readonly handlers: readonly string[];

@@ -2,7 +2,7 @@ import { type Address, formatAddress } from "../base/address.js";
 import type { MetricsRecorder } from "../base/metrics-recorder.js";
 import { type Instant, minutes } from "../base/units.js";
 import { emptyBytes } from "../wire/bytes.js";
-import { DecodeError } from "../wire/errors.js";
+import { AuthenticationError, DecodeError } from "../wire/errors.js";
 import { maxPushPullMembers } from "../wire/limits.js";
 import { Awareness } from "./awareness.js";
 import { BroadcastQueue } from "./broadcast-queue.js";
@@ -67,6 +67,8 @@ export interface SwimBaseContext {
   readonly counters: SwimCounters;
   /** Limits the warnings about messages that cannot be decrypted to one per minute. */
   readonly keyMismatchWarnings: TokenBucket;
+  /** Limits the warnings about former peers that fail the name check to one per minute. */
+  readonly rejoinWarnings: TokenBucket;
 }
 
 export function createSwimBaseContext(
@@ -103,6 +105,7 @@ export function createSwimBaseContext(
     ),
     counters: new SwimCounters(),
     keyMismatchWarnings: new TokenBucket(1, minutes(1), 1),
+    rejoinWarnings: new TokenBucket(1, minutes(1), 1),
   };
 }
 
@@ -148,7 +151,9 @@ export function recordDecodeError(
   counters.decodeErrors[error.reason] += 1;
   const fields = { from: formatAddress(peer), reason: error.reason, error: error.message };
   host.log.debug(fields, "failed to decode message");
-  if (error.reason === "encryption" && keyMismatchWarnings.tryConsume(now, 1)) {
+  if (!(error instanceof AuthenticationError && error.resemblesGossip)) return error;
+  counters.recentKeyMismatches.record(now);
+  if (keyMismatchWarnings.tryConsume(now, 1)) {
     host.log.warn(
       { from: fields.from, error: fields.error },
       "cannot decrypt a message; check that all members use the same encryption key",

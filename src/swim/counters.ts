@@ -1,5 +1,7 @@
+import { minutes } from "../base/units.js";
 import { initialDecodeErrorCounts } from "../wire/errors.js";
 import type { PacketMessage, StreamMessage } from "../wire/swim-messages.js";
+import { RecentCounter } from "./recent-counter.js";
 
 /** Monotonic counters of SWIM activity since startup. */
 export class SwimCounters {
@@ -50,6 +52,8 @@ export class SwimCounters {
 
   /** Decode errors by reason. */
   readonly decodeErrors = { ...initialDecodeErrorCounts };
+  /** Gossip that could not be decrypted. Unlike the other counters, this one expires. */
+  readonly recentKeyMismatches = new RecentCounter(minutes(5));
 }
 
 /** A number of packets or messages and their total size. */

@@ -1,8 +1,9 @@
-import type { Address } from "../base/address.js";
+import { type Address, formatAddress } from "../base/address.js";
 import type { Instant } from "../base/units.js";
 import type { SwimContext } from "./context.js";
 import type { SwimMember } from "./member.js";
 import { startPushPull } from "./push-pull.js";
+import { closedByPeerReason } from "./stream-manager.js";
 
 /** The outcome of a join. It succeeded if at least one member was contacted. */
 export interface JoinResult {
@@ -44,6 +45,9 @@ export function joinSequentially(
  * Joins through a former peer after checking with a TCP ping that the node at its address still has
  * its name. Serf skips this check. If the address now belongs to a node of another cluster, Serf's
  * push/pull merges the two clusters.
+ *
+ * The check is skipped if gossip is encrypted, because the key already identifies the cluster. This
+ * lets a cluster with fixed addresses and changing node names form again.
  */
 export function joinKnownMember(
   ctx: SwimContext,
@@ -51,7 +55,11 @@ export function joinKnownMember(
   { address, name }: Pick<SwimMember, "name" | "address">,
   done: (result: JoinResult) => void,
 ): void {
-  const { config, host, sender, streams } = ctx;
+  const { config, host, rejoinWarnings, sender, streams } = ctx;
+  if (config.keyring !== undefined) {
+    joinSequentially(ctx, now, [address], done);
+    return;
+  }
   const deadline = now + config.timing.streamTimeout;
   streams.dial(address, sender.anonymousPing(0, name), deadline, (time, outcome) => {
     if (outcome.kind === "ack") {
@@ -63,6 +71,13 @@ export function joinKnownMember(
         ? outcome.reason
         : `unexpected message type ${outcome.kind} (expected ack)`;
     host.log.debug({ member: name, reason }, "former peer did not respond at its last address");
+    // A node closes the connection without a reply if the ping is for another name.
+    if (reason === closedByPeerReason && rejoinWarnings.tryConsume(time, 1)) {
+      host.log.warn(
+        { member: name, address: formatAddress(address) },
+        "not rejoining through an address that no longer responds to the member's name; if node names change, use -retry-join or enable encryption",
+      );
+    }
     done({ contacted: 0, failures: [{ address, reason }] });
   });
 }

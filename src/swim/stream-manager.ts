@@ -14,6 +14,9 @@ import type { StreamId } from "./host.js";
 import type { OutgoingPushPull } from "./push-pull-codec.js";
 import { isHoldAck } from "./watch-messages.js";
 
+/** The failure reason of a stream that the peer closed without a reply. */
+export const closedByPeerReason = "EOF";
+
 /** Maximum number of concurrent inbound connections. */
 const maxInboundStreams = 2_048;
 
@@ -214,7 +217,7 @@ export class StreamManager {
     connection.ended = true;
     if (reason === undefined) this.#close(connection);
     else this.#unregister(connection);
-    connection.done?.(now, { kind: "failure", reason: reason ?? "EOF", refused });
+    connection.done?.(now, { kind: "failure", reason: reason ?? closedByPeerReason, refused });
   }
 
   #register(peer: Address, deadline: Instant, done: OpenStream["done"]): OpenStream {

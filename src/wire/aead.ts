@@ -3,6 +3,7 @@ import { assert } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
 import { toUint8Array } from "./bytes.js";
 import { AuthenticationError, DecodeError } from "./errors.js";
+import { resemblesPlaintextFrame } from "./frame-heuristics.js";
 import type { Keyring } from "./keyring.js";
 
 /*
@@ -54,19 +55,25 @@ export function encryptPayload(
  */
 export function decryptPayload(keyring: Keyring, payload: Bytes, aad: Bytes): Bytes {
   const version = payload[0];
-  if (version === undefined) throw new AuthenticationError("Cannot decrypt empty payload");
+  if (version === undefined) throw new AuthenticationError("Cannot decrypt empty payload", false);
   const overhead = overheadByVersion[version];
   if (overhead === undefined) {
-    throw new AuthenticationError(`Unsupported encryption version ${version}`);
+    throw new AuthenticationError(
+      `Unsupported encryption version ${version}`,
+      resemblesPlaintextFrame(payload),
+    );
   }
   if (payload.length < overhead) {
-    throw new AuthenticationError(`Payload is too small to decrypt: ${payload.length}`);
+    throw new AuthenticationError(
+      `Payload is too small to decrypt: ${payload.length}`,
+      resemblesPlaintextFrame(payload),
+    );
   }
   for (const key of keyring.keys()) {
     const plaintext = tryDecrypt(key, payload, aad);
     if (plaintext !== undefined) return version === 0 ? unpad(plaintext) : plaintext;
   }
-  throw new AuthenticationError("No installed keys could decrypt the message");
+  throw new AuthenticationError("No installed keys could decrypt the message", true);
 }
 
 function tryDecrypt(key: Bytes, payload: Bytes, aad: Bytes): Bytes | undefined {

@@ -45,8 +45,12 @@ export class DecodeError extends Error {
 export class AuthenticationError extends DecodeError {
   override readonly name = "AuthenticationError";
 
-  constructor(message: string) {
+  /** False if the input is probably not from an agent, such as an HTTP health check. */
+  readonly resemblesGossip: boolean;
+
+  constructor(message: string, resemblesGossip: boolean) {
     super("encryption", message, true);
+    this.resemblesGossip = resemblesGossip;
   }
 }
 

@@ -17,6 +17,7 @@ import {
   uint32Layout,
   versionVectorLayout,
 } from "./field-layouts.js";
+import { resemblesEncryptedStream, resemblesPlaintextFrame } from "./frame-heuristics.js";
 import type { Keyring } from "./keyring.js";
 import {
   maxEncryptedStreamBytes,
@@ -138,10 +139,16 @@ function* readStream(
   const type = (yield* input.readBytes(1))[0] as number;
   if (type === messageTypes.encrypted) {
     if (keyring !== undefined) return yield* readEncrypted(input, keyring, label, readMembers);
-    throw new AuthenticationError("Remote state is encrypted and encryption is not configured");
+    throw new AuthenticationError(
+      "Remote state is encrypted and encryption is not configured",
+      resemblesEncryptedStream(input.bytes.subarray(start)),
+    );
   }
   if (keyring !== undefined) {
-    throw new AuthenticationError("Encryption is configured but remote state is not encrypted");
+    throw new AuthenticationError(
+      "Encryption is configured but remote state is not encrypted",
+      resemblesPlaintextFrame(input.bytes.subarray(start)),
+    );
   }
   if (type === messageTypes.compressed) return yield* readCompressed(input, start, readMembers);
   return yield* readStreamBody(input, type, readMembers);

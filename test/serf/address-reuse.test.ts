@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { minutes, seconds } from "../../src/base/units.js";
+import { Keyring } from "../../src/wire/keyring.js";
 import { type ClusterNode, emptySnapshot, SerfCluster } from "../support/serf-cluster.js";
 import { address, makeAliveMessage, noBytes, SwimHarness } from "../support/swim-host.js";
 
@@ -47,6 +48,21 @@ test("does not rejoin another cluster at an address in the snapshot", () => {
   const restarted = cluster.add("prod1", { host: 1, snapshot });
   cluster.run(minutes(2));
   expect([restarted.view, staging.view]).toEqual([{ prod1: "alive" }, { staging: "alive" }]);
+  expect(restarted.swimLog.messagesAt("warn")).toContainEqual(
+    expect.stringContaining("not rejoining"),
+  );
+});
+
+test("rejoins an encrypted cluster from the snapshot after all node names have changed", () => {
+  const cluster = new SerfCluster();
+  const keyring = new Keyring([new Uint8Array(16)]);
+  const nodes = cluster.addJoined(["a", "b"], { keyring, snapshot: emptySnapshot });
+  const { snapshot } = nodes[0] as ClusterNode;
+  for (const node of nodes) cluster.kill(node);
+  cluster.add("b2", { host: 2, keyring });
+  const restarted = cluster.add("a2", { host: 1, keyring, snapshot });
+  cluster.run(seconds(5));
+  expect(restarted.view).toEqual({ a2: "alive", b2: "alive" });
 });
 
 test("does not try to reconnect to an address that a new member of the same cluster uses", () => {

@@ -113,7 +113,9 @@ export class AgentStatusReporter implements AgentComponent {
       rpc: listeners.rpc,
       isRpcOpen: isRpcExposedWithoutAuth(settings),
       encrypted: files.keyring !== undefined,
-      decryptionFailures: this.#context.serf.swimCounters.decodeErrors.encryption,
+      decryptionFailures: this.#context.serf.swimCounters.recentKeyMismatches.getCount(
+        monotonicNow(),
+      ),
       handlers: settings.eventHandlers,
       handlerTimeoutMillis: settings.handlerTimeout,
       seeds: [...settings.startJoin, ...settings.retryJoin],
