@@ -170,6 +170,8 @@ export interface AgentOptions {
   readonly dnsAddr?: readonly string[] | undefined;
   /** DNS domain under which members are served. Default: `gossipd`. */
   readonly dnsDomain?: string | undefined;
+  /** Datacenter name that is accepted in Consul-style DNS names. Default: `dc1`. */
+  readonly dnsDatacenter?: string | undefined;
   /** TTL of DNS responses. Default: 0 (no caching). */
   readonly dnsTtl?: number | undefined;
   /**
