@@ -32,12 +32,17 @@ export async function startChurn(
   };
   const concurrentMembers = Math.ceil((perSecond * lifetime) / 1_000);
   let count = 0;
+  const period = 1_000 / perSecond;
+  const startedAt = performance.now();
   const timer = setInterval(() => {
-    count += 1;
-    announce(encodeJoinPacket(`job${count}`, address));
-    if (count > concurrentMembers)
-      announce(encodeLeavePacket(`job${count - concurrentMembers}`, count));
-  }, 1_000 / perSecond);
+    // Catch up after a late tick, so that a busy machine does not lower the rate.
+    while (count * period < performance.now() - startedAt) {
+      count += 1;
+      announce(encodeJoinPacket(`job${count}`, address));
+      const finished = count - concurrentMembers;
+      if (finished > 0) announce(encodeLeavePacket(`job${finished}`, count));
+    }
+  }, period);
   return () => {
     clearInterval(timer);
     udp.close();
