@@ -203,6 +203,8 @@ export interface LiveServer {
   readonly hasUncountedConnections?: boolean;
   /** True if only old workers still use the server, so that a reload does nothing to remove it. */
   readonly isOnlyInOldWorkers?: boolean;
+  /** True if the operator wrote the server's line inside the managed block. */
+  readonly isStatic?: boolean;
   /** Number of idle keep-alive connections, or undefined if the proxy does not report it. */
   readonly idle?: number;
   /** Time since the server's last state change, or undefined if the proxy does not report it. */
