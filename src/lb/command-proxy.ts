@@ -14,7 +14,7 @@ import {
   receivesTraffic,
 } from "./model.js";
 import { ConfigRejectedError, type ProxyDriver, type ProxyDriverDeps } from "./proxy.js";
-import { describeDrainingServers, drainPollInterval } from "./removed-servers.js";
+import { describeDrainingServers, drainPollInterval, isServerDown } from "./removed-servers.js";
 import { runProgram } from "./run-program.js";
 import { computeShortHash } from "./text-hash.js";
 
@@ -61,6 +61,8 @@ export function createGenericProxyDriver(
   let beforeFailure: LastLoad | undefined;
   /** The servers of the last reload, if it failed. */
   let attempted: readonly LiveServer[] = [];
+  /** The desired state of the latest plan. */
+  let planned: DesiredState | undefined;
   return {
     async observe(): Promise<ProxyObservation> {
       const { version, servers: loaded } = parseLastLoad(stateStore.read(lastLoadKey));
@@ -97,7 +99,8 @@ export function createGenericProxyDriver(
       if (check !== undefined) await runCommand(withFileName(check, staged), checkTimeout);
     },
 
-    plan(_now, _desired, text, observed) {
+    plan(_now, desired, text, observed) {
+      planned = desired;
       const isLoaded = observed.process === computeShortHash(text);
       const reason = isLoaded
         ? undefined
@@ -108,7 +111,7 @@ export function createGenericProxyDriver(
     },
 
     async closeConnections(server) {
-      const closed = await drains.closeConnections(server);
+      const closed = await drains.closeConnections(server, isServerDown(planned, server));
       stateStore.write(removedKey, drains.servers);
       return closed;
     },

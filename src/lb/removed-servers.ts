@@ -1,6 +1,6 @@
 import type { Millis } from "../base/units.js";
 import type { PoolConfig } from "./config/config.js";
-import type { LiveServer } from "./model.js";
+import type { DesiredState, LiveServer } from "./model.js";
 
 /** Interval at which a removed server's connections are counted. */
 export const drainPollInterval: Millis = 200;
@@ -34,6 +34,14 @@ export function selectCountedServers<Removed extends { readonly server: LiveServ
 
 export function isExclusivePool(pools: readonly PoolConfig[], pool: string): boolean {
   return pools.some(({ name, exclusive }) => name === pool && exclusive !== undefined);
+}
+
+/** Whether a server was taken out because it does not work, rather than to be stopped. */
+export function isServerDown(desired: DesiredState | undefined, server: LiveServer): boolean {
+  const wanted = desired?.pools.find(({ name }) => name === server.pool)?.servers ?? [];
+  return wanted.some(
+    ({ admission, ip, port }) => admission === "out" && ip === server.ip && port === server.port,
+  );
 }
 
 /** Returns the {@link ProxyPlan.waits} for the removed servers in an observation. */

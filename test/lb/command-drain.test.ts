@@ -6,6 +6,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { createGenericProxyDriver } from "../../src/lb/command-proxy.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
 import type { DesiredPool, DesiredServer, DesiredState, LiveServer } from "../../src/lb/model.js";
+import { applyInheritances } from "../../src/lb/policy/inherited-options.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { createMemoryStore } from "./support/samples.js";
@@ -97,13 +98,18 @@ describe("draining a server of a command balancer", () => {
   );
 
   test.runIf(process.platform === "linux")(
-    "does not close the connection of a program that is not the proxy",
+    "keeps following a server whose connection cannot be attributed to the proxy",
     async () => {
       const { addAndRemove, driver } = createHarness();
       const { server, socket } = await startConnection();
       await addAndRemove(server);
       const [live] = (await driver.observe()).servers;
-      expect(await driver.closeConnections?.(live as LiveServer)).toBe(0);
+      await expect(driver.closeConnections(live as LiveServer)).rejects.toThrow(/still open/);
+      const observed = await driver.observe();
+      expect(observed.servers).toMatchObject([{ state: "drain", inUse: 1 }]);
+      // Nobody waits for the connections of a server that has failed.
+      driver.plan(0, createState([{ ...server, admission: "out" }]), "without", observed);
+      expect(await driver.closeConnections(live as LiveServer)).toBe(0);
       expect(socket.destroyed).toBe(false);
       expect((await driver.observe()).servers).toEqual([]);
     },
@@ -130,6 +136,22 @@ describe("hand-written lines of a command balancer", () => {
     const text = await driver.render(current, desired, await driver.observe());
     expect(text).toBe(wrap("to app1:80 max 5", "to 10.0.0.2:80", "to 10.0.0.3:80"));
     expect(open().listStaticServers?.(text).get("web")).toEqual([plain]);
+  });
+
+  test("writes the configured format for a member that has left the address of its line", async () => {
+    const { driver } = createHarness();
+    const line = "to 10.0.0.1:80 max 5";
+    const inheritance = { node: "a", ip: "10.0.0.1", port: 80, line, options: "" };
+    const render = async (changes: Partial<DesiredServer>, inheritances = [inheritance]) => {
+      const servers = applyInheritances([createServerEntry("a", changes)], inheritances);
+      return driver.render(wrap(line), createState([...servers]), await driver.observe());
+    };
+    expect(await render({})).toBe(wrap(line));
+    expect(await render({ ip: "10.0.0.7" })).toBe(wrap("to 10.0.0.7:80"));
+    expect(await render({ port: 81 })).toBe(wrap("to 10.0.0.1:81"));
+    const named = { ...inheritance, line: "to app:80" };
+    const heirs = [named, { ...named, node: "b", ip: "10.0.0.2" }];
+    expect(await render({}, heirs)).toBe(wrap("to 10.0.0.1:80"));
   });
 
   test("does not take the lines that version 0.1.0 wrote for static ones", () => {

@@ -34,8 +34,9 @@ interface KeptLines {
  * Renders and recognises the server lines of a `command` balancer.
  *
  * The proxy's syntax is unknown, so a hand-written line is one server, and a member that replaces
- * it keeps the whole line. A hand-written line may also have exactly the configured format. It is
- * then recognised by having been in the block before gossipd first wrote that block.
+ * it keeps the whole line while that line leads to this member alone. A hand-written line may also
+ * have exactly the configured format. It is then recognised by having been in the block before
+ * gossipd first wrote that block.
  */
 export class CommandBlockLines {
   readonly #config: BalancerConfig;
@@ -93,7 +94,7 @@ export class CommandBlockLines {
     const members = pool.servers.filter(receivesTraffic).map((server) => {
       // A weight tag can only take effect through the configured format.
       const isWeighted = format.includes("%w") && server.tags.has(weightTag);
-      const kept = isWeighted ? undefined : server.inheritedLine;
+      const kept = isWeighted || server.needsOwnAddress ? undefined : server.inheritedLine;
       return { line: kept ?? expandLineFormat(format, server), position: getPosition(kept) };
     });
     const statics = (pool.staticServers ?? []).map(({ line }) => ({

@@ -1,4 +1,5 @@
 import { basename } from "node:path";
+import { OperatorError } from "../../base/errors.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { hasListeningSocket } from "../../system/listening-sockets.js";
 import { listProcesses, type ProcessEntry, readProcessArgs } from "../../system/processes.js";
@@ -11,7 +12,7 @@ import {
 import type { BalancerConfig, GenericProxyConfig } from "../config/config.js";
 import { destroyTcpConnections } from "../destroy-connections.js";
 import type { LiveServer } from "../model.js";
-import { selectCountedServers } from "../removed-servers.js";
+import { isExclusivePool, selectCountedServers } from "../removed-servers.js";
 
 /**
  * How long a proxy may still open connections to a removed server after its reload command has
@@ -21,6 +22,18 @@ const reloadDelay: Millis = 500;
 
 /** Maximum number of removed servers to follow. The oldest are dropped first. */
 const maxRemovedServers = 10_000;
+
+const unidentifiedProblem =
+  "gossipd cannot tell whether they are the proxy's; run the agent as a user that may inspect the proxy, or shorten the proxy's timeouts";
+
+const notResetProblem =
+  "the kernel did not reset them; give the agent CAP_NET_ADMIN and install ss (iproute2), or shorten the proxy's timeouts";
+
+interface ResetResult {
+  readonly closed: number;
+  /** Why the proxy may still have connections to the server, and how to fix that. */
+  readonly problem?: string;
+}
 
 interface RemovedServer {
   readonly server: LiveServer;
@@ -88,24 +101,36 @@ export class CommandDrainMonitor {
   }
 
   /**
-   * Stops following a server, and resets the connections to it that are known to be the proxy's.
-   * Returns how many were closed. The connections of any other program are left open.
+   * Resets the connections to a server that are known to be the proxy's, stops following the server
+   * and returns how many were closed. The connections of any other program are left open.
+   *
+   * Throws OperatorError, and keeps following the server, if the proxy may still be connected to it.
+   * That does not apply to a server of a shared pool that `isDown`, whose requests fail by
+   * themselves.
    */
-  async closeConnections(server: LiveServer): Promise<number> {
-    let closed = 0;
-    if (filterConnectionsTo(await listForeignConnections(), server).length > 0) {
-      const pids = await this.#findProxyProcesses();
-      const list = async () =>
-        filterConnectionsTo((await listTcpConnections(pids)) ?? [], server).filter(
-          ({ pid }) => pid !== undefined,
-        );
-      const targets = await list();
-      await destroyTcpConnections(targets);
-      const remaining = new Set((await list()).map(({ inode }) => inode));
-      closed = targets.filter(({ inode }) => !remaining.has(inode)).length;
-    }
+  async closeConnections(server: LiveServer, isDown: boolean): Promise<number> {
+    const { closed, problem } = await this.#resetConnections(server);
+    if (problem !== undefined && (!isDown || isExclusivePool(this.#config.pools, server.pool)))
+      throw new OperatorError(`connections to ${server.name} are still open: ${problem}`);
     this.#removed = this.#removed.filter((item) => item.server.name !== server.name);
     return closed;
+  }
+
+  async #resetConnections(server: LiveServer): Promise<ResetResult> {
+    if (filterConnectionsTo(await listForeignConnections(), server).length === 0)
+      return { closed: 0 };
+    const pids = await this.#findProxyProcesses();
+    const list = async () => {
+      const connections = pids.length === 0 ? undefined : await listTcpConnections(pids);
+      return connections && filterConnectionsTo(connections, server);
+    };
+    const targets = await list();
+    if (targets === undefined || targets.some(({ pid }) => pid === undefined))
+      return { closed: 0, problem: unidentifiedProblem };
+    await destroyTcpConnections(targets);
+    const remaining = new Set(((await list()) ?? targets).map(({ inode }) => inode));
+    const closed = targets.filter(({ inode }) => !remaining.has(inode)).length;
+    return remaining.size === 0 ? { closed } : { closed, problem: notResetProblem };
   }
 
   /**

@@ -51,9 +51,19 @@ export function applyInheritances(
     if (heir === undefined) continue;
     if (heir === namesake || !byHeir.has(heir)) byHeir.set(heir, inheritance);
   }
+  // A host with both an IPv4 and an IPv6 address counts once.
+  const getLineKey = ({ ip, line }: Inheritance): string => `${ip.includes(":")} ${line}`;
+  const byLine = groupBy(inheritances, getLineKey);
   return servers.map((server) => {
     const inheritance = byHeir.get(server);
     if (inheritance === undefined) return server;
-    return { ...server, inheritedOptions: inheritance.options, inheritedLine: inheritance.line };
+    const hasMoved = getAddressKey(server) !== getAddressKey(inheritance);
+    const isShared = (byLine.get(getLineKey(inheritance)) ?? []).length > 1;
+    return {
+      ...server,
+      inheritedOptions: inheritance.options,
+      inheritedLine: inheritance.line,
+      ...((hasMoved || isShared) && { needsOwnAddress: true }),
+    };
   });
 }
