@@ -78,6 +78,16 @@ describe("a member with the address of a static server", () => {
     });
     expect(adopt(["web1 ready alive", "web2 ready alive"], input).staying).toEqual([]);
   });
+
+  test("cannot be drained while a name with several addresses stays", () => {
+    const input = {
+      statics: [line("app")],
+      resolved: new Map([["app", ["10.0.0.1", "10.0.0.2"]]]),
+    };
+    expect(adopt(["web1 drain draining"], input).undrainedNodes).toEqual(["web1"]);
+    expect(adopt(["web1 ready alive"], input).undrainedNodes).toEqual([]);
+    expect(adopt(["web1 drain draining", "web2 ready alive"], input).undrainedNodes).toEqual([]);
+  });
 });
 
 describe("static servers that no member claims", () => {

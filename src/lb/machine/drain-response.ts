@@ -32,7 +32,10 @@ export interface DrainResponseInputs {
 /** Builds a balancer's response to `lb-drained`. Fields that do not apply are omitted. */
 export function buildDrainResponse(node: string, inputs: DrainResponseInputs): DrainResponse {
   const { config, deadlines, desired, effective, observed, tracker } = inputs;
-  const { state, inUse } = tracker.drainStatus(node, desired);
+  const { state: observedState, inUse } = tracker.drainStatus(node, desired);
+  // A proxy may not report the addresses behind the host name of a static server.
+  const isUndrained = observedState !== "unknown" && effective.undrainedNodes?.includes(node);
+  const state = isUndrained ? "serving" : observedState;
   const removedFrom = desired.pools.filter(({ servers }) =>
     servers.some((server) => server.node === node && server.admission !== "ready"),
   );

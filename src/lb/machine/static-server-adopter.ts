@@ -10,6 +10,7 @@ import { type Adoption, adoptStaticServers, formatStaticServers } from "../polic
 import {
   type AdoptionRecord,
   emptyAdoptionRecord,
+  getAdoptionRecordKey,
   parseAdoptionRecord,
 } from "../policy/adoption-record.js";
 import { listHostNames, type ResolvedHosts } from "../policy/static-claims.js";
@@ -52,7 +53,7 @@ export class StaticServerAdopter {
   constructor(ctx: ReconcilerContext) {
     this.#ctx = ctx;
     for (const { name } of ctx.config.pools) {
-      const record = parseAdoptionRecord(ctx.stateStore.read(getRecordKey(name)));
+      const record = parseAdoptionRecord(ctx.stateStore.read(getAdoptionRecordKey(name)));
       if (record !== undefined) this.#records.set(name, record);
     }
   }
@@ -158,7 +159,9 @@ export class StaticServerAdopter {
     const all = desired.pools.map((pool) => this.#adoptPool(desired, pool));
     const adoptions = all.filter(({ pool }) => !this.#isUntouched(pool));
     const pools = adoptions.map(({ pool }) => pool);
-    const result = { ...desired, pools, holds: all.flatMap(({ holds }) => holds) };
+    const holds = all.flatMap((adoption) => adoption.holds);
+    const undrainedNodes = all.flatMap((adoption) => adoption.undrainedNodes);
+    const result = { ...desired, pools, holds, undrainedNodes };
     const state = { desired: result, adoptions };
     this.#cache.set(desired, state);
     this.#adoptionsByResult.set(result, adoptions);
@@ -202,7 +205,7 @@ export class StaticServerAdopter {
   #store(pool: string, record: AdoptionRecord): void {
     if (JSON.stringify(record) === JSON.stringify(this.#records.get(pool))) return;
     this.#records.set(pool, record);
-    this.#ctx.stateStore.write(getRecordKey(pool), record);
+    this.#ctx.stateStore.write(getAdoptionRecordKey(pool), record);
     this.#cache = new WeakMap();
   }
 }
@@ -216,7 +219,3 @@ const hashListedServers = weakMemoize(({ pools }: DesiredState) => {
   ]);
   return { hash: computeShortHash(JSON.stringify(listed)) };
 });
-
-function getRecordKey(pool: string): string {
-  return `adoption of ${pool}`;
-}

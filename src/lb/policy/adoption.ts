@@ -37,6 +37,8 @@ export interface Adoption {
   /** The pool to render, with the static servers that stay and the inherited options. */
   readonly pool: DesiredPool;
   readonly holds: readonly ActiveSafeguard[];
+  /** The members that should be out of rotation, but that a static server still leads to. */
+  readonly undrainedNodes: readonly string[];
   /** The record to store before {@link pool} is written. */
   readonly record: AdoptionRecord;
 }
@@ -80,6 +82,10 @@ export function adoptStaticServers(input: AdoptionInput): Adoption {
       staticServers: staying.map(({ server }) => server),
     },
     holds,
+    undrainedNodes: staying
+      .flatMap(({ claimants }) => claimants)
+      .filter((server) => server.admission !== "ready" && !isWaiting(pool, server))
+      .map(({ node }) => node),
     record: {
       ...record,
       replaced: claims.length === 0 ? record.replaced : [...new Set([...replaced, ...heirs])],
