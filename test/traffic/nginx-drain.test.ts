@@ -126,6 +126,22 @@ describe.skipIf(missingPrograms("nginx", "ss").length > 0)("draining an nginx se
     expect(String(await once(bystander, "data"))).toContain("200 OK");
   });
 
+  test("does not terminate a worker until its requests to other servers have ended", async () => {
+    disableSocketDestruction();
+    const { harness, web1, other, send, listServers, close, waitForRequests } = await startNginx();
+    send("/");
+    const bystander = send("/other");
+    await waitForRequests(web1, 1);
+    await waitForRequests(other, 1);
+    await harness.apply([]);
+    await expect(close()).rejects.toThrow(/CAP_NET_ADMIN.*worker_shutdown_timeout/);
+    expect(await listServers()).toMatchObject([{ state: "drain", inUse: 1 }]);
+    other.requests[0]?.end();
+    expect(String(await once(bystander, "data"))).toContain("200 OK");
+    bystander.destroy();
+    await timeUntil("the connection is closed", async () => (await close().catch(() => 0)) === 1);
+  });
+
   test("does not terminate a worker for its connections to a server that is down", async () => {
     disableSocketDestruction();
     const { harness, web1, send, close, waitForRequests } = await startNginx();

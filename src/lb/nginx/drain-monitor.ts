@@ -72,9 +72,9 @@ export class NginxDrainMonitor {
       .filter((item) => item.server.name === server.name);
     const item = mergeByAddress(server, removed);
     if (item.workers.length === 0 || item.workers.some(isAccepting)) return 0;
-    // Requests to a dead server fail by themselves, so they do not justify cutting off the other
-    // clients of a worker. A request that is forwarded late is only harmful to an old primary.
-    const sharedScope: TerminationScope = isDown ? "none" : "holders";
+    // Only a write to an old primary justifies cutting off the other clients of a worker. Requests
+    // to a dead server fail by themselves.
+    const sharedScope: TerminationScope = isDown ? "none" : "dedicated";
     const scope = isExclusivePool(this.#pools, server.pool) ? "holders-and-undecided" : sharedScope;
     const oldWorkers = workers.filter((worker) => worker.isShuttingDown);
     const closed = await closeOldWorkerConnections(item, oldWorkers, scope);

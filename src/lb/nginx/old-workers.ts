@@ -26,12 +26,14 @@ interface ServerUsage {
   readonly connections: readonly TcpConnection[];
   /** The workers that have, or may have, one of those connections. */
   readonly holders: readonly NginxWorker[];
+  /** The holders that are known to serve nothing but those connections and their clients. */
+  readonly dedicated: readonly NginxWorker[];
   /** The workers that may still open a connection to the server. */
   readonly undecided: readonly NginxWorker[];
 }
 
 /** Which old workers may be terminated to stop them from using a server. */
-export type TerminationScope = "none" | "holders" | "holders-and-undecided";
+export type TerminationScope = "none" | "dedicated" | "holders-and-undecided";
 
 /** How often, and how far apart, the connections are closed and counted again. */
 const maxCloseAttempts = 5;
@@ -66,7 +68,11 @@ export async function inspectOldWorkers(
     const pids = new Set(connections.map(({ pid }) => pid));
     const isUnattributed = all === undefined || pids.has(undefined);
     const holders = isUnattributed ? configured : workers.filter(({ pid }) => pids.has(pid));
-    return { connections, holders, undecided: configured.filter(({ id }) => undecidedIds.has(id)) };
+    const dedicated = isUnattributed
+      ? []
+      : holders.filter(({ pid }) => servesOnly(server, byPid.get(pid) ?? [], listenPorts));
+    const undecided = configured.filter(({ id }) => undecidedIds.has(id));
+    return { connections, holders, dedicated, undecided };
   };
 }
 
@@ -83,11 +89,24 @@ export function hasUnforwardedRequest(
   return clients.length > Math.max(connections.length - clients.length, receiving.length);
 }
 
+/** Whether all of a worker's upstream connections go to `server`, and it has no other clients. */
+function servesOnly(
+  server: LiveServer,
+  connections: readonly TcpConnection[],
+  listenPorts: ReadonlySet<number>,
+): boolean {
+  const upstream = connections.filter(({ local }) => !listenPorts.has(local.port));
+  const clientCount = connections.length - upstream.length;
+  const count = filterConnectionsTo(upstream, server).length;
+  return count === upstream.length && clientCount <= count;
+}
+
 /**
  * Closes the old workers' connections to a removed server and returns how many were closed.
  *
  * The kernel is asked to reset exactly those connections. If it cannot, the workers in `scope` are
- * terminated, which also closes their other connections. Throws OperatorError if that fails.
+ * terminated. Throws OperatorError if that fails, or if a worker outside `scope` would have to be
+ * terminated.
  */
 export async function closeOldWorkerConnections(
   removed: RemovedServer,
@@ -114,6 +133,11 @@ export async function closeOldWorkerConnections(
   }
   for (const { inode } of usage.connections) seen.add(inode);
   if (scope === "none") return seen.size - usage.connections.length;
+  if (scope === "dedicated" && usage.dedicated.length < usage.holders.length) {
+    throw new OperatorError(
+      `old nginx workers are still connected to ${removed.server.name} and may also be serving other requests; give the agent CAP_NET_ADMIN and CAP_SYS_PTRACE and install ss (iproute2), or set worker_shutdown_timeout in nginx.conf`,
+    );
+  }
   await Promise.all(selectWorkers(usage).map((worker) => terminateWorker(worker, removed.server)));
   return seen.size;
 }
