@@ -83,6 +83,9 @@ test.for([
   ["server [::1]:80 max_fails=1 fail_timeout=2s; # web1", "max_conns=5", true],
   ["server 10.0.0.1:80 weight=7 max_conns=5; # web1", "max_conns=5", true],
   ["server 10.0.0.1:80 weight=100 max_conns=9; # web1", "max_conns=5", true],
+  ["server 10.0.0.1:80 weight=100 max_fails=1 fail_timeout=2s; # web1", undefined, true],
+  ["server 10.0.0.2:80 max_fails=3; # web2", undefined, false],
+  ["server 10.0.0.2:80 weight=100 max_fails=3; # web2", undefined, false],
   ["server 10.0.0.1:80;", "", false],
   ["server 10.0.0.1:80; # rack1", "", false],
   ["server 10.0.0.1:80 weight=100; # rack1", "", false],
@@ -133,13 +136,52 @@ test("keeps the order, address and options of hand-written lines as members repl
   };
   const rendered = renderUpstreamLines(desired, "", current);
   expect(rendered).toEqual([
-    "keepalive 8;",
     "server 10.0.0.3:80 max_conns=5 backup; # c (gossipd)",
     "server 10.0.0.2:80 max_conns=5; # rack1",
     "server 10.0.0.1 max_fails=3 max_conns=5; # b (gossipd)",
+    "keepalive 8;",
     "server 10.0.0.9:80 max_conns=5; # a (gossipd)",
   ]);
   expect(renderUpstreamLines(desired, "", rendered)).toEqual(rendered);
+});
+
+test("keeps comments, other directives and servers marked down in position", () => {
+  const current = [
+    "ip_hash; # sticky",
+    "server 127.0.0.1:1 down;",
+    "server 10.0.0.1:80;",
+    "# Retired in May.",
+    "server 10.0.0.2:80 down; # web2",
+    "server 10.0.0.3:80; # c (gossipd)",
+    "balancer_by_lua_block {",
+    "pick()",
+    "}",
+  ];
+  const desired = pool(heir("a", "10.0.0.1", current[2]), server("c", { ip: "10.0.0.3" }));
+  const rendered = renderUpstreamLines(desired, "", current);
+  expect(rendered).toEqual([current[0], "server 10.0.0.1:80; # a (gossipd)", ...current.slice(3)]);
+  expect(renderUpstreamLines(desired, "", rendered)).toEqual(rendered);
+  const emptied = renderUpstreamLines(pool(), "", rendered);
+  expect(emptied).toEqual(current.filter((_, index) => index !== 2 && index !== 5));
+  expect(renderUpstreamLines(pool(), "", emptied)).toEqual(emptied);
+});
+
+test("writes the new port of a member that has replaced a hand-written line", () => {
+  const moved = { ...heir("a", "10.0.0.1", "server 10.0.0.1 max_fails=3;"), port: 81 };
+  expect(renderUpstreamLines(pool(moved), "")).toEqual([
+    "server 10.0.0.1:81 max_fails=3; # a (gossipd)",
+  ]);
+});
+
+test("returns an adopted member to its position after a drain", () => {
+  const current = ["server 10.0.0.1:80;", "server 10.0.0.2:80;", "server 10.0.0.3:80;"];
+  const [a, b, c] = current.map((line, index) => heir(`w${index}`, `10.0.0.${index + 1}`, line));
+  const adopted = renderUpstreamLines(pool(a, b, c), "", current);
+  const drained = renderUpstreamLines(pool(a, { ...b, admission: "drain" }, c), "", adopted);
+  expect(parseServerLines(drained).map(({ host }) => host)).toEqual(["10.0.0.1", "10.0.0.3"]);
+  expect(renderUpstreamLines(pool(a, { ...b, admission: "out" }, c), "", drained)).toEqual(drained);
+  expect(renderUpstreamLines(pool(a, c), "", drained)).toEqual(drained);
+  expect(renderUpstreamLines(pool(a, b, c), "", drained)).toEqual(adopted);
 });
 
 test("prefers inherited options to the pool's options of the same name", () => {

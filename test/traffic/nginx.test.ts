@@ -76,6 +76,18 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     expect(await harness.getReloadReason([toServer(web1)])).toBeUndefined();
   });
 
+  test("does not reload after a manual reload for an edit outside the managed blocks", async () => {
+    const harness = await NginxDriverHarness.start({ ip });
+    const { process } = await harness.apply([]);
+    writeFileSync(harness.nginx.layout.config, `${harness.configText}# edited\n`);
+    harness.nginx.child.signal("SIGHUP");
+    await timeUntil("the manual reload has finished", async () => {
+      const observed = await harness.proxy.observe();
+      return observed.process !== process && observed.oldWorkers === 0;
+    });
+    expect(await harness.getReloadReason([])).toBeUndefined();
+  });
+
   test("does not treat the replacement of a crashed worker as a reload", async () => {
     const harness = await NginxDriverHarness.start({ ip });
     const { process: before } = await harness.apply([]);
@@ -101,7 +113,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     // The file might have been changed before the reload and changed back afterwards.
     writeFileSync(harness.nginx.layout.config, harness.configText);
     expect(await harness.getReloadReason([])).toBe(
-      "nginx was reloaded externally, so its running config is unknown",
+      "cannot determine which config nginx has loaded",
     );
     await harness.apply([]);
     expect(await harness.getReloadReason([])).toBeUndefined();

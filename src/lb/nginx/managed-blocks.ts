@@ -10,12 +10,14 @@ import {
 } from "../file/marker.js";
 import { renderTemplate } from "../file/template.js";
 import type { DesiredPool, DesiredState, LiveServer, StaticServer } from "../model.js";
+import { listReleasedPools } from "../policy/adoption-record.js";
+import type { StateStore } from "../proxy.js";
 import { computeShortHash } from "../text-hash.js";
 import { defaultWeight, type ScaledPool, scalePoolWeights } from "../weights.js";
 import { renderUpstreamLines, splitOptions } from "./pool-lines.js";
 import {
   isMemberLine,
-  listOtherDirectives,
+  listPreservedLines,
   ownLineSuffix,
   parseServerLines,
   parseUpstreamServers,
@@ -45,13 +47,16 @@ export class NginxManagedBlocks {
   readonly #config: BalancerConfig;
   readonly #generationUrl: string | undefined;
   readonly #pools: readonly string[];
+  /** The pools that version 0.1.0 has written, according to its stored state. */
+  readonly #releasedPools: readonly string[];
   /** The weight scale with which each pool was last rendered. */
   readonly #scales = new Map<string, ScaledPool>();
 
-  constructor(config: BalancerConfig, generationUrl: string | undefined) {
+  constructor(config: BalancerConfig, generationUrl: string | undefined, stateStore: StateStore) {
     this.#config = config;
     this.#generationUrl = generationUrl;
     this.#pools = config.pools.map(({ name }) => name);
+    this.#releasedPools = listReleasedPools(stateStore, this.#pools);
   }
 
   async render(
@@ -120,7 +125,10 @@ export class NginxManagedBlocks {
           ? line.options.filter((option) => !option.startsWith("weight=")).join(" ")
           : line.line,
       );
-      return [...listOtherDirectives(lines), ...new Set(servers.filter(Boolean).sort())];
+      const preserved = listPreservedLines(lines)
+        .map((line) => line.text)
+        .filter((line) => !line.startsWith("#"));
+      return [...preserved, ...new Set(servers.filter(Boolean).sort())];
     };
     const reduceFile = (): string => {
       const pools = [...this.#readBlocks(text)].map(
@@ -181,7 +189,8 @@ export class NginxManagedBlocks {
   }
 
   #isMemberLine(pool: string, line: ServerLine): boolean {
-    return isMemberLine(line, this.#serverOptions(pool));
+    const wasReleased = this.#releasedPools.includes(pool);
+    return isMemberLine(line, wasReleased ? this.#serverOptions(pool) : undefined);
   }
 
   #serverOptions(pool: string): string {

@@ -1,5 +1,5 @@
 import { stat } from "node:fs/promises";
-import { asOperatorErrorOrRethrow } from "../../base/errors.js";
+import { asOperatorErrorOrRethrow, runIgnoringOperatorError } from "../../base/errors.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { readProcessStartTime } from "../../system/processes.js";
 import type { BalancerConfig, NginxConfig } from "../config/config.js";
@@ -15,8 +15,9 @@ import {
   type StaticServer,
 } from "../model.js";
 import type { ProxyDriver, ProxyDriverDeps } from "../proxy.js";
-import { describeDrainingServers, drainPollInterval } from "../removed-servers.js";
+import { describeDrainingServers, drainPollInterval, isServerDown } from "../removed-servers.js";
 import { computeShortHash } from "../text-hash.js";
+import { BlockChangeTracker } from "./block-change-tracker.js";
 import { NginxConfigReader } from "./config-reader.js";
 import { validateNginxConfig } from "./config-validation.js";
 import { NginxDrainMonitor } from "./drain-monitor.js";
@@ -30,12 +31,16 @@ import { type NginxLoadedConfig, WorkerConfigTracker } from "./worker-config-tra
 /** Tolerance when comparing file timestamps with process start times. */
 const clockSlack: Millis = 100;
 
+/** How far a process start time can be off, because /proc reports it in ticks of 10 ms. */
+const startTimeError: Millis = 30;
+
 /** Proxy driver for nginx, where every change needs a file write and a reload. */
 export class NginxDriver implements ProxyDriver {
   readonly #config: BalancerConfig;
   readonly #nginx: NginxConfig;
   readonly #file: CachedFile;
   readonly #blocks: NginxManagedBlocks;
+  readonly #blockChanges: BlockChangeTracker;
   readonly #reader: NginxConfigReader;
   readonly #locator: NginxInstanceLocator;
   readonly #workerConfigs: WorkerConfigTracker;
@@ -55,7 +60,10 @@ export class NginxDriver implements ProxyDriver {
     this.#config = config;
     this.#nginx = nginx;
     this.#file = new CachedFile(config.file);
-    this.#blocks = new NginxManagedBlocks(config, nginx.generation);
+    this.#blocks = new NginxManagedBlocks(config, nginx.generation, deps.stateStore);
+    this.#blockChanges = new BlockChangeTracker((text) =>
+      runIgnoringOperatorError(() => this.#blocks.hash(text)),
+    );
     this.#reader = new NginxConfigReader(config, deps.log);
     this.#locator = new NginxInstanceLocator(config, nginx, deps.now);
     this.#workerConfigs = new WorkerConfigTracker(deps.stateStore);
@@ -122,6 +130,7 @@ export class NginxDriver implements ProxyDriver {
 
   plan(_now: Instant, desired: DesiredState, text: string, observed: ProxyObservation): ProxyPlan {
     this.#desired = desired;
+    this.#blockChanges.record(text);
     const waits = [...describeDrainingServers(observed.servers), ...this.#listOverlap(observed)];
     const reload = this.#reloadReason(text, observed);
     const recheckAfter = waits.length === 0 ? undefined : drainPollInterval;
@@ -130,10 +139,7 @@ export class NginxDriver implements ProxyDriver {
 
   async closeConnections(server: LiveServer): Promise<number> {
     const { processes } = await this.#locator.findInstance(await this.#readFile());
-    const wanted = this.#desired?.pools.find(({ name }) => name === server.pool)?.servers ?? [];
-    const isDown = wanted.some(
-      ({ admission, ip, port }) => admission === "out" && ip === server.ip && port === server.port,
-    );
+    const isDown = isServerDown(this.#desired, server);
     return this.#drains.closeConnections(server, isDown, processes.workers, this.#served);
   }
 
@@ -159,7 +165,7 @@ export class NginxDriver implements ProxyDriver {
     const loaded = this.#loadedAtObservation.get(observed)?.generation;
     if (loaded === this.#blocks.hash(text)) return undefined;
     return loaded === undefined
-      ? "nginx was reloaded externally, so its running config is unknown"
+      ? "cannot determine which config nginx has loaded"
       : "nginx is running an older version of the config file";
   }
 
@@ -209,7 +215,14 @@ export class NginxDriver implements ProxyDriver {
     const { last } = this.#workerConfigs;
     const isUnchanged = last?.generation === this.#blocks.hash(text);
     const slack = clockSlack + (isUnchanged ? 0 : this.#config.reloadTimeout);
-    if (starts.length > 0 && first > ctimeMs + slack) return this.#recordLoaded(processes, text);
+    // An operator who edits the file usually reloads at once, so the timestamps cannot show which
+    // version the workers have. That does not matter if the edit left the managed blocks alone.
+    // A file that was written after the workers started may have replaced a version that gossipd
+    // never saw.
+    const { unchangedSince } = this.#blockChanges;
+    const changedAt =
+      ctimeMs > first + startTimeError ? ctimeMs : Math.min(ctimeMs, unchangedSince);
+    if (starts.length > 0 && first > changedAt + slack) return this.#recordLoaded(processes, text);
     // Without a record, the servers that were in the file when gossipd first read it are the best
     // guess, because it may have written the file since.
     const guess = this.#served.length > 0 ? this.#served : undefined;
@@ -220,7 +233,9 @@ export class NginxDriver implements ProxyDriver {
 
   /** Returns the managed file's contents, or an empty string if it does not exist. */
   async #readFile(): Promise<string> {
-    return (await this.#file.read())?.text ?? "";
+    const text = (await this.#file.read())?.text ?? "";
+    this.#blockChanges.record(text);
+    return text;
   }
 }
 

@@ -1,9 +1,12 @@
 import { formatHostPort } from "../../base/address.js";
 import { type DesiredPool, type DesiredServer, receivesTraffic } from "../model.js";
+import { computeShortHash } from "../text-hash.js";
 import {
+  isDownByOperator,
   isReleasedLine,
-  listOtherDirectives,
+  listPreservedLines,
   ownLineSuffix,
+  parseAllServerLines,
   parseServerLines,
   type ServerLine,
 } from "./server-lines.js";
@@ -26,7 +29,8 @@ const individualOptions = [...uninheritedOptions, "backup", "drain", "route", "s
 /** A line of the new block. */
 interface RenderedLine {
   readonly text: string;
-  readonly isBackup: boolean;
+  /** True for a server that is not a backup. */
+  readonly isPrimary: boolean;
   /** Determines the order of the lines. Lines with the same position keep their order. */
   readonly position: number;
 }
@@ -41,7 +45,8 @@ interface RenderedLine {
  * about to leave and every change costs a reload.
  *
  * `hash` and `ip_hash` select a server by its position. Hand-written lines, and the members that
- * replace them, therefore keep their order. The other members follow in the order of their names.
+ * replace them, therefore keep their order. The other members stay together, in the order of their
+ * names, and start out at the end of the block.
  */
 export function renderUpstreamLines(
   pool: DesiredPool,
@@ -52,29 +57,64 @@ export function renderUpstreamLines(
   const staticLines = parseServerLines((pool.staticServers ?? []).map(({ line }) => line));
   const defaults =
     serverOptions === "" ? findSharedOptions(pool, existing) : splitOptions(serverOptions);
-  const byLine = new Map(existing.map(({ line }, index) => [line, index]));
-  const byAddress = new Map(existing.map(({ host, port }, index) => [`${host} ${port}`, index]));
-  const getMemberPosition = ({ inheritedLine, ip, port }: DesiredServer): number | undefined =>
-    inheritedLine === undefined
-      ? undefined
-      : (byLine.get(inheritedLine) ?? byAddress.get(`${ip} ${port}`));
+  const members = pool.servers.filter(receivesTraffic);
+  const end = current.join("\n").length + 1;
+  const byLine = new Map(existing.map(({ line, start }) => [line, start]));
+  const byAddress = new Map(existing.map(({ host, port, start }) => [`${host} ${port}`, start]));
+  const byComment = new Map(existing.map(({ comment, start }) => [comment, start]));
+  const preserved = listPreservedLines(current);
+  const byText = new Map(preserved.map(({ text, start }) => [text, start]));
+  const findHeirPosition = (server: DesiredServer): number | undefined =>
+    byLine.get(server.inheritedLine ?? "") ??
+    byText.get(formatPositionComment(server)) ??
+    byComment.get(`${server.node}${ownLineSuffix}`) ??
+    byAddress.get(`${server.ip} ${server.port}`);
+  const groupPosition =
+    members
+      .filter(({ inheritedLine }) => inheritedLine === undefined)
+      .map(({ ip, port }) => byAddress.get(`${ip} ${port}`))
+      .findLast((position) => position !== undefined) ?? end;
+  // An heir without a position goes before the group, because a line inside it would move again.
+  const getMemberPosition = (server: DesiredServer): number =>
+    server.inheritedLine === undefined
+      ? groupPosition
+      : (findHeirPosition(server) ?? groupPosition - 1);
+  const heirs = pool.servers.filter(({ inheritedLine }) => inheritedLine !== undefined);
+  const heirComments = new Set(heirs.map(formatPositionComment));
   const lines: RenderedLine[] = [
+    ...preserved
+      .filter(({ text }) => !heirComments.has(text))
+      .map(({ text, start }) => ({ text, isPrimary: false, position: start })),
+    ...heirs.flatMap((server) => {
+      const position = receivesTraffic(server) ? undefined : findHeirPosition(server);
+      if (position === undefined) return [];
+      return { text: formatPositionComment(server), isPrimary: false, position };
+    }),
     ...staticLines.map(({ line, options }) => ({
       text: line,
-      isBackup: options.includes("backup"),
-      position: byLine.get(line) ?? existing.length,
+      isPrimary: !options.includes("backup"),
+      position: byLine.get(line) ?? end,
     })),
-    ...pool.servers.filter(receivesTraffic).map((server) => ({
+    ...members.map((server) => ({
       ...renderMember(server, defaults),
-      position: getMemberPosition(server) ?? existing.length,
+      position: getMemberPosition(server),
     })),
-  ].sort((a, b) => a.position - b.position);
-  const placeholder = lines.every(({ isBackup }) => isBackup) ? [placeholderLine] : [];
-  return [...listOtherDirectives(current), ...placeholder, ...lines.map(({ text }) => text)];
+  ];
+  if (!lines.some(({ isPrimary }) => isPrimary)) {
+    const first = parseAllServerLines(current).find((line) => !isDownByOperator(line));
+    lines.unshift({ text: placeholderLine, isPrimary: true, position: first?.start ?? end - 1 });
+  }
+  return lines.sort((a, b) => a.position - b.position).map(({ text }) => text);
 }
 
 export function splitOptions(options: string): readonly string[] {
   return options.split(/\s+/).filter((option) => option !== "");
+}
+
+/** Returns the comment that holds the position of an adopted line while its member is out. */
+function formatPositionComment({ inheritedLine, node }: DesiredServer): string {
+  const id = computeShortHash(`${node} ${inheritedLine}`);
+  return `# position of adopted line ${id}${ownLineSuffix}`;
 }
 
 function renderMember(
@@ -85,10 +125,11 @@ function renderMember(
   const options = [...inherited, ...omitOptions(defaults, inherited.map(getOptionName))];
   const [previous] = inheritedLine === undefined ? [] : parseServerLines([inheritedLine]);
   // Consistent hashing uses the address as it is written, which may be without the default port.
-  const address = previous?.host === ip ? previous.address : formatHostPort(ip, port);
+  const isSameAddress = previous?.host === ip && previous.port === port;
+  const address = isSameAddress ? previous.address : formatHostPort(ip, port);
   const words = [address, ...(weight === 1 ? [] : [`weight=${weight}`]), ...options];
   const text = `server ${words.join(" ")}; # ${node}${ownLineSuffix}`;
-  return { text, isBackup: options.includes("backup") };
+  return { text, isPrimary: !options.includes("backup") };
 }
 
 /**

@@ -10,6 +10,9 @@ export interface ServerLine extends Pick<StaticServer, "line" | "host" | "port">
   readonly options: readonly string[];
   /** The comment that follows the directive, without the `#`. */
   readonly comment: string;
+  /** Offsets of the directive and of the end of its comment, in the upstream's joined lines. */
+  readonly start: number;
+  readonly end: number;
 }
 
 /**
@@ -21,26 +24,62 @@ export const ownLineSuffix = " (gossipd)";
 /** The options that version 0.1.0 wrote if the pool had no `server_options`. */
 const releasedDefaultOptions = "max_fails=1 fail_timeout=2s";
 
+/** A line of a managed block that gossipd keeps as it is. */
+export interface PreservedLine {
+  readonly text: string;
+  /** An offset that orders the line relative to the {@link ServerLine.start} of the servers. */
+  readonly start: number;
+}
+
+/** Addresses that stand for no server. Port 9 is the discard service. */
+const placeholderAddresses = ["127.0.0.1:1", "127.0.0.1:9"];
+
 /** Parses the `server` directives in the lines of an upstream that are not marked `down`. */
 export function parseServerLines(lines: readonly string[]): readonly ServerLine[] {
+  return parseAllServerLines(lines).filter((line) => !isDown(line));
+}
+
+/** Parses the `server` directives in the lines of an upstream, including those marked `down`. */
+export function parseAllServerLines(lines: readonly string[]): readonly ServerLine[] {
   const text = lines.join("\n");
   const commentPattern = /[ \t]*#([^\n]*)/y;
   return parseNginxConfig(text).flatMap(({ name, args, start, end }) => {
     const [address, ...options] = args;
-    if (name !== "server" || address === undefined || options.includes("down")) return [];
+    if (name !== "server" || address === undefined) return [];
     commentPattern.lastIndex = end;
     const [suffix = "", comment = ""] = commentPattern.exec(text) ?? [];
     const line = `${joinLines(text.slice(start, end))}${suffix}`.trimEnd();
-    return [{ line, address, ...parseServerAddress(address), options, comment: comment.trim() }];
+    const parsed = { line, address, ...parseServerAddress(address), options };
+    return [{ ...parsed, comment: comment.trim(), start, end: end + suffix.length }];
   });
 }
 
-/** Returns the directives in the lines of an upstream that are not servers, one on each line. */
-export function listOtherDirectives(lines: readonly string[]): readonly string[] {
+/**
+ * Returns the operator's comments, other directives and servers marked `down` in the lines of an
+ * upstream. A server marked `down` holds the positions of the others for `hash` and `ip_hash`.
+ */
+export function listPreservedLines(lines: readonly string[]): readonly PreservedLine[] {
   const text = lines.join("\n");
-  return parseNginxConfig(text)
-    .filter(({ name, end }) => /^(?!server$)\w+$/.test(name) && text[end - 1] === ";")
-    .map(({ start, end }) => joinLines(text.slice(start, end)));
+  const managed = parseAllServerLines(lines).filter((line) => !isDownByOperator(line));
+  const gapStarts = [0, ...managed.map(({ end }) => end)];
+  return gapStarts.flatMap((offset, index) =>
+    [...text.slice(offset, managed[index]?.start).matchAll(/\S[^\n]*/g)].map((match) => ({
+      text: match[0].trimEnd(),
+      start: offset + match.index,
+    })),
+  );
+}
+
+/** Whether the line is marked `down`, and is neither a placeholder nor a member's line. */
+export function isDownByOperator(line: ServerLine): boolean {
+  const { address, comment } = line;
+  return (
+    isDown(line) && !placeholderAddresses.includes(address) && !comment.endsWith(ownLineSuffix)
+  );
+}
+
+function isDown({ options }: ServerLine): boolean {
+  return options.includes("down");
 }
 
 /** Puts a directive that spans several lines on one line, which removes the comments in it. */
@@ -62,23 +101,30 @@ export function parseWeight(options: readonly string[]): number | undefined {
   return option === undefined ? undefined : Number(option.slice("weight=".length));
 }
 
-/** Whether this or an earlier version of gossipd wrote the line for a member. */
-export function isMemberLine(line: ServerLine, serverOptions: string): boolean {
-  return line.comment.endsWith(ownLineSuffix) || isReleasedLine(line, serverOptions);
+/**
+ * Whether this or an earlier version of gossipd wrote the line for a member. For `releasedOptions`,
+ * see {@link isReleasedLine}.
+ */
+export function isMemberLine(line: ServerLine, releasedOptions: string | undefined): boolean {
+  return line.comment.endsWith(ownLineSuffix) || isReleasedLine(line, releasedOptions);
 }
 
 /**
  * Whether the line has the format of version 0.1.0: an IP address and port, a weight unless it was
- * 1, the pool's options, and the member's name as a comment. The weight of 100 identifies a line
- * whose `server_options` have changed since.
+ * 1, the pool's options, and the member's name as a comment.
+ *
+ * Operators write such lines too, so only that version's default options count, unless it is known
+ * to have written the pool. `releasedOptions` is then the pool's `server_options`, and the weight of
+ * 100 identifies a line whose options have changed since.
  */
-export function isReleasedLine(line: ServerLine, serverOptions: string): boolean {
+export function isReleasedLine(line: ServerLine, releasedOptions: string | undefined): boolean {
   const { address, comment, host = "", options, port = 0 } = line;
   if (validateNodeName(comment).error !== undefined) return false;
   if (address !== formatHostPort(validateIp(host).value ?? "", port)) return false;
   const rest = options.join(" ").replace(/^weight=\d+ ?/, "");
-  const expected = [releasedDefaultOptions, serverOptions.trim().replace(/\s+/g, " ")];
-  return rest !== "" && (expected.includes(rest) || options[0] === "weight=100");
+  if (rest === releasedDefaultOptions) return true;
+  if (rest === "" || releasedOptions === undefined) return false;
+  return rest === releasedOptions.trim().replace(/\s+/g, " ") || options[0] === "weight=100";
 }
 
 /**
