@@ -11,9 +11,14 @@ case $1 in
 esac
 export NODE_OPTIONS="${GOSSIPD_NODE_OPTIONS:-$NODE_OPTIONS}"
 # dash drops variables with names such as spring.profiles.active, so pass them on in hexadecimal.
-# Linux limits the size of one variable to 128 KiB.
-GOSSIPD_SAVED_VARIABLES=$({ LC_ALL=C grep -azv '^[A-Za-z_][A-Za-z0-9_]*=' | od -An -v -tx1; } 2> /dev/null < /proc/self/environ)
-[ "${#GOSSIPD_SAVED_VARIABLES}" -gt 131000 ] || export GOSSIPD_SAVED_VARIABLES
+# Linux limits the size of one variable to 128 KiB. Only the commands that start the user's programs
+# need them. If a flag comes first, the command is not known here.
+case $1 in
+  agent | doctor | handlers | lb | run | -*)
+    GOSSIPD_SAVED_VARIABLES=$({ LC_ALL=C grep -azv '^[A-Za-z_][A-Za-z0-9_]*=' | od -An -v -tx1; } 2> /dev/null < /proc/self/environ)
+    [ "${#GOSSIPD_SAVED_VARIABLES}" -gt 131000 ] || export GOSSIPD_SAVED_VARIABLES
+    ;;
+esac
 exec node -- "$0" "$@"
 */
 

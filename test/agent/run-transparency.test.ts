@@ -45,6 +45,26 @@ describe.for(["npm", "image"] as const)("the %s launcher", (kind) => {
   });
 
   test.for([
+    { command: "members", isSaved: false },
+    { command: "handlers", isSaved: true },
+    { command: "-profile=local", isSaved: true },
+  ])(
+    "saves the variables that dash drops for $command: $isSaved",
+    ({ command, isSaved }, { directory }) => {
+      const preload = join(directory, "preload.cjs");
+      writeFileSync(
+        preload,
+        'console.log("GOSSIPD_SAVED_VARIABLES" in process.env); process.exit();',
+      );
+      const { stdout } = spawnSync(installLauncher(kind, directory), [command], {
+        env: { PATH, GOSSIPD_NODE_OPTIONS: `--require ${preload}` },
+        encoding: "utf8",
+      });
+      expect(stdout).toBe(`${isSaved}\n`);
+    },
+  );
+
+  test.for([
     { command: "members", variable: "NODE_OPTIONS", isApplied: false },
     { command: "members", variable: "GOSSIPD_NODE_OPTIONS", isApplied: true },
     { command: "agent", variable: "NODE_OPTIONS", isApplied: true },
