@@ -5,8 +5,6 @@ import type { LiveServer, ProxyObservation, RuntimeStep } from "../model.js";
 export interface HaproxyServer extends LiveServer {
   /** Time since the server last received a request, or undefined if that is unknown. */
   readonly unusedFor?: Millis;
-  /** Set if the operator wrote the server's line inside the managed block. */
-  readonly isStatic?: boolean;
   /** Set if the server has HAProxy's `agent-check` option. */
   readonly agent?: AgentCheckState;
   /** Set if old workers still use the server. The other fields then describe all workers. */

@@ -51,7 +51,8 @@ export class PoolStatusTable {
         const served = liveServer ? toLiveStatus(liveServer) : null;
         return { node, ip, port, weight, desired, inFile, served, since };
       });
-      return { name, servers, free: slots.length - owned.length };
+      const free = slots.filter(({ node, isStatic }) => node === undefined && !isStatic);
+      return { name, servers, free: free.length };
     });
     return this.#table;
   }
