@@ -1,5 +1,7 @@
 import { expect, test } from "vitest";
 import { seconds } from "../../src/base/units.js";
+import { DrainTracker } from "../../src/lb/machine/drain-tracker.js";
+import type { DesiredState, LiveServer } from "../../src/lb/model.js";
 import { createSyncedBalancer } from "./support/virtual-balancer.js";
 
 test("backs off while a connection cannot be closed, and still notices when it ends", async () => {
@@ -15,4 +17,19 @@ test("backs off while a connection cannot be closed, and still notices when it e
   proxy.server("web2").inUse = 0;
   await host.advance(seconds(6));
   expect(balancer.drainStatus("web2").state).toBe("out");
+});
+
+test("does not count a server that only old workers use as a reason for an urgent reload", () => {
+  const servers = [false, true].map(
+    (isOnlyInOldWorkers, index): LiveServer => ({
+      ...{ pool: "web", name: `s0${index}`, node: `web${index}`, ip: `10.0.0.${index}`, port: 80 },
+      ...{ weight: 1, state: "drain", up: true, inUse: 1, isOnlyInOldWorkers },
+    }),
+  );
+  const pools = [{ name: "web", servers: [] }];
+  const desired: DesiredState = { pools, version: "", refused: [], holds: [], frozen: false };
+  const tracker = new DrainTracker();
+  const observed = { error: undefined, process: "1@", servers, oldWorkers: 1 };
+  tracker.recordObservation(tracker.startObservation(), observed);
+  expect(tracker.listPendingRemovals(desired, true)).toEqual(["web0"]);
 });

@@ -153,6 +153,7 @@ function mergeUsage(
     state: used.canSend ? "drain" : server.state,
     inUse: server.inUse + used.sessions,
     ...(used.isUnknown && { hasUncountedConnections: true }),
+    isOnlyInOldWorkers: current === undefined || current.state === "maint",
     oldWorkers: { sessions: used.sessions, canSend: used.canSend, current },
   });
   const merged = servers.map((server) => {

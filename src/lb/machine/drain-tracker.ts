@@ -93,9 +93,13 @@ export class DrainTracker {
   /**
    * Returns the owner of each server that still receives new requests although `desired` takes it
    * out of rotation. An unknown owner is undefined. If `admitsSticky` is set, a server in the
-   * `drain` state also counts, because sticky clients still reach it.
+   * `drain` state also counts, because sticky clients still reach it. A server that only old workers
+   * use does not count, because no reload can remove it from them.
    */
-  listPendingRemovals(desired: DesiredState, admitsSticky: boolean): readonly (string | undefined)[] {
+  listPendingRemovals(
+    desired: DesiredState,
+    admitsSticky: boolean,
+  ): readonly (string | undefined)[] {
     if (this.#last === undefined || !this.#isKnown) return [];
     if (this.#last.cannotListServers) {
       const serving = listServingNodes(desired);
@@ -103,6 +107,7 @@ export class DrainTracker {
     }
     const removals = listRemovals(desired, this.#last.servers);
     return removals
+      .filter(({ live }) => !live.isOnlyInOldWorkers)
       .filter(({ live }) => live.state === "ready" || (admitsSticky && live.state === "drain"))
       .map(({ node }) => node);
   }
