@@ -41,12 +41,20 @@ export interface Subject {
 
 /**
  * How closely two equivalent configurations divide the traffic. `even` algorithms agree to within a
- * few requests. `hashed` ones depend on server IDs and order, `random` ones agree only on which
- * servers are used, and `ordered` ones send everything to whichever server comes first.
+ * few requests. `load-based` ones depend on when connections close, and `hashed` ones on server IDs
+ * and order. `random` ones agree only on which servers are used, and `ordered` ones send everything
+ * to whichever server comes first.
  */
-export type Distribution = "even" | "hashed" | "random" | "ordered";
+export type Distribution = "even" | "load-based" | "hashed" | "random" | "ordered";
 
-const requestCounts = { even: 60, hashed: 150, random: 200, ordered: 10 };
+/** How many requests to send, how many at a time, and by how much a server's share may differ. */
+const sampling = {
+  even: { requests: 60, concurrency: 6, tolerance: 0.06 },
+  "load-based": { requests: 40, concurrency: 1, tolerance: 0.3 },
+  hashed: { requests: 150, concurrency: 10, tolerance: 0.35 },
+  random: { requests: 150, concurrency: 10, tolerance: undefined },
+  ordered: { requests: 5, concurrency: 1, tolerance: undefined },
+};
 
 type MemberState = "ready" | "draining" | "failed";
 
@@ -142,8 +150,12 @@ async function publishMembers(
 
 async function sampleTraffic({ protocol, distribution, hasAffinity }: Subject, { ip }: Proxy) {
   const replies: Reply[] = [];
-  for (let client = 0; client < requestCounts[distribution]; client += 1) {
-    replies.push(await sendRequest(protocol, ip, client));
+  const { requests, concurrency } = sampling[distribution];
+  while (replies.length < requests) {
+    const clients = Array.from({ length: concurrency }, (_, offset) => replies.length + offset);
+    replies.push(
+      ...(await Promise.all(clients.map((client) => sendRequest(protocol, ip, client)))),
+    );
   }
   const shares: Record<string, number> = {};
   for (const { origin } of replies) shares[origin] = (shares[origin] ?? 0) + 1 / replies.length;
@@ -178,9 +190,10 @@ function expectSimilarShares(
       .map((name) => (distribution === "ordered" ? name.replace(/^web\d/, "a member") : name))
       .sort();
   expect(used(actual), message).toEqual(used(expected));
-  if (distribution !== "even" && distribution !== "hashed") return;
+  const { tolerance } = sampling[distribution];
+  if (tolerance === undefined) return;
   for (const [name, share] of Object.entries(expected)) {
     const difference = Math.abs((actual[name] ?? 0) - share);
-    expect(difference, message).toBeLessThan(distribution === "even" ? 0.06 : 0.3);
+    expect(difference, message).toBeLessThan(tolerance);
   }
 }

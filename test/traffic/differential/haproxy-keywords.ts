@@ -6,8 +6,8 @@ import { agentCheckPort, originPort } from "./origins.js";
 export interface KeywordContext {
   readonly certificate: Certificate;
   readonly neighbour: Server;
-  /** Position of the server, for the keywords whose value must be unique. */
-  readonly index: number;
+  /** Name of the server, for the keywords whose value must be unique. */
+  readonly name: string;
 }
 
 /**
@@ -63,7 +63,9 @@ export const keywordGroups = {
   tracking: () => ["track tracked/neighbour", "non-stick"],
   backup: () => ["backup"],
   redirect: () => ["redir http://static.test"],
-  identifiers: ({ index }) => [`id ${70 + index}`, `guid web-${index}`],
+  // gossipd does not copy these to members that join later.
+  identifiers: ({ name }) =>
+    ["web1", "web2"].includes(name) ? [`id 7${name.at(-1)}`, `guid ${name}`] : [],
 } satisfies Record<string, (context: KeywordContext) => string[]>;
 
 /** The keywords that are in no group, by reason. */

@@ -12,7 +12,7 @@ const statsPort = 8404;
 const algorithms = {
   roundrobin: "even",
   "static-rr": "even",
-  leastconn: "even",
+  leastconn: "load-based",
   first: "ordered",
   random: "random",
   source: "hashed",
@@ -65,15 +65,15 @@ export function createHaproxySubject(
   certificate: Certificate,
   supportedKeywords: ReadonlySet<string>,
 ): Subject {
-  const formatKeywords = (neighbour: Server, index = 0): string =>
-    keywordGroups[c.keywords]({ certificate, neighbour, index })
+  const formatKeywords = (neighbour: Server, name = ""): string =>
+    keywordGroups[c.keywords]({ certificate, neighbour, name })
       .filter((option) => supportedKeywords.has(option.split(" ")[0] ?? ""))
       .join(" ");
   const isOnLines = c.placement === "server_options" || c.placement === "adopted";
   const formatLine = ({ name, ip, weight }: Server, neighbour: Server): string =>
     [
       `server ${name} ${ip}:${originPort}`,
-      isOnLines ? formatKeywords(neighbour, Number(ip.split(".")[3])) : "",
+      isOnLines ? formatKeywords(neighbour, name) : "",
       weight === 1 ? "" : `weight ${weight}`,
       c.persistence === "cookie" ? `cookie ${name}` : "",
     ].join(" ");
@@ -127,11 +127,11 @@ function chooseDistribution({
   // Only the first backup server gets traffic.
   if (keywords === "backup") return "ordered";
   const distribution = algorithms[balance];
-  if (distribution !== "even") return distribution;
+  if (distribution !== "even" && distribution !== "load-based") return distribution;
   // A stick table remembers the earlier steps, and the hand-written config starts afresh in each.
   const isInexact =
     persistence === "stick table" || (balance === "rdp-cookie" && hashType === "consistent");
-  return isInexact ? "random" : "even";
+  return isInexact ? "random" : distribution;
 }
 
 /** Returns the `global` and `defaults` sections, and the sections that follow them. */

@@ -14,7 +14,7 @@ describe.skipIf(isMissing)("a managed block in HAProxy behaves like hand-written
   const keywords = listServerKeywords();
 
   it("accounts for every server keyword of the installed HAProxy", () => {
-    const context = { certificate, neighbour: { name: "", ip: "", weight: 1 }, index: 0 };
+    const context = { certificate, neighbour: { name: "", ip: "", weight: 1 }, name: "web1" };
     const options = Object.values(keywordGroups).flatMap((group) => group(context));
     const known = new Set([
       ...options.map((option) => option.split(" ")[0]),

@@ -8,7 +8,7 @@ import { type ProxyLaunch, ProxyProcess } from "./proxy-process.js";
 
 const methods = {
   "round robin": "even",
-  least_conn: "even",
+  least_conn: "load-based",
   ip_hash: "hashed",
   "hash $remote_addr": "hashed",
   "hash $remote_addr consistent": "hashed",
@@ -54,7 +54,9 @@ export function isValidNginxCase({
 }: Partial<NginxCase>): boolean {
   if (method === "ip_hash" && protocol?.startsWith("stream")) return false;
   if (options !== "one backup") return true;
-  return placement !== "server_options" && (method === undefined || methods[method] === "even");
+  return (
+    placement !== "server_options" && [undefined, "round robin", "least_conn"].includes(method)
+  );
 }
 
 export function createNginxSubject(c: NginxCase): Subject {

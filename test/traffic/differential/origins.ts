@@ -2,7 +2,7 @@ import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { createServer as createHttp2Server } from "node:http2";
 import { createServer, type Socket } from "node:net";
-import { createServer as createTlsServer } from "node:tls";
+import { createSecureContext, type SecureContext, TLSSocket } from "node:tls";
 import { onTestFinished } from "vitest";
 import type { Certificate } from "./certificate.js";
 
@@ -24,13 +24,13 @@ interface Transport {
  * its own name and a description of how it was reached.
  */
 export class Origins {
-  readonly #certificate: Certificate;
+  readonly #secureContext: SecureContext;
   readonly #stops = new Map<string, () => void>();
   readonly #seen = new Set<string>();
   #isStrict = false;
 
-  constructor(certificate: Certificate) {
-    this.#certificate = certificate;
+  constructor({ key, cert }: Certificate) {
+    this.#secureContext = createSecureContext({ key, cert, sessionIdContext: "origin" });
     onTestFinished(() => {
       for (const name of this.#stops.keys()) this.stop(name);
     });
@@ -103,20 +103,24 @@ export class Origins {
   }
 
   #serveTls(name: string, socket: Socket, { layers, details }: Transport): void {
-    const { key, cert } = this.#certificate;
-    const ALPNProtocols = ["http/1.1"];
-    const options = { key, cert, ALPNProtocols, requestCert: true, rejectUnauthorized: false };
-    createTlsServer(options, (secure) => {
-      const negotiated = [
-        `${secure.getProtocol()}`,
-        secure.getCipher().name,
-        `sni=${secure.servername}`,
-        `alpn=${secure.alpnProtocol}`,
-        `client-certificate=${secure.getPeerX509Certificate() !== undefined}`,
-      ];
-      secure.on("error", () => {});
-      this.#serve(name, secure, { layers, details: [...details, ...negotiated] });
-    }).emit("connection", socket);
+    const secure = new TLSSocket(socket, {
+      isServer: true,
+      secureContext: this.#secureContext,
+      ALPNProtocols: ["http/1.1"],
+      requestCert: true,
+    });
+    secure
+      .on("error", () => {})
+      .once("secure", () => {
+        const negotiated = [
+          `${secure.getProtocol()}`,
+          secure.getCipher().name,
+          `sni=${secure.servername}`,
+          `alpn=${secure.alpnProtocol}`,
+          `client-certificate=${secure.getPeerX509Certificate() !== undefined}`,
+        ];
+        this.#serve(name, secure, { layers, details: [...details, ...negotiated] });
+      });
   }
 }
 
