@@ -31,6 +31,7 @@ export class PacketSender {
   readonly #ctx: SwimBaseContext;
   readonly #sealOptions: PacketSealOptions;
   readonly #sealOptionsWithChecksum: PacketSealOptions;
+  readonly #sealOptionsWithoutCompression: PacketSealOptions;
 
   constructor(ctx: SwimBaseContext) {
     this.#ctx = ctx;
@@ -39,6 +40,7 @@ export class PacketSender {
     const nonce = (): Bytes => host.nonce();
     this.#sealOptions = { compression, checksum: false, keyring, label, nonce };
     this.#sealOptionsWithChecksum = { ...this.#sealOptions, checksum: true };
+    this.#sealOptionsWithoutCompression = { ...this.#sealOptions, compression: false };
   }
 
   /**
@@ -72,7 +74,7 @@ export class PacketSender {
     if (budget < 0) return;
     const piggybacked = this.#takeBroadcasts(budget);
     const packet = piggybacked.length === 0 ? frame : packCompound([frame, ...piggybacked]);
-    this.#sendFrame(to, packet, false, classifyPacket(message));
+    this.#sendFrame(to, packet, this.#sealOptions, classifyPacket(message));
   }
 
   /**
@@ -80,7 +82,10 @@ export class PacketSender {
    * member.
    */
   sendBare(to: Address, message: PacketMessage): void {
-    this.#sendFrame(to, encodePacketMessage(message), false, classifyPacket(message));
+    // A single ping or ack is too short to compress, and a watcher sends hundreds per second.
+    const options =
+      message.kind === "user" ? this.#sealOptions : this.#sealOptionsWithoutCompression;
+    this.#sendFrame(to, encodePacketMessage(message), options, classifyPacket(message));
   }
 
   /**
@@ -93,12 +98,7 @@ export class PacketSender {
   ): void {
     const frame = packCompound(messages.map(encodePacketMessage));
     for (const to of members) {
-      this.#sendFrame(
-        to.address,
-        frame,
-        supportsProtocol(to, checksumProtocolVersion),
-        classifyPacket(messages[0]),
-      );
+      this.#sendFrame(to.address, frame, this.#getSealOptionsFor(to), classifyPacket(messages[0]));
     }
   }
 
@@ -106,12 +106,7 @@ export class PacketSender {
   gossip(to: SwimMember): boolean {
     const frames = this.#takeBroadcasts(getPacketBudgetBytes(this.#ctx.config));
     if (frames.length === 0) return false;
-    this.#sendFrame(
-      to.address,
-      packCompound(frames),
-      supportsProtocol(to, checksumProtocolVersion),
-      "gossip",
-    );
+    this.#sendFrame(to.address, packCompound(frames), this.#getSealOptionsFor(to), "gossip");
     return true;
   }
 
@@ -145,9 +140,15 @@ export class PacketSender {
     return frames;
   }
 
-  #sendFrame(to: Address, frame: Bytes, checksum: boolean, kind: PacketKind): void {
+  #getSealOptionsFor(to: SwimMember): PacketSealOptions {
+    return supportsProtocol(to, checksumProtocolVersion)
+      ? this.#sealOptionsWithChecksum
+      : this.#sealOptions;
+  }
+
+  #sendFrame(to: Address, frame: Bytes, options: PacketSealOptions, kind: PacketKind): void {
     const { config, counters, host, meter } = this.#ctx;
-    const payload = sealPacket(frame, checksum ? this.#sealOptionsWithChecksum : this.#sealOptions);
+    const payload = sealPacket(frame, options);
     const limit = config.maxPacketBytes;
     if (limit !== undefined && payload.length > limit) {
       // Local messages are checked when they are submitted, so this one carries a peer's data, such

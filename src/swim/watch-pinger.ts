@@ -8,8 +8,11 @@ import { createWatchPing } from "./watch-messages.js";
 /** Number of ticks per probe interval. This gives a tick every 100 ms with the `lan` profile. */
 const ticksPerProbeInterval = 10;
 
-/** Maximum rate of pings to all watched members together. Longer lists are pinged less often. */
-const maxPingsPerSecond = 500;
+/**
+ * Maximum rate of pings to all watched members together. Longer lists are pinged less often. At this
+ * rate, the pings use about 1.5% of a core.
+ */
+const maxPingsPerSecond = 300;
 
 /**
  * Number of unacked pings remembered per member. The second oldest of them is at least one probe

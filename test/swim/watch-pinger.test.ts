@@ -32,16 +32,16 @@ test("pings each of a few members ten times per second", () => {
   expect(runAndAck(watchMembers(3), seconds(1))).toHaveLength(30);
 });
 
-test("pings 1,000 members in turn at 500 pings per second", () => {
-  const pinged = runAndAck(watchMembers(1_000), seconds(2));
-  expect(pinged).toHaveLength(1_000);
-  expect(new Set(pinged).size).toBe(1_000);
+test("pings 600 members in turn at 300 pings per second", () => {
+  const pinged = runAndAck(watchMembers(600), seconds(2));
+  expect(pinged).toHaveLength(600);
+  expect(new Set(pinged).size).toBe(600);
 });
 
 test("repeats a missed ping without waiting for the member's next turn", () => {
-  const node = watchMembers(1_000);
+  const node = watchMembers(600);
   runAndAck(node, seconds(2));
-  expect(runAndAck(node, 200, "m2")).toHaveLength(100);
+  expect(runAndAck(node, 200, "m2")).toHaveLength(60);
   expect(node.swim.watcher.isSuspected("m2")).toBe(true);
   runAndAck(node, 100);
   expect(node.swim.watcher.isSuspected("m2")).toBe(false);
