@@ -211,9 +211,10 @@ describe.for(seeds(3))("incident diagnosis in a simulated cluster (SEED=%i)", (s
     const a = sim.node("a");
     sim.cluster.isolate(a);
     sim.cluster.run(12_000);
+    const suspect = allNames.find((name) => a.swimState(name) === "suspect");
     sim.cluster.heal(a);
     sim.cluster.run(30_000);
-    expect(sim.diagnose("web")).toMatchObject({ cause: "accuser", members: ["a"] });
+    expect(sim.diagnose(suspect ?? "")).toMatchObject({ cause: "accuser", members: ["a"] });
   });
 });
 

@@ -178,7 +178,8 @@ export class IncidentEvidence {
     if (goneAt === undefined) return undefined;
     return this.getEvents("accused").find(({ at, deed: event }) => {
       if (at > goneAt || event.by === this.node) return false;
-      const recoveredAt = this.findRecoveryTime(at);
+      // A suspicion that a peer withdrew by itself does not show that the refutation arrived.
+      const recoveredAt = this.findRecoveryTime(at, ({ why }) => why === "refuted");
       return recoveredAt === undefined || recoveredAt - at > refutationTimeout;
     });
   }
@@ -189,8 +190,12 @@ export class IncidentEvidence {
   }
 
   /** Returns the first time at or after `time` at which a member saw the subject recover. */
-  findRecoveryTime(time: WallTime): WallTime | undefined {
-    return [...this.getEvents("cleared"), ...this.getEvents("appeared"), ...this.getEvents("moved")]
+  findRecoveryTime(
+    time: WallTime,
+    isRecovery: (cleared: ReportedEvent<"cleared">["deed"]) => boolean = () => true,
+  ): WallTime | undefined {
+    const cleared = this.getEvents("cleared").filter(({ deed: event }) => isRecovery(event));
+    return [...cleared, ...this.getEvents("appeared"), ...this.getEvents("moved")]
       .map(({ at }) => at)
       .filter((at) => at >= time)
       .sort((a, b) => a - b)[0];
