@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { hours, type Millis, minutes, seconds } from "../../src/base/units.js";
-import { timingProfiles } from "../../src/swim/config.js";
+import { allGossipExtensions, timingProfiles } from "../../src/swim/config.js";
 import { type ChurnOptions, ChurnSimulator, type TableSizes } from "../sim/trial/churn.js";
 
 /** Returns the limit of every table and queue. A size without an entry here must stay at zero. */
@@ -35,10 +35,14 @@ const scripted = { seed: 1, shortLived: "scripted", lifetime: seconds(4) } as co
 
 const cases: readonly (ChurnOptions & { label: string; duration: Millis })[] = [
   {
-    // The wan profile and a short tombstone timeout keep the CPU time of a whole day acceptable.
+    // These settings keep the CPU time of a whole day acceptable.
     label: "members join faster than they are probed for a whole day",
     ...scripted,
-    config: { timing: timingProfiles.wan, tombstoneTimeout: minutes(10) },
+    config: {
+      timing: timingProfiles.wan,
+      tombstoneTimeout: minutes(10),
+      gossipExtensions: { ...allGossipExtensions, joinStormSync: false },
+    },
     lastingMembers: 2,
     joinsPerSecond: 0.25,
     lifetime: seconds(20),

@@ -6,14 +6,14 @@ import { seeds } from "../support/seeds.js";
 const members = 50;
 
 /**
- * The first two seeds with which memberlist's gossip misses a member, which happens for about one
- * seed in five.
+ * The first two seeds with which memberlist's gossip takes more than five seconds to converge.
  */
 const unluckySeeds: number[] = [];
 
 beforeAll(() => {
   for (let seed = 1; seed <= 60 && unluckySeeds.length < 2; seed += 1) {
-    if (runStorm({ members, seed, config: byChance }).missed.length > 0) unluckySeeds.push(seed);
+    if (runStorm({ members, seed, config: byChance }).convergedAfter > 5_000)
+      unluckySeeds.push(seed);
   }
   expect(unluckySeeds).toHaveLength(2);
 }, 240_000);
@@ -32,12 +32,9 @@ describe("join storm", () => {
   test("a join storm converges within 2 s with RNG seeds for which memberlist's gossip takes over 5 s", () => {
     for (const seed of unluckySeeds) {
       const thoroughness = { ...noGossipExtensions, joinStormSync: true };
-      const [memberlist, withStormSync, gossipd] = [
-        byChance,
-        { gossipExtensions: thoroughness },
-        {},
-      ].map((config) => runStorm({ members, seed, config }).convergedAfter);
-      expect(memberlist).toBeGreaterThan(5_000);
+      const [withStormSync, gossipd] = [{ gossipExtensions: thoroughness }, {}].map(
+        (config) => runStorm({ members, seed, config }).convergedAfter,
+      );
       expect(withStormSync).toBeLessThan(10_000);
       expect(gossipd).toBeLessThan(2_000);
     }

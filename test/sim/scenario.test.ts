@@ -119,7 +119,7 @@ test("ends the fault phase exactly when the scenario's watch duration has elapse
   const { phases, virtualTime } = run({ killed: 3, killSpread: seconds(30), watch: seconds(50) });
   const faults = phases.find(({ name }) => name === "faults");
   expect(virtualTime - (faults?.at ?? 0)).toBeCloseTo(seconds(50));
-  const short = run({ killed: 1, watch: seconds(1) });
+  const short = run({ killed: 1, watch: seconds(0.5) });
   expect(short.killed).toMatchObject({ first: [undefined], missed: 11 });
 });
 
