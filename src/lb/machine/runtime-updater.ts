@@ -159,7 +159,9 @@ export class RuntimeUpdater {
   findRemovalDeadline(desired = this.#file.effectiveDesired()): Instant | undefined {
     // Without a runtime API, `drain` only describes a server that old workers are finishing with.
     const admitsSticky = this.#ctx.proxy.perform !== undefined;
-    const nodes = desired.frozen ? [] : this.drainTracker.listPendingRemovals(desired, admitsSticky);
+    const nodes = desired.frozen
+      ? []
+      : this.drainTracker.listPendingRemovals(desired, admitsSticky);
     return nodes.length === 0
       ? undefined
       : this.#ctx.deadlines.removeBy(this.#ctx.host.now(), nodes);
