@@ -10,6 +10,7 @@ import type {
   RuntimeStep,
   StaticServer,
 } from "./model.js";
+import type { StateStore } from "./state-store.js";
 
 /**
  * Thrown when the proxy itself rejects the configuration file on reload. This is the only error
@@ -124,16 +125,6 @@ export interface ProxyDriver {
    * triggered or verified; the file is then kept and the reload is retried.
    */
   reload(desired: DesiredState, text: string): Promise<void>;
-}
-
-/**
- * Key-value store that persists across restarts. Losing it costs at most one unnecessary reload.
- */
-export interface StateStore {
-  /** Returns the value last written under `key`, or undefined. */
-  read(key: string): unknown;
-  /** Stores `value`, which must be JSON-serialisable. Never throws. */
-  write(key: string, value: unknown): void;
 }
 
 /** Dependencies that every proxy driver receives. */

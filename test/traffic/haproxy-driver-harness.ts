@@ -11,7 +11,8 @@ import type {
   ProxyObservation,
   ProxyPlan,
 } from "../../src/lb/model.js";
-import { RuntimeFallbackError, type StateStore } from "../../src/lb/proxy.js";
+import { RuntimeFallbackError } from "../../src/lb/proxy.js";
+import type { StateStore } from "../../src/lb/state-store.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import type { HaproxyLayout } from "./support/haproxy.js";
 

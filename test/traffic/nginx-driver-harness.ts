@@ -12,7 +12,8 @@ import type {
   ProxyObservation,
 } from "../../src/lb/model.js";
 import { NginxDriver } from "../../src/lb/nginx/nginx.js";
-import type { ProxyDriver, StateStore } from "../../src/lb/proxy.js";
+import type { ProxyDriver } from "../../src/lb/proxy.js";
+import type { StateStore } from "../../src/lb/state-store.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { Nginx, type NginxLayout, recommendedNginxConfig } from "./support/nginx.js";
 

@@ -8,7 +8,7 @@ import {
   receivesTraffic,
   type StaticServer,
 } from "../model.js";
-import type { StateStore } from "../proxy.js";
+import type { StateStore } from "../state-store.js";
 
 /** State store key under which the hand-written lines of each pool are saved. */
 const stateKey = "command-lines";

@@ -6,8 +6,8 @@ import { parseFirstJsonValue } from "../../base/json-value.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { formatSystemError } from "../../base/system-errors.js";
 import { readProcessIdentity } from "../../system/processes.js";
-import type { StateStore } from "../proxy.js";
 import { isPidRunning } from "../report/read-status.js";
+import type { StateStore } from "../state-store.js";
 import { computeShortHash } from "../text-hash.js";
 import {
   ignoreErrorCode,

@@ -11,7 +11,7 @@ export interface HaproxyServer extends LiveServer {
   readonly oldWorkers?: OldWorkerUsage;
 }
 
-export interface AgentCheckState {
+interface AgentCheckState {
   readonly isEnabled: boolean;
   /** Whether the server's line was `disabled` when HAProxy loaded it. */
   readonly wasLoadedDisabled: boolean;
@@ -21,7 +21,7 @@ export interface AgentCheckState {
   readonly isInControl?: boolean;
 }
 
-export interface OldWorkerUsage {
+interface OldWorkerUsage {
   readonly sessions: number;
   /** Whether an old worker has a client whose next request may go to the server. */
   readonly canSend: boolean;

@@ -1,6 +1,6 @@
 import { isObject } from "../../base/json-object.js";
 import { type Millis, seconds } from "../../base/units.js";
-import type { StateStore } from "../proxy.js";
+import type { StateStore } from "../state-store.js";
 import { formatBindKey } from "./binds.js";
 import type { ParsedHaproxyConfig } from "./parsed-config.js";
 

@@ -1,6 +1,6 @@
 import type { BalancerConfig } from "../config/config.js";
 import { type DesiredPool, getServerKey, type LiveServer } from "../model.js";
-import type { StateStore } from "../proxy.js";
+import type { StateStore } from "../state-store.js";
 import { defaultWeight, type ScaledPool } from "../weights.js";
 import { adoptLines, vacateLine } from "./adopted-lines.js";
 import { honoursDisabled } from "./backend-behavior.js";

@@ -1,7 +1,7 @@
 import { weakMemoize } from "../../base/collections.js";
 import { isObject } from "../../base/json-object.js";
 import type { BalancerConfig } from "../config/config.js";
-import type { StateStore } from "../proxy.js";
+import type { StateStore } from "../state-store.js";
 import { hashText } from "../text-hash.js";
 import type { ConfigSection, ParsedHaproxyConfig, PoolLocation } from "./parsed-config.js";
 

@@ -1,6 +1,6 @@
 import { groupBy } from "../../base/collections.js";
 import type { BalancerConfig } from "../config/config.js";
-import type { StateStore } from "../proxy.js";
+import type { StateStore } from "../state-store.js";
 import { listBlockEntries, listHandWrittenOptions } from "./block-entries.js";
 import { findDirectives, type PoolLocation } from "./parsed-config.js";
 import { getOptionValue, isOptionEnabled, removeOptions, splitWords } from "./server-options.js";

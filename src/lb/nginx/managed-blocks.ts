@@ -11,7 +11,7 @@ import {
 import { renderTemplate } from "../file/template.js";
 import type { DesiredPool, DesiredState, LiveServer, StaticServer } from "../model.js";
 import { listReleasedPools } from "../policy/adoption-record.js";
-import type { StateStore } from "../proxy.js";
+import type { StateStore } from "../state-store.js";
 import { computeShortHash } from "../text-hash.js";
 import { defaultWeight, type ScaledPool, scalePoolWeights } from "../weights.js";
 import { renderUpstreamLines, splitOptions } from "./pool-lines.js";

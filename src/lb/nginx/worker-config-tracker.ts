@@ -1,6 +1,6 @@
 import { isObject } from "../../base/json-object.js";
 import type { LiveServer } from "../model.js";
-import type { StateStore } from "../proxy.js";
+import type { StateStore } from "../state-store.js";
 import { isActiveWorker, type NginxWorker } from "./processes.js";
 import { toLiveServer } from "./server-lines.js";
 

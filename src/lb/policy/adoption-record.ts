@@ -1,5 +1,5 @@
 import { isObject, isStringArray } from "../../base/json-object.js";
-import type { StateStore } from "../proxy.js";
+import type { StateStore } from "../state-store.js";
 import { type Inheritance, maxInheritances } from "./inherited-options.js";
 import { parseSavedObjectList } from "./saved-state.js";
 

@@ -40,7 +40,7 @@ export interface UpState {
  * - `restored`: the balancer has restarted, and the cluster has not reported the member yet.
  * - `retained`: the member left, and this is the pool's last server.
  */
-export interface KeptState {
+interface KeptState {
   readonly name: "failed" | "disputed" | "held" | "restored" | "retained";
   readonly failure: ServerFailure;
 }

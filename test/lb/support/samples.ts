@@ -5,7 +5,7 @@ import type {
   DesiredServer,
   DesiredState,
 } from "../../../src/lb/model.js";
-import type { StateStore } from "../../../src/lb/proxy.js";
+import type { StateStore } from "../../../src/lb/state-store.js";
 import { hashText } from "../../../src/lb/text-hash.js";
 
 const sampleThrottleConfig: ReloadThrottleConfig = {

@@ -1,0 +1,9 @@
+/**
+ * Key-value store that persists across restarts. Losing it costs at most one unnecessary reload.
+ */
+export interface StateStore {
+  /** Returns the value last written under `key`, or undefined. */
+  read(key: string): unknown;
+  /** Stores `value`, which must be JSON-serialisable. Never throws. */
+  write(key: string, value: unknown): void;
+}
