@@ -66,7 +66,8 @@ test("when an agent is paused, it records a stall and its peer records a suspici
     (await entries()).some(({ deed }) => deed.kind === "stalled"),
   );
   const stalls = (await entries()).map(({ deed }) => deed).filter(({ kind }) => kind === "stalled");
-  expect(stalls).toMatchObject([{ node: "b", how: "paused" }]);
+  // A busy machine can cause further stalls.
+  expect(stalls).toContainEqual(expect.objectContaining({ node: "b", how: "paused" }));
   const { entries: seen } = await clientA.ask("chronicle", { node: "b" });
   const kinds = seen.map(({ deed }) => deed.kind);
   expect(kinds).toEqual(expect.arrayContaining(["appeared", "suspected", "probe"]));

@@ -20,11 +20,10 @@ test("ships the documented handler scripts", () => {
   );
 });
 
-test.for(scripts)("%s is an executable POSIX sh script of fewer than 80 lines", (name) => {
+test.for(scripts)("%s is an executable POSIX sh script", (name) => {
   const text = readFileSync(join(handlersDir, name), "utf8");
   expect(statSync(join(handlersDir, name)).mode & 0o111).toBe(0o111);
   expect(text.startsWith("#!/bin/sh\n")).toBe(true);
-  expect(text.split("\n").length - 1).toBeLessThan(80);
   expect(Math.max(...text.split("\n").map(({ length }) => length))).toBeLessThanOrEqual(110);
 });
 

@@ -48,7 +48,7 @@ Signals:
   TERM, INT and the -stop-signal start a graceful shutdown:
     1. The state tag changes to "draining".
     2. gossipd waits for the load balancers (-drain-timeout, -stop-delay).
-    3. The application is stopped (-stop-signal, -stop-main-only, -stop-timeout).
+    3. The application stops (-stop-signal, -stop-main-only, -stop-timeout).
     4. The agent leaves the cluster.
   A second signal kills the application immediately. The agent also leaves if
   the application exits and is not restarted.
