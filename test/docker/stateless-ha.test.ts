@@ -161,9 +161,14 @@ describe.for([
 
     function expectOnlyInFlightLost({ lost, losses }: LoadReport): void {
       // keepalived notifies the old holder before it takes over, so a SYN sent in between must be
-      // retransmitted.
-      const unconnected = lost.filter(({ failure }) => failure === "connect");
-      expect(unconnected.length).toBeLessThanOrEqual(manager === "keepalived" ? 2 : 0);
+      // retransmitted. A reset means that the old holder answered the SYN and the new one received
+      // the ACK, so that connection was in flight too.
+      const unconnected = lost.filter(
+        ({ failure, detail }) => failure === "connect" && detail !== "ECONNRESET",
+      );
+      expect(unconnected.length, JSON.stringify(losses)).toBeLessThanOrEqual(
+        manager === "keepalived" ? 2 : 0,
+      );
       expect(lost.length, JSON.stringify(losses)).toBeLessThanOrEqual(maxLost);
     }
 
