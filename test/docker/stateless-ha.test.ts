@@ -141,8 +141,9 @@ describe.for([
     async function changeUnderLoad(
       change: () => Promise<unknown>,
       waitForSettled: () => Promise<unknown>,
+      requestTimeout = 5_000,
     ) {
-      const load = startLoad();
+      const load = startLoad(requestTimeout);
       await load.waitForRequests(50);
       await change();
       await waitForSettled();
@@ -154,7 +155,7 @@ describe.for([
     /** Injects a fault under load, and checks that nothing is lost once the stack has `recovered`. */
     async function failOver(inject: () => Promise<unknown>, recovered: () => Promise<unknown>) {
       // This load has the short timeout that is needed to measure the outage.
-      const { report, outage: millis } = await changeUnderLoad(inject, recovered);
+      const { report, outage: millis } = await changeUnderLoad(inject, recovered, 500);
       await expectRecovered(startLoad(5_000));
       return { report, millis };
     }
