@@ -18,7 +18,9 @@ async function captureFrames(kind: AgentKind): Promise<CapturedFrame[]> {
   const ip = freshNet();
   const observer = new Observer("observer", ip(2));
   await observer.open();
-  const agent = await Agent.start({ kind, name: "subject", ip: ip(1), args: ["-tag=role=web"] });
+  // The ping on a held connection differs from Serf's on purpose. member-watch.test.ts covers it.
+  const args = ["-tag=role=web", ...(kind === "gossipd" ? ["-disable-neighbour-connections"] : [])];
+  const agent = await Agent.start({ kind, name: "subject", ip: ip(1), args });
   const parseIpv4 = (address: string): Uint8Array => Buffer.from(address.split(".").map(Number));
   const waitForFrame = (messageKind: string, transport: "udp" | "tcp" = "udp"): Promise<boolean> =>
     eventually(
