@@ -18,6 +18,8 @@ const expectedWarnings = [
   /connection refused|no acks received|i\/o timeout|EOF|connection reset/i,
   /Refuting a (suspect|dead|alive) message/,
   /Serf shutdown detected, quitting/,
+  // Serf closes its socket without waiting for a probe that is in progress.
+  /Failed to send .*use of closed network connection/,
 ];
 
 describe.skipIf(missingPrograms("serf").length > 0).each(variants)(
