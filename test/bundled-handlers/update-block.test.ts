@@ -311,8 +311,8 @@ test.runIf(process.platform === "linux")(
     const sandbox = new FakeProxySandbox();
     sandbox.setMembers([web1]);
     const writer = openSync(sandbox.path("proxy.cfg"), "a");
-    sandbox.writeScript("sleep", 'touch "$DIR/waiting"; exec /bin/sleep 0.05');
-    const update = sandbox.update({ PATH: `${sandbox.path("")}:${process.env.PATH}` });
+    sandbox.writeScript("bin/sleep", 'touch "$DIR/waiting"; exec /bin/sleep 0.05');
+    const update = sandbox.update();
     await eventually("the script waits", () => existsSync(sandbox.path("waiting")));
     writeSync(writer, "last line\n");
     closeSync(writer);
