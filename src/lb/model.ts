@@ -127,6 +127,11 @@ export interface DesiredPool {
   readonly isUnverified?: boolean;
   /** The static servers that stay in the managed block unchanged, beside the members' lines. */
   readonly staticServers?: readonly StaticServer[];
+  /**
+   * The options of all hand-written lines that the block has or had. New members get what these
+   * share, which must not depend on which of the adopted members are in the pool at the moment.
+   */
+  readonly handWrittenOptions?: readonly string[];
 }
 
 /** A member that matches a pool's selector but was rejected from the pool. */

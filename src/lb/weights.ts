@@ -69,10 +69,9 @@ export function scalePoolWeights(pool: DesiredPool, context: WeightContext): Sca
 /** Returns the weight that stands for {@link defaultWeight} before any factor is applied. */
 function chooseBaseWeight(pool: DesiredPool, context: WeightContext): number {
   const { implicitWeight, neighbourWeights, parseWeight } = context;
-  const adopted = [
-    ...(pool.staticServers ?? []).map(({ options }) => options),
-    ...pool.servers.flatMap(({ inheritedOptions }) => inheritedOptions ?? []),
-  ].map((options) => parseWeight(options) ?? implicitWeight);
+  const adopted = (pool.handWrittenOptions ?? []).map(
+    (options) => parseWeight(options) ?? implicitWeight,
+  );
   // A new member gets the weight that all hand-written lines of the block share, as it does their
   // other options.
   const [shared = 0] = adopted;

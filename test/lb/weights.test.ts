@@ -8,7 +8,7 @@ type MemberSpec = number | string | null;
 function scale(
   members: readonly MemberSpec[],
   overrides: Partial<WeightContext> = {},
-  edit = (server: DesiredServer, _index: number) => server,
+  edit = (server: DesiredServer, _index: number): DesiredServer | [] => server,
 ) {
   const context: WeightContext = {
     settings: { weight: undefined, weightTag: "weight" },
@@ -27,7 +27,11 @@ function scale(
       ...(typeof spec === "string" ? { inheritedOptions: spec } : {}),
     }),
   );
-  return scalePoolWeights({ name: "web", servers: servers.map(edit) }, context);
+  const handWrittenOptions = members.filter((spec) => typeof spec === "string");
+  return scalePoolWeights(
+    { name: "web", servers: servers.flatMap(edit), handWrittenOptions },
+    context,
+  );
 }
 
 test.each<[string, MemberSpec[], Partial<WeightContext>, number[]]>([
@@ -66,4 +70,11 @@ test("converts live weights back to the nominal scale", () => {
   const { pool, toNominalWeight } = scale(["weight 3", "", 50]);
   expect(pool.servers.map(toNominalWeight)).toEqual([100, 100, 50]);
   expect(toNominalWeight({ node: "web1", ip: "10.0.0.1", port: 80, weight: 4 })).toBe(200);
+});
+
+test("keeps the weight of a new member when an adopted member leaves", () => {
+  const { pool } = scale(["", "weight 2", null], {}, (server, index) =>
+    index === 0 ? [] : server,
+  );
+  expect(pool.servers.map(({ weight }) => weight)).toEqual([2, 1]);
 });

@@ -142,7 +142,10 @@ function generateLines(
     return assignSlots({ pool, lines, served, options, ...layout });
   }
   // Consistent hashing uses server IDs, so stable IDs give every balancer the same ring.
-  const withIds = kind === "dynamic" || setting("hash-type")?.[0] === "consistent";
+  // `balance first` orders the servers by ID, which must then follow the order of the lines.
+  const isHashed =
+    setting("hash-type")?.[0] === "consistent" && setting("balance")?.[0] !== "first";
+  const withIds = kind === "dynamic" || isHashed;
   // The options of a dynamic server cannot be changed, so new options must give it a new name.
   const salt = kind === "dynamic" ? joinOptions(options, sticky ? "cookie" : "") : "";
   return buildNamedServerLines(pool.servers, options, withIds, lines, salt, sticky);

@@ -137,12 +137,8 @@ function renderMember(
  * them. The defaults that version 0.1.0 wrote were not the operator's choice and do not count.
  */
 function findSharedOptions(pool: DesiredPool, existing: readonly ServerLine[]): readonly string[] {
-  const adopted = [
-    ...(pool.staticServers ?? []).map(({ options }) => options),
-    ...pool.servers.flatMap(({ inheritedOptions }) => inheritedOptions ?? []),
-  ];
   const [first = [], ...others] = [
-    ...adopted.map(splitOptions),
+    ...(pool.handWrittenOptions ?? []).map(splitOptions),
     ...existing.filter((line) => !isReleasedLine(line, "")).map(({ options }) => options),
   ];
   const shared = first.filter((option) => others.every((options) => options.includes(option)));

@@ -75,11 +75,13 @@ export function adoptStaticServers(input: AdoptionInput): Adoption {
     staying.length === 0
       ? { servers: pool.servers, holds: input.holds }
       : deferToStaticServers(input, staying, progress);
+  const staticServers = staying.map(({ server }) => server);
   return {
     pool: {
       ...pool,
       servers: applyInheritances(servers, inheritances),
-      staticServers: staying.map(({ server }) => server),
+      staticServers,
+      handWrittenOptions: [...staticServers, ...inheritances].map(({ options }) => options),
     },
     holds,
     undrainedNodes: staying
