@@ -749,6 +749,15 @@ describe("Policy: warm-up", () => {
     expect(readyNodes(harness.advance(settleConfig.settleLimit))).toEqual(["web1", "web2", "web3"]);
   });
 
+  test("does not return a suspended server to rotation after a restart while its member is unknown", () => {
+    const harness = new PolicyHarness(edgeConfig, webMembers(4));
+    harness.setMembers(withChanges(webMembers(4), { web4: { suspected: true } }));
+    harness.restart();
+    harness.setMembers(webMembers(3));
+    const decision = harness.advance(settleConfig.settleTime);
+    expect(readyNodes(decision)).toEqual(["web1", "web2", "web3"]);
+  });
+
   test("ignores invalid saved state", () => {
     for (const junk of [null, 7, "x", [], { version: 1, pools: { web: [{ node: "$(x)" }, 3] } }]) {
       const policy = new BalancerPolicy(edgeConfig, { settleTime: 0, settleLimit: 0 }, junk);

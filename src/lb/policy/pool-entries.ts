@@ -148,8 +148,11 @@ export class PoolEntryTable {
 
   #updateVanished(entry: PoolEntry, { restoreGraceUntil, now }: PoolContext): void {
     const wasReported = !this.#isFirstUpdate && entry.state.name !== "restored";
-    // The cluster has reaped a member that failed long ago, so the entry can be removed.
-    const isReaped = wasReported ? hasFailed(entry) : isOut(entry.state);
+    // The cluster has reaped a member that failed long ago, so the entry can be removed. A restart
+    // must also not return a server to rotation that was failing its health checks.
+    const { state } = entry;
+    const wasUnhealthy = isOut(state) || state.name === "pending" || state.name === "suspended";
+    const isReaped = wasReported ? hasFailed(entry) : wasUnhealthy;
     if (isReaped) this.removeGracefully(now, entry);
     else if (wasReported) markDown(entry, now, "vanished");
     else {

@@ -21,7 +21,8 @@ import {
 export function serializePoolEntry({ endpoint, initialCheck, state }: PoolEntry, now: Instant) {
   const { hasPassed: admitted, fingerprint: mark } = initialCheck;
   const saved = { ...serializeEndpoint(endpoint), admitted, mark };
-  return isUp(state) ? saved : { ...saved, loss: serializeDownState(state, now) };
+  if (!isUp(state)) return { ...saved, loss: serializeDownState(state, now) };
+  return state.name === "alive" ? saved : { ...saved, state: state.name };
 }
 
 /** Restores an entry that was serialised at `savedAt`. Returns undefined if it is invalid. */
@@ -34,8 +35,9 @@ export function parsePoolEntry(
   if (endpoint === undefined) return undefined;
   const initialCheck = new InitialCheck(probe === undefined || item.admitted === true, true);
   if (typeof item.mark === "string") initialCheck.fingerprint = item.mark;
-  const alive: ServerState = { name: "alive", checkFailed: false };
-  return new PoolEntry(endpoint, initialCheck, parseDownState(item.loss, savedAt) ?? alive);
+  const name = item.state === "pending" || item.state === "suspended" ? item.state : "alive";
+  const upState: ServerState = { name, checkFailed: false };
+  return new PoolEntry(endpoint, initialCheck, parseDownState(item.loss, savedAt) ?? upState);
 }
 
 function serializeDownState(state: DownState, now: Instant) {
