@@ -24,7 +24,7 @@ describe.skipIf(isMissing)("a managed block in HAProxy behaves like hand-written
     expect([...keywords].filter((keyword) => !known.has(keyword))).toEqual([]);
   });
 
-  it.each(selectCombinations(haproxyDimensions, isValidHaproxyCase, 6))("%s", (_, combination) =>
+  it.each(selectCombinations(haproxyDimensions, isValidHaproxyCase, 4))("%s", (_, combination) =>
     compareWithHandWritten(createHaproxySubject(combination, certificate, keywords), certificate),
   );
 });

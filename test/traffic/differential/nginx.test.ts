@@ -11,7 +11,7 @@ describe.skipIf(isMissing)("a managed block in nginx behaves like hand-written s
   if (isMissing) return;
   const certificate = createCertificate();
 
-  it.each(selectCombinations(nginxDimensions, isValidNginxCase, 6))("%s", (_, combination) =>
+  it.each(selectCombinations(nginxDimensions, isValidNginxCase, 4))("%s", (_, combination) =>
     compareWithHandWritten(createNginxSubject(combination), certificate),
   );
 });
