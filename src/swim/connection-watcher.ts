@@ -90,7 +90,7 @@ export class ConnectionWatcher {
   }
 
   /**
-   * Selects the successor on the ring. If it has only just joined, it may leave again at once, so the
+   * Selects the successor on the ring. If it has only just joined, it may soon leave again, so the
    * first established member behind it is selected too. Under sustained churn, the established
    * members then still watch each other.
    */

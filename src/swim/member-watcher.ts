@@ -13,7 +13,7 @@ import { WatchPinger } from "./watch-pinger.js";
 const refusalIntervals = 2;
 
 /**
- * Watches individual members in order to notice their failure at once. This is an extension of SWIM.
+ * Watches individual members in order to detect their failure quickly. This is an extension of SWIM.
  *
  * Problem. A failed member goes unnoticed until some member's random probe selects it, which takes
  * a second on average and often several. A load balancer keeps sending requests to it meanwhile.
@@ -25,7 +25,7 @@ const refusalIntervals = 2;
  * - {@link ConnectionWatcher} holds a TCP connection to them. If it closes and the next attempt is
  *   refused, that raises a local suspicion too, and the member is probed out of turn.
  * - Every node also holds a connection to its successor on the hash ring, so that a crash is probed
- *   at once in a cluster without watch lists.
+ *   immediately in a cluster without watch lists.
  *
  * How it can go wrong. Two lost packets or a short pause of the member raise a local suspicion, so
  * the host must confirm it by other means before it acts. A Serf agent piggybacks its broadcasts on

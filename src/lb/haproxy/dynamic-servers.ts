@@ -65,7 +65,7 @@ export function buildAddCommands(
     ["add server", name, address, ...id, ...options, ...weight, ...missing].join(" "),
   ];
   if (hasOption(options, "check")) commands.push(`enable health ${name}`);
-  // HAProxy 2.6 does not compute the cookie of an added server until it is told to recompute all.
+  // HAProxy 2.6 does not compute the cookie of an added server until a command makes it recompute all.
   if (hasDynamicCookies) commands.push(`enable dynamic-cookie backend ${backend}`);
   return commands;
 }

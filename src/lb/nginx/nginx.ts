@@ -215,7 +215,7 @@ export class NginxDriver implements ProxyDriver {
     const { last } = this.#workerConfigs;
     const isUnchanged = last?.generation === this.#blocks.hash(text);
     const slack = clockSlack + (isUnchanged ? 0 : this.#config.reloadTimeout);
-    // An operator who edits the file usually reloads at once, so the timestamps cannot show which
+    // An operator who edits the file usually reloads right away, so the timestamps cannot show which
     // version the workers have. That does not matter if the edit left the managed blocks alone.
     // A file that was written after the workers started may have replaced a version that gossipd
     // never saw.
