@@ -141,9 +141,8 @@ describe.for([
     async function changeUnderLoad(
       change: () => Promise<unknown>,
       waitForSettled: () => Promise<unknown>,
-      requestTimeout = 5_000,
     ) {
-      const load = startLoad(requestTimeout);
+      const load = startLoad();
       await load.waitForRequests(50);
       await change();
       await waitForSettled();
@@ -155,7 +154,7 @@ describe.for([
     /** Injects a fault under load, and checks that nothing is lost once the stack has `recovered`. */
     async function failOver(inject: () => Promise<unknown>, recovered: () => Promise<unknown>) {
       // This load has the short timeout that is needed to measure the outage.
-      const { report, outage: millis } = await changeUnderLoad(inject, recovered, 500);
+      const { report, outage: millis } = await changeUnderLoad(inject, recovered);
       await expectRecovered(startLoad(5_000));
       return { report, millis };
     }
