@@ -63,7 +63,7 @@ describe.for([
         `${balancer} is in sync and has three servers`,
         async () => {
           const output = await project.exec(balancer, "gossipd lb status || :").catch(() => "");
-          const ready = output.match(/ready \(alive\) +ready/g) ?? [];
+          const ready = output.match(/ready \(alive\) +yes +ready/g) ?? [];
           return output.includes("in sync") && ready.length === 3;
         },
         { interval: 500 },
