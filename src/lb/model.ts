@@ -134,6 +134,16 @@ export interface DesiredPool {
   readonly handWrittenOptions?: readonly string[];
 }
 
+/** A service that members announce with their tags, and the hosts that are routed to it. */
+export interface DesiredService {
+  /** The value of the name tag, which is one lower-case DNS label. */
+  readonly name: string;
+  /** Name of the service's entry in {@link DesiredState.pools}, and of its backend or upstream. */
+  readonly pool: string;
+  /** Validated lower-case host names, sorted. No host belongs to two services. May be empty. */
+  readonly hosts: readonly string[];
+}
+
 /** A member that matches a pool's selector but was rejected from the pool. */
 export interface MemberRejection {
   readonly pool: string;
@@ -169,9 +179,17 @@ export interface ActiveSafeguard {
  * cluster view, health check results, operator overrides and its own history.
  */
 export interface DesiredState {
-  /** The pools, in configuration order. */
+  /** The configured pools in configuration order, followed by the pools of {@link services}. */
   readonly pools: readonly DesiredPool[];
-  /** Hash of {@link pools} as 12 hex digits. Equal pools have the same version on every node. */
+  /**
+   * The services sorted by name, or undefined if the balancer has no `services` key. A service
+   * without members stays in the list, with an empty pool, until `guard.window` has passed.
+   */
+  readonly services?: readonly DesiredService[];
+  /**
+   * Hash of {@link pools} and {@link services} as 12 hex digits. Equal states have the same version
+   * on every node.
+   */
   readonly version: string;
   readonly refused: readonly MemberRejection[];
   readonly holds: readonly ActiveSafeguard[];

@@ -6,13 +6,22 @@ import { getJsonField, isObject } from "../../base/json-object.js";
 import { parseFirstJsonValue } from "../../base/json-value.js";
 import type { WarningCallback } from "../../base/trailing-data.js";
 import { readTextFile } from "../../system/read-text.js";
-import type { BalancerConfig, LbConfig, PoolConfig, ProxyConfig, ProxyKind } from "./config.js";
+import type {
+  BalancerConfig,
+  HealthCheckConfig,
+  LbConfig,
+  PoolConfig,
+  ProxyConfig,
+  ProxyKind,
+  ServicesConfig,
+} from "./config.js";
 import {
   balancerConfigSchema,
   configSchemaByProxyKind,
   lbTopLevelConfigSchema,
   maxBalancers,
   type poolConfigSchema,
+  type servicesConfigSchema,
 } from "./config-keys.js";
 import { findLbConfigMistakes } from "./config-mistakes.js";
 import {
@@ -30,14 +39,19 @@ import {
 } from "./decode.js";
 import { enumDecoder, isIdentifier } from "./decoders.js";
 import { findMistypedMarkers, tryReadProxyFile } from "./proxy-file-warnings.js";
+import { servicePoolPrefix } from "./service-pools.js";
 
 /** Maximum number of errors or warnings that are reported at once. */
 const maxErrors = 50;
 
 type PoolKeys = InferConfig<typeof poolConfigSchema>;
+type ServicesKeys = InferConfig<typeof servicesConfigSchema>;
 type CommonKeys = InferConfig<typeof balancerConfigSchema>;
 
 const proxyKinds = Object.keys(configSchemaByProxyKind) as ProxyKind[];
+
+/** The managed blocks that gossipd writes for `services`, whose names no pool can have. */
+const serviceBlockNames = ["services", "routes"];
 
 /** The key that holds the load balancer configuration in an agent config file. */
 const agentSectionKey = "load_balancer";
@@ -149,6 +163,7 @@ const balancerDecoder: Decoder<BalancerConfig> = {
     if (!isObject(value))
       return location.reject(`expected an object, got ${formatValueForError(value)}`);
     const common = decodeFields(balancerConfigSchema, value, location);
+    requirePoolsOrServices(value, location);
     const kind = resolveProxyKind(value, location);
     if (kind === invalidValue) {
       const all = proxyKinds.flatMap((proxyKind) =>
@@ -167,6 +182,15 @@ const balancerDecoder: Decoder<BalancerConfig> = {
     return buildBalancerConfig(common, { ...specific, kind } as ProxyConfig, location);
   },
 };
+
+function requirePoolsOrServices(value: JsonObject, location: ConfigLocation): void {
+  if (getJsonField(value, "services") !== undefined) return;
+  const pools = getJsonField(value, "pools");
+  const expected = 'expected a list such as [{"members": "role=web"}], unless "services" is set';
+  if (pools === undefined) location.key("pools").reject(`required key is missing (${expected})`);
+  else if (Array.isArray(pools) && pools.length === 0)
+    location.key("pools").reject(`must not be empty (${expected})`);
+}
 
 /**
  * Returns the configured proxy `kind`. If it is omitted, infers it from the presence of a `reload`
@@ -214,9 +238,10 @@ function buildBalancerConfig(
   proxy: ProxyConfig,
   location: ConfigLocation,
 ): DecodeResult<BalancerConfig> {
-  const { governor, damping } = common;
+  const { pools: poolKeys = [], services, ...settings } = common;
+  const { governor, damping } = settings;
   const poolsLocation = location.key("pools");
-  const pools = common.pools.map((pool, index) => buildPoolConfig(pool, poolsLocation.item(index)));
+  const pools = poolKeys.map((pool, index) => buildPoolConfig(pool, poolsLocation.item(index)));
   if (governor.quiet > governor.maxDelay) {
     location.key("governor").key("quiet").reject("must not be longer than max_delay");
   }
@@ -232,7 +257,23 @@ function buildBalancerConfig(
   }
   if (!pools.every((pool) => pool !== invalidValue)) return invalidValue;
   rejectDuplicates(pools, "name", poolsLocation);
-  return { ...common, name: common.name ?? proxy.kind, proxy, pools };
+  const balancer = { ...settings, name: settings.name ?? proxy.kind, proxy, pools };
+  if (services === undefined) return balancer;
+  rejectReservedPoolNames(pools, poolsLocation);
+  return { ...balancer, services: buildServicesConfig(services) };
+}
+
+function rejectReservedPoolNames(pools: readonly PoolConfig[], location: ConfigLocation): void {
+  for (const [index, { name }] of pools.entries()) {
+    if (!serviceBlockNames.includes(name) && !name.startsWith(servicePoolPrefix)) continue;
+    const message = `${formatValueForError(name)} is reserved when "services" is set; choose a name other than "services" or "routes" that does not start with "${servicePoolPrefix}"`;
+    location.item(index).key("name").reject(message);
+  }
+}
+
+function buildServicesConfig(keys: ServicesKeys): ServicesConfig {
+  const { hosts, maxServices, nameTag, ...pool } = keys;
+  return { hosts, maxServices, nameTag, pool: { ...pool, probe: buildHealthCheck(pool.probe) } };
 }
 
 function buildPoolConfig(pool: PoolKeys, location: ConfigLocation): DecodeResult<PoolConfig> {
@@ -246,8 +287,13 @@ function buildPoolConfig(pool: PoolKeys, location: ConfigLocation): DecodeResult
     const message = `cannot derive a pool name from the selector ${formatValueForError(select.text)}; set "name", or use a KEY=VALUE selector such as "role=web"`;
     return location.key("name").reject(message);
   }
-  const path = probe?.type === "tcp" ? undefined : probe?.path;
-  return { ...pool, name, probe: probe && { path, timeout: probe.timeout, tries: probe.tries } };
+  return { ...pool, name, probe: buildHealthCheck(probe) };
+}
+
+function buildHealthCheck(probe: PoolKeys["probe"]): HealthCheckConfig | undefined {
+  if (probe === undefined) return undefined;
+  const { path, timeout, tries, type } = probe;
+  return { path: type === "tcp" ? undefined : path, timeout, tries };
 }
 
 /**

@@ -16,6 +16,7 @@ import {
   enumDecoder,
   executableDecoder,
   filePathDecoder,
+  hostPatternDecoder,
   httpUrlDecoder,
   identifierDecoder,
   integerDecoder,
@@ -134,6 +135,30 @@ export const poolConfigSchema = {
   ),
 };
 
+/** The keys of `services` that pools do not have. */
+export const serviceRoutingConfigSchema = {
+  nameTag: keyWithDefault(tag, "role").describe(
+    "Name of the tag that contains a member's service name. Each distinct value becomes a pool named `gossipd_NAME`. The value must be one lower-case DNS label.",
+  ),
+  hosts: requiredKey(listDecoder(hostPatternDecoder, 1, 64)).describe(
+    "Host names that services may use. A leading `*` stands for exactly one label, so `*.apps.example.com` serves the service `api` at `api.apps.example.com`. A member can claim one more host for its service with a `host` tag, which must match an entry of this list.",
+  ),
+  maxServices: keyWithDefault(integerDecoder("an integer", 1, maxPools), 64).describe(
+    "Maximum number of services. Existing services keep their place, and new ones are admitted in name order.",
+  ),
+};
+
+const { name: _name, select: _select, ...poolSettingsSchema } = poolConfigSchema;
+
+export const servicesConfigSchema = {
+  select: requiredKey(selectorDecoder).describe(
+    "Tag selector that determines which members may announce a service, for example `public=true`.",
+    "members",
+  ),
+  ...serviceRoutingConfigSchema,
+  ...poolSettingsSchema,
+};
+
 export const reloadThrottleConfigSchema = {
   quiet: keyWithDefault(durationDecoder(0, minutes(10)), 50).describe(
     "Debounce period. Pending changes are applied after this period elapses with no new changes.",
@@ -209,8 +234,12 @@ export const balancerConfigSchema = {
     filePathDecoder("the path of a template"),
     "only the managed blocks are written",
   ).describe("Path to a LiquidJS template from which the entire config file is generated."),
-  pools: requiredKey(listDecoder(objectDecoder(poolConfigSchema), 1, maxPools)).describe(
-    "Server pools to manage in the config file.",
+  pools: optionalKey(
+    listDecoder(objectDecoder(poolConfigSchema), 0, maxPools),
+    "none (`services` is then required)",
+  ).describe("Server pools to manage in the config file."),
+  services: optionalKey(objectDecoder(servicesConfigSchema), "none").describe(
+    "Creates a pool and a route for each service that members announce with their tags.",
   ),
   governor: keyWithDefault(
     objectDecoder(reloadThrottleConfigSchema),

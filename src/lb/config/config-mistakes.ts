@@ -1,6 +1,6 @@
 import { findMistake, type MistakeRule, quoteValue } from "../../base/input-mistakes.js";
 import { findSelectorMistake, findTagNameMistake } from "../../base/tag-mistakes.js";
-import type { GenericProxyConfig, LbConfig, PoolConfig } from "./config.js";
+import type { GenericProxyConfig, LbConfig, PoolConfig, ServicesConfig } from "./config.js";
 
 /** A key, the value to show for it, and the description of its mistake, if there is one. */
 type CheckedKey = readonly [key: string, value: string, mistake: string | undefined];
@@ -17,13 +17,14 @@ const shellSyntaxPattern = /^(&&|\|\|?|;|\d?>>?(&\d)?)$|^\$\(.*\)$/;
  * with its JSON path. Paths are checked by their decoders, which see them before they are resolved.
  */
 export function findLbConfigMistakes({ balancers }: LbConfig): string[] {
-  return balancers.flatMap(({ pools, proxy }, index) => {
+  return balancers.flatMap(({ pools, proxy, services }, index) => {
     const path = `balancers[${index}]`;
     return [
       ...(proxy.kind === "command" ? describe(path, checkCommands(proxy)) : []),
       ...pools.flatMap((pool, poolIndex) =>
         describe(`${path}.pools[${poolIndex}]`, checkPool(pool)),
       ),
+      ...(services === undefined ? [] : describe(`${path}.services`, checkServices(services))),
     ];
   });
 }
@@ -34,7 +35,11 @@ function describe(path: string, keys: readonly CheckedKey[]): string[] {
   );
 }
 
-function checkPool(pool: PoolConfig): CheckedKey[] {
+function checkServices({ nameTag, pool }: ServicesConfig): CheckedKey[] {
+  return [checkTagName("name_tag", nameTag), ...checkPool(pool)];
+}
+
+function checkPool(pool: Omit<PoolConfig, "name">): CheckedKey[] {
   const { addressTag, exclusive, portTag, requiredTags, select, weightTag } = pool;
   return [
     ["members", select.text, findSelectorMistake(select.text)],

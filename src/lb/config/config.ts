@@ -8,6 +8,7 @@ import type {
   poolConfigSchema,
   poolSafeguardConfigSchema,
   reloadThrottleConfigSchema,
+  serviceRoutingConfigSchema,
   virtualIpConfigSchema,
 } from "./config-keys.js";
 import type { InferConfig } from "./decode.js";
@@ -30,10 +31,21 @@ export function stripPrefixLength({ address }: Pick<VirtualIpConfig, "address">)
 }
 
 /** Configuration of one balancer, which manages one config file of one proxy. */
-export type BalancerConfig = Omit<InferConfig<typeof balancerConfigSchema>, "name" | "pools"> & {
+export type BalancerConfig = Omit<
+  InferConfig<typeof balancerConfigSchema>,
+  "name" | "pools" | "services"
+> & {
   readonly name: string;
   readonly proxy: ProxyConfig;
+  /** The configured pools, which exclude those of services. Empty if there is only `services`. */
   readonly pools: readonly PoolConfig[];
+  readonly services?: ServicesConfig;
+};
+
+/** Configuration of the services that members announce with their tags. */
+export type ServicesConfig = InferConfig<typeof serviceRoutingConfigSchema> & {
+  /** The settings that the pools of all services share. Its selector matches all their members. */
+  readonly pool: Omit<PoolConfig, "name">;
 };
 
 export type ProxyKind = keyof typeof configSchemaByProxyKind;

@@ -3,6 +3,7 @@ import { formatDuration, parseDuration } from "../../base/duration.js";
 import { catchOperatorError, runIgnoringOperatorError } from "../../base/errors.js";
 import { findMistake, type MistakeRule, pathRules, quoteValue } from "../../base/input-mistakes.js";
 import { type Millis, maxTimerDelay } from "../../base/units.js";
+import { isHostPattern, toLowerCaseHost } from "../host-names.js";
 import { parseIpv4Network } from "../ipv4-network.js";
 import { parseSelector } from "../selector.js";
 import {
@@ -221,6 +222,18 @@ export const selectorDecoder = refineDecoder(
   (value, location) => {
     const parsed = catchOperatorError(() => parseSelector(value));
     return parsed instanceof Error ? location.reject(parsed.message) : parsed;
+  },
+);
+
+/** Decodes a host name whose first label may be `*`, and converts it to lower case. */
+export const hostPatternDecoder = refineDecoder(
+  singleLineDecoder('a host name such as "*.apps.example.com"'),
+  (value, location) => {
+    const pattern = toLowerCaseHost(value);
+    if (isHostPattern(pattern)) return pattern;
+    return location.reject(
+      `${formatValueForError(value)} is not a valid host name (expected a name such as "www.example.com" or "*.apps.example.com", without a scheme, port or path; "*" must be the whole first label)`,
+    );
   },
 );
 

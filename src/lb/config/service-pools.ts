@@ -1,0 +1,49 @@
+import type { BalancerConfig, PoolConfig, ServicesConfig } from "./config.js";
+
+/**
+ * Prefix of the pool of each service, which is also the name of its backend or upstream. A host name
+ * cannot contain "_", so no tag can make a pool shadow a host or one of the operator's own names.
+ */
+export const servicePoolPrefix = "gossipd_";
+
+/** Returns the name of a service's pool. */
+export function getServicePoolName(service: string): string {
+  return `${servicePoolPrefix}${service}`;
+}
+
+/** Returns the service that `pool` belongs to, or undefined if it is not the pool of a service. */
+export function getServiceName(
+  { services }: Pick<BalancerConfig, "services">,
+  pool: string,
+): string | undefined {
+  const isService = services !== undefined && pool.startsWith(servicePoolPrefix);
+  return isService ? pool.slice(servicePoolPrefix.length) : undefined;
+}
+
+/** Returns the settings of a service's pool, whose selector matches only that service's members. */
+export function createServicePoolConfig(
+  { nameTag, pool }: ServicesConfig,
+  service: string,
+): PoolConfig {
+  const { terms, text } = pool.select;
+  const nameTerm = `${nameTag}=${service}`;
+  const select = {
+    terms: [...terms, { tag: nameTag, values: new Set([service]), negated: false }],
+    text: terms.length === 0 ? nameTerm : `${text},${nameTerm}`,
+  };
+  return { ...pool, name: getServicePoolName(service), select };
+}
+
+/**
+ * Returns the settings of a configured pool or of a service's pool. The service does not have to
+ * exist, because servers can still be draining after it has been retired.
+ */
+export function findPoolConfig(
+  config: Pick<BalancerConfig, "pools" | "services">,
+  pool: string,
+): PoolConfig | undefined {
+  const service = getServiceName(config, pool);
+  if (config.services === undefined || service === undefined)
+    return config.pools.find(({ name }) => name === pool);
+  return createServicePoolConfig(config.services, service);
+}
