@@ -1,5 +1,6 @@
 import type { Millis } from "../base/units.js";
-import type { PoolConfig } from "./config/config.js";
+import type { BalancerConfig } from "./config/config.js";
+import { findPoolConfig } from "./config/service-pools.js";
 import type { DesiredState, LiveServer } from "./model.js";
 
 /** Interval at which a removed server's connections are counted. */
@@ -18,7 +19,7 @@ export const drainPollInterval: Millis = 200;
 export function selectCountedServers<Removed extends { readonly server: LiveServer }>(
   removed: readonly Removed[],
   served: readonly LiveServer[],
-  pools: readonly PoolConfig[],
+  config: BalancerConfig,
 ): readonly Removed[] {
   if (removed.length === 0) return [];
   const servedAddresses = new Set(served.map(({ name }) => name));
@@ -26,14 +27,14 @@ export function selectCountedServers<Removed extends { readonly server: LiveServ
   for (const item of removed) {
     const { name, node, pool } = item.server;
     const isAwaited = node !== undefined && !servedAddresses.has(name);
-    if (isExclusivePool(pools, pool) || (isAwaited && !byAddress.has(name)))
+    if (isExclusivePool(config, pool) || (isAwaited && !byAddress.has(name)))
       byAddress.set(name, item);
   }
   return [...byAddress.values()];
 }
 
-export function isExclusivePool(pools: readonly PoolConfig[], pool: string): boolean {
-  return pools.some(({ name, exclusive }) => name === pool && exclusive !== undefined);
+export function isExclusivePool(config: BalancerConfig, pool: string): boolean {
+  return findPoolConfig(config, pool)?.exclusive !== undefined;
 }
 
 /** Whether a server was taken out because it does not work, rather than to be stopped. */

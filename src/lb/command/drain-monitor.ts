@@ -72,10 +72,7 @@ export class CommandDrainMonitor {
     const served = new Set(after.map(getKey));
     const added = before.map((server) => ({ server, removedAt: this.#now(), wasSeen: false }));
     const removed = [...added, ...this.#removed].filter((item) => !served.has(getKey(item.server)));
-    this.#removed = selectCountedServers(removed, after, this.#config.pools).slice(
-      0,
-      maxRemovedServers,
-    );
+    this.#removed = selectCountedServers(removed, after, this.#config).slice(0, maxRemovedServers);
   }
 
   /** Returns the removed servers that may still be in use. Reads nothing if there are none. */
@@ -110,7 +107,7 @@ export class CommandDrainMonitor {
    */
   async closeConnections(server: LiveServer, isDown: boolean): Promise<number> {
     const { closed, problem } = await this.#resetConnections(server);
-    if (problem !== undefined && (!isDown || isExclusivePool(this.#config.pools, server.pool)))
+    if (problem !== undefined && (!isDown || isExclusivePool(this.#config, server.pool)))
       throw new OperatorError(`connections to ${server.name} are still open: ${problem}`);
     this.#removed = this.#removed.filter((item) => item.server.name !== server.name);
     return closed;

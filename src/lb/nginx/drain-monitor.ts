@@ -1,5 +1,5 @@
 import { readProcessEntry } from "../../system/processes.js";
-import type { PoolConfig } from "../config/config.js";
+import type { BalancerConfig } from "../config/config.js";
 import type { DesiredState, LiveServer } from "../model.js";
 import { isExclusivePool, selectCountedServers } from "../removed-servers.js";
 import {
@@ -17,11 +17,11 @@ import type { RemovedServer, WorkerConfigTracker } from "./worker-config-tracker
  */
 export class NginxDrainMonitor {
   readonly #tracker: WorkerConfigTracker;
-  readonly #pools: readonly PoolConfig[];
+  readonly #config: BalancerConfig;
 
-  constructor(tracker: WorkerConfigTracker, pools: readonly PoolConfig[]) {
+  constructor(tracker: WorkerConfigTracker, config: BalancerConfig) {
     this.#tracker = tracker;
-    this.#pools = pools;
+    this.#config = config;
   }
 
   /**
@@ -38,7 +38,7 @@ export class NginxDrainMonitor {
     const removed = found.map((item) => ({ ...item, server: assignMember(item.server) }));
     // `workers` may predate a reload that has just been recorded, so it cannot prove an exit.
     await this.#tracker.prune(isWorkerRunning);
-    const counted = selectCountedServers(removed, served, this.#pools);
+    const counted = selectCountedServers(removed, served, this.#config);
     if (counted.length === 0) return [];
     const getUsage = await inspectOldWorkers(workers.filter((worker) => worker.isShuttingDown));
     const observed = counted.flatMap(({ server }): LiveServer[] => {
@@ -75,7 +75,9 @@ export class NginxDrainMonitor {
     // Only a write to an old primary justifies cutting off the other clients of a worker. Requests
     // to a dead server fail by themselves.
     const sharedScope: TerminationScope = isDown ? "none" : "dedicated";
-    const scope = isExclusivePool(this.#pools, server.pool) ? "holders-and-undecided" : sharedScope;
+    const scope = isExclusivePool(this.#config, server.pool)
+      ? "holders-and-undecided"
+      : sharedScope;
     const oldWorkers = workers.filter((worker) => worker.isShuttingDown);
     const closed = await closeOldWorkerConnections(item, oldWorkers, scope);
     this.#tracker.forget(removed);

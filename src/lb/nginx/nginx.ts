@@ -67,7 +67,7 @@ export class NginxDriver implements ProxyDriver {
     this.#reader = new NginxConfigReader(config, deps.log);
     this.#locator = new NginxInstanceLocator(config, nginx, deps.now);
     this.#workerConfigs = new WorkerConfigTracker(deps.stateStore);
-    this.#drains = new NginxDrainMonitor(this.#workerConfigs, config.pools);
+    this.#drains = new NginxDrainMonitor(this.#workerConfigs, config);
   }
 
   async observe(): Promise<ProxyObservation> {
