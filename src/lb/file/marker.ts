@@ -19,6 +19,20 @@ export interface MarkerOptions {
   readonly optional?: readonly string[];
 }
 
+/**
+ * Name of the managed block that holds HAProxy's routing rules for services. It is the only block
+ * that may occur several times, because each frontend needs its own.
+ */
+export const routesBlock = "routes";
+
+/** Returns the name in each begin marker, which is empty for an unnamed one. Never throws. */
+export function listBlockNames(text: string): readonly string[] {
+  return Array.from(
+    text.matchAll(/^[ \t]*# gossipd begin\b[ \t]*(\S*)/gm),
+    ([, name = ""]) => name,
+  );
+}
+
 /** Returns the begin and end marker lines for a block. */
 export function formatMarkers(name: string): readonly [begin: string, end: string] {
   return [`# gossipd begin ${name}`, `# gossipd end ${name}`];
@@ -129,15 +143,23 @@ function* scanMarkers(text: string): Generator<Marker> {
   }
 }
 
-/** Pairs the begin and end markers in `text` and returns the pairs by name. */
-function pairMarkers(text: string, file: string): ReadonlyMap<string, MarkerPair> {
-  const pairsByName = new Map<string, MarkerPair>();
+/**
+ * Pairs the begin and end markers in `text` and returns the pairs by name. Only the block called
+ * `repeatable` may have more than one.
+ */
+function pairMarkers(
+  text: string,
+  file: string,
+  repeatable: string | undefined,
+): ReadonlyMap<string, readonly MarkerPair[]> {
+  const pairsByName = new Map<string, readonly MarkerPair[]>();
   let open: Marker | undefined;
   for (const marker of scanMarkers(text)) {
     const { name, line } = marker;
-    const problem = checkMarkerPosition(marker, open, pairsByName.get(name));
+    const earlier = pairsByName.get(name) ?? [];
+    const problem = checkMarkerPosition(marker, open, name === repeatable ? undefined : earlier[0]);
     if (problem !== undefined) throw new OperatorError(`${file}, line ${line}: ${problem}`);
-    if (open !== undefined) pairsByName.set(name, { name, begin: open, end: marker });
+    if (open !== undefined) pairsByName.set(name, [...earlier, { name, begin: open, end: marker }]);
     open = marker.isBegin ? marker : undefined;
   }
   if (open === undefined) return pairsByName;
@@ -178,12 +200,16 @@ function locateBlocks(
   options: MarkerOptions,
 ): MarkerPair[] {
   const { file = "the file", optional = [] } = options;
-  const pairsByName = pairMarkers(text, file);
+  const pairsByName = pairMarkers(
+    text,
+    file,
+    pools.includes(routesBlock) ? undefined : routesBlock,
+  );
   const picked: MarkerPair[] = [];
   const missing: string[] = [];
   for (const name of pools) {
-    const named = pairsByName.get(name);
-    const unnamed = pools.length === 1 ? pairsByName.get("") : undefined;
+    const named = pairsByName.get(name)?.[0];
+    const unnamed = pools.length === 1 ? pairsByName.get("")?.[0] : undefined;
     if (named !== undefined && unnamed !== undefined) {
       throw new OperatorError(
         `${file} has two managed blocks for pool ${name}, a named one on line ${named.begin.line} and an unnamed one on line ${unnamed.begin.line}; remove one`,

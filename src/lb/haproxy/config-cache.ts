@@ -14,14 +14,17 @@ export class HaproxyConfigCache {
   readonly #file: string;
   readonly #pools: readonly string[];
   readonly #isFromTemplate: boolean;
+  readonly #hasServices: boolean;
   readonly #launchWatcher: HaproxyLaunchWatcher;
   /** LRU cache of parsed texts, with at most {@link maxCachedTexts} entries. */
   readonly #parsed = new Map<string, ParsedHaproxyConfig>();
 
-  constructor({ file, pools, template }: BalancerConfig, launchWatcher: HaproxyLaunchWatcher) {
+  constructor(config: BalancerConfig, launchWatcher: HaproxyLaunchWatcher) {
+    const { file, pools, services, template } = config;
     this.#file = file;
     this.#pools = pools.map(({ name }) => name);
     this.#isFromTemplate = template !== undefined;
+    this.#hasServices = services !== undefined;
     this.#launchWatcher = launchWatcher;
   }
 
@@ -33,9 +36,12 @@ export class HaproxyConfigCache {
     return config;
   }
 
-  /** Returns the locations of all pools. Throws OperatorError if any is missing or misplaced. */
+  /**
+   * Returns the locations of the configured pools and of the services in the file. Throws
+   * OperatorError if a configured pool is missing or misplaced.
+   */
   requirePools(config: ParsedHaproxyConfig): readonly PoolLocation[] {
-    return config.locatePools(this.#pools, this.#file, this.#isFromTemplate);
+    return config.locatePools(this.#pools, this.#file, this.#isFromTemplate, this.#hasServices);
   }
 
   /** Returns the locations of all pools, or an empty array if any pool is missing from the file. */

@@ -2,9 +2,16 @@ import { weakMemoize } from "../../base/collections.js";
 import { OperatorError } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import type { BalancerConfig, HaproxyConfig } from "../config/config.js";
-import { replaceManagedBlocks } from "../file/marker.js";
+import { findPoolConfig, getServiceName } from "../config/service-pools.js";
+import {
+  copyManagedBlocks,
+  formatMarkers,
+  replaceManagedBlocks,
+  routesBlock,
+} from "../file/marker.js";
+import { requireServicePools, servicesBlock } from "../file/service-markers.js";
 import type { HealthCheckTransport } from "../health-check.js";
-import type { DesiredState, LiveServer, StaticServer } from "../model.js";
+import type { DesiredService, DesiredState, LiveServer, StaticServer } from "../model.js";
 import type { ProxyDriverDeps } from "../proxy.js";
 import { hashText } from "../text-hash.js";
 import { listStaticServers } from "./block-entries.js";
@@ -21,6 +28,8 @@ import {
 } from "./pool-lines.js";
 import { detectPoolTransport } from "./pool-transport.js";
 import type { PoolPlanInput } from "./runtime-slot.js";
+import { parseServerLines } from "./server-lines.js";
+import { replaceServiceBlocks, requireServiceBlocks } from "./service-blocks.js";
 import { resolveServerOptions } from "./shared-options.js";
 
 interface RendererDeps extends Pick<ProxyDriverDeps, "log" | "stateStore"> {
@@ -79,6 +88,63 @@ export class HaproxyConfigRenderer {
     running: RunningState,
   ): Promise<string> {
     const { file, pools, template } = this.#config;
+    const { configs, lineMode } = this.#deps;
+    const { services } = desired;
+    if (template !== undefined) {
+      const lines = this.#renderPools(config, desired, running);
+      const { renderTemplate } = await lazyImport(() => import("../file/template.js"));
+      const text = await renderTemplate({ template, desired, lines });
+      if (services === undefined) return text;
+      const found = configs.requirePools(configs.parse(text)).map(({ pool }) => pool);
+      requireServicePools(desired, found, template, "backend");
+      return text;
+    }
+    if (config === undefined) {
+      const [pool] = pools;
+      const [begin, end] = formatMarkers(pool?.name ?? servicesBlock);
+      throw new OperatorError(
+        `${file} does not exist; create an HAProxy config with the lines "${begin}" and "${end}"${pool ? " in a backend" : ""}, or set "template"`,
+      );
+    }
+    const prepared = services === undefined ? config : this.#declareServices(config, services);
+    const blocks = this.#renderPools(prepared, desired, running);
+    const configured = [...blocks].filter(([pool]) => pools.some(({ name }) => name === pool));
+    const text = replaceManagedBlocks(config.text, new Map(configured), { file });
+    // This call also validates the file: it throws if the markers are outside a backend.
+    const locations = configs.requirePools(config);
+    rejectSharedBackends(
+      locations.filter(({ pool }) => lineMode(config, pool) === "slots"),
+      file,
+    );
+    if (services === undefined) return text;
+    return replaceServiceBlocks(text, services, (pool) => blocks.get(pool) ?? []);
+  }
+
+  /**
+   * Returns `config` with a backend for each service, which has only the server lines that gossipd
+   * wrote. The lines of a new service can then be rendered for the defaults that it will inherit.
+   */
+  #declareServices(
+    config: ParsedHaproxyConfig,
+    services: readonly DesiredService[],
+  ): ParsedHaproxyConfig {
+    const { configs } = this.#deps;
+    requireServiceBlocks(config, this.#config.file);
+    const locations = configs.requirePools(config);
+    const textLines = config.text.split("\n");
+    const listOwnLines = (pool: string): readonly string[] =>
+      [...(locations.find((location) => location.pool === pool)?.lineNumbers ?? [])]
+        .map((number) => textLines[number - 1]?.trim() ?? "")
+        .filter((text) => parseServerLines([text]).some(isManagedLine));
+    return configs.parse(replaceServiceBlocks(config.text, services, listOwnLines));
+  }
+
+  /** Returns the server lines of each pool. */
+  #renderPools(
+    config: ParsedHaproxyConfig | undefined,
+    desired: DesiredState,
+    running: RunningState,
+  ): ReadonlyMap<string, readonly string[]> {
     const { configs, lineMode, log, stateStore } = this.#deps;
     const request = {
       config: this.#config,
@@ -89,6 +155,9 @@ export class HaproxyConfigRenderer {
       stateStore,
     };
     const blocks = new Map<string, readonly string[]>();
+    for (const pool of this.#weightScales.keys()) {
+      if (getServiceName(this.#config, pool) !== undefined) this.#weightScales.delete(pool);
+    }
     for (const pool of desired.pools) {
       const block = renderPoolBlock(pool, { ...request, kind: lineMode(config, pool.name) });
       const { lines, nodesWithoutSlot: nodes } = block;
@@ -96,28 +165,22 @@ export class HaproxyConfigRenderer {
       blocks.set(pool.name, lines);
       // A template that writes its own server lines uses nominal weights.
       const location = request.locations.find((candidate) => candidate.pool === pool.name);
-      if (template === undefined || location?.lines.some(isManagedLine))
+      if (this.#config.template === undefined || location?.lines.some(isManagedLine))
         this.#weightScales.set(pool.name, block.toNominalWeight);
       else this.#weightScales.delete(pool.name);
     }
-    if (template !== undefined) {
-      const { renderTemplate } = await lazyImport(() => import("../file/template.js"));
-      return await renderTemplate({ template, desired, lines: blocks });
-    }
-    if (config === undefined) {
-      const name = pools[0]?.name;
-      throw new OperatorError(
-        `${file} does not exist; create an HAProxy config with the lines "# gossipd begin ${name}" and "# gossipd end ${name}" in a backend, or set "template"`,
-      );
-    }
-    const text = replaceManagedBlocks(config.text, blocks, { file });
-    // This call also validates the file: it throws if the markers are outside a backend.
-    const locations = configs.requirePools(config);
-    rejectSharedBackends(
-      locations.filter(({ pool }) => lineMode(config, pool) === "slots"),
-      file,
-    );
-    return text;
+    return blocks;
+  }
+
+  /** Returns `text` with its managed blocks copied from `source`. */
+  copy(text: string, source: string): string {
+    const { file, pools, services } = this.#config;
+    const names = pools.map(({ name }) => name);
+    if (services === undefined) return copyManagedBlocks(text, source, names, { file });
+    // The source may be older than the markers, and a rule is invalid without its backend.
+    const cleared = replaceServiceBlocks(text, [], () => []);
+    const optional = [servicesBlock, routesBlock];
+    return copyManagedBlocks(cleared, source, names, { file, optional });
   }
 
   /** Adds the nominal weight to each server that belongs to a member. */
@@ -147,7 +210,11 @@ export class HaproxyConfigRenderer {
   }
 
   shapeHash(config: ParsedHaproxyConfig): string {
-    const modes = this.#config.pools.map(({ name }) => this.#deps.lineMode(config, name)).join();
+    const { configs, lineMode } = this.#deps;
+    const modes = configs
+      .locatePools(config)
+      .map(({ pool }) => lineMode(config, pool))
+      .join();
     const cached = this.#shapes.get(config);
     if (cached?.modes === modes) return cached.hash;
     const hash = hashText(this.shape(config));
@@ -163,7 +230,7 @@ export class HaproxyConfigRenderer {
   ): PoolPlanInput[] {
     return locations.flatMap((location) => {
       const pool = desired.pools.find(({ name }) => name === location.pool);
-      const settings = this.#config.pools.find(({ name }) => name === location.pool);
+      const settings = findPoolConfig(this.#config, location.pool);
       if (pool === undefined || settings === undefined) return [];
       const isDynamic = this.#deps.lineMode(config, location.pool) === "dynamic";
       return {

@@ -1,6 +1,7 @@
-import { asOperatorErrorOrRethrow } from "../../base/errors.js";
+import { asOperatorErrorOrRethrow, runIgnoringOperatorError } from "../../base/errors.js";
 import type { Instant } from "../../base/units.js";
 import type { BalancerConfig, HaproxyConfig } from "../config/config.js";
+import { findPoolConfig } from "../config/service-pools.js";
 import { CachedFile } from "../file/disk.js";
 import type { HealthCheckTransport } from "../health-check.js";
 import {
@@ -27,7 +28,7 @@ import { LineModeSelector } from "./line-mode.js";
 import { LoadedConfigTracker } from "./loaded-config.js";
 import type { HaproxyPoolLayout } from "./observe.js";
 import type { ParsedHaproxyConfig, PoolLocation } from "./parsed-config.js";
-import { buildPoolLayouts } from "./pool-layout.js";
+import { buildPoolLayouts, listRetiredLayouts } from "./pool-layout.js";
 import { ReloadFallbacks } from "./reload-fallbacks.js";
 import { planReloadHandover } from "./reload-plan.js";
 import { HaproxyInspector } from "./running-haproxy.js";
@@ -54,6 +55,8 @@ export class HaproxyDriver implements ProxyDriver {
   /** The last known locations of the pools, and their layouts. */
   #poolLocations: readonly PoolLocation[] = [];
   #layouts: readonly HaproxyPoolLayout[] = [];
+  /** The services that are gone from the file, for as long as a worker may have their backends. */
+  #retiredLayouts: readonly HaproxyPoolLayout[] = [];
   /** ID and HAProxy version of the last observed serving process. */
   #process = "";
   #version = "";
@@ -105,17 +108,19 @@ export class HaproxyDriver implements ProxyDriver {
   async observe(only?: "process"): Promise<ProxyObservation> {
     try {
       const config = await this.#readConfig();
-      const layouts = only === "process" ? [] : this.#layouts;
+      const layouts = only === "process" ? [] : [...this.#layouts, ...this.#retiredLayouts];
       const { version, ...observed } = await this.#running.observe(config, layouts);
       const { process } = observed;
       if (process !== this.#process) this.#launchWatcher.resetBackoff();
       this.#process = process;
       if (observed.error !== undefined || config === undefined) return observed;
-      if (version !== undefined) this.#fallbacks.forgetOtherVersions(version);
+      if (version !== undefined) this.#fallbacks.prune(version, this.#poolLocations);
       this.#version = version ?? "";
       const isOutdated =
         this.#loaded.get(process) === undefined &&
         this.#loaded.adoptProcess(process, await this.#running.readLoadTime(process, config));
+      if (this.#retiredLayouts.length > 0 && this.#isOnlyConfig(config, observed))
+        this.#retiredLayouts = [];
       const reloadFallbacks = this.#modes.listFallbacks(config);
       const servers = this.#renderer.addNominalWeights(observed.servers);
       return {
@@ -151,6 +156,10 @@ export class HaproxyDriver implements ProxyDriver {
 
   listStaticServers(text: string): ReadonlyMap<string, readonly StaticServer[]> {
     return this.#renderer.listStaticServers(this.#configs.parse(text));
+  }
+
+  copyManagedBlocks(text: string, source: string): string {
+    return this.#renderer.copy(text, source);
   }
 
   shape(text: string): string {
@@ -217,12 +226,14 @@ export class HaproxyDriver implements ProxyDriver {
     this.#diskConfig = config;
     if (snapshot === undefined || config === undefined) return undefined;
     this.#loaded.noteFile(config, snapshot.modified);
-    const locations = this.#configs.locatePools(config);
+    const locations = runIgnoringOperatorError(() => this.#configs.requirePools(config));
     // If the markers were removed from the file, HAProxy still serves what it loaded, so keep the
     // previous locations.
-    if (locations.length > 0 && locations !== this.#poolLocations) {
+    if (locations !== undefined && locations !== this.#poolLocations) {
+      const previous = [...this.#layouts, ...this.#retiredLayouts];
       this.#poolLocations = locations;
       this.#layouts = buildPoolLayouts(config, locations, this.#config.template !== undefined);
+      this.#retiredLayouts = listRetiredLayouts(this.#config, previous, this.#layouts);
     }
     return config;
   }
@@ -259,9 +270,12 @@ export class HaproxyDriver implements ProxyDriver {
     return "the config file has changes that cannot be applied through the runtime API";
   }
 
+  /** Returns true if no worker has another config than `config`, the file's current contents. */
+  #isOnlyConfig(config: ParsedHaproxyConfig, { oldWorkers, process }: ProxyObservation): boolean {
+    return oldWorkers === 0 && config === this.#diskConfig && this.#loaded.has(process, config);
+  }
+
   #isExclusive(pool: string): boolean {
-    return this.#config.pools.some(
-      ({ name, exclusive }) => name === pool && exclusive !== undefined,
-    );
+    return findPoolConfig(this.#config, pool)?.exclusive !== undefined;
   }
 }

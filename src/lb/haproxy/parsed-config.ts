@@ -1,7 +1,8 @@
 import { resolve } from "node:path";
 import { OperatorError } from "../../base/errors.js";
 import type { Environment } from "../../system/process-group.js";
-import { findManagedBlocks, type ManagedBlock } from "../file/marker.js";
+import { servicePoolPrefix } from "../config/service-pools.js";
+import { findManagedBlocks, listBlockNames, type ManagedBlock } from "../file/marker.js";
 import { BranchTracker, type TakenBranches } from "./conditional-blocks.js";
 import { isManagedLine } from "./line-origin.js";
 import { parseServerLines, type ServerLine } from "./server-lines.js";
@@ -42,7 +43,7 @@ export interface PoolLocation {
   readonly insertionLine: number;
   /** 1-based numbers of the lines that belong to the pool. */
   readonly lineNumbers: ReadonlySet<number>;
-  /** Whether the pool is delimited by markers. */
+  /** Whether the pool is in a managed block: its own, or the one that holds all services. */
   readonly marked: boolean;
 }
 
@@ -143,19 +144,49 @@ export class ParsedHaproxyConfig {
    * Locates each pool by its markers or, in a file without markers, as the whole backend of the
    * same name. Throws OperatorError if a pool is missing or lies outside a backend. A file that
    * is generated from a template has no static servers.
+   *
+   * With `hasServices`, the result ends with the pools of the services that the file contains.
    */
   locatePools(
     pools: readonly string[],
     file: string,
     isFromTemplate = false,
+    hasServices = false,
   ): readonly PoolLocation[] {
-    if (this.#poolCache?.pools !== pools)
-      this.#poolCache = { pools, locations: this.#findPools(pools, file, isFromTemplate) };
-    return this.#poolCache.locations;
+    if (this.#poolCache?.pools === pools) return this.#poolCache.locations;
+    const services = hasServices ? this.#findServicePools(file, isFromTemplate) : [];
+    const hasMarkers = listBlockNames(this.text).some(
+      (name) => !services.some(({ pool }) => pool === name),
+    );
+    const locations = [...this.#findPools(pools, file, isFromTemplate, hasMarkers), ...services];
+    this.#poolCache = { pools, locations };
+    return locations;
   }
 
-  #findPools(pools: readonly string[], file: string, isFromTemplate: boolean) {
-    const hasMarkers = /^[ \t]*# gossipd begin\b/m.test(this.text);
+  /** Returns true if a line of the managed file is in a conditional branch that HAProxy skips. */
+  isSkipped(line: number): boolean {
+    return this.#skippedLines.has(line);
+  }
+
+  /** Returns the last section that starts before a line of the managed file. */
+  findSectionAt(line: number): ConfigSection | undefined {
+    return this.sections.findLast((section) => section.isInManagedFile && section.line < line);
+  }
+
+  /** A service's pool is the backend with its name, unless a template has output markers for it. */
+  #findServicePools(file: string, isFromTemplate: boolean): readonly PoolLocation[] {
+    const isService = (name: string): boolean => name.startsWith(servicePoolPrefix);
+    const optional = isFromTemplate ? listBlockNames(this.text).filter(isService) : [];
+    const blocks = findManagedBlocks(this.text, [], { file, optional });
+    const marked = blocks.map((block) => this.#locateBlock(block, file, true));
+    const backends = this.backends
+      .filter(({ isInManagedFile, name }) => isInManagedFile && isService(name))
+      .filter(({ name }) => !optional.includes(name))
+      .map(({ name }) => ({ ...this.#locateByBackendName(name, file), marked: !isFromTemplate }));
+    return [...marked, ...backends];
+  }
+
+  #findPools(pools: readonly string[], file: string, isFromTemplate: boolean, hasMarkers: boolean) {
     if (!hasMarkers) return pools.map((pool) => this.#locateByBackendName(pool, file));
     const locations = findManagedBlocks(this.text, pools, { file }).map((block) =>
       this.#locateBlock(block, file, isFromTemplate),
@@ -195,14 +226,12 @@ export class ParsedHaproxyConfig {
   }
 
   #sectionAt(line: number, pool: string, file: string): ConfigSection {
-    if (this.#skippedLines.has(line)) {
+    if (this.isSkipped(line)) {
       throw new OperatorError(
         `${file}, line ${line}: the markers for pool ${pool} are in a conditional block that HAProxy skips; move them out of it, or remove the pool`,
       );
     }
-    const section = this.sections.findLast(
-      (candidate) => candidate.isInManagedFile && candidate.line < line,
-    );
+    const section = this.findSectionAt(line);
     if (section !== undefined && this.backends.includes(section)) return section;
     const position =
       section === undefined ? "before the first section" : `in "${formatSectionHeader(section)}"`;

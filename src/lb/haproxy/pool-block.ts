@@ -1,4 +1,5 @@
 import type { BalancerConfig } from "../config/config.js";
+import { findPoolConfig } from "../config/service-pools.js";
 import { type DesiredPool, getServerKey, type LiveServer } from "../model.js";
 import type { StateStore } from "../state-store.js";
 import { defaultWeight, type ScaledPool } from "../weights.js";
@@ -56,7 +57,7 @@ export function renderPoolBlock(nominal: DesiredPool, all: PoolBlockRequest): Po
   const location = locations.find((candidate) => candidate.pool === nominal.name);
   const served = all.served?.filter((server) => server.pool === nominal.name);
   const request = { ...all, location, served };
-  const settings = config.pools.find(({ name }) => name === nominal.name) ?? defaultSettings;
+  const settings = findPoolConfig(config, nominal.name) ?? defaultSettings;
   const entries = updateEntries(nominal, request, settings.serverOptions);
   const sharesBackend = locations.filter(({ section }) => section === location?.section).length > 1;
   const scaled = scaleToBackend(nominal, { entries, location, settings, sharesBackend });

@@ -1,6 +1,27 @@
+import type { BalancerConfig } from "../config/config.js";
+import { getServiceName } from "../config/service-pools.js";
 import { listDeclaredServers } from "./config-servers.js";
 import type { HaproxyPoolLayout } from "./observe.js";
 import type { ParsedHaproxyConfig, PoolLocation } from "./parsed-config.js";
+
+/** Maximum number of retired services whose servers are still observed, most recent first. */
+const maxRetiredPools = 256;
+
+/**
+ * Returns the services among `previous` that are no longer in the file. HAProxy keeps their backends
+ * until the next reload, and old workers may use their servers long after that.
+ */
+export function listRetiredLayouts(
+  config: BalancerConfig,
+  previous: readonly HaproxyPoolLayout[],
+  current: readonly HaproxyPoolLayout[],
+): readonly HaproxyPoolLayout[] {
+  const pools = new Set(current.map(({ pool }) => pool));
+  return previous
+    .filter(({ pool }) => !pools.has(pool) && getServiceName(config, pool) !== undefined)
+    .slice(0, maxRetiredPools)
+    .map(({ pool, backend }) => ({ pool, backend, lines: [] }));
+}
 
 /**
  * Sorts the servers in each pool's backend into managed, static and unmanaged ones. A file that is

@@ -1,6 +1,7 @@
 import { weakMemoize } from "../../base/collections.js";
 import { isObject } from "../../base/json-object.js";
 import type { BalancerConfig } from "../config/config.js";
+import { findPoolConfig } from "../config/service-pools.js";
 import type { StateStore } from "../state-store.js";
 import { hashText } from "../text-hash.js";
 import type { ConfigSection, ParsedHaproxyConfig, PoolLocation } from "./parsed-config.js";
@@ -40,10 +41,14 @@ export class ReloadFallbacks {
     this.#write(location.pool, { reason, settings: this.#hashSettings(config, location), version });
   }
 
-  /** Forgets the failures of other versions than the running one. */
-  forgetOtherVersions(version: string): void {
-    for (const { name } of this.#config.pools) {
-      if ((this.#read(name)?.version ?? version) !== version) this.#write(name, undefined);
+  /** Forgets the failures of other versions than the running one, and of retired services. */
+  prune(version: string, locations: readonly PoolLocation[]): void {
+    const pools = new Set(locations.map(({ pool }) => pool));
+    for (const pool of new Set([...pools, ...this.#records.keys()])) {
+      const record = this.#read(pool);
+      if (record !== undefined && (record.version !== version || !pools.has(pool)))
+        this.#write(pool, undefined);
+      if (!pools.has(pool)) this.#records.delete(pool);
     }
   }
 
@@ -72,7 +77,7 @@ export class ReloadFallbacks {
     const directives = sections
       .flatMap((scope) => scope.directives.map(({ words }) => words))
       .filter(([keyword]) => keyword !== "server");
-    const options = this.#config.pools.find(({ name }) => name === pool)?.serverOptions;
+    const options = findPoolConfig(this.#config, pool)?.serverOptions;
     const hash = hashText(JSON.stringify([this.#config.proxy, options, directives]));
     hashes.set(pool, hash);
     return hash;

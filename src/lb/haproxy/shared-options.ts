@@ -1,5 +1,6 @@
 import { groupBy } from "../../base/collections.js";
 import type { BalancerConfig } from "../config/config.js";
+import { findPoolConfig } from "../config/service-pools.js";
 import type { StateStore } from "../state-store.js";
 import { listBlockEntries, listHandWrittenOptions } from "./block-entries.js";
 import { findDirectives, type PoolLocation } from "./parsed-config.js";
@@ -22,7 +23,7 @@ export function resolveServerOptions(
   location: PoolLocation | undefined,
   stateStore: StateStore,
 ): string {
-  const configured = config.pools.find(({ name }) => name === pool)?.serverOptions;
+  const configured = findPoolConfig(config, pool)?.serverOptions;
   // In template mode, the template supplies any other options.
   if (configured !== undefined || config.template !== undefined || location === undefined)
     return configured ?? "";

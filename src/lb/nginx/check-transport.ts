@@ -1,5 +1,7 @@
+import { servicePoolPrefix } from "../config/service-pools.js";
 import { connectOnlyTransport, type HealthCheckTransport } from "../health-check.js";
 import { type Directive, findArgument } from "./config-parser.js";
+import { upstreamVariable } from "./service-block.js";
 import { findPoolUpstream } from "./upstreams.js";
 
 /** A directive that passes requests to an upstream, such as `proxy_pass`. */
@@ -27,9 +29,13 @@ export function detectNginxCheckTransport(
   const name = found?.upstream.args[0] ?? pool;
   // `http` and `stream` have separate upstreams, which may have the same name.
   const passes = listPassDirectives(found?.siblings ?? config, []);
-  const named = passes.filter(({ host }) => host === name.toLowerCase());
+  const isService = pool.startsWith(servicePoolPrefix);
+  const named = passes.filter(
+    ({ host }) => host === name.toLowerCase() || (isService && host === upstreamVariable),
+  );
   // An upstream that no directive names can only be selected through a variable.
-  const users = named.length > 0 ? named : passes.filter(({ host }) => host.includes("$"));
+  const variable = passes.filter(({ host }) => host.includes("$") && host !== upstreamVariable);
+  const users = named.length > 0 ? named : variable;
   const [first, ...others] = users.map((pass) => toTransport(pass, name));
   const isUnanimous = others.every((other) => JSON.stringify(other) === JSON.stringify(first));
   return first !== undefined && isUnanimous ? first : connectOnlyTransport;

@@ -69,14 +69,21 @@ export class NginxConfigReader {
   checkTransport(pool: string): HealthCheckTransport {
     // A check that fails now is repeated, whereas one that only connects could admit a hung server.
     if (this.#text === undefined) return plainTcpTransport;
-    const transport =
-      this.#transports.get(pool) ?? detectNginxCheckTransport(this.#getTree(), pool);
+    const transport = this.#transports.get(pool) ?? detectNginxCheckTransport(this.getTree(), pool);
     this.#transports.set(pool, transport);
     return transport;
   }
 
   neighbours(pool: string): UpstreamNeighbours {
-    return findNeighbours(this.#getTree(), pool);
+    return findNeighbours(this.getTree(), pool);
+  }
+
+  /** Returns the whole configuration, with the latest text of the managed file. */
+  getTree(): readonly Directive[] {
+    if (this.#tree !== undefined) return this.#tree;
+    const managed = parseNginxConfig(this.#text ?? "");
+    this.#tree = this.#dump === undefined ? managed : assembleConfig(this.#dump.content, managed);
+    return this.#tree;
   }
 
   async #readDump(command: NginxCommand): Promise<void> {
@@ -89,13 +96,6 @@ export class NginxConfigReader {
     }
     this.#dump = { content, version: await readDumpVersion(content) };
     this.#clearCaches();
-  }
-
-  #getTree(): readonly Directive[] {
-    if (this.#tree !== undefined) return this.#tree;
-    const managed = parseNginxConfig(this.#text ?? "");
-    this.#tree = this.#dump === undefined ? managed : assembleConfig(this.#dump.content, managed);
-    return this.#tree;
   }
 
   #clearCaches(): void {

@@ -2,18 +2,23 @@ import { redactUrl } from "../../base/address.js";
 import { sortEntriesByKey } from "../../base/compare-strings.js";
 import { OperatorError, runIgnoringOperatorError } from "../../base/errors.js";
 import type { BalancerConfig } from "../config/config.js";
+import { findPoolConfig, getServiceName } from "../config/service-pools.js";
 import {
   copyManagedBlocks,
   findManagedBlocks,
   formatMarkers,
+  listBlockNames,
+  type ManagedBlock,
   replaceManagedBlocks,
 } from "../file/marker.js";
+import { findNamedBlocks, requireServicePools, servicesBlock } from "../file/service-markers.js";
 import { renderTemplate } from "../file/template.js";
 import type { DesiredPool, DesiredState, LiveServer, StaticServer } from "../model.js";
 import { listReleasedPools } from "../policy/adoption-record.js";
 import type { StateStore } from "../state-store.js";
 import { computeShortHash } from "../text-hash.js";
 import { defaultWeight, type ScaledPool, scalePoolWeights } from "../weights.js";
+import { flattenDirectives, parseNginxConfig } from "./config-parser.js";
 import { renderUpstreamLines, splitOptions } from "./pool-lines.js";
 import {
   isMemberLine,
@@ -24,6 +29,7 @@ import {
   parseWeight,
   type ServerLine,
 } from "./server-lines.js";
+import { renderServicesBlock, requireServicesBlock } from "./service-block.js";
 import { extractUpstreamLines, type UpstreamNeighbours } from "./upstreams.js";
 
 /** Name of the managed block in the location that reports the live config generation. */
@@ -47,6 +53,8 @@ export class NginxManagedBlocks {
   readonly #config: BalancerConfig;
   readonly #generationUrl: string | undefined;
   readonly #pools: readonly string[];
+  /** The managed blocks other than those of the pools. */
+  readonly #otherBlocks: readonly string[];
   /** The pools that version 0.1.0 has written, according to its stored state. */
   readonly #releasedPools: readonly string[];
   /** The weight scale with which each pool was last rendered. */
@@ -56,6 +64,7 @@ export class NginxManagedBlocks {
     this.#config = config;
     this.#generationUrl = generationUrl;
     this.#pools = config.pools.map(({ name }) => name);
+    this.#otherBlocks = config.services ? [generationBlock, servicesBlock] : [generationBlock];
     this.#releasedPools = listReleasedPools(stateStore, this.#pools);
   }
 
@@ -65,6 +74,7 @@ export class NginxManagedBlocks {
     getNeighbours: (pool: string) => UpstreamNeighbours,
   ): Promise<string> {
     const { file, template } = this.#config;
+    for (const pool of this.#scales.keys()) if (this.#isService(pool)) this.#scales.delete(pool);
     const renderPools = (blocks?: BlockLines): BlockLines =>
       new Map(
         desired.pools.map((pool) => {
@@ -73,25 +83,44 @@ export class NginxManagedBlocks {
           return [name, renderUpstreamLines(scaled, this.#serverOptions(name), blocks?.get(name))];
         }),
       );
-    if (template !== undefined) {
-      const lines = renderPools();
-      const generation = computeConfigGeneration(lines);
-      const text = await renderTemplate({ template, desired, lines, generation });
-      // A template that formats its own server lines uses the nominal weights.
-      if (!text.includes(ownLineSuffix)) this.#scales.clear();
-      return text;
-    }
+    if (template !== undefined) return await this.#renderTemplate(template, desired, renderPools());
     if (current === undefined) {
       throw new OperatorError(
         `${file} does not exist; create it (see handlers/lb/nginx.conf for a sample), or set "template"`,
       );
     }
     this.#requireGeneration(current);
-    const currentBlocks = this.#readBlocks(current);
-    const lines = renderPools(currentBlocks);
-    const generation = computeConfigGeneration(new Map([...currentBlocks, ...lines]));
-    const blocks = new Map([...lines, [generationBlock, [`return 200 "${generation}\\n";`]]]);
-    return replaceManagedBlocks(current, blocks, { file, optional: [generationBlock] });
+    const lines = renderPools(this.#readBlocks(current));
+    const blocks = new Map([...lines].filter(([pool]) => !this.#isService(pool)));
+    if (desired.services !== undefined) {
+      requireServicesBlock(current, file);
+      blocks.set(
+        servicesBlock,
+        renderServicesBlock(desired, (pool) => lines.get(pool) ?? []),
+      );
+    }
+    const options = { file, optional: this.#otherBlocks };
+    const text = replaceManagedBlocks(current, blocks, options);
+    const generation = new Map([[generationBlock, [`return 200 "${this.hash(text)}\\n";`]]]);
+    return replaceManagedBlocks(text, generation, options);
+  }
+
+  async #renderTemplate(
+    template: string,
+    desired: DesiredState,
+    lines: BlockLines,
+  ): Promise<string> {
+    const { services } = desired;
+    const routes = services?.map(({ hosts, pool }) => [pool, ...hosts].join(" "));
+    const generation = computeConfigGeneration(
+      routes === undefined ? lines : new Map([...lines, [servicesBlock, routes]]),
+    );
+    const text = await renderTemplate({ template, desired, lines, generation });
+    // A template that formats its own server lines uses the nominal weights.
+    if (!text.includes(ownLineSuffix)) this.#scales.clear();
+    if (services !== undefined)
+      requireServicePools(desired, [...this.#readServicePools(text).keys()], template, "upstream");
+    return text;
   }
 
   listStaticServers(text: string): ReadonlyMap<string, readonly StaticServer[]> {
@@ -113,7 +142,7 @@ export class NginxManagedBlocks {
 
   copy(text: string, source: string): string {
     const { file } = this.#config;
-    return copyManagedBlocks(text, source, this.#pools, { file, optional: [generationBlock] });
+    return copyManagedBlocks(text, source, this.#pools, { file, optional: this.#otherBlocks });
   }
 
   /** Returns `text` with each block reduced to what nginx could reject: all but members' values. */
@@ -134,8 +163,12 @@ export class NginxManagedBlocks {
       const pools = [...this.#readBlocks(text)].map(
         ([pool, lines]) => [pool, reduceBlock(pool, lines)] as const,
       );
-      const blocks = new Map([...pools, [generationBlock, []]]);
-      return replaceManagedBlocks(text, blocks, { optional: [generationBlock] });
+      // The members of all services have the same options, and their upstreams are never empty.
+      const services = [...this.#readServicesBlock(text)].map(
+        ([name, lines]) => [name, lines.filter((line) => !line.endsWith(ownLineSuffix))] as const,
+      );
+      const blocks = new Map([...pools, ...services, [generationBlock, []]]);
+      return replaceManagedBlocks(text, blocks, { optional: this.#otherBlocks });
     };
     // Without valid markers there are no managed blocks to strip, so return the text unchanged.
     return runIgnoringOperatorError(reduceFile) ?? text;
@@ -147,21 +180,26 @@ export class NginxManagedBlocks {
    */
   hash(text: string): string {
     if (this.#config.template !== undefined) return computeShortHash(text);
-    return computeConfigGeneration(this.#readBlocks(text));
+    return computeConfigGeneration(
+      new Map([...this.#readBlocks(text), ...this.#readServicesBlock(text)]),
+    );
   }
 
   /** Returns the servers in `text`, with their weights as written. */
   parseServers(text: string): readonly LiveServer[] {
+    const services = this.#readServicePools(text);
     if (this.#config.template === undefined) {
-      return [...this.#readBlocks(text)].flatMap(([pool, lines]) =>
+      return [...this.#readBlocks(text), ...services].flatMap(([pool, lines]) =>
         parseUpstreamServers(pool, lines, (line) => this.#isMemberLine(pool, line)),
       );
     }
     // A template can also output markers.
-    const blocks = text.includes("# gossipd begin ") ? this.#readBlocks(text) : undefined;
-    return this.#pools.flatMap((pool) =>
-      parseUpstreamServers(pool, blocks?.get(pool) ?? extractUpstreamLines(text, pool)),
+    const hasMarkers = listBlockNames(text).some((name) => name !== "" && !services.has(name));
+    const blocks = hasMarkers ? this.#readBlocks(text) : undefined;
+    const pools = this.#pools.map(
+      (pool) => [pool, blocks?.get(pool) ?? extractUpstreamLines(text, pool)] as const,
     );
+    return [...pools, ...services].flatMap(([pool, lines]) => parseUpstreamServers(pool, lines));
   }
 
   /** Adds the server's weight on the scale of the desired state. */
@@ -173,7 +211,7 @@ export class NginxManagedBlocks {
   }
 
   #scaleWeights(pool: DesiredPool, neighbours: UpstreamNeighbours): DesiredPool {
-    const settings = this.#config.pools.find(({ name }) => name === pool.name);
+    const settings = findPoolConfig(this.#config, pool.name);
     if (settings === undefined) return pool;
     // Scaling each of several pools in one upstream would change their shares of the traffic.
     const weight = settings.weight ?? (neighbours.hasOtherPools ? defaultWeight : undefined);
@@ -194,12 +232,35 @@ export class NginxManagedBlocks {
   }
 
   #serverOptions(pool: string): string {
-    return this.#config.pools.find(({ name }) => name === pool)?.serverOptions ?? "";
+    return findPoolConfig(this.#config, pool)?.serverOptions ?? "";
   }
 
   #readBlocks(text: string): BlockLines {
     const blocks = findManagedBlocks(text, this.#pools, { file: this.#config.file });
-    return new Map(blocks.map(({ name, lines }) => [name, lines.map((line) => line.trim())]));
+    return trimBlocks(blocks);
+  }
+
+  /** The result is empty if the balancer has no services or the block is missing. */
+  #readServicesBlock(text: string): BlockLines {
+    const { file, services } = this.#config;
+    return trimBlocks(services === undefined ? [] : findNamedBlocks(text, servicesBlock, file));
+  }
+
+  /** A service's pool is the upstream with its name, unless a template has output markers for it. */
+  #readServicePools(text: string): BlockLines {
+    const { file, services } = this.#config;
+    if (services === undefined) return new Map();
+    const config = parseNginxConfig(text);
+    const upstreams = flattenDirectives(config)
+      .flatMap(({ name, args: [pool = ""] }) => (name === "upstream" ? pool : []))
+      .filter((pool) => this.#isService(pool))
+      .map((pool) => [pool, extractUpstreamLines(text, pool, config)] as const);
+    const optional = listBlockNames(text).filter((name) => this.#isService(name));
+    return new Map([...upstreams, ...trimBlocks(findManagedBlocks(text, [], { file, optional }))]);
+  }
+
+  #isService(pool: string): boolean {
+    return getServiceName(this.#config, pool) !== undefined;
   }
 
   #requireGeneration(text: string): void {
@@ -213,4 +274,8 @@ export class NginxManagedBlocks {
       `${file} has no generation block for ${redactUrl(url)}; add the lines "${begin}" and "${end}" to the location block that serves this URL`,
     );
   }
+}
+
+function trimBlocks(blocks: readonly ManagedBlock[]): BlockLines {
+  return new Map(blocks.map(({ name, lines }) => [name, lines.map((line) => line.trim())]));
 }

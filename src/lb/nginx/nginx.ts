@@ -26,6 +26,7 @@ import { NginxManagedBlocks } from "./managed-blocks.js";
 import { isActiveWorker, type NginxProcesses } from "./processes.js";
 import { reloadNginx, waitForConfigGeneration } from "./reload.js";
 import { createMemberAssigner } from "./server-lines.js";
+import { rejectReservedUpstreams } from "./service-block.js";
 import { type NginxLoadedConfig, WorkerConfigTracker } from "./worker-config-tracker.js";
 
 /** Tolerance when comparing file timestamps with process start times. */
@@ -107,7 +108,12 @@ export class NginxDriver implements ProxyDriver {
 
   async render(current: string | undefined, desired: DesiredState): Promise<string> {
     if (current !== undefined) this.#reader.setManagedText(current);
-    return this.#blocks.render(current, desired, (pool) => this.#reader.neighbours(pool));
+    const text = await this.#blocks.render(current, desired, (pool) =>
+      this.#reader.neighbours(pool),
+    );
+    if (desired.services !== undefined && this.#config.template === undefined)
+      rejectReservedUpstreams(this.#reader.getTree());
+    return text;
   }
 
   listStaticServers(text: string): ReadonlyMap<string, readonly StaticServer[]> {

@@ -15,7 +15,7 @@ import {
  * Placeholder for an empty pool, because nginx rejects the whole config if an upstream has no
  * servers, or only backup servers.
  */
-const placeholderLine = "server 127.0.0.1:1 down;";
+export const placeholderLine = "server 127.0.0.1:1 down;";
 
 /**
  * Options that a member does not inherit. Its weight is computed separately, and the others apply

@@ -1,3 +1,4 @@
+import { servicePoolPrefix } from "../config/service-pools.js";
 import {
   type Directive,
   flattenDirectives,
@@ -45,11 +46,10 @@ export function findPoolUpstream(
         ({ name, args }) => name === markerDirectives.begin && args[0] === block,
       ),
     );
-  return (
-    findMarked(pool) ??
-    findMarked("") ??
-    upstreams.find(({ upstream }) => upstream.args[0] === pool)
-  );
+  const named = upstreams.find(({ upstream }) => upstream.args[0] === pool);
+  // Unnamed markers belong to the only configured pool, never to a service.
+  const unnamed = pool.startsWith(servicePoolPrefix) ? undefined : findMarked("");
+  return findMarked(pool) ?? unnamed ?? named;
 }
 
 /** Describes what shares a pool's upstream with its managed block. */
@@ -69,9 +69,13 @@ export function findNeighbours(config: readonly Directive[], pool: string): Upst
   return { weights, hasOtherPools: blocks > 1 };
 }
 
-/** Returns the lines of the `upstream POOL` block in template output. */
-export function extractUpstreamLines(text: string, pool: string): readonly string[] {
-  const children = findPoolUpstream(parseNginxConfig(text), pool)?.upstream.children ?? [];
+/** Returns the lines of the `upstream POOL` block. `config` is the parsed form of `text`. */
+export function extractUpstreamLines(
+  text: string,
+  pool: string,
+  config = parseNginxConfig(text),
+): readonly string[] {
+  const children = findPoolUpstream(config, pool)?.upstream.children ?? [];
   const [first, last] = [children[0], children.at(-1)];
   if (first === undefined || last === undefined) return [];
   const comment = /^[ \t]*#[^\r\n]*/.exec(text.slice(last.end))?.[0] ?? "";

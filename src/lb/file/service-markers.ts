@@ -1,0 +1,49 @@
+import { OperatorError } from "../../base/errors.js";
+import { type DesiredState, receivesTraffic } from "../model.js";
+import { findManagedBlocks, formatMarkers, type ManagedBlock } from "./marker.js";
+
+/** Name of the managed block that holds the backends or upstreams of all services. */
+export const servicesBlock = "services";
+
+/** Returns the blocks called `name` in file order. Throws OperatorError for unbalanced markers. */
+export function findNamedBlocks(text: string, name: string, file: string): readonly ManagedBlock[] {
+  return findManagedBlocks(text, [], { file, optional: [name] });
+}
+
+/**
+ * Returns the blocks called `name`, or throws OperatorError if there is none. `position` tells the
+ * operator where the markers belong.
+ */
+export function requireNamedBlocks(
+  text: string,
+  name: string,
+  file: string,
+  position: string,
+): readonly [ManagedBlock, ...ManagedBlock[]] {
+  const [first, ...others] = findNamedBlocks(text, name, file);
+  if (first !== undefined) return [first, ...others];
+  const [begin, end] = formatMarkers(name);
+  throw new OperatorError(
+    `${file} has no ${name} block, which the "services" key requires; add the lines "${begin}" and "${end}" ${position}`,
+  );
+}
+
+/**
+ * Throws OperatorError unless `found`, the pools in the output of a template, include every service
+ * that has a server in rotation. The drains of any other service could not be tracked.
+ */
+export function requireServicePools(
+  { pools, services = [] }: DesiredState,
+  found: readonly string[],
+  template: string,
+  group: "backend" | "upstream",
+): void {
+  const serving = pools.filter(({ servers }) => servers.some(receivesTraffic));
+  const missing = services.find(
+    ({ pool }) => !found.includes(pool) && serving.some(({ name }) => name === pool),
+  );
+  if (missing === undefined) return;
+  throw new OperatorError(
+    `the output of ${template} has no ${group} for service ${missing.name}; for each entry of "services", write "${group} {{ service.pool }}" or use {% servers service.pool %}`,
+  );
+}

@@ -1,0 +1,123 @@
+import { OperatorError } from "../../base/errors.js";
+import { servicePoolPrefix } from "../config/service-pools.js";
+import { requireNamedBlocks, servicesBlock } from "../file/service-markers.js";
+import { type DesiredState, receivesTraffic } from "../model.js";
+import {
+  type Directive,
+  flattenDirectives,
+  markerDirectives,
+  parseNginxConfig,
+} from "./config-parser.js";
+import { placeholderLine } from "./pool-lines.js";
+
+/** The variable that names the upstream of the request's host. It is empty for an unknown host. */
+export const upstreamVariable = "$gossipd_upstream";
+
+/**
+ * The upstream of all services that have no server in rotation. nginx answers 502 for it, so the
+ * operator's location compares the variable with this name to answer 503. No service can have the
+ * name, because a DNS label cannot contain "_".
+ */
+const emptyUpstream = `${servicePoolPrefix}no_servers`;
+
+const position = "directly inside the http block";
+
+/**
+ * Returns the lines of the `services` block: the upstreams, and the map from hosts to them.
+ *
+ * The map's keys are regular expressions. Plain keys are stored in a hash table, and nginx rejects
+ * the config if one is too long for `map_hash_bucket_size`. That setting cannot be written here,
+ * because it is an error after any other `map` or if the operator has set it too.
+ */
+export function renderServicesBlock(
+  { pools, services = [] }: DesiredState,
+  getServerLines: (pool: string) => readonly string[],
+): readonly string[] {
+  const serving = new Set(
+    pools.filter(({ servers }) => servers.some(receivesTraffic)).map(({ name }) => name),
+  );
+  const upstreams = services
+    .filter(({ pool }) => serving.has(pool))
+    .flatMap(({ pool }) =>
+      formatBlock(`upstream ${pool}`, [...getServerLines(pool), "keepalive 32;"]),
+    );
+  const entries = services.flatMap(({ hosts, pool }) => {
+    const upstream = serving.has(pool) ? pool : emptyUpstream;
+    return hosts.map((host) => `~^${host.replaceAll(".", "\\.")}$ ${upstream};`);
+  });
+  return [
+    ...formatBlock(`map $host ${upstreamVariable}`, ['default "";', ...entries]),
+    ...formatBlock(`upstream ${emptyUpstream}`, [placeholderLine]),
+    ...upstreams,
+  ];
+}
+
+/**
+ * Throws OperatorError unless `text` has a `services` block in `http`, or at the top level of an
+ * included file, that contains nothing of the operator's.
+ */
+export function requireServicesBlock(text: string, file: string): void {
+  const [{ line }] = requireNamedBlocks(text, servicesBlock, file, position);
+  const problem = findPositionProblem(parseNginxConfig(text));
+  if (problem !== undefined)
+    throw new OperatorError(`${file}, line ${line}: the services block ${problem}`);
+}
+
+/**
+ * Throws OperatorError if one of the operator's upstreams has a name that a service could get.
+ * `config` is the whole configuration, with its included files.
+ */
+export function rejectReservedUpstreams(config: readonly Directive[]): void {
+  const siblings = config.find(({ name }) => name === "http")?.children ?? config;
+  const managed = sliceServicesBlock(siblings) ?? [];
+  const reserved = siblings.find((other) => isServiceUpstream(other) && !managed.includes(other));
+  if (reserved === undefined) return;
+  throw new OperatorError(
+    `"upstream ${reserved.args[0]}" is outside the services block, but names that start with "${servicePoolPrefix}" are reserved for services; rename or remove it, and reload nginx`,
+  );
+}
+
+function formatBlock(header: string, lines: readonly string[]): readonly string[] {
+  return [`${header} {`, ...lines.map((line) => `    ${line}`), "}"];
+}
+
+function findPositionProblem(config: readonly Directive[]): string | undefined {
+  const parent = flattenDirectives(config).find(({ children }) => children.some(isBeginMarker));
+  if (parent !== undefined && parent.name !== "http")
+    return `is inside "${formatHeader(parent)}"; put it ${position}`;
+  const isMainFile = config.some(({ name }) => name === "http" || name === "events");
+  if (parent === undefined && isMainFile) return `is at the top level; put it ${position}`;
+  const contents = sliceServicesBlock(parent?.children ?? config);
+  if (contents === undefined) return `ends in another block; put both markers ${position}`;
+  const foreign = contents.find(
+    (directive) =>
+      !isServiceUpstream(directive) &&
+      !(directive.name === "map" && directive.args[1] === upstreamVariable),
+  );
+  return (
+    foreign &&
+    `contains "${formatHeader(foreign)}", which would be overwritten; move it below the end marker`
+  );
+}
+
+/** Returns the directives between the markers, or undefined unless both are among `siblings`. */
+function sliceServicesBlock(siblings: readonly Directive[]): readonly Directive[] | undefined {
+  const begin = siblings.findIndex(isBeginMarker);
+  const end = siblings.findIndex(
+    ({ name, args }) => name === markerDirectives.end && args[0] === servicesBlock,
+  );
+  return begin < 0 || end < 0 ? undefined : siblings.slice(begin + 1, end);
+}
+
+function isBeginMarker({ name, args }: Directive): boolean {
+  return name === markerDirectives.begin && args[0] === servicesBlock;
+}
+
+/** nginx compares the names of upstreams without regard to case. */
+function isServiceUpstream({ name, args: [upstream = ""] }: Directive): boolean {
+  return name === "upstream" && upstream.toLowerCase().startsWith(servicePoolPrefix);
+}
+
+function formatHeader({ name, args }: Directive): string {
+  return [name, ...args].join(" ");
+}
