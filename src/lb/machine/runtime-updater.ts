@@ -5,6 +5,7 @@ import {
   getServerKey,
   hasStricterAdminState,
   indexPoolServers,
+  type LiveServer,
   type ProxyObservation,
   type ProxyPlan,
   type RuntimeStep,
@@ -255,9 +256,15 @@ function isSameLiveState(a: ProxyObservation, b: ProxyObservation): boolean {
     a.process === b.process &&
     a.oldWorkers === b.oldWorkers &&
     JSON.stringify(a.reloadFallbacks) === JSON.stringify(b.reloadFallbacks) &&
-    a.servers.length === b.servers.length &&
-    a.servers.every((server, index) =>
-      statusFields.every((key) => server[key] === b.servers[index]?.[key]),
-    )
+    isSameServerList(a.servers, b.servers)
+  );
+}
+
+function isSameServerList(a: readonly LiveServer[], b: readonly LiveServer[]): boolean {
+  // Most polls of a large pool reuse the previous list.
+  if (a === b) return true;
+  return (
+    a.length === b.length &&
+    a.every((server, index) => statusFields.every((key) => server[key] === b[index]?.[key]))
   );
 }
