@@ -7,11 +7,20 @@ import { FakeMembers } from "../peers/fake-members.js";
 import { readCpuMillis } from "../peers/proc.js";
 import { median } from "../statistics.js";
 
-const cases = [
-  { servers: 3, megabytes: 0 },
-  { servers: 1_000, megabytes: 0 },
-  { servers: 3, megabytes: 1 },
-  { servers: 3, megabytes: 10 },
+interface IdleCase {
+  readonly servers: number;
+  /** Size of the unmanaged part of the proxy's config. */
+  readonly megabytes: number;
+  /** Whether the balancer pings its servers and holds connections to them, which is the default. */
+  readonly watchesServers: boolean;
+}
+
+const cases: readonly IdleCase[] = [
+  { servers: 10, megabytes: 0, watchesServers: true },
+  { servers: 1_000, megabytes: 0, watchesServers: true },
+  { servers: 10, megabytes: 0, watchesServers: false },
+  { servers: 1_000, megabytes: 0, watchesServers: false },
+  { servers: 10, megabytes: 10, watchesServers: false },
 ];
 
 /** Time by which the members' alive messages are no longer being retransmitted. */
@@ -21,18 +30,22 @@ const sampleMillis = 20_000;
 /** Measures the idle CPU usage of a balancer's agent. All cases run concurrently. */
 export async function benchLbIdle(): Promise<void> {
   const rows = await Promise.all(
-    cases.map(async ({ megabytes, servers }) => {
-      const percent = await measure(servers, megabytes);
-      return `| ${servers} | ${megabytes} | ${percent.toFixed(2)} |\n`;
+    cases.map(async (idleCase) => {
+      const { megabytes, servers, watchesServers } = idleCase;
+      const percent = (await measure(idleCase)).toFixed(2);
+      return `| ${servers} | ${watchesServers ? "on" : "off"} | ${megabytes} | ${percent} |\n`;
     }),
   );
-  const head = "| Servers | Unmanaged config, MB | CPU, % of a core |\n| ---: | ---: | ---: |\n";
+  const head =
+    "| Servers | Pings and held connections | Unmanaged config, MB | CPU, % of a core |\n" +
+    "| ---: | --- | ---: | ---: |\n";
   process.stdout.write(head + rows.join(""));
 }
 
-async function measure(servers: number, megabytes: number): Promise<number> {
+async function measure({ megabytes, servers, watchesServers }: IdleCase): Promise<number> {
   const testbed = await Testbed.start({
     integration: "built-in",
+    args: watchesServers ? [] : ["-disable-server-pings", "-disable-server-connections"],
     renderConfig: (layout) =>
       recommendedConfig(layout).replace("inter 1s", "inter 30s") + renderFillerBackend(megabytes),
   });

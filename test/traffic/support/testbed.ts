@@ -26,6 +26,8 @@ export interface TestbedOptions {
   readonly integration: Integration;
   /** Timing profile of all agents (default `lan`). */
   readonly profile?: "lan" | "local";
+  /** Additional flags for the balancer's agent. */
+  readonly args?: readonly string[];
   /** Overrides for the balancer's config. */
   readonly balancer?: Readonly<Record<string, unknown>>;
   /** Overrides for the config of pool `web`. */
@@ -170,7 +172,7 @@ export class Testbed {
     });
     const classic =
       integration === "classic" ? new TutorialHandlers(haproxy.layout, webPort) : undefined;
-    const args = [`-profile=${profile}`];
+    const args = [`-profile=${profile}`, ...(options.args ?? [])];
     const env: Record<string, string> = {};
     if (classic !== undefined) args.push(...classic.handlers);
     if (integration === "handlers") {
