@@ -1,5 +1,6 @@
 import { type Address, formatAddress } from "../base/address.js";
 import type { MetricsRecorder } from "../base/metrics-recorder.js";
+import { TokenBucket } from "../base/token-bucket.js";
 import { type Instant, minutes } from "../base/units.js";
 import { emptyBytes } from "../wire/bytes.js";
 import { AuthenticationError, DecodeError } from "../wire/errors.js";
@@ -23,7 +24,6 @@ import { PendingAcks } from "./pending-acks.js";
 import type { PushPullCodec } from "./push-pull-codec.js";
 import { RingNeighbours } from "./ring-neighbours.js";
 import { getRetransmitClusterSize } from "./scaling.js";
-import { TokenBucket } from "./token-bucket.js";
 
 /**
  * Capacity of the broadcast queue, which holds at most one update per member plus a refutation. If

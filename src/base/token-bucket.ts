@@ -1,6 +1,6 @@
-import type { Instant, Millis } from "../base/units.js";
+import type { Instant, Millis } from "./units.js";
 
-/** A token bucket that permits bursts of packets without exceeding a long-term rate. */
+/** A token bucket that permits bursts without exceeding a long-term rate. */
 export class TokenBucket {
   readonly #burst: number;
   readonly #ratePerMilli: number;
