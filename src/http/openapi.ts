@@ -403,6 +403,7 @@ const schemas = {
     pools: arraySchema(
       objectSchema({
         name: stringSchema,
+        "hosts?": arraySchema(stringSchema),
         servers: arraySchema(schemaRef("Server")),
         free: integerSchema,
       }),

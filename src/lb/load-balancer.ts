@@ -4,6 +4,7 @@ import { lazyImport } from "../base/lazy-import.js";
 import { balancerTagName, isDrainingOrInMaintenance } from "../base/member.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { BalancerConfig, LbConfig } from "./config/config.js";
+import { listPoolSettings } from "./config/service-pools.js";
 import { createBalancerTaskExecutor, ReloadQueue } from "./executor.js";
 import { ConfigStore } from "./file/config-store.js";
 import { StateDir, StateDirLockedError } from "./file/state-dir.js";
@@ -136,7 +137,7 @@ export class LoadBalancer {
    * configure even in a single-node cluster.
    */
   get includesSelf(): boolean {
-    return this.#config.balancers.some(({ pools }) => pools.some((pool) => pool.includeSelf));
+    return this.#config.balancers.flatMap(listPoolSettings).some((pool) => pool.includeSelf);
   }
 
   /** Passes the current cluster view to all balancers. Does not wait for them to reconcile. */

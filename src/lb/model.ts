@@ -144,7 +144,10 @@ export interface DesiredService {
   readonly hosts: readonly string[];
 }
 
-/** A member that matches a pool's selector but was rejected from the pool. */
+/** The {@link MemberRejection.pool} of a rejected service name or host. No pool can have this name. */
+export const serviceClaimsPool = "services";
+
+/** A member that was rejected from a pool that selects it, or whose service claim was rejected. */
 export interface MemberRejection {
   readonly pool: string;
   readonly node: string;

@@ -1,4 +1,5 @@
 import type { LbConfig } from "./config/config.js";
+import { listPoolSettings } from "./config/service-pools.js";
 import type { LbMember } from "./model.js";
 import { matchesSelector } from "./selector.js";
 
@@ -11,7 +12,7 @@ export function selectWatchedMembers(
   members: readonly LbMember[],
 ): string[] {
   const pools = balancers
-    .flatMap((balancer) => balancer.pools)
+    .flatMap(listPoolSettings)
     .filter(({ onSuspect, probe }) => probe !== undefined && onSuspect !== "none");
   return members
     .filter(

@@ -20,7 +20,7 @@ const initialRows = 8;
 /** A table of a pool's servers with their desired and live state. Drifted servers come first. */
 export function PoolServerTable({ pool, isProxyReachable, selected, now }: PoolProps): JSX.Element {
   const [rowLimit, setRowLimit] = useState(initialRows);
-  const { name, servers, free } = pool;
+  const { name, hosts = [], servers, free } = pool;
   const driftRank = (server: ServerStatus) =>
     Number(getSyncStatus(server, isProxyReachable) === "drifted");
   const rows = servers.toSorted((a, b) => driftRank(b) - driftRank(a));
@@ -31,6 +31,7 @@ export function PoolServerTable({ pool, isProxyReachable, selected, now }: PoolP
         <caption>
           {sanitizeText(name)}{" "}
           <small>
+            {hosts.map((host) => `${sanitizeText(host)}, `)}
             {pluralize(servers.length, "server")}
             {free > 0 && `, ${pluralize(free, "free slot")}`}
             {!isProxyReachable && <b class="warn"> · proxy unreachable, live state unknown</b>}

@@ -197,8 +197,10 @@ const columns: readonly ServerColumn[] = [
   { title: "FOR", render: ({ since }, now) => formatTimeSpan(since, now) },
 ];
 
-function formatPool({ name, servers, free }: PoolStatus, now: string, width: number): string[] {
-  const title = `  pool ${name}${free === 0 ? "" : `, ${pluralize(free, "free slot")}`}`;
+function formatPool(pool: PoolStatus, now: string, width: number): string[] {
+  const { name, hosts, servers, free } = pool;
+  const routes = hosts === undefined ? "" : ` (${hosts.join(", ") || "no hosts"})`;
+  const title = `  pool ${name}${routes}${free === 0 ? "" : `, ${pluralize(free, "free slot")}`}`;
   if (servers.length === 0) return [title, "    no servers"];
   const sorted = sortUnhealthyFirst(servers, isServerHealthy);
   const isInformative = ({ render, defaultText, isHiddenOnTerminal }: ServerColumn): boolean =>

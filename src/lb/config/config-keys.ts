@@ -32,9 +32,9 @@ import {
 // Defines every config key with its range, default and description. The reference in handlers/lb is
 // generated from these tables.
 
-/** Maximum number of balancers per config file, and of pools per balancer. */
+/** Maximum number of balancers per config file, and of pools or services per balancer. */
 export const maxBalancers = 64;
-const maxPools = 256;
+export const maxPools = 256;
 
 /**
  * Upper bound on servers per pool. HAProxy allocates memory for each server, about 38 MB per 5,000.

@@ -34,6 +34,14 @@ export function createServicePoolConfig(
   return { ...pool, name: getServicePoolName(service), select };
 }
 
+/** Returns the settings of the configured pools, and those that the pools of all services share. */
+export function listPoolSettings({
+  pools,
+  services,
+}: Pick<BalancerConfig, "pools" | "services">): readonly Omit<PoolConfig, "name">[] {
+  return services === undefined ? pools : [...pools, services.pool];
+}
+
 /**
  * Returns the settings of a configured pool or of a service's pool. The service does not have to
  * exist, because servers can still be draining after it has been retired.

@@ -46,7 +46,8 @@ const maxTags = 10_000;
 /**
  * Renders a configuration file from a LiquidJS template. Templates can use these variables:
  *
- * - `pools[]`: name, servers[], others[]
+ * - `pools[]` (configured pools): name, servers[], others[]
+ * - `services[]`: name, pool, hosts[], servers[], others[]
  * - `servers[]` (ready servers): name, node, addr, port, weight, state, tags
  * - `others[]` (state drain or maint): the same fields
  * - `addresses[]` (all ready servers): host, ip
@@ -208,10 +209,16 @@ function createTemplateFs(directory: string, files: Map<string, string>) {
 }
 
 function createTemplateContext({ desired, generation }: TemplateRenderRequest): object {
-  const pools = desired.pools.map(toTemplatePool);
+  const all = desired.pools.map(toTemplatePool);
+  const services = (desired.services ?? []).map((service) => ({
+    ...all.find(({ name }) => name === service.pool),
+    ...service,
+  }));
   return {
-    pools,
-    addresses: pools.flatMap(({ servers }) =>
+    // A template that loops over both lists must not define a service's backend twice.
+    pools: all.filter(({ name }) => !services.some(({ pool }) => pool === name)),
+    services,
+    addresses: all.flatMap(({ servers }) =>
       servers.map(({ node, addr }) => ({ host: node, ip: addr })),
     ),
     self: hostname(),

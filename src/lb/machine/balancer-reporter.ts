@@ -1,7 +1,7 @@
 import { compareStrings } from "../../base/compare-strings.js";
 import type { Instant } from "../../base/units.js";
 import { type BalancerReconciledEvent, maxMemberNamesPerEvent } from "../../observe/agent-event.js";
-import type { ProxyObservation } from "../model.js";
+import { type ProxyObservation, serviceClaimsPool } from "../model.js";
 import type { PolicyDecision } from "../policy/decision.js";
 import type { AuditLog } from "../report/audit-log.js";
 import { PoolStatusTable } from "../report/pool-status-table.js";
@@ -123,7 +123,9 @@ export class BalancerReporter {
     this.#logNewHolds();
     const now = this.#ctx.host.now();
     for (const { pool, node, reason } of this.#rejectionLog.selectToLog(now, desired.refused)) {
-      log.warn({ balancer, pool, member: node, reason }, "member rejected from pool");
+      if (desired.services !== undefined && pool === serviceClaimsPool)
+        log.warn({ balancer, member: node, reason }, "service claim rejected");
+      else log.warn({ balancer, pool, member: node, reason }, "member rejected from pool");
     }
     for (const { pool, node, reason } of this.#waitLog.selectToLog(
       now,

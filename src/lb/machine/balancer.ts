@@ -265,7 +265,7 @@ export class Balancer {
     if (host.now() < this.#saveAt && !this.#scheduler.isStopped) return;
     this.#saveAt = noDeadline;
     this.#savedAt = host.now();
-    const memory = this.#policy.serialize() ?? null;
+    const memory = this.#policy.serialize(host.now()) ?? null;
     this.#ctx.stateStore.write("policy", { at: host.wallClock(), memory });
   }
 }

@@ -1,5 +1,6 @@
 import { formatHostPort } from "../../base/address.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
+import { findPoolConfig } from "../config/service-pools.js";
 import type { DesiredState, ProxyObservation, ProxyPlan } from "../model.js";
 import { formatErrorLine } from "../validation.js";
 import { type Coroutine, runBalancerTask } from "./coroutine.js";
@@ -105,7 +106,7 @@ export class ConnectionCloser {
 
   #dueAt({ removal, removedAt, nextAttemptAt }: ServerDrain): Instant {
     const { config, deadlines } = this.#ctx;
-    const pool = config.pools.find(({ name }) => name === removal.pool.name);
+    const pool = findPoolConfig(config, removal.pool.name);
     if (pool === undefined) return Number.POSITIVE_INFINITY;
     // Writes to a former primary are lost, so its connections cannot outlast a failover.
     const hasSuccessor =

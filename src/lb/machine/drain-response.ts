@@ -1,12 +1,15 @@
-import type { BalancerConfig } from "../config/config.js";
+import type { BalancerConfig, PoolConfig } from "../config/config.js";
+import { createServicePoolConfig } from "../config/service-pools.js";
 import type { DrainResponse } from "../host.js";
 import {
   type DesiredPool,
   type DesiredState,
+  type LbMember,
   type LiveServer,
   type MembershipView,
   type ProxyObservation,
   receivesTraffic,
+  serviceClaimsPool,
 } from "../model.js";
 import { matchesSelector } from "../selector.js";
 import type { DrainDeadlines } from "./drain-deadlines.js";
@@ -76,7 +79,7 @@ function isMissingFromPool(
 ): boolean {
   const member = view?.members.find(({ name }) => name === node);
   if (member === undefined) return false;
-  return config.pools.some(({ includeSelf, name, select }) => {
+  return listEligiblePools(member, config, desired).some(({ includeSelf, name, select }) => {
     if (!matchesSelector(select, member.tags) || (node === view?.self && !includeSelf))
       return false;
     if (desired.refused.some((refusal) => refusal.pool === name && refusal.node === node))
@@ -94,6 +97,23 @@ function isMissingFromPool(
       (live) => live.pool === name && live.ip === ip && live.port === port && isUp(live),
     );
   });
+}
+
+/**
+ * Returns the configured pools and the pool of the service that `member` announces, unless that
+ * service was rejected. The pool does not exist yet if the member has only just joined.
+ */
+function listEligiblePools(
+  member: LbMember,
+  { pools, services }: BalancerConfig,
+  desired: DesiredState,
+): readonly PoolConfig[] {
+  const service = services && member.tags.get(services.nameTag);
+  if (services === undefined || service === undefined) return pools;
+  const isRejected =
+    !desired.services?.some(({ name }) => name === service) &&
+    desired.refused.some(({ node, pool }) => pool === serviceClaimsPool && node === member.name);
+  return isRejected ? pools : [...pools, createServicePoolConfig(services, service)];
 }
 
 function isUp({ state, up, weight }: LiveServer): boolean {

@@ -1,4 +1,5 @@
 import { pluralize } from "../../base/format-text.js";
+import { TokenBucket } from "../../base/token-bucket.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { ReloadThrottleConfig } from "../config/config.js";
 
@@ -26,6 +27,12 @@ const maxRemovalDelay: Millis = seconds(1);
  */
 const failedRemovalBackoff: readonly [Millis, Millis] = [maxRemovalDelay, seconds(5)];
 
+/**
+ * Number of reloads in a row that may skip the usual limits to bring a service online. The budget
+ * refills at the rate that is allowed during a storm, so changing tags cannot sustain a higher one.
+ */
+const serviceReloadBurst = 10;
+
 /** Polling interval while a reload waits for old workers to exit. */
 const oldWorkerPollInterval: Millis = 500;
 
@@ -48,7 +55,8 @@ export interface ReloadDelay {
  * are more expensive, because old workers linger and nginx closes idle connections. They have a
  * minimum interval with exponential backoff on failure, a stricter limit during a storm of changes,
  * and are postponed while too many old workers exist. None of these limits delays the removal of a
- * server by more than {@link maxRemovalDelay}.
+ * server by more than {@link maxRemovalDelay}. Within a budget, the same applies to the first server
+ * of a service.
  */
 export class ReloadThrottle {
   /** Delay before this balancer reloads, so that balancers do not all reload at the same time. */
@@ -56,6 +64,7 @@ export class ReloadThrottle {
   readonly #config: ReloadThrottleConfig;
   /** Factor from 0 to 0.2 that stretches the reload interval, to desynchronise balancers. */
   readonly #jitter: number;
+  readonly #serviceReloads: TokenBucket;
   /**
    * Changes that have not been reconciled yet. `isLeadingEdge` is true if the first came after a
    * quiet period.
@@ -78,6 +87,7 @@ export class ReloadThrottle {
   constructor(config: ReloadThrottleConfig, name: string) {
     this.#config = config;
     this.#jitter = computeJitter(name);
+    this.#serviceReloads = new TokenBucket(2, Math.max(1, this.#window), serviceReloadBurst);
   }
 
   /**
@@ -145,6 +155,14 @@ export class ReloadThrottle {
     const gap = Math.min(this.#config.reloadGap, maxRemovalDelay);
     const at = Math.min(this.#reloads[1] + gap, removeBy);
     return at > now ? { at, reason: "the minimum reload interval" } : undefined;
+  }
+
+  /** Like {@link reloadDelay}, for a reload that gives a service its first server. */
+  serviceDelay(now: Instant, oldWorkers: number): ReloadDelay | undefined {
+    const regular = this.reloadDelay(now, oldWorkers);
+    if (regular === undefined || this.#reloadFailures > 0) return regular;
+    const shortened = this.removalDelay(now, Number.POSITIVE_INFINITY);
+    return shortened ?? (this.#serviceReloads.tryConsume(now, 1) ? undefined : regular);
   }
 
   onReloadStart(now: Instant): void {

@@ -1,6 +1,6 @@
 import { getErrorMessage } from "../../base/errors.js";
 import { type Millis, seconds } from "../../base/units.js";
-import type { DesiredState } from "../model.js";
+import { type DesiredState, type ProxyObservation, receivesTraffic } from "../model.js";
 import { ConfigRejectedError, ProxyBusyError } from "../proxy.js";
 import { formatErrorLine } from "../validation.js";
 import { type Coroutine, runBalancerTask } from "./coroutine.js";
@@ -40,14 +40,9 @@ export class Reloader {
     desired: DesiredState,
     text: string,
   ): Coroutine<ReloadDelay | undefined> {
-    const { goal, observed, plan, steps } = update;
-    const { config, counters, proxy, throttle, host } = this.#ctx;
-    // Runtime steps that were just applied may have made the removal already.
-    const removeBy = steps.length > 0 ? undefined : this.#updater.findRemovalDeadline(desired);
-    const delay =
-      removeBy === undefined
-        ? throttle.reloadDelay(host.now(), observed.oldWorkers)
-        : throttle.removalDelay(host.now(), removeBy);
+    const { goal, plan } = update;
+    const { config, counters, proxy, host } = this.#ctx;
+    const delay = this.#findDelay(update, desired);
     if (delay !== undefined) {
       this.#updater.scheduleRecheck(plan);
       return delay;
@@ -73,6 +68,19 @@ export class Reloader {
         yield* this.#rollBack(run, goal, text, getErrorMessage(error));
       throw error;
     }
+  }
+
+  #findDelay(
+    { observed, steps }: RuntimeUpdateResult,
+    desired: DesiredState,
+  ): ReloadDelay | undefined {
+    const { throttle, host } = this.#ctx;
+    // Runtime steps that were just applied may have made the removal already.
+    const removeBy = steps.length > 0 ? undefined : this.#updater.findRemovalDeadline(desired);
+    if (removeBy !== undefined) return throttle.removalDelay(host.now(), removeBy);
+    return hasOfflineService(desired, observed)
+      ? throttle.serviceDelay(host.now(), observed.oldWorkers)
+      : throttle.reloadDelay(host.now(), observed.oldWorkers);
   }
 
   *#load(desired: DesiredState, text: string): Coroutine<void> {
@@ -142,4 +150,17 @@ export class Reloader {
     }
     this.#pendingRollbackStep = undefined;
   }
+}
+
+/** Returns true if a service has a host and a ready server, but none of its servers is live. */
+function hasOfflineService(
+  { pools, services = [] }: DesiredState,
+  { servers }: ProxyObservation,
+): boolean {
+  return services.some(
+    ({ hosts, pool }) =>
+      hosts.length > 0 &&
+      pools.find(({ name }) => name === pool)?.servers.some(receivesTraffic) &&
+      !servers.some((live) => live.pool === pool && live.state === "ready"),
+  );
 }

@@ -1,4 +1,5 @@
 import { normalizeIp } from "../../base/address.js";
+import { servicePoolPrefix } from "../config/service-pools.js";
 import type { DesiredPool, DesiredServer, DesiredState, LiveServer } from "../model.js";
 
 /** A live server that must receive no requests in the desired state. */
@@ -18,7 +19,7 @@ export interface Removal {
  */
 export function listRemovals(state: DesiredState, servers: readonly LiveServer[]): Removal[] {
   const active = servers.filter(isActive);
-  return state.pools.flatMap((pool) => {
+  return [...state.pools, ...listRetiredPools(state, active)].flatMap((pool) => {
     const byAddress = new Map(pool.servers.map((server) => [getAddress(server), server]));
     return active.flatMap((live) => {
       if (live.pool !== pool.name) return [];
@@ -36,6 +37,18 @@ export function isActive({ state, inUse, hasUncountedConnections }: LiveServer):
 
 export function getAddress({ ip, port }: Pick<LiveServer, "ip" | "port">): string {
   return `${ip} ${port}`;
+}
+
+/** Returns an empty pool for each service that no longer exists but still has live servers. */
+function listRetiredPools(
+  { pools, services }: DesiredState,
+  servers: readonly LiveServer[],
+): readonly DesiredPool[] {
+  if (services === undefined) return [];
+  const names = new Set(servers.map(({ pool }) => pool));
+  for (const { name } of pools) names.delete(name);
+  const retired = [...names].filter((name) => name.startsWith(servicePoolPrefix));
+  return retired.map((name) => ({ name, servers: [] }));
 }
 
 /** A static line that has a host name instead of an IP address can match any live address. */

@@ -5,6 +5,7 @@ import { pluralize } from "../../base/format-text.js";
 import { isStringArray } from "../../base/json-object.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { listBlockWords } from "../block-words.js";
+import { getServiceName } from "../config/service-pools.js";
 import type { DesiredPool, DesiredServer, DesiredState, StaticServer } from "../model.js";
 import { type Adoption, adoptStaticServers, formatStaticServers } from "../policy/adoption.js";
 import {
@@ -156,10 +157,15 @@ export class StaticServerAdopter {
     if (desired.frozen) return { desired, adoptions: [] };
     const cached = this.#cache.get(desired);
     if (cached !== undefined) return cached;
-    const all = desired.pools.map((pool) => this.#adoptPool(desired, pool));
+    // The blocks of services are generated in full, so they have no static servers.
+    const isService = (pool: string) => getServiceName(this.#ctx.config, pool) !== undefined;
+    const configured = desired.pools.filter(({ name }) => !isService(name));
+    const all = configured.map((pool) => this.#adoptPool(desired, pool));
     const adoptions = all.filter(({ pool }) => !this.#isUntouched(pool));
     const pools = adoptions.map(({ pool }) => pool);
+    pools.push(...desired.pools.filter(({ name }) => isService(name)));
     const holds = all.flatMap((adoption) => adoption.holds);
+    holds.push(...desired.holds.filter(({ pool }) => isService(pool)));
     const undrainedNodes = all.flatMap((adoption) => adoption.undrainedNodes);
     const result = { ...desired, pools, holds, undrainedNodes };
     const state = { desired: result, adoptions };

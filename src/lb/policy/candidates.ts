@@ -87,7 +87,7 @@ interface IndexedMember {
 }
 
 /** The members of a view in a deterministic order, one per name. */
-type MembersByName = ReadonlyMap<string, IndexedMember>;
+export type MembersByName = ReadonlyMap<string, IndexedMember>;
 
 /**
  * Indexes the member list by name. `evicted` names the members whose address is now used by another
@@ -122,15 +122,28 @@ export function indexMembersByName(
 /** Maximum number of rejected members that are reported individually per pool. */
 const maxReportedRejections = 100;
 
+/** Sorts the rejections of one pool by member, and replaces those beyond the limit with a count. */
+export function limitRejections(
+  pool: string,
+  rejections: readonly MemberRejection[],
+): readonly MemberRejection[] {
+  const sorted = rejections.toSorted((a, b) => compareStrings(a.node, b.node));
+  const omitted = sorted.splice(maxReportedRejections).length;
+  if (omitted === 0) return sorted;
+  const reason = `${pluralize(omitted, "more member")} rejected; only the first ${maxReportedRejections} are listed`;
+  return [...sorted, { pool, node: "", reason }];
+}
+
 /** The members that are eligible for one pool, and those that were rejected. */
 export class PoolCandidates {
   /** The candidates by server key, sorted by name. */
   readonly byKey = new Map<string, PoolCandidate>();
-  readonly refused: MemberRejection[] = [];
+  readonly refused: readonly MemberRejection[];
   /** The nodes in `refused` whose port is missing, invalid or used by another member. */
   readonly portRejections = new Set<string>();
   readonly #pool: PoolConfig;
   readonly #membersByName: MembersByName;
+  readonly #rejections: MemberRejection[] = [];
   /**
    * The result of evaluating each member that matches the selector. {@link absenceReason} uses it
    * to explain why a member's previous address is no longer a candidate.
@@ -143,11 +156,7 @@ export class PoolCandidates {
     this.#pool = pool;
     this.#membersByName = membersByName;
     this.#fill(this.#dedupe(this.#findMatching()));
-    this.refused.sort((a, b) => compareStrings(a.node, b.node));
-    const omitted = this.refused.length - maxReportedRejections;
-    if (omitted <= 0) return;
-    const reason = `${pluralize(omitted, "more member")} rejected; only the first ${maxReportedRejections} are listed`;
-    this.refused.splice(maxReportedRejections, omitted, { pool: pool.name, node: "", reason });
+    this.refused = limitRejections(pool.name, this.#rejections);
   }
 
   /** Returns true if an alive candidate has this address and port. */
@@ -222,7 +231,7 @@ export class PoolCandidates {
     this.#outcomes.set(name, "refused");
     const node = sanitizeLine(name, 64);
     if (isPortError) this.portRejections.add(node);
-    this.refused.push({ pool: this.#pool.name, node, reason: sanitizeLine(reason, 300) });
+    this.#rejections.push({ pool: this.#pool.name, node, reason: sanitizeLine(reason, 300) });
   }
 }
 

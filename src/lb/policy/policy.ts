@@ -4,10 +4,12 @@ import { pluralize } from "../../base/format-text.js";
 import { isObject } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { BalancerConfig, PoolConfig } from "../config/config.js";
+import { createServicePoolConfig, getServiceName } from "../config/service-pools.js";
 import {
   type ActiveSafeguard,
   type DesiredPool,
   type DesiredServer,
+  type DesiredService,
   hasStricterAdminState,
   type MemberRejection,
   type MembershipView,
@@ -16,7 +18,12 @@ import { hashText } from "../text-hash.js";
 import { sanitizeLine } from "../validation.js";
 import { AddressOwnerTracker } from "./address-owner-tracker.js";
 import { AdminOverrides } from "./admin-overrides.js";
-import { getAddressKey, indexMembersByName, PoolCandidates } from "./candidates.js";
+import {
+  getAddressKey,
+  indexMembersByName,
+  type MembersByName,
+  PoolCandidates,
+} from "./candidates.js";
 import type {
   HealthCheckResults,
   HealthCheckTarget,
@@ -27,11 +34,18 @@ import { ExclusivePoolPolicy } from "./exclusive-pool.js";
 import { FlapDamping } from "./flap-damping.js";
 import { type PoolContext, type PoolPolicy, recordActiveSafeguard } from "./pool-context.js";
 import { PoolEntryTable } from "./pool-entries.js";
+import { type ResolvedServices, resolveServices } from "./service-claims.js";
+import { ServiceTable } from "./service-table.js";
 import { SharedPoolPolicy } from "./shared-pool.js";
 import { type WarmUpConfig, WarmUpGate } from "./warm-up.js";
 
 /** Format version of {@link BalancerPolicy.serialize}. State with any other version is ignored. */
 const stateVersion = 1;
+
+interface ManagedPool {
+  readonly config: PoolConfig;
+  readonly policy: PoolPolicy;
+}
 
 /**
  * Computes a balancer's desired state from the cluster view and from what it served before.
@@ -48,8 +62,10 @@ export class BalancerPolicy {
   readonly #addressOwners = new AddressOwnerTracker();
   readonly #savedState: Readonly<Record<string, unknown>> | undefined;
   readonly #elapsed: Millis;
-  /** The pool policies in configuration order. Empty before the first decision. */
-  readonly #pools = new Map<PoolConfig, PoolPolicy>();
+  /** The configured pools in configuration order, followed by the pools of the services. */
+  #pools: readonly ManagedPool[] = [];
+  /** Undefined until the saved state has been restored. */
+  #services: ServiceTable | undefined;
   /** Time of the latest decision or command. */
   #now: Instant = 0;
   #start: Instant = 0;
@@ -76,22 +92,24 @@ export class BalancerPolicy {
   }
 
   decide(now: Instant, view: MembershipView, healthChecks: HealthCheckResults): PolicyDecision {
-    this.#initialize(now);
+    const serviceTable = this.#initialize(now);
     this.#warmUp.update(now, view);
     if (this.#wasIsolated && !view.health.isolated) this.#reconnectedAt = now;
     this.#wasIsolated = view.health.isolated;
     const membersByName = indexMembersByName(view, this.#addressOwners.update(now, view));
     const { endedAt } = this.#warmUp;
     const frozen = endedAt === undefined;
+    const resolved = this.#resolveServices(serviceTable, membersByName, frozen);
+    const managedPools = this.#listPools(resolved?.services ?? []);
     const pools: DesiredPool[] = [];
-    const refused: MemberRejection[] = [];
+    const refused: MemberRejection[] = [...(resolved?.rejections ?? [])];
     const holds: ActiveSafeguard[] = [];
     const checkTargets = new Map<string, HealthCheckTarget>();
     const deadlines = [this.#warmUp.deadline, ...this.#addressOwners.deadlines];
     deadlines.push(...this.#overrides.expire(now));
     const flapped = new Set<string>();
     const { settleLimit } = this.#settle;
-    for (const [config, pool] of this.#pools) {
+    for (const { config, policy: pool } of managedPools) {
       const { name } = config;
       const canCheck = healthChecks.canCheck?.(name) !== false;
       const poolConfig = canCheck ? config : { ...config, probe: undefined };
@@ -100,7 +118,7 @@ export class BalancerPolicy {
         reconnectedAt: this.#reconnectedAt,
         awareness: view.health.awareness,
         pool: poolConfig,
-        guard: this.#config.guard,
+        guard: this.#getGuard(name),
         settleLimit,
         now,
         candidates: new PoolCandidates(poolConfig, membersByName),
@@ -122,11 +140,19 @@ export class BalancerPolicy {
       refused.push(...ctx.candidates.refused);
       holds.push(...ctx.holds);
     }
+    // The view is incomplete during warm-up, so it must not decide who holds a host.
+    if (resolved !== undefined && !frozen) {
+      this.#pools = managedPools;
+      serviceTable.update(now, resolved, pools);
+      deadlines.push(...serviceTable.deadlines);
+    }
     for (const node of [...flapped].sort(compareStrings)) this.#damping.recordFlap(now, node);
     const upcoming = deadlines.filter((at) => at !== undefined).filter((at) => at > now);
     const deadline = Math.min(...upcoming);
+    const services = resolved?.services;
+    const version = computeVersion(pools, services);
     return {
-      desired: { pools, version: computeVersion(pools), refused, holds, frozen },
+      desired: { pools, ...(services && { services }), version, refused, holds, frozen },
       checkTargets: [...checkTargets.values()],
       deadline: Number.isFinite(deadline) ? deadline : undefined,
       damped: this.#damping.penalizedMembers(now),
@@ -153,16 +179,21 @@ export class BalancerPolicy {
 
   /**
    * Returns the state to pass to the next process as JSON, with times relative to the last
-   * decision.
+   * decision. The age of an empty service is relative to `now` instead, because the last decision
+   * can be almost as old as the service's whole window.
    */
-  serialize(): unknown {
-    if (this.#pools.size === 0) return this.#savedState;
-    const pools = Array.from(this.#pools, ([{ name }, pool]) => [name, pool.serialize(this.#now)]);
+  serialize(now = this.#now): unknown {
+    if (this.#services === undefined) return this.#savedState;
+    const pools = this.#pools.map(({ config, policy }) => [
+      config.name,
+      policy.serialize(this.#now),
+    ]);
     return {
       version: stateVersion,
       pools: Object.fromEntries(pools),
       damping: this.#damping.serialize(this.#now),
       overrides: this.#overrides.serialize(this.#now),
+      ...(this.#config.services && { services: this.#services.serialize(now) }),
     };
   }
 
@@ -170,17 +201,60 @@ export class BalancerPolicy {
    * Restores the saved state on first use, because its relative times need a current instant as
    * their base.
    */
-  #initialize(now: Instant): void {
+  #initialize(now: Instant): ServiceTable {
     this.#now = now;
-    if (this.#pools.size > 0) return;
+    if (this.#services !== undefined) return this.#services;
     this.#start = now;
     this.#damping.restore(now, this.#elapsed, this.#savedState?.damping);
     this.#overrides.restore(now, this.#elapsed, this.#savedState?.overrides);
-    const pools = this.#savedState?.pools;
-    for (const pool of this.#config.pools) {
-      const savedState = isObject(pools) ? pools[pool.name] : undefined;
-      this.#pools.set(pool, this.#createPool(pool, now - this.#elapsed, savedState));
-    }
+    const { guard, pools, services } = this.#config;
+    const savedAt = now - this.#elapsed;
+    this.#services = new ServiceTable(guard.window, savedAt, this.#savedState?.services);
+    const servicePools = this.#services.known.flatMap(({ name }) =>
+      services === undefined ? [] : createServicePoolConfig(services, name),
+    );
+    const savedPools = this.#savedState?.pools;
+    this.#pools = [...pools, ...servicePools].map((config) => {
+      const savedState = isObject(savedPools) ? savedPools[config.name] : undefined;
+      return { config, policy: this.#createPool(config, savedAt, savedState) };
+    });
+    return this.#services;
+  }
+
+  /** Returns the current services, or undefined if the balancer has no `services` key. */
+  #resolveServices(
+    table: ServiceTable,
+    members: MembersByName,
+    frozen: boolean,
+  ): ResolvedServices | undefined {
+    const { services } = this.#config;
+    if (services === undefined) return undefined;
+    const resolved = resolveServices(services, members, table.known);
+    const hasExpired = !frozen && table.expire(this.#now, resolved.announced);
+    // The place and the hosts of an expired service are available in the same decision.
+    return hasExpired ? resolveServices(services, members, table.known) : resolved;
+  }
+
+  /** Returns the configured pools and the pools of `services`. Existing pools keep their state. */
+  #listPools(services: readonly DesiredService[]): readonly ManagedPool[] {
+    const { pools, services: servicesConfig } = this.#config;
+    if (servicesConfig === undefined) return this.#pools;
+    const existing = new Map(this.#pools.map((pool) => [pool.config.name, pool]));
+    const servicePools = services.map(({ name }) => createServicePoolConfig(servicesConfig, name));
+    return [...pools, ...servicePools].map(
+      (config) =>
+        existing.get(config.name) ?? {
+          config,
+          policy: this.#createPool(config, this.#now, undefined),
+        },
+    );
+  }
+
+  /** A service disappears when all of its members leave, so its last server is not retained. */
+  #getGuard(pool: string): BalancerConfig["guard"] {
+    const { guard } = this.#config;
+    const isService = getServiceName(this.#config, pool) !== undefined;
+    return isService ? { ...guard, allowEmpty: true } : guard;
   }
 
   /**
@@ -203,18 +277,20 @@ export class BalancerPolicy {
   }
 
   #releaseHeld(now: Instant, poolName: string | undefined, removals: readonly string[]): string {
-    const names = this.#config.pools.map(({ name }) => name);
+    const names = this.#pools.map(({ config }) => config.name);
     if (poolName !== undefined && !names.includes(poolName)) {
-      const known = names.join(", ");
+      const known = names.join(", ") || "none";
       throw new OperatorError(`unknown pool ${sanitizeLine(poolName, 40)} (available: ${known})`);
     }
-    const messages = [...this.#pools].flatMap(([{ name }, pool]) => {
-      const nodes = poolName === undefined || poolName === name ? pool.releaseHeld(now) : [];
+    const messages = this.#pools.flatMap(({ config: { name }, policy }) => {
+      const nodes = poolName === undefined || poolName === name ? policy.releaseHeld(now) : [];
       return nodes.length === 0
         ? []
         : [`${name}: removing ${pluralize(nodes.length, "held server")} (${nodes.join(", ")})`];
     });
     messages.push(...removals);
+    if (poolName !== undefined && this.#services?.retire(poolName))
+      messages.push(`${poolName}: retiring the empty service and releasing its hosts`);
     return messages.length === 0 ? "no servers are held" : sanitizeLine(messages.join("; "), 500);
   }
 }
@@ -244,10 +320,13 @@ function compareServers(a: DesiredServer, b: DesiredServer): number {
 }
 
 /**
- * Hashes the pools, independent of tag order. It joins the values with spaces and newlines, which
+ * Hashes the pools and routes, independent of tag order. It joins the values with spaces and newlines, which
  * they cannot contain, because this is faster than JSON.
  */
-function computeVersion(pools: readonly DesiredPool[]): string {
+function computeVersion(
+  pools: readonly DesiredPool[],
+  services: readonly DesiredService[] = [],
+): string {
   const tagCache = new Map<ReadonlyMap<string, string>, string>();
   let text = "";
   for (const { name, servers } of pools) {
@@ -263,5 +342,6 @@ function computeVersion(pools: readonly DesiredPool[]): string {
       text += `${node} ${ip} ${port} ${weight} ${adminState} ${cause} ${tagText}\n`;
     }
   }
+  for (const { name, hosts } of services) text += `${name} ${hosts.join(" ")}\n`;
   return hashText(text).slice(0, 12);
 }

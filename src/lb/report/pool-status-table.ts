@@ -52,7 +52,8 @@ export class PoolStatusTable {
         return { node, ip, port, weight, desired, inFile, served, since };
       });
       const free = slots.filter(({ node, isStatic }) => node === undefined && !isStatic);
-      return { name, servers, free: free.length };
+      const hosts = desired.services?.find(({ pool }) => pool === name)?.hosts;
+      return { name, ...(hosts && { hosts }), servers, free: free.length };
     });
     return this.#table;
   }

@@ -159,6 +159,8 @@ export interface NextBalancerAction {
 
 export interface PoolStatus {
   readonly name: string;
+  /** The hosts that are routed to the pool. Present only for the pool of a service. */
+  readonly hosts?: readonly string[];
   /** Sorted by node, IP and port. Live servers that are not in the desired state come last. */
   readonly servers: readonly ServerStatus[];
   /** Number of free slots. */
