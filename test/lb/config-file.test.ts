@@ -385,10 +385,10 @@ test.for<[object, string]>([
     configWith({}, { config: "/nowhere/lb.conf" }),
     'balancers[0].kind: cannot detect the proxy type from the name or content of "/nowhere/lb.conf"; set it to one of "haproxy", "nginx", "command"',
   ],
-  [configWith({}, { pools: [] }), "balancers[0].pools: expected 1 to 256 items, got 0"],
+  [configWith({}, { pools: [] }), 'balancers[0].pools: must not be empty (expected a list such as [{"members": "role=web"}], unless "services" is set)'],
   [
     configWith({}, { pools: undefined }),
-    "balancers[0].pools: required key is missing (expected a list of 1 to 256 items, each an object)",
+    'balancers[0].pools: required key is missing (expected a list such as [{"members": "role=web"}], unless "services" is set)',
   ],
   [
     configWith({}, { config: "/etc/a", reload: "systemctl reload a" }),
