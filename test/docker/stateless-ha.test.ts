@@ -272,7 +272,13 @@ describe.for([
       const { holder } = await findHolder();
       const { report, millis } = await failOver(
         () => project.exec(holder, "kill -9 $(pidof haproxy)"),
-        () => timeUntil("a proxy serves", async () => (await countServingWebs()) === 3),
+        // HAProxy can restart and serve requests before the failure has moved the virtual IP, so a
+        // response alone does not show that the failover is over.
+        async () => {
+          await waitUntilReady(holder);
+          await findHolder();
+          await timeUntil("a proxy serves", async () => (await countServingWebs()) === 3);
+        },
       );
       recordResult({
         stack,
@@ -282,7 +288,6 @@ describe.for([
         targetMillis: 3_000,
         requests: countRequests(report),
       });
-      await waitUntilReady(holder);
     });
 
     test("fails over when the active HAProxy hangs", async () => {
