@@ -1,27 +1,23 @@
 import { dirname } from "node:path";
 import { formatDuration } from "../base/duration.js";
-import { pluralize } from "../base/format-text.js";
 import { shellQuoteIfNeeded } from "../base/shell-words.js";
-import type { BalancerConfig, LbConfig, PoolConfig } from "../lb/config/config.js";
+import type { BalancerConfig, LbConfig } from "../lb/config/config.js";
 import type { MembershipView } from "../lb/model.js";
-import { indexMembersByName, type PoolCandidate, PoolCandidates } from "../lb/policy/candidates.js";
 import type { LbStatusResponse } from "../lb/queries.js";
-import { describeStatusStaleness, isPidRunning } from "../lb/report/read-status.js";
+import { describeStatusStaleness, formatBalancerCondition, isPidRunning } from "../lb/report/read-status.js";
 import type { BalancerStatus, LbStatus } from "../lb/report/status.js";
 import { findMembersWithoutTraffic } from "../lb/report/unserved-members.js";
-import { matchesSelector } from "../lb/selector.js";
 import { getPathKind } from "../system/paths.js";
 import type { Finding } from "./finding.js";
 import {
   createHostRemediationStep,
   type DoctorCheckName,
   FindingCollector,
-  type FindingDetails,
-  formatNameList,
   quotePath,
   quotePositionalArgument,
 } from "./finding.js";
 import { checkReadableFile, checkWritableDirectory } from "./paths.js";
+import { checkPool } from "./pools.js";
 import { findProxyExecutable } from "./programs.js";
 import { checkProxy } from "./proxy.js";
 import type { ServerCheckDeps } from "./servers.js";
@@ -55,9 +51,6 @@ const accessDependentChecks: ReadonlySet<DoctorCheckName> = new Set([
   "reload",
 ]);
 
-const restartRemedy =
-  "restart them, for example with docker start, docker compose up -d or systemctl start";
-
 /** Checks gossipd's built-in load balancers: their files, proxies, pools and status. */
 export async function checkBalancers(context: BalancerCheckContext): Promise<readonly Finding[]> {
   const { config, hasAgentAccess, path, status, view } = context;
@@ -80,7 +73,10 @@ export async function checkBalancers(context: BalancerCheckContext): Promise<rea
           : finding,
       );
     }
-    for (const pool of balancer.pools) findings.push(...(await checkPool(balancer, pool, context)));
+    if (view !== undefined) {
+      for (const pool of balancer.pools)
+        findings.push(...(await checkPool(balancer, pool, view, context.deps)));
+    }
     const balancerStatus = status?.balancers.find(({ name }) => name === balancer.name);
     if (balancerStatus !== undefined) findings.push(...checkBalancerStatus(balancerStatus));
     else if (agentStatus !== undefined) findings.push(...checkReportedBalancerStatus(agentStatus));
@@ -152,140 +148,6 @@ async function checkBalancerProxy(
   return findings.all;
 }
 
-/** Checks that the pool has at least one ready server, and reports why members were rejected. */
-async function checkPool(
-  balancer: BalancerConfig,
-  pool: PoolConfig,
-  { deps, view }: BalancerCheckContext,
-): Promise<readonly Finding[]> {
-  if (view === undefined) return [];
-  const findings = new FindingCollector(
-    "pool-members",
-    `pool ${pool.name} of balancer ${balancer.name}`,
-  );
-  const candidates = new PoolCandidates(pool, indexMembersByName(view));
-  const poolMembers = [...candidates.byKey.values()];
-  const ready = poolMembers.filter(({ requestedState }) => requestedState === "ready");
-  for (const { node, reason } of candidates.refused.slice(0, 10)) {
-    const remedy = candidates.portRejections.has(node)
-      ? createHostRemediationStep(
-          node,
-          `run gossipd tags -set ${pool.portTag}=PORT (or set "port" in the pool's configuration)`,
-        )
-      : createHostRemediationStep(
-          node,
-          "correct the member's name, address or tags (see gossipd members)",
-        );
-    findings.fail(`member ${node} was rejected: ${reason}`, { remedy });
-  }
-  if (poolMembers.length === 0) return explainNoMembers(pool, view, findings);
-  const starting = poolMembers.filter(({ requestedState }) => requestedState === "starting");
-  const applicationFindings = await Promise.all(
-    starting.map(({ node }) => deps.applications.reportOnce(node)),
-  );
-  if (ready.length === 0) {
-    const states = poolMembers
-      .map(({ node, requestedState }) => `${node} (${requestedState})`)
-      .join(", ");
-    findings.fail(
-      `no member is ready: ${states}`,
-      explainNotReady(poolMembers, applicationFindings),
-    );
-  }
-  return [
-    ...applicationFindings.flat(),
-    ...findings.okIfNoProblems(`${pluralize(ready.length, "member")} ready`),
-  ];
-}
-
-/**
- * Returns the cause and remedy for a pool without ready members. `applicationFindings` come from
- * the members that are still starting.
- */
-function explainNotReady(
-  candidates: readonly PoolCandidate[],
-  applicationFindings: readonly (readonly Finding[])[],
-): FindingDetails {
-  const outOfRotation = candidates.filter(
-    ({ requestedState }) => requestedState === "draining" || requestedState === "maintenance",
-  );
-  if (outOfRotation.length > 0) {
-    return {
-      remedy: outOfRotation
-        .slice(0, 5)
-        .map(({ node }) => `gossipd ready ${quotePositionalArgument(node)}`),
-    };
-  }
-  const starting = candidates.filter(({ requestedState }) => requestedState === "starting");
-  if (starting.length > 0) {
-    const cause = "their applications are not running or have not passed their health checks";
-    if (applicationFindings.flat().length > 0) {
-      return {
-        cause,
-        remedy:
-          "fix the application problems reported for these members; the members will then become ready automatically",
-      };
-    }
-    return {
-      cause,
-      remedy: starting
-        .slice(0, 5)
-        .map(({ node }) => createHostRemediationStep(node, "gossipd doctor")),
-    };
-  }
-  return {
-    cause:
-      "the members are not responding because their agents were killed or their hosts are down",
-    remedy: [
-      restartRemedy,
-      ...candidates.slice(0, 3).map(({ node }) => `gossipd why ${quotePositionalArgument(node)}`),
-    ],
-  };
-}
-
-function explainNoMembers(
-  pool: PoolConfig,
-  view: MembershipView,
-  findings: FindingCollector,
-): readonly Finding[] {
-  const { select } = pool;
-  const leftMembers = view.members.filter(
-    (member) => member.status === "left" && matchesSelector(select, member.tags),
-  );
-  if (leftMembers.length > 0) {
-    return findings.fail(`all members have left: ${formatNameList(leftMembers, 8)}`, {
-      cause: "the agents were shut down gracefully",
-      remedy: restartRemedy,
-    });
-  }
-  const term = select.terms.find(({ negated }) => !negated);
-  const [value = "VALUE"] = term?.values ?? [];
-  const tag = term === undefined ? "role=web" : shellQuoteIfNeeded(`${term.tag}=${value}`);
-  return findings.fail(`no member matches the selector ${JSON.stringify(select.text)}`, {
-    cause: describeMemberTags(view, pool),
-    remedy: [
-      createHostRemediationStep("each web server", `gossipd tags -set ${tag}`),
-      'or change the pool\'s "members" selector; to list the current tags, run: gossipd members',
-    ],
-  });
-}
-
-function describeMemberTags(
-  { members, self }: MembershipView,
-  { includeSelf, select }: PoolConfig,
-): string {
-  const localMembers = members.filter(({ name }) => name === self);
-  const alivePeers = members.filter(({ name, status }) => name !== self && status === "alive");
-  if (alivePeers.length === 0)
-    return "the agent has no live peers; either it has not joined a cluster or no other member has joined yet";
-  const tag = select.terms[0]?.tag ?? "";
-  const descriptions = alivePeers
-    .slice(0, 8)
-    .map(({ name, tags }) => `${name} has ${tag}=${tags.get(tag) ?? ""}`);
-  const isSelfExcluded = localMembers.some(({ tags }) => tags.has(tag)) && !includeSelf;
-  return `${descriptions.join(", ")}${isSelfExcluded ? '; the local member is excluded unless "include_self" is true' : ""}`;
-}
-
 /** Reports the agent's summary of a balancer whose status file cannot be read from here. */
 export function checkReportedBalancerStatus({
   balancer,
@@ -315,17 +177,13 @@ function reportPaused(balancer: string, findings: FindingCollector): readonly Fi
   });
 }
 
-function formatCondition(condition: BalancerStatus["condition"]): string {
-  return condition === "in step" ? "in sync" : condition;
-}
-
 /** Reports the problems recorded in a balancer's status file. */
 function checkBalancerStatus(status: BalancerStatus): readonly Finding[] {
   const { condition, dryRun, holds, last, name, reason } = status;
   const findings = new FindingCollector("balancer", `balancer ${name}`);
   if (condition === "failed" || reason !== null) {
     findings.fail(
-      `${formatCondition(condition)}: ${reason ?? last?.error ?? "no reason reported"}`,
+      `${formatBalancerCondition(condition)}: ${reason ?? last?.error ?? "no reason reported"}`,
       {
         cause:
           "the last sync did not complete, so the proxy is still using its last valid configuration",
@@ -378,5 +236,5 @@ function checkBalancerStatus(status: BalancerStatus): readonly Finding[] {
   if (isUnconfirmed && condition === "in step") findings.fail(unconfirmedSummary, showStatus);
   if (findings.all.length > 0) return findings.all;
   if (isUnconfirmed) return findings.warn(unconfirmedSummary, showStatus);
-  return findings.ok(`${formatCondition(condition)}, serving version ${status.applied ?? "none"}`);
+  return findings.ok(`${formatBalancerCondition(condition)}, serving version ${status.applied ?? "none"}`);
 }

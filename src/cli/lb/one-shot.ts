@@ -7,7 +7,7 @@ import {
 import { seconds } from "../../base/units.js";
 import type { ReconcilePreview } from "../../lb/host.js";
 import type { ActiveSafeguard } from "../../lb/model.js";
-import { readAgentLbStatus } from "../../lb/report/read-status.js";
+import { formatBalancerCondition, readAgentLbStatus } from "../../lb/report/read-status.js";
 import type { BalancerStatus } from "../../lb/report/status.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
@@ -28,7 +28,6 @@ import {
   noBalancerRunningError,
   withErrorExitCode,
 } from "./options.js";
-import { formatBalancerCondition } from "./status-format.js";
 
 // Commands that reconcile the proxies once (`lb apply`) or preview the result (`lb render` and `lb
 // diff`).

@@ -2,7 +2,7 @@ import { formatHostPort } from "../../base/address.js";
 import { formatDuration } from "../../base/duration.js";
 import { escapeControlCharacters } from "../../base/escape-controls.js";
 import { formatTruncatedList, pluralize } from "../../base/format-text.js";
-import { isBalancerHealthy } from "../../lb/report/read-status.js";
+import { formatBalancerCondition, isBalancerHealthy } from "../../lb/report/read-status.js";
 import type {
   BalancerStatus,
   LbStatus,
@@ -28,14 +28,6 @@ export function formatLbStatus(status: LbStatus, now: string, width: number): st
   // Status files written by earlier versions have no `virtualIp` field.
   const { virtualIp } = status as Partial<LbStatus>;
   return [...(virtualIp ? [formatVirtualIp(virtualIp, now)] : []), ...balancers].join("\n");
-}
-
-/**
- * Returns the display label for a balancer's condition. The JSON value `in step`, which is kept for
- * compatibility, is shown as "in sync".
- */
-export function formatBalancerCondition(condition: BalancerStatus["condition"]): string {
-  return condition === "in step" ? "in sync" : condition;
 }
 
 const virtualIpStateLabels = new Map([

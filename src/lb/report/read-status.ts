@@ -94,3 +94,11 @@ export function isPidRunning(pid: number): boolean {
 export function isBalancerHealthy({ ok, condition, holds }: BalancerStatus): boolean {
   return ok && holds.length === 0 && !["paused", "failed", "warming up"].includes(condition);
 }
+
+/**
+ * Returns the display label for a balancer's condition. The JSON value `in step`, which is kept for
+ * compatibility, is shown as "in sync".
+ */
+export function formatBalancerCondition(condition: BalancerStatus["condition"]): string {
+  return condition === "in step" ? "in sync" : condition;
+}

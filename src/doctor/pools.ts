@@ -1,0 +1,152 @@
+import { pluralize } from "../base/format-text.js";
+import { shellQuoteIfNeeded } from "../base/shell-words.js";
+import type { BalancerConfig, PoolConfig } from "../lb/config/config.js";
+import type { MembershipView } from "../lb/model.js";
+import { indexMembersByName, type PoolCandidate, PoolCandidates } from "../lb/policy/candidates.js";
+import { matchesSelector } from "../lb/selector.js";
+import {
+  createHostRemediationStep,
+  type Finding,
+  FindingCollector,
+  type FindingDetails,
+  formatNameList,
+  quotePositionalArgument,
+} from "./finding.js";
+import type { ServerCheckDeps } from "./servers.js";
+
+const restartRemedy =
+  "restart them, for example with docker start, docker compose up -d or systemctl start";
+
+/** Checks that the pool has at least one ready server, and reports why members were rejected. */
+export async function checkPool(
+  balancer: BalancerConfig,
+  pool: PoolConfig,
+  view: MembershipView,
+  deps: ServerCheckDeps,
+): Promise<readonly Finding[]> {
+  const findings = new FindingCollector(
+    "pool-members",
+    `pool ${pool.name} of balancer ${balancer.name}`,
+  );
+  const candidates = new PoolCandidates(pool, indexMembersByName(view));
+  const poolMembers = [...candidates.byKey.values()];
+  const ready = poolMembers.filter(({ requestedState }) => requestedState === "ready");
+  for (const { node, reason } of candidates.refused.slice(0, 10)) {
+    const remedy = candidates.portRejections.has(node)
+      ? createHostRemediationStep(
+          node,
+          `run gossipd tags -set ${pool.portTag}=PORT (or set "port" in the pool's configuration)`,
+        )
+      : createHostRemediationStep(
+          node,
+          "correct the member's name, address or tags (see gossipd members)",
+        );
+    findings.fail(`member ${node} was rejected: ${reason}`, { remedy });
+  }
+  if (poolMembers.length === 0) return explainNoMembers(pool, view, findings);
+  const starting = poolMembers.filter(({ requestedState }) => requestedState === "starting");
+  const applicationFindings = await Promise.all(
+    starting.map(({ node }) => deps.applications.reportOnce(node)),
+  );
+  if (ready.length === 0) {
+    const states = poolMembers
+      .map(({ node, requestedState }) => `${node} (${requestedState})`)
+      .join(", ");
+    findings.fail(
+      `no member is ready: ${states}`,
+      explainNotReady(poolMembers, applicationFindings),
+    );
+  }
+  return [
+    ...applicationFindings.flat(),
+    ...findings.okIfNoProblems(`${pluralize(ready.length, "member")} ready`),
+  ];
+}
+
+/**
+ * Returns the cause and remedy for a pool without ready members. `applicationFindings` come from
+ * the members that are still starting.
+ */
+function explainNotReady(
+  candidates: readonly PoolCandidate[],
+  applicationFindings: readonly (readonly Finding[])[],
+): FindingDetails {
+  const outOfRotation = candidates.filter(
+    ({ requestedState }) => requestedState === "draining" || requestedState === "maintenance",
+  );
+  if (outOfRotation.length > 0) {
+    return {
+      remedy: outOfRotation
+        .slice(0, 5)
+        .map(({ node }) => `gossipd ready ${quotePositionalArgument(node)}`),
+    };
+  }
+  const starting = candidates.filter(({ requestedState }) => requestedState === "starting");
+  if (starting.length > 0) {
+    const cause = "their applications are not running or have not passed their health checks";
+    if (applicationFindings.flat().length > 0) {
+      return {
+        cause,
+        remedy:
+          "fix the application problems reported for these members; the members will then become ready automatically",
+      };
+    }
+    return {
+      cause,
+      remedy: starting
+        .slice(0, 5)
+        .map(({ node }) => createHostRemediationStep(node, "gossipd doctor")),
+    };
+  }
+  return {
+    cause:
+      "the members are not responding because their agents were killed or their hosts are down",
+    remedy: [
+      restartRemedy,
+      ...candidates.slice(0, 3).map(({ node }) => `gossipd why ${quotePositionalArgument(node)}`),
+    ],
+  };
+}
+
+function explainNoMembers(
+  pool: PoolConfig,
+  view: MembershipView,
+  findings: FindingCollector,
+): readonly Finding[] {
+  const { select } = pool;
+  const leftMembers = view.members.filter(
+    (member) => member.status === "left" && matchesSelector(select, member.tags),
+  );
+  if (leftMembers.length > 0) {
+    return findings.fail(`all members have left: ${formatNameList(leftMembers, 8)}`, {
+      cause: "the agents were shut down gracefully",
+      remedy: restartRemedy,
+    });
+  }
+  const term = select.terms.find(({ negated }) => !negated);
+  const [value = "VALUE"] = term?.values ?? [];
+  const tag = term === undefined ? "role=web" : shellQuoteIfNeeded(`${term.tag}=${value}`);
+  return findings.fail(`no member matches the selector ${JSON.stringify(select.text)}`, {
+    cause: describeMemberTags(view, pool),
+    remedy: [
+      createHostRemediationStep("each web server", `gossipd tags -set ${tag}`),
+      'or change the pool\'s "members" selector; to list the current tags, run: gossipd members',
+    ],
+  });
+}
+
+function describeMemberTags(
+  { members, self }: MembershipView,
+  { includeSelf, select }: PoolConfig,
+): string {
+  const localMembers = members.filter(({ name }) => name === self);
+  const alivePeers = members.filter(({ name, status }) => name !== self && status === "alive");
+  if (alivePeers.length === 0)
+    return "the agent has no live peers; either it has not joined a cluster or no other member has joined yet";
+  const tag = select.terms[0]?.tag ?? "";
+  const descriptions = alivePeers
+    .slice(0, 8)
+    .map(({ name, tags }) => `${name} has ${tag}=${tags.get(tag) ?? ""}`);
+  const isSelfExcluded = localMembers.some(({ tags }) => tags.has(tag)) && !includeSelf;
+  return `${descriptions.join(", ")}${isSelfExcluded ? '; the local member is excluded unless "include_self" is true' : ""}`;
+}
