@@ -1,20 +1,31 @@
 import { catchOperatorError, OperatorError } from "../base/errors.js";
 import type { BalancerConfig } from "./config/config.js";
 import { tryReadProxyFile } from "./config/proxy-file-warnings.js";
-import { findManagedBlocks } from "./file/marker.js";
+import { findManagedBlocks, routesBlock } from "./file/marker.js";
+import { requireNamedBlocks, servicesBlock } from "./file/service-markers.js";
 
 /**
  * Describes why the balancer cannot manage its file at present. This is not an error, because the
  * file may be created or corrected after the agent has started.
  */
 export function findProxyFileProblem(balancer: BalancerConfig): string | undefined {
-  const { file, name, pools, template } = balancer;
+  const { file, name, template } = balancer;
   const [key, path] = template === undefined ? ["config", file] : ["template", template];
   const text = tryReadProxyFile(path);
   if (typeof text !== "string")
     return `balancer ${name}: cannot read ${path}: ${text.message}; check the file and the balancer's "${key}" key`;
   if (template !== undefined) return undefined;
-  const names = pools.map((pool) => pool.name);
-  const blocks = catchOperatorError(() => findManagedBlocks(text, names, { file }));
-  return blocks instanceof OperatorError ? `balancer ${name}: ${blocks.message}` : undefined;
+  const error = catchOperatorError(() => requireBlocks(balancer, text));
+  return error instanceof OperatorError ? `balancer ${name}: ${error.message}` : undefined;
+}
+
+/** Checks only that the blocks exist. Whether they are well placed can depend on other files. */
+function requireBlocks({ file, pools, proxy, services }: BalancerConfig, text: string): void {
+  const names = pools.map(({ name }) => name);
+  findManagedBlocks(text, names, { file });
+  if (services === undefined) return;
+  if (proxy.kind === "nginx") requireNamedBlocks(text, servicesBlock, file, "to the http block");
+  if (proxy.kind !== "haproxy") return;
+  requireNamedBlocks(text, servicesBlock, file, "at the end of the file");
+  requireNamedBlocks(text, routesBlock, file, "to the HTTP frontend");
 }

@@ -243,3 +243,20 @@ test("renders with --disallow-code-generation-from-strings", () => {
   const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: "utf8" });
   expect({ stdout, stderr }).toEqual({ stdout: "web\n", stderr: "" });
 });
+
+test("exposes services with their hosts and servers, separately from the configured pools", async () => {
+  const text =
+    "{{ pools | map: 'name' }}{% for s in services %} {{ s.name }} {{ s.pool }} {{ s.hosts | join: ',' }} {{ s.servers.size }} {{ s.others.size }}{% endfor %}";
+  const template = join(tempDir({ "t.liquid": text }), "t.liquid");
+  const pools = [
+    { name: "web", servers: [] },
+    { name: "gossipd_api", servers },
+  ];
+  const services = [{ name: "api", pool: "gossipd_api", hosts: ["a.test", "b.test"] }];
+  const output = await renderTemplate({
+    template,
+    desired: { ...desired(), pools, services },
+    lines,
+  });
+  expect(output).toBe("web api gossipd_api a.test,b.test 2 1");
+});

@@ -160,6 +160,8 @@ export class ReloadThrottle {
   /** Like {@link reloadDelay}, for a reload that gives a service its first server. */
   serviceDelay(now: Instant, oldWorkers: number): ReloadDelay | undefined {
     const regular = this.reloadDelay(now, oldWorkers);
+    // A reload within the usual limits counts too, so that the two rates do not add up.
+    if (regular === undefined) this.#serviceReloads.consume(now, 1);
     if (regular === undefined || this.#reloadFailures > 0) return regular;
     const shortened = this.removalDelay(now, Number.POSITIVE_INFINITY);
     return shortened ?? (this.#serviceReloads.tryConsume(now, 1) ? undefined : regular);

@@ -1,0 +1,31 @@
+import type { BalancerConfig } from "../../../src/lb/config/config.js";
+import { decodeLbConfig } from "../../../src/lb/config/config-file.js";
+import type { DesiredService, LbMember } from "../../../src/lb/model.js";
+import { type MemberOverrides, member } from "./policy.js";
+
+/** Creates a balancer that serves the members with `public=true` under `*.apps.test`. */
+export function servicesBalancer(services: object = {}, balancer: object = {}): BalancerConfig {
+  const defaults = { members: "public=true", hosts: ["*.apps.test"], port: 80, probe: false };
+  const keys = { config: "/etc/proxy.cfg", reload: ["true"], ...balancer };
+  const json = { balancers: [{ ...keys, services: { ...defaults, ...services } }] };
+  const [config] = decodeLbConfig(json, "lb.json").balancers;
+  if (config === undefined) throw new Error("the configuration has no balancer");
+  return config;
+}
+
+/** Creates a member that announces the service in its name, so `api2` has `role=api`. */
+export function serviceMember(
+  name: string,
+  tags: Readonly<Record<string, string>> = {},
+  overrides: MemberOverrides = {},
+): LbMember {
+  const role = name.replace(/\d+$/, "");
+  return member(name, { ...overrides, tags: { public: "true", role, ...tags } });
+}
+
+/** Returns the hosts of each service. */
+export function listRoutes(
+  services: readonly DesiredService[] = [],
+): Record<string, readonly string[]> {
+  return Object.fromEntries(services.map(({ name, hosts }) => [name, hosts]));
+}
