@@ -4,7 +4,11 @@ import { shellQuoteIfNeeded } from "../base/shell-words.js";
 import type { BalancerConfig, LbConfig } from "../lb/config/config.js";
 import type { MembershipView } from "../lb/model.js";
 import type { LbStatusResponse } from "../lb/queries.js";
-import { describeStatusStaleness, formatBalancerCondition, isPidRunning } from "../lb/report/read-status.js";
+import {
+  describeStatusStaleness,
+  formatBalancerCondition,
+  isPidRunning,
+} from "../lb/report/read-status.js";
 import type { BalancerStatus, LbStatus } from "../lb/report/status.js";
 import { findMembersWithoutTraffic } from "../lb/report/unserved-members.js";
 import { getPathKind } from "../system/paths.js";
@@ -21,6 +25,8 @@ import { checkPool } from "./pools.js";
 import { findProxyExecutable } from "./programs.js";
 import { checkProxy } from "./proxy.js";
 import type { ServerCheckDeps } from "./servers.js";
+import { checkServices } from "./services.js";
+import { checkUnmatchedMembers } from "./unmatched-members.js";
 import { checkVirtualIp } from "./virtual-ip.js";
 
 export interface BalancerCheckContext {
@@ -73,15 +79,16 @@ export async function checkBalancers(context: BalancerCheckContext): Promise<rea
           : finding,
       );
     }
+    const balancerStatus = status?.balancers.find(({ name }) => name === balancer.name);
     if (view !== undefined) {
       for (const pool of balancer.pools)
         findings.push(...(await checkPool(balancer, pool, view, context.deps)));
+      findings.push(...(await checkServices(balancer, balancerStatus, view, context.deps)));
     }
-    const balancerStatus = status?.balancers.find(({ name }) => name === balancer.name);
     if (balancerStatus !== undefined) findings.push(...checkBalancerStatus(balancerStatus));
     else if (agentStatus !== undefined) findings.push(...checkReportedBalancerStatus(agentStatus));
   }
-  return findings;
+  return view === undefined ? findings : [...findings, ...checkUnmatchedMembers(config, view)];
 }
 
 /** Checks that an agent or `lb watch` process is managing the balancers. */
@@ -130,11 +137,21 @@ async function checkBalancerProxy(
   const { file, name, proxy, template } = balancer;
   if (proxy.kind !== "command") {
     const pools = template === undefined ? balancer.pools.map((pool) => pool.name) : [];
+    const needsServiceBlocks = template === undefined && balancer.services !== undefined;
     const reload = "check the pending reload: gossipd lb status";
     const emptyCause =
       "gossipd has not added any servers; see the pool and member checks for this balancer";
     return checkProxy(
-      { ...balancer, proxy, path, isInSync, pools, reloadRemedy: reload, emptyCause },
+      {
+        ...balancer,
+        proxy,
+        path,
+        isInSync,
+        pools,
+        needsServiceBlocks,
+        reloadRemedy: reload,
+        emptyCause,
+      },
       deps,
     );
   }
@@ -236,5 +253,7 @@ function checkBalancerStatus(status: BalancerStatus): readonly Finding[] {
   if (isUnconfirmed && condition === "in step") findings.fail(unconfirmedSummary, showStatus);
   if (findings.all.length > 0) return findings.all;
   if (isUnconfirmed) return findings.warn(unconfirmedSummary, showStatus);
-  return findings.ok(`${formatBalancerCondition(condition)}, serving version ${status.applied ?? "none"}`);
+  return findings.ok(
+    `${formatBalancerCondition(condition)}, serving version ${status.applied ?? "none"}`,
+  );
 }

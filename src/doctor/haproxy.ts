@@ -9,6 +9,7 @@ import { HaproxyLaunchWatcher } from "../lb/haproxy/launch-info.js";
 import { type ConfigSection, ParsedHaproxyConfig } from "../lb/haproxy/parsed-config.js";
 import { isHaproxyProcess } from "../lb/haproxy/process-table.js";
 import { parseStatRows } from "../lb/haproxy/responses.js";
+import { requireServiceBlocks } from "../lb/haproxy/service-blocks.js";
 import { MasterSocket, RuntimeSocket } from "../lb/haproxy/sockets.js";
 import {
   findSocketOwner,
@@ -42,6 +43,7 @@ export async function createHaproxyInspector(
     program: launch.program,
     validateConfig: (binary) => validateHaproxyConfig(launchWatcher, binary, file, timeout),
     validateMarkers: () => void parsed.locatePools(pools, file),
+    validateServiceBlocks: () => requireServiceBlocks(parsed, file),
     checkProcess: () =>
       checkHaproxyProcess({ ...context, proxy: { ...proxy, masterSocket } }, parsed),
     groups: listServerGroups(parsed),

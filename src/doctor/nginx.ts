@@ -4,6 +4,7 @@ import { validateNginxConfig } from "../lb/nginx/config-validation.js";
 import { findNginxInstallation, type NginxInstallation } from "../lb/nginx/installation.js";
 import { findNginxLaunchInfo } from "../lb/nginx/launch-info.js";
 import { findNginxProcesses } from "../lb/nginx/processes.js";
+import { requireServicesBlock } from "../lb/nginx/service-block.js";
 import { parseUpstreams } from "../lb/nginx/upstreams.js";
 import { readTextAnyEncoding } from "../system/read-text.js";
 import type { Finding } from "./finding.js";
@@ -25,6 +26,7 @@ export async function createNginxInspector(
       await validateNginxConfig({ ...installation, file, staged: file, timeout });
     },
     validateMarkers: () => void findManagedBlocks(text, pools, { file }),
+    validateServiceBlocks: () => requireServicesBlock(text, file),
     checkProcess: async (binary) => {
       // Config validation already reports why the installation cannot be found.
       const installation = await locateInstallation(binary).catch(ignoreOperatorError);

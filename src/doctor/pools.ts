@@ -108,6 +108,7 @@ function explainNotReady(
   };
 }
 
+/** Explains why no member matches the selector of a pool. */
 function explainNoMembers(
   pool: PoolConfig,
   view: MembershipView,

@@ -14,6 +14,8 @@ export interface ProxyCheckContext {
   readonly checkTimeout: number;
   /** Pools that need a managed block in the file. Empty if no markers are required. */
   readonly pools: readonly string[];
+  /** Whether the file needs the managed blocks of the `services` key. */
+  readonly needsServiceBlocks?: boolean;
   /** Reload instruction to show in remedies. */
   readonly reloadRemedy: string;
   /** Cause to report if a pool that should have been populated has no servers. */
@@ -40,6 +42,8 @@ export interface ProxyInspector {
   validateConfig(binary: string): Promise<void>;
   /** Throws `OperatorError` if the file has no managed block for one of the pools. */
   validateMarkers(): void;
+  /** Throws `OperatorError` if a managed block of the `services` key is missing or misplaced. */
+  validateServiceBlocks(): void;
   /** Checks that the proxy is running and has loaded the current file. */
   checkProcess(binary: string | undefined): Promise<readonly Finding[]>;
   readonly groups: readonly ConfiguredPool[];

@@ -4,6 +4,7 @@ import {
   type OperatorError,
 } from "../base/errors.js";
 import { pluralize } from "../base/format-text.js";
+import { servicePoolPrefix } from "../lb/config/service-pools.js";
 import { readTextAnyEncoding } from "../system/read-text.js";
 import type { Finding } from "./finding.js";
 import { FindingCollector } from "./finding.js";
@@ -91,6 +92,8 @@ async function checkServerGroups(
   const pools = groups.flatMap(({ emptyDescription, name, remedy = [], servers }) => {
     const pool = new FindingCollector("pool", `${group} ${name} of ${file}`);
     const total = servers.length;
+    // A service may be empty. The check of its members reports whether that is a problem.
+    if (total === 0 && name.startsWith(servicePoolPrefix)) return [];
     if (total === 0)
       return pool.fail(`${prefix} it has ${emptyDescription}`, { cause: emptyCause, remedy });
     const groupResults = remaining.splice(0, total);
@@ -139,7 +142,7 @@ function explainValidationError(
 function checkMarkers(
   inspection: ProxyInspector,
   text: string,
-  { pools, proxy }: ProxyCheckContext,
+  { needsServiceBlocks, pools, proxy }: ProxyCheckContext,
   findings: FindingCollector,
 ): void {
   const { group } = proxyKinds[proxy.kind];
@@ -153,7 +156,14 @@ function checkMarkers(
       ),
     });
   }
-  if (pools.length > 0) return;
+  const serviceError = needsServiceBlocks && catchOperatorError(inspection.validateServiceBlocks);
+  if (serviceError instanceof Error) {
+    findings.fail(serviceError.message, {
+      cause: "gossipd writes the services and their routes only between these markers",
+      remedy: "correct the markers in the file; the balancer retries automatically",
+    });
+  }
+  if (pools.length > 0 || needsServiceBlocks) return;
   const countMarkers = (word: string): number =>
     text.match(new RegExp(`^[ \\t]*# gossipd ${word}\\b`, "gm"))?.length ?? 0;
   const [begins, ends] = [countMarkers("begin"), countMarkers("end")];

@@ -1,0 +1,54 @@
+import { pluralize } from "../base/format-text.js";
+import type { BalancerConfig } from "../lb/config/config.js";
+import { createServicePoolConfig, getServiceName } from "../lb/config/service-pools.js";
+import type { MembershipView } from "../lb/model.js";
+import { indexMembersByName } from "../lb/policy/candidates.js";
+import { resolveServices } from "../lb/policy/service-claims.js";
+import type { BalancerStatus } from "../lb/report/status.js";
+import { createHostRemediationStep, type Finding, FindingCollector } from "./finding.js";
+import { checkPool } from "./pools.js";
+import type { ServerCheckDeps } from "./servers.js";
+
+/**
+ * Reports the rejected claims of a balancer's services, and checks the pool of each service that
+ * has members. Without `status`, it is unknown which service holds a contested host.
+ */
+export async function checkServices(
+  balancer: BalancerConfig,
+  status: BalancerStatus | undefined,
+  view: MembershipView,
+  deps: ServerCheckDeps,
+): Promise<readonly Finding[]> {
+  const { services: config } = balancer;
+  if (config === undefined) return [];
+  const known = (status?.pools ?? []).flatMap(({ name: pool, hosts }) => {
+    const name = getServiceName(balancer, pool);
+    return name === undefined || hosts === undefined ? [] : { name, hosts };
+  });
+  const { announced, rejections, services } = resolveServices(
+    config,
+    indexMembersByName(view),
+    known,
+  );
+  const findings = new FindingCollector("pool-members", `services of balancer ${balancer.name}`);
+  for (const { node, reason } of rejections) {
+    const remedy = createHostRemediationStep(node, "correct the tags with gossipd tags -set");
+    if (node === "") findings.fail(reason);
+    else findings.fail(`a claim of member ${node} was rejected: ${reason}`, { remedy });
+  }
+  for (const { name, pool } of services.filter((service) => !announced.has(service.name))) {
+    findings.warn(`service ${name} has no alive members`, {
+      cause: "a service keeps its hosts until it has had no servers for guard.window",
+      remedy: `start its members, or retire it: gossipd lb accept -pool ${pool}`,
+    });
+  }
+  if (services.length + rejections.length === 0) {
+    findings.warn(`no member matches the selector ${JSON.stringify(config.pool.select.text)}`, {
+      remedy: `start a member that has matching tags and a ${config.nameTag} tag; to list the current tags, run: gossipd members`,
+    });
+  }
+  findings.okIfNoProblems(`${pluralize(services.length, "service")} announced`);
+  for (const name of announced)
+    findings.addAll(await checkPool(balancer, createServicePoolConfig(config, name), view, deps));
+  return findings.all;
+}
