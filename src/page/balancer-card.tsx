@@ -1,5 +1,6 @@
 import type { JSX } from "preact";
 import { useEffect, useRef } from "preact/hooks";
+import { serviceClaimsPool } from "../lb/model.js";
 import type { BalancerStatus } from "../lb/report/status.js";
 import { formatMemberNames } from "./descriptions.js";
 import {
@@ -85,7 +86,7 @@ export const BalancerCard = memo(function BalancerCard(props: BalancerProps): JS
         />
       ))}
       <p class="empty-note">
-        {pools.length === 0 && "No pools are configured. "}Config file: {sanitizeText(file)}
+        {pools.length === 0 && "No pools or services. "}Config file: {sanitizeText(file)}
       </p>
     </details>
   );
@@ -140,7 +141,12 @@ function Notices({ balancer, now }: { balancer: BalancerStatus; now: number }): 
       `${node} will remain out of rotation for another ${formatRemaining(until)}`,
     );
   }
-  for (const { pool, node, reason: detail } of refused.slice(0, maxNotices)) {
+  // A rejected claim appears nowhere else on the page, so all of them are listed.
+  for (const { node, reason: detail } of refused.filter(({ pool }) => pool === serviceClaimsPool)) {
+    add("warn", "Rejected", `${truncateMiddle(node, 60)} in services: ${detail}`);
+  }
+  const rejectedServers = refused.filter(({ pool }) => pool !== serviceClaimsPool);
+  for (const { pool, node, reason: detail } of rejectedServers.slice(0, maxNotices)) {
     add("warn", "Rejected", `${truncateMiddle(node, 60)} in pool ${pool}: ${detail}`);
   }
   if (lingering > 0) {
