@@ -11,6 +11,7 @@ import {
   poolConfigSchema,
   poolSafeguardConfigSchema,
   reloadThrottleConfigSchema,
+  servicesConfigSchema,
   virtualIpConfigSchema,
 } from "../../../src/lb/config/config-keys.js";
 import {
@@ -21,6 +22,7 @@ import {
 import { capitalise, code, prose, type Sections, table } from "./markdown.js";
 
 export function renderLbJson(): Sections {
+  const { select, nameTag, hosts, maxServices } = servicesConfigSchema;
   // "balancers" and "kind" select the schema for the other keys, so no schema declares them.
   return {
     "top-level": renderKeys(lbTopLevelConfigSchema, [
@@ -39,6 +41,7 @@ export function renderLbJson(): Sections {
     nginx: renderKeys(configSchemaByProxyKind.nginx),
     command: renderKeys(configSchemaByProxyKind.command),
     pool: renderKeys(poolConfigSchema),
+    services: renderKeys({ select, nameTag, hosts, maxServices }),
     probe: renderKeys(healthCheckConfigSchema),
     exclusive: renderKeys(exclusivePoolConfigSchema),
     governor: renderKeys(reloadThrottleConfigSchema),
