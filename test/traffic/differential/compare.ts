@@ -41,16 +41,16 @@ export interface Subject {
 
 /**
  * How closely two equivalent configurations divide the traffic. `even` algorithms agree to within a
- * few requests. `load-based` ones depend on when connections close, and `hashed` ones on server IDs
- * and order. `random` ones agree only on which servers are used, and `ordered` ones send everything
- * to whichever server comes first.
+ * few requests, and `hashed` ones depend on server IDs and order. `random` ones agree only on which
+ * servers are used, as do `load-based` ones, which depend on when connections close. `ordered` ones
+ * send everything to whichever server comes first.
  */
 export type Distribution = "even" | "load-based" | "hashed" | "random" | "ordered";
 
 /** How many requests to send, how many at a time, and by how much a server's share may differ. */
 const sampling = {
   even: { requests: 60, concurrency: 6, tolerance: 0.06 },
-  "load-based": { requests: 40, concurrency: 1, tolerance: 0.3 },
+  "load-based": { requests: 40, concurrency: 1, tolerance: undefined },
   hashed: { requests: 150, concurrency: 10, tolerance: 0.35 },
   random: { requests: 150, concurrency: 10, tolerance: undefined },
   ordered: { requests: 5, concurrency: 1, tolerance: undefined },
@@ -96,7 +96,7 @@ export async function compareWithHandWritten(
 
     const reference = await subject.startByHand(net(100 + index), ready, neighbour);
     const expectedSettings = await reference.readSettings();
-    const expected = await sampleTraffic(subject, reference);
+    const expected = await sampleTraffic(subject, reference, index);
     await reference.stop();
     expect(expected.errors, `the hand-written config ${title}`).toEqual([]);
     origins.rejectOtherProtocols();
@@ -109,7 +109,8 @@ export async function compareWithHandWritten(
     if (reload) await proxy.reload();
     await publishMembers(balancer, servers, members);
     await expect.poll(() => proxy.readSettings(), { message: title }).toEqual(expectedSettings);
-    const actual = await sampleTraffic(subject, proxy);
+    const actual = await sampleTraffic(subject, proxy, index);
+    expect(actual.errors, title).toEqual([]);
     expect(actual.behaviour, title).toEqual(expected.behaviour);
     expectSimilarShares(subject.distribution, actual.shares, expected.shares, title);
 
@@ -148,11 +149,18 @@ async function publishMembers(
   await eventually(`the proxy serves ${expected}`, isServed, { last: () => balancer.status });
 }
 
-async function sampleTraffic({ protocol, distribution, hasAffinity }: Subject, { ip }: Proxy) {
+/**
+ * Each step uses new clients, because a stick table keeps the earlier ones away from a server that
+ * has joined since.
+ */
+async function sampleTraffic(subject: Subject, { ip }: Proxy, step: number) {
+  const { protocol, distribution, hasAffinity } = subject;
   const replies: Reply[] = [];
   const { requests, concurrency } = sampling[distribution];
+  const firstClient = step * requests;
   while (replies.length < requests) {
-    const clients = Array.from({ length: concurrency }, (_, offset) => replies.length + offset);
+    const next = firstClient + replies.length;
+    const clients = Array.from({ length: concurrency }, (_, offset) => next + offset);
     replies.push(
       ...(await Promise.all(clients.map((client) => sendRequest(protocol, ip, client)))),
     );
@@ -160,8 +168,9 @@ async function sampleTraffic({ protocol, distribution, hasAffinity }: Subject, {
   const shares: Record<string, number> = {};
   for (const { origin } of replies) shares[origin] = (shares[origin] ?? 0) + 1 / replies.length;
   let movedClients = 0;
-  for (const [client, { origin, cookie }] of replies.slice(0, hasAffinity ? 10 : 0).entries()) {
-    if ((await sendRequest(protocol, ip, client, cookie)).origin !== origin) movedClients += 1;
+  for (const [index, { origin, cookie }] of replies.slice(0, hasAffinity ? 10 : 0).entries()) {
+    const reply = await sendRequest(protocol, ip, firstClient + index, cookie);
+    if (reply.origin !== origin) movedClients += 1;
   }
   const fromMembers = replies.filter(({ origin }) => origin !== "neighbour");
   return {

@@ -77,9 +77,15 @@ export function createHaproxySubject(
       weight === 1 ? "" : `weight ${weight}`,
       c.persistence === "cookie" ? `cookie ${name}` : "",
     ].join(" ");
+  const formatNeighbour = (neighbour: Server): readonly string[] => {
+    // Members that join a block of backups become backups only if there is an active server.
+    if (c.keywords === "backup" && c.placement === "adopted")
+      return [formatLine(neighbour, neighbour).replace(" backup", "")];
+    return c.neighbour === "yes" ? [formatLine(neighbour, neighbour)] : [];
+  };
   const start = (ip: string, lines: readonly string[], neighbour: Server) => {
     const defaultServer = isOnLines ? "" : `default-server ${formatKeywords(neighbour)}`;
-    const servers = c.neighbour === "yes" ? [...lines, formatLine(neighbour, neighbour)] : lines;
+    const servers = [...lines, ...formatNeighbour(neighbour)];
     return startHaproxy(ip, (directory) =>
       describeLaunch(c, directory, renderConfig(c, ip, defaultServer, servers, neighbour)),
     );
@@ -131,7 +137,9 @@ function chooseDistribution({
   // A stick table remembers the earlier steps, and the hand-written config starts afresh in each.
   const isInexact =
     persistence === "stick table" || (balance === "rdp-cookie" && hashType === "consistent");
-  return isInexact ? "random" : distribution;
+  if (isInexact) return "random";
+  // `slowstart` lowers the connection limit of a server that has just been enabled.
+  return keywords === "limits" ? "load-based" : distribution;
 }
 
 /** Returns the `global` and `defaults` sections, and the sections that follow them. */

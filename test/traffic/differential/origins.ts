@@ -66,10 +66,11 @@ export class Origins {
 
   /**
    * From now on, closes connections in any protocol that has not been used so far. Real services
-   * speak one protocol, so a health check in another one must not be required to pass.
+   * speak one protocol, so a health check in another one must not be required to pass. If the proxy
+   * has not connected at all, as with `redir`, every protocol is still accepted.
    */
   rejectOtherProtocols(): void {
-    this.#isStrict = true;
+    this.#isStrict = this.#seen.size > 0;
   }
 
   #serve(name: string, socket: Socket, outer: Transport): void {
