@@ -97,6 +97,10 @@ export class Origins {
           return void createHttp2Server((_, response) => response.end(body))
             .on("sessionError", () => {})
             .emit("connection", socket);
+        case "memcached":
+          // The protocol cannot announce a close, and newer nginx reuses connections by default.
+          socket.write(formatResponse(protocol, data, body));
+          return this.#serve(name, socket, outer);
         default:
           socket.end(formatResponse(protocol, data, body));
       }
