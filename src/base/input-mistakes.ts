@@ -24,16 +24,22 @@ export const invisibleCharacterRules: readonly MistakeRule[] = [
 /** Syntax that a shell, a template engine or a word processor has left in a value. */
 export const textRules: readonly MistakeRule[] = [
   ...invisibleCharacterRules,
-  [/\$[{(]?[A-Za-z_]|\{\{/, "contains a variable, which is not expanded; write its value instead"],
-  [/\s#(\s|$)/, "contains a comment, which is read as part of the value; remove the comment"],
+  [
+    /\$[{(]?[A-Za-z_]|\{\{/,
+    "contains a variable, but variables are not expanded; use a literal value",
+  ],
+  [/\s#(\s|$)/, "contains a comment, which is treated as part of the value; remove the comment"],
   [/^[“”‘’„]|[“”]$/, "includes typographic quotes; remove them"],
   [/^["'][^"']*$|^[^"']*"$/, "includes an unmatched quote; remove it"],
 ];
 
 export const pathRules: readonly MistakeRule[] = [
   ...textRules,
-  [/^~(\/|$)/, 'starts with "~", which is not expanded; write the full path'],
-  [/^(file|unix)[:@]/, "starts with a scheme, which is read as part of the path; remove it"],
+  [/^~(\/|$)/, 'starts with "~", which is not expanded; use an absolute path'],
+  [
+    /^(file|unix)[:@]/,
+    "starts with a scheme, which is treated as part of the path; remove the scheme",
+  ],
 ];
 
 /** Maximum number of characters of a value that a warning shows. */

@@ -32,12 +32,12 @@ const wellKnownTags: ReadonlyMap<string, TagFormat> = new Map<string, TagFormat>
 
 const tagNameRules: readonly MistakeRule[] = [
   ...textRules,
-  [/[\s,;="'{}]|^\[/, "contains a separator or a quote; write a single tag name"],
+  [/[\s,;="'{}]|^\[/, "contains a separator or a quote; specify a single tag name"],
 ];
 
 const tagValueRules: readonly MistakeRule[] = [
   ...textRules,
-  [/^=/, 'starts with "="; write KEY=VALUE with a single "="'],
+  [/^=/, 'starts with "="; use KEY=VALUE with a single "="'],
 ];
 
 /** These rules see a selector without its quoted values, which are always taken literally. */
@@ -46,10 +46,10 @@ const selectorRules: readonly MistakeRule[] = [
   [/[^\s*]\s*\*|\*[^\s*]/, 'contains "*", which is not a wildcard in a value; use "tag in (a|b)"'],
   [/[;&]/, 'contains ";" or "&", which is matched literally; separate terms with commas'],
   [/=~/, 'contains "=~", but regular expressions are not supported; use "tag in (a|b)"'],
-  [/\$[{(]?[A-Za-z_]/, "contains a variable, which is not expanded; write its value instead"],
+  [/\$[{(]?[A-Za-z_]/, "contains a variable, but variables are not expanded; use a literal value"],
   [
     /(^|,)[\s!]*[\w.-]+:[\w.-]+\s*(,|$)/,
-    'tests for a tag whose name contains ":"; write KEY=VALUE',
+    "is treated as a tag name, not as a key and a value; use KEY=VALUE instead of KEY:VALUE",
   ],
 ];
 
@@ -86,7 +86,7 @@ export function describeIgnoredTagPairs(pairs: readonly string[], fix: string): 
     const earlier = earlierPairs.get(name) ?? pair;
     earlierPairs.set(name, pair);
     if (earlier !== pair)
-      return `${quoteValue(earlier)} is replaced by ${quoteValue(pair)}, because a tag has only one value; remove one of them`;
+      return `${quoteValue(earlier)} is overridden by ${quoteValue(pair)}, because a tag can have only one value; remove one of them`;
     // A second "=" or the end of the value would indicate base64 padding.
     if (!/[\s,;|][A-Za-z_][\w.-]* ?=[^=]/.test(value)) return [];
     return `${quoteValue(pair)} sets the single tag ${quoteValue(name)} to ${quoteValue(value)}; ${fix}`;

@@ -91,7 +91,7 @@ async function describeUnservedMembers(
   );
   if (names.length > maxQueriedMembers) {
     const count = Math.max(...balancers.map(({ unserved = 0 }) => unserved));
-    return count === 0 ? undefined : `no traffic is sent to ${pluralize(count, "member")} yet`;
+    return count === 0 ? undefined : `${pluralize(count, "member")} not receiving traffic yet`;
   }
   for (const name of names) {
     const payloads = await sendBuiltinQuery(agent, {
@@ -100,7 +100,7 @@ async function describeUnservedMembers(
       ...recipients,
     });
     if ([...payloads.values()].flatMap(parseDrainResponses).some(({ missing }) => missing === true))
-      return `no traffic is sent to ${escapeControlsAndWhitespace(name)} yet`;
+      return `${escapeControlsAndWhitespace(name)} is not receiving traffic yet`;
   }
   return undefined;
 }

@@ -83,6 +83,8 @@ function formatDroppedLinesWarning(lines: number, error: Error | undefined): str
   // A write that failed on a full disk may have left a partial line, so start the notice on a new
   // line.
   const [prefix, reason] =
-    error === undefined ? ["", "the reader was too slow"] : ["\n", formatSystemError(error)];
+    error === undefined
+      ? ["", "the process reading the output was too slow"]
+      : ["\n", formatSystemError(error)];
   return `${prefix}==> Warning: log lines lost: ${lines} (${reason})\n`;
 }

@@ -69,7 +69,7 @@ export function checkAliveMessageSize(
     versions: createVersionVector(config.delegateVersion),
   });
   const limit = getPacketBudgetBytes(config) - compoundPartOverheadBytes;
-  checkSize(config, "message with the node name and tags", length, limit);
+  checkSize(config, "message containing the node name and tags", length, limit);
 }
 
 function checkSize(config: PacketSizeConfig, subject: string, bytes: number, limit: number): void {
@@ -83,5 +83,5 @@ function describeExcess(
   bytes: number,
   limit: number,
 ): string {
-  return `${subject} exceeds limit of ${limit} bytes that fit in a packet (max_packet_size is ${config.maxPacketBytes}); shorten it by ${bytes - limit} bytes`;
+  return `${subject} exceeds limit of ${limit} bytes (max_packet_size is ${config.maxPacketBytes}); shorten it by ${bytes - limit} bytes`;
 }

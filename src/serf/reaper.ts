@@ -54,7 +54,10 @@ function reconnect(ctx: SerfContext, now: Instant): void {
   const target = failed[randomIntBelow(random, failed.length)] as Member;
   const { address, name } = target;
   if (isUsedByActiveMember(ctx, address)) {
-    log.debug({ member: name }, "forgoing reconnect because another member has the address");
+    log.debug(
+      { member: name },
+      "skipping reconnect because another member is now using the address",
+    );
     return;
   }
   log.info({}, `attempting reconnect to ${name} ${formatAddress(address)}`);

@@ -177,8 +177,8 @@ test.for([
 );
 
 test.for([
-  { replies: [responseFrom("web1", "false\n"), done], warning: "web1 cannot store its state" },
-  { replies: [done], warning: "web1 did not confirm that it stores its state" },
+  { replies: [responseFrom("web1", "false\n"), done], warning: "web1 cannot save its state" },
+  { replies: [done], warning: "web1 did not confirm that maintenance mode was saved" },
 ])("maint warns that $warning", async ({ replies, warning }) => {
   const fakeAgent = await startFakeCluster();
   respondTo(fakeAgent, "lb-state-stored", () => replies);

@@ -161,7 +161,7 @@ test('"handlers test" shows a file diff for the normal run but not for the run w
     +web1\\t192.0.2.1\\tweb\\tport=8080,role=web
     +web2\\t192.0.2.2\\tweb\\tport=8080,role=web,zone=b
 With hostile tags: exit status 0
-  changed in a private copy only: ${dir}/list
+  changed only in the temporary copy: ${dir}/list
 Warnings: none
 `);
   expect(readFileSync(join(dir, "list"), "utf8").split("\n")).toHaveLength(3);

@@ -26,7 +26,7 @@ const eventNameRules: readonly MistakeRule[] = [
   [/\*/, 'contains "*", which is not a wildcard; omit the name to match all names'],
   [
     new RegExp(`[;|]|\\s(${memberEventPattern}|user:|query:)`),
-    "is read as a single name; separate filters with commas, as in user:a,user:b",
+    "looks like a list but is treated as a single name; separate filters with commas, as in user:a,user:b",
   ],
   [/[\s:]\.?\//, 'seems to include the script; separate the filter from the script with "="'],
 ];
@@ -34,13 +34,13 @@ const eventNameRules: readonly MistakeRule[] = [
 const stateValueRules: readonly MistakeRule[] = [
   ...textRules,
   [/[*|]|^~/, "is matched literally; a state filter supports only one exact value per tag"],
-  [/[;&]/, "is read as a single value; separate tags with commas"],
+  [/[;&]/, "looks like a list but is treated as a single value; separate tags with commas"],
   [/^["']/, "includes literal quotes; remove them"],
 ];
 
 const scriptRules: readonly MistakeRule[] = [
-  [/^\s*$/, "is empty; write FILTER=SCRIPT"],
-  [/\r/, "contains a carriage return, which the shell reads as part of a word; remove it"],
+  [/^\s*$/, "is empty; use FILTER=SCRIPT"],
+  [/\r/, "contains a carriage return, which the shell does not treat as whitespace; remove it"],
   [
     new RegExp(`^\\s*(retry:)?(${filterPattern})([\\s:,]|$)`),
     'starts with an event filter but is run as a command; separate the filter from the script with "="',
@@ -50,7 +50,7 @@ const scriptRules: readonly MistakeRule[] = [
     new RegExp(
       `[\\s,;](retry:)?((${memberEventPattern})=|(user|query|state):[\\w.-]+=|(user|query|state)=\\.?/)`,
     ),
-    "seems to contain a second handler; write one handler per flag, array item or line",
+    "seems to contain a second handler; specify one handler per flag, array item or line",
   ],
 ];
 
@@ -87,7 +87,7 @@ function findStateFilterMistake({ script, tags }: StateHandlerSpec): string | un
   // script, where the shell accepts it as a variable assignment.
   const last = [...tags.values()].at(-1);
   if (last === undefined || !/^$|\s/.test(last) || !/^[^\s=]*=/.test(script)) return undefined;
-  return `value ${quoteFilterPart(last)} ends the filter, and the rest is run as the script; write state:TAG=VALUE,TAG=VALUE=SCRIPT`;
+  return `value ${quoteFilterPart(last)} is treated as the end of the filter, so everything after it is run as the script; use state:TAG=VALUE,TAG=VALUE=SCRIPT`;
 }
 
 /** Suggests a spelling for a rejected filter, because Serf's error message does not. */
@@ -97,7 +97,7 @@ function describeMistypedFilter(text: string): string | undefined {
   const unknown = names.find((name) => name !== "*" && !filterNames.includes(name));
   const suggestion = unknown && findClosestMatch(unknown.trim().slice(0, 100), filterNames);
   return suggestion
-    ? `${quoteValue(unknown)} is not an event filter, did you mean "${suggestion}"?`
+    ? `${quoteValue(unknown)} is not a valid event filter; did you mean "${suggestion}"?`
     : undefined;
 }
 

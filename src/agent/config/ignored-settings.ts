@@ -54,7 +54,7 @@ function describePositionals([first, ...rest]: readonly string[]): string[] {
   const shown = isKey ? "(hidden)" : quoteValue(first.replace(/=.+/s, "=..."));
   const others = rest.length === 0 ? "is" : `and ${pluralize(rest.length, "more argument")} are`;
   return [
-    `the argument ${shown} ${others} ignored; repeat the flag before each value, and write a boolean flag as -flag or -flag=false`,
+    `the argument ${shown} ${others} ignored; to pass several values, repeat the flag; to set a boolean flag, use -flag or -flag=false`,
   ];
 }
 
@@ -79,6 +79,7 @@ function describeIgnoredZero(
   const [value, effective] = [layer?.values[option.field], settings[option.field]];
   if (layer === undefined || (value !== 0 && value !== false) || value === effective)
     return undefined;
-  const fix = value === 0 ? "write a positive value" : "remove the setting where it is enabled";
-  return `${value} counts as unset, so the value remains ${toRedactedConfigValue(option, effective)}; ${fix} (${formatConfigSource(layer.getSource(option))})`;
+  const fix =
+    value === 0 ? "use a positive value" : "to disable it, remove the setting that enables it";
+  return `${value} is treated as unset, so the value remains ${toRedactedConfigValue(option, effective)}; ${fix} (${formatConfigSource(layer.getSource(option))})`;
 }

@@ -35,14 +35,20 @@ type CheckedValue = readonly [mistake: string | undefined, source: ConfigSource 
 
 const secretRules: readonly MistakeRule[] = [
   ...invisibleCharacterRules,
-  [/^\$[{(]?[A-Z_]+[})]?$/, "is a variable, which is not expanded; write the secret itself"],
-  [/^\/(run|etc|var)\//, "is used literally, not as the path of a file; write the secret itself"],
+  [
+    /^\$[{(]?[A-Z_]+[})]?$/,
+    "looks like a variable, but variables are not expanded; specify the secret directly",
+  ],
+  [
+    /^\/(run|etc|var)\//,
+    "looks like a file path, but is used as the secret; specify the file's contents instead",
+  ],
 ];
 
 /** Rules for the commands of readiness checks and seed discovery. */
 const commandRules: readonly MistakeRule[] = [
   [/\r/, "contains a carriage return; remove it"],
-  [/^(exec=)?\s*\["/, "is a JSON array, but it is run by a shell; write a command line"],
+  [/^(exec=)?\s*\["/, "is a JSON array, but must be a shell command line"],
 ];
 
 const sizeLimitFields: readonly (keyof Settings)[] = [
@@ -110,7 +116,10 @@ function checkValues(option: SettingDefinition, merged: MergedSettings): Checked
     const bytes = settings[option.field];
     if (bytes < 0 || bytes >= minPlausibleSizeBytes) return [];
     return [
-      [`${bytes} is too small for most messages; write the size in bytes`, origins[option.field]],
+      [
+        `a limit of ${bytes} is too small for most messages; the unit is bytes, not kilobytes`,
+        origins[option.field],
+      ],
     ];
   }
   if (option.field !== "dnsServices") return [];
@@ -125,7 +134,7 @@ function describeTextMistake(option: SettingDefinition, text: string): string | 
   // An unset shell variable makes a flag consume the next flag, as in `-node $NAME -rejoin`.
   const [flag] = /^--?[a-z][\w-]*(?==|$)/.exec(text) ?? [];
   if (flag !== undefined && secret !== true && findSettingByFlag(flag) !== undefined)
-    return `the value is missing, so the flag ${flag} is read as the value; add the value`;
+    return `no value was given, so the next flag (${flag}) is used as the value`;
   if (field === "eventHandlers") return describeHandlerMistake(text);
   if (field === "checkExec" || (field === "retryJoin" && text.startsWith("exec="))) {
     const mistake = findMistake(commandRules, text);

@@ -39,7 +39,7 @@ function describeUnusablePaths({ handlerJournal, httpAddr, tagsFile }: Settings)
   ].filter(({ path }) => path !== "");
   return paths.flatMap(({ flag, path }) => {
     if (getPathKind(path) === "folder")
-      return `${flag}: ${quoteValue(path)} is a directory; write the path of a file`;
+      return `${flag}: ${quoteValue(path)} is a directory; specify a file path`;
     if (getPathKind(dirname(path)) === "folder") return [];
     return `${flag}: the directory of ${quoteValue(path)} does not exist; create it or correct the path`;
   });

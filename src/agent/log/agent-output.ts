@@ -79,7 +79,10 @@ export async function createJsonStatusPrinter(
   const status = (level: LogLevel, message: string): void =>
     terminal.out(format(level, message.replace(/^Warning: /, "").trimEnd()));
   terminal.enableLogMode?.((count, error) => {
-    const reason = error === undefined ? "the reader was too slow" : formatSystemError(error);
+    const reason =
+      error === undefined
+        ? "the process reading the output was too slow"
+        : formatSystemError(error);
     // A write that failed on a full disk may have left a partial line, so start the notice on a new
     // line.
     return (

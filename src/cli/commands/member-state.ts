@@ -153,8 +153,8 @@ async function warnUnlessStored(agent: RpcClient, node: string, terminal: Termin
   const quoted = escapeControlCharacters(node);
   terminal.err(
     response === undefined
-      ? `Warning: ${quoted} did not confirm that it stores its state. Unless its agent runs with -tags-file, maintenance ends when the agent restarts.\n`
-      : `Warning: ${quoted} cannot store its state, so maintenance ends when its agent restarts. Run the agent with a writable -snapshot or -tags-file to keep it.\n`,
+      ? `Warning: ${quoted} did not confirm that maintenance mode was saved. Unless its agent runs with -tags-file, maintenance will end when the agent restarts.\n`
+      : `Warning: ${quoted} cannot save its state, so maintenance will end when its agent restarts. To persist it, run the agent with a writable -snapshot or -tags-file.\n`,
   );
 }
 

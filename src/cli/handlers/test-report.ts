@@ -125,7 +125,7 @@ function formatHostileChanges({
   done: privateChanges,
   left: realChanges,
 }: InjectionTestFileChanges): string {
-  const lines = privateChanges.map((path) => `changed in a private copy only: ${path}`);
+  const lines = privateChanges.map((path) => `changed only in the temporary copy: ${path}`);
   for (const { backup, path, reason } of realChanges) {
     lines.push(`not reverted: ${path} (${reason})`);
     if (backup !== null) lines.push(`  previous content: ${backup}`);

@@ -110,7 +110,7 @@ export const diagnosePartition: DiagnosisRule = (evidence, fmt) => {
       `${nearSide} lost contact with ${farSide} at about the same time`,
       confirmingReports.length > 0
         ? `${fmt.names(getReporterNames(confirmingReports))} lost contact with the other side but not with each other`
-        : "none of the unreachable members confirmed the partition, so they may instead have been affected by a power or network outage",
+        : "none of the unreachable members confirmed the partition, so the cause may also be a power or network outage",
     ],
     advice: "Check the switches, routers and tunnels between the two sides.",
   };
