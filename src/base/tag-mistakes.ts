@@ -61,8 +61,16 @@ export function findTagNameMistake(name: string): string | undefined {
   return findMistake(tagNameRules, name);
 }
 
-/** Describes a likely mistake in one of a member's tags, including the tag's name. */
-export function describeTagMistake(name: string, value: string): string | undefined {
+/**
+ * Describes a likely mistake in one of a member's tags, including the tag's name. `checkedPairs` are
+ * the pairs given to {@link describeIgnoredTagPairs}, whose findings are not reported again.
+ */
+export function describeTagMistake(
+  name: string,
+  value: string,
+  checkedPairs: readonly string[] = [],
+): string | undefined {
+  if (containsTagPair(value) && checkedPairs.includes(`${name}=${value}`)) return undefined;
   const nameMistake = findTagNameMistake(name);
   if (nameMistake !== undefined) return `the tag name ${quoteValue(name)} ${nameMistake}`;
   const format = wellKnownTags.get(name);
@@ -87,8 +95,7 @@ export function describeIgnoredTagPairs(pairs: readonly string[], fix: string): 
     earlierPairs.set(name, pair);
     if (earlier !== pair)
       return `${quoteValue(earlier)} is overridden by ${quoteValue(pair)}, because a tag can have only one value; remove one of them`;
-    // A second "=" or the end of the value would indicate base64 padding.
-    if (!/[\s,;|][A-Za-z_][\w.-]* ?=[^=]/.test(value)) return [];
+    if (!containsTagPair(value)) return [];
     return `${quoteValue(pair)} sets the single tag ${quoteValue(name)} to ${quoteValue(value)}; ${fix}`;
   });
 }
@@ -103,6 +110,11 @@ export function findSelectorMistake(selector: string): string | undefined {
     return mistake && `uses the tag ${quoteValue(name)}, which ${mistake}`;
   });
   return findMistake(selectorRules, unquoted) ?? nameMistakes.find(Boolean);
+}
+
+function containsTagPair(value: string): boolean {
+  // A second "=" or the end of the value would indicate base64 padding.
+  return /[\s,;|][A-Za-z_][\w.-]* ?=[^=]/.test(value);
 }
 
 function integerFormat(min: number, max: number): TagFormat {

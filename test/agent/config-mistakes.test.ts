@@ -45,8 +45,9 @@ agentTest(
     expect(afterReload).toContain('duplicate key "b"');
     expect(afterReload).not.toContain('duplicate key "a"');
 
-    const tags = await run("tags", `-rpc-addr=${agent.rpc}`, "-set=a=1,b=2");
-    expect(tags).toEqual({ code: 0, output: expect.stringContaining("repeat -set") });
+    const tags = await run("tags", `-rpc-addr=${agent.rpc}`, "-set=role=web,b=2");
+    expect(tags.code).toBe(0);
+    expect(tags.output.match(/^Warning: .*/gm)).toEqual([expect.stringContaining("repeat -set")]);
   },
 );
 

@@ -88,7 +88,9 @@ export function loadConfig(
   const layers = [...readConfigPaths(paths, onError, report, overrides), ...overrides];
   const merged = mergeAndNormalize(layers);
   for (const mistake of findIgnoredValues(layers, merged.settings)) report(mistake);
-  for (const mistake of findSettingMistakes(merged)) report(mistake);
+  const tagFlags = inputs.flags.filter(({ flag }) => flag === "tag").map(({ value }) => value);
+  const tagPairs = [...environment.tagPairs, ...tagFlags];
+  for (const mistake of findSettingMistakes(merged, tagPairs)) report(mistake);
   const config = validateConfig(merged, onError);
   const warnings = [...getUnknownVariableWarnings(inputs.environment), ...config.warnings];
   return { ...config, warnings, mistakes };

@@ -30,6 +30,11 @@ export const healthFileEnvVariable = "GOSSIPD_HEALTH_FILE";
 /** All environment variables that the agent reads. */
 const knownVariables = settingDefinitions.map(({ variable }) => variable);
 
+interface EnvironmentLayer extends ConfigLayer {
+  /** The tags as they were written. Empty if they were given as a JSON object. */
+  readonly tagPairs: readonly string[];
+}
+
 /**
  * Builds the configuration layer for environment variables, which are more convenient than flags in
  * containers. An empty variable counts as unset. Invalid values are passed to `onError`.
@@ -42,8 +47,9 @@ export function readEnvironmentLayer(
   environment: Environment,
   onError: ConfigErrorHandler,
   warn?: WarningCallback,
-): ConfigLayer {
+): EnvironmentLayer {
   const values: Partial<Record<keyof Settings, unknown>> = {};
+  let tagPairs: readonly string[] = [];
   for (const option of settingDefinitions) {
     const raw = environment[option.variable] ?? "";
     const text = shouldKeepQuotes(option, raw) ? raw : stripQuotes(raw);
@@ -51,10 +57,12 @@ export function readEnvironmentLayer(
     const value = tryOrReportError(onError, () => readVariable(option, text));
     if (value === undefined) continue;
     values[option.field] = value;
+    if (option.kind === "tags" && !isJsonObjectText(text)) tagPairs = splitTagPairs(text);
     warnAboutIgnoredParts(option, text, warn);
   }
   return {
     values: values as PartialSettings,
+    tagPairs,
     getSource: ({ variable }) => ({ kind: "environment", name: variable }),
   };
 }

@@ -83,11 +83,15 @@ const findersByField: Partial<Record<keyof Settings, MistakeFinder>> = {
 
 /**
  * Returns a warning for each value that is accepted but probably misread, with its source, and for
- * each setting that cannot work on this host.
+ * each setting that cannot work on this host. `tagPairs` are the tags that were given as `KEY=VALUE`
+ * strings, whose syntax has already been checked.
  */
-export function findSettingMistakes(merged: MergedSettings): string[] {
+export function findSettingMistakes(
+  merged: MergedSettings,
+  tagPairs: readonly string[] = [],
+): string[] {
   const warnings = settingDefinitions.flatMap((option) =>
-    checkValues(option, merged).flatMap(([mistake, source]) => {
+    checkValues(option, merged, tagPairs).flatMap(([mistake, source]) => {
       if (mistake === undefined) return [];
       const from = source && source.kind !== "default" ? ` (${formatConfigSource(source)})` : "";
       return `Warning: ${formatOptionName(option)}: ${mistake}${from}`;
@@ -96,7 +100,11 @@ export function findSettingMistakes(merged: MergedSettings): string[] {
   return [...warnings, ...findUnusableSettings(merged.settings)];
 }
 
-function checkValues(option: SettingDefinition, merged: MergedSettings): CheckedValue[] {
+function checkValues(
+  option: SettingDefinition,
+  merged: MergedSettings,
+  tagPairs: readonly string[],
+): CheckedValue[] {
   const { settings, origins } = merged;
   if (option.kind === "text")
     return [[describeTextMistake(option, settings[option.field]), origins[option.field]]];
@@ -108,7 +116,7 @@ function checkValues(option: SettingDefinition, merged: MergedSettings): Checked
   }
   if (option.kind === "tags") {
     return [...settings.tags].map(([name, value]) => [
-      describeTagMistake(name, value) ?? describeUnsentTag(name, settings.protocol),
+      describeTagMistake(name, value, tagPairs) ?? describeUnsentTag(name, settings.protocol),
       origins.tags.get(name),
     ]);
   }

@@ -73,10 +73,11 @@ export const tagsCommand: CliCommand = {
     const remove = args.strings("delete");
     if (args.strings("set").length === 0 && remove.length === 0)
       throw new UsageError("", "-set -delete");
-    const set = parseTagPairs(args.strings("set"));
+    const pairs = args.strings("set");
+    const set = parseTagPairs(pairs);
     const mistakes = [
-      ...describeIgnoredTagPairs(args.strings("set"), "repeat -set to set several tags"),
-      ...[...set].flatMap(([name, value]) => describeTagMistake(name, value) ?? []),
+      ...describeIgnoredTagPairs(pairs, "repeat -set to set several tags"),
+      ...[...set].flatMap(([name, value]) => describeTagMistake(name, value, pairs) ?? []),
     ];
     for (const mistake of mistakes) terminal.err(`Warning: ${escapeControlCharacters(mistake)}\n`);
     await callAgent(args, terminal, "Error setting tags", (agent) => agent.setTags(set, remove));

@@ -83,6 +83,15 @@ test.for([
 });
 
 test.for([
+  ["-tag=role=web,port=8080", "repeat -tag"],
+  ["-tag=port=8080,role=web", "repeat -tag"],
+  ["GOSSIPD_TAGS=role=web;port=8080", "separate tags with commas"],
+  ['GOSSIPD_TAGS={"role":"web,port=8080"}', "expected a single name"],
+] as const)("warns only once about the combined tags in %j", ([word, expected]) => {
+  expect(load(word).mistakes).toEqual([expect.stringContaining(expected)]);
+});
+
+test.for([
   "-tag=zones=a,b",
   "-tag=note=two words",
   "-tag=url=http://a/?b=1&c=2",
@@ -229,7 +238,7 @@ describe("configuration directories", () => {
     expect(load(`-config-dir=${directory}`, `-lb=${directory}/a.json`).settings.nodeName).toBe("a");
   });
 
-  test("suggests -lb for a load balancer file that no setting names", () => {
+  test("suggests -lb for a load balancer file that no setting refers to", () => {
     expect(load(`-config-dir=${tempDir({ "lb.json": '{"balancers": []}' })}`).errors).toEqual([
       expect.stringContaining("did you mean to pass this file to -lb?"),
     ]);
