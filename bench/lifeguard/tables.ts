@@ -8,7 +8,7 @@ const anomalyTitles: Readonly<Record<Anomaly, string>> = {
   pause: "pause: the whole process stops, as with a stalled event loop",
 };
 
-/** Renders Markdown tables in the paper's layout, with the paper's figures next to ours. */
+/** Renders Markdown tables in the paper's layout, with the paper's figures next to gossipd's. */
 export function renderTables(results: readonly JobResult[], anomaly: Anomaly): string {
   const anomalyResults = results.filter(({ job }) => job.anomaly === anomaly);
   return [

@@ -20,15 +20,15 @@ export interface ConflictVote {
 
 /** The addresses of the two nodes that use the same name. */
 interface Claimants {
-  readonly ours: Address;
-  readonly theirs: Address;
+  readonly local: Address;
+  readonly remote: Address;
 }
 
 interface VoteCounts {
   /** Total number of responses, including those from members that do not know the name. */
   readonly responses: number;
-  readonly ours: number;
-  readonly theirs: number;
+  readonly local: number;
+  readonly remote: number;
 }
 
 /**
@@ -94,7 +94,7 @@ export class NameConflictResolver {
         `Names must be unique! (Resolution enabled: ${enabled})`,
     );
     if (!enabled) return;
-    const claimants = { ours: localAddress, theirs: address };
+    const claimants = { local: localAddress, remote: address };
     this.#vote(now, { conflict, claimants, onWon, isSecondVote: false });
   }
 
@@ -110,7 +110,7 @@ export class NameConflictResolver {
     let verdict = decideNameConflict(counts, conflict.isNewcomer);
     if (verdict === "tie" && resolution.isSecondVote)
       verdict = winsNameConflictTie(claimants) ? "stay" : "stop";
-    const count = `[${counts.ours} / ${counts.responses}]`;
+    const count = `[${counts.local} / ${counts.responses}]`;
     log.debug(
       { ...counts, needed: majority(counts.responses), verdict },
       "name conflict votes counted",
@@ -122,7 +122,7 @@ export class NameConflictResolver {
         // The loser may not know about us, because members that have its address on record do not
         // rebroadcast our messages. The votes for it show that it belongs to our cluster, so start
         // a push/pull with it.
-        if (counts.theirs > 0 && isActive()) swim.pushPull(now, claimants.theirs);
+        if (counts.remote > 0 && isActive()) swim.pushPull(now, claimants.remote);
         this.#watch(now, resolution, maxWatches);
         return;
       case "tie":
@@ -143,7 +143,7 @@ export class NameConflictResolver {
     this.#resolution = undefined;
     if (!isActive()) return;
     log.warn({}, `minority in name conflict resolution, quitting ${count}`);
-    const remoteEndpoint = formatAddress(claimants.theirs);
+    const remoteEndpoint = formatAddress(claimants.remote);
     const reason = `node name '${config.name}' is already in use at ${remoteEndpoint}, and the conflict was resolved in favour of that node ${count}; set a unique name with -node`;
     localState.stopped = true;
     localState.outbox.push({ kind: "stop", reason });
@@ -164,7 +164,7 @@ export class NameConflictResolver {
       swim.nameProbe.probe(
         time,
         swim.local.name,
-        resolution.claimants.theirs,
+        resolution.claimants.remote,
         (finishedAt, responded) => {
           if (responded) run(finishedAt);
           else {
@@ -188,7 +188,7 @@ export class NameConflictResolver {
       swim.nameProbe.probe(
         time,
         swim.local.name,
-        resolution.claimants.theirs,
+        resolution.claimants.remote,
         (finishedAt, responded) => {
           if (responded) this.#watch(finishedAt, resolution, remaining - 1);
           else resolution.onWon(finishedAt);
@@ -252,11 +252,11 @@ function decodeVote(log: StructuredLogger, from: string, payload: Bytes): Confli
 
 export function countConflictVotes(
   votes: readonly ConflictVote[],
-  { ours, theirs }: Claimants,
+  { local, remote }: Claimants,
 ): VoteCounts {
   const votesFor = (claimant: Address): number =>
     votes.filter(({ address }) => address !== undefined && isSameAddress(address, claimant)).length;
-  return { responses: votes.length, ours: votesFor(ours), theirs: votesFor(theirs) };
+  return { responses: votes.length, local: votesFor(local), remote: votesFor(remote) };
 }
 
 /**
@@ -266,13 +266,13 @@ export function countConflictVotes(
  * name.
  */
 export function decideNameConflict(
-  { ours, responses, theirs }: VoteCounts,
+  { local, responses, remote }: VoteCounts,
   isNewcomer: boolean,
 ): VoteVerdict {
-  if (ours >= majority(responses)) return "stay";
+  if (local >= majority(responses)) return "stay";
   if (isNewcomer) return "stop";
   if (responses === 0) return "stay";
-  return ours === theirs ? "tie" : "stop";
+  return local === remote ? "tie" : "stop";
 }
 
 function majority(responses: number): number {
@@ -283,6 +283,6 @@ function majority(responses: number): number {
  * Returns true if the local node keeps its name when repeated votes end in a tie. The rule is
  * arbitrary, but both nodes agree on the winner.
  */
-export function winsNameConflictTie({ ours, theirs }: Claimants): boolean {
-  return formatAddress(ours) <= formatAddress(theirs);
+export function winsNameConflictTie({ local, remote }: Claimants): boolean {
+  return formatAddress(local) <= formatAddress(remote);
 }

@@ -18,6 +18,6 @@ test("throws an error that says to restart the agent when a lazily imported Comm
 });
 
 test("rethrows other load errors unchanged", async () => {
-  const error = new Error("ours");
+  const error = new Error("unexpected error");
   await expect(lazyImport(() => Promise.reject(error))).rejects.toBe(error);
 });

@@ -221,7 +221,7 @@ describe("query -early", () => {
 
   test.for([
     { flags: [], waitsFor: ["a", "b", "c"] },
-    { flags: ["-node=a", "-node=c", "-node=d", "-node=stranger"], waitsFor: ["a", "c"] },
+    { flags: ["-node=a", "-node=c", "-node=d", "-node=unknown"], waitsFor: ["a", "c"] },
     // Query tag filters are unanchored, so a partial match is enough.
     { flags: ["-tag", "role=web"], waitsFor: ["a", "b"] },
     { flags: ["-tag", "role=^w|x"], waitsFor: ["a", "b"] },

@@ -29,7 +29,7 @@ test("recovers argument bytes that are not valid UTF-8", async () => {
 
 test("does not read /proc when all arguments are valid UTF-8", async () => {
   const failIfCalled = () => {
-    throw new Error("nobody should ask");
+    throw new Error("unexpected call");
   };
   expect((await recover([Buffer.from("é")], failIfCalled)).warnings).toEqual([]);
 });

@@ -180,7 +180,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("a node that restarts at a n
   ])(
     "round %i: three Serf agents and their handlers see gossipd's new address when it restarts %s",
     async ([round, moment]) => {
-      const name = `ours${round}`;
+      const name = `gossipd-${round}`;
       const restarted = await restartAtNewAddress("gossipd", name, moment);
       const started = performance.now();
       await waitForMember(name, "alive", restarted.ip);
@@ -215,7 +215,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("a node that restarts at a n
     ];
     const results = await Promise.all(
       moments.map(async (moment, index): Promise<Round> => {
-        const name = `theirs${index + 1}`;
+        const name = `serf-${index + 1}`;
         const restarted = await restartAtNewAddress("serf", name, moment);
         return { kind: "serf", moment, outcome: await observeOutcome(restarted) };
       }),

@@ -97,12 +97,12 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       const handlers = queryHandlers.map((handler) => `-event-handler=query:${handler}`);
       const [serfAgent, gossipdAgent] = await Promise.all([
         start("serf", "stock", ["-tag=role=web", ...handlers]),
-        start("gossipd", "ours", ["-tag=role=db", ...handlers]),
+        start("gossipd", "gossipd", ["-tag=role=db", ...handlers]),
       ]);
       agents.set("serf", serfAgent).set("gossipd", gossipdAgent);
       matrix = new ClientMatrix(agents);
       expect((await gossipdAgent.cli(["join", serfAgent.gossip])).code).toBe(0);
-      await waitForStatuses({ stock: "alive", ours: "alive" });
+      await waitForStatuses({ stock: "alive", gossipd: "alive" });
     });
 
     afterAll(async () => {
@@ -165,7 +165,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
         ["query", longQueryTimeout, "-format=json", "load"],
         ["query", longQueryTimeout, "-format", "json", "-no-ack", "load"],
         ["query", longQueryTimeout, "-no-ack", "load"],
-        ["query", longQueryTimeout, "-node=ours", "-node=nobody", "load"],
+        ["query", longQueryTimeout, "-node=gossipd", "-node=nobody", "load"],
         ["query", longQueryTimeout, "-tag=role=w.b", "load"],
         ["query", longQueryTimeout, "-tag=role=e", "-tag=other=^$", "load"],
         ["query", longQueryTimeout, "-tag=role=(", "load"],
@@ -224,10 +224,10 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       test.for(cases)(
         "Serf and gossipd respond identically to the $name query",
         ({ name, answer }) => {
-          const Responses = answer === undefined ? {} : { stock: answer, ours: answer };
+          const Responses = answer === undefined ? {} : { stock: answer, gossipd: answer };
           expect(expectSame(results.get(name) as MatrixResult[])).toEqual({
             code: 0,
-            json: { Acks: ["ours", "stock"], Responses },
+            json: { Acks: ["gossipd", "stock"], Responses },
           });
         },
       );
@@ -242,15 +242,15 @@ describe.skipIf(missingPrograms("serf").length > 0)(
     );
 
     test.concurrent.each([
-      [["rtt", "stock", "ours"]],
-      [["rtt", "ours", "stock"]],
+      [["rtt", "stock", "gossipd"]],
+      [["rtt", "gossipd", "stock"]],
       [["rtt", "nobody"]],
       [["rtt", "stock", "nobody"]],
       [["rtt", "a", "b", "c"]],
       [["rtt"]],
     ])("%s prints the same output for every client and agent", async (args) => {
       await eventually("coordinates are known", async () => {
-        const results = await matrix.runConcurrently(["rtt", "stock", "ours"]);
+        const results = await matrix.runConcurrently(["rtt", "stock", "gossipd"]);
         return results.every(({ result }) => result.code === 0);
       });
       await expectSameOutput(args);

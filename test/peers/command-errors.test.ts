@@ -55,7 +55,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI error compatibility wit
     agents.push(
       ...(await Promise.all([
         Agent.start({ kind: "serf", name: "stock", ip: ip(1), args }),
-        Agent.start({ kind: "gossipd", name: "ours", ip: ip(2), args }),
+        Agent.start({ kind: "gossipd", name: "gossipd", ip: ip(2), args }),
       ])),
     );
   });
@@ -69,7 +69,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI error compatibility wit
   async function runBoth(
     args: readonly string[],
     env: Record<string, string> = {},
-  ): Promise<[ours: object, serf: object]> {
+  ): Promise<[gossipd: object, serf: object]> {
     const kinds: readonly AgentKind[] = ["gossipd", "serf"];
     const [gossipd, serf] = await Promise.all(
       kinds.map(async (kind) => summarizeResult(await runCli(kind, args, { env }))),
@@ -100,9 +100,9 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI error compatibility wit
         const [gossipd, serf] = await runBoth([command, ...args].filter(Boolean));
         expect(serf).toMatchObject({ code: 0, stdout: "" });
         const { stderr: text } = serf as { stderr: string };
-        expect({ args, ours: gossipd }).toEqual({
+        expect({ args, gossipd }).toEqual({
           args,
-          ours: { code: 0, stdout: text, stderr: "" },
+          gossipd: { code: 0, stdout: text, stderr: "" },
         });
       }
     },
@@ -161,10 +161,10 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI error compatibility wit
             ...token,
             ...rest,
           ]);
-          expect({ agent: agent.name, token, ours: gossipd }).toEqual({
+          expect({ agent: agent.name, token, gossipd }).toEqual({
             agent: agent.name,
             token,
-            ours: serf,
+            gossipd: serf,
           });
           expect(gossipd).toMatchObject({ code: 1 });
         }

@@ -62,7 +62,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
       ["-tag=role=db", "-tag=b=x=y,z"],
     ];
     agents.set("serf", await start("serf", "stock", 1, [...web, handler]));
-    agents.set("gossipd", await start("gossipd", "ours", 2, [...db, handler]));
+    agents.set("gossipd", await start("gossipd", "gossipd", 2, [...db, handler]));
     const joined = await (agents.get("gossipd") as Agent).cli(["join", `${ip(1)}:7946`]);
     expect(joined.stdout).toBe("Successfully joined cluster by contacting 1 nodes.\n");
     await eventually("both see both", async () => {
@@ -126,11 +126,11 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
     [["members", "-detailed"]],
     [["members", "-status", "alive"]],
     [["members", "-status=failed"]],
-    [["members", "-name", "o.*"]],
+    [["members", "-name", "g.*"]],
     [["members", "-tag", "role=w.b", "-tag", "a=.*"]],
     [["members", "-tag", "role=stock|db"]],
     [["members", "-role=db"]],
-    [["members", "-format=json", "-name=ours"]],
+    [["members", "-format=json", "-name=gossipd"]],
     [["members", "-format", "json", "-status", "nothing"]],
     [["members", "-format=yaml"]],
     [["members", "-tag", "nonsense"]],
@@ -177,8 +177,8 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
       ["query", longQueryTimeout, "-format=json", "load", "payload"],
       ["query", longQueryTimeout, "-no-ack", "load"],
       ["query", longQueryTimeout, "-no-ack", "-format=json", "nobody"],
-      ["query", longQueryTimeout, "-node=ours", "load"],
-      ["query", longQueryTimeout, "-tag=role=w", "-node=stock", "-node=ours", "load"],
+      ["query", longQueryTimeout, "-node=gossipd", "load"],
+      ["query", longQueryTimeout, "-tag=role=w", "-node=stock", "-node=gossipd", "load"],
       ["query", longQueryTimeout, "-tag=role=^w.b$", "-tag=absent=", "load"],
       ["query", longQueryTimeout, "-tag=role=(", "load"],
       ["query", longQueryTimeout, "-relay-factor=1", "load"],
@@ -204,14 +204,14 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
 
   test("rtt prints the same estimate format for every client and agent", async () => {
     await eventually("coordinates are known", async () => {
-      const results = await runConcurrently(["rtt", "stock", "ours"]);
+      const results = await runConcurrently(["rtt", "stock", "gossipd"]);
       return [...results.values()].every(({ code }) => code === 0);
     });
-    expectSameOutput(await runConcurrently(["rtt", "ours", "stock"]));
-    for (const [pair, { stdout }] of await runConcurrently(["rtt", "ours"])) {
-      const localName = pair.endsWith("serf") ? "stock" : "ours";
+    expectSameOutput(await runConcurrently(["rtt", "gossipd", "stock"]));
+    for (const [pair, { stdout }] of await runConcurrently(["rtt", "gossipd"])) {
+      const localName = pair.endsWith("serf") ? "stock" : "gossipd";
       expect(stdout).toMatch(
-        new RegExp(`^Estimated ours <-> ${localName} rtt: \\d+\\.\\d{3} ms\n$`),
+        new RegExp(`^Estimated gossipd <-> ${localName} rtt: \\d+\\.\\d{3} ms\n$`),
       );
     }
   });
@@ -233,7 +233,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
         ["query", "-early", "-timeout=1h", ...tags, "load"],
         "gossipd",
       );
-      expect(filtered.stdout).toContain("Response from 'ours': hi from ours\nTotal Acks:");
+      expect(filtered.stdout).toContain("Response from 'gossipd': hi from gossipd\nTotal Acks:");
       const reached = await agent.cli(["reachability", "-early"], "gossipd");
       expect(reached.stdout).toContain("Successfully contacted all live nodes\n");
     },
@@ -373,7 +373,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
     const first = [`-encrypt=${key("a")}`];
     encrypted.set("serf", await start("serf", "stock-e", 11, first));
     const join = `-join=${ip(11)}:7946`;
-    encrypted.set("gossipd", await start("gossipd", "ours-e", 12, [...first, join]));
+    encrypted.set("gossipd", await start("gossipd", "gossipd-e", 12, [...first, join]));
     for (const [args, code] of [
       [["-list"], 0],
       [[`-install=${key("b")}`], 0],

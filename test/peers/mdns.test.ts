@@ -56,7 +56,7 @@ describe.skipIf(shouldSkip)("mDNS discovery", () => {
     "a gossipd agent started with %s discovers peers and is discovered by them",
     async (flag) => {
       const [hostA, hostB] = [network.host(0), network.host(1)];
-      const gossipdAgent = await start("gossipd", "ours", hostA, { args: [flag] });
+      const gossipdAgent = await start("gossipd", "gossipd", hostA, { args: [flag] });
       const serfAgent = await start("serf", "stock", hostB);
       await waitForJoin(gossipdAgent, serfAgent);
       const later = await start(
@@ -67,7 +67,7 @@ describe.skipIf(shouldSkip)("mDNS discovery", () => {
           args: [flag, "-bind=10.77.0.2:7947"],
         },
       );
-      await eventually("it finds one of them", () => /Join: (ours|stock) /.test(later.output), {
+      await eventually("it finds one of them", () => /Join: (gossipd|stock) /.test(later.output), {
         last: () => later.output,
       });
     },
@@ -76,7 +76,7 @@ describe.skipIf(shouldSkip)("mDNS discovery", () => {
   test("does not join a member with a different cluster name", async () => {
     const [hostA, hostB] = [network.host(0), network.host(1)];
     const otherAgent = await start("serf", "other", hostA, { args: ["-discover=elsewhere"] });
-    const gossipdAgent = await start("gossipd", "ours", hostB);
+    const gossipdAgent = await start("gossipd", "gossipd", hostB);
     const serfAgent = await start(
       "serf",
       "stock",
@@ -89,9 +89,9 @@ describe.skipIf(shouldSkip)("mDNS discovery", () => {
       gossipdAgent.output.includes("Join: stock "),
     );
     await eventually("the members of one cluster discover each other", () =>
-      serfAgent.output.includes("Join: ours "),
+      serfAgent.output.includes("Join: gossipd "),
     );
     expect(gossipdAgent.output).not.toContain("Join: other ");
-    expect(otherAgent.output).not.toContain("Join: ours ");
+    expect(otherAgent.output).not.toContain("Join: gossipd ");
   });
 });

@@ -280,7 +280,7 @@ describe.skipIf(missingPrograms("serf").length > 0).each(compositions)(
 
     test("gossipd restarts and rejoins with its saved keyring", async () => {
       const [agent] = cluster.agents.filter(({ kind }) => kind === "gossipd");
-      if (agent === undefined) throw new Error("there is one of ours");
+      if (agent === undefined) throw new Error("expected a gossipd agent");
       agent.signal("SIGINT");
       await agent.exited;
       cluster.agents.splice(cluster.agents.indexOf(agent), 1);

@@ -49,13 +49,13 @@ test("resolves and stops the query once all awaited members have responded", asy
 });
 
 test("times out a member that acks a query but never responds", async () => {
-  const agent = createFakeAgent(response("ours"), ack("serf"));
+  const agent = createFakeAgent(response("gossipd"), ack("serf"));
   const responses = await collectQueryResponses(agent, {
     name: "load",
-    awaited: ["ours", "serf"],
+    awaited: ["gossipd", "serf"],
     afterAck: 1,
   });
-  expect([...responses.keys()]).toEqual(["ours"]);
+  expect([...responses.keys()]).toEqual(["gossipd"]);
   expect(agent.asked).toMatchObject([{ requestAck: true }]);
 });
 

@@ -271,7 +271,7 @@ test("applies backpressure to an unauthenticated client that does not read its r
   const counters = { accepted: 0, refused: 0, requests: 0, droppedRecords: 0 };
   const socket = new Duplex({ read() {}, write() {} });
   onTestFinished(() => void socket.destroy());
-  const session = new RpcSession(socket as Socket, "stranger", {
+  const session = new RpcSession(socket as Socket, "remote-client", {
     api: new ScriptedApi(),
     log: new RecordedLog(),
     limits: rpcLimits,

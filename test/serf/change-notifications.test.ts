@@ -30,7 +30,8 @@ function startObservedCluster(names: readonly string[]) {
     runUntil: (condition: () => boolean): number => {
       const startedAt = cluster.now;
       while (!condition()) {
-        if (cluster.now - startedAt > seconds(60)) throw new Error("waited in vain");
+        if (cluster.now - startedAt > seconds(60))
+          throw new Error("timed out waiting for the condition");
         cluster.run(50);
       }
       return cluster.now - startedAt;

@@ -147,7 +147,7 @@ test("estimates the RTT between two members from their latest coordinates", () =
   client.update("b", remoteCoordinate({ vec: [0.04, 0, 0, 0, 0, 0, 0, 0] }), 40);
   expect(client.rtt("a", "b")).toBeCloseTo(30.02, 5);
   expect(client.getCoordinate("self")).toEqual(client.coordinate);
-  expect(client.rtt("a", "stranger")).toBeUndefined();
+  expect(client.rtt("a", "unknown")).toBeUndefined();
   client.forgetNode("a");
   expect(client.rtt("a", "b")).toBeUndefined();
 });

@@ -31,7 +31,7 @@ describe("key rotation", () => {
     const { cluster, holders } = encrypted;
     const sendEvent = (name: string): void => {
       const { node } = holders[1] ?? { node: undefined };
-      if (node === undefined) throw new Error("there are three nodes");
+      if (node === undefined) throw new Error("expected three nodes");
       node.serf.userEvent(cluster.now, name, text(""), false);
       cluster.flush(node);
       cluster.run(seconds(3));
@@ -234,10 +234,11 @@ function reportForResponse(payload: Bytes): KeyReport {
   const localResponse = local
     .takeSerfSent()
     .find(({ message }) => message.kind === "query-response");
-  if (localResponse?.message.kind !== "query-response") throw new Error("we answer ourselves");
+  if (localResponse?.message.kind !== "query-response")
+    throw new Error("expected a local response");
   local.receiveSerf({ ...localResponse.message, from: "peer", payload });
   local.run(seconds(4));
-  if (report === undefined) throw new Error("no report came in time");
+  if (report === undefined) throw new Error("the key operation did not complete");
   return report;
 }
 

@@ -92,7 +92,7 @@ describe("handleKeyChange", () => {
   test("propagates save errors other than OperatorError", () => {
     const keyring = new Keyring([oldKey]);
     const save = (): void => {
-      throw new RangeError("ours");
+      throw new RangeError("unexpected error");
     };
     const parts = createTestSerfContext({ config: { keyring }, saveKeyring: save });
     expect(() => handleKeyChange(parts, "install", request(newKey))).toThrow(RangeError);

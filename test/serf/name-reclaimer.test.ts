@@ -24,21 +24,21 @@ interface MixedCluster {
 
 /** Starts a cluster of Serf-like nodes, gossipd nodes and the node n that the tests restart. */
 function startCluster(options: {
-  serfs: number;
-  ours?: number;
+  serfCount: number;
+  gossipdCount?: number;
   seed?: number;
   loss?: number;
 }): MixedCluster {
-  const { ours: count = 0, serfs: serfCount, ...rest } = options;
+  const { gossipdCount = 0, serfCount, ...rest } = options;
   const cluster = new SerfCluster(rest);
   const names = (prefix: string, number: number): string[] =>
     Array.from({ length: number }, (_, index) => `${prefix}${index + 1}`);
-  const serfs = cluster.addJoined(names("serf", serfCount), serfLikeOptions);
-  const ours = names("our", count).map((name) => cluster.add(name));
+  const serfNodes = cluster.addJoined(names("serf", serfCount), serfLikeOptions);
+  const gossipdNodes = names("gossipd", gossipdCount).map((name) => cluster.add(name));
   const n = cluster.add("n");
-  for (const node of [...ours, n]) cluster.join(node, serfs[0] as ClusterNode);
+  for (const node of [...gossipdNodes, n]) cluster.join(node, serfNodes[0] as ClusterNode);
   cluster.run(seconds(20));
-  return { cluster, serfNodes: serfs, gossipdNodes: ours, n };
+  return { cluster, serfNodes, gossipdNodes, n };
 }
 
 function restartAtNewAddress({ cluster, serfNodes }: MixedCluster): ClusterNode {
@@ -79,7 +79,7 @@ describe("a running node whose address changes", () => {
     test.for(seeds(5))(
       `converges on the new address if the node notices after ${delay} ms (SEED=%i)`,
       (seed) => {
-        const mixed = startCluster({ serfs: 3, ours: 3, seed, loss: 0.02 });
+        const mixed = startCluster({ serfCount: 3, gossipdCount: 3, seed, loss: 0.02 });
         const { cluster, n, gossipdNodes } = mixed;
         cluster.readdress(n, 77);
         cluster.run(delay);
@@ -104,7 +104,7 @@ describe("reclaiming a name from Serf agents", () => {
     test.for(seeds(5))(
       `converges on the new address within 6 s after ${downtime} ms of downtime (SEED=%i)`,
       (seed) => {
-        const mixed = startCluster({ serfs: 4, seed, loss: 0.02 });
+        const mixed = startCluster({ serfCount: 4, seed, loss: 0.02 });
         mixed.cluster.crash(mixed.n);
         mixed.cluster.run(downtime);
         const since = mixed.cluster.now;
@@ -121,7 +121,7 @@ describe("reclaiming a name from Serf agents", () => {
   }
 
   test.for(seeds(10))("converges within 40 s under packet loss (SEED=%i)", (seed) => {
-    const mixed = startCluster({ serfs: 5, ours: 2, seed, loss: 0.1 });
+    const mixed = startCluster({ serfCount: 5, gossipdCount: 2, seed, loss: 0.1 });
     mixed.cluster.crash(mixed.n);
     mixed.cluster.run(seconds(seed));
     const restarted = restartAtNewAddress(mixed);
@@ -130,7 +130,7 @@ describe("reclaiming a name from Serf agents", () => {
   });
 
   test.for(seeds(5))("converges while another member keeps changing its tags (SEED=%i)", (seed) => {
-    const mixed = startCluster({ serfs: 4, seed });
+    const mixed = startCluster({ serfCount: 4, seed });
     mixed.cluster.crash(mixed.n);
     const churning = mixed.serfNodes[1] as ClusterNode;
     for (let time = 0; time < 20_000; time += 700) {
@@ -152,7 +152,7 @@ describe("reclaiming a name from Serf agents", () => {
   test.for(seeds(10))(
     "in a mixed cluster, gossipd members learn the new address within 600 ms and report it only once (SEED=%i)",
     (seed) => {
-      const mixed = startCluster({ serfs: 3, ours: 3, seed });
+      const mixed = startCluster({ serfCount: 3, gossipdCount: 3, seed });
       mixed.cluster.crash(mixed.n);
       mixed.cluster.run(seed * 1_000);
       for (const node of mixed.gossipdNodes) node.events.length = 0;
@@ -182,7 +182,7 @@ describe("reclaiming a name from Serf agents", () => {
   test.for(seeds(5))(
     "the last event that Serf members emit is a join at the new address, even if a push/pull follows the leave (SEED=%i)",
     (seed) => {
-      const mixed = startCluster({ serfs: 4, seed });
+      const mixed = startCluster({ serfCount: 4, seed });
       mixed.cluster.crash(mixed.n);
       mixed.cluster.run(300);
       const since = mixed.cluster.now;
@@ -201,7 +201,7 @@ describe("reclaiming a name from Serf agents", () => {
   );
 
   test("converges on a node's final address after repeated address changes", () => {
-    const mixed = startCluster({ serfs: 4 });
+    const mixed = startCluster({ serfCount: 4 });
     let node = mixed.n;
     for (const host of [71, 72, 73, 77]) {
       mixed.cluster.crash(node);
@@ -214,7 +214,7 @@ describe("reclaiming a name from Serf agents", () => {
   });
 
   test("a joining node does not take the name of a live node that other members can still reach", () => {
-    const mixed = startCluster({ serfs: 4 });
+    const mixed = startCluster({ serfCount: 4 });
     mixed.cluster.link = (from, to) => {
       const hosts = [from, to].map(({ address }) => address.ip[3]);
       return !(hosts.includes(77) && hosts.includes(5));
@@ -232,7 +232,7 @@ describe("reclaiming a name from Serf agents", () => {
 
 describe("a node that rejoins", () => {
   test("stops querying once all members have its new address", () => {
-    const mixed = startCluster({ serfs: 1, ours: 3 });
+    const mixed = startCluster({ serfCount: 1, gossipdCount: 3 });
     mixed.cluster.crash(mixed.n);
     const restarted = restartAtNewAddress(mixed);
     mixed.cluster.run(seconds(20));
@@ -266,7 +266,7 @@ describe("a node that rejoins", () => {
   });
 
   test("is accepted everywhere within two gossip intervals after a graceful leave", () => {
-    const mixed = startCluster({ serfs: 3, ours: 3 });
+    const mixed = startCluster({ serfCount: 3, gossipdCount: 3 });
     mixed.n.serf.leave(mixed.cluster.now, () =>
       mixed.cluster.at(mixed.cluster.now, () => mixed.cluster.crash(mixed.n)),
     );
@@ -301,7 +301,7 @@ describe("a node that rejoins", () => {
   });
 
   test("takes over a name if its previous owner crashes during the name conflict vote", () => {
-    const mixed = startCluster({ serfs: 1, ours: 4 });
+    const mixed = startCluster({ serfCount: 1, gossipdCount: 4 });
     const restarted = restartAtNewAddress(mixed);
     mixed.cluster.run(250);
     mixed.cluster.crash(mixed.n);

@@ -235,7 +235,7 @@ function startQuery(overrides: Partial<QueryParams> = {}): {
   // The local node's own ack carries the query's ID and Lamport time.
   const sentToSelf = local.takeSerfSent().map(({ message }) => message);
   const reply = sentToSelf.find((message) => message.kind === "query-response");
-  if (reply === undefined) throw new Error("a member acks its own query");
+  if (reply === undefined) throw new Error("expected the node to ack its own query");
   return { lone: local, asked: results, reply: { ...reply, from: "peer2", flags: 0 } };
 }
 
@@ -270,12 +270,12 @@ describe("query responses", () => {
     const local = new SerfHarness();
     const results = startRecordedQuery(local.cluster, local.node, { requestAck: false });
     const [event] = local.node.events;
-    if (event?.kind !== "query") throw new Error("a query is delivered to the member that asks it");
+    if (event?.kind !== "query") throw new Error("expected the query to be delivered locally");
     local.takeSent();
     local.serf.respond(local.cluster.now, event.id, new Uint8Array(0));
     local.cluster.flush(local.node);
     const [sent] = local.takeSerfSent();
-    if (sent?.message.kind !== "query-response") throw new Error("it was answered");
+    if (sent?.message.kind !== "query-response") throw new Error("expected a query response");
     local.receiveSerf({ ...sent.message, from: "x", flags: 1 });
     local.receiveSerf({ ...sent.message, from: "x" });
     expect(results).toMatchObject({ acks: [], responses: ["x: "] });
@@ -293,7 +293,7 @@ describe("query responses", () => {
       .takeSerfSent()
       .find(({ message }) => message.kind === "query-response");
     if (sentToSelf?.message.kind !== "query-response")
-      throw new Error("a member acks its own query");
+      throw new Error("expected the node to ack its own query");
     const payload = Uint8Array.of(1, 2, 3);
     local.receiveSerf({ ...sentToSelf.message, from: reply.from, flags: 0, payload });
     expect(kept.map((item) => item.buffer.byteLength)).toEqual([3]);

@@ -26,7 +26,7 @@ function rejoinAttempts({ log }: ClusterNode, level: "info" | "debug" = "info"):
 test("rejoins from a snapshot immediately and broadcasts no join intent", () => {
   const cluster = new SerfCluster();
   const [, , third] = cluster.addJoined(["a", "b", "c"], { snapshot: emptySnapshot });
-  if (third === undefined) throw new Error("three were started");
+  if (third === undefined) throw new Error("expected three nodes");
   cluster.run(seconds(10));
   cluster.crash(third);
   cluster.run(minutes(1));

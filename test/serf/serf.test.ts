@@ -106,7 +106,7 @@ describe("membership", () => {
     expect(a.serf.rtt("a", "b")).toBeGreaterThan(0);
     expect(a.serf.rtt("a", "b")).toBeLessThan(50);
     expect(a.serf.coordinate("b")?.vec).toHaveLength(8);
-    expect(a.serf.coordinate("stranger")).toBeUndefined();
+    expect(a.serf.coordinate("unknown")).toBeUndefined();
     cluster.crash(b);
     cluster.run(seconds(20));
     a.serf.forceLeave(cluster.now, "b", true, () => {});

@@ -46,7 +46,7 @@ export class EncryptedCluster {
   runKeyOperation(operation: KeyOperation, key?: Bytes): KeyReport {
     const result = this.startKeyOperation(operation, key);
     this.cluster.run(seconds(4));
-    if (result.report === undefined) throw new Error("no report came in time");
+    if (result.report === undefined) throw new Error("the key operation did not complete");
     return result.report;
   }
 }

@@ -201,7 +201,7 @@ export class Observer {
         return reply;
       }
     }
-    throw new Error("the agent closed without an answer");
+    throw new Error("the agent closed the connection without responding");
   }
 
   send(to: string, message: PacketMessage): void {

@@ -40,7 +40,7 @@ export class SlowScript {
       schedule: (delay, run) => this.#schedule(delay, run),
       runner: {
         giveUp: () => {
-          throw new Error("a script that fails now and then is never given up");
+          throw new Error("an intermittent failure must not exhaust the retries");
         },
         run: async (_script, event) => {
           await new Promise<void>((resolve) => {

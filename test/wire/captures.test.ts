@@ -50,7 +50,7 @@ function readStream(capture: Capture): StreamMessage {
     isInitiator: capture.direction === "response",
   });
   const message = reader.feed(unhex(capture.hex));
-  if (message === undefined) throw new Error("the stream has no whole message");
+  if (message === undefined) throw new Error("the stream has no complete message");
   return message;
 }
 

@@ -58,7 +58,7 @@ describe("packet envelope", () => {
 
   test("does not request a nonce for an unencrypted packet", () => {
     const never = (): never => {
-      throw new Error("asked for a nonce");
+      throw new Error("unexpected request for a nonce");
     };
     expect(sealPacket(frame, { ...plain, nonce: never })).toEqual(frame);
   });

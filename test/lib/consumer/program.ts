@@ -24,7 +24,8 @@ agent.on("query:load", async (query) => {
 const address = agent.rpcAddress;
 using client = await RpcClient.connect({ address });
 const members: readonly Member[] = await client.members({ tags: { role: "web" } });
-if (members[0]?.address !== agent.self.address) throw new Error("the client sees another member");
+if (members[0]?.address !== agent.self.address)
+  throw new Error("the client returned the wrong member");
 
 const answers: string[] = [];
 for await (const reply of client.query("load", "", { requestAck: true, timeout: 300 })) {
@@ -33,7 +34,7 @@ for await (const reply of client.query("load", "", { requestAck: true, timeout: 
 if (answers.join() !== "a 3") throw new Error(`answers: ${answers.join()}`);
 
 const stats: Stats = agent.stats();
-if (stats.serf?.members !== "1") throw new Error("there is another member");
+if (stats.serf?.members !== "1") throw new Error("expected exactly one member");
 stop();
 
 const refused: unknown = await Agent.start({
@@ -42,6 +43,7 @@ const refused: unknown = await Agent.start({
   logLevel: "err",
   protocol: 9,
 }).catch((error: unknown) => error);
-if (!(refused instanceof OperatorError)) throw new Error("protocol 9 was not refused");
+if (!(refused instanceof OperatorError)) throw new Error("expected protocol 9 to be rejected");
 const keyless: unknown = await agent.listKeys().catch((error: unknown) => error);
-if (!(keyless instanceof KeyError) || keyless.report.numNodes < 0) throw new Error("keys?");
+if (!(keyless instanceof KeyError) || keyless.report.numNodes < 0)
+  throw new Error("expected listKeys to reject with a KeyError");
