@@ -59,7 +59,7 @@ export function quoteValue(value: string): string {
 }
 
 /**
- * Replaces with "..." whatever may be the credentials, query or fragment of a URL. Unlike
+ * Redacts anything that may be the credentials, query or fragment of a URL. Unlike
  * `redactUrl`, this expects malformed input: several URLs, no scheme, or an unescaped password.
  */
 export function hideUrlSecrets(text: string): string {
@@ -71,7 +71,7 @@ export function hideUrlSecrets(text: string): string {
   return `${start.replace(/[?#].*/s, "")}...${rest}`;
 }
 
-/** Replaces with "..." everything after the first whitespace, where a command's arguments start. */
+/** Redacts everything after the first whitespace, where a command's arguments start. */
 export function hideArguments(text: string): string {
   return hideUrlSecrets(text).replace(/(\S\s).+/s, "$1...");
 }

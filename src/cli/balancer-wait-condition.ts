@@ -70,7 +70,9 @@ function omitDryRuns(
   return active.length > 0 ? active : responses;
 }
 
-/** Maximum number of members to query individually, because each query is gossiped to everyone. */
+/**
+ * Maximum number of members to query individually, because each query is gossiped to all members.
+ */
 const maxQueriedMembers = 16;
 
 /**
@@ -83,7 +85,7 @@ async function describeUnservedMembers(
   recipients: Pick<QueryRequest, "awaited" | "filterTags">,
   balancers: readonly LbStatusResponse[],
 ): Promise<string | undefined> {
-  // A balancer reports its condition only while something is outstanding.
+  // A balancer reports its condition only while it is not in sync.
   if (balancers.every(({ condition }) => condition === undefined)) return undefined;
   const matching = await fetchMembers(agent, filter);
   const names = getAliveMemberNames(

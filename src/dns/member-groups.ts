@@ -3,7 +3,7 @@ import type { LbMember } from "../lb/model.js";
 import { matchesSelector, type TagSelector } from "../lb/selector.js";
 import { collectParentNames, toLookupKey } from "./names.js";
 
-/** The members that a name selects. A name returns the same array on every lookup. */
+/** The members that match a DNS name. Every lookup of a name returns the same array. */
 export type MemberGroup = readonly LbMember[];
 
 /** The result for a name that exists only because it has subdomains (RFC 8020). */

@@ -75,7 +75,7 @@ export class SerfDelegate implements SwimDelegate {
     // Rebroadcast the original bytes, so that fields unknown to this version still reach newer
     // members.
     if (kind !== undefined) broadcasts.add(kind, internBytes(payload, 0, payload.length));
-    // Behind NAT, the responses to our own queries arrive from an address that is not ours.
+    // Behind NAT, the responses to our own queries arrive from a non-local address.
     return message.kind !== "query-response" || message.from !== this.#ctx.config.name;
   }
 

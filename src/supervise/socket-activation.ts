@@ -26,7 +26,7 @@ export function resolveSocketActivation(
     log.warn({ reason }, "not passing the sockets in LISTEN_FDS to the application");
     return { sockets: [], environment };
   };
-  // In a container, the sockets are addressed to the init process that starts gossipd.
+  // In a container, LISTEN_PID refers to the init process that starts gossipd.
   const isOwner = owner === undefined || owner === String(pid) || (owner === "1" && ppid === 1);
   if (!isOwner) return ignore(`LISTEN_PID is ${owner}, but the PID of gossipd is ${pid}`);
   if (!/^\d{1,4}$/.test(count)) return ignore("LISTEN_FDS is not a valid number of descriptors");

@@ -11,7 +11,8 @@ const maxDescriptors = 128;
 
 /**
  * Returns the PID of a process that has the file open for writing, or undefined if none is found.
- * Processes of other users and other containers may not be visible, and none is without `/proc`.
+ * Processes of other users and other containers may not be visible, and no process is visible
+ * without `/proc`.
  */
 export async function findFileWriter(path: string): Promise<number | undefined> {
   const file = await stat(path).catch(() => undefined);

@@ -114,7 +114,7 @@ describe("socket activation", () => {
   test.for([
     { variables: "LISTEN_FDS=1 LISTEN_PID=0", reason: "LISTEN_PID is 0" },
     { variables: "LISTEN_FDS=2 LISTEN_PID=$$", reason: "file descriptor 4 was not inherited" },
-  ])("warns and passes nothing on if $reason", ({ reason, variables }) => {
+  ])("warns and passes no sockets to the application if $reason", ({ reason, variables }) => {
     const { stderr, stdout } = activate(variables, ["/dev/null"], "cat <&3 || echo closed");
     expect(stderr).toContain(reason);
     expect(stdout).toBe("closed\n");
@@ -126,7 +126,7 @@ describe("-stop-main-only", () => {
   const worker = `(trap 'echo "worker got TERM"; exit' TERM; trap 'echo "worker done"; exit' USR1
     echo working; while :; do sleep 0.05; done) &`;
 
-  test("lets the main process decide how its worker stops", async ({ script }) => {
+  test("lets the main process shut down its own worker", async ({ script }) => {
     const main = `trap 'sleep 0.2; kill -USR1 $!; wait; exit 0' TERM; ${worker} wait`;
     const proc = script(main, { flags });
     await proc.waitForOutput("working\n");

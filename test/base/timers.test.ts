@@ -89,7 +89,7 @@ describe("TimerQueue", () => {
 });
 
 describe("TimerQueue.cancellableAt", () => {
-  test("runs the remaining timers in order, whichever are cancelled and whenever", () => {
+  test("runs the remaining timers in order after arbitrary cancellations", () => {
     const timer = fc.record({ when: fc.nat(20), cancelAt: fc.option(fc.nat(25)) });
     fc.assert(
       fc.property(fc.array(timer, { maxLength: 200, size: "max" }), (timers) => {

@@ -272,7 +272,7 @@ test("writes the config while the proxy is down and retries the reload on the ne
   expect(sandbox.calls()).toBe("check reload check reload check reload");
 });
 
-test("keeps the operator's edits when a reload fails long after one was left pending", async () => {
+test("keeps the operator's edits when a reload fails long after an earlier reload was left pending", async () => {
   const sandbox = new FakeProxySandbox();
   sandbox.setMembers([web1]);
   sandbox.write("stuck", "2");

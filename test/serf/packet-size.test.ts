@@ -69,7 +69,7 @@ test.for([
   },
 );
 
-test("names the setting and the excess when it rejects a message", () => {
+test("reports max_packet_size and the number of excess bytes when it rejects a message", () => {
   const { cluster, first, second } = startCluster({ maxPacketBytes: 600 });
   const payload = new Uint8Array(700);
   const reason = /exceeds limit of \d+ bytes .*max_packet_size is 600.*shorten it by \d+ bytes/;

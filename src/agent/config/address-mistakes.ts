@@ -31,7 +31,7 @@ export function findHostPortMistake(text: string): string | undefined {
 export function findGossipAddressMistake(text: string): string | undefined {
   if (/^(lo|eth\d+|en[ops]\d\w*)(:\d+)?$/.test(text))
     return "is treated as a host name, not as an interface; specify an IP address, or use -iface";
-  // A final group that resembles the default port is far more likely to be a port.
+  // If the last group of an IPv6 address resembles a gossip port, it was probably meant as one.
   const [, ip = "", port] = /^(.*):(79\d\d|\d{5})$/.exec(text) ?? [];
   if (ip.includes(":") && parseIp(ip) !== undefined)
     return `is treated as an IPv6 address without a port; to specify a port, use [${ip}]:${port}`;

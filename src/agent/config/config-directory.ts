@@ -9,7 +9,10 @@ import type { PartialSettings, Settings } from "./settings.js";
 /** Matches the names of files that probably hold settings but are not loaded. */
 const otherFormatPattern = /\.(ya?ml|toml|hcl|ini|jso?n|json[5c]|json\.txt)$/i;
 
-/** Matches the names of files that belong in a configuration directory without holding settings. */
+/**
+ * Matches the names of files that are expected in a configuration directory but contain no
+ * settings.
+ */
 const auxiliaryFilePattern = /\.(env|sh|md)$/;
 
 const maxListedFiles = 5;

@@ -29,8 +29,8 @@ interface ConfigFile {
 
 /**
  * Reads configuration files in the given order. A directory expands to its `*.json` files, except
- * for those that the files or `overrides` assign another purpose. Error messages include the file
- * name.
+ * for those that a setting in the files or in `overrides` uses for another purpose. Error messages
+ * include the file name.
  */
 export function readConfigPaths(
   paths: readonly string[],

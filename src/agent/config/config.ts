@@ -35,7 +35,7 @@ import {
 /** The flags and environment variables that the agent was started with. */
 export interface ConfigInputs {
   readonly flags: readonly ParsedFlag[];
-  /** Command-line arguments that belong to no flag. As in Serf, they are ignored. */
+  /** Positional command-line arguments. As in Serf, they are ignored. */
   readonly positionals?: readonly string[];
   readonly environment: Environment;
 }

@@ -64,7 +64,9 @@ const httpTokenRules: readonly MistakeRule[] = [
   [/[^!-~]/, "cannot be sent in an HTTP header; use printable ASCII characters without spaces"],
 ];
 
-/** The checks that are specific to one setting. They apply after those for all text. */
+/**
+ * The checks that are specific to one setting. They run after the generic checks for text values.
+ */
 const findersByField: Partial<Record<keyof Settings, MistakeFinder>> = {
   bind: findGossipAddressMistake,
   advertise: findGossipAddressMistake,

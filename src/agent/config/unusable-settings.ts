@@ -29,7 +29,7 @@ export function findUnusableSettings(settings: Settings): string[] {
   return problems.map((problem) => `Warning: ${problem}`);
 }
 
-/** Checks the files that the agent creates later, so that their absence is not an error. */
+/** Checks the paths of files that the agent creates itself, which do not have to exist yet. */
 function describeUnusablePaths({ handlerJournal, httpAddr, tagsFile }: Settings): string[] {
   const sockets = httpAddr.filter((address) => address.startsWith("unix:/"));
   const paths = [

@@ -14,9 +14,10 @@ const markerText = 'This member is in maintenance until "gossipd ready" is run.\
 /**
  * Keeps a member in maintenance across restarts.
  *
- * A tags file does that by itself. Without one, a marker file exists for as long as the maintenance
- * lasts, beside the snapshot or else in the load balancer's state directory. The `draining` state is
- * not stored, because a drained member is usually about to be restarted in a deployment.
+ * A tags file already persists the state tag. Without one, a marker file exists for as long as the
+ * maintenance lasts, beside the snapshot or else in the load balancer's state directory. The
+ * `draining` state is not stored, because a drained member is usually about to be restarted in a
+ * deployment.
  */
 export class MaintenanceMarker {
   readonly #hasTagsFile: boolean;
@@ -42,7 +43,7 @@ export class MaintenanceMarker {
     return this.#hasTagsFile || this.#exists || this.#isConfigured;
   }
 
-  /** Returns the tags to start with, which include the maintenance of an earlier run. */
+  /** Returns the initial tags, with the maintenance state restored if the marker exists. */
   restore(tags: Tags): Tags {
     if (!this.#exists) return tags;
     this.#log.warn({ file: this.#path }, 'member is in maintenance until "gossipd ready" is run');

@@ -4,7 +4,7 @@ import { trySyscall } from "../../system/paths.js";
 import { readProcFile } from "../../system/processes.js";
 import { isLoopbackIp } from "./ip-ranges.js";
 
-/** The conventional address of a local name server, which no interface lists. */
+/** The conventional address of a local name server. It is not assigned to any interface. */
 const stubResolverAddress = "127.0.0.53";
 
 /**

@@ -121,7 +121,7 @@ async function waitForBalancers(
   return acks.every(({ done }) => done) ? 0 : 1;
 }
 
-/** Sends the deadline of a drain that the command does not wait for. */
+/** Sends the drain deadline to the balancers when the command does not wait for the drain. */
 async function announceDeadline(
   { node, timeout }: DrainWait,
   cluster: BalancerDrainAckDeps,

@@ -123,7 +123,7 @@ test.for([
   expect(load(word)).toMatchObject({ mistakes: [], errors: [] });
 });
 
-test("keeps the meaning of a value that it warns about", () => {
+test("uses a value unchanged even if it causes a warning", () => {
   const { settings } = load("-tag=role=web,port=8080", "GOSSIPD_RPC_AUTH=token\n");
   expect(settings).toMatchObject({
     tags: new Map([["role", "web,port=8080"]]),

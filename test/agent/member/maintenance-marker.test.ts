@@ -39,7 +39,7 @@ test("does not store maintenance that comes from the configuration", () => {
   expect(open("", directory).restore(none)).toEqual(none);
 });
 
-test("reports maintenance as not stored if there is no place for it or the write fails", () => {
+test("reports maintenance as not stored if there is no marker path or the write fails", () => {
   const log = new RecordedLog();
   for (const marker of [open(""), open("", join(createDirectory(), "missing"), log)]) {
     marker.update(inState("maint"), none);
