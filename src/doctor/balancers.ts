@@ -137,7 +137,8 @@ async function checkBalancerProxy(
   const { file, name, proxy, template } = balancer;
   if (proxy.kind !== "command") {
     const pools = template === undefined ? balancer.pools.map((pool) => pool.name) : [];
-    const needsServiceBlocks = template === undefined && balancer.services !== undefined;
+    const hasServices = balancer.services !== undefined;
+    const needsServiceBlocks = hasServices && template === undefined;
     const reload = "check the pending reload: gossipd lb status";
     const emptyCause =
       "gossipd has not added any servers; see the pool and member checks for this balancer";
@@ -148,6 +149,7 @@ async function checkBalancerProxy(
         path,
         isInSync,
         pools,
+        hasServices,
         needsServiceBlocks,
         reloadRemedy: reload,
         emptyCause,

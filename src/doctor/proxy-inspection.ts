@@ -14,6 +14,8 @@ export interface ProxyCheckContext {
   readonly checkTimeout: number;
   /** Pools that need a managed block in the file. Empty if no markers are required. */
   readonly pools: readonly string[];
+  /** Whether the balancer has the `services` key. */
+  readonly hasServices?: boolean;
   /** Whether the file needs the managed blocks of the `services` key. */
   readonly needsServiceBlocks?: boolean;
   /** Reload instruction to show in remedies. */

@@ -75,7 +75,7 @@ export async function checkProxy(
 
 async function checkServerGroups(
   { groups }: ProxyInspector,
-  { emptyCause, file, proxy }: ProxyCheckContext,
+  { emptyCause, file, hasServices, proxy }: ProxyCheckContext,
   deps: ServerCheckDeps,
 ): Promise<readonly Finding[]> {
   const { group, status, title } = proxyKinds[proxy.kind];
@@ -93,7 +93,7 @@ async function checkServerGroups(
     const pool = new FindingCollector("pool", `${group} ${name} of ${file}`);
     const total = servers.length;
     // A service may be empty. The check of its members reports whether that is a problem.
-    if (total === 0 && name.startsWith(servicePoolPrefix)) return [];
+    if (total === 0 && hasServices && name.startsWith(servicePoolPrefix)) return [];
     if (total === 0)
       return pool.fail(`${prefix} it has ${emptyDescription}`, { cause: emptyCause, remedy });
     const groupResults = remaining.splice(0, total);
