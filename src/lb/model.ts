@@ -144,7 +144,10 @@ export interface DesiredService {
   readonly hosts: readonly string[];
 }
 
-/** The {@link MemberRejection.pool} of a rejected service name or host. No pool can have this name. */
+/**
+ * The {@link MemberRejection.pool} of a rejected service name or host. A balancer with services
+ * cannot have a pool of this name.
+ */
 export const serviceClaimsPool = "services";
 
 /** A member that was rejected from a pool that selects it, or whose service claim was rejected. */

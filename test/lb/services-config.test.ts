@@ -50,6 +50,14 @@ test.for([undefined, []])("requires services if pools is %j", (pools) => {
   expect(() => decodeLbConfig(json, "lb.json")).toThrow(/pools: .*unless "services" is set/);
 });
 
+test("requires a template for the services of a command balancer", () => {
+  const keys = { kind: "command", reload: ["true"] };
+  expect(() => servicesBalancer({}, keys)).toThrow(
+    'services: requires "template" for kind command',
+  );
+  expect(servicesBalancer({}, { ...keys, template: "/proxy.liquid" }).services).toBeDefined();
+});
+
 test("warns about a name_tag that is written as a selector", () => {
   const balancers = [servicesBalancer({ name_tag: "role=api" })];
   expect(findLbConfigMistakes({ balancers })).toEqual([
@@ -66,7 +74,7 @@ test.for([
 ] as const)("checks a file for %s with the blocks %j: %s", ([kind, blocks, problem]) => {
   const text = blocks.flatMap(formatMarkers).join("\n");
   const config = join(tempDir({ "proxy.cfg": text }), "proxy.cfg");
-  expect(findProxyFileProblem(servicesBalancer({}, { kind, config, reload: null }))).toEqual(
+  expect(findProxyFileProblem(servicesBalancer({}, { kind, config }))).toEqual(
     problem && expect.stringContaining(problem),
   );
 });

@@ -260,6 +260,10 @@ function buildBalancerConfig(
   const balancer = { ...settings, name: settings.name ?? proxy.kind, proxy, pools };
   if (services === undefined) return balancer;
   rejectReservedPoolNames(pools, poolsLocation);
+  if (proxy.kind === "command" && settings.template === undefined) {
+    const message = `requires "template" for kind command, because gossipd cannot write routes in this proxy's syntax; see the Caddy and Traefik examples in handlers/lb`;
+    location.key("services").reject(message);
+  }
   return { ...balancer, services: buildServicesConfig(services) };
 }
 

@@ -6,7 +6,7 @@ import { type MemberOverrides, member } from "./policy.js";
 /** Creates a balancer that serves the members with `public=true` under `*.apps.test`. */
 export function servicesBalancer(services: object = {}, balancer: object = {}): BalancerConfig {
   const defaults = { members: "public=true", hosts: ["*.apps.test"], port: 80, probe: false };
-  const keys = { config: "/etc/proxy.cfg", reload: ["true"], ...balancer };
+  const keys = { config: "/etc/proxy.cfg", kind: "haproxy", ...balancer };
   const json = { balancers: [{ ...keys, services: { ...defaults, ...services } }] };
   const [config] = decodeLbConfig(json, "lb.json").balancers;
   if (config === undefined) throw new Error("the configuration has no balancer");
