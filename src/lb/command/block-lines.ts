@@ -1,6 +1,7 @@
 import { formatHostPort, normalizeIp } from "../../base/address.js";
 import { isObject } from "../../base/json-object.js";
 import type { BalancerConfig, GenericProxyConfig } from "../config/config.js";
+import { findPoolConfig } from "../config/service-pools.js";
 import { findManagedBlocks } from "../file/marker.js";
 import {
   type DesiredPool,
@@ -88,7 +89,7 @@ export class CommandBlockLines {
 
   #renderPool(pool: DesiredPool, current: readonly string[] = []): string[] {
     const { emptyLine, line: format } = this.#command;
-    const weightTag = this.#config.pools.find(({ name }) => name === pool.name)?.weightTag ?? "";
+    const weightTag = findPoolConfig(this.#config, pool.name)?.weightTag ?? "";
     const positions = new Map(current.map((line, index) => [line, index]));
     const getPosition = (line = ""): number => positions.get(line) ?? current.length;
     const members = pool.servers.filter(receivesTraffic).map((server) => {
