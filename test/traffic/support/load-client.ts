@@ -30,6 +30,8 @@ export type ClientName = keyof typeof clientKinds;
 
 export interface LoadOptions {
   readonly target: { readonly host: string; readonly port: number };
+  /** The Host header. Defaults to the target's address. */
+  readonly virtualHost?: string;
   /** How many clients of each kind. */
   readonly clients: Readonly<Partial<Record<ClientName, number>>>;
   /**
@@ -138,7 +140,8 @@ export class LoadGenerator {
   async #run(name: ClientName, pace: { gap: number; offset: number } | undefined): Promise<void> {
     const { method, path, keepAlive }: ClientKind = clientKinds[name];
     const { target, requestTimeout = 5_000 } = this.#options;
-    const request: Request = { method, path, host: `${target.host}:${target.port}`, keepAlive };
+    const host = this.#options.virtualHost ?? `${target.host}:${target.port}`;
+    const request: Request = { method, path, host, keepAlive };
     let connection: HttpConnection | undefined;
     let nextSendAt = performance.now() + (pace?.offset ?? 0);
     for (;;) {

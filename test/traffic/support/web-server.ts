@@ -13,6 +13,7 @@ import { setTimeout as sleep } from "node:timers/promises";
  * - `/release`: completes all held responses (not counted).
  * - `/health`: target of the proxy's health checks (not counted).
  * - `/count`: returns {@link RequestCounts} (not counted).
+ * - A WebSocket handshake on any path: switches protocols and echoes every byte (not counted).
  *
  * The keep-alive timeout is longer than any proxy's, so this side never closes a connection just as
  * the proxy reuses it. On SIGTERM, the server stops accepting connections and finishes the requests
@@ -41,6 +42,14 @@ const server = createServer({ keepAliveTimeout: 75_000 }, (request, response) =>
   request.once("end", () => {
     handleRequest(request, response).catch(() => response.destroy());
   });
+});
+
+server.on("upgrade", (_request, socket) => {
+  socket.on("error", () => socket.destroy());
+  socket.write(
+    "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n",
+  );
+  socket.pipe(socket);
 });
 
 async function handleRequest(request: IncomingMessage, response: ServerResponse): Promise<void> {

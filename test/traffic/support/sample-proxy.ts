@@ -1,0 +1,105 @@
+import {
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { packageRoot } from "#harness/agent-process.js";
+import { ManagedProcess } from "#harness/managed-process.js";
+import { sendSocketCommand } from "./haproxy.js";
+import type { Host } from "./network.js";
+
+export type ProxyName = "haproxy" | "nginx" | "caddy" | "traefik";
+
+interface ProxySetup {
+  /** The proxy's main config file. The other sample files are installed in /etc/gossipd/lb. */
+  readonly mainFile: string;
+  /** The command line, in which `%f` is the main config file. */
+  readonly command: string;
+}
+
+const setups: Readonly<Record<ProxyName, ProxySetup>> = {
+  haproxy: { mainFile: "haproxy.cfg", command: "haproxy -W -S /run/haproxy/master.sock -f %f" },
+  nginx: { mainFile: "nginx.conf", command: "nginx -e /var/log/nginx/error.log -c %f" },
+  caddy: { mainFile: "Caddyfile", command: "caddy run --config %f" },
+  traefik: { mainFile: "traefik.yml", command: "traefik --configFile %f" },
+};
+
+/** Changes that keep a proxy in the foreground and stop it from contacting the Internet. */
+const sampleEdits: Readonly<Record<string, (text: string) => string>> = {
+  "nginx.conf": (text) => `daemon off;\n${text}`,
+  "Caddyfile.liquid": (text) => text.replace(/^\{$/m, "{\n\tlocal_certs\n\tskip_install_trust"),
+  "traefik.yml": (text) => `${text}global: { checkNewVersion: false, sendAnonymousUsage: false }\n`,
+};
+
+/**
+ * A proxy that runs from its sample files in handlers/lb/services. It has its own network namespace,
+ * and the paths in the samples are moved into a temporary directory.
+ */
+export class SampleProxy {
+  readonly lbFile: string;
+  readonly #name: ProxyName;
+  readonly #root = mkdtempSync(join(tmpdir(), "gossipd-sample-"));
+  readonly #child: ManagedProcess;
+
+  /** `balancer` overrides keys of the balancer in the sample's lb.json. */
+  constructor(name: ProxyName, { within }: Host, balancer: Readonly<Record<string, unknown>>) {
+    const { command, mainFile } = setups[name];
+    this.#name = name;
+    this.lbFile = join(this.#root, "etc/gossipd/lb/lb.json");
+    this.#installSamples();
+    const [sample] = JSON.parse(readFileSync(this.lbFile, "utf8")).balancers;
+    const config = { state_dir: "state", balancers: [{ ...sample, ...balancer }] };
+    writeFileSync(this.lbFile, JSON.stringify(config));
+    const argv = this.#relocate(command.replace("%f", `/etc/${name}/${mainFile}`)).split(" ");
+    const env = {
+      PATH: `${process.env.PATH}:/usr/sbin:/sbin`,
+      XDG_CONFIG_HOME: this.#root,
+      XDG_DATA_HOME: this.#root,
+    };
+    this.#child = new ManagedProcess(name, argv, { within, env });
+  }
+
+  get child(): ManagedProcess {
+    return this.#child;
+  }
+
+  /** Returns the PID of HAProxy's current worker, which changes with every reload. */
+  async readWorkerPid(): Promise<number> {
+    const info = await sendSocketCommand(join(this.#root, "run/haproxy/admin.sock"), "show info");
+    const pid = /^Pid: (\d+)/m.exec(info)?.[1];
+    if (pid === undefined) throw new Error(`HAProxy did not report its PID: ${info}`);
+    return Number(pid);
+  }
+
+  async stop(): Promise<void> {
+    await this.#child.stop(3_000);
+    rmSync(this.#root, { recursive: true, force: true, maxRetries: 3 });
+  }
+
+  #installSamples(): void {
+    const name = this.#name;
+    const { mainFile } = setups[name];
+    const directories = [`etc/${name}/dynamic`, "etc/gossipd/lb", `run/${name}`, `var/log/${name}`];
+    for (const directory of directories)
+      mkdirSync(join(this.#root, directory), { recursive: true });
+    // Caddy has no sample for its main file, which gossipd generates. It starts with an empty site.
+    writeFileSync(join(this.#root, "etc", name, mainFile), ":80\n");
+    const samples = join(packageRoot, "handlers/lb/services", name);
+    for (const file of readdirSync(samples)) {
+      const text = this.#relocate(readFileSync(join(samples, file), "utf8"));
+      const path = join(this.#root, "etc", file === mainFile ? name : "gossipd/lb", file);
+      const { mode } = statSync(join(samples, file));
+      writeFileSync(path, sampleEdits[file]?.(text) ?? text, { mode });
+    }
+  }
+
+  #relocate(text: string): string {
+    return text.replace(/(?<=[ "])\/(?:etc|run|var)\//g, (path) => this.#root + path);
+  }
+}
