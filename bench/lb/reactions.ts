@@ -11,6 +11,7 @@ import { Haproxy, recommendedConfig, waitForServers } from "#traffic/haproxy.js"
 import { LoadGenerator } from "#traffic/load-client.js";
 import { lbConfig, Testbed, type TestbedOptions } from "#traffic/testbed.js";
 import { WebFleet } from "#traffic/web-fleet.js";
+import { measureNewService } from "./new-service.js";
 import { measureHandover, measureLinkDown, measureUnfitBalancer } from "./virtual-ip.js";
 
 interface Reaction {
@@ -40,6 +41,14 @@ export const reactions: Readonly<Record<string, Reaction>> = {
     run: measurePrimarySwitch,
   },
   drift: { title: "Server disabled by hand: until it is back in service", run: measureDriftRepair },
+  "service-haproxy": {
+    title: "New service on HAProxy: from its first ready member until its first response",
+    run: () => measureNewService("haproxy"),
+  },
+  "service-nginx": {
+    title: "New service on nginx: from its first ready member until its first response",
+    run: () => measureNewService("nginx"),
+  },
   "vip-handover": { title: "Virtual IP, planned handover: outage", run: measureHandover },
   "vip-unfit": {
     title: "Virtual IP, holder reports itself unfit: outage",

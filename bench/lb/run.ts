@@ -11,7 +11,8 @@ import { reactions } from "./reactions.js";
 export const lbUsage = `  lb [--rounds 10] [--only socket,reload,sidecar,handlers,classic] [--markdown]
       Measure how quickly HAProxy reflects joins, leaves and crashes, with gossipd and with Serf.
   lb --reactions [--rounds 10] [--only NAME,...] [--markdown]
-      Measure the load balancer's reaction to other faults. The vip-* scenarios need root.
+      Measure the load balancer's reaction to other faults. The service-* and vip-* scenarios
+      need root.
 `;
 
 /** The ways of managing HAProxy that are compared. The last three use Serf agents. */

@@ -1,0 +1,23 @@
+import { waitForResponse } from "#traffic/request-host.js";
+import type { ProxyName } from "#traffic/sample-proxy.js";
+import { getServiceHost, ServicesTestbed } from "#traffic/services-testbed.js";
+
+/**
+ * Measures the time from the moment a new service's first member reports that it is ready until the
+ * first response through the proxy. The member joins in the `starting` state, as it does under
+ * `gossipd run`. Another service has just been added, so the reload throttle applies.
+ */
+export async function measureNewService(proxy: ProxyName): Promise<number> {
+  const testbed = await ServicesTestbed.start(proxy);
+  try {
+    await testbed.add("shop", "shop1");
+    await waitForResponse(testbed.target, getServiceHost("shop"), "shop1");
+    const { agent } = await testbed.add("api", "api1", { state: "starting" });
+    const startedAt = performance.now();
+    await agent.setTags({ state: "ready" });
+    await waitForResponse(testbed.target, getServiceHost("api"), "api1");
+    return performance.now() - startedAt;
+  } finally {
+    await testbed.stop();
+  }
+}
