@@ -491,7 +491,7 @@ const schemas = {
       enumSchema(...adminStates, "none"),
     ),
     "for?": withDescription(
-      "Duration of an override, or the time left until a drain's deadline, such as 10m.",
+      "A duration, such as 10m. For the `override` command, how long the override lasts. For the `drain` command, how long to wait before closing the member's remaining connections.",
       stringSchema,
     ),
   }),

@@ -53,13 +53,13 @@ export interface AgentOptions {
    */
   readonly serverConnections?: boolean | undefined;
   /**
-   * Whether to hold a TCP connection to a neighbouring member, so that a crash of that member is
-   * probed immediately. Default: true.
+   * Whether to keep a TCP connection open to one other member, so that the agent can detect a crash
+   * of that member sooner. Default: true.
    */
   readonly neighbourConnections?: boolean | undefined;
   /**
    * Maximum UDP payload of a gossip packet in bytes, from 512 to 65,507. Set it to the network's MTU
-   * minus 48 on every member. Default: no limit beyond Serf's.
+   * minus 48 on every member. Default: the same packet sizes as in Serf.
    */
   readonly maxPacketSize?: number | undefined;
 

@@ -214,7 +214,7 @@ const help: Readonly<Record<keyof Settings, string>> = {
     "JSON configuration file to load. Can be combined with -config-dir; later files override earlier ones.",
   nodeName:
     "Name of this member (default: the hostname). The name must be unique within the cluster.",
-  tags: "Tag to set on this member. Repeat the flag to set several tags.",
+  tags: "Tag to set on this member, as a key-value pair.",
   role: "Deprecated. Use -tag role=ROLE instead.",
   tagsFile:
     "File in which to persist tags across restarts. The file is rewritten whenever the tags change. This option cannot be used if tags are also set through flags, environment variables or configuration files.",
@@ -248,13 +248,13 @@ const help: Readonly<Record<keyof Settings, string>> = {
   isolationCheck:
     "Mark unresponsive members as suspect even if no other member is reachable. By default, an agent that cannot reach any other member assumes that its own network is down and waits longer before declaring members failed. Not available in Serf.",
   serverPings:
-    "Do not ping the servers in the load balancer's pools directly. By default, a load balancer pings each server every 100ms, so that it stops using an unresponsive host before the cluster has detected the failure. Not available in Serf.",
+    "Disable direct pings from a load balancer to the servers in its pools. By default, a load balancer pings each server every 100ms, so that it stops using an unresponsive host before the cluster has detected the failure. Not available in Serf.",
   serverConnections:
-    "Do not hold a TCP connection to each server in the load balancer's pools. By default, a load balancer uses these connections to detect a crashed agent within milliseconds. Not available in Serf.",
+    "Disable the TCP connections that a load balancer keeps open to the servers in its pools. The load balancer uses these connections to detect a crashed agent within milliseconds. Not available in Serf.",
   neighbourConnections:
-    "Do not hold a TCP connection to a neighbouring member. By default, each agent uses such a connection to start probing a crashed member immediately. Not available in Serf.",
+    "Disable the TCP connection that each agent keeps open to one other member. If this connection closes and cannot be reopened, the agent probes that member immediately, which detects crashes sooner. Not available in Serf.",
   maxPacketSize:
-    "Maximum UDP payload of a gossip or statsd packet in bytes, from 512 to 65507. Set it to the network's MTU minus 48 on every member, for example to 1232 for an MTU of 1280. Events, queries, responses and tags that do not fit are rejected. By default, gossip packets have up to 1405 bytes, as in Serf, and larger query responses are fragmented. Not available in Serf.",
+    "Maximum UDP payload of a gossip or statsd packet in bytes, from 512 to 65507. On every member, set this option to the network's MTU minus 48 bytes (for example, 1232 for an MTU of 1280). Events, queries, responses and tags that do not fit in a packet are rejected. By default, gossip packets are limited to 1405 bytes, as in Serf, and larger query responses rely on IP fragmentation. Not available in Serf.",
   broadcastTimeout:
     "Maximum time to wait for a leave, force-leave or tag change to be broadcast (default 5s, minimum 1s).",
   rpcAddr: "Address to bind the RPC listener to (default 127.0.0.1:7373).",

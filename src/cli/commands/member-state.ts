@@ -36,13 +36,13 @@ const storedResponseTimeout: Millis = 500;
 export const drainCommand = createStateCommand(
   "drain",
   "draining",
-  'Stops all load balancers from sending new requests to NODE (default: the local member) and waits for in-flight requests to finish. Connections that are still open when the timeout expires are closed, and the command prints how many there were. The member remains in the cluster with the tag state=draining until you run "gossipd ready". Any member that has the "balancer" tag is treated as a load balancer. The exit code is 1 if any load balancer does not confirm the change in time or cannot reach its proxy.',
+  'Stops all load balancers from sending new requests to NODE (default: the local member) and waits for in-flight requests to finish. Connections that are still open when the timeout expires are closed, and the command reports the number of closed connections. The member remains in the cluster with the tag state=draining until you run "gossipd ready". Any member that has the "balancer" tag is treated as a load balancer. The exit code is 1 if any load balancer does not confirm the change in time or cannot reach its proxy.',
 );
 
 export const maintCommand = createStateCommand(
   "maint",
   "maint",
-  'Takes NODE (default: the local member) out of rotation in the same way as "gossipd drain". The member remains in the cluster with the tag state=maint until you run "gossipd ready". Maintenance lasts across restarts if the agent has a tags file, a snapshot or a load balancer state directory; otherwise the command prints a warning. The exit code is 1 if any load balancer does not confirm the change in time or cannot reach its proxy.',
+  'Takes NODE (default: the local member) out of rotation in the same way as "gossipd drain". The member remains in the cluster with the tag state=maint until you run "gossipd ready". The maintenance state persists across restarts if the agent has a tags file, a snapshot or a load balancer state directory; otherwise the command prints a warning. The exit code is 1 if any load balancer does not confirm the change in time or cannot reach its proxy.',
 );
 
 export const readyCommand = createStateCommand(

@@ -89,9 +89,9 @@ export const poolConfigSchema = {
   ),
   weight: optionalKey(
     integerDecoder("a weight", 0, 256),
-    "100, converted to the proxy's scale",
+    "the proxy's default weight",
   ).describe(
-    "Default server weight. Used for members that do not have the tag specified by `weight_tag`. If this key is not set, such a member gets as much traffic as a hand-written HAProxy or nginx server that has no weight, and weight tags are relative to 100. If it is set, all weights are written as they are.",
+    "Default server weight. Used for members that do not have the tag specified by `weight_tag`. If this key is not set, these members get the proxy's default server weight, and weight tags are scaled so that 100 corresponds to that default. If this key is set, all weights are written to the proxy's config without scaling.",
   ),
   weightTag: keyWithDefault(tag, "weight").describe(
     "Name of the tag that contains a member's weight (0 to 256).",
@@ -113,7 +113,7 @@ export const poolConfigSchema = {
   ),
   serverOptions: optionalKey(
     serverOptionsDecoder,
-    "for HAProxy, the options shared by the servers in the managed block, or else by the other servers in its section; for nginx, the options shared by the servers in the managed block",
+    "the options that the existing servers in the managed block have in common (for HAProxy, the backend's other servers are used if the block is empty)",
   ).describe("Options appended verbatim to each server line, for example `check inter 1s`."),
   onSuspect: keyWithDefault(enumDecoder("drain", "weight", "out", "none"), "drain").describe(
     "Action to take when a member is suspected of having failed. `drain` stops sending new requests to the server. `weight` reduces the server's weight to one tenth. `out` stops sending new requests and closes existing sessions. `none` takes no action. Failover is fastest with `out`, but if the member turns out to be healthy, any interrupted requests that the proxy cannot retry are lost unnecessarily.",
@@ -125,13 +125,13 @@ export const poolConfigSchema = {
     allowFalseAsDisabled(objectDecoder(healthCheckConfigSchema)),
     collectDefaults(healthCheckConfigSchema),
   ).describe(
-    "Health check used to confirm that a suspected or failed member is down. The server is removed only if its service also fails this check. Set to `false` to rely on gossip alone.",
+    "Health check that the balancer runs before it adds a server, and to confirm that a suspected or failed member is down. The server of such a member is removed only if its service also fails this check. Set to `false` to rely on gossip alone.",
   ),
   drainLimit: optionalKey(
     durationDecoder(0, minutes(60)),
-    "the drain's own deadline, or 10s if it has none",
+    "the timeout requested for each drain, or 10s if no timeout was requested",
   ).describe(
-    "Maximum time to wait for in-flight requests on a draining server before closing its connections. If set, it replaces the drain's own deadline, which comes from `gossipd drain -timeout` or the member's `drain_timeout`. A drain with a shorter timeout then fails if requests are still in flight.",
+    "Maximum time to wait for in-flight requests on a draining server before closing its connections. If set, this limit overrides `gossipd drain -timeout` and the member's `drain_timeout`. If one of those timeouts is shorter than this limit and expires while requests are still in flight, the drain fails.",
   ),
 };
 
@@ -203,7 +203,7 @@ export const poolSafeguardConfigSchema = {
 
 export const flapDampingConfigSchema = {
   halfLife: keyWithDefault(durationDecoder(seconds(1)), seconds(20)).describe(
-    "Half-life of the flap penalty. A member's penalty increases by 1 each time it fails and each time it returns after an absence.",
+    "Half-life of the flap penalty. A member's penalty increases by 1 each time a failure takes it out of rotation.",
   ),
   suppress: keyWithDefault(numberDecoder("a penalty", 0.1, 1_000), 3).describe(
     "Suppression threshold. A member is taken out of rotation when its flap penalty reaches this value.",
@@ -223,7 +223,7 @@ function collectDefaults<T>(shape: ConfigSchema<T>): T {
 
 /** Keys that are common to all kinds of proxy. */
 export const balancerConfigSchema = {
-  name: optionalKey(identifierDecoder("a name"), "its `kind`").describe(
+  name: optionalKey(identifierDecoder("a name"), "the value of `kind`").describe(
     "Name of the balancer, as shown in status output and logs. To send commands to this balancer individually, choose a name that is unique in the cluster.",
   ),
   file: requiredKey(filePathDecoder("the path of the proxy config file")).describe(

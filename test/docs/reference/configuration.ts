@@ -47,9 +47,7 @@ function renderKey(option: SettingDefinition): string {
     `### ${code(name)}`,
     // The help text of a negated flag describes the opposite of the key.
     negated
-      ? `Set this key to \`false\` to ${prose(help)
-          .replace(/^./, (first) => first.toLowerCase())
-          .replace(/^do not/, "not")}`
+      ? `Set this key to \`false\` to ${prose(help).replace(/^./, (first) => first.toLowerCase())}`
       : prose(help),
     facts.map((fact) => `- ${fact}`).join("\n"),
   );
