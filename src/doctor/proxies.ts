@@ -253,7 +253,9 @@ async function checkListedMembers(
           : "find out why the handler did not remove these members: gossipd handlers log",
     });
   }
-  return findings.okIfNoProblems(`lists every member with role=${role} (${expected.length})`);
+  return findings.okIfNoProblems(
+    `the file lists every member with role=${role} (${expected.length})`,
+  );
 }
 
 function explainUnlisted(context: ProxyTaskContext, handler: string | undefined): FindingDetails {

@@ -3,7 +3,9 @@ import { shells } from "./shell-syntax.js";
 
 /** The options of an interpreter that determine which argument is the script. */
 interface InterpreterOptions {
-  /** Matches an option with which the code does not come from a script argument. */
+  /**
+   * Matches an option that makes the interpreter run code from somewhere other than a script file.
+   */
   readonly inline: RegExp;
   /** Matches an option that takes the next argument as its value. */
   readonly withValue: RegExp;

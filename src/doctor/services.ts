@@ -34,11 +34,11 @@ export async function checkServices(
   for (const { node, reason } of rejections) {
     const remedy = createHostRemediationStep(node, "correct the tags with gossipd tags -set");
     if (node === "") findings.fail(reason);
-    else findings.fail(`a claim of member ${node} was rejected: ${reason}`, { remedy });
+    else findings.fail(`the service tags of member ${node} were rejected: ${reason}`, { remedy });
   }
   for (const { name, pool } of services.filter((service) => !announced.has(service.name))) {
     findings.warn(`service ${name} has no alive members`, {
-      cause: "a service keeps its hosts until it has had no servers for guard.window",
+      cause: "a service keeps its host names for guard.window after its last server is removed",
       remedy: `start its members, or retire it: gossipd lb accept -pool ${pool}`,
     });
   }

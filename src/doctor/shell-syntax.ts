@@ -24,7 +24,10 @@ interface ShellScript {
 interface Bashism {
   readonly line: number;
   readonly cause: string;
-  /** `warn` if only shellcheck objects, because it also reports harmless code such as `$HOSTNAME`. */
+  /**
+   * `warn` if only shellcheck reports it, because it also reports harmless code such as
+   * `$HOSTNAME`.
+   */
   readonly severity: "fail" | "warn";
 }
 
@@ -91,7 +94,7 @@ async function findBashism(script: ShellScript, shellName: string): Promise<Bash
       : { line: Number(match[1]), cause: String(match[2]), severity: "warn" };
   }
   script.findings.skip(
-    `not fully checked for bash syntax: this requires a version of shellcheck that supports ${shellName}`,
+    `not fully checked for bash syntax: install a version of shellcheck that supports ${shellName}`,
   );
   return undefined;
 }
@@ -120,7 +123,7 @@ async function findBashCommand({ file, shell, text }: ShellScript): Promise<Bash
   const line = code === 2 ? parseErrorLine(output) : undefined;
   return line === undefined
     ? undefined
-    : { line: line - 1, cause: "dash does not have this command", severity: "fail" };
+    : { line: line - 1, cause: "dash does not support this command", severity: "fail" };
 }
 
 /** Parses the line number in `NAME: 3: Syntax error` (dash) or `NAME: line 3: syntax error` (ash). */

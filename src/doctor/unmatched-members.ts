@@ -44,7 +44,7 @@ export function checkUnmatchedMembers(
     {
       cause: `the balancers on this node select only ${formatTruncatedList(selectors, 5)}`,
       remedy:
-        "if traffic from this node is expected, correct the tags or add a pool; to list the current tags, run: gossipd members",
+        "if these balancers should route to the listed members, correct the tags or add a pool; to list the current tags, run: gossipd members",
     },
   );
 }

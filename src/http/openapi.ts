@@ -471,7 +471,7 @@ const schemas = {
   }),
   LbOrder: describedRecord("A load balancer command, as sent by `gossipd lb`.", {
     kind: withDescription(
-      "Command to run. Each value corresponds to the `gossipd lb` subcommand of the same name, except for `drain`, which sets the deadline of a member's drain.",
+      "Command to run. Each value corresponds to the `gossipd lb` subcommand of the same name, except for `drain`, which sets the deadline for draining a member.",
       enumSchema("accept", "apply", "drain", "forgive", "override", "pause", "prefer", "resume"),
     ),
     "balancer?": withDescription(

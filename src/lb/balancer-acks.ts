@@ -27,7 +27,9 @@ export interface BalancerDrainAck extends Omit<DrainResponse, "node" | "state"> 
 export interface DrainWait {
   readonly node: string;
   readonly target: DrainTargetState;
-  /** Time until the deadline. In a drain, the balancers close the remaining connections then. */
+  /**
+   * Time until the deadline, at which the balancers close a draining node's remaining connections.
+   */
   readonly timeout: Millis;
   /** Additional time for the balancers to close those connections and confirm it. */
   readonly closeTimeout: Millis;

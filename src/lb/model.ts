@@ -99,7 +99,7 @@ export interface DesiredServer {
   /** The {@link StaticServer.line} that this member replaced, if any. */
   readonly inheritedLine?: string;
   /**
-   * True if the address in {@link inheritedLine} does not lead to this server alone, because the
+   * True if the address in {@link inheritedLine} does not resolve only to this server, because the
    * member has moved or the line's host name has several addresses.
    */
   readonly needsOwnAddress?: boolean;
@@ -128,8 +128,9 @@ export interface DesiredPool {
   /** The static servers that stay in the managed block unchanged, beside the members' lines. */
   readonly staticServers?: readonly StaticServer[];
   /**
-   * The options of all hand-written lines that the block has or had. New members get what these
-   * share, which must not depend on which of the adopted members are in the pool at the moment.
+   * The options of all hand-written lines that the block has or had. New members inherit the
+   * options that these lines have in common, regardless of which adopted members are currently in
+   * the pool.
    */
   readonly handWrittenOptions?: readonly string[];
 }
@@ -199,7 +200,9 @@ export interface DesiredState {
   readonly version: string;
   readonly refused: readonly MemberRejection[];
   readonly holds: readonly ActiveSafeguard[];
-  /** The members that should be out of rotation, but that a static server still leads to. */
+  /**
+   * The members that should be out of rotation, but still receive traffic through a static server.
+   */
   readonly undrainedNodes?: readonly string[];
   /**
    * True during warm-up, when there is no stable cluster view and nothing may be written or

@@ -124,8 +124,8 @@ function formatStatusResponse({ balancers, virtualIp }: LbStatus): string | unde
 function toStatusLine(status: BalancerStatus, maxReasonLength: number): StatusLine {
   const { name, version, applied, ok, reason, condition, pools } = status;
   const unserved = findMembersWithoutTraffic(pools).length;
-  // Static servers stay throughout a host-by-host rollout. They do not hold back a pool that is
-  // already serving members.
+  // Static servers remain throughout a host-by-host rollout, so a pool that already serves members
+  // is not reported as on hold.
   const holds = status.holds.filter(({ kind, pool }) => {
     const servers = pools.find((candidate) => candidate.name === pool)?.servers ?? [];
     return kind !== "takeover" || !servers.some(({ served }) => served?.state === "ready");

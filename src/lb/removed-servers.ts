@@ -7,14 +7,14 @@ import type { DesiredState, LiveServer } from "./model.js";
 export const drainPollInterval: Millis = 200;
 
 /**
- * Selects the removed servers whose connections a driver counts, for a proxy whose connections are
- * known only by their address.
+ * Selects the removed servers whose connections must be counted. This is for proxies whose
+ * connections can be identified only by their destination address.
  *
  * An address that was removed from several pools is counted once, in an exclusive pool if there is
  * one. An address that another pool still serves is not counted, because its member is not stopping
- * and its connections may belong to that pool. Neither is a server without a member, for which
- * nobody waits. The old primary of an exclusive pool is the exception, because it must receive no
- * more writes.
+ * and its connections may belong to that pool. A server without a member is not counted either,
+ * because no drain depends on it. The old primary of an exclusive pool is the exception, because it
+ * must receive no more writes.
  */
 export function selectCountedServers<Removed extends { readonly server: LiveServer }>(
   removed: readonly Removed[],
@@ -37,7 +37,7 @@ export function isExclusivePool(config: BalancerConfig, pool: string): boolean {
   return findPoolConfig(config, pool)?.exclusive !== undefined;
 }
 
-/** Whether a server was taken out because it does not work, rather than to be stopped. */
+/** Whether a server was removed from rotation because it failed, rather than for a drain. */
 export function isServerDown(desired: DesiredState | undefined, server: LiveServer): boolean {
   const wanted = desired?.pools.find(({ name }) => name === server.pool)?.servers ?? [];
   return wanted.some(

@@ -1,4 +1,6 @@
-/** Ratios that a factor of at most this number makes exact, such as 10:9, are never rounded. */
+/**
+ * Ratios such as 10:9 are never rounded if a scale factor up to this limit represents them exactly.
+ */
 const maxExactFactor = 10;
 
 /** Maximum relative error of a member's weight after rounding. */

@@ -9,7 +9,7 @@ import { chooseWeightFactor } from "./weight-factor.js";
 /** Nominal weight of a member that has no weight tag, in a pool that has no `weight` key. */
 export const defaultWeight = 100;
 
-/** What a pool's settings and the proxy's config say about weights. */
+/** The weight settings from the pool and from the proxy's config. */
 export interface WeightContext {
   /** The pool's `weight` and `weight_tag` keys. */
   readonly settings: { readonly weight: number | undefined; readonly weightTag: string };
@@ -66,7 +66,9 @@ export function scalePoolWeights(pool: DesiredPool, context: WeightContext): Sca
   };
 }
 
-/** Returns the weight that stands for {@link defaultWeight} before any factor is applied. */
+/**
+ * Returns the proxy weight that corresponds to {@link defaultWeight} before any factor is applied.
+ */
 function chooseBaseWeight(pool: DesiredPool, context: WeightContext): number {
   const { implicitWeight, neighbourWeights, parseWeight } = context;
   const adopted = (pool.handWrittenOptions ?? []).map(
@@ -76,7 +78,7 @@ function chooseBaseWeight(pool: DesiredPool, context: WeightContext): number {
   // other options.
   const [shared = 0] = adopted;
   if (shared > 0 && adopted.every((weight) => weight === shared)) return shared;
-  // An operator who gave the other servers the nominal default expects members to match them.
+  // If the other servers explicitly have the nominal default weight, members get the same weight.
   const others = [...neighbourWeights, ...adopted];
   if (others.includes(defaultWeight) && !others.includes(implicitWeight)) return defaultWeight;
   return Math.max(implicitWeight, 1);

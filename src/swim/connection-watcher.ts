@@ -51,7 +51,8 @@ export class ConnectionWatcher {
   }
 
   #scheduleUpdate(): void {
-    // A held connection serves only to provoke a refusal, so it is useless if refusals are ignored.
+    // A held connection exists only to detect refused connections, so it requires refusal
+    // detection.
     if (this.#isUpdateScheduled || this.#ctx.config.refusals !== true) return;
     this.#isUpdateScheduled = true;
     this.#ctx.host.timers.at(this.#nextUpdateAt, (now) => this.#update(now));
@@ -91,7 +92,7 @@ export class ConnectionWatcher {
 
   /**
    * Selects the successor on the ring. If it has only just joined, it may soon leave again, so the
-   * first established member behind it is selected too. Under sustained churn, the established
+   * first established member after it is selected too. Under sustained churn, the established
    * members then still watch each other.
    */
   #selectNeighbours(now: Instant): SwimMember[] {
@@ -100,7 +101,7 @@ export class ConnectionWatcher {
     if (successor === undefined) return [];
     if (isEstablished(successor, now)) return [successor];
     this.#scheduleRecheck(successor.changedAt + establishedAge);
-    // A node that has just started regards no member as established, so the search would be in vain.
+    // A node that has just started regards no member as established, so skip the search.
     const fallback = isEstablished(local, now)
       ? neighbours.findSuccessor((member) => isEstablished(member, now))
       : undefined;

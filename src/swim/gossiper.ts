@@ -9,7 +9,7 @@ import { createDeadMessage } from "./suspect-dead.js";
 interface GossipTargets {
   /** The active members that are sent the queued broadcasts. */
   readonly targets: readonly ReadonlyMemberRecord[];
-  /** A member that the random selection drew and that died within `gossipToTheDeadTime`. */
+  /** A randomly selected member that died within the last `gossipToTheDeadTime`. */
   readonly dead: ReadonlyMemberRecord | undefined;
 }
 

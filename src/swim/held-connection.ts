@@ -83,13 +83,13 @@ export class HeldConnection {
     const deadline = now + lifetimes[mode] * (1 - host.random.next() / 10);
     const ping = mode === "acked" ? createWatchPing(0, this.#name, local.name) : undefined;
     const stream = streams.hold(this.address, ping, deadline, (time, outcome) => {
-      // A connection that has been replaced only waits for its deadline.
+      // A connection that has been replaced needs no action, because it is closed at its deadline.
       if (this.#current !== stream) return;
       if (outcome.kind === "ack") this.#handleAck(time, isHoldAck(outcome));
       else {
         const wasStable = stream.status.connected && time - now >= minStableTime;
         if (wasStable) this.#failedAttempts = 0;
-        // After the deadline, the peer's timeout was caused by a pause of the local process.
+        // If the deadline has passed, the peer timed out only because the local process was paused.
         if (mode === "idle") this.#wasIdleClosed = stream.status.connected && time < deadline;
         this.#handleEnd(time, outcome);
       }
@@ -100,8 +100,8 @@ export class HeldConnection {
 
   #handleAck(now: Instant, isHeld: boolean): void {
     this.#wasReachable = true;
-    // A running peer that closed an idle connection has a shorter timeout, and would log errors about
-    // every further one.
+    // A running peer that closed an idle connection has a shorter timeout, and would log errors for
+    // each new idle connection.
     if (this.#wasIdleClosed) this.#canIdle = false;
     this.#wasIdleClosed = false;
     if (!isHeld && this.#canIdle) this.#dial(now, "idle");

@@ -75,7 +75,7 @@ export function joinKnownMember(
     if (reason === closedByPeerReason && rejoinWarnings.tryConsume(time, 1)) {
       host.log.warn(
         { member: name, address: formatAddress(address) },
-        "not rejoining through an address that no longer responds to the member's name; if node names change, use -retry-join or enable encryption",
+        "not rejoining through a former peer's address, because the node at that address did not confirm the expected name; if node names change between restarts, use -retry-join or enable encryption",
       );
     }
     done({ contacted: 0, failures: [{ address, reason }] });

@@ -23,7 +23,7 @@ const refusalIntervals = 2;
  * - {@link WatchPinger} pings them every 100 ms. Two consecutive misses raise a local suspicion, and
  *   the first ack clears it. A local suspicion is never gossiped and does not affect membership.
  * - {@link ConnectionWatcher} holds a TCP connection to them. If it closes and the next attempt is
- *   refused, that raises a local suspicion too, and the member is probed out of turn.
+ *   refused, that raises a local suspicion too, and the member is probed immediately.
  * - Every node also holds a connection to its successor on the hash ring, so that a crash is probed
  *   immediately in a cluster without watch lists.
  *
@@ -83,7 +83,7 @@ export class MemberWatcher {
     const { config, host, members, self } = this.#ctx;
     const member = members.get(name);
     if (member === undefined || isDeadOrLeft(member) || self.leaving) return;
-    host.log.debug({ member: name }, "held connection was closed and the next one refused");
+    host.log.debug({ member: name }, "persistent connection closed and reconnect was refused");
     this.#prober.probeAfterRefusal(now, member);
     if (!this.#watched.has(name)) return;
     const expiresAt = now + refusalIntervals * config.timing.probeInterval;

@@ -9,7 +9,7 @@ export interface AckHandler {
   handleNack?(now: Instant): void;
 }
 
-/** Number of recently used sequence numbers for which a late ack is still recognised as ours. */
+/** Number of recently used sequence numbers for which a late ack is still recognised. */
 const recentSeqCount = 65_536;
 
 /** Ack handlers for the pings in flight, keyed by sequence number. */

@@ -8,7 +8,9 @@ import { recordTimerLag, reportProbe } from "./probe-report.js";
 import type { RefusalDetector } from "./refusal-detector.js";
 import { createSuspectMessage, handleSuspectMessage } from "./suspect-dead.js";
 
-/** Maximum number of concurrent probes out of turn. Further members wait for their regular probe. */
+/**
+ * Maximum number of concurrent unscheduled probes. Further members wait for their regular probe.
+ */
 const maxExtraProbes = 16;
 
 /**
@@ -20,7 +22,9 @@ export class Prober {
   readonly #refusalDetector: RefusalDetector;
   /** The regular probe in flight. */
   #current: Probe | undefined;
-  /** Names of the members that are being probed out of turn. Bounded by {@link maxExtraProbes}. */
+  /**
+   * Names of the members with an unscheduled probe in flight. Bounded by {@link maxExtraProbes}.
+   */
   readonly #extraTargets = new Set<string>();
   /**
    * Whether a tick fired while a probe was in flight. The next probe then starts as soon as that
@@ -51,7 +55,7 @@ export class Prober {
   }
 
   /**
-   * Probes a member out of turn because its host has just refused a connection. That counts as the
+   * Probes a member immediately because its host has just refused a connection. That counts as the
    * probe's first refusal. The second connection is timed so that the member is declared dead after
    * 1.25 probe timeouts at the earliest, which leaves a process half a second to restart.
    */

@@ -180,7 +180,7 @@ export class StreamManager {
     const connection = this.#connections.get(stream);
     if (connection === undefined) return;
     if (connection.hold === "held") {
-      this.#fail(now, stream, "unexpected data on a held connection");
+      this.#fail(now, stream, "unexpected data on a persistent connection");
       return;
     }
     const { counters } = this.#ctx;

@@ -34,7 +34,9 @@ test("reports every rejected claim", async () => {
   const members = Array.from({ length: 12 }, (_, index) => serviceMember(`API${index + 1}`));
   const lines = await runCheck(members);
   expect(lines).toHaveLength(12);
-  expect(lines[0]).toMatch(/^fail: a claim of member API1 was rejected: tag role: "API" is not/);
+  expect(lines[0]).toMatch(
+    /^fail: the service tags of member API1 were rejected: tag role: "API" is not/,
+  );
 });
 
 test("takes the holder of a contested host from the balancer's status", async () => {

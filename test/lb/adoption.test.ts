@@ -34,7 +34,7 @@ function adopt(members: readonly string[], changes: Partial<AdoptionInput> = {})
 
 describe("a member with the address of a static server", () => {
   test.for(["ready alive", "drain draining", "drain maintenance", "drain left", "out failed"])(
-    "replaces the line and inherits its options when it is %s",
+    "replaces the static line and inherits its options when the member is %s",
     (state) => {
       const { staying, listed } = adopt([`web1 ${state}`]);
       expect(staying).toEqual([two, three]);
@@ -43,7 +43,7 @@ describe("a member with the address of a static server", () => {
   );
 
   test.for(["drain pending", "drain starting"])(
-    "leaves the line alone while it is %s, even if enough other members are ready",
+    "keeps the static line while the member is %s, even if enough other members are ready",
     (state) => {
       const { staying, listed } = adopt([`web1 ${state}`, "web7 ready alive"], { statics: [one] });
       expect(staying).toEqual([one]);
@@ -51,7 +51,7 @@ describe("a member with the address of a static server", () => {
     },
   );
 
-  test("does not empty the pool when it has failed", () => {
+  test("does not empty the pool when the member has failed", () => {
     expect(adopt(["web1 out failed"], { statics: [one] }).staying).toEqual([one]);
   });
 
@@ -67,7 +67,7 @@ describe("a member with the address of a static server", () => {
     expect(result).toMatchObject({ staying: [two], listed: [["web1", "cookie app"]] });
   });
 
-  test("replaces a name with several addresses only once each has a member", () => {
+  test("replaces a host name with several addresses only when every address belongs to a member", () => {
     const input = {
       statics: [line("app")],
       resolved: new Map([["app", ["10.0.0.1", "10.0.0.2"]]]),
@@ -79,7 +79,7 @@ describe("a member with the address of a static server", () => {
     expect(adopt(["web1 ready alive", "web2 ready alive"], input).staying).toEqual([]);
   });
 
-  test("cannot be drained while a name with several addresses stays", () => {
+  test("cannot be drained while a static line's host name resolves to it and to other hosts", () => {
     const input = {
       statics: [line("app")],
       resolved: new Map([["app", ["10.0.0.1", "10.0.0.2"]]]),
@@ -91,7 +91,7 @@ describe("a member with the address of a static server", () => {
 });
 
 describe("static servers that no member claims", () => {
-  test("stay until as many members are ready as the block had servers", () => {
+  test("are kept until the number of ready members reaches the block's original size", () => {
     const { record, holds } = adopt(["web1 ready alive"]);
     expect(holds).toMatchObject([
       {
@@ -121,16 +121,16 @@ describe("static servers that no member claims", () => {
     ]);
   });
 
-  test("never serve beside the primary of an exclusive pool", () => {
+  test("are removed when an exclusive pool has a primary", () => {
     expect(adopt(["web2 ready alive"], { isExclusive: true }).staying).toEqual([]);
   });
 
-  test("take the place of members that have not passed a health check", () => {
+  test("receive traffic instead of members that have not passed a health check", () => {
     const pool = { name: "web", servers: [server("web7 ready alive")], isUnverified: true };
     expect(adopt([], { pool, statics: [one] })).toMatchObject({ staying: [one], listed: [] });
   });
 
-  test("take the place of a last server whose member has left", () => {
+  test("receive traffic instead of the pool's last server after its member has left", () => {
     const hold = {
       pool: "web",
       kind: "last server",
@@ -147,7 +147,7 @@ test.for([
   { members: ["web1 out failed", "web1 ready alive 10.0.1.1"], heirs: ["web1 10.0.1.1"] },
   { members: ["web9 ready alive 10.0.0.1"], heirs: ["web9 10.0.0.1"] },
   { members: ["web1 ready alive 10.0.1.1", "web9 ready alive 10.0.0.1"], heirs: ["web1 10.0.1.1"] },
-])("gives inherited options to $heirs among $members", ({ members, heirs }) => {
+])("applies inherited options to $heirs when the members are $members", ({ members, heirs }) => {
   const { inheritances } = adopt(["web1 ready alive"]).record;
   const servers = applyInheritances(members.map(server), inheritances);
   const inheriting = servers.filter(({ inheritedOptions }) => inheritedOptions !== undefined);

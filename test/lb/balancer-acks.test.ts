@@ -157,7 +157,7 @@ const lineWith = (state: State, fields: object): string =>
   JSON.stringify({ ...JSON.parse(line("edge", state)), ...fields });
 
 describe("waitForBalancerDrainAcks: deadlines", () => {
-  test("sends the remaining time until it is accepted, and again after the balancer restarts", async () => {
+  test("resends the drain deadline until the balancer accepts it, and again after the balancer restarts", async () => {
     const orders: unknown[] = [];
     let acceptedAt: Instant | undefined;
     await runScenario({

@@ -28,7 +28,7 @@ test.for([
 );
 
 describe("runHealthCheck", () => {
-  test("only connects to a service of another protocol, unless a probe path is configured", async () => {
+  test("uses a TCP check for a non-HTTP service, unless a probe path is configured", async () => {
     const listener = createTcp((socket) => socket.once("data", () => socket.destroy()));
     await new Promise<void>((resolve) => {
       listener.listen(0, "127.0.0.1", resolve);

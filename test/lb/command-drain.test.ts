@@ -64,7 +64,7 @@ async function startConnection() {
 }
 
 describe("draining a server of a command balancer", () => {
-  test("waits for linger if no connection is visible, also after a restart", async () => {
+  test("waits for the linger period if no connection is visible, even after a restart", async () => {
     const { addAndRemove, clock, driver, open } = createHarness();
     await addAndRemove(createServerEntry("web1"));
     const draining = [{ node: "web1", state: "drain", inUse: 0, hasUncountedConnections: true }];
@@ -76,7 +76,7 @@ describe("draining a server of a command balancer", () => {
     expect((await open().observe()).servers).toEqual([]);
   });
 
-  test("ends the drain when the server returns", async () => {
+  test("ends the drain when the server returns to rotation", async () => {
     const { addAndRemove, driver } = createHarness();
     await addAndRemove(createServerEntry("web1"));
     await driver.reload(createState([createServerEntry("web1")]), "with");
@@ -120,7 +120,7 @@ describe("hand-written lines of a command balancer", () => {
   const wrap = (...lines: string[]): string =>
     ["# gossipd begin web", ...lines, "# gossipd end web", ""].join("\n");
 
-  test("keeps static lines and inherited lines, and tells them from its own lines", async () => {
+  test("keeps static lines and inherited lines, and distinguishes them from generated lines", async () => {
     const { driver, open } = createHarness();
     const current = wrap("to app1:80 max 5", "# a comment", "to 10.0.0.2:80");
     const [named, plain] = driver.listStaticServers?.(current).get("web") ?? [];
@@ -138,7 +138,7 @@ describe("hand-written lines of a command balancer", () => {
     expect(open().listStaticServers?.(text).get("web")).toEqual([plain]);
   });
 
-  test("writes the configured format for a member that has left the address of its line", async () => {
+  test("writes the configured format for a member whose address no longer matches its adopted line", async () => {
     const { driver } = createHarness();
     const line = "to 10.0.0.1:80 max 5";
     const inheritance = { node: "a", ip: "10.0.0.1", port: 80, line, options: "" };
@@ -154,7 +154,7 @@ describe("hand-written lines of a command balancer", () => {
     expect(await render({}, heirs)).toBe(wrap("to 10.0.0.1:80"));
   });
 
-  test("does not take the lines that version 0.1.0 wrote for static ones", () => {
+  test("does not treat lines written by version 0.1.0 as static servers", () => {
     const { open, stateStore } = createHarness();
     stateStore.write("command", { version: "0123456789ab", servers: [] });
     expect(open().listStaticServers?.(wrap("to 10.0.0.2:80")).get("web")).toEqual([]);

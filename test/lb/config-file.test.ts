@@ -385,7 +385,10 @@ test.for<[object, string]>([
     configWith({}, { config: "/nowhere/lb.conf" }),
     'balancers[0].kind: cannot detect the proxy type from the name or content of "/nowhere/lb.conf"; set it to one of "haproxy", "nginx", "command"',
   ],
-  [configWith({}, { pools: [] }), 'balancers[0].pools: must not be empty (expected a list such as [{"members": "role=web"}], unless "services" is set)'],
+  [
+    configWith({}, { pools: [] }),
+    'balancers[0].pools: must not be empty (expected a list such as [{"members": "role=web"}], unless "services" is set)',
+  ],
   [
     configWith({}, { pools: undefined }),
     'balancers[0].pools: required key is missing (expected a list such as [{"members": "role=web"}], unless "services" is set)',
@@ -470,7 +473,7 @@ test("rejects duplicate balancer names, config files and pool names", () => {
 
 describe("proxy kind detection", () => {
   test.for([
-    { text: "# ours\nglobal\n    maxconn 100\n", kind: "haproxy" },
+    { text: "# comment\nglobal\n    maxconn 100\n", kind: "haproxy" },
     { text: "backend web\n  balance leastconn\n", kind: "haproxy" },
     { text: "upstream web {\n  server 127.0.0.1:1 down;\n}\n", kind: "nginx" },
     { text: "worker_processes auto;\nevents {}\nhttp {\n}\n", kind: "nginx" },

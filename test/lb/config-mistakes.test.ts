@@ -24,12 +24,12 @@ test.for([
   [{ reload: ["systemctl reload proxy"] }, {}, "each argument as a separate item"],
   [{ reload: ["a", "&&", "b"] }, {}, "no shell is used"],
   [{ line: "server %H" }, {}, "unknown placeholder"],
-  [{ line: "server {address}" }, {}, "the same for every server"],
+  [{ line: "server {address}" }, {}, "the same line for every server"],
   [{}, { members: "role:web" }, "pools[0].members: "],
   [{}, { members: "role='web'" }, "use double quotes"],
   [{}, { members: "role=web*" }, "not a wildcard"],
   [{}, { members: "zone=a, Role=web" }, "only in letter case"],
-  [{}, { port_tag: "8080" }, "write the name of a tag"],
+  [{}, { port_tag: "8080" }, "specify a tag name"],
   [{}, { required_tags: ["a,b"] }, 'required_tags[0]: "a,b" contains a separator'],
 ] as const)("warns about the balancer keys %j and the pool keys %j", ([keys, pool, expected]) => {
   expect(decode(keys, pool).warnings).toEqual([expect.stringContaining(expected)]);
@@ -50,7 +50,7 @@ test.for([
   ["# gossipd\u00a0begin web", "begin web"],
 ] as const)("reports the mistyped marker %j", ([line, marker]) => {
   expect(decode({}, {}, `${markers}${line}\n`).warnings).toEqual([
-    expect.stringMatching(new RegExp(`proxy.conf, line 3: .* write "# gossipd ${marker}"$`)),
+    expect.stringMatching(new RegExp(`proxy.conf, line 3: .* change it to "# gossipd ${marker}"$`)),
   ]);
 });
 

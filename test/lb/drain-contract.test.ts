@@ -55,7 +55,7 @@ describe.for([
     },
   );
 
-  test("forgets the deadline and the count when the node returns to rotation", async () => {
+  test("clears the deadline and the closed connection count when the node returns to rotation", async () => {
     const harness = await startDrain();
     requestDeadline(harness, seconds(1));
     await secondsUntilOut(harness);
@@ -156,7 +156,7 @@ test("removes a suspect promptly if its service stops just after the first healt
 });
 
 describe("drain responses", () => {
-  test("names the pool only when its last server is drained", async () => {
+  test("reports the pool as empty only when its last server is drained", async () => {
     const harness = await createSyncedBalancer(["web1", "web2"]);
     const emptied = [];
     for (const node of ["web1", "web2"]) {
@@ -167,7 +167,7 @@ describe("drain responses", () => {
     expect(emptied).toEqual([undefined, ["web"]]);
   });
 
-  test("names the pool if its other servers are failing the proxy's health checks", async () => {
+  test("reports the pool as empty if its other servers are failing the proxy's health checks", async () => {
     const harness = await createSyncedBalancer(["web1", "web2"]);
     harness.proxy.observe = async () => {
       const observed = harness.proxy.observeNow();
@@ -221,7 +221,7 @@ describe("status", () => {
     await harness.host.until("web2 is served", () => harness.proxy.ready.includes("web2"));
   });
 
-  test("reports a failed reload throughout its backoff, which an external reload ends", async () => {
+  test("reports a failed reload during the backoff, and ends the backoff after an external reload", async () => {
     const harness = await createSyncedBalancer(["web1"], {}, false);
     const { host, proxy } = harness;
     const { reloadNow } = proxy;

@@ -52,7 +52,7 @@ test.for([
   { found: "new old\n", expected: "new new new\n" },
   { found: "by hand\n", expected: "by hand\n" },
   { found: "old old\nadded by hand\n", expected: "old old\nadded by hand\n" },
-])("after an interrupted write, turns $found into $expected", async ({ found, expected }) => {
+])("recovers $found as $expected after an interrupted write", async ({ found, expected }) => {
   const options = createFile(found);
   mkdirSync(join(options.directory, "backups"), { recursive: true });
   writeFileSync(join(options.directory, "backups", "000001-good"), "old old\n");

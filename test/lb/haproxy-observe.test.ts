@@ -65,10 +65,13 @@ test("reports an unknown load if the stats come from another process", async () 
   expect((await observeHaproxy(socket, [pool])).servers[0]?.hasUncountedConnections).toBe(true);
 });
 
-test.for([2, 16])("treats the state %i of a tracked server as health", async (bits) => {
-  const { servers } = await observe([stateRow("s01", "10.0.0.1", 2, bits)]);
-  expect(servers[0]).toMatchObject({ state: "ready", up: false });
-});
+test.for([2, 16])(
+  "reports the admin state %i, inherited from a tracked server, as a health status",
+  async (bits) => {
+    const { servers } = await observe([stateRow("s01", "10.0.0.1", 2, bits)]);
+    expect(servers[0]).toMatchObject({ state: "ready", up: false });
+  },
+);
 
 test("identifies the process by PID and start time", async () => {
   expect(await observe([])).toMatchObject({ process: "17500@1795294210", error: undefined });

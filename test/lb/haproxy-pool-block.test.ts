@@ -108,7 +108,7 @@ describe.for(modes)("a block in %s mode", (kind) => {
   const members = [heir(1, a), heir(3, c), member(4)];
   const written = renderAll(buildConfig(block), members, { kind, keep: [b] });
 
-  test("gives members the lines that they claim and leaves everything else in place", () => {
+  test("assigns static lines to the members with matching addresses and leaves other lines unchanged", () => {
     expect(render(buildConfig(block), members, { kind, keep: [b] })).toEqual(adopted);
   });
 
@@ -117,7 +117,7 @@ describe.for(modes)("a block in %s mode", (kind) => {
       expect(renderAll(buildConfig(written), servers, { kind, keep: [b] })).toEqual(written);
   });
 
-  test("keeps the line of a member that has left, and gives it back when the member returns", () => {
+  test("keeps the line of a member that has left, and reuses it when the member rejoins", () => {
     const without = renderAll(buildConfig(written), [member(1), member(4)], { kind, keep: [b] });
     expect(without[4]).toBe("server c 127.0.0.1:1 check backup disabled # (web3) [adopted]");
     const returned = [member(1), member(3), member(4)];
@@ -230,7 +230,7 @@ test.for([
   expect(detectPoolTransport(location, options)).toEqual(expected);
 });
 
-test("only connects if the lines of a block use different protocols", () => {
+test("uses a TCP check if the server lines of a block use different protocols", () => {
   const location = locate(buildConfig(["server a 10.0.0.1:443 ssl"], "backend web\nmode http"));
   expect(detectPoolTransport(location, "")).toEqual(connectOnlyTransport);
 });

@@ -196,7 +196,7 @@ describe("planRuntimeUpdates: draining", () => {
     expect(recheckAfter).toBe(20);
   });
 
-  test("backs off polling during a long drain and leaves the deadline to the engine", () => {
+  test("backs off polling during a long drain and does not enforce the drain deadline itself", () => {
     const drains = plan(draining).drains;
     expect(plan({ ...draining, drains, now: 1_000 }).recheckAfter).toBe(50);
     expect(plan({ ...draining, drains, now: 9_000 }).recheckAfter).toBe(250);
@@ -559,7 +559,7 @@ describe("planRuntimeUpdates: dynamic servers", () => {
     ]);
   });
 
-  test("requires a reload for server options that a command cannot express", () => {
+  test("requires a reload for server options that cannot be passed in a runtime command", () => {
     const joining = { members: ["web1 10.0.0.1 ready alive 5"], lines: [line] };
     for (const defaults of ["check-sni a;b", 'check-sni "a b"']) {
       const { steps, reload } = dynamicPlan(joining, defaults);

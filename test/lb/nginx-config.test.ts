@@ -76,7 +76,7 @@ test.for([
   expect(detectNginxCheckTransport(parseNginxConfig(text), "web")).toEqual(expected);
 });
 
-test("finds the upstream, its other servers and its users across the dumped files", () => {
+test("finds the upstream, its other servers and the directives that use it in the output of nginx -T", () => {
   const files = new Map([
     ["/n/nginx.conf", parseNginxConfig("http { include sites/*.conf; }")],
     ["/n/sites/a.conf", parseNginxConfig(`upstream other {\n${block}}`)],

@@ -62,14 +62,14 @@ test("lists the servers that only old workers have until those workers exit", as
   expect(listRemoved(restarted, 3)).toEqual(["web2 3"]);
 });
 
-test("assumes that an old worker without a record has the servers that nginx served until then", () => {
+test("assumes that an untracked old worker has the previously active servers", () => {
   const tracker = new WorkerConfigTracker(createJsonStore());
   const workers = [worker(1, true), worker(2)];
   tracker.record(loadedConfig("two", [worker(2)], "web2"), workers, [liveServer("web1")]);
   expect(listRemoved(tracker, 1)).toEqual(["web1 1"]);
 });
 
-test("lists a forgotten server again only for the workers of a later generation", () => {
+test("lists a server that is no longer tracked only if a later worker generation has it", () => {
   const tracker = new WorkerConfigTracker(createJsonStore());
   tracker.record(loadedConfig("one", [worker(1)], "web1"));
   tracker.record(loadedConfig("two", [worker(2)]));

@@ -119,16 +119,19 @@ describe("ReloadThrottle: reloads", () => {
     { removeBy: Number.POSITIVE_INFINITY, at: 1_100 },
     { removeBy: 500, at: 500 },
     { removeBy: 150, at: undefined },
-  ])("delays a removal due by $removeBy until $at despite the other limits", ({ removeBy, at }) => {
-    const throttle = createThrottle();
-    throttle.stagger = 1_500;
-    throttle.recordChange(0, 100);
-    for (const startedAt of [0, 100]) {
-      throttle.onReloadStart(startedAt);
-      throttle.onReloadEnd(false);
-    }
-    expect(throttle.removalDelay(200, removeBy)?.at).toBe(at);
-  });
+  ])(
+    "schedules a removal with deadline $removeBy at $at, regardless of the other limits",
+    ({ removeBy, at }) => {
+      const throttle = createThrottle();
+      throttle.stagger = 1_500;
+      throttle.recordChange(0, 100);
+      for (const startedAt of [0, 100]) {
+        throttle.onReloadStart(startedAt);
+        throttle.onReloadEnd(false);
+      }
+      expect(throttle.removalDelay(200, removeBy)?.at).toBe(at);
+    },
+  );
 
   test.for([
     { failure: "validation", expected: [1_000, 1_000, 1_000, 1_000, 1_000] },

@@ -44,7 +44,7 @@ const departures: Readonly<Record<string, (harness: PolicyHarness) => unknown>> 
 };
 
 describe.for(Object.entries(departures))("the last server, whose member %s", ([, depart]) => {
-  test("stays while its service is up or down, but not once another service responds", () => {
+  test("stays in rotation regardless of its health, until a different service responds at its address", () => {
     const harness = createHarness();
     depart(harness);
     expect(readyNodes(harness.advance(5_000))).toEqual(["web1"]);

@@ -65,7 +65,7 @@ test("leaves the file alone until the first member is ready, then removes a plac
   expect(harness.status).toMatchObject({ condition: "in step", holds: [] });
 });
 
-test("remembers the block's size and inherited options through an absence and a restart", async () => {
+test("remembers the block's size and inherited options after a member leaves and the balancer restarts", async () => {
   const harness = new AdoptingBalancer(["10.0.0.1 backup", "10.0.0.2 ssl", "10.0.0.3 check"]);
   harness.setMember("web1");
   await harness.settle();
@@ -82,7 +82,7 @@ test("remembers the block's size and inherited options through an absence and a 
   ]);
 });
 
-test("replaces a line once its member passes the health check that it had failed", async () => {
+test("replaces a static line once its member's health check recovers", async () => {
   const harness = new AdoptingBalancer(["10.0.0.1 ssl"], {
     pools: [{ ...webPool, probe: tcpCheck }],
   });
@@ -93,7 +93,7 @@ test("replaces a line once its member passes the health check that it had failed
   expect(await harness.settle()).toEqual(["options web1 ssl"]);
 });
 
-test("adds a member beside the static servers once it passes the health check that it had failed", async () => {
+test("adds a member alongside the static servers once its health check recovers", async () => {
   const pools = [{ ...webPool, probe: tcpCheck }];
   const harness = new AdoptingBalancer(["10.0.0.8 ssl", "10.0.0.9 ssl"], { pools });
   harness.unhealthyIps.add("10.0.0.1");

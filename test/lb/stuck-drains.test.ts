@@ -4,7 +4,7 @@ import { DrainTracker } from "../../src/lb/machine/drain-tracker.js";
 import type { DesiredState, LiveServer } from "../../src/lb/model.js";
 import { createSyncedBalancer } from "./support/virtual-balancer.js";
 
-test("backs off while a connection cannot be closed, and still notices when it ends", async () => {
+test("backs off while a connection cannot be closed, and still detects when it closes", async () => {
   const harness = await createSyncedBalancer(["web1", "web2"]);
   const { balancer, host, proxy } = harness;
   proxy.server("web2").inUse = 1;

@@ -22,6 +22,6 @@ test("reports that a ready member receives no traffic when it fails the proxy's 
   const served = { name: "s01", state: "ready", weight: 1, up: false, inUse: 0 } as const;
   const servers = [serverStatus("web1"), serverStatus("web2", { served })];
   expect(findMembersWithoutTraffic([{ name: "web", servers, free: 0 }])).toMatchObject([
-    { pool: "web", node: "web2", reason: "the proxy's health check of 10.0.0.1:80 is failing" },
+    { pool: "web", node: "web2", reason: "the proxy's health check for 10.0.0.1:80 is failing" },
   ]);
 });

@@ -26,7 +26,7 @@ function startWatching(options: NodeOptions = {}, network: ClusterOptions = {}) 
 }
 
 describe("direct pings", () => {
-  test("suspects a vanished host after two missed pings without telling other members", () => {
+  test("suspects an unreachable host after two missed pings without gossiping the suspicion", () => {
     const { changes, cluster, suspectsWithin, web1 } = startWatching();
     cluster.crash(web1);
     expect(suspectsWithin(140)).toBe(false);
@@ -62,7 +62,7 @@ describe("direct pings", () => {
   });
 
   test.for([0, 1, 2, 50, 99])(
-    "suspects nobody after the watcher is paused %i ms into a tick",
+    "raises no suspicion after the watcher is paused %i ms into a tick",
     (offset) => {
       const { changes, cluster, lb } = startWatching();
       cluster.run(offset);
@@ -74,7 +74,7 @@ describe("direct pings", () => {
     },
   );
 
-  test("suspects nobody after all processes are paused together", () => {
+  test("raises no suspicion after all processes are paused together", () => {
     const { changes, cluster, lb, nodes, web1 } = startWatching();
     // The watcher stops just before it would count the second miss, and resumes first.
     cluster.pause(web1);
@@ -88,7 +88,7 @@ describe("direct pings", () => {
     expect(changes).toEqual([]);
   });
 
-  test("suspects nobody while the watcher is isolated", () => {
+  test("raises no suspicion while the watcher is isolated", () => {
     const { changes, cluster, lb } = startWatching();
     cluster.run(50);
     cluster.isolate(lb);
@@ -118,7 +118,7 @@ describe("direct pings", () => {
     expect(lb.serf.resourceCounts().pendingAcks).toBeLessThanOrEqual(1);
   });
 
-  test("sends none if they are disabled", () => {
+  test("sends no pings if server pings are disabled", () => {
     const { cluster, suspectsWithin, web1 } = startWatching({ watchPings: false });
     cluster.crash(web1);
     expect(suspectsWithin(seconds(3))).toBe(false);
@@ -153,7 +153,7 @@ describe("connections to watched members", () => {
   );
 
   test.for([{ watchConnections: false, neighbourConnections: false }, { refusals: false }])(
-    "holds none with %o",
+    "opens no connection with the options %o",
     (options) => {
       const { cluster, suspectsWithin, web1 } = startWatching(options);
       cluster.kill(web1);
@@ -182,7 +182,7 @@ describe("connections to ring neighbours", () => {
   });
 
   test.for([50, 300, 450, 600])(
-    "does not report a process that is back after %i ms, even without a seed",
+    "does not report a failure if the process restarts after %i ms, even without a seed",
     (downtime) => {
       const { cluster, victim } = killOne(1);
       cluster.run(downtime);

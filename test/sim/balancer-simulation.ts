@@ -19,10 +19,10 @@ import { sampleBalancer } from "../lb/support/samples.js";
 import { RecordedLog } from "../support/recorded-log.js";
 
 /**
- * The occupant of an IP address. A `stranger` is not a cluster member but still accepts
+ * The occupant of an IP address. A `non-member` is not part of the cluster but still accepts
  * connections.
  */
-type Container = { readonly process: SimProcess; isReady: boolean } | "stranger";
+type Container = { readonly process: SimProcess; isReady: boolean } | "non-member";
 
 /**
  * Maximum time for which a dead member's server may still get requests, while the cluster detects
@@ -137,7 +137,7 @@ export class BalancerSimulation {
 
   /** Runs a container that is not a cluster member for `duration`. */
   addStranger(duration: Millis): void {
-    const ip = this.#addContainer("stranger");
+    const ip = this.#addContainer("non-member");
     this.world.at(this.world.now + duration, () => this.containers.delete(ip));
   }
 
@@ -219,7 +219,7 @@ export class BalancerSimulation {
   /** The addresses of the members that are alive and ready. */
   get expectedIps(): readonly string[] {
     return [...this.containers]
-      .filter(([, container]) => container !== "stranger" && container.isReady)
+      .filter(([, container]) => container !== "non-member" && container.isReady)
       .map(([ip]) => ip)
       .sort();
   }
@@ -244,7 +244,7 @@ export class BalancerSimulation {
     if (wrong === undefined) return undefined;
     const container = this.containers.get(wrong);
     const occupant =
-      container === undefined || container === "stranger"
+      container === undefined || container === "non-member"
         ? (container ?? "nobody")
         : container.process.name;
     return `${wrong} gets requests, where ${occupant} is`;
@@ -255,7 +255,7 @@ export class BalancerSimulation {
     while (this.containers.has(`10.9.0.${last}`)) last += 1;
     const ip = `10.9.0.${last}`;
     this.containers.set(ip, container);
-    if (container === "stranger") return ip;
+    if (container === "non-member") return ip;
     this.#vacantSince.delete(ip);
     this.#containerIps.set(formatIp(container.process.address.ip), ip);
     return ip;
@@ -264,7 +264,8 @@ export class BalancerSimulation {
   /** Marks a process's container as not ready. Returns false if it already was. */
   #markLeaving(process: SimProcess): boolean {
     for (const [ip, container] of this.containers) {
-      if (container === "stranger" || container.process !== process || !container.isReady) continue;
+      if (container === "non-member" || container.process !== process || !container.isReady)
+        continue;
       container.isReady = false;
       this.#vacantSince.set(ip, this.world.now);
       return true;
@@ -276,7 +277,7 @@ export class BalancerSimulation {
     if (process === undefined) return;
     this.#markLeaving(process);
     for (const [ip, container] of this.containers) {
-      if (container !== "stranger" && container.process === process) this.containers.delete(ip);
+      if (container !== "non-member" && container.process === process) this.containers.delete(ip);
     }
   }
 
@@ -369,9 +370,9 @@ export class BalancerSimulation {
         const container = this.containers.get(ip);
         if (typeof container === "object" && this.#unreachable.has(container.process.node))
           return undefined;
-        if (failOnlyIfRefused === true) return container === "stranger" ? undefined : "";
+        if (failOnlyIfRefused === true) return container === "non-member" ? undefined : "";
         if (container === undefined) return undefined;
-        return container === "stranger" ? "404 database" : "200 web";
+        return container === "non-member" ? "404 database" : "200 web";
       }
     }
   }

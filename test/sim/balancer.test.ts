@@ -19,7 +19,7 @@ function runRandomAction(sim: BalancerSimulation, random: SeededRandom): string 
     [`leave ${node.name}`, () => isUp && sim.leave(node)],
     [`crash ${node.name}`, () => isUp && sim.crash(node)],
     [
-      `${node.name} gives way to a stranger`,
+      `${node.name} is replaced by a non-member`,
       () => {
         if (isUp) sim.crash(node);
         sim.addStranger(seconds(40));

@@ -99,7 +99,7 @@ export class TestDelegate implements SwimDelegate {
   readonly membership = this;
   readonly broadcasts = this;
   readonly events: string[] = [];
-  readonly merges: { state: string; join: boolean; ours: boolean }[] = [];
+  readonly merges: { state: string; join: boolean; isLocalJoin: boolean }[] = [];
   readonly userMessages: string[] = [];
   metaBytes: Bytes = text("meta");
   state: Bytes = noBytes;
@@ -149,9 +149,9 @@ export class TestDelegate implements SwimDelegate {
     return this.state;
   }
 
-  mergeRemoteState(_now: Instant, state: Bytes, join: boolean, ours: boolean): void {
+  mergeRemoteState(_now: Instant, state: Bytes, join: boolean, isLocalJoin: boolean): void {
     if (this.errorToThrow !== undefined) throw this.errorToThrow;
-    this.merges.push({ state: new TextDecoder().decode(state), join, ours });
+    this.merges.push({ state: new TextDecoder().decode(state), join, isLocalJoin });
   }
 
   handleJoin(_now: Instant, member: SwimMember): void {

@@ -194,7 +194,7 @@ test.for([
   },
 );
 
-test("discards its verdict about the last peer instead of gossiping it after reconnecting", () => {
+test("discards the queued dead message about the last peer instead of gossiping it after reconnecting", () => {
   const bench = SwimHarness.started({ timing });
   bench.receive("10.0.0.2:7946", makeAliveMessage("m2"));
   bench.receive("10.0.0.2:7946", { kind: "dead", node: "m2", incarnation: 1, from: "m3" });

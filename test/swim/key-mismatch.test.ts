@@ -21,18 +21,21 @@ test.for([
   { what: "different keys", keyrings: [keyringOf(1), keyringOf(2)] },
   { what: "a key on the seed only", keyrings: [keyringOf(1), undefined] },
   { what: "a key on the joining node only", keyrings: [undefined, keyringOf(1)] },
-])("counts a join with $what on both sides, for five minutes", ({ keyrings }) => {
-  const cluster = new SerfCluster();
-  const seed = cluster.add("a", { keyring: keyrings[0] });
-  const joiner = cluster.add("b", { keyring: keyrings[1] });
-  const getCounts = () =>
-    [seed, joiner].map(({ serf }) => serf.swimCounters.recentKeyMismatches.getCount(cluster.now));
-  cluster.join(joiner, seed);
-  cluster.run(1_000);
-  expect(getCounts()).toEqual([1, 1]);
-  cluster.run(minutes(5));
-  expect(getCounts()).toEqual([0, 0]);
-});
+])(
+  "reports a key mismatch on both nodes for five minutes after a join with $what",
+  ({ keyrings }) => {
+    const cluster = new SerfCluster();
+    const seed = cluster.add("a", { keyring: keyrings[0] });
+    const joiner = cluster.add("b", { keyring: keyrings[1] });
+    const getCounts = () =>
+      [seed, joiner].map(({ serf }) => serf.swimCounters.recentKeyMismatches.getCount(cluster.now));
+    cluster.join(joiner, seed);
+    cluster.run(1_000);
+    expect(getCounts()).toEqual([1, 1]);
+    cluster.run(minutes(5));
+    expect(getCounts()).toEqual([0, 0]);
+  },
+);
 
 test.for([
   "GET /health HTTP/1.1\r\nHost: a\r\n\r\n",

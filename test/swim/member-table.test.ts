@@ -115,7 +115,7 @@ test("tracks the active count and updates changedAt only when the state changes"
 });
 
 test.for([1, 2, 10])(
-  "probes every lasting member within 2.5 probes per active member while %i members join per probe",
+  "probes each long-lived member at least once in 2.5 N probes while %i members join per probe",
   (joinsPerProbe) => {
     const { members, local } = createTable(6);
     const lifetime = 4;

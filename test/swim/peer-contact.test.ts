@@ -16,7 +16,7 @@ import {
 } from "../support/swim-host.js";
 
 /** A source address that belongs to no member, as behind NAT. */
-const stranger = "10.9.9.9:40000";
+const unknownAddress = "10.9.9.9:40000";
 
 const ping = (node: string, sourceNode: string): PingMessage => ({
   kind: "ping",
@@ -33,17 +33,18 @@ const pushPull = (...members: PushNodeState[]) =>
 const localEntry = memberState("me", address("10.0.0.1:7946"));
 
 function sendOnStream({ now, swim }: SwimHarness, bytes: Bytes): void {
-  swim.receiveStream(now, swim.streams.accept(now, address(stranger)) as StreamId, bytes);
+  swim.receiveStream(now, swim.streams.accept(now, address(unknownAddress)) as StreamId, bytes);
 }
 
 type Input = (node: SwimHarness) => unknown;
 
 const fromPeers: Record<string, Input> = {
-  "a member's ping": (node) => node.receive(stranger, ping("me", "m2")),
+  "a member's ping": (node) => node.receive(unknownAddress, ping("me", "m2")),
   "a member's TCP ping": (node) => node.request(ping("me", "m2")),
-  "a late ack": (node) => node.receive(stranger, { kind: "ack", seq: 1, payload: undefined }),
-  "gossip about a member": (node) => node.receive(stranger, makeAliveMessage("m3")),
-  "a user message": (node) => node.receive(stranger, { kind: "user", payload: text("event") }),
+  "a late ack": (node) => node.receive(unknownAddress, { kind: "ack", seq: 1, payload: undefined }),
+  "gossip about a member": (node) => node.receive(unknownAddress, makeAliveMessage("m3")),
+  "a user message": (node) =>
+    node.receive(unknownAddress, { kind: "user", payload: text("event") }),
   "a member's push/pull": (node) => node.request(pushPull(memberState("m2"), localEntry)),
 };
 
@@ -51,16 +52,16 @@ const fromOthers: Record<string, Input> = {
   "an HTTP request": (node) => sendOnStream(node, text("GET / HTTP/1.1\r\n\r\n")),
   "an incomplete stream message": (node) => sendOnStream(node, Uint8Array.of(6)),
   "an undecodable datagram": ({ now, swim }) =>
-    swim.receivePacket(now, address(stranger), text("status")),
-  "an anonymous ping": (node) => node.receive(stranger, ping("", "")),
+    swim.receivePacket(now, address(unknownAddress), text("status")),
+  "an anonymous ping": (node) => node.receive(unknownAddress, ping("", "")),
   "an anonymous TCP ping": (node) => node.request(ping("", "")),
-  "a stranger's ping": (node) => node.receive(stranger, ping("me", "stranger")),
+  "a non-member's ping": (node) => node.receive(unknownAddress, ping("me", "unknown")),
   "a ping for another node": (node) =>
-    node.receive(stranger, ping("other", "m2"), makeAliveMessage("m9")),
+    node.receive(unknownAddress, ping("other", "m2"), makeAliveMessage("m9")),
   "an ack for a ping that was never sent": (node) =>
-    node.receive(stranger, { kind: "ack", seq: 9_999, payload: undefined }),
+    node.receive(unknownAddress, { kind: "ack", seq: 9_999, payload: undefined }),
   "gossip about an unknown member": (node) =>
-    node.receive(stranger, { kind: "dead", node: "x", incarnation: 1, from: "y" }),
+    node.receive(unknownAddress, { kind: "dead", node: "x", incarnation: 1, from: "y" }),
   "a packet from the local address": (node) =>
     node.receive("10.0.0.1:7946", { kind: "user", payload: text("response") }),
   "a push/pull with itself": (node) => node.request(pushPull(localEntry, memberState("m2"))),
@@ -91,7 +92,7 @@ function isolateNode(keyring?: Keyring): { cluster: SerfCluster; node: ClusterNo
   return { cluster, node };
 }
 
-test.for(["10.0.0.1:7946", stranger])(
+test.for(["10.0.0.1:7946", unknownAddress])(
   "a node's own query ack from %s does not end its isolation",
   (from) => {
     const { cluster, node } = isolateNode();
@@ -104,18 +105,22 @@ test.for(["10.0.0.1:7946", stranger])(
   },
 );
 
-test("a datagram that only starts like a user message does not end an isolation", () => {
+test("a malformed datagram with a user message type byte does not end an isolation", () => {
   const { cluster, node } = isolateNode();
   node.serf.receivePacket(
     cluster.now,
-    address(stranger),
+    address(unknownAddress),
     encodePacketMessage({ kind: "user", payload: text("noise") }),
   );
   expect(node.serf.health(cluster.now).isolated).toBe(true);
 });
 
-test("an unencrypted ping from a member's name does not end the isolation of an encrypted node", () => {
+test("an unencrypted ping that uses a member's name does not end the isolation of an encrypted node", () => {
   const { cluster, node } = isolateNode(new Keyring([new Uint8Array(16)]));
-  node.serf.receivePacket(cluster.now, address(stranger), encodePacketMessage(ping("a", "b")));
+  node.serf.receivePacket(
+    cluster.now,
+    address(unknownAddress),
+    encodePacketMessage(ping("a", "b")),
+  );
   expect(node.serf.health(cluster.now).isolated).toBe(true);
 });

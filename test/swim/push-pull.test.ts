@@ -51,10 +51,10 @@ describe("responding to a push/pull", () => {
 
   test("sends the delegate's state and passes the peer's state to the delegate", () => {
     const bench = SwimHarness.started();
-    bench.delegate.state = text("ours");
-    const { reply } = bench.request(pushPull([], { join: true, userState: text("theirs") }));
-    expect(reply).toMatchObject({ userState: text("ours") });
-    expect(bench.delegate.merges).toEqual([{ state: "theirs", join: true, ours: false }]);
+    bench.delegate.state = text("local");
+    const { reply } = bench.request(pushPull([], { join: true, userState: text("remote") }));
+    expect(reply).toMatchObject({ userState: text("local") });
+    expect(bench.delegate.merges).toEqual([{ state: "remote", join: true, isLocalJoin: false }]);
     bench.request(pushPull([]));
     expect(bench.delegate.merges).toHaveLength(1);
   });
@@ -138,7 +138,7 @@ describe("join", () => {
     );
     expect(results).toEqual([{ contacted: 1, failures: [] }]);
     expect(bench.view()).toMatchObject({ m2: "alive 1", m3: "alive 1" });
-    expect(bench.delegate.merges).toEqual([{ state: "state", join: true, ours: true }]);
+    expect(bench.delegate.merges).toEqual([{ state: "state", join: true, isLocalJoin: true }]);
     expect(bench.takeOutputs()).toEqual([{ kind: "close", stream: dial?.stream }]);
   });
 

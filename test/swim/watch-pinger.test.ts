@@ -28,7 +28,7 @@ function runAndAck(node: SwimHarness, duration: Millis, silent = ""): string[] {
   return pinged;
 }
 
-test("pings each of a few members ten times per second", () => {
+test("pings each member ten times per second if few members are watched", () => {
   expect(runAndAck(watchMembers(3), seconds(1))).toHaveLength(30);
 });
 

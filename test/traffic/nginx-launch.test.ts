@@ -99,7 +99,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx with launch options"
     expect(await apply(9_001)).toMatchObject({ error: undefined, servers: [{ node: "web9001" }] });
   });
 
-  test("takes the check transport from another file, and follows a change that a reload loads", async () => {
+  test("reads the health check transport from an included file, and updates it after a reload", async () => {
     const { apply, driver, write } = await startNginx();
     await apply(9_001);
     expect(driver.checkTransport("web").tls).toBeDefined();

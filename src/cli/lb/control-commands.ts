@@ -37,9 +37,9 @@ interface ControlCommandSpec extends Pick<CliCommand, "name" | "description"> {
 const controlCommands: readonly ControlCommandSpec[] = [
   {
     name: "accept",
-    summary: "Remove held servers and unclaimed static servers",
+    summary: "Confirm the removal of failed or static servers",
     description:
-      "Confirms that a mass failure is real. When too many members fail at the same time, balancers keep the failed servers in their pools as a precaution. This command tells them to remove those servers. It also removes the hand-written server lines in a managed block that no member has claimed.",
+      "Confirms that a mass failure is real. When too many members fail at the same time, balancers keep the failed servers in their pools as a precaution. This command tells them to remove those servers. It also removes the hand-written server lines in a managed block that do not match any member.",
     options: defineFlags({
       "-pool NAME":
         "Remove servers from this pool only. If the pool belongs to a service that has no members, the service is retired and its hosts are released.",

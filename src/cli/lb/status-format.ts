@@ -82,7 +82,7 @@ function formatBalancer(balancer: BalancerStatus, now: string, width: number): s
     next: next && formatNextAction(next, now),
     waiting: waits,
     fallback: (balancer.reloadFallbacks ?? []).map(
-      ({ pool, reason: cause }) => `pool ${pool} is updated by reloads: ${cause}`,
+      ({ pool, reason: cause }) => `pool ${pool} uses reloads instead of the runtime API: ${cause}`,
     ),
     held: balancer.holds.map((hold) => {
       const nodeList = hold.nodes.length === 0 ? "" : ` [${formatNodeNames(hold.nodes)}]`;

@@ -27,17 +27,17 @@ const placeholderPatterns: Readonly<Record<string, string>> = {
 /** The hand-written lines that gossipd has left in a pool's block. */
 interface KeptLines {
   readonly static: readonly unknown[];
-  /** The lines that now stand for a member. */
+  /** The hand-written lines that a member has adopted. */
   readonly inherited: readonly unknown[];
 }
 
 /**
  * Renders and recognises the server lines of a `command` balancer.
  *
- * The proxy's syntax is unknown, so a hand-written line is one server, and a member that replaces
- * it keeps the whole line while that line leads to this member alone. A hand-written line may also
- * have exactly the configured format. It is then recognised by having been in the block before
- * gossipd first wrote that block.
+ * The proxy's syntax is unknown, so each hand-written line is treated as one server. A member that
+ * adopts a line keeps it unchanged for as long as its address resolves only to that member. A
+ * hand-written line may also have exactly the configured format. Such a line counts as hand-written
+ * if it was in the block before gossipd first wrote the block.
  */
 export class CommandBlockLines {
   readonly #config: BalancerConfig;
@@ -110,7 +110,8 @@ export class CommandBlockLines {
   #saveKeptLines(pools: readonly DesiredPool[], blocks: ReadonlyMap<string, readonly string[]>) {
     const stored = this.#stateStore.read(stateKey);
     const entries = pools.map(({ name, servers, staticServers = [] }) => {
-      // A line stays known for as long as it is in the file, because this render may not be written.
+      // Keep the record of a line while it is in the file, because this output may never be
+      // written.
       const inFile = this.#readKeptLines(name)?.inherited.filter((line) =>
         blocks.get(name)?.includes(String(line)),
       );

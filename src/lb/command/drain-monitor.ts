@@ -20,14 +20,14 @@ import { isExclusivePool, selectCountedServers } from "../removed-servers.js";
  */
 const reloadDelay: Millis = 500;
 
-/** Maximum number of removed servers to follow. The oldest are dropped first. */
+/** Maximum number of removed servers to track. The oldest are dropped first. */
 const maxRemovedServers = 10_000;
 
 const unidentifiedProblem =
-  "gossipd cannot tell whether they are the proxy's; run the agent as a user that may inspect the proxy, or shorten the proxy's timeouts";
+  "cannot determine whether the connections belong to the proxy; run the agent as a user with permission to inspect the proxy's processes, or shorten the proxy's timeouts";
 
 const notResetProblem =
-  "the kernel did not reset them; give the agent CAP_NET_ADMIN and install ss (iproute2), or shorten the proxy's timeouts";
+  "failed to reset the connections; grant the agent CAP_NET_ADMIN and install ss (iproute2), or shorten the proxy's timeouts";
 
 interface ResetResult {
   readonly closed: number;
@@ -43,7 +43,7 @@ interface RemovedServer {
 }
 
 /**
- * Follows the servers that a reload has removed from a proxy about which nothing else is known.
+ * Tracks the servers that a reload has removed from a generic proxy, which cannot be queried.
  *
  * A server is in use while another process in the agent's network namespace is connected to it. If
  * no connection is ever seen, the server may be idle or the proxy may run elsewhere, so the server
@@ -61,7 +61,7 @@ export class CommandDrainMonitor {
     this.#now = now;
   }
 
-  /** The servers that are being followed. */
+  /** The servers that are being tracked. */
   get servers(): readonly LiveServer[] {
     return this.#removed.map(({ server }) => server);
   }
@@ -98,12 +98,12 @@ export class CommandDrainMonitor {
   }
 
   /**
-   * Resets the connections to a server that are known to be the proxy's, stops following the server
+   * Resets the proxy's connections to a server, stops tracking the server
    * and returns how many were closed. The connections of any other program are left open.
    *
-   * Throws OperatorError, and keeps following the server, if the proxy may still be connected to it.
-   * That does not apply to a server of a shared pool that `isDown`, whose requests fail by
-   * themselves.
+   * Throws OperatorError, and keeps tracking the server, if the proxy may still be connected to it.
+   * It does not throw if `isDown` is set for a server in a shared pool, because its requests fail
+   * anyway.
    */
   async closeConnections(server: LiveServer, isDown: boolean): Promise<number> {
     const { closed, problem } = await this.#resetConnections(server);
@@ -131,8 +131,8 @@ export class CommandDrainMonitor {
   }
 
   /**
-   * Returns the processes that are taken for the proxy: those that listen on a port and either have
-   * the config file on their command line or are named in the balancer's commands, and their
+   * Returns the processes that are assumed to be the proxy: those that listen on a port and either
+   * have the config file on their command line or are named in the balancer's commands, and their
    * workers.
    */
   async #findProxyProcesses(): Promise<readonly number[]> {

@@ -87,10 +87,7 @@ export const poolConfigSchema = {
   addressTag: keyWithDefault(tag, "lb_addr").describe(
     "Name of the tag that contains a member's service IP address. If a member does not have this tag, its gossip address is used.",
   ),
-  weight: optionalKey(
-    integerDecoder("a weight", 0, 256),
-    "the proxy's default weight",
-  ).describe(
+  weight: optionalKey(integerDecoder("a weight", 0, 256), "the proxy's default weight").describe(
     "Default server weight. Used for members that do not have the tag specified by `weight_tag`. If this key is not set, these members get the proxy's default server weight, and weight tags are scaled so that 100 corresponds to that default. If this key is set, all weights are written to the proxy's config without scaling.",
   ),
   weightTag: keyWithDefault(tag, "weight").describe(
@@ -141,10 +138,10 @@ export const serviceRoutingConfigSchema = {
     "Name of the tag that contains a member's service name. Each distinct value becomes a pool named `gossipd_NAME`. The value must be one lower-case DNS label.",
   ),
   hosts: requiredKey(listDecoder(hostPatternDecoder, 1, 64)).describe(
-    "Host names that services may use. A leading `*` stands for exactly one label, so `*.apps.example.com` serves the service `api` at `api.apps.example.com`. A member can claim one more host for its service with a `host` tag, which must match an entry of this list.",
+    "Host names that services may use. A leading `*` matches exactly one label. For example, with `*.apps.example.com`, the service `api` is served at `api.apps.example.com`. A member can claim one more host for its service with a `host` tag, which must match an entry of this list.",
   ),
   maxServices: keyWithDefault(integerDecoder("an integer", 1, maxPools), 64).describe(
-    "Maximum number of services. Existing services keep their place, and new ones are admitted in name order.",
+    "Maximum number of services. Existing services are never displaced, and new ones are added in alphabetical order.",
   ),
 };
 
@@ -167,7 +164,7 @@ export const reloadThrottleConfigSchema = {
     "Maximum time that debouncing can delay a change.",
   ),
   reloadGap: keyWithDefault(durationDecoder(0, minutes(60)), seconds(5)).describe(
-    "Minimum time between reloads. A reload that removes a draining or dead server waits for at most one second, and changes made through the runtime API are not delayed.",
+    "Minimum time between reloads. A reload that removes a draining or dead server is delayed by at most one second, and changes made through the runtime API are not delayed.",
   ),
   maxLingering: keyWithDefault(integerDecoder("an integer", 1, 1_000), 5).describe(
     "Limit on the number of old worker processes that are still draining connections. When the limit is reached, reloads are postponed until a worker exits or `reload_patience` elapses. A reload that removes a draining or dead server is not postponed.",
@@ -276,13 +273,13 @@ const haproxyKeys = {
     filePathDecoder("the path of a socket"),
     "the `stats socket` in the config file",
   ).describe(
-    "Path of the runtime API socket. Unless it has `level admin`, changes are made through the master socket or by reloads.",
+    "Path of the runtime API socket. If the socket does not have `level admin`, changes are applied through the master socket or by reloading HAProxy.",
   ),
   masterSocket: optionalKey(
     filePathDecoder("the path of a socket"),
     "taken from HAProxy's command line, unless `pid_file` is set",
   ).describe(
-    "Path of the master socket (HAProxy's `-S` argument). It is used for reloads, to count and close the connections of old workers, and in place of a missing runtime API socket.",
+    "Path of the master socket (HAProxy's `-S` argument). The balancer uses this socket to reload HAProxy and to count and close the connections of old workers. It also serves as a fallback if there is no runtime API socket.",
   ),
   pidFile: optionalKey(
     filePathDecoder("the path of a file"),
@@ -345,7 +342,7 @@ const commandKeys = {
     "Line written to the managed block when the pool has no servers. If the value is an empty string, no line is written.",
   ),
   linger: keyWithDefault(durationDecoder(0, minutes(60)), seconds(3)).describe(
-    "Time for which a removed server is assumed to have requests in flight if the proxy's connections are not visible to the agent, for example because the proxy runs in another container. Set it above your longest response time.",
+    "How long to wait before a removed server is considered drained. This applies if the agent cannot see the proxy's connections, for example because the proxy runs in another container. Set it higher than your longest response time.",
   ),
 };
 

@@ -2,12 +2,12 @@ import { findMistake, type MistakeRule, quoteValue } from "../../base/input-mist
 import { findSelectorMistake, findTagNameMistake } from "../../base/tag-mistakes.js";
 import type { GenericProxyConfig, LbConfig, PoolConfig, ServicesConfig } from "./config.js";
 
-/** A key, the value to show for it, and the description of its mistake, if there is one. */
+/** A config key, its value as displayed, and a description of the mistake, if any. */
 type CheckedKey = readonly [key: string, value: string, mistake: string | undefined];
 
 const serverLineRules: readonly MistakeRule[] = [
   [/%[^napwh]/, "has an unknown placeholder; use %n, %a, %p, %w, %h or %%"],
-  [/^(?!.*%[nah])/, "is the same for every server; include %h, or %a and %p"],
+  [/^(?!.*%[nah])/, "would generate the same line for every server; include %h, or %a and %p"],
 ];
 
 const shellSyntaxPattern = /^(&&|\|\|?|;|\d?>>?(&\d)?)$|^\$\(.*\)$/;
@@ -53,7 +53,11 @@ function checkPool(pool: Omit<PoolConfig, "name">): CheckedKey[] {
 
 function checkTagName(key: string, name: string): CheckedKey {
   const isValue = /^[\d.]+$/.test(name);
-  return [key, name, isValue ? "is a value; write the name of a tag" : findTagNameMistake(name)];
+  return [
+    key,
+    name,
+    isValue ? "looks like a tag value; specify a tag name instead" : findTagNameMistake(name),
+  ];
 }
 
 function checkCommands({ check, confirm, line, reload }: GenericProxyConfig): CheckedKey[] {
@@ -69,10 +73,17 @@ function checkCommands({ check, confirm, line, reload }: GenericProxyConfig): Ch
 function checkCommand(key: string, [program = "", ...args]: readonly string[]): CheckedKey[] {
   const [firstWord = ""] = program.split(" ");
   if (/ -/.test(program) || /^[^/ ]+ /.test(program)) {
-    const mistake = "is read as the name of the program; write each argument as a separate item";
+    const mistake =
+      "is treated as a single program name; specify each argument as a separate item in the array";
     return [[key, `${firstWord} ...`, mistake]];
   }
   const operator = args.find((argument) => shellSyntaxPattern.test(argument));
   if (operator === undefined || args.includes("-c")) return [];
-  return [[key, operator, 'is shell syntax, but no shell is used; write ["sh", "-c", "COMMAND"]']];
+  return [
+    [
+      key,
+      operator,
+      'is shell syntax, but no shell is used; to run a shell, use ["sh", "-c", "COMMAND"]',
+    ],
+  ];
 }

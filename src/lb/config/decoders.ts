@@ -164,7 +164,7 @@ export function isIdentifier(text: string): boolean {
 
 const filePathRules: readonly MistakeRule[] = [
   ...pathRules,
-  [/^[^/]*:\d+$/, "is read as a file name, not as a network address; write a path"],
+  [/^[^/]*:\d+$/, "is treated as a file name, not as a network address; specify a path"],
 ];
 
 /** Decodes a path as it is written, and warns about syntax that paths do not support. */

@@ -40,7 +40,7 @@ export function findMistypedMarkers({ file, template }: BalancerConfig): string[
     const marker = suggestMarker(line.replace(/^[ \t]+/, ""));
     if (marker === undefined) continue;
     mistakes.push(
-      `${file}, line ${index + 1}: ${quoteValue(line.trim())} is not recognized as a marker; write "${marker}"`,
+      `${file}, line ${index + 1}: ${quoteValue(line.trim())} is not recognized as a marker; change it to "${marker}"`,
     );
     if (mistakes.length === maxReportedMarkers) break;
   }

@@ -20,8 +20,8 @@ export async function overwrite(
 
 /**
  * Returns true if an interrupted {@link overwrite} of `before` with `intended` can have produced
- * `found`. Each byte is then from one of the two, is padding, or is a zero that never reached the
- * disk.
+ * `found`. In that case, each byte comes from one of the two versions, is padding, or is zero
+ * because the write never reached the disk.
  */
 export function isPartialOverwrite(found: Buffer, before: Buffer, intended: Buffer): boolean {
   const shorter = Math.min(before.length, intended.length);

@@ -1,15 +1,16 @@
 // With HAProxy's `agent-check`, a service sets its own server's state, weight and connection limit.
-// HAProxy does not record whether the agent or a command made a change, so the two take turns. A
-// server in rotation has its agent check enabled, and whatever state it has is the agent's choice.
-// A server out of rotation has its agent check disabled, so that the agent cannot bring it back.
+// HAProxy does not record whether the agent or a command made a change, so only one of them
+// controls a server at a time. A server in rotation has its agent check enabled, and the agent
+// determines its state. A server out of rotation has its agent check disabled, so that the agent
+// cannot bring it back.
 import type { HaproxyObservation, HaproxyServer } from "./haproxy-server.js";
 
 /** Reports the servers that are under the control of their agent as ready. */
 export class AgentCheckTracker {
   #process = "";
   /**
-   * The `disabled` servers of the current process that have been seen in another state than the one
-   * that they were loaded in. At most one entry per line of the config.
+   * The `disabled` servers of the current process whose state has changed since they were loaded.
+   * At most one entry per line of the config.
    */
   readonly #changed = new Set<string>();
 

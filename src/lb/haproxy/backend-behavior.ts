@@ -10,7 +10,9 @@ import type { ServerLine } from "./server-lines.js";
 
 /** The settings of a backend that affect a drain, and that the runtime API does not report. */
 export interface BackendBehavior {
-  /** Whether clients can be bound to a server, which then receives them in the `drain` state. */
+  /**
+   * Whether the backend uses session persistence, so that a server in `drain` still gets requests.
+   */
   readonly isSticky: boolean;
   /** The directive that sends sticky clients even to a server in maintenance, if there is one. */
   readonly forcedPersistence: string | undefined;
@@ -30,7 +32,7 @@ export const getBackendBehavior = weakMemoize((location: PoolLocation): BackendB
   return {
     isSticky: ["cookie", "stick", "persist", "use-server"].some(find),
     forcedPersistence: forced ?? (hasPersistOption(location) ? "option persist" : undefined),
-    // Without any line, the options of a server that is being removed are unknown.
+    // If the block has no server lines, the options of a server that is being removed are unknown.
     closesSessionsInMaintenance:
       lines.length === 0 || options.some((text) => /\bon-marked-down\s/.test(text)),
     hasDynamicCookies: find("cookie")?.includes("dynamic") === true,

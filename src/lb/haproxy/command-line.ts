@@ -4,8 +4,8 @@ import { parseUnixSocketPath } from "./parsed-config.js";
 const optionsWithValue = new Set(["-C", "-L", "-N", "-S", "-cc", "-f", "-m", "-n", "-p", "-x"]);
 
 /**
- * Matches the options that validation repeats. The others select the config files, print something,
- * or make HAProxy act on other processes.
+ * Matches the options that are also passed to `haproxy -c`. The others select the config files,
+ * print something, or make HAProxy act on other processes.
  */
 const validationOption = /^-(?:[4LNmn]|Ws?|d[GIRSVWZeFkprv])$/;
 
@@ -19,7 +19,7 @@ export function parseHaproxyArgs(args: readonly string[]) {
     if (word === "--") configurations.push(...rest);
     // The PIDs that follow -sf and -st do not look like options, so they are ignored.
     const value = optionsWithValue.has(word) ? rest.next().value : undefined;
-    // With -Ws, the validator could notify systemd in the name of the running service.
+    // With -Ws, the validator could notify systemd on behalf of the running service.
     if (validationOption.test(word))
       flags.push(word === "-Ws" ? "-W" : word, ...(value === undefined ? [] : [value]));
     if (value === undefined) continue;

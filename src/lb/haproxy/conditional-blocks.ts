@@ -59,7 +59,7 @@ export async function findTakenBranches(
   }
 }
 
-/** Follows the conditional blocks of a config line by line. */
+/** Tracks the open conditional blocks while a config is read line by line. */
 export class BranchTracker {
   readonly #taken: ReadonlySet<number> | undefined;
   /** For each open block, whether HAProxy reads its current branch. */

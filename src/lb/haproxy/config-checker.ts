@@ -59,7 +59,7 @@ export class HaproxyConfigChecker {
 
   /**
    * Validates the config again before a reload, because another program may have written it. New
-   * `bind` directives are compared with `loadedBinds`, those that the process loaded, because the
+   * `bind` directives are compared with those that the process loaded (`loadedBinds`), because the
    * changed file no longer shows where HAProxy listens.
    */
   async revalidate(

@@ -56,7 +56,7 @@ export function getPoolServerDefaults({ section, insertionLine }: PoolLocation):
   return getDefaultServerOptions(section, insertionLine).join(" ");
 }
 
-/** Returns a section's inherited `default-server` options, and its own before the line `end`. */
+/** Returns the `default-server` options that a section inherits or defines before line `end`. */
 function getDefaultServerOptions(
   section: ConfigSection | undefined,
   end = Number.POSITIVE_INFINITY,

@@ -6,12 +6,12 @@ import type { ParsedHaproxyConfig } from "./parsed-config.js";
 import { readMasterPid, requireHaproxyMaster } from "./process-table.js";
 import { MasterSocket, type RuntimeApi, RuntimeSocket } from "./sockets.js";
 
-/** The errors that show that no command has reached HAProxy through a socket. */
+/** Socket errors that guarantee that HAProxy did not receive the command. */
 const connectErrors: readonly unknown[] = ["ENOENT", "ECONNREFUSED", "EACCES", "EPERM"];
 
 /**
- * Finds the ways to reach a running HAProxy. The master CLI stands in for a stats socket that is
- * missing, inaccessible or not at the `admin` level.
+ * Locates the control endpoints of a running HAProxy. The master CLI is used as a fallback if the
+ * stats socket is missing, inaccessible or not at the `admin` level.
  */
 export class HaproxyEndpoints {
   readonly #settings: HaproxyConfig;
@@ -42,7 +42,7 @@ export class HaproxyEndpoints {
       send: (commands) =>
         stats.send(commands).catch((error: OperatorError) => {
           if (!connectErrors.includes(getErrnoCode(error.cause))) throw error;
-          // If both fail, the error of the stats socket is the one that the operator expects.
+          // If both fail, report the stats socket's error, which is more useful to the operator.
           return viaMaster.send(commands).catch(() => Promise.reject(error));
         }),
     };

@@ -13,7 +13,7 @@ import { describeInFlight } from "./slot-action.js";
 const minOldWorkerPollInterval: Millis = 100;
 const maxOldWorkerPollInterval: Millis = seconds(5);
 
-/** A balancer's pools, by how they are updated. */
+/** A balancer's pools, grouped by update method. */
 export interface PoolsByUpdateMethod {
   readonly runtime: readonly PoolPlanInput[];
   readonly reload: readonly PoolPlanInput[];
@@ -51,7 +51,7 @@ function describeOldWorkerWait(server: HaproxyServer): readonly string[] {
   if (oldWorkers === undefined) return [];
   const reason =
     oldWorkers.sessions === 0 && oldWorkers.canSend
-      ? "an old worker has clients that can still send a request"
+      ? "an old HAProxy worker still has client connections that may send requests to this server"
       : describeInFlight(server);
   return [`${pool}/${name}: ${reason}`];
 }

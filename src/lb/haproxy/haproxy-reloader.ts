@@ -59,14 +59,14 @@ export class HaproxyReloader {
     }
   }
 
-  /** Sends commands that only refine what the reload does, so a refusal does not matter. */
+  /** Sends commands on a best-effort basis. The reload is still correct if HAProxy rejects them. */
   async #trySend(config: ParsedHaproxyConfig, commands: readonly string[]): Promise<void> {
     if (commands.length === 0) return;
     try {
       await (await this.#deps.endpoints.findAdminSocket(config)).send(commands);
     } catch (error) {
       const fields = { error: asOperatorErrorOrRethrow(error).message };
-      this.#deps.log.debug(fields, "failed to update the outgoing worker");
+      this.#deps.log.debug(fields, "failed to update server states in the previous HAProxy worker");
     }
   }
 

@@ -49,7 +49,7 @@ export function listManagedServers(servers: readonly HaproxyServer[]): readonly 
   return servers.flatMap(toCurrentWorkerServer).filter(({ isStatic }) => !isStatic);
 }
 
-/** Returns the servers for the slot assignment, in which an unknown load keeps a slot occupied. */
+/** Returns the servers for slot assignment. A slot whose load is unknown counts as occupied. */
 export function listSlotUsers(servers: readonly HaproxyServer[]): readonly LiveServer[] {
   return servers
     .filter(({ isStatic }) => !isStatic)

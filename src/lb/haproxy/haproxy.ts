@@ -186,8 +186,8 @@ export class HaproxyDriver implements ProxyDriver {
     const config = this.#diskConfig;
     const process = this.#process;
     const failures = await this.#executor.perform(process, steps);
-    // A refusal by a process with an outdated config says nothing about the new one, and the reload
-    // that is pending applies the change anyway.
+    // A process with an outdated config may reject commands that the new config allows, and the
+    // pending reload applies the change anyway.
     if (failures.size === 0 || config === undefined || !this.#loaded.has(process, config)) return;
     for (const location of this.#poolLocations) {
       const reason = failures.get(location.pool);
@@ -200,7 +200,8 @@ export class HaproxyDriver implements ProxyDriver {
 
   async closeConnections(server: LiveServer): Promise<undefined> {
     const backend = this.#layouts.find(({ pool }) => pool === server.pool)?.backend ?? server.pool;
-    // A failed server only refuses further requests, so the clients of old workers can stay.
+    // Requests to a failed server are refused anyway, so old workers can keep their client
+    // connections.
     const sharedScope = this.#running.owners.isOut(server) ? "sessions" : "clients";
     const scope = this.#isExclusive(server.pool) ? "worker" : sharedScope;
     await this.#executor.closeConnections(this.#process, backend, server, scope);
@@ -211,7 +212,8 @@ export class HaproxyDriver implements ProxyDriver {
     const next = this.#configs.parse(text);
     await this.#checker.revalidate(next, this.#loaded.get(this.#process)?.binds);
     const pools = this.#planPools(next, desired, this.#configs.locatePools(next));
-    // This also records the outgoing worker's final servers, which it cannot list without a master.
+    // This also records the outgoing worker's final servers, which cannot be queried later without
+    // a master socket.
     const servers = listManagedServers((await this.observe()).servers);
     const handovers = pools.reload.map((pool) => planReloadHandover(pool, servers));
     await this.#reloader.reload(next, [...pools.runtime, ...pools.reload], handovers);

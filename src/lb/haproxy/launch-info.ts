@@ -176,7 +176,7 @@ interface Evaluation {
   readonly texts: readonly string[];
   readonly inputs: { readonly script: string | undefined };
   readonly result: Promise<TakenBranches | undefined> | undefined;
-  /** The time after which a failed evaluation is repeated. */
+  /** Delay before a failed evaluation is retried. */
   readonly retryAt: Instant;
 }
 

@@ -71,9 +71,9 @@ export class LineModeSelector {
     const { endpoints, fallbacks, launchWatcher } = this.#deps;
     const { forcedPersistence, prefersLowIds } = getBackendBehavior(location);
     if (forcedPersistence !== undefined)
-      return `"${forcedPersistence}" sends sticky clients to a server for as long as it has a line`;
+      return `"${forcedPersistence}" keeps sending sticky sessions to a disabled server until it is removed from the config file`;
     if (mode === "dynamic" && prefersLowIds)
-      return '"balance first" depends on the order of the servers, which "add server" cannot set';
+      return '"balance first" depends on the server order, which cannot be set through the runtime API';
     const isRunning = launchWatcher.launch.process !== undefined;
     if (isRunning && endpoints.querySocket(config) === undefined)
       return "HAProxy has neither a stats socket nor a master socket";

@@ -2,9 +2,9 @@ import { freeSlotAddress, generatedServerNamePattern, type ServerLine } from "./
 import { parseSlotNumber } from "./slots.js";
 
 /**
- * Returns true if gossipd, in this or an earlier version, wrote the line. The name alone does not
- * tell, because operators also choose names such as `s01`. A line for a member always has a weight
- * and the member's name in a comment.
+ * Returns true if gossipd, in this or an earlier version, wrote the line. The name alone is not
+ * sufficient, because operators also choose names such as `s01`. A line for a member always has a
+ * weight and the member's name in a comment.
  */
 export function isManagedLine(line: ServerLine): boolean {
   const { adopted, disabled, ip, name, node, port, weight } = line;

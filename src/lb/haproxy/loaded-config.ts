@@ -27,7 +27,7 @@ export interface LoadTime {
 export class LoadedConfigTracker {
   readonly #store: StateStore;
   readonly #hashShape: (config: ParsedHaproxyConfig) => string;
-  /** The text that was last rendered, by which a write of our own is recognised. */
+  /** The text that was last rendered, which is used to recognise our own writes. */
   renderedText: string | undefined;
   /** The file as last seen, and the time since which it has had that structure. */
   #file: { config: ParsedHaproxyConfig; modified: Millis; shapeSince: Millis } | undefined;
@@ -54,11 +54,11 @@ export class LoadedConfigTracker {
     this.#store.write(loadedKey, { process, shape: this.#hashShape(config), binds });
   }
 
-  /** Notes the state of the file. `modified` is the wall-clock time of its last change. */
+  /** Records the state of the file. `modified` is the wall-clock time of its last change. */
   noteFile(config: ParsedHaproxyConfig, modified: Millis): void {
     const previous = this.#file;
     if (previous?.modified === modified && previous.config === config) return;
-    // Only our own write proves that the file had no other structure in between.
+    // After an external write, the structure may have changed and changed back since the last read.
     const keepsShape =
       previous !== undefined &&
       config.text === this.renderedText &&

@@ -61,7 +61,8 @@ async function readObservation(
     const [first] = rows;
     return first === undefined ? [] : { id: first.be_id, name: first.be_name, rows };
   });
-  // `show stat` needs the backend's ID, because a name selects the frontend if both have the same.
+  // `show stat` needs the backend's ID, because a name selects the frontend if both have the same
+  // name.
   const commands = backends.map(({ id }) => `show stat ${id} 4 -1`);
   const [laterInfo = info, ...stats] =
     commands.length === 0 ? [] : await socket.send(["show info", ...commands]);
@@ -147,7 +148,8 @@ function parseServers(
     const ip = cachedIp(row.srv_addr);
     if (name === "" || ip === undefined) return [];
     const admin = Number(row.srv_admin_state);
-    // No command can change a state that is inherited from a tracked server, so it counts as health.
+    // No command can change a state that is inherited from a tracked server, so it is reported as a
+    // health status.
     const forced = adminStateBits.forcedMaintenance | adminStateBits.forcedDrain;
     const isHeldDown = (admin & ~forced & (maintenanceStateMask | drainStateMask)) !== 0;
     const inService = (admin & adminStateBits.forcedDrain) === 0 ? "ready" : "drain";

@@ -66,7 +66,10 @@ export class CliOldWorker implements OldWorker {
     await this.#socket.send(sessions.map(({ id }) => `shutdown session ${id}`));
   }
 
-  /** HAProxy has no command that closes a connection without a session, so the kernel is asked. */
+  /**
+   * HAProxy has no command that closes a connection without a session, so reset it through the
+   * kernel.
+   */
   async closeWaitingClients(backend: string): Promise<void> {
     if (!(await this.isLocal())) return;
     const connections = (await listTcpConnections([this.pid])) ?? [];
@@ -148,8 +151,8 @@ function parseSessions(response: string): readonly Session[] {
 }
 
 /**
- * Returns the frontend of each client connection whose request has a server or has gone to another
- * backend than `backend`.
+ * Returns the frontend of each client connection whose request has a server or was routed to a
+ * backend other than `backend`.
  */
 function listBusyClients(
   sessions: readonly Session[],

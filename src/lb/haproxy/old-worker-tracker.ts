@@ -18,12 +18,12 @@ import {
 const maxQueriedWorkers = 64;
 
 /**
- * How long a worker is not inspected again once it has finished with all servers that are out of
+ * Minimum interval between inspections of a worker that no longer uses any server that is out of
  * rotation. It may live for hours, and listing its connections is expensive.
  */
 const finishedRecheckInterval: Millis = seconds(5);
 
-/** What old workers do with one address. */
+/** The old workers' combined usage of one server address. */
 interface Usage {
   sessions: number;
   canSend: boolean;
@@ -36,12 +36,17 @@ interface Usage {
 /** Adds the connections of old workers to the servers that are out of rotation, and closes them. */
 export class OldWorkerTracker {
   readonly #isExclusive: (pool: string) => boolean;
-  /** The last known servers of each worker, for one that cannot list them. Pruned as they exit. */
+  /**
+   * The last known servers of each worker, in case it cannot be queried. Pruned when workers exit.
+   */
   readonly #lastServers = new Map<number, ServerSnapshot>();
   /** The old workers at the last inspection, each with the servers that it may use. */
   #inspected: readonly { readonly worker: OldWorker; readonly servers: readonly PoolServer[] }[] =
     [];
-  /** The addresses that each worker has finished with, and when that was seen. Pruned likewise. */
+  /**
+   * The addresses that each worker no longer uses, with the time of that observation. Pruned when
+   * workers exit.
+   */
   readonly #finished = new Map<number, { readonly addresses: string; readonly at: Instant }>();
 
   constructor(isExclusive: (pool: string) => boolean) {
@@ -49,7 +54,7 @@ export class OldWorkerTracker {
   }
 
   /**
-   * Returns `servers`, those of the current worker `pid`, combined with what the old `workers` do.
+   * Merges the `servers` of the current worker `pid` with the connections of the old `workers`.
    * A server that only old workers have is listed as well.
    */
   async inspect(
@@ -111,7 +116,7 @@ export class OldWorkerTracker {
   }
 }
 
-/** Adds what `worker` does with `servers` to `usage`. Returns false if it uses none of them. */
+/** Records in `usage` how `worker` uses `servers`. Returns false if it uses none of them. */
 async function addUsage(
   usage: Map<string, Usage>,
   worker: OldWorker,

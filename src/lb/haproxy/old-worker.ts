@@ -10,7 +10,7 @@ import { ignoreOperatorError, OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
 import { isRunningHaproxy } from "./process-table.js";
 
-/** A server as an old worker has it. */
+/** A server in an old worker's configuration. */
 export interface OldWorkerServer {
   readonly backend: string;
   readonly name: string;
@@ -40,7 +40,10 @@ export interface OldWorker {
   closeWaitingClients(backend: string): Promise<void>;
   /** Returns true if {@link pid} identifies the worker in our own PID namespace. */
   isLocal(): Promise<boolean>;
-  /** Returns true if the worker is not old after all, because the outgoing one was observed. */
+  /**
+   * Returns true if this is actually the new worker, which happens if the outgoing worker was
+   * observed as the current one during a reload.
+   */
   isNewest(): Promise<boolean>;
 }
 
@@ -50,7 +53,7 @@ export interface OldWorker {
  */
 export type CloseScope = "sessions" | "clients" | "worker";
 
-/** A closed session disappears once the worker's thread has run it, which is polled for. */
+/** HAProxy closes sessions asynchronously, so we poll until they are gone. */
 const closePollInterval: Millis = 10;
 const closeTimeout: Millis = 100;
 
@@ -68,7 +71,9 @@ export async function closeOldWorkerConnections(
     !(mustCloseClients && activity.hasWaitingClients(server.backend));
   if (isClosed(await readActivity())) return;
   if (await worker.isNewest())
-    throw new OperatorError(`HAProxy is reloading, and worker ${worker.pid} is taking over`);
+    throw new OperatorError(
+      `cannot close connections while HAProxy is switching to worker ${worker.pid}`,
+    );
   // Close the waiting clients first, so that none of them starts a session in the meantime.
   if (mustCloseClients) await worker.closeWaitingClients(server.backend).catch(ignoreOperatorError);
   await worker.closeSessions(server).catch(ignoreOperatorError);
@@ -85,7 +90,7 @@ export async function closeOldWorkerConnections(
   const isKnownToUseServer = !server.isGuessed || (activity?.countSessions(server) ?? 0) > 0;
   if (mayStop && isKnownToUseServer && (await stopWorker(worker))) return;
   throw new OperatorError(
-    `cannot close the connections of old HAProxy worker ${worker.pid} that use ${server.backend}/${server.name}; set "master_socket" and run gossipd as root on the same host, or limit the lifetime of old workers with "hard-stop-after"`,
+    `cannot close the connections from old HAProxy worker ${worker.pid} to ${server.backend}/${server.name}; set "master_socket" and run gossipd as root on the same host, or limit the lifetime of old workers with "hard-stop-after"`,
   );
 }
 

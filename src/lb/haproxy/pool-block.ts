@@ -174,8 +174,8 @@ function listReservedNames(
 }
 
 /**
- * Puts the generated lines in the places of the previous ones, and any further ones after the last
- * of those or at the end of the block.
+ * Replaces the previously generated lines in place. Additional lines follow the last of them, or go
+ * at the end of the block if there are none.
  */
 function mergeLines(
   entries: readonly BlockEntry[],

@@ -41,7 +41,9 @@ export class ReloadFallbacks {
     this.#write(location.pool, { reason, settings: this.#hashSettings(config, location), version });
   }
 
-  /** Forgets the failures of other versions than the running one, and of retired services. */
+  /**
+   * Clears the failures of retired services, and those recorded for a different HAProxy version.
+   */
   prune(version: string, locations: readonly PoolLocation[]): void {
     const pools = new Set(locations.map(({ pool }) => pool));
     for (const pool of new Set([...pools, ...this.#records.keys()])) {

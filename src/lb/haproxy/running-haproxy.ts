@@ -120,7 +120,7 @@ export class HaproxyInspector {
     return { error: undefined, process, cannotListServers: true, servers: [], oldWorkers: 0 };
   }
 
-  /** Returns the servers of the current worker, combined with what old workers do with them. */
+  /** Returns the servers of the current worker, merged with the connections of old workers. */
   async #listServers(
     observation: HaproxyObservation,
     workers: readonly OldWorker[],
@@ -142,7 +142,7 @@ export class HaproxyInspector {
     this.owners.remember(all);
     return all.filter(({ pool, node, oldWorkers }) => {
       if (oldWorkers === undefined) return !cannotListServers;
-      // A server that no member had was static, and finishes its requests as after any reload.
+      // A server without a member was static. Its requests finish normally, as after any reload.
       return oldWorkers.current !== undefined || node !== undefined || this.#deps.isExclusive(pool);
     });
   }
@@ -194,7 +194,7 @@ export class HaproxyInspector {
   ): Promise<readonly OldWorker[]> {
     const state = this.#masterState;
     const known = this.#last?.workers ?? [];
-    // Workers in another container stay unknown, rather than gone, while the master is unreachable.
+    // While the master is unreachable, do not assume that workers in another container have exited.
     if (
       state === undefined &&
       known[0] instanceof CliOldWorker &&
@@ -223,9 +223,11 @@ export class HaproxyInspector {
   async #scanWorkers(current: number): Promise<readonly number[]> {
     const tree = await findProcessTree(current);
     if (tree !== undefined) return tree.workers;
-    // Without a master, a process that was replaced with -sf is known only from having served.
+    // Without a master, a process that was replaced with -sf is known only because it was observed
+    // earlier.
     const known = this.#last ? [this.#last.pid, ...this.#last.workers.map(({ pid }) => pid)] : [];
-    // The outgoing process can still answer after its successor has, which is not old.
+    // The outgoing process can still respond after its successor has, so do not list the successor
+    // as old.
     const others = known.slice(known.indexOf(current) + 1);
     const isRunning = await Promise.all(others.map(isRunningHaproxy));
     return others.filter((_, index) => isRunning[index]);

@@ -12,7 +12,10 @@ import { isNotFoundReply } from "./replies.js";
 import { applyRuntimeSteps, type Refusal } from "./runtime-steps.js";
 import type { RuntimeApi } from "./sockets.js";
 
-/** A step that HAProxy has accepted this many times in a row without any effect has failed. */
+/**
+ * Number of consecutive times that HAProxy may accept a step without effect before it counts as
+ * failed.
+ */
 const maxIneffectiveAttempts = 2;
 
 interface ExecutorDeps {
@@ -31,7 +34,7 @@ export class RuntimeExecutor {
     this.#deps = deps;
   }
 
-  /** Notes the latest plan. An earlier step that it no longer contains has had its effect. */
+  /** Records the latest plan. Earlier steps that it no longer contains have taken effect. */
   notePlan(process: string, steps: readonly HaproxyStep[]): void {
     const keys = new Set(steps.map((step) => getAttemptKey(process, step)));
     for (const key of this.#attempts.keys()) if (!keys.has(key)) this.#attempts.delete(key);
@@ -55,8 +58,8 @@ export class RuntimeExecutor {
       if (attempts > maxIneffectiveAttempts)
         failures.set(step.pool ?? "", `"${step.commands.join("; ")}" had no effect`);
     }
-    // A server that someone has just deleted says nothing about the runtime API. The first of a
-    // pool's other refusals is the cause of the rest.
+    // An error about a server that was just deleted externally is not a runtime API failure. Of the
+    // other errors, report the first for each pool, because it causes the rest.
     for (const refusal of refusals.toReversed()) {
       if (!isNotFoundReply(refusal.response))
         failures.set(refusal.step.pool ?? "", describeRefusal(refusal));

@@ -7,7 +7,7 @@ import type { ServerLine } from "./server-lines.js";
 import { isSlotDraining, planNextSlotAction, type SlotAction } from "./slot-action.js";
 
 /**
- * The time at which each server started draining or was last told to close its sessions, keyed by
+ * The time at which each server started draining or last had its sessions closed, keyed by
  * pool, name and address. At most one entry per server.
  */
 export type DrainStartTimes = ReadonlyMap<string, Instant>;

@@ -119,7 +119,8 @@ function resolveSlotTarget(
     return { kind: "drain", reason: cause, urgent: cause === "suspected" || cause === "failed" };
   }
   if (line.disabled) return { kind: "drain", reason: "moved to another slot", urgent: false };
-  // The line has the weight in HAProxy's scale. Only a weight of 0 cannot wait for the next file.
+  // The line has the weight in HAProxy's scale. Only a weight of 0 must be applied before the file
+  // is rewritten.
   const weight = member.weight === 0 ? 0 : (line.weight ?? member.weight);
   return { kind: "ready", server: member, weight };
 }

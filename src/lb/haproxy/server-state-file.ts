@@ -82,7 +82,7 @@ function computeOverrides(
     case "ready":
       if (target.disabled) return undefined;
       if (target.agentChecked) {
-        // The state and the weight are the agent's as long as its check is enabled.
+        // The agent check controls the state and the weight for as long as it is enabled.
         const isAgentInControl = (Number(cell("srv_agent_state")) & agentStateBits.enabled) !== 0;
         const wasLoadedDisabled = (admin & adminStateBits.disabledInConfig) !== 0;
         if (!isAgentInControl || (isInMaintenance && wasLoadedDisabled)) return undefined;

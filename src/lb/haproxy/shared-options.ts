@@ -6,7 +6,7 @@ import { listBlockEntries, listHandWrittenOptions } from "./block-entries.js";
 import { findDirectives, type PoolLocation } from "./parsed-config.js";
 import { getOptionValue, isOptionEnabled, removeOptions, splitWords } from "./server-options.js";
 
-/** Options that no two servers share, or that gossipd sets for each member. */
+/** Options that must be unique to each server, or that gossipd sets for each member. */
 const individualOptions = ["cookie", "guid", "id", "weight"];
 
 /** Options that usually name one server, so that they are copied only if all lines agree. */
@@ -45,8 +45,8 @@ function inferBlockOptions(location: PoolLocation): string | undefined {
   const handWritten = listHandWrittenOptions(location);
   const active = handWritten.filter((options) => !isBackup(options));
   if (active.length > 0) return pickCommon(active);
-  // A block of only backups is a pool of backups if there are other servers to back up. Otherwise
-  // it holds the fallback for the members.
+  // If the block contains only backup servers, members become backups only if the backend has other
+  // servers. Otherwise, the existing lines are a fallback for the members.
   const flags = listActiveNeighbours(location).length > 0 ? [] : ["backup"];
   return pickCommon(handWritten.map((options) => removeOptions(options, [], flags)));
 }

@@ -57,8 +57,7 @@ export function planNextSlotAction(
   const name = `${pool.backend}/${live.name}`;
   if (target.kind === "ready" && hasTargetAddress(slot) && live.agent?.isInControl) {
     if (live.agent.initialWeight === target.weight) return { kind: "done" };
-    const reason =
-      "its agent check reports percentages of the weight in the config file, which has changed";
+    const reason = "changing the weight of a server that has an agent check requires a reload";
     return slot.line?.weight === target.weight ? { kind: "reload", reason } : { kind: "done" };
   }
   const isFree = live.state === "maint" && isIdle(live) && !slot.deleteAfterDrain;
@@ -81,7 +80,7 @@ export function isSlotDraining(slot: ServerSlot): boolean {
   return target.kind !== "ready" || !hasTargetAddress(slot);
 }
 
-/** Describes what keeps a server that is out of rotation from being idle. */
+/** Describes why a server that is out of rotation is not idle yet. */
 export function describeInFlight({ inUse }: LiveServer): string {
   return inUse === 0
     ? "the number of requests in flight is unknown"
@@ -160,7 +159,7 @@ function planRemoval(
  * Sticky clients still reach a server in `drain`, so it may never become idle. Maintenance moves
  * them to other servers and lets the requests in flight finish, unless the server closes its
  * sessions when it goes down. A reload then does the same, because the old worker finishes those
- * requests. A suspect keeps its busy clients, because it will probably recover.
+ * requests. A suspect member keeps its active clients, because it will probably recover.
  */
 function planMaintenance(
   { behavior }: PoolPlanInput,
@@ -182,7 +181,7 @@ function planMaintenance(
   // A reload would put the server back into rotation until its line has been disabled.
   if (target.kind !== "ready" && line?.disabled === false) return wait;
   const reason =
-    'only a reload moves sticky clients safely with "on-marked-down shutdown-sessions"';
+    'a reload is required, because "on-marked-down shutdown-sessions" would abort in-flight requests if the server were disabled at runtime';
   return { kind: "reload", reason };
 }
 

@@ -169,7 +169,7 @@ export class BalancerReporter {
     const unserved = findMembersWithoutTraffic(pools);
     const { holds } = file.effectiveDesired();
     const isFullyServed = unserved.length + holds.length + desired.refused.length === 0;
-    // A matching version means success to every reader, so it is reported only while it is verified.
+    // Clients treat a matching version as success, so report it only while it is verified.
     const isOutdated = this.#reconciler.applied === desired.version && !isVerified;
     const applied = isOutdated ? undefined : this.#reconciler.applied;
     const isApplied = config.dryRun || (applied === desired.version && loopState.isDecided);

@@ -96,8 +96,9 @@ export class ConnectionCloser {
   }
 
   /**
-   * Returns the minimum delay between checks, which grows while the only connections left are those
-   * that closing did not end. They can stay open for hours. The next attempt limits the delay.
+   * Returns the minimum delay between checks, which grows while the only remaining connections are
+   * those that could not be closed. They can stay open for hours. The delay never extends past the
+   * next attempt.
    */
   #backoff(now: Instant): Millis {
     const attempts = [...this.#drains.values()].map(({ firstAttemptAt = now }) => firstAttemptAt);
@@ -108,7 +109,7 @@ export class ConnectionCloser {
     const { config, deadlines } = this.#ctx;
     const pool = findPoolConfig(config, removal.pool.name);
     if (pool === undefined) return Number.POSITIVE_INFINITY;
-    // Writes to a former primary are lost, so its connections cannot outlast a failover.
+    // Writes to a former primary are lost, so its connections must be closed at failover.
     const hasSuccessor =
       pool.exclusive !== undefined &&
       removal.pool.servers.some(({ admission }) => admission === "ready");

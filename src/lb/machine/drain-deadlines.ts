@@ -67,7 +67,7 @@ export class DrainDeadlines {
     return this.#drains.get(node)?.closed ?? 0;
   }
 
-  /** Forgets the drains of the nodes that return to rotation between two desired states. */
+  /** Clears the drain records of the nodes that return to rotation between two desired states. */
   forgetReadmitted(before: DesiredState, after: DesiredState): void {
     if (this.#drains.size === 0) return;
     const wasServing = listServingNodes(before);

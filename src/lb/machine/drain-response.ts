@@ -23,7 +23,10 @@ const maxEmptiedPools = 3;
 export interface DrainResponseInputs {
   readonly config: BalancerConfig;
   readonly view: MembershipView | undefined;
-  /** The desired state of all members, including those that a static server still stands in for. */
+  /**
+   * The desired state of all members, including those that are still served through a static
+   * server.
+   */
   readonly desired: DesiredState;
   /** The same state combined with the static servers. */
   readonly effective: DesiredState;

@@ -99,7 +99,7 @@ export class ReconcileLoop {
     scheduler.add({ due: (now) => this.#nextDueAt(now), run: (now) => this.#runDueJob(now) });
   }
 
-  /** Whether the loop changes nothing. An operator's pause lasts across restarts. */
+  /** Whether the loop is paused. A pause that an operator requested persists across restarts. */
   get isPaused(): boolean {
     return this.#shared.mode === "read-only" || this.#ctx.stateStore.read(pausedKey) === true;
   }
@@ -251,7 +251,8 @@ export class ReconcileLoop {
       else if (getResultError(this.result) === null) {
         if (drift !== undefined) this.requestReconcile(`drift: ${drift}`);
       } else if ((isReloaded || file.text !== textBefore) && !this.running.has("reconcile")) {
-        // Someone else has changed the file or reloaded the proxy, which may have fixed the failure.
+        // The file was changed or the proxy was reloaded externally, which may have fixed the
+        // failure.
         this.reconciler.clearFailures();
         this.requestReconcile("external change after a failure");
       }

@@ -68,7 +68,7 @@ export class Reconciler {
     run.version = desired.version;
     this.#isReconciling = true;
     this.updater.drainTracker.planned = desired;
-    // A cached rejection must not delay a removal, so the proxy's validator is asked again.
+    // A cached rejection must not delay a removal, so validate the config again.
     if (this.updater.hasFailed && this.updater.findRemovalDeadline() !== undefined)
       this.file.clearFailures();
     this.updater.hasFailed = false;

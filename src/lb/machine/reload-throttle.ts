@@ -124,7 +124,7 @@ export class ReloadThrottle {
     this.#failedReloadRuns = this.#hasReloadFailedInRun ? this.#failedReloadRuns + 1 : 0;
   }
 
-  /** Forgets earlier failures, because their cause may have been fixed. */
+  /** Resets the failure backoff, because the cause may have been fixed. */
   resetBackoff(): void {
     this.#failures = 0;
     this.#reloadFailures = 0;

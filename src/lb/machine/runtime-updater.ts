@@ -158,7 +158,8 @@ export class RuntimeUpdater {
    * by which a drain deadline needs the removal, which is infinite if there is no such deadline.
    */
   findRemovalDeadline(desired = this.#file.effectiveDesired()): Instant | undefined {
-    // Without a runtime API, `drain` only describes a server that old workers are finishing with.
+    // Without a runtime API, `drain` only describes a server that old workers still have
+    // connections to.
     const admitsSticky = this.#ctx.proxy.perform !== undefined;
     const nodes = desired.frozen
       ? []

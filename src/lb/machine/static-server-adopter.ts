@@ -31,7 +31,8 @@ interface AdoptedState {
 
 /**
  * Applies {@link adoptStaticServers} to a balancer's pools. It supplies the static servers of the
- * current file and their addresses, and stores what must outlive the lines.
+ * current file and their addresses, and persists the state that is still needed after their lines
+ * are removed.
  */
 export class StaticServerAdopter {
   /** The static server lines of the current file, as one text. */
@@ -48,7 +49,10 @@ export class StaticServerAdopter {
   #lookup: { readonly known: ReadonlySet<string>; readonly expiresAt: Instant } | undefined;
   /** Replaced whenever an input changes. Callers rely on identity to detect an unchanged state. */
   #cache = new WeakMap<DesiredState, AdoptedState>();
-  /** The adoptions behind each result of {@link apply}, which may be written after inputs change. */
+  /**
+   * The adoptions that produced each result of {@link apply}. A result may be written after the
+   * inputs have changed.
+   */
   readonly #adoptionsByResult = new WeakMap<DesiredState, readonly Adoption[]>();
 
   constructor(ctx: ReconcilerContext) {
@@ -60,7 +64,7 @@ export class StaticServerAdopter {
   }
 
   /**
-   * Whether adoption now lists other servers than it did for the last write. The version of the
+   * Whether adoption has changed the server list since the last write. The version of the
    * desired state does not show this, because it depends only on the members.
    */
   get hasPendingChanges(): boolean {
@@ -86,8 +90,9 @@ export class StaticServerAdopter {
   }
 
   /**
-   * Resolves the host names of the static servers if the last answers are old. A new member also
-   * triggers a lookup, because the name of a container resolves only once it has started.
+   * Resolves the host names of the static servers if the cached addresses have expired. A new
+   * member also triggers a lookup, because the name of a container resolves only once it has
+   * started.
    */
   *resolveHostNames(): Coroutine<void> {
     const names = listHostNames([...this.#statics.values()].flat());
@@ -130,7 +135,7 @@ export class StaticServerAdopter {
     this.#writtenHash = hashListedServers(desired).hash;
   }
 
-  /** Forgets the lines that are gone. Call this once the proxy has loaded the current file. */
+  /** Deletes the records of removed lines. Call this once the proxy has loaded the current file. */
   confirm(): void {
     for (const [name, record] of this.#records) {
       if (record.replaced === undefined && record.accepted.length === 0) continue;

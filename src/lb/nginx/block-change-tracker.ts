@@ -1,7 +1,7 @@
 import type { Millis } from "../../base/units.js";
 
 /**
- * Tracks since when the managed blocks have been the same in every version of the file that gossipd
+ * Tracks when the managed blocks last changed, across all versions of the file that gossipd
  * has read or rendered. An edit outside the blocks changes the file's timestamps, but not this time.
  */
 export class BlockChangeTracker {

@@ -33,7 +33,7 @@ export function detectNginxCheckTransport(
   const named = passes.filter(
     ({ host }) => host === name.toLowerCase() || (isService && host === upstreamVariable),
   );
-  // An upstream that no directive names can only be selected through a variable.
+  // An upstream that no directive refers to can only be selected through a variable.
   const variable = passes.filter(({ host }) => host.includes("$") && host !== upstreamVariable);
   const users = named.length > 0 ? named : variable;
   const [first, ...others] = users.map((pass) => toTransport(pass, name));

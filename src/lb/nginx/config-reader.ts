@@ -18,7 +18,7 @@ import { findNeighbours, type UpstreamNeighbours } from "./upstreams.js";
 const maxDumpWait: Millis = seconds(2);
 
 /**
- * Answers questions about the part of nginx's configuration that surrounds the managed blocks,
+ * Provides access to the part of nginx's configuration that surrounds the managed blocks,
  * which may be in any file. The files come from `nginx -T`, which runs only after nginx has loaded
  * a configuration that may differ from the last dump. Without a dump, only the managed file is used.
  */
@@ -67,7 +67,7 @@ export class NginxConfigReader {
   }
 
   checkTransport(pool: string): HealthCheckTransport {
-    // A check that fails now is repeated, whereas one that only connects could admit a hung server.
+    // A failed check is retried, whereas a TCP-only check could admit a hung server.
     if (this.#text === undefined) return plainTcpTransport;
     const transport = this.#transports.get(pool) ?? detectNginxCheckTransport(this.getTree(), pool);
     this.#transports.set(pool, transport);

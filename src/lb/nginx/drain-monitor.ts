@@ -12,7 +12,7 @@ import { createMemberAssigner } from "./server-lines.js";
 import type { RemovedServer, WorkerConfigTracker } from "./worker-config-tracker.js";
 
 /**
- * Follows the servers that a reload has removed until no old worker can use them. /proc is only
+ * Tracks the servers that a reload has removed until no old worker can use them. /proc is only
  * scanned while there is such a server, however long the old workers themselves keep running.
  */
 export class NginxDrainMonitor {
@@ -58,8 +58,8 @@ export class NginxDrainMonitor {
   }
 
   /**
-   * Closes the connections to a removed server and returns how many were closed. `isDown` says that
-   * the server was taken out because it does not work, rather than to be stopped.
+   * Closes the connections to a removed server and returns how many were closed. `isDown` is true
+   * if the server was removed because it failed, rather than for a drain.
    */
   async closeConnections(
     server: LiveServer,
@@ -72,8 +72,8 @@ export class NginxDrainMonitor {
       .filter((item) => item.server.name === server.name);
     const item = mergeByAddress(server, removed);
     if (item.workers.length === 0 || item.workers.some(isAccepting)) return 0;
-    // Only a write to an old primary justifies cutting off the other clients of a worker. Requests
-    // to a dead server fail by themselves.
+    // Disconnecting a worker's other clients is justified only to prevent writes to an old primary.
+    // Requests to a dead server fail anyway.
     const sharedScope: TerminationScope = isDown ? "none" : "dedicated";
     const scope = isExclusivePool(this.#config, server.pool)
       ? "holders-and-undecided"

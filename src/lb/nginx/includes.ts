@@ -5,8 +5,8 @@ import { nodeFileSystem, readFileIfExists, resolveSymlinks } from "../file/disk.
 import { flattenDirectives, parseNginxConfig } from "./config-parser.js";
 
 // nginx has no option that substitutes one file for another, and `nginx -T` lists nothing while any
-// file is invalid. Validating a replacement for an included file, and telling which of several
-// masters loads it, therefore follow the `include` directives on disk.
+// file is invalid. We therefore follow the `include` directives on disk to validate a replacement
+// for an included file, and to determine which of several masters loads it.
 
 /** Maximum include depth. Also breaks include cycles. */
 export const maxIncludeDepth = 10;

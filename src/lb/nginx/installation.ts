@@ -71,7 +71,7 @@ export async function requireNginxProcesses({
 
 /** Returns the environment in which to run nginx. */
 export function createNginxEnvironment(): Environment {
-  // nginx takes this variable for the list of sockets that it inherits in a binary upgrade.
+  // nginx interprets this variable as the list of sockets that it inherits in a binary upgrade.
   const { NGINX: _, ...env } = process.env;
   return env;
 }

@@ -18,7 +18,7 @@ export interface NginxInstance {
 
 /**
  * Finds the nginx that serves a balancer's file. The installation is cached for as long as its
- * master serves, so that a poll only reads that master's processes.
+ * master is running, so that a poll only reads that master's processes.
  */
 export class NginxInstanceLocator {
   readonly #config: BalancerConfig;

@@ -50,7 +50,8 @@ export async function findNginxLaunchInfo(file: string, timeout: Millis): Promis
     const launch = await readNginxLaunchInfo(pid, timeout);
     if (launch?.mainFile === undefined || !(await seesSameFile(pid, launch.mainFile))) continue;
     if (!(await isFileLoadedBy(launch.mainFile, wanted).catch(() => false))) continue;
-    // A master that was told to quit stays until its last connection closes, but cannot reload.
+    // A master that is shutting down keeps running until its last connection closes, but cannot
+    // reload.
     if ((await findNginxProcesses(pid))?.workers.some(isActiveWorker)) return launch;
   }
   return { process: undefined };
@@ -113,7 +114,7 @@ async function readWorkingDirectory(pid: number): Promise<string | undefined> {
 }
 
 /**
- * Whether a process may be taken for the nginx that serves `file`. gossipd runs that process's
+ * Whether a process can be trusted to be the nginx that serves `file`. gossipd runs that process's
  * executable with its options, and any user can give a process nginx's title. It must therefore
  * belong to root, to this user or to the owner of the file.
  */
@@ -124,8 +125,8 @@ async function isTrustedProcess(pid: number, file: string): Promise<boolean> {
 }
 
 /**
- * Whether `path` exists and is the same file for the process as for this one. It is assumed to be
- * if this user may not look into the process's root directory.
+ * Whether `path` exists and is the same file for the process as for this one. Returns true if this
+ * user cannot access the process's root directory.
  */
 async function seesSameFile(pid: number, path: string): Promise<boolean> {
   const root = `/proc/${pid}/root`;

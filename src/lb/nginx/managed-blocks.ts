@@ -145,7 +145,10 @@ export class NginxManagedBlocks {
     return copyManagedBlocks(text, source, this.#pools, { file, optional: this.#otherBlocks });
   }
 
-  /** Returns `text` with each block reduced to what nginx could reject: all but members' values. */
+  /**
+   * Returns `text` with each block reduced to the parts that nginx could reject, which excludes the
+   * members' values.
+   */
   shape(text: string): string {
     if (this.#config.template !== undefined) return text;
     const reduceBlock = (pool: string, lines: readonly string[]): readonly string[] => {

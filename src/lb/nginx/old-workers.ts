@@ -26,7 +26,7 @@ interface ServerUsage {
   readonly connections: readonly TcpConnection[];
   /** The workers that have, or may have, one of those connections. */
   readonly holders: readonly NginxWorker[];
-  /** The holders that are known to serve nothing but those connections and their clients. */
+  /** The subset of `holders` that is known to serve only requests to this server. */
   readonly dedicated: readonly NginxWorker[];
   /** The workers that may still open a connection to the server. */
   readonly undecided: readonly NginxWorker[];
@@ -35,15 +35,18 @@ interface ServerUsage {
 /** Which old workers may be terminated to stop them from using a server. */
 export type TerminationScope = "none" | "dedicated" | "holders-and-undecided";
 
-/** How often, and how far apart, the connections are closed and counted again. */
+/** Maximum number of attempts to close the connections, and the delay between attempts. */
 const maxCloseAttempts = 5;
 const closeRetryDelay: Millis = 100;
 
-/** How often, and how far apart, a terminated worker is checked for having exited. */
+/** Maximum number of checks that a terminated worker has exited, and the delay between checks. */
 const maxExitChecks = 100;
 const exitCheckInterval: Millis = 20;
 
-/** Reads the connections of `workers` once, and returns a function that tells each server's usage. */
+/**
+ * Reads the connections of `workers` once, and returns a function that reports how they use a given
+ * server.
+ */
 export async function inspectOldWorkers(
   workers: readonly NginxWorker[],
 ): Promise<(removed: RemovedServer) => ServerUsage> {
@@ -77,8 +80,8 @@ export async function inspectOldWorkers(
 }
 
 /**
- * Whether a worker has more clients than it has requests that are known to be past the choice of a
- * server, because they have an upstream connection or a response in transit.
+ * Whether a worker may have a request for which it has not selected a server yet. A request is
+ * known to have a server if it has an upstream connection or a response in transit.
  */
 export function hasUnforwardedRequest(
   connections: readonly Pick<TcpConnection, "local" | "unsentBytes">[],
@@ -118,8 +121,8 @@ export async function closeOldWorkerConnections(
     scope === "holders-and-undecided" ? [...new Set([...holders, ...undecided])] : holders;
   const seen = new Set<string>();
   let usage = await inspect();
-  // nginx may retry a request on the same server, and an undecided worker usually forwards its
-  // request within moments, so one attempt is not enough.
+  // nginx may retry a request on the same server, and a worker that has not selected a server yet
+  // usually does so soon, so one attempt is not enough.
   for (let attempt = 0; attempt < maxCloseAttempts; attempt += 1) {
     if (selectWorkers(usage).length === 0) break;
     // A connection without a PID may belong to another program of the same user.
@@ -135,7 +138,7 @@ export async function closeOldWorkerConnections(
   if (scope === "none") return seen.size - usage.connections.length;
   if (scope === "dedicated" && usage.dedicated.length < usage.holders.length) {
     throw new OperatorError(
-      `old nginx workers are still connected to ${removed.server.name} and may also be serving other requests; give the agent CAP_NET_ADMIN and CAP_SYS_PTRACE and install ss (iproute2), or set worker_shutdown_timeout in nginx.conf`,
+      `old nginx workers are still connected to ${removed.server.name} and may also be serving other requests; grant the agent CAP_NET_ADMIN and CAP_SYS_PTRACE and install ss (iproute2), or set worker_shutdown_timeout in nginx.conf`,
     );
   }
   await Promise.all(selectWorkers(usage).map((worker) => terminateWorker(worker, removed.server)));

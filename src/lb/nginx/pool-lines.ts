@@ -74,7 +74,8 @@ export function renderUpstreamLines(
       .filter(({ inheritedLine }) => inheritedLine === undefined)
       .map(({ ip, port }) => byAddress.get(`${ip} ${port}`))
       .findLast((position) => position !== undefined) ?? end;
-  // An heir without a position goes before the group, because a line inside it would move again.
+  // A member that inherited a line but has no position goes before the other members, where its
+  // position is stable.
   const getMemberPosition = (server: DesiredServer): number =>
     server.inheritedLine === undefined
       ? groupPosition

@@ -31,7 +31,7 @@ export interface PreservedLine {
   readonly start: number;
 }
 
-/** Addresses that stand for no server. Port 9 is the discard service. */
+/** Placeholder addresses, which do not refer to a real server. Port 9 is the discard service. */
 const placeholderAddresses = ["127.0.0.1:1", "127.0.0.1:9"];
 
 /** Parses the `server` directives in the lines of an upstream that are not marked `down`. */
@@ -144,8 +144,8 @@ export function parseUpstreamServers(
 }
 
 /**
- * Returns a function that gives a server without a member to the member that has its address. A
- * line from a template or from the operator does not have to name one.
+ * Returns a function that finds a server's member by address. This is needed because lines from a
+ * template or from the operator do not always name their member.
  */
 export function createMemberAssigner(
   desired: DesiredState | undefined,

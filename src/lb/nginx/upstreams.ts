@@ -52,7 +52,7 @@ export function findPoolUpstream(
   return findMarked(pool) ?? unnamed ?? named;
 }
 
-/** Describes what shares a pool's upstream with its managed block. */
+/** Describes the other servers and pools in a pool's upstream. */
 export function findNeighbours(config: readonly Directive[], pool: string): UpstreamNeighbours {
   const children = findPoolUpstream(config, pool)?.upstream.children ?? [];
   const blocks = children.filter(({ name }) => name === markerDirectives.begin).length;

@@ -67,7 +67,7 @@ export class WorkerConfigTracker {
    * workers, and `assumed` are the servers that it is believed to have served until now.
    *
    * An old worker without a record was started by another program's reload or replaced a crashed
-   * worker. It is taken to have the assumed servers.
+   * worker. Its servers default to `assumed`.
    */
   record(
     loaded: NginxLoadedConfig,

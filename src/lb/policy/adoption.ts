@@ -37,7 +37,9 @@ export interface Adoption {
   /** The pool to render, with the static servers that stay and the inherited options. */
   readonly pool: DesiredPool;
   readonly holds: readonly ActiveSafeguard[];
-  /** The members that should be out of rotation, but that a static server still leads to. */
+  /**
+   * The members that should be out of rotation, but still receive traffic through a static server.
+   */
   readonly undrainedNodes: readonly string[];
   /** The record to store before {@link pool} is written. */
   readonly record: AdoptionRecord;
@@ -111,7 +113,7 @@ function selectStayingClaims(
   claims: readonly StaticClaim[],
   { ready, required }: Progress,
 ): readonly StaticClaim[] {
-  // Nothing may serve beside the primary of an exclusive pool.
+  // In an exclusive pool, only the primary may receive traffic.
   if (isExclusive && ready > 0) return [];
   const remaining = claims.filter(({ server }) => !record.accepted.includes(server.line));
   const staying = remaining.filter(({ claimants, hostCount }) => {
@@ -124,7 +126,10 @@ function selectStayingClaims(
   return remaining.filter(({ claimants }) => claimants.every(({ cause }) => cause === "failed"));
 }
 
-/** Returns true if the member has not taken up its service yet, as opposed to having left it. */
+/**
+ * Returns true if the member has not entered rotation yet, as opposed to having been removed from
+ * it.
+ */
 function isWaiting(pool: DesiredPool, server: DesiredServer): boolean {
   return ["pending", "starting", "rival"].includes(server.cause) || isUnverified(pool, server);
 }
@@ -138,7 +143,7 @@ function countsAsReady({ pool, isExclusive }: AdoptionInput, server: DesiredServ
   return isExclusive || server.cause !== "held";
 }
 
-/** Returns who inherits the options of the lines that are removed. */
+/** Returns the members that inherit the options of the lines that are removed. */
 function listInheritances(
   removed: readonly StaticClaim[],
   { accepted }: AdoptionRecord,
@@ -146,7 +151,7 @@ function listInheritances(
   const byAddress = new Map<string, Inheritance>();
   for (const { server, ips, claimants } of removed) {
     const { line, options, port } = server;
-    // The host of an unclaimed line may get its agent later, unless the operator gave it up.
+    // The host of an unclaimed line may start an agent later, unless the operator ran `lb accept`.
     const unclaimed =
       port === undefined || claimants.length > 0 || accepted.includes(line)
         ? []
@@ -163,7 +168,7 @@ function listInheritances(
 /**
  * Returns the members to list beside the static servers that stay, and the pool's safeguards. The
  * static servers keep the pool from being empty, so members that the policy lists only for that
- * purpose are omitted, as are the members whose lines still serve for them.
+ * purpose are omitted, as are the members that still receive traffic through a static line.
  */
 function deferToStaticServers(
   { pool, holds }: AdoptionInput,

@@ -189,7 +189,7 @@ function hasFailed(entry: PoolEntry): boolean {
 }
 
 function markDown(entry: PoolEntry, now: Instant, reason: ServerFailure["reason"]): void {
-  // A last server stays retained when the cluster forgets its member.
+  // A pool's last server is retained even after its member is reaped.
   if (entry.state.name === "retained" && reason !== "failed") return;
   entry.apply("fail", now);
   if (isServerDown(entry)) entry.state.failure.reason = reason;

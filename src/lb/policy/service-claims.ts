@@ -210,7 +210,7 @@ function assignHosts(
     for (const name of names.filter((candidate) => candidate !== winner)) {
       const reason =
         winner === undefined
-          ? `host ${host} is claimed by several services (${formatTruncatedList(names, 3)}) and is routed to none of them; remove all but one claim`
+          ? `host ${host} is claimed by several services (${formatTruncatedList(names, 3)}) and is not routed to any of them; assign it to only one service`
           : `host ${host} is held by service ${winner}; choose another host or remove that service's claim`;
       reject(claims.get(name)?.get(host) ?? [], reason);
     }

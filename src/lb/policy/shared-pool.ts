@@ -177,7 +177,7 @@ export class SharedPoolPolicy implements PoolPolicy {
     for (const entry of leaving) if (entry !== last) this.#entries.removeGracefully(now, entry);
     last?.apply("retain", now, { ...createServerFailure("left", now), counted: true });
     if (last === undefined || !isServerDown(last)) return;
-    // Once the service has stopped, whatever responds at its address is not a member.
+    // Once the service has stopped, any response from its address comes from a different service.
     updateFailure(ctx, last, [last]);
     if (isOut(last.state)) this.#entries.removeGracefully(now, last);
   }
@@ -233,7 +233,7 @@ export class SharedPoolPolicy implements PoolPolicy {
         "the pool has recovered from a mass failure; the failed servers will be removed once membership is stable";
       recordActiveSafeguard(ctx, "mass loss", endpoints, reason, this.#recovery.end);
     } else {
-      const reason = `${pluralize(endpoints.length, "server")} failed, leaving ${present}, which is below the panic threshold of ${panicThreshold.valueAt(now)}; keeping failed servers ${releaseCondition}`;
+      const reason = `${pluralize(endpoints.length, "server")} failed, leaving ${present} available, which is below the panic threshold of ${panicThreshold.valueAt(now)}; keeping failed servers ${releaseCondition}`;
       recordActiveSafeguard(ctx, "mass loss", endpoints, reason);
     }
   }

@@ -55,7 +55,7 @@ export function findMembersWithoutTraffic(
       const explanation = explainUnserved({ node, ip, port, admission: adminState, cause });
       if (explanation !== undefined) return [{ pool, node, ...explanation }];
       if (adminState !== "ready" || served?.state !== "ready" || served.up) return [];
-      const reason = `the proxy's health check of ${formatHostPort(ip, port)} is failing`;
+      const reason = `the proxy's health check for ${formatHostPort(ip, port)} is failing`;
       return [
         { pool, node, reason, remedy: "check the service and the proxy's health check settings" },
       ];

@@ -48,7 +48,7 @@ function joinTable(results: readonly ClusterSizeResult[]): ReportTable {
 function disseminationTable(results: readonly ClusterSizeResult[]): ReportTable {
   return {
     title: "Dissemination time",
-    note: "Time until each type of update reaches half, 99 % and all of the members.",
+    note: "Time until each type of update reaches 50%, 99% and 100% of members.",
     columns: ["members", "update", "half", "99 %", "all", "missed"],
     rows: results.flatMap(({ leaves, nodes, tags, userEvent }) => [
       [formatCount(nodes), "event", ...disseminationCells(userEvent)],

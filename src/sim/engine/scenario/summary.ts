@@ -55,7 +55,7 @@ export function summariseRuns(reports: readonly [ScenarioReport, ...ScenarioRepo
   };
 }
 
-/** Summarises how long updates took to reach half, 99 % and all of their audience. */
+/** Summarises how long updates took to reach 50%, 99% and 100% of members. */
 function summariseDissemination(reports: readonly DisseminationReport[]) {
   return {
     half: computeMedianMinMax(reports.map(({ half }) => half)),
