@@ -19,8 +19,8 @@ export type CancelTimer = () => void;
 
 export interface CancellableTimerScheduler extends TimerScheduler {
   /**
-   * Schedules a timeout for an operation that can end long before it. Cancelling the timer releases
-   * the callback and everything that it references.
+   * Schedules a timeout for an operation that may finish long before the timeout expires.
+   * Cancelling the timer releases the callback and everything that it references.
    */
   cancellableAt(when: Instant, run: TimerCallback): CancelTimer;
 }

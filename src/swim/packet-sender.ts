@@ -118,8 +118,9 @@ export class PacketSender {
   broadcast(update: MembershipUpdate, name: string, onFinished?: () => void): void {
     const message = encodePacketMessage(update);
     if (message.length + compoundPartOverheadBytes > getPacketBudgetBytes(this.#ctx.config)) {
-      // Drop an update that can never fit in a packet, because it would stay queued forever. Its
-      // origin has a higher packet size limit or forged it. Push/pull still delivers the state.
+      // Drop an update that can never fit in a packet, because it would stay queued forever.
+      // Either the update is forged, or it came from a node with a higher packet size limit.
+      // Push/pull still delivers the state.
       onFinished?.();
       return;
     }

@@ -55,7 +55,7 @@ test.for([
   expect(servers[0]?.hasUncountedConnections).toBe(true);
 });
 
-test("reports an unknown load if the stats come from another process", async () => {
+test("marks the connection count as incomplete if the stats come from another process", async () => {
   let infos = 0;
   const socket = createSocket((command) => {
     if (command === "show info") return `Pid: ${++infos}`;

@@ -202,7 +202,7 @@ describe("Policy: two members at one gossip address", () => {
     ]);
   });
 
-  test("serves both members when their gossip ports differ", () => {
+  test("keeps two members with the same IP in rotation if their gossip ports differ", () => {
     const harness = new PolicyHarness(edgeConfig, [atSharedAddress("web1"), web2]);
     const neighbour = atSharedAddress("web9", { gossipPort: 7947, tags: { port: "81" } });
     expect(readyNodes(harness.setMembers([atSharedAddress("web1"), web2, neighbour]))).toEqual([

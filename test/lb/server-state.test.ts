@@ -31,7 +31,7 @@ test("the diagram in the architecture page shows exactly the transitions of the 
   expect(readDocumentedTransitions().toSorted()).toEqual(table.toSorted());
 });
 
-test("keeps a suspect member's failed health check when it fails, and clears it on recovery", () => {
+test("remembers a failed health check when a suspect member fails, and clears it on recovery", () => {
   const failed = getNextServerState({ name: "suspended", checkFailed: true }, "fail", 5);
   expect(failed).toMatchObject({ name: "failed", failure: { at: 5, checkFailed: true } });
   const released = getNextServerState(failed, "release", 7);

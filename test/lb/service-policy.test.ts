@@ -61,7 +61,7 @@ test("keeps the route of an empty service for guard.window and then retires it",
   expect(harness.policy.serialize()).toMatchObject({ services: [] });
 });
 
-test("restarts the window when a member returns and leaves again", () => {
+test("restarts an empty service's guard.window timer when a member returns and leaves again", () => {
   const harness = createEmptyService();
   harness.advance(window - 1);
   harness.setMembers([serviceMember("api2", { state: "starting" })]);

@@ -56,7 +56,7 @@ test("every member detects every kill, host failure and leave", () => {
   expect(hostsLost.curve[0]).toBeGreaterThan(seconds(3));
 });
 
-test("with refusal detection, a killed process is detected much sooner than a lost host", () => {
+test("with refusal detection, a killed process is detected much sooner than a host failure", () => {
   const faults = { nodes: 20, killed: 1, hostsLost: 1, start: "settled" as const };
   const [killed = 0] = run(faults).killed.all;
   const [lost = 0] = run(faults).hostsLost.all;

@@ -312,7 +312,7 @@ const nginxKeys = {
   ).describe("nginx binary used to validate the config."),
   mainFile: optionalKey(
     filePathDecoder("the path of a file"),
-    "`config`, or else the main config file of the running nginx",
+    "the main config file of the running nginx; otherwise `config` if it has an `events` block, or nginx's built-in path if not",
   ).describe(
     "Path to the main nginx config file. Set this key if `config` points to an included file instead of the main file.",
   ),

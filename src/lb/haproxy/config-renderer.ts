@@ -121,8 +121,9 @@ export class HaproxyConfigRenderer {
   }
 
   /**
-   * Returns `config` with a backend for each service, which has only the server lines that gossipd
-   * wrote. The lines of a new service can then be rendered for the defaults that it will inherit.
+   * Returns `config` with a backend for each service. Each backend contains only the server lines
+   * that gossipd wrote. Declaring the backends first lets us render a new service's server lines
+   * using the `defaults` section that its backend will inherit from.
    */
   #declareServices(
     config: ParsedHaproxyConfig,

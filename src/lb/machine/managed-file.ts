@@ -138,7 +138,7 @@ export class ManagedConfigFile {
     if (rejected.hash === hashText(text)) throw new OperatorError(rejected.reason);
   }
 
-  /** Blocks retries of `text` for `backoff`, at most {@link rejectionTtl}. */
+  /** Prevents `text` from being retried for `backoff` ms, capped at {@link rejectionTtl}. */
   #markRejected(text: string, reason: string, backoff: Millis): void {
     const until = this.#ctx.host.now() + Math.min(backoff, rejectionTtl);
     this.#rejected = { hash: hashText(text), until, reason };

@@ -29,7 +29,8 @@ const failedRemovalBackoff: readonly [Millis, Millis] = [maxRemovalDelay, second
 
 /**
  * Number of reloads in a row that may skip the usual limits to bring a service online. The budget
- * refills at the rate that is allowed during a storm, so changing tags cannot sustain a higher one.
+ * refills at the reload rate that is allowed during a storm, so repeated tag changes cannot cause
+ * a higher sustained rate.
  */
 const serviceReloadBurst = 10;
 

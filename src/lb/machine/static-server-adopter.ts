@@ -162,7 +162,7 @@ export class StaticServerAdopter {
     if (desired.frozen) return { desired, adoptions: [] };
     const cached = this.#cache.get(desired);
     if (cached !== undefined) return cached;
-    // The blocks of services are generated in full, so they have no static servers.
+    // Service blocks are entirely generated, so they have no static servers.
     const isService = (pool: string) => getServiceName(this.#ctx.config, pool) !== undefined;
     const configured = desired.pools.filter(({ name }) => !isService(name));
     const all = configured.map((pool) => this.#adoptPool(desired, pool));

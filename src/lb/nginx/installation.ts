@@ -43,7 +43,8 @@ export async function findNginxInstallation(
   const installation = await resolveInstallation(config, file, text, launch, timeout);
   const { master, mainFile } = installation;
   if (typeof master === "number") return installation;
-  // The PID file may name a master that the search did not find, and its options apply too.
+  // The PID file may point to a master process that the process search missed. If so, resolve the
+  // installation again with that master's command-line options.
   const pid = parsePid(await readPidFile(master));
   const named = pid === undefined ? undefined : await readNginxLaunchInfo(pid, timeout);
   if (named === undefined || pid === launch.process?.pid) return installation;

@@ -3,7 +3,7 @@ import { type DesiredPool, type DesiredServer, receivesTraffic } from "../model.
 import { computeShortHash } from "../text-hash.js";
 import {
   isDownByOperator,
-  isReleasedLine,
+  isLegacyLine,
   listPreservedLines,
   ownLineSuffix,
   parseAllServerLines,
@@ -140,7 +140,7 @@ function renderMember(
 function findSharedOptions(pool: DesiredPool, existing: readonly ServerLine[]): readonly string[] {
   const [first = [], ...others] = [
     ...(pool.handWrittenOptions ?? []).map(splitOptions),
-    ...existing.filter((line) => !isReleasedLine(line, "")).map(({ options }) => options),
+    ...existing.filter((line) => !isLegacyLine(line, "")).map(({ options }) => options),
   ];
   const shared = first.filter((option) => others.every((options) => options.includes(option)));
   return omitOptions(shared, individualOptions);

@@ -22,7 +22,7 @@ export interface ServerLine extends Pick<StaticServer, "line" | "host" | "port">
 export const ownLineSuffix = " (gossipd)";
 
 /** The options that version 0.1.0 wrote if the pool had no `server_options`. */
-const releasedDefaultOptions = "max_fails=1 fail_timeout=2s";
+const legacyDefaultOptions = "max_fails=1 fail_timeout=2s";
 
 /** A line of a managed block that gossipd keeps as it is. */
 export interface PreservedLine {
@@ -102,11 +102,11 @@ export function parseWeight(options: readonly string[]): number | undefined {
 }
 
 /**
- * Whether this or an earlier version of gossipd wrote the line for a member. For `releasedOptions`,
- * see {@link isReleasedLine}.
+ * Whether this or an earlier version of gossipd wrote the line for a member. For `legacyOptions`,
+ * see {@link isLegacyLine}.
  */
-export function isMemberLine(line: ServerLine, releasedOptions: string | undefined): boolean {
-  return line.comment.endsWith(ownLineSuffix) || isReleasedLine(line, releasedOptions);
+export function isMemberLine(line: ServerLine, legacyOptions: string | undefined): boolean {
+  return line.comment.endsWith(ownLineSuffix) || isLegacyLine(line, legacyOptions);
 }
 
 /**
@@ -114,17 +114,17 @@ export function isMemberLine(line: ServerLine, releasedOptions: string | undefin
  * 1, the pool's options, and the member's name as a comment.
  *
  * Operators write such lines too, so only that version's default options count, unless it is known
- * to have written the pool. `releasedOptions` is then the pool's `server_options`, and the weight of
+ * to have written the pool. `legacyOptions` is then the pool's `server_options`, and the weight of
  * 100 identifies a line whose options have changed since.
  */
-export function isReleasedLine(line: ServerLine, releasedOptions: string | undefined): boolean {
+export function isLegacyLine(line: ServerLine, legacyOptions: string | undefined): boolean {
   const { address, comment, host = "", options, port = 0 } = line;
   if (validateNodeName(comment).error !== undefined) return false;
   if (address !== formatHostPort(validateIp(host).value ?? "", port)) return false;
   const rest = options.join(" ").replace(/^weight=\d+ ?/, "");
-  if (rest === releasedDefaultOptions) return true;
-  if (rest === "" || releasedOptions === undefined) return false;
-  return rest === releasedOptions.trim().replace(/\s+/g, " ") || options[0] === "weight=100";
+  if (rest === legacyDefaultOptions) return true;
+  if (rest === "" || legacyOptions === undefined) return false;
+  return rest === legacyOptions.trim().replace(/\s+/g, " ") || options[0] === "weight=100";
 }
 
 /**

@@ -10,7 +10,7 @@ import {
 import { sanitizeLine } from "../validation.js";
 import type { AdoptionRecord } from "./adoption-record.js";
 import { getAddressKey } from "./candidates.js";
-import { applyInheritances, type Inheritance, mergeInheritances } from "./inherited-options.js";
+import { applyInheritances, type Inheritance, mergeInheritedOptions } from "./inherited-options.js";
 import { findStaticClaims, type ResolvedHosts, type StaticClaim } from "./static-claims.js";
 
 // Decides what happens to the static servers in a managed block, so that putting markers around a
@@ -72,7 +72,10 @@ export function adoptStaticServers(input: AdoptionInput): Adoption {
   const staying = selectStayingClaims(input, claims, progress);
   const removed = claims.filter((claim) => !staying.includes(claim));
   const heirs = removed.flatMap(({ claimants }) => claimants.map(getAddressKey));
-  const inheritances = mergeInheritances(record.inheritances, listInheritances(removed, record));
+  const inheritances = mergeInheritedOptions(
+    record.inheritances,
+    listInheritances(removed, record),
+  );
   const { servers, holds } =
     staying.length === 0
       ? { servers: pool.servers, holds: input.holds }

@@ -14,7 +14,7 @@ export interface Inheritance extends Pick<DesiredServer, "ip" | "port"> {
 export const maxInheritances = 10_000;
 
 /** Returns `known` plus `added`, which replace earlier records for the same member or address. */
-export function mergeInheritances(
+export function mergeInheritedOptions(
   known: readonly Inheritance[],
   added: readonly Inheritance[],
 ): readonly Inheritance[] {

@@ -122,7 +122,7 @@ function renderHeadlines(results: readonly ClusterSizeResult[]): string[] {
     members: formatCount(largest.nodes),
     "join convergence": largest.join && formatSimTime(largest.join.all.median),
     "killed process detected by all": formatDetection(largest.killed),
-    "lost host detected by all": formatDetection(largest.hostsLost),
+    "host failure detected by all": formatDetection(largest.hostsLost),
     "user event received by all": formatSimTime(largest.userEvent.all.median),
     "leave received by all": formatDetection(largest.leaves),
     "steady UDP per member": `${formatTrafficBytes(largest.steady.udpBytes.median)}/s`,

@@ -65,7 +65,7 @@ function crashPlots(results: readonly ClusterSizeResult[]): Plot[] {
   const crashes = results
     .flatMap(({ hostsLost, killed, nodes }, colour) => [
       { label: `${formatCount(nodes)}, process killed`, colour, dashed: false, ends: killed },
-      { label: `${formatCount(nodes)}, host lost`, colour, dashed: true, ends: hostsLost },
+      { label: `${formatCount(nodes)}, host failure`, colour, dashed: true, ends: hostsLost },
     ])
     .filter(({ ends }) => ends.all.count > 0);
   return [
@@ -178,7 +178,7 @@ function sizePlots(results: readonly ClusterSizeResult[]): Plot[] {
       series: medians(1_000, {
         join: ({ join }) => join?.all,
         "process killed": ({ killed }) => killed.all,
-        "host lost": ({ hostsLost }) => hostsLost.all,
+        "host failure": ({ hostsLost }) => hostsLost.all,
         "user event": ({ userEvent }) => userEvent.all,
         leave: ({ leaves }) => leaves.all,
       }),

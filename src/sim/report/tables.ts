@@ -91,7 +91,7 @@ function crashTable(results: readonly ClusterSizeResult[]): ReportTable {
     title: "Failure detection time",
     note:
       "The 'first' columns show the time until any member detects the failure, and the 'all' columns show the time until all surviving members detect it. " +
-      "Each crashed member is one sample. A killed process refuses connections; a lost " +
+      "Each crashed member is one sample. A killed process refuses connections; a dead " +
       "host does not respond.",
     columns: ["members", "crashed", "number", ...headers("first"), ...headers("all"), "missed"],
     rows: results.flatMap(({ hostsLost, killed, nodes }) => [
