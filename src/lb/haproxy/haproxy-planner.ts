@@ -1,6 +1,10 @@
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { ProxyPlan } from "../model.js";
-import { type HaproxyServer, listManagedServers } from "./haproxy-server.js";
+import {
+  type HaproxyObservation,
+  type HaproxyServer,
+  listManagedServers,
+} from "./haproxy-server.js";
 import { planReloadOnlyUpdate } from "./reload-plan.js";
 import { type DrainStartTimes, planRuntimeUpdates } from "./runtime-plan.js";
 import type { PoolPlanInput } from "./runtime-slot.js";
@@ -24,9 +28,16 @@ export class HaproxyPlanner {
   #drains: DrainStartTimes = new Map();
   #oldWorkerWaitStart: Instant | undefined;
 
-  plan(now: Instant, pools: PoolsByUpdateMethod, servers: readonly HaproxyServer[]): ProxyPlan {
+  plan(now: Instant, pools: PoolsByUpdateMethod, observed: HaproxyObservation): ProxyPlan {
+    const { missingBackends = [], servers } = observed;
     const current = listManagedServers(servers);
-    const runtime = planRuntimeUpdates(now, pools.runtime, current, this.#drains);
+    // The runtime API cannot create a backend, so commands for a missing one would only be refused.
+    const missing = pools.runtime.filter(({ backend }) => missingBackends.includes(backend));
+    const present = pools.runtime.filter((pool) => !missing.includes(pool));
+    const [creation] = missing.map(
+      ({ pool, backend }) => `${pool}: the running HAProxy has no backend ${backend}`,
+    );
+    const runtime = planRuntimeUpdates(now, present, current, this.#drains);
     this.#drains = runtime.drains;
     const reloads = planReloadOnlyUpdate(pools.reload, current);
     const oldWorkerWaits = servers.flatMap(describeOldWorkerWait);
@@ -39,7 +50,7 @@ export class HaproxyPlanner {
     }
     return {
       steps: runtime.steps,
-      reload: runtime.reload ?? reloads.reload,
+      reload: creation ?? runtime.reload ?? reloads.reload,
       waits: [...new Set([...runtime.waits, ...reloads.waits, ...oldWorkerWaits])],
       recheckAfter: delays.length === 0 ? undefined : Math.min(...delays),
     };

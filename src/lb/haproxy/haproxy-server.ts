@@ -33,6 +33,8 @@ export interface HaproxyObservation extends ProxyObservation {
   readonly servers: readonly HaproxyServer[];
   /** HAProxy's version, or undefined if it cannot be queried. */
   readonly version?: string | undefined;
+  /** The pools' backends that the process does not have, such as that of a new service. */
+  readonly missingBackends?: readonly string[];
 }
 
 /** A runtime step, with the details that only the HAProxy driver uses. */

@@ -176,7 +176,7 @@ export class HaproxyDriver implements ProxyDriver {
     }
     const config = this.#configs.parse(text);
     this.#running.owners.desired = desired;
-    const plan = this.#planner.plan(now, this.#planPools(config, desired), observed.servers);
+    const plan = this.#planner.plan(now, this.#planPools(config, desired), observed);
     this.#executor.notePlan(observed.process, plan.steps);
     return { ...plan, reload: this.#reloadReason(config, observed.process) ?? plan.reload };
   }

@@ -55,9 +55,10 @@ async function readObservation(
     ...names.map((name) => `show servers state ${name}`),
   ]);
   const process = parseHaproxyProcessId(info);
+  const isMissing = (state = ""): boolean => classifyHaproxyReply(state) === "backend-not-found";
+  const missingBackends = names.filter((_, index) => isMissing(states[index]));
   const backends = states.flatMap((state) => {
-    const isMissing = classifyHaproxyReply(state) === "backend-not-found";
-    const rows = isMissing ? [] : parseServerStateRows(state, stateColumns);
+    const rows = isMissing(state) ? [] : parseServerStateRows(state, stateColumns);
     const [first] = rows;
     return first === undefined ? [] : { id: first.be_id, name: first.be_name, rows };
   });
@@ -89,7 +90,8 @@ async function readObservation(
   });
   servers.sort(compareByPoolAndName);
   const version = getShowInfoField(info, "Version");
-  return { error: undefined, process, version, servers, oldWorkers: 0 };
+  const observation = { error: undefined, process, version, servers, oldWorkers: 0 };
+  return missingBackends.length === 0 ? observation : { ...observation, missingBackends };
 }
 
 /**
