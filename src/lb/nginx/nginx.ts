@@ -1,5 +1,6 @@
 import { stat } from "node:fs/promises";
 import { asOperatorErrorOrRethrow, runIgnoringOperatorError } from "../../base/errors.js";
+import type { StructuredLogger } from "../../base/log.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { readProcessStartTime } from "../../system/processes.js";
 import type { BalancerConfig, NginxConfig } from "../config/config.js";
@@ -26,7 +27,11 @@ import { NginxManagedBlocks } from "./managed-blocks.js";
 import { isActiveWorker, type NginxProcesses } from "./processes.js";
 import { reloadNginx, waitForConfigGeneration } from "./reload.js";
 import { createMemberAssigner } from "./server-lines.js";
-import { rejectReservedUpstreams } from "./service-block.js";
+import {
+  emptyServiceRule,
+  lacksEmptyServiceRule,
+  rejectReservedUpstreams,
+} from "./service-block.js";
 import { type NginxLoadedConfig, WorkerConfigTracker } from "./worker-config-tracker.js";
 
 /** Tolerance when comparing file timestamps with process start times. */
@@ -39,6 +44,7 @@ const startTimeError: Millis = 30;
 export class NginxDriver implements ProxyDriver {
   readonly #config: BalancerConfig;
   readonly #nginx: NginxConfig;
+  readonly #log: StructuredLogger;
   readonly #file: CachedFile;
   readonly #blocks: NginxManagedBlocks;
   readonly #blockChanges: BlockChangeTracker;
@@ -56,10 +62,13 @@ export class NginxDriver implements ProxyDriver {
   /** The desired state of the latest plan. */
   #desired: DesiredState | undefined;
   #isReloading = false;
+  /** Whether the config lacked {@link emptyServiceRule} at the last render, which has been logged. */
+  #lacksEmptyServiceRule = false;
 
   constructor(config: BalancerConfig, nginx: NginxConfig, deps: ProxyDriverDeps) {
     this.#config = config;
     this.#nginx = nginx;
+    this.#log = deps.log;
     this.#file = new CachedFile(config.file);
     this.#blocks = new NginxManagedBlocks(config, nginx.generation, deps.stateStore);
     this.#blockChanges = new BlockChangeTracker((text) =>
@@ -112,7 +121,7 @@ export class NginxDriver implements ProxyDriver {
       this.#reader.neighbours(pool),
     );
     if (desired.services !== undefined && this.#config.template === undefined)
-      rejectReservedUpstreams(this.#reader.getTree());
+      this.#checkServiceSetup();
     return text;
   }
 
@@ -164,6 +173,20 @@ export class NginxDriver implements ProxyDriver {
     const url = this.#nginx.generation;
     if (url === undefined) return;
     await waitForConfigGeneration(url, text, Math.max(0, deadline - performance.now()));
+  }
+
+  /** Checks the operator's part of the config, which may be in any file. */
+  #checkServiceSetup(): void {
+    const config = this.#reader.getTree();
+    rejectReservedUpstreams(config);
+    const lacksRule = lacksEmptyServiceRule(config);
+    if (lacksRule && !this.#lacksEmptyServiceRule) {
+      this.#log.warn(
+        { balancer: this.#config.name, rule: emptyServiceRule },
+        "services without servers will answer 502; add this rule before proxy_pass to answer 503",
+      );
+    }
+    this.#lacksEmptyServiceRule = lacksRule;
   }
 
   #reloadReason(text: string, observed: ProxyObservation): string | undefined {

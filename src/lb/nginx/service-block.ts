@@ -20,6 +20,9 @@ export const upstreamVariable = "$gossipd_upstream";
  */
 const emptyUpstream = `${servicePoolPrefix}no_servers`;
 
+/** The directive that makes a location answer 503 for a service without servers. */
+export const emptyServiceRule = `if (${upstreamVariable} = ${emptyUpstream}) { return 503; }`;
+
 const position = "directly inside the http block";
 
 /**
@@ -68,13 +71,29 @@ export function requireServicesBlock(text: string, file: string): void {
  * `config` is the whole configuration, with its included files.
  */
 export function rejectReservedUpstreams(config: readonly Directive[]): void {
-  const siblings = config.find(({ name }) => name === "http")?.children ?? config;
-  const managed = sliceServicesBlock(siblings) ?? [];
-  const reserved = siblings.find((other) => isServiceUpstream(other) && !managed.includes(other));
+  const reserved = listUnmanagedDirectives(config).find(isServiceUpstream);
   if (reserved === undefined) return;
   throw new OperatorError(
     `"upstream ${reserved.args[0]}" is outside the services block, but names that start with "${servicePoolPrefix}" are reserved for services; rename or remove it, and reload nginx`,
   );
+}
+
+/**
+ * Returns true if the operator's part of `config` uses the map without handling
+ * {@link emptyUpstream}, so that a service without servers answers 502.
+ */
+export function lacksEmptyServiceRule(config: readonly Directive[]): boolean {
+  const directives = flattenDirectives(listUnmanagedDirectives(config));
+  const mentions = (word: string): boolean =>
+    directives.some((directive) => formatHeader(directive).includes(word));
+  return mentions(upstreamVariable) && !mentions(emptyUpstream);
+}
+
+/** Returns the contents of `http` without the services block. */
+function listUnmanagedDirectives(config: readonly Directive[]): readonly Directive[] {
+  const siblings = config.find(({ name }) => name === "http")?.children ?? config;
+  const managed = new Set(sliceServicesBlock(siblings));
+  return siblings.filter((directive) => !managed.has(directive));
 }
 
 function formatBlock(header: string, lines: readonly string[]): readonly string[] {
