@@ -94,6 +94,13 @@ describe("HAProxy", () => {
     expect(await render(edited)).toBe(text);
   });
 
+  test("drops server options that are no longer configured", async () => {
+    const settings = { members: "public=true", hosts: ["*.test"], server_options: "send-proxy" };
+    const text = await (await openDriver("haproxy", { services: settings })).render(config);
+    expect(text).toContain("send-proxy");
+    expect(await (await openDriver("haproxy")).render(text)).not.toContain("send-proxy");
+  });
+
   test("rolls back the services and every routes block together", async () => {
     const { driver, render } = await openDriver("haproxy");
     const good = await render(lines(config, "frontend second", routes));

@@ -1,6 +1,6 @@
 import { groupBy } from "../../base/collections.js";
 import type { BalancerConfig } from "../config/config.js";
-import { findPoolConfig } from "../config/service-pools.js";
+import { findPoolConfig, getServiceName } from "../config/service-pools.js";
 import type { StateStore } from "../state-store.js";
 import { listBlockEntries, listHandWrittenOptions } from "./block-entries.js";
 import { findDirectives, type PoolLocation } from "./parsed-config.js";
@@ -24,9 +24,9 @@ export function resolveServerOptions(
   stateStore: StateStore,
 ): string {
   const configured = findPoolConfig(config, pool)?.serverOptions;
-  // In template mode, the template supplies any other options.
-  if (configured !== undefined || config.template !== undefined || location === undefined)
-    return configured ?? "";
+  // A template supplies any other options, and the backend of a service has no hand-written lines.
+  const isGenerated = config.template !== undefined || getServiceName(config, pool) !== undefined;
+  if (configured !== undefined || isGenerated || location === undefined) return configured ?? "";
   const key = `options of ${pool}`;
   const stored = stateStore.read(key);
   const options = inferBlockOptions(location);
