@@ -1,5 +1,5 @@
 import { OperatorError } from "../../base/errors.js";
-import { type DesiredState, receivesTraffic } from "../model.js";
+import { type DesiredService, type DesiredState, receivesTraffic } from "../model.js";
 import { findManagedBlocks, formatMarkers, type ManagedBlock } from "./marker.js";
 
 /** Name of the managed block that holds the backends or upstreams of all services. */
@@ -28,20 +28,26 @@ export function requireNamedBlocks(
   );
 }
 
+/** Returns the services that have a server in rotation. */
+export function listServingServices({
+  pools,
+  services = [],
+}: DesiredState): readonly DesiredService[] {
+  const serving = pools.filter(({ servers }) => servers.some(receivesTraffic));
+  return services.filter(({ pool }) => serving.some(({ name }) => name === pool));
+}
+
 /**
  * Throws OperatorError unless `found`, the pools in the output of a template, include every service
  * that has a server in rotation. The drains of any other service could not be tracked.
  */
 export function requireServicePools(
-  { pools, services = [] }: DesiredState,
+  desired: DesiredState,
   found: readonly string[],
   template: string,
   group: "backend" | "upstream",
 ): void {
-  const serving = pools.filter(({ servers }) => servers.some(receivesTraffic));
-  const missing = services.find(
-    ({ pool }) => !found.includes(pool) && serving.some(({ name }) => name === pool),
-  );
+  const missing = listServingServices(desired).find(({ pool }) => !found.includes(pool));
   if (missing === undefined) return;
   throw new OperatorError(
     `the output of ${template} has no ${group} for service ${missing.name}; for each entry of "services", write "${group} {{ service.pool }}" or use {% servers service.pool %}`,

@@ -29,7 +29,8 @@ import {
 import { detectPoolTransport } from "./pool-transport.js";
 import type { PoolPlanInput } from "./runtime-slot.js";
 import { parseServerLines } from "./server-lines.js";
-import { replaceServiceBlocks, requireServiceBlocks } from "./service-blocks.js";
+import { requireServiceBlocks } from "./service-blocks.js";
+import { replaceServiceBlocks } from "./service-renderer.js";
 import { resolveServerOptions } from "./shared-options.js";
 
 interface RendererDeps extends Pick<ProxyDriverDeps, "log" | "stateStore"> {

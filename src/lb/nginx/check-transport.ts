@@ -1,7 +1,7 @@
 import { servicePoolPrefix } from "../config/service-pools.js";
 import { connectOnlyTransport, type HealthCheckTransport } from "../health-check.js";
 import { type Directive, findArgument } from "./config-parser.js";
-import { upstreamVariable } from "./service-block.js";
+import { upstreamVariable } from "./service-renderer.js";
 import { findPoolUpstream } from "./upstreams.js";
 
 /** A directive that passes requests to an upstream, such as `proxy_pass`. */

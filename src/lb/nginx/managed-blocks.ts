@@ -29,7 +29,8 @@ import {
   parseWeight,
   type ServerLine,
 } from "./server-lines.js";
-import { renderServicesBlock, requireServicesBlock } from "./service-block.js";
+import { requireServicesBlock } from "./service-block.js";
+import { renderServicesBlock } from "./service-renderer.js";
 import { extractUpstreamLines, type UpstreamNeighbours } from "./upstreams.js";
 
 /** Name of the managed block in the location that reports the live config generation. */

@@ -1,59 +1,20 @@
 import { OperatorError } from "../../base/errors.js";
 import { servicePoolPrefix } from "../config/service-pools.js";
 import { requireNamedBlocks, servicesBlock } from "../file/service-markers.js";
-import { type DesiredState, receivesTraffic } from "../model.js";
 import {
   type Directive,
   flattenDirectives,
   markerDirectives,
   parseNginxConfig,
 } from "./config-parser.js";
-import { placeholderLine } from "./pool-lines.js";
+import { emptyUpstream, upstreamVariable } from "./service-renderer.js";
 
-/** The variable that names the upstream of the request's host. It is empty for an unknown host. */
-export const upstreamVariable = "$gossipd_upstream";
-
-/**
- * The upstream of all services that have no server in rotation. nginx answers 502 for it, so the
- * operator's location compares the variable with this name to answer 503. No service can have the
- * name, because a DNS label cannot contain "_".
- */
-const emptyUpstream = `${servicePoolPrefix}no_servers`;
+// Checks the position of the `services` block, and the parts of the config that it depends on.
 
 /** The directive that makes a location answer 503 for a service without servers. */
 export const emptyServiceRule = `if (${upstreamVariable} = ${emptyUpstream}) { return 503; }`;
 
 const position = "directly inside the http block";
-
-/**
- * Returns the lines of the `services` block: the upstreams, and the map from hosts to them.
- *
- * The map's keys are regular expressions. Plain keys are stored in a hash table, and nginx rejects
- * the config if one is too long for `map_hash_bucket_size`. That setting cannot be written here,
- * because it is an error after any other `map` or if the operator has set it too.
- */
-export function renderServicesBlock(
-  { pools, services = [] }: DesiredState,
-  getServerLines: (pool: string) => readonly string[],
-): readonly string[] {
-  const serving = new Set(
-    pools.filter(({ servers }) => servers.some(receivesTraffic)).map(({ name }) => name),
-  );
-  const upstreams = services
-    .filter(({ pool }) => serving.has(pool))
-    .flatMap(({ pool }) =>
-      formatBlock(`upstream ${pool}`, [...getServerLines(pool), "keepalive 32;"]),
-    );
-  const entries = services.flatMap(({ hosts, pool }) => {
-    const upstream = serving.has(pool) ? pool : emptyUpstream;
-    return hosts.map((host) => `~^${host.replaceAll(".", "\\.")}$ ${upstream};`);
-  });
-  return [
-    ...formatBlock(`map $host ${upstreamVariable}`, ['default "";', ...entries]),
-    ...formatBlock(`upstream ${emptyUpstream}`, [placeholderLine]),
-    ...upstreams,
-  ];
-}
 
 /**
  * Throws OperatorError unless `text` has a `services` block in `http`, or at the top level of an
@@ -96,12 +57,8 @@ function listUnmanagedDirectives(config: readonly Directive[]): readonly Directi
   return siblings.filter((directive) => !managed.has(directive));
 }
 
-function formatBlock(header: string, lines: readonly string[]): readonly string[] {
-  return [`${header} {`, ...lines.map((line) => `    ${line}`), "}"];
-}
-
 function findPositionProblem(config: readonly Directive[]): string | undefined {
-  const parent = flattenDirectives(config).find(({ children }) => children.some(isBeginMarker));
+  const parent = flattenDirectives(config).find(({ children }) => children.some(isServicesMarker));
   if (parent !== undefined && parent.name !== "http")
     return `is inside "${formatHeader(parent)}"; put it ${position}`;
   const isMainFile = config.some(({ name }) => name === "http" || name === "events");
@@ -121,14 +78,15 @@ function findPositionProblem(config: readonly Directive[]): string | undefined {
 
 /** Returns the directives between the markers, or undefined unless both are among `siblings`. */
 function sliceServicesBlock(siblings: readonly Directive[]): readonly Directive[] | undefined {
-  const begin = siblings.findIndex(isBeginMarker);
+  const begin = siblings.findIndex(isServicesMarker);
   const end = siblings.findIndex(
     ({ name, args }) => name === markerDirectives.end && args[0] === servicesBlock,
   );
   return begin < 0 || end < 0 ? undefined : siblings.slice(begin + 1, end);
 }
 
-function isBeginMarker({ name, args }: Directive): boolean {
+/** Returns true for the begin marker of the `services` block. */
+export function isServicesMarker({ name, args }: Directive): boolean {
   return name === markerDirectives.begin && args[0] === servicesBlock;
 }
 

@@ -6,6 +6,7 @@ import {
   parseNginxConfig,
 } from "./config-parser.js";
 import { parseServerAddress, parseWeight } from "./server-lines.js";
+import { isServicesMarker } from "./service-block.js";
 
 /** The `upstream` block of a pool. */
 interface PoolUpstream {
@@ -48,7 +49,10 @@ export function findPoolUpstream(
     );
   const named = upstreams.find(({ upstream }) => upstream.args[0] === pool);
   // Unnamed markers belong to the only configured pool, never to a service.
-  const unnamed = pool.startsWith(servicePoolPrefix) ? undefined : findMarked("");
+  const isService =
+    pool.startsWith(servicePoolPrefix) &&
+    upstreams.some(({ siblings }) => siblings.some(isServicesMarker));
+  const unnamed = isService ? undefined : findMarked("");
   return findMarked(pool) ?? unnamed ?? named;
 }
 
