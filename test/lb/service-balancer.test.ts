@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { formatLbStatus } from "../../src/cli/lb/status-format.js";
 import { serviceMember, servicesBalancer } from "./support/services.js";
 import { createSyncedBalancer, type VirtualBalancer } from "./support/virtual-balancer.js";
 
@@ -54,6 +55,9 @@ test("reports the hosts of a service and its rejected claims", async () => {
     ["web", undefined],
     ["gossipd_api", ["api.apps.test"]],
   ]);
+  const text = formatLbStatus({ balancers: [harness.status] }, harness.host.wallClock(), 80);
+  expect(text).toContain("pool gossipd_api (api.apps.test)");
+  expect(text).toContain("rejected  api1 in services: tag host: example.org does not match");
   expect(harness.status.refused).toMatchObject([{ pool: "services", node: "api1" }]);
   expect(harness.proxy.ready).toEqual(["api1", "web100"]);
 });

@@ -462,6 +462,24 @@ test("closes the event stream in a hidden tab and reopens it when the tab is vis
   expect(scripted.streams).toBe(1);
 });
 
+test("shows the hosts of a service and every rejected claim", async () => {
+  const scripted = createDegradedAgent();
+  const [balancer] = scripted.lb.balancers;
+  const pools = [{ name: "gossipd_api", hosts: ["api.apps.test"], servers: [], free: 0 }];
+  const refused = Array.from({ length: 12 }, (_, index) => ({
+    pool: "services",
+    node: `shop-${index}`,
+    reason: "host api.apps.test is held by service api",
+  }));
+  scripted.lb = { ...scripted.lb, balancers: [{ ...balancer, pools, refused }] };
+  const page = await open(scripted);
+  expect(await page.textContent('[data-pool="gossipd_api"] caption')).toContain("api.apps.test");
+  const notices = await page.locator(".notices li", { hasText: "Rejected" }).allTextContents();
+  expect(notices).toEqual(
+    refused.map(({ node, reason }) => `Rejected ${node} in services: ${reason}`),
+  );
+});
+
 test("shows the agent's error when the event stream is rejected", async () => {
   const scripted = new ScriptedAgent(fiveMembers());
   scripted.streamError = "too many event streams";
