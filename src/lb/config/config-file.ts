@@ -257,7 +257,7 @@ function buildBalancerConfig(
   }
   if (!pools.every((pool) => pool !== invalidValue)) return invalidValue;
   rejectDuplicates(pools, "name", poolsLocation);
-  const balancer = { ...settings, name: settings.name ?? proxy.kind, proxy, pools };
+  const balancer: BalancerConfig = { ...settings, name: settings.name ?? proxy.kind, proxy, pools };
   if (services === undefined) return balancer;
   rejectReservedPoolNames(pools, poolsLocation);
   if (proxy.kind === "command" && settings.template === undefined) {
