@@ -1,8 +1,9 @@
 import { catchOperatorError, OperatorError } from "../base/errors.js";
 import type { BalancerConfig } from "./config/config.js";
 import { tryReadProxyFile } from "./config/proxy-file-warnings.js";
+import { servicePoolPrefix } from "./config/service-pools.js";
 import { findManagedBlocks, routesBlock } from "./file/marker.js";
-import { requireNamedBlocks, servicesBlock } from "./file/service-markers.js";
+import { findNamedBlocks, requireNamedBlocks, servicesBlock } from "./file/service-markers.js";
 
 /**
  * Describes why the balancer cannot manage its file at present. This is not an error, because the
@@ -23,7 +24,13 @@ export function findProxyFileProblem(balancer: BalancerConfig): string | undefin
 function requireBlocks({ file, pools, proxy, services }: BalancerConfig, text: string): void {
   const names = pools.map(({ name }) => name);
   findManagedBlocks(text, names, { file });
-  if (services === undefined) return;
+  if (services === undefined) {
+    const [block] = names.includes(servicesBlock) ? [] : findNamedBlocks(text, servicesBlock, file);
+    if (!block?.lines.some((line) => line.includes(servicePoolPrefix))) return;
+    throw new OperatorError(
+      `${file}, line ${block.line}: the services block is no longer updated, because the "services" key is not set; set it, or remove the services and their routes from the file`,
+    );
+  }
   if (proxy.kind === "nginx") requireNamedBlocks(text, servicesBlock, file, "to the http block");
   if (proxy.kind !== "haproxy") return;
   requireNamedBlocks(text, servicesBlock, file, "at the end of the file");

@@ -78,3 +78,15 @@ test.for([
     problem && expect.stringContaining(problem),
   );
 });
+
+test("warns about services that remain in the file after the key was removed", () => {
+  const [begin, end] = formatMarkers("services");
+  const check = (lines: readonly string[]) => {
+    const file = join(tempDir({ "proxy.cfg": [begin, ...lines, end].join("\n") }), "proxy.cfg");
+    return findProxyFileProblem({ ...servicesBalancer(), file, services: undefined });
+  };
+  expect(check(["backend gossipd_api"])).toContain(
+    "line 1: the services block is no longer updated",
+  );
+  expect(check([])).toBeUndefined();
+});
