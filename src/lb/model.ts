@@ -317,6 +317,12 @@ export function receivesTraffic({ admission: adminState, weight }: DesiredServer
   return adminState === "ready" && weight > 0;
 }
 
+/** Returns the names of the pools in which at least one server receives traffic. */
+export function listServingPools(pools: readonly DesiredPool[]): ReadonlySet<string> {
+  const serving = pools.filter(({ servers }) => servers.some(receivesTraffic));
+  return new Set(serving.map(({ name }) => name));
+}
+
 /** Returns true if `a` has a more restrictive admin state than `b`. */
 export function hasStricterAdminState(a: DesiredServer, b: DesiredServer): boolean {
   return adminStates.indexOf(a.admission) > adminStates.indexOf(b.admission);

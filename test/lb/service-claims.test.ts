@@ -103,6 +103,23 @@ const cases: readonly Case[] = [
     routes: { api: [api, www], shop: [shop] },
   },
   {
+    title: "leaves a host with its holder while the member that claims it is not alive",
+    members: [
+      serviceMember("api1", { host: www }),
+      serviceMember("shop2", { host: www }, { status: "failed" }),
+      serviceMember("shop3"),
+    ],
+    known: { shop: [shop, www] },
+    routes: { api: [api], shop: [shop, www] },
+    rejected: { api1: "is held by service shop" },
+  },
+  {
+    title: "does not give a new host to a member that is not alive",
+    members: [serviceMember("api1", { host: www }, { status: "left" }), serviceMember("api2")],
+    known: { api: [api] },
+    routes: { api: [api] },
+  },
+  {
     title: "leaves all hosts with a service that has no members",
     members: [serviceMember("api1", { host: www })],
     known: { shop: [shop, www] },

@@ -118,6 +118,51 @@ test("keeps a service for as long as a safeguard holds its failed servers", () =
   expect(routesOf(harness.advance(1))).toEqual({});
 });
 
+test("removes the last server of a service when it fails its health check, unless isolated", () => {
+  const api1 = serviceMember("api1");
+  const harness = new PolicyHarness(servicesBalancer({ probe: {} }));
+  harness.checkResults.set("10.0.0.1:80", "yes");
+  harness.setMembers([api1]);
+  harness.checkResults.set("10.0.0.1:80", "no");
+  const failed = [withStatus("failed", api1)];
+  const isolated = harness.setMembers(failed, { health: { isolated: true, awareness: 0 } });
+  expect(readyNodes(isolated, "gossipd_api")).toEqual(["api1"]);
+  harness.setMembers(failed);
+  const removed = harness.advance(5_000);
+  expect(serverStates(removed, "gossipd_api")).toEqual(["api1 out failed"]);
+  expect(formatHolds(removed)).toEqual([]);
+  expect(routesOf(harness.advance(window - 5_000))).toHaveProperty("api");
+  expect(routesOf(harness.advance(5_000))).toEqual({});
+});
+
+test("keeps the host of a member that has left for guard.window, across a restart", () => {
+  const [api1, api2] = [serviceMember("api1", { host: www }), serviceMember("api2")];
+  const harness = new PolicyHarness(servicesBalancer(), [api1, api2]);
+  harness.setMembers([withStatus("left", api1), api2]);
+  harness.restart(1_000);
+  const kept = harness.advance(window - 1_001);
+  expect(routesOf(kept).api).toContain(www);
+  expect(kept.deadline).toBe(harness.now + 1);
+  expect(routesOf(harness.advance(1))).toEqual({ api: ["api.apps.test"] });
+});
+
+test("forgets a service that never had a ready server as soon as it has no members", () => {
+  const harness = new PolicyHarness(servicesBalancer({ max_services: 1 }), [
+    serviceMember("api1", { state: "starting" }),
+  ]);
+  harness.restart();
+  harness.setMembers([serviceMember("shop2")]);
+  expect(routesOf(harness.advance(settleConfig.settleTime))).toEqual({ shop: ["shop.apps.test"] });
+});
+
+test("retires a service whose failed servers are held with a single accept", () => {
+  const api1 = serviceMember("api1");
+  const harness = new PolicyHarness(servicesBalancer(), [api1]);
+  harness.setMembers([withStatus("failed", api1)]);
+  harness.execute({ kind: "accept", pool: "gossipd_api" });
+  expect(routesOf(harness.decide())).toEqual({});
+});
+
 test("retires an empty service early only if accept names its pool", () => {
   const harness = createEmptyService();
   harness.setMembers([serviceMember("shop2")]);

@@ -185,7 +185,7 @@ export const poolSafeguardConfigSchema = {
     "Panic threshold. If failures would shrink the pool below this fraction of its recent peak size, the failed servers are kept. Members that leave gracefully are still removed.",
   ),
   window: keyWithDefault(durationDecoder(seconds(1)), minutes(10)).describe(
-    "Period over which the peak pool size is measured.",
+    "Period over which the peak pool size is measured. With `services`, it is also the time for which a service without members keeps its hosts.",
   ),
   minServers: keyWithDefault(integerDecoder("an integer", 0, serverLimit), 1).describe(
     "Minimum number of servers to keep when members fail.",

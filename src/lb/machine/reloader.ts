@@ -1,6 +1,6 @@
 import { getErrorMessage } from "../../base/errors.js";
 import { type Millis, seconds } from "../../base/units.js";
-import { type DesiredState, type ProxyObservation, receivesTraffic } from "../model.js";
+import { type DesiredState, listServingPools, type ProxyObservation } from "../model.js";
 import { ConfigRejectedError, ProxyBusyError } from "../proxy.js";
 import { formatErrorLine } from "../validation.js";
 import { type Coroutine, runBalancerTask } from "./coroutine.js";
@@ -157,10 +157,11 @@ function hasOfflineService(
   { pools, services = [] }: DesiredState,
   { servers }: ProxyObservation,
 ): boolean {
+  const serving = listServingPools(pools);
   return services.some(
     ({ hosts, pool }) =>
       hosts.length > 0 &&
-      pools.find(({ name }) => name === pool)?.servers.some(receivesTraffic) &&
+      serving.has(pool) &&
       !servers.some((live) => live.pool === pool && live.state === "ready"),
   );
 }

@@ -118,7 +118,8 @@ export class BalancerPolicy {
         reconnectedAt: this.#reconnectedAt,
         awareness: view.health.awareness,
         pool: poolConfig,
-        guard: this.#getGuard(name),
+        guard: this.#config.guard,
+        isService: getServiceName(this.#config, name) !== undefined,
         settleLimit,
         now,
         candidates: new PoolCandidates(poolConfig, membersByName),
@@ -230,8 +231,8 @@ export class BalancerPolicy {
     const { services } = this.#config;
     if (services === undefined) return undefined;
     const resolved = resolveServices(services, members, table.known);
-    const hasExpired = !frozen && table.expire(this.#now, resolved.announced);
-    // The place and the hosts of an expired service are available in the same decision.
+    const hasExpired = !frozen && table.expire(this.#now, resolved);
+    // Whatever has expired is available to other services in the same decision.
     return hasExpired ? resolveServices(services, members, table.known) : resolved;
   }
 
@@ -248,13 +249,6 @@ export class BalancerPolicy {
           policy: this.#createPool(config, this.#now, undefined),
         },
     );
-  }
-
-  /** A service disappears when all of its members leave, so its last server is not retained. */
-  #getGuard(pool: string): BalancerConfig["guard"] {
-    const { guard } = this.#config;
-    const isService = getServiceName(this.#config, pool) !== undefined;
-    return isService ? { ...guard, allowEmpty: true } : guard;
   }
 
   /**
@@ -290,7 +284,7 @@ export class BalancerPolicy {
     });
     messages.push(...removals);
     if (poolName !== undefined && this.#services?.retire(poolName))
-      messages.push(`${poolName}: retiring the empty service and releasing its hosts`);
+      messages.push(`${poolName}: retiring the service and releasing its hosts`);
     return messages.length === 0 ? "no servers are held" : sanitizeLine(messages.join("; "), 500);
   }
 }

@@ -27,6 +27,11 @@ export interface PoolContext {
   readonly pool: PoolConfig;
   readonly guard: PoolSafeguardConfig;
   /**
+   * Whether the pool belongs to a service. Services routinely disappear, so such a pool does not
+   * keep a last server that has left or that fails its health check.
+   */
+  readonly isService: boolean;
+  /**
    * Time for which a pool must be back above its panic threshold, with stable membership, before
    * its held servers are removed.
    */

@@ -64,14 +64,15 @@ export function hasPassedAllHealthChecks(ctx: PoolContext, entry: DownPoolEntry)
  * outage does not empty the backend. `healthy` is the number of servers that are known to be up.
  */
 export function isPossibleFalseFailure(
-  { guard, isolated, now }: PoolContext,
+  { guard, isolated, isService, now }: PoolContext,
   { state }: DownPoolEntry,
   healthy: number,
 ): boolean {
   const { at, checkFailed, reason } = state.failure;
   // A server that was confirmed down and removed comes back only when its member rejoins.
   if (isFinal(state) || (checkFailed && isOut(state))) return false;
-  if (isolated || healthy < Math.max(1, guard.minServers)) return true;
+  if (isolated) return true;
+  if (healthy < Math.max(1, guard.minServers)) return !(isService && checkFailed);
   // Stop holding a server once its member has been unknown to the cluster for the whole
   // `guard.window`.
   if (reason === "vanished" && now >= at + guard.window) return false;

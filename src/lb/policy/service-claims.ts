@@ -41,6 +41,8 @@ export interface ResolvedServices {
   readonly services: readonly DesiredService[];
   /** Names of the services that have an alive member. */
   readonly announced: ReadonlySet<string>;
+  /** The hosts that an announced service keeps although none of its alive members claims them. */
+  readonly unclaimedHosts: ReadonlySet<string>;
   /** At most one entry per member, sorted by name. */
   readonly rejections: readonly MemberRejection[];
 }
@@ -48,14 +50,24 @@ export interface ResolvedServices {
 /** The members of one service that claim each host. */
 type HostClaims = Map<string, LbMember[]>;
 
+interface ServiceClaimant {
+  readonly name: string;
+  /** The service's alive members. */
+  readonly members: readonly LbMember[];
+  readonly held: readonly string[];
+  /** The held hosts that the service keeps even if no alive member claims them. */
+  readonly kept: readonly string[];
+}
+
 type Reject = (members: readonly LbMember[], reason: string) => void;
 
 /**
  * Returns the services that result from the tags of the alive members and from the `known` services.
  *
- * A known service keeps its place and the hosts that it still claims, and all of its hosts while it
- * has no members. The caller decides when to forget it. The result does not depend on the order of
- * any input, so balancers with the same members and known services decide alike.
+ * A known service keeps its place and the hosts that its members claim, including the members that
+ * have failed or left. It keeps all of its hosts while it has no alive member. The caller decides
+ * when to forget a service or an unclaimed host. The result does not depend on the order of any
+ * input, so balancers with the same members and known services decide alike.
  */
 export function resolveServices(
   config: ServicesConfig,
@@ -69,13 +81,22 @@ export function resolveServices(
   const held = new Map(known.map(({ name, hosts }) => [name, hosts]));
   const groups = groupByService(config, members, reject);
   const names = admitServices(config, groups, held, reject);
+  const absentClaims = listAbsentClaims(config, members);
   const claims = new Map(
-    names.map((name) => [
-      name,
-      collectHostClaims(config, name, groups.get(name) ?? [], held.get(name) ?? [], reject),
-    ]),
+    names.map((name) => {
+      const alive = groups.get(name) ?? [];
+      const own = held.get(name) ?? [];
+      const kept = own.filter(
+        (host) => alive.length === 0 || absentClaims.get(name)?.includes(host),
+      );
+      return [name, collectHostClaims(config, { name, members: alive, held: own, kept }, reject)];
+    }),
   );
   const hosts = assignHosts(claims, held, reject);
+  const announced = names.filter((name) => groups.has(name));
+  const unclaimedHosts = announced.flatMap((name) =>
+    (hosts.get(name) ?? []).filter((host) => claims.get(name)?.get(host)?.length === 0),
+  );
   const rejections = Array.from(reasons, ([node, texts]) => ({
     pool: serviceClaimsPool,
     node: sanitizeLine(node, 64),
@@ -87,7 +108,8 @@ export function resolveServices(
       pool: getServicePoolName(name),
       hosts: hosts.get(name) ?? [],
     })),
-    announced: new Set(names.filter((name) => groups.has(name))),
+    announced: new Set(announced),
+    unclaimedHosts: new Set(unclaimedHosts),
     rejections: limitRejections(serviceClaimsPool, rejections),
   };
 }
@@ -152,21 +174,35 @@ function admitServices(
   return names.sort(compareStrings);
 }
 
+/**
+ * Returns the host tags of the members that have failed or left, by service. A restart or a false
+ * failure report must not cost a service its host.
+ */
+function listAbsentClaims(
+  { nameTag, pool }: ServicesConfig,
+  members: MembersByName,
+): ReadonlyMap<string, readonly string[]> {
+  const claims = new Map<string, string[]>();
+  for (const { member } of members.values()) {
+    const { status, tags } = member;
+    const host = tags.get(hostTag);
+    if (status === "alive" || !host || !matchesSelector(pool.select, tags)) continue;
+    append(claims, tags.get(nameTag) ?? "", toLowerCaseHost(host));
+  }
+  return claims;
+}
+
 /** Returns the hosts that one service claims through its name and through its members' tags. */
 function collectHostClaims(
   config: ServicesConfig,
-  name: string,
-  members: readonly LbMember[],
-  held: readonly string[],
+  { name, members, held, kept }: ServiceClaimant,
   reject: Reject,
 ): HostClaims {
   const isValid = (host: string): boolean => validateHost(config, host).value === host;
   const derived = config.hosts.flatMap((pattern) => expandHostPattern(pattern, name) ?? []);
   const claims: HostClaims = new Map(derived.filter(isValid).map((host) => [host, [...members]]));
-  // The held hosts are validated again, because the configuration may have changed.
-  const tagged: HostClaims = new Map(
-    members.length === 0 ? held.filter(isValid).map((host) => [host, []]) : [],
-  );
+  // The kept hosts are validated again, because the configuration may have changed.
+  const tagged: HostClaims = new Map(kept.filter(isValid).map((host) => [host, []]));
   for (const member of members) {
     const text = member.tags.get(hostTag);
     if (!text) continue;

@@ -1,21 +1,27 @@
-import { isStringArray } from "../../base/json-object.js";
+import { isObject, isStringArray } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { maxPools } from "../config/config-keys.js";
 import { getServicePoolName } from "../config/service-pools.js";
-import type { DesiredPool } from "../model.js";
+import { type DesiredPool, listServingPools } from "../model.js";
 import { parseSavedDuration, parseSavedObjectList } from "./saved-state.js";
 import { type KnownService, type ResolvedServices, validateServiceName } from "./service-claims.js";
 
 interface ServiceEntry extends KnownService {
+  /** Whether the service has an alive member. */
+  readonly isAnnounced: boolean;
+  /** Whether the service has ever had a server in rotation. */
+  readonly hasServed: boolean;
   /** Time since which the service has had no alive member and no server in rotation. */
   readonly emptySince: Instant | undefined;
+  /** Time since which no alive member has claimed a host, for those hosts to which that applies. */
+  readonly unclaimedSince: ReadonlyMap<string, Instant>;
 }
 
 /**
  * Remembers a balancer's services and their hosts between decisions and across restarts.
  *
  * An empty service is kept for `guard.window`, so that its requests get a 503 response during a
- * redeployment instead of reaching another backend.
+ * redeployment instead of reaching another backend. So is a host whose claimants have failed or left.
  */
 export class ServiceTable {
   readonly #window: Millis;
@@ -25,66 +31,100 @@ export class ServiceTable {
   /** Restores the state that {@link serialize} returned at `savedAt`, skipping invalid entries. */
   constructor(window: Millis, savedAt: Instant, saved: unknown) {
     this.#window = window;
-    this.#entries = parseSavedObjectList(saved, maxPools).flatMap(({ name, hosts, emptyFor }) => {
-      if (typeof name !== "string" || validateServiceName(name).error !== undefined) return [];
-      const age = parseSavedDuration(emptyFor);
-      const emptySince = age === undefined ? undefined : savedAt - age;
-      return { name, hosts: isStringArray(hosts) ? hosts : [], emptySince };
-    });
+    this.#entries = parseSavedObjectList(saved, maxPools).flatMap(
+      (item) => parseServiceEntry(item, savedAt) ?? [],
+    );
   }
 
   get known(): readonly KnownService[] {
     return this.#entries;
   }
 
-  /** The times at which the empty services expire. */
+  /** The times at which the empty services and the unclaimed hosts expire. */
   get deadlines(): readonly Instant[] {
-    return this.#entries.flatMap(({ emptySince }) =>
-      emptySince === undefined ? [] : emptySince + this.#window,
-    );
+    return this.#entries
+      .flatMap(({ emptySince, unclaimedSince }) => [emptySince, ...unclaimedSince.values()])
+      .flatMap((since) => (since === undefined ? [] : since + this.#window));
   }
 
-  /** Forgets the services that have been empty for the whole window, unless they are `announced`. */
-  expire(now: Instant, announced: ReadonlySet<string>): boolean {
-    return this.#remove(
-      ({ name, emptySince = now }) => !announced.has(name) && now >= emptySince + this.#window,
-    );
+  /**
+   * Forgets the services and hosts that `resolved` still finds unused after the whole window. A
+   * service that has never served has no clients to protect, so it does not occupy a place for that
+   * long. Returns true if anything was forgotten.
+   */
+  expire(now: Instant, { announced, unclaimedHosts }: ResolvedServices): boolean {
+    const hasExpired = (since = now): boolean => now >= since + this.#window;
+    const before = this.#entries;
+    this.#entries = before.flatMap((entry) => {
+      const { name, hasServed, emptySince, unclaimedSince } = entry;
+      if (!announced.has(name)) return hasServed && !hasExpired(emptySince) ? entry : [];
+      const hosts = entry.hosts.filter(
+        (host) => !unclaimedHosts.has(host) || !hasExpired(unclaimedSince.get(host)),
+      );
+      return hosts.length === entry.hosts.length ? entry : { ...entry, hosts };
+    });
+    return before.some((entry, index) => entry !== this.#entries[index]);
   }
 
-  /** Forgets the service of `pool` before its window ends. Returns false unless it is empty. */
+  /** Forgets the service of `pool` before its window ends. Returns false if it has alive members. */
   retire(pool: string): boolean {
-    return this.#remove(
-      ({ name, emptySince }) => emptySince !== undefined && getServicePoolName(name) === pool,
-    );
+    const entry = this.#entries.find(({ name }) => getServicePoolName(name) === pool);
+    if (entry === undefined || entry.isAnnounced) return false;
+    this.#entries = this.#entries.filter((other) => other !== entry);
+    return true;
   }
 
   /** Records the result of a decision. */
   update(now: Instant, resolved: ResolvedServices, pools: readonly DesiredPool[]): void {
-    const emptyTimes = new Map(this.#entries.map(({ name, emptySince }) => [name, emptySince]));
+    const before = new Map(this.#entries.map((entry) => [entry.name, entry]));
     // A safeguard can keep the servers of failed members in rotation, and they need the route.
-    const serving = pools.filter(({ servers }) =>
-      servers.some(({ admission }) => admission === "ready"),
-    );
-    const servingNames = new Set(serving.map(({ name }) => name));
+    const serving = listServingPools(pools);
     this.#entries = resolved.services.map(({ name, pool, hosts }) => {
-      const isEmpty = !resolved.announced.has(name) && !servingNames.has(pool);
-      return { name, hosts, emptySince: isEmpty ? (emptyTimes.get(name) ?? now) : undefined };
+      const previous = before.get(name);
+      const isAnnounced = resolved.announced.has(name);
+      const unclaimed = hosts.filter((host) => resolved.unclaimedHosts.has(host));
+      return {
+        name,
+        hosts,
+        isAnnounced,
+        hasServed: previous?.hasServed === true || serving.has(pool),
+        emptySince: isAnnounced || serving.has(pool) ? undefined : (previous?.emptySince ?? now),
+        unclaimedSince: new Map(
+          unclaimed.map((host) => [host, previous?.unclaimedSince.get(host) ?? now]),
+        ),
+      };
     });
   }
 
   /** Returns the table as JSON, with times relative to `now`. */
   serialize(now: Instant): unknown {
-    return this.#entries.map(({ name, hosts, emptySince }) => ({
+    return this.#entries.map(({ name, hosts, hasServed, emptySince, unclaimedSince }) => ({
       name,
       hosts,
+      hasServed,
       ...(emptySince !== undefined && { emptyFor: now - emptySince }),
+      unclaimedFor: Object.fromEntries(
+        Array.from(unclaimedSince, ([host, since]) => [host, now - since]),
+      ),
     }));
   }
+}
 
-  /** Returns true if any entry was removed. */
-  #remove(shouldRemove: (entry: ServiceEntry) => boolean): boolean {
-    const count = this.#entries.length;
-    this.#entries = this.#entries.filter((entry) => !shouldRemove(entry));
-    return this.#entries.length < count;
-  }
+function parseServiceEntry(
+  { name, hosts, hasServed, emptyFor, unclaimedFor }: Readonly<Record<string, unknown>>,
+  savedAt: Instant,
+): ServiceEntry | undefined {
+  if (typeof name !== "string" || validateServiceName(name).error !== undefined) return undefined;
+  const emptyAge = parseSavedDuration(emptyFor);
+  const unclaimed = Object.entries(isObject(unclaimedFor) ? unclaimedFor : {});
+  return {
+    name,
+    hosts: isStringArray(hosts) ? hosts : [],
+    isAnnounced: emptyAge === undefined,
+    hasServed: hasServed !== false,
+    emptySince: emptyAge === undefined ? undefined : savedAt - emptyAge,
+    unclaimedSince: new Map(
+      unclaimed.map(([host, age]) => [host, savedAt - (parseSavedDuration(age) ?? 0)]),
+    ),
+  };
 }

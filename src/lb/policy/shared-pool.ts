@@ -164,12 +164,13 @@ export class SharedPoolPolicy implements PoolPolicy {
 
   /** Removes departing members, but keeps the last server unless `allowEmpty` is set. */
   #keepLastServer(ctx: PoolContext, departing: readonly PoolEntry[], present: number): void {
-    const { guard, now } = ctx;
+    const { guard, isService, now } = ctx;
+    const allowsEmpty = guard.allowEmpty || isService;
     const left = this.#entries
       .all()
       .filter(({ state }) => !isUp(state) && state.failure.reason === "left");
     const leaving = [...new Set([...left, ...departing])].sort(compareEntriesByKey);
-    const keepsOne = present === 0 && this.#countHeldFailures() === 0 && !guard.allowEmpty;
+    const keepsOne = present === 0 && this.#countHeldFailures() === 0 && !allowsEmpty;
     const last = keepsOne
       ? (leaving.find(({ state }) => state.name === "retained") ??
         leaving.find(({ state }) => isUp(state)))
