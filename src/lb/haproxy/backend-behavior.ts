@@ -8,7 +8,7 @@ import {
 } from "./parsed-config.js";
 import type { ServerLine } from "./server-lines.js";
 
-/** The settings of a backend that affect a drain, and that the runtime API does not report. */
+/** The settings of a backend that affect runtime updates, and that the runtime API does not report. */
 export interface BackendBehavior {
   /**
    * Whether the backend uses session persistence, so that a server in `drain` still gets requests.
@@ -21,6 +21,8 @@ export interface BackendBehavior {
   readonly hasDynamicCookies: boolean;
   /** Whether the server with the lowest ID is preferred, as with `balance first`. */
   readonly prefersLowIds: boolean;
+  /** Whether the algorithm is `roundrobin`, which is assumed if the config names none. */
+  readonly isRoundRobin: boolean;
 }
 
 /** Returns the behaviour of the backend that contains a pool. */
@@ -29,6 +31,7 @@ export const getBackendBehavior = weakMemoize((location: PoolLocation): BackendB
   const find = (keyword: string) => findEffectiveDirective(section, keyword)?.words;
   const options = [getPoolServerDefaults(location), ...lines.map((line) => line.options)];
   const forced = find("force-persist") && "force-persist";
+  const algorithm = find("balance")?.[1] ?? "roundrobin";
   return {
     isSticky: ["cookie", "stick", "persist", "use-server"].some(find),
     forcedPersistence: forced ?? (hasPersistOption(location) ? "option persist" : undefined),
@@ -36,7 +39,8 @@ export const getBackendBehavior = weakMemoize((location: PoolLocation): BackendB
     closesSessionsInMaintenance:
       lines.length === 0 || options.some((text) => /\bon-marked-down\s/.test(text)),
     hasDynamicCookies: find("cookie")?.includes("dynamic") === true,
-    prefersLowIds: find("balance")?.[1] === "first",
+    prefersLowIds: algorithm === "first",
+    isRoundRobin: algorithm === "roundrobin",
   };
 });
 

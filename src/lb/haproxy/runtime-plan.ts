@@ -2,6 +2,7 @@ import { pluralize } from "../../base/format-text.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { type ProxyPlan, receivesTraffic } from "../model.js";
 import { getAddressKey, type HaproxyServer, type HaproxyStep } from "./haproxy-server.js";
+import { addRequeueCommands } from "./round-robin.js";
 import { buildServerSlots, type PoolPlanInput, type ServerSlot } from "./runtime-slot.js";
 import type { ServerLine } from "./server-lines.js";
 import { isSlotDraining, planNextSlotAction, type SlotAction } from "./slot-action.js";
@@ -81,7 +82,7 @@ function planPool(
   }
   const runnable = actions.filter((action) => !deferred.includes(action));
   for (const { slot } of runnable.filter(isRemoval)) drainStarts.set(drainKey(slot.live), now);
-  const steps = orderActions(pool, slots, runnable).map(
+  const steps = addRequeueCommands(pool, slots, orderActions(pool, slots, runnable)).map(
     ({ kind, slot, description, urgent, commands }): HaproxyStep => ({
       description: `${pool.pool}/${slot.live.name}: ${description}`,
       urgent,
