@@ -1,5 +1,5 @@
 import { OperatorError } from "../../base/errors.js";
-import { type DesiredService, type DesiredState, receivesTraffic } from "../model.js";
+import { type DesiredService, type DesiredState, listServingPools } from "../model.js";
 import { findManagedBlocks, formatMarkers, type ManagedBlock } from "./marker.js";
 
 /** Name of the managed block that holds the backends or upstreams of all services. */
@@ -33,8 +33,8 @@ export function listServingServices({
   pools,
   services = [],
 }: DesiredState): readonly DesiredService[] {
-  const serving = pools.filter(({ servers }) => servers.some(receivesTraffic));
-  return services.filter(({ pool }) => serving.some(({ name }) => name === pool));
+  const serving = listServingPools(pools);
+  return services.filter(({ pool }) => serving.has(pool));
 }
 
 /**
