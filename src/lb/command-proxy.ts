@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from "node:util";
 import { formatHostPort } from "../base/address.js";
 import { asOperatorErrorOrRethrow, OperatorError } from "../base/errors.js";
 import { isObject } from "../base/json-object.js";
@@ -63,6 +64,24 @@ export function createGenericProxyDriver(
   let attempted: readonly LiveServer[] = [];
   /** The desired state of the latest plan. */
   let planned: DesiredState | undefined;
+
+  async function renderText(current: string | undefined, desired: DesiredState): Promise<string> {
+    const lines = blockLines.render(desired.pools, template === undefined ? current : undefined);
+    if (template !== undefined) return renderTemplate({ template, desired, lines });
+    if (current === undefined) {
+      throw new OperatorError(
+        `${file} does not exist; create the file and add the gossipd marker lines, or set "template"`,
+      );
+    }
+    return replaceManagedBlocks(current, lines, { file });
+  }
+
+  function recordLoad(before: readonly LiveServer[], load: LastLoad): void {
+    drains.recordReload(before, load.servers);
+    stateStore.write(removedKey, drains.servers);
+    stateStore.write(lastLoadKey, load);
+  }
+
   return {
     async observe(): Promise<ProxyObservation> {
       const { version, servers: loaded } = parseLastLoad(stateStore.read(lastLoadKey));
@@ -80,14 +99,14 @@ export function createGenericProxyDriver(
     },
 
     async render(current: string | undefined, desired: DesiredState): Promise<string> {
-      const lines = blockLines.render(desired.pools, template === undefined ? current : undefined);
-      if (template !== undefined) return renderTemplate({ template, desired, lines });
-      if (current === undefined) {
-        throw new OperatorError(
-          `${file} does not exist; create the file and add the gossipd marker lines, or set "template"`,
-        );
-      }
-      return replaceManagedBlocks(current, lines, { file });
+      const text = await renderText(current, desired);
+      // A change that the file does not show causes no reload, but still changes whom the proxy
+      // serves. An example is a new member at the address of the one that it replaces.
+      const { version, servers: loaded } = parseLastLoad(stateStore.read(lastLoadKey));
+      const servers = toLiveServers(desired);
+      if (version === computeShortHash(text) && !isDeepStrictEqual(servers, loaded))
+        recordLoad(loaded, { version, servers });
+      return text;
     },
 
     listStaticServers: (text) =>
@@ -130,9 +149,7 @@ export function createGenericProxyDriver(
       stateStore.write(lastLoadKey, undefined);
       await runCommand(withFileName(reload, file), reloadTimeout);
       if (confirm !== undefined) await runCommand(confirm, reloadTimeout);
-      drains.recordReload(before, servers);
-      stateStore.write(removedKey, drains.servers);
-      stateStore.write(lastLoadKey, { version, servers });
+      recordLoad(before, { version, servers });
       attempted = [];
       beforeFailure = undefined;
     },

@@ -142,3 +142,17 @@ test("reports a file without markers as a render error", async () => {
     /has no managed block for web/,
   );
 });
+
+test("attributes an address to its new member although the config text is unchanged", async () => {
+  const proxy = createDriver(tempDir({ "some.conf": configWithMarkers }), { line: "%h" });
+  const before = createDesiredState(web1);
+  const text = await proxy.render(configWithMarkers, before, await proxy.observe());
+  await proxy.reload(before, text);
+
+  const after = createDesiredState(createServer("web2", web1.ip));
+  expect(await proxy.render(text, after, await proxy.observe())).toBe(text);
+
+  const observed = await proxy.observe();
+  expect(observed.servers).toMatchObject([{ node: "web2", state: "ready" }]);
+  expect(proxy.plan(0, after, text, observed).reload).toBeUndefined();
+});
