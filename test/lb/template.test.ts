@@ -260,3 +260,10 @@ test("exposes services with their hosts and servers, separately from the configu
   });
   expect(output).toBe("web api gossipd_api a.test,b.test 2 1");
 });
+
+test("rejects a template that ignores the balancer's services", async () => {
+  const template = join(tempDir({ "t.liquid": "{{ pools | map: 'name' }}" }), "t.liquid");
+  await expect(
+    renderTemplate({ template, desired: { ...desired(), services: [] }, lines }),
+  ).rejects.toThrow('does not use the "services" variable');
+});

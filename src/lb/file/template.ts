@@ -83,6 +83,12 @@ export async function renderTemplate(request: TemplateRenderRequest): Promise<st
   }
   const rendered = String(output);
   validateOutput(rendered, template);
+  const usesServices = [...files.keys()].some((source) => /\bservices\b/.test(source));
+  if (request.desired.services !== undefined && !usesServices) {
+    throw new OperatorError(
+      `template ${template} does not use the "services" variable, so no service would get a route; add a loop over "services", or remove the "services" key from the balancer`,
+    );
+  }
   return rendered;
 }
 
