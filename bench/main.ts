@@ -3,6 +3,7 @@ import { benchCodec } from "./codec.js";
 import { benchCost, costUsage } from "./cost/run.js";
 import { benchDns } from "./dns.js";
 import { benchDocker, dockerUsage } from "./docker/run.js";
+import { benchFailover, failoverUsage } from "./failover/run.js";
 import { benchLbIdle } from "./lb/idle.js";
 import { benchLb, lbUsage } from "./lb/run.js";
 import { benchLifeguard, lifeguardUsage } from "./lifeguard/run.js";
@@ -15,7 +16,7 @@ import { benchStorm, stormUsage } from "./storm/run.js";
 const usage = `Usage: npm run bench -- BENCHMARK [OPTIONS]
 
 Benchmarks with real processes:
-${peersUsage}${churnUsage}${costUsage}${lbUsage}  lb-idle
+${peersUsage}${churnUsage}${costUsage}${failoverUsage}${lbUsage}  lb-idle
       Measure the CPU usage of an idle load balancer.
   dns
       Measure DNS throughput and CPU usage.
@@ -48,6 +49,9 @@ switch (benchmark) {
     break;
   case "docker":
     process.exit(benchDocker(args));
+    break;
+  case "failover":
+    process.exit(await benchFailover(args));
     break;
   case "lb-idle":
     await benchLbIdle();

@@ -11,6 +11,7 @@ export interface AgentOptions {
   readonly name: string;
   readonly ip: string;
   readonly args?: readonly string[];
+  readonly within?: readonly string[];
 }
 
 /** An agent with default settings and an RPC connection to it. Its stdout is discarded. */

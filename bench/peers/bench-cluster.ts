@@ -2,7 +2,8 @@ import type { AgentKind } from "#harness/agent-process.js";
 import { gossipPort } from "#harness/agent-process.js";
 import { freshNet } from "#harness/loopback.js";
 import { pause, pollUntil } from "#harness/waiting.js";
-import { BenchAgent } from "./bench-agent.js";
+import type { Host } from "#traffic/network.js";
+import { type AgentOptions, BenchAgent } from "./bench-agent.js";
 import { MemberWatcher } from "./member-watcher.js";
 
 /** Number of agents to start concurrently. More would only compete for CPU. */
@@ -10,6 +11,13 @@ const batchSize = 5;
 
 /** Time for an agent's log backlog to arrive after subscribing. */
 const backlogMillis = 300;
+
+export interface ClusterOptions {
+  /** The host of each agent. The default is a loopback address. */
+  readonly hosts?: readonly Host[];
+  /** Additional flags for every agent. */
+  readonly args?: readonly string[];
+}
 
 /** A cluster of agents of one implementation, each on its own address. */
 export class BenchCluster {
@@ -23,20 +31,28 @@ export class BenchCluster {
   readonly #started: BenchAgent[] = [];
   /** The agents that have not been removed. */
   readonly #agents: BenchAgent[] = [];
+  /** The options of the initial agents, by name. */
+  readonly #options = new Map<string, AgentOptions>();
 
   /** Starts `size` agents without joining them. */
-  static async start(kind: AgentKind, size: number): Promise<BenchCluster> {
+  static async start(
+    kind: AgentKind,
+    size: number,
+    { args = [], hosts = [] }: ClusterOptions = {},
+  ): Promise<BenchCluster> {
     const cluster = new BenchCluster(kind, size);
     const ip = freshNet();
     try {
       for (let offset = 0; offset < size; offset += batchSize) {
-        const hosts = Array.from(
+        const indexes = Array.from(
           { length: Math.min(batchSize, size - offset) },
           (_, index) => offset + index,
         );
-        const started = hosts.map((host) =>
-          BenchAgent.start({ kind, name: `n${host + 1}`, ip: ip(host + 1) }),
-        );
+        const started = indexes.map((index) => {
+          const options = { kind, name: `n${index + 1}`, ip: ip(index + 1), args, ...hosts[index] };
+          cluster.#options.set(options.name, options);
+          return BenchAgent.start(options);
+        });
         // Record every agent that started before rethrowing a failure, so that all of them are
         // cleaned up.
         const settled = await Promise.allSettled(started);
@@ -95,6 +111,18 @@ export class BenchCluster {
     if (agent === undefined || this.#agents.length === 0)
       throw new Error("the cluster has no agents left");
     return agent;
+  }
+
+  /** Restarts the removed agents, which must have exited, and puts them first in the list. */
+  async restartRemoved(): Promise<void> {
+    for (const [name, options] of this.#options) {
+      if (this.names.includes(name)) continue;
+      const agent = await BenchAgent.start(options);
+      this.#started.push(agent);
+      await this.watch.attach(agent);
+      await agent.client.join([this.seed.gossip], false);
+      this.#agents.unshift(agent);
+    }
   }
 
   async stop(): Promise<void> {

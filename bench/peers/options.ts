@@ -44,7 +44,7 @@ export function parsePeersOptions(args: readonly string[], names: readonly strin
   };
 }
 
-function parseInteger(name: string, text: string, min: number, max: number): number {
+export function parseInteger(name: string, text: string, min: number, max: number): number {
   const value = Number(text);
   if (/^\d+$/.test(text) && value >= min && value <= max) return value;
   throw new Error(`--${name}: "${text}" is not a whole number from ${min} to ${max}`);

@@ -16,8 +16,13 @@ const header = [
 
 /** Formats the rows as aligned plain text. */
 export function textTable(rows: readonly Row[]): string {
-  const lines = [header, ...rows.map(formatRow)];
-  const widths = header.map((_, column) => Math.max(...lines.map((line) => width(line[column]))));
+  return alignColumns([header, ...rows.map(formatRow)]);
+}
+
+/** Formats lines of cells as plain text, with each column padded to its widest cell. */
+export function alignColumns(lines: readonly (readonly string[])[]): string {
+  const [first = []] = lines;
+  const widths = first.map((_, column) => Math.max(...lines.map((line) => width(line[column]))));
   return lines
     .map((line) => line.map((cell, column) => cell.padEnd(widths[column] ?? 0)).join("  "))
     .map((line) => `${line.trimEnd()}\n`)

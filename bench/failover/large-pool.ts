@@ -1,0 +1,103 @@
+import { freshNet } from "#harness/loopback.js";
+import { pause } from "#harness/waiting.js";
+import { readCpuMillis, readMemory } from "../peers/proc.js";
+import { startMachineCpuMeter } from "./machine-cpu.js";
+import type { StartProxy } from "./proxies.js";
+import { ProxyCluster, type Server, signalServer } from "./proxy-cluster.js";
+import type { Results } from "./results.js";
+
+export interface LargePoolOptions {
+  readonly servers: number;
+  readonly minutes: number;
+  readonly startHaproxy: StartProxy;
+}
+
+/** Time for the gossip about the initial joins to die down. */
+const settleMillis = 15_000;
+
+/** Time between two departures. */
+const churnMillis = 3_000;
+
+/** The signals that make a server depart, in the order in which they are used. */
+const departures = [
+  ["SIGKILL", "Killed server out of rotation, ms"],
+  ["SIGSTOP", "Frozen server out of rotation, ms"],
+  ["SIGTERM", "Leaving server out of rotation, ms"],
+] as const;
+
+/**
+ * Runs a large pool in which servers keep crashing, freezing or leaving, and are then restarted. The
+ * hosts are loopback addresses, because ARP broadcasts between this many namespaces would use much of
+ * the CPU.
+ */
+export function measureLargePool(options: LargePoolOptions, results: Results): Promise<void> {
+  const net = freshNet();
+  const hosts = Array.from({ length: 1 + options.servers }, (_, index) => ({
+    ip: net(index + 1),
+    within: [],
+  }));
+  return ProxyCluster.run("gossipd", options.startHaproxy, hosts, async (cluster, servers) => {
+    const { balancer } = cluster;
+    await pause(settleMillis);
+    const load = cluster.startLoad();
+    const readMachineCpu = startMachineCpuMeter();
+    const startedAt = performance.now();
+    const cpuBefore = readCpuMillis(balancer.pid);
+    const logStart = balancer.stdout.length;
+    const departed = new Set<string>();
+    const cycles: Promise<void>[] = [];
+    while (performance.now() - startedAt < 60_000 * options.minutes && servers.length > 1) {
+      const [server] = servers.splice(Math.floor(Math.random() * servers.length), 1);
+      const departure = departures[cycles.length % departures.length];
+      if (server === undefined || departure === undefined) break;
+      departed.add(server.agent.name);
+      cycles.push(replaceServer(cluster, server, departure, results));
+      // Waiting for the cycles too makes a failed one end the scenario.
+      await Promise.race([pause(churnMillis), Promise.all([...cycles, pause(churnMillis)])]);
+    }
+    await Promise.all(cycles);
+    const cpuShare = (readCpuMillis(balancer.pid) - cpuBefore) / (performance.now() - startedAt);
+    const { lost, total } = await load.stop();
+    const failed = [...balancer.stdout.slice(logStart).matchAll(/EventMemberFailed: (\S+)/g)];
+    const mistakes = failed.filter(([, name = ""]) => !departed.has(name));
+    results.record("Healthy members declared failed", mistakes.length);
+    results.record(
+      "Servers in rotation at the end",
+      (await cluster.proxy.listServers())?.length ?? 0,
+    );
+    results.record("Requests", total);
+    results.record("Requests lost", lost.length);
+    results.record("CPU usage of the balancer's agent, % of a core", 100 * cpuShare);
+    results.record(
+      "Private dirty memory of the balancer's agent, MiB",
+      readMemory(balancer.pid).dirty,
+    );
+    results.record("CPU usage of the machine, %", readMachineCpu());
+  });
+}
+
+async function replaceServer(
+  cluster: ProxyCluster,
+  server: Server,
+  [signal, measurement]: (typeof departures)[number],
+  results: Results,
+): Promise<void> {
+  const { agent, host, web } = server;
+  const { balancer } = cluster;
+  const departedAt = performance.now();
+  if (signal === "SIGTERM") agent.signal(signal);
+  else signalServer(server, signal);
+  await cluster.waitUntil(server, "out of rotation", 20);
+  results.record(measurement, performance.now() - departedAt);
+  if (signal === "SIGTERM") await agent.ended;
+  else {
+    await balancer.waitFor("reports the failure", () =>
+      balancer.stdout.includes(`EventMemberFailed: ${agent.name} `),
+    );
+  }
+  await Promise.all([agent.kill(), web.kill()]);
+  const restarted = await cluster.startServer(host);
+  const joinedAt = performance.now();
+  await cluster.waitUntil(restarted, "in rotation");
+  results.record("Restarted server in rotation after its join, ms", performance.now() - joinedAt);
+}

@@ -1,0 +1,142 @@
+import { setMaxListeners } from "node:events";
+import { cpus } from "node:os";
+import { parseArgs } from "node:util";
+import type { AgentKind } from "#harness/agent-process.js";
+import { exitOnSignals } from "#harness/managed-process.js";
+import { kinds as allKinds } from "../peers/kinds.js";
+import { parseInteger } from "../peers/options.js";
+import { countFalseRemovals } from "./false-removals.js";
+import { measureIdleCpu } from "./idle-cpu.js";
+import {
+  delayPackets,
+  dropPackets,
+  type Impairment,
+  noImpairment,
+  occupyCores,
+} from "./impairments.js";
+import { measureLargePool } from "./large-pool.js";
+import { measureMemberFailed } from "./member-failed.js";
+import { type StartProxy, startHaproxy, startNginx } from "./proxies.js";
+import { type Fault, measureRemoval } from "./removal.js";
+import { Results } from "./results.js";
+
+export const failoverUsage = `  failover [--only NAME,...] [--rounds 10] [--minutes 10] [--servers 200]
+           [--haproxy-config FILE] [--no-serf]
+      Measure how quickly a failed server is removed, with gossipd and with Serf, and how often a
+      healthy one is. Needs root, nftables and socat.
+`;
+
+interface Settings {
+  readonly rounds: number;
+  readonly minutes: number;
+  readonly servers: number;
+  readonly kinds: readonly AgentKind[];
+  readonly startHaproxy: StartProxy;
+}
+
+interface Scenario {
+  readonly title: string;
+  /** Whether the scenario loads the machine so much that it must run alone. */
+  readonly isExclusive?: boolean;
+  run(settings: Settings, results: Results): Promise<void>;
+}
+
+const scenarios: Readonly<Record<string, Scenario>> = {
+  kill: { title: "HAProxy, server killed", run: removal("kill") },
+  vanish: { title: "HAProxy, host vanished", run: removal("vanish") },
+  freeze: { title: "HAProxy, host frozen", run: removal("freeze") },
+  nginx: { title: "nginx, host vanished", run: removal("vanish", startNginx) },
+  "failed-10": {
+    title: "member-failed, 10 members",
+    run: (settings, results) => measureMemberFailed(10, settings, results),
+  },
+  "failed-30": {
+    title: "member-failed, 30 members",
+    isExclusive: true,
+    run: (settings, results) => measureMemberFailed(30, settings, results),
+  },
+  healthy: { title: "Healthy servers", run: falseRemovals(noImpairment) },
+  loss: { title: "Healthy servers, 2% packet loss", run: falseRemovals(dropPackets) },
+  delay: { title: "Healthy servers, 50 ± 20 ms delay", run: falseRemovals(delayPackets) },
+  idle: {
+    title: "Idle CPU usage per member",
+    run: ({ minutes }, results) => measureIdleCpu(minutes, results),
+  },
+  busy: {
+    title: "Healthy servers, all cores busy",
+    isExclusive: true,
+    run: falseRemovals(occupyCores),
+  },
+  large: {
+    title: "Large pool under churn",
+    isExclusive: true,
+    run: (settings, results) => measureLargePool(settings, results),
+  },
+};
+
+/**
+ * Runs the failover scenarios and returns the exit code. They spend most of their time waiting, so
+ * they run concurrently, each in its own clusters.
+ */
+export async function benchFailover(args: readonly string[]): Promise<number> {
+  const { names, settings } = parseOptions(args);
+  exitOnSignals();
+  // Every network adds an exit listener.
+  setMaxListeners(0, process);
+  const machine = `${cpus().length} x ${cpus()[0]?.model ?? "?"}`;
+  process.stdout.write(`Node.js ${process.version}, ${machine}, median (min-max)\n`);
+  let exitCode = 0;
+  const run = async ({ run: runScenario, title }: Scenario): Promise<void> => {
+    const results = new Results();
+    await runScenario(settings, results).catch((error: unknown) => {
+      process.stderr.write(`FAILED ${title}: ${String(error)}\n`);
+      exitCode = 1;
+    });
+    process.stdout.write(`\n${results.format(title)}`);
+  };
+  const selected = names.flatMap((name) => scenarios[name] ?? []);
+  await Promise.all(selected.filter(({ isExclusive }) => !isExclusive).map(run));
+  for (const scenario of selected) if (scenario.isExclusive) await run(scenario);
+  return exitCode;
+}
+
+function parseOptions(args: readonly string[]): { names: string[]; settings: Settings } {
+  const { values } = parseArgs({
+    args: [...args],
+    options: {
+      only: { type: "string" },
+      rounds: { type: "string", default: "10" },
+      minutes: { type: "string", default: "10" },
+      servers: { type: "string", default: "200" },
+      "haproxy-config": { type: "string" },
+      "no-serf": { type: "boolean", default: false },
+    },
+  });
+  const known = Object.keys(scenarios);
+  const names = values.only?.split(",") ?? known;
+  const unknown = names.find((name) => !known.includes(name));
+  if (unknown !== undefined)
+    throw new Error(`--only: unknown name "${unknown}" (expected ${known.join(", ")})`);
+  const settings: Settings = {
+    // The limits keep the hosts of a scenario within one /24 subnet.
+    rounds: parseInteger("rounds", values.rounds, 1, 100),
+    servers: parseInteger("servers", values.servers, 10, 240),
+    minutes: parseInteger("minutes", values.minutes, 1, 60),
+    kinds: values["no-serf"] ? ["gossipd"] : allKinds,
+    startHaproxy: (kind, host) => startHaproxy(kind, host, values["haproxy-config"]),
+  };
+  return { names, settings };
+}
+
+function removal(fault: Fault, startProxy?: StartProxy): Scenario["run"] {
+  return (settings, results) =>
+    measureRemoval(
+      { ...settings, fault, startProxy: startProxy ?? settings.startHaproxy },
+      results,
+    );
+}
+
+function falseRemovals(impair: Impairment): Scenario["run"] {
+  return (settings, results) =>
+    countFalseRemovals(impair, settings.startHaproxy, settings.minutes, results);
+}
