@@ -20,7 +20,7 @@ import { type StartProxy, startHaproxy, startNginx } from "./proxies.js";
 import { type Fault, measureRemoval } from "./removal.js";
 import { Results } from "./results.js";
 
-export const failoverUsage = `  failover [--only NAME,...] [--rounds 10] [--minutes 10] [--servers 200]
+export const failoverUsage = `  failover [--only NAME,...] [--rounds 10] [--minutes 10] [--servers 60]
            [--haproxy-config FILE] [--no-serf]
       Measure how quickly a failed server is removed, with gossipd and with Serf, and how often a
       healthy one is. Needs root, nftables and socat.
@@ -107,7 +107,7 @@ function parseOptions(args: readonly string[]): { names: string[]; settings: Set
       only: { type: "string" },
       rounds: { type: "string", default: "10" },
       minutes: { type: "string", default: "10" },
-      servers: { type: "string", default: "200" },
+      servers: { type: "string", default: "60" },
       "haproxy-config": { type: "string" },
       "no-serf": { type: "boolean", default: false },
     },
