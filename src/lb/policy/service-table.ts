@@ -13,7 +13,7 @@ interface ServiceEntry extends KnownService {
   readonly hasServed: boolean;
   /** Time since which the service has had no alive member and no server in rotation. */
   readonly emptySince: Instant | undefined;
-  /** Time since which no alive member has claimed a host, for those hosts to which that applies. */
+  /** For each host that no alive member claims, the time at which its last claim ended. */
   readonly unclaimedSince: ReadonlyMap<string, Instant>;
 }
 
@@ -21,7 +21,8 @@ interface ServiceEntry extends KnownService {
  * Remembers a balancer's services and their hosts between decisions and across restarts.
  *
  * An empty service is kept for `guard.window`, so that its requests get a 503 response during a
- * redeployment instead of reaching another backend. So is a host whose claimants have failed or left.
+ * redeployment instead of reaching another backend. A host whose claimants have failed or left is kept
+ * for the same period.
  */
 export class ServiceTable {
   readonly #window: Millis;
