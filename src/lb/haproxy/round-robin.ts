@@ -12,6 +12,12 @@ import type { HaproxyServer } from "./haproxy-server.js";
 import type { PoolPlanInput, ServerSlot } from "./runtime-slot.js";
 import type { SlotAction } from "./slot-action.js";
 
+/**
+ * Maximum number of servers to requeue per plan. On a standby balancer no server is ever used, so
+ * every admission requeues. The servers that were enabled first are the ones at risk.
+ */
+const maxRequeuedServers = 100;
+
 /** Returns `actions`, with the commands that requeue the other servers after the last admission. */
 export function addRequeueCommands(
   { backend, behavior }: PoolPlanInput,
@@ -25,10 +31,12 @@ export function addRequeueCommands(
   if (ready.some(({ live }) => hasBeenUsed(live))) return actions;
   const changed = new Set(actions.map(({ slot }) => slot));
   const earlier = [
-    ...ready.filter((slot) => !changed.has(slot)),
+    ...ready
+      .filter((slot) => !changed.has(slot))
+      .sort((a, b) => (b.live.unchangedFor ?? 0) - (a.live.unchangedFor ?? 0)),
     ...admissions.slice(0, -1).map(({ slot }) => slot),
   ];
-  const commands = earlier.flatMap(({ live, target }) => {
+  const commands = earlier.slice(0, maxRequeuedServers).flatMap(({ live, target }) => {
     // An agent check may have set the weight, and a weight of 0 would stop the server's traffic.
     if (target.kind !== "ready" || live.agent !== undefined || target.weight < 2) return [];
     const setWeight = `set server ${backend}/${live.name} weight`;
