@@ -44,23 +44,24 @@ export function measureLargePool(options: LargePoolOptions, results: Results): P
     const startedAt = performance.now();
     const cpuBefore = readCpuMillis(balancer.pid);
     const logStart = balancer.stdout.length;
-    const departed = new Set<string>();
+    let expectedFailures = 0;
     const cycles: Promise<void>[] = [];
-    while (performance.now() - startedAt < 60_000 * options.minutes && servers.length > 1) {
+    while (performance.now() - startedAt < 60_000 * options.minutes) {
       const [server] = servers.splice(Math.floor(Math.random() * servers.length), 1);
       const departure = departures[cycles.length % departures.length];
-      if (server === undefined || departure === undefined) break;
-      departed.add(server.agent.name);
-      cycles.push(replaceServer(cluster, server, departure, results));
+      if (server === undefined || departure === undefined)
+        throw new Error("every server is being restarted; raise --servers");
+      if (departure[0] !== "SIGTERM") expectedFailures += 1;
+      const replaced = replaceServer(cluster, server, departure, results);
+      cycles.push(replaced.then((restarted) => void servers.push(restarted)));
       // Waiting for the cycles too makes a failed one end the scenario.
       await Promise.race([pause(churnMillis), Promise.all([...cycles, pause(churnMillis)])]);
     }
     await Promise.all(cycles);
     const cpuShare = (readCpuMillis(balancer.pid) - cpuBefore) / (performance.now() - startedAt);
     const { lost, total } = await load.stop();
-    const failed = [...balancer.stdout.slice(logStart).matchAll(/EventMemberFailed: (\S+)/g)];
-    const mistakes = failed.filter(([, name = ""]) => !departed.has(name));
-    results.record("Healthy members declared failed", mistakes.length);
+    const failures = balancer.stdout.slice(logStart).match(/EventMemberFailed: /g)?.length ?? 0;
+    results.record("Healthy members declared failed", failures - expectedFailures);
     results.record(
       "Servers in rotation at the end",
       (await cluster.proxy.listServers())?.length ?? 0,
@@ -76,14 +77,16 @@ export function measureLargePool(options: LargePoolOptions, results: Results): P
   });
 }
 
+/** Makes a server depart, restarts it, and returns it once it is back in rotation. */
 async function replaceServer(
   cluster: ProxyCluster,
   server: Server,
   [signal, measurement]: (typeof departures)[number],
   results: Results,
-): Promise<void> {
+): Promise<Server> {
   const { agent, host, web } = server;
   const { balancer } = cluster;
+  const logStart = balancer.stdout.length;
   const departedAt = performance.now();
   if (signal === "SIGTERM") agent.signal(signal);
   else signalServer(server, signal);
@@ -92,7 +95,7 @@ async function replaceServer(
   if (signal === "SIGTERM") await agent.ended;
   else {
     await balancer.waitFor("reports the failure", () =>
-      balancer.stdout.includes(`EventMemberFailed: ${agent.name} `),
+      balancer.stdout.includes(`EventMemberFailed: ${agent.name} `, logStart),
     );
   }
   await Promise.all([agent.kill(), web.kill()]);
@@ -100,4 +103,5 @@ async function replaceServer(
   const joinedAt = performance.now();
   await cluster.waitUntil(restarted, "in rotation");
   results.record("Restarted server in rotation after its join, ms", performance.now() - joinedAt);
+  return restarted;
 }
