@@ -25,7 +25,7 @@ function resolve({ config, members, known = {} }: Omit<Case, "title" | "routes">
   return resolveServices(
     servicesBalancer(config).services,
     indexMembersByName(createView(members)),
-    Object.entries(known).map(([name, hosts]) => ({ name, hosts })),
+    Object.entries(known).map(([name, hosts]) => ({ name, hosts, confirmedHosts: hosts })),
   );
 }
 
@@ -87,7 +87,7 @@ const cases: readonly Case[] = [
     members: [serviceMember("api1", { host: www }), serviceMember("shop2", { host: www })],
     known: { shop: [shop, www] },
     routes: { api: [api], shop: [shop, www] },
-    rejected: { api1: `host ${www} is held by service shop` },
+    rejected: { api1: `host ${www} is held by service shop; choose another host` },
   },
   {
     title: "does not let a tag take the host that another service has through its name",
@@ -124,7 +124,7 @@ const cases: readonly Case[] = [
     members: [serviceMember("api1", { host: www })],
     known: { shop: [shop, www] },
     routes: { api: [api], shop: [shop, www] },
-    rejected: { api1: "is held by service shop" },
+    rejected: { api1: "gossipd lb accept -pool gossipd_shop" },
   },
   {
     title: "drops held hosts that the configuration no longer allows",

@@ -140,10 +140,53 @@ test("keeps the host of a member that has left for guard.window, across a restar
   const harness = new PolicyHarness(servicesBalancer(), [api1, api2]);
   harness.setMembers([withStatus("left", api1), api2]);
   harness.restart(1_000);
+  // A restarted agent does not learn of the members that have left.
+  harness.setMembers([api2]);
   const kept = harness.advance(window - 1_001);
   expect(routesOf(kept).api).toContain(www);
   expect(kept.deadline).toBe(harness.now + 1);
   expect(routesOf(harness.advance(1))).toEqual({ api: ["api.apps.test"] });
+});
+
+test("keeps the host of a member that left during a restart for guard.window", () => {
+  const api2 = serviceMember("api2");
+  const harness = new PolicyHarness(servicesBalancer(), [
+    serviceMember("api1", { host: www }),
+    api2,
+  ]);
+  harness.restart();
+  harness.setMembers([api2]);
+  expect(routesOf(harness.advance(settleConfig.settleTime + window - 1)).api).toContain(www);
+  expect(routesOf(harness.advance(1))).toEqual({ api: ["api.apps.test"] });
+});
+
+test("releases a saved host at once when the member that claims it removes the tag", () => {
+  const harness = new PolicyHarness(servicesBalancer(), [serviceMember("api1", { host: www })]);
+  harness.restart();
+  harness.advance(settleConfig.settleTime);
+  expect(routesOf(harness.setMembers([serviceMember("api1")]))).toEqual({ api: ["api.apps.test"] });
+});
+
+test("releases an unclaimed host early only if accept names its holder's pool", () => {
+  const [api1, api2] = [serviceMember("api1", { host: www }), serviceMember("api2")];
+  const harness = new PolicyHarness(servicesBalancer(), [api1, api2]);
+  const { desired } = harness.setMembers([
+    withStatus("left", api1),
+    api2,
+    serviceMember("shop3", { host: www }),
+  ]);
+  expect(desired.refused.map(({ reason }) => reason)).toEqual([
+    `host ${www} is held by service api until guard.window expires, although no alive member claims it; to release it now, run "gossipd lb accept -pool gossipd_api"`,
+  ]);
+  harness.execute({ kind: "accept" });
+  harness.execute({ kind: "accept", pool: "gossipd_shop" });
+  expect(routesOf(harness.decide()).api).toContain(www);
+  expect(harness.execute({ kind: "accept", pool: "gossipd_api" })).toBe(
+    `gossipd_api: releasing 1 unclaimed host (${www})`,
+  );
+  const released = harness.decide();
+  expect(routesOf(released)).toEqual({ api: ["api.apps.test"], shop: ["shop.apps.test", www] });
+  expect(released.desired.refused).toEqual([]);
 });
 
 test("forgets a service that never had a ready server as soon as it has no members", () => {

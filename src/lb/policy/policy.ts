@@ -283,9 +283,19 @@ export class BalancerPolicy {
         : [`${name}: removing ${pluralize(nodes.length, "held server")} (${nodes.join(", ")})`];
     });
     messages.push(...removals);
-    if (poolName !== undefined && this.#services?.retire(poolName))
-      messages.push(`${poolName}: retiring the service and releasing its hosts`);
+    if (poolName !== undefined) messages.push(...this.#releaseHosts(poolName));
     return messages.length === 0 ? "no servers are held" : sanitizeLine(messages.join("; "), 500);
+  }
+
+  /** Releases the hosts of a pool's service that no alive member claims, and describes the change. */
+  #releaseHosts(pool: string): readonly string[] {
+    if (this.#services?.retire(pool))
+      return [`${pool}: retiring the service and releasing its hosts`];
+    const hosts = this.#services?.releaseUnclaimedHosts(pool) ?? [];
+    if (hosts.length === 0) return [];
+    return [
+      `${pool}: releasing ${pluralize(hosts.length, "unclaimed host")} (${hosts.join(", ")})`,
+    ];
   }
 }
 

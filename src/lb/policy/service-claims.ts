@@ -34,7 +34,13 @@ const hostTag = "host";
 export const maxTaggedHosts = 16;
 
 /** A service from the previous decision, with the hosts that it holds. */
-export type KnownService = Pick<DesiredService, "name" | "hosts">;
+export interface KnownService extends Pick<DesiredService, "name" | "hosts"> {
+  /**
+   * The hosts whose claims this process has seen. A restarted agent does not learn of the members
+   * that have left, so the member list cannot show that the claim on any other host was withdrawn.
+   */
+  readonly confirmedHosts?: readonly string[];
+}
 
 export interface ResolvedServices {
   /** The known and the new services, sorted by name. */
@@ -65,9 +71,10 @@ type Reject = (members: readonly LbMember[], reason: string) => void;
  * Returns the services that result from the tags of the alive members and from the `known` services.
  *
  * A known service keeps its place and the hosts that its members claim, including the members that
- * have failed or left. It keeps all of its hosts while it has no alive member. The caller decides
- * when to forget a service or an unclaimed host. The result does not depend on the order of any
- * input, so balancers with the same members and known services decide alike.
+ * have failed or left. It also keeps its unconfirmed hosts, and all of its hosts while it has no
+ * alive member. The caller decides when to forget a service or an unclaimed host. The result does
+ * not depend on the order of any input, so balancers with the same members and known services
+ * decide alike.
  */
 export function resolveServices(
   config: ServicesConfig,
@@ -79,6 +86,7 @@ export function resolveServices(
     for (const { name } of rejected) reasons.set(name, [...(reasons.get(name) ?? []), reason]);
   };
   const held = new Map(known.map(({ name, hosts }) => [name, hosts]));
+  const confirmed = new Map(known.map(({ name, confirmedHosts }) => [name, confirmedHosts]));
   const groups = groupByService(config, members, reject);
   const names = admitServices(config, groups, held, reject);
   const absentClaims = listAbsentClaims(config, members);
@@ -87,7 +95,10 @@ export function resolveServices(
       const alive = groups.get(name) ?? [];
       const own = held.get(name) ?? [];
       const kept = own.filter(
-        (host) => alive.length === 0 || absentClaims.get(name)?.includes(host),
+        (host) =>
+          alive.length === 0 ||
+          !confirmed.get(name)?.includes(host) ||
+          absentClaims.get(name)?.includes(host),
       );
       return [name, collectHostClaims(config, { name, members: alive, held: own, kept }, reject)];
     }),
@@ -247,11 +258,18 @@ function assignHosts(
       const reason =
         winner === undefined
           ? `host ${host} is claimed by several services (${formatTruncatedList(names, 3)}) and is not routed to any of them; assign it to only one service`
-          : `host ${host} is held by service ${winner}; choose another host or remove that service's claim`;
+          : formatHeldHost(host, winner, claims.get(winner)?.get(host) ?? []);
       reject(claims.get(name)?.get(host) ?? [], reason);
     }
   }
   return assigned;
+}
+
+function formatHeldHost(host: string, holder: string, claimants: readonly LbMember[]): string {
+  const held = `host ${host} is held by service ${holder}`;
+  return claimants.length > 0
+    ? `${held}; choose another host or remove that service's claim`
+    : `${held} until guard.window expires, although no alive member claims it; to release it now, run "gossipd lb accept -pool ${getServicePoolName(holder)}"`;
 }
 
 function append<Item>(lists: Map<string, Item[]>, key: string, item: Item): void {

@@ -6,7 +6,7 @@ import { type DesiredPool, listServingPools } from "../model.js";
 import { parseSavedDuration, parseSavedObjectList } from "./saved-state.js";
 import { type KnownService, type ResolvedServices, validateServiceName } from "./service-claims.js";
 
-interface ServiceEntry extends KnownService {
+interface ServiceEntry extends Required<KnownService> {
   /** Whether the service has an alive member. */
   readonly isAnnounced: boolean;
   /** Whether the service has ever had a server in rotation. */
@@ -22,7 +22,7 @@ interface ServiceEntry extends KnownService {
  *
  * An empty service is kept for `guard.window`, so that its requests get a 503 response during a
  * redeployment instead of reaching another backend. A host whose claimants have failed or left is kept
- * for the same period.
+ * for the same period, and so is a restored host that no member has claimed since the restart.
  */
 export class ServiceTable {
   readonly #window: Millis;
@@ -69,10 +69,21 @@ export class ServiceTable {
 
   /** Forgets the service of `pool` before its window ends. Returns false if it has alive members. */
   retire(pool: string): boolean {
-    const entry = this.#entries.find(({ name }) => getServicePoolName(name) === pool);
+    const entry = this.#find(pool);
     if (entry === undefined || entry.isAnnounced) return false;
     this.#entries = this.#entries.filter((other) => other !== entry);
     return true;
+  }
+
+  /** Forgets the unclaimed hosts of `pool`'s service before their window ends, and returns them. */
+  releaseUnclaimedHosts(pool: string): readonly string[] {
+    const entry = this.#find(pool);
+    if (entry === undefined) return [];
+    const hosts = entry.hosts.filter((host) => !entry.unclaimedSince.has(host));
+    this.#entries = this.#entries.map((other) =>
+      other === entry ? { ...entry, hosts, unclaimedSince: new Map() } : other,
+    );
+    return [...entry.unclaimedSince.keys()];
   }
 
   /** Records the result of a decision. */
@@ -87,6 +98,10 @@ export class ServiceTable {
       return {
         name,
         hosts,
+        confirmedHosts: hosts.filter(
+          (host) =>
+            (isAnnounced && !unclaimed.includes(host)) || previous?.confirmedHosts.includes(host),
+        ),
         isAnnounced,
         hasServed: previous?.hasServed === true || serving.has(pool),
         emptySince: isAnnounced || serving.has(pool) ? undefined : (previous?.emptySince ?? now),
@@ -109,6 +124,10 @@ export class ServiceTable {
       ),
     }));
   }
+
+  #find(pool: string): ServiceEntry | undefined {
+    return this.#entries.find(({ name }) => getServicePoolName(name) === pool);
+  }
 }
 
 function parseServiceEntry(
@@ -121,6 +140,7 @@ function parseServiceEntry(
   return {
     name,
     hosts: isStringArray(hosts) ? hosts : [],
+    confirmedHosts: [],
     isAnnounced: emptyAge === undefined,
     hasServed: hasServed !== false,
     emptySince: emptyAge === undefined ? undefined : savedAt - emptyAge,
