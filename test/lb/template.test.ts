@@ -261,9 +261,27 @@ test("exposes services with their hosts and servers, separately from the configu
   expect(output).toBe("web api gossipd_api a.test,b.test 2 1");
 });
 
-test("rejects a template that ignores the balancer's services", async () => {
-  const template = join(tempDir({ "t.liquid": "{{ pools | map: 'name' }}" }), "t.liquid");
-  await expect(
-    renderTemplate({ template, desired: { ...desired(), services: [] }, lines }),
-  ).rejects.toThrow('does not use the "services" variable');
+/** Renders `text` for a balancer that has the `services` key but no services or servers yet. */
+function renderWithoutServices(text: string): Promise<string> {
+  const partial = "{% for s in services %}{{ s.name }}{% endfor %}";
+  const template = join(tempDir({ "t.liquid": text, "routes.liquid": partial }), "t.liquid");
+  return renderTemplate({ template, desired: { ...desired(), pools: [], services: [] }, lines });
+}
+
+test.for([
+  "pools: {{ pools | map: 'name' }}",
+  "http:\n  services:\n{% for pool in pools %}    {{ pool.name }}:{% endfor %}",
+  "ok{% comment %}{{ services }}{% endcomment %}",
+  "ok{% assign services = pools %}{{ services.size }}",
+])("rejects the template %j, which ignores the balancer's services", async (text) => {
+  await expect(renderWithoutServices(text)).rejects.toThrow('does not use the "services" variable');
+});
+
+test.for([
+  "ok{% include 'routes.liquid' %}",
+  "ok{% render 'routes.liquid', services: services %}",
+  "ok{% assign key = 'services' %}{{ [key] }}",
+  "ok{% if addresses.size > 0 %}{% servers 'web' %}{{ services.size }}{% endif %}",
+])("accepts the template %j, which uses the balancer's services", async (text) => {
+  expect(await renderWithoutServices(text)).toBe("ok");
 });

@@ -1,7 +1,7 @@
 import { existsSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { hostname } from "node:os";
 import { basename, dirname, resolve, sep } from "node:path";
-import type { LiquidError, TagToken } from "liquidjs";
+import type { Liquid, LiquidError, TagToken } from "liquidjs";
 import { formatHostPort } from "../../base/address.js";
 import { getErrorMessage, InvariantError, OperatorError } from "../../base/errors.js";
 import { formatTruncatedList } from "../../base/format-text.js";
@@ -65,10 +65,14 @@ export async function renderTemplate(request: TemplateRenderRequest): Promise<st
   const text = readTemplate(template);
   const files = new Map([[text, template]]);
   const engine = await createEngine(request, files);
+  let hasReadServices = false;
+  const context = createTemplateContext(request, () => {
+    hasReadServices = true;
+  });
   let output: unknown;
   try {
     // The asynchronous renderer is six times slower, and partials are small local files.
-    output = engine.renderSync(engine.parse(text, template), createTemplateContext(request));
+    output = engine.renderSync(engine.parse(text, template), context);
   } catch (error) {
     const problem = formatTemplateError(template, files, error).replace(
       "Maximum call stack size exceeded",
@@ -83,13 +87,28 @@ export async function renderTemplate(request: TemplateRenderRequest): Promise<st
   }
   const rendered = String(output);
   validateOutput(rendered, template);
-  const usesServices = [...files.keys()].some((source) => /\bservices\b/.test(source));
-  if (request.desired.services !== undefined && !usesServices) {
+  if (
+    request.desired.services !== undefined &&
+    !hasReadServices &&
+    !refersToServices(engine, files)
+  ) {
     throw new OperatorError(
       `template ${template} does not use the "services" variable, so no service would get a route; add a loop over "services", or remove the "services" key from the balancer`,
     );
   }
   return rendered;
+}
+
+/**
+ * Returns true if one of the files refers to the `services` variable. This finds the uses in branches
+ * that were not rendered, such as one that requires a ready server.
+ */
+function refersToServices(engine: Liquid, files: ReadonlyMap<string, string>): boolean {
+  return [...files].some(([source, path]) =>
+    engine
+      .globalVariablesSync(engine.parse(source, path), { partials: false })
+      .includes("services"),
+  );
 }
 
 function readTemplate(path: string): string {
@@ -214,7 +233,10 @@ function createTemplateFs(directory: string, files: Map<string, string>) {
   };
 }
 
-function createTemplateContext({ desired, generation }: TemplateRenderRequest): object {
+function createTemplateContext(
+  { desired, generation }: TemplateRenderRequest,
+  onReadServices: () => void,
+): object {
   const all = desired.pools.map(toTemplatePool);
   const services = (desired.services ?? []).map((service) => ({
     ...all.find(({ name }) => name === service.pool),
@@ -223,7 +245,11 @@ function createTemplateContext({ desired, generation }: TemplateRenderRequest): 
   return {
     // A template that loops over both lists must not define a service's backend twice.
     pools: all.filter(({ name }) => !services.some(({ pool }) => pool === name)),
-    services,
+    // LiquidJS does not copy the context, and reads a property only to evaluate that variable.
+    get services() {
+      onReadServices();
+      return services;
+    },
     addresses: all.flatMap(({ servers }) =>
       servers.map(({ node, addr }) => ({ host: node, ip: addr })),
     ),
