@@ -7,9 +7,9 @@ import { eventually } from "#harness/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { net, print, startHaproxy, startWebServer } from "./haproxy-helpers.js";
 import { InProcessBalancer, type NamedMember } from "./in-process-balancer.js";
-import { fetchHost, openRequest, type Target } from "./service-helpers.js";
 import { type Haproxy, type HaproxyLayout, recommendedConfig } from "./support/haproxy.js";
 import { Nginx, type NginxLayout, recommendedNginxConfig } from "./support/nginx.js";
+import { openRequest, requestHost, waitForResponse } from "./support/request-host.js";
 import type { WebProcess } from "./support/web-process.js";
 
 type Settings = Readonly<Record<string, unknown>>;
@@ -100,11 +100,6 @@ function leave(member: NamedMember): NamedMember {
   return { ...member, status: "left" };
 }
 
-/** Waits for a response, because an outgoing worker briefly accepts connections after a reload. */
-async function expectResponse(target: Target, host: string, expected: string | number) {
-  await expect.poll(() => fetchHost(target, host), { message: host }).toBe(expected);
-}
-
 /** Saves the config by rename, as an editor does. */
 function editConfig(file: string, edit: (text: string) => string): void {
   const text = readFileSync(file, "utf8");
@@ -165,11 +160,11 @@ describe.runIf(hasProxies).each([
     const { balancer, proxy, servers, sync } = await open({});
     const [api, shop] = [announce(servers[0], "api"), announce(servers[1], "shop")];
     await sync(api, shop);
-    await expectResponse(proxy.target, "shop.apps.test", "app2");
+    await waitForResponse(proxy.target, "shop.apps.test", "app2");
     for (const host of ["api.apps.test", "API.Apps.Test:8080", "api.apps.test."])
-      await expectResponse(proxy.target, host, "app1");
+      await waitForResponse(proxy.target, host, "app1");
     for (const host of ["other.apps.test", "api.apps.test.other", "api-apps.test"])
-      expect(await fetchHost(proxy.target, host), host).toBe("web1");
+      expect(await requestHost(proxy.target, host), host).toBe("web1");
 
     const { config } = proxy.layout;
     const written = readFileSync(config, "utf8");
@@ -179,11 +174,11 @@ describe.runIf(hasProxies).each([
     await expect.poll(() => readFileSync(config, "utf8")).toBe(written);
 
     await sync(leave(api), shop);
-    await expectResponse(proxy.target, "api.apps.test", 503);
+    await waitForResponse(proxy.target, "api.apps.test", "status 503");
     balancer.balancer.execute({ kind: "accept", pool: "gossipd_api" });
-    await expectResponse(proxy.target, "api.apps.test", "web1");
+    await waitForResponse(proxy.target, "api.apps.test", "web1");
     expect(readFileSync(config, "utf8")).not.toContain("gossipd_api");
-    expect(await fetchHost(proxy.target, "shop.apps.test")).toBe("app2");
+    expect(await requestHost(proxy.target, "shop.apps.test")).toBe("app2");
     expect(balancer.status.reason).toBeNull();
   });
 
@@ -192,10 +187,10 @@ describe.runIf(hasProxies).each([
     const { proxy, servers, sync } = testbed;
     const api = announce(servers[0], "api");
     await sync(api);
-    await expectResponse(proxy.target, "api.apps.test", "app1");
+    await waitForResponse(proxy.target, "api.apps.test", "app1");
     const response = await openRequest(proxy.target, "api.apps.test", "/held");
     await sync({ ...api, tags: { role: "private" } });
-    await expectResponse(proxy.target, "api.apps.test", "web1");
+    await waitForResponse(proxy.target, "api.apps.test", "web1");
     await expectDrainToWait(testbed, servers[0], response);
   });
 });
@@ -208,22 +203,22 @@ describe.runIf(hasProxies)("HAProxy", () => {
       const { proxy, servers, sync } = testbed;
       const [first, second] = [announce(servers[0], "api"), announce(servers[1], "api")];
       await sync(first);
-      await expectResponse(proxy.target, "api.apps.test", "app1");
+      await waitForResponse(proxy.target, "api.apps.test", "app1");
       const { worker } = await proxy.master();
       const response = await openRequest(proxy.target, "api.apps.test", "/held");
       await sync(announce(servers[0], "api", "draining"), second);
-      expect(await fetchHost(proxy.target, "api.apps.test")).toBe("app2");
+      expect(await requestHost(proxy.target, "api.apps.test")).toBe("app2");
       await expectDrainToWait(testbed, servers[0], response);
       await sync(leave(first), leave(second));
-      expect(await fetchHost(proxy.target, "api.apps.test")).toBe(503);
+      expect(await requestHost(proxy.target, "api.apps.test")).toBe("status 503");
       await sync(first, leave(second));
-      expect(await fetchHost(proxy.target, "api.apps.test")).toBe("app1");
+      expect(await requestHost(proxy.target, "api.apps.test")).toBe("app1");
 
       const [{ name } = { name: "" }] = (await proxy.servers()).filter(
         ({ ip, state }) => ip === first.ip && state === "ready",
       );
       expect(await proxy.command(`set server gossipd_api/${name} state maint`)).toMatch(/^\s*$/);
-      await expectResponse(proxy.target, "api.apps.test", "app1");
+      await waitForResponse(proxy.target, "api.apps.test", "app1");
       expect((await proxy.master()).worker).toBe(worker);
     },
   );
@@ -256,10 +251,10 @@ describe.runIf(hasProxies)("HAProxy", () => {
     const synced = sync(api, shop);
     await expect.poll(() => balancer.status.counters.rollbacks).toBeGreaterThan(0);
     expect(readServices()).toEqual(before);
-    await expectResponse(proxy.target, "api.apps.test", "app1");
+    await waitForResponse(proxy.target, "api.apps.test", "app1");
     editConfig(config, (text) => text.replace(bind, ""));
     await synced;
-    await expectResponse(proxy.target, "shop.apps.test", "app2");
+    await waitForResponse(proxy.target, "shop.apps.test", "app2");
   });
 
   test("fills the routes block of each frontend, and lets earlier rules win", async () => {
@@ -271,11 +266,11 @@ describe.runIf(hasProxies)("HAProxy", () => {
     );
     await sync(announce(servers[0], "api"), announce(servers[1], "owned"));
     await balancer.waitForSync();
-    await expectResponse(second, "api.apps.test", "app1");
-    await expectResponse(proxy.target, "api.apps.test", "app1");
-    expect(await fetchHost(second, "owned.apps.test")).toBe("app2");
-    expect(await fetchHost(proxy.target, "owned.apps.test")).toBe("web1");
-    expect(await fetchHost(proxy.target, "other,api.apps.test")).not.toBe("app1");
+    await waitForResponse(second, "api.apps.test", "app1");
+    await waitForResponse(proxy.target, "api.apps.test", "app1");
+    expect(await requestHost(second, "owned.apps.test")).toBe("app2");
+    expect(await requestHost(proxy.target, "owned.apps.test")).toBe("web1");
+    expect(await requestHost(proxy.target, "other,api.apps.test")).not.toBe("app1");
   });
 });
 
@@ -303,10 +298,10 @@ describe.runIf(hasProxies)("templates", () => {
     const testbed = await open();
     const { proxy, servers, sync } = testbed;
     await sync(announce(servers[0], "api"));
-    await expectResponse(proxy.target, "api.apps.test", "app1");
+    await waitForResponse(proxy.target, "api.apps.test", "app1");
     const response = await openRequest(proxy.target, "api.apps.test", "/held");
     await sync(announce(servers[0], "api", "draining"), announce(servers[1], "api"));
-    await expectResponse(proxy.target, "api.apps.test", "app2");
+    await waitForResponse(proxy.target, "api.apps.test", "app2");
     await expectDrainToWait(testbed, servers[0], response);
   });
 });

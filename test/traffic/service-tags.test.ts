@@ -17,9 +17,9 @@ import { findProgram, missingPrograms } from "../support/programs.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { anyCharacter } from "../support/seed.js";
 import { MemoryStateStore } from "./haproxy-driver-harness.js";
-import { fetchHost } from "./service-helpers.js";
 import { globalSection, Haproxy } from "./support/haproxy.js";
 import { Nginx, recommendedNginxConfig } from "./support/nginx.js";
+import { requestHost } from "./support/request-host.js";
 import { quickOrFull } from "./support/size.js";
 
 // Both proxies answer each request with the name of the pool that they selected, so they never
@@ -112,7 +112,7 @@ defaults backends
     mode http
     timeout connect 1s
     timeout server 30s
-    http-request return status 200 content-type text/plain lf-string "%[be_name]"
+    http-request return status 200 hdr x-served-by "%[be_name]"
 backend web
     # gossipd begin web
     # gossipd end web
@@ -130,7 +130,10 @@ backend web
         ip,
         renderConfig: (layout) =>
           recommendedNginxConfig(layout)
-            .replace("proxy_pass http://web;", 'return 200 "$gossipd_upstream";')
+            .replace(
+              "proxy_pass http://web;",
+              "add_header x-served-by $gossipd_upstream; return 200;",
+            )
             .replace(
               "    server {",
               "    map $uri $own { / 1; }\n    # gossipd begin services\n    # gossipd end services\n$&",
@@ -221,7 +224,7 @@ test.skipIf(missingPrograms("haproxy", "nginx").length > 0).each([
         rmSync(proxy.layout.pidFile, { force: true });
         await proxy.run();
         for (const host of listProbes(views.flat(), [...expected.keys()])) {
-          const pool = await fetchHost(proxy.target, host);
+          const pool = await requestHost(proxy.target, host);
           expect(pool, host).toBe(expected.get(host) ?? unknownHostPool);
           if (pool !== unknownHostPool) expect(host).toMatch(allowedHost);
         }

@@ -1,12 +1,15 @@
+import { get, type IncomingMessage } from "node:http";
 import { defaultWaitTimeout, eventually } from "#harness/waiting.js";
 import { HttpConnection } from "./http-connection.js";
 import type { LoadOptions } from "./load-client.js";
+
+type Target = LoadOptions["target"];
 
 /**
  * Requests `/` from a virtual host. Returns the name of the server that responded, or the reason for
  * the failure, such as `status 404`.
  */
-export async function requestHost(target: LoadOptions["target"], host: string): Promise<string> {
+export async function requestHost(target: Target, host: string): Promise<string> {
   const connection = new HttpConnection(target);
   const request = { method: "GET", path: "/", host, keepAlive: false } as const;
   const outcome = await connection.send(request, defaultWaitTimeout);
@@ -14,9 +17,12 @@ export async function requestHost(target: LoadOptions["target"], host: string): 
   return outcome.kind === "answer" ? outcome.server : outcome.detail;
 }
 
-/** Waits until {@link requestHost} returns `expected`. */
+/**
+ * Waits until {@link requestHost} returns `expected`. A single request is not enough after a reload,
+ * because the outgoing worker briefly accepts connections.
+ */
 export async function waitForResponse(
-  target: LoadOptions["target"],
+  target: Target,
   host: string,
   expected: string,
 ): Promise<void> {
@@ -28,5 +34,12 @@ export async function waitForResponse(
   await eventually(`${host} responds with ${expected}`, matches, {
     interval: 20,
     last: () => last,
+  });
+}
+
+/** Requests `path` from a virtual host, and returns as soon as the response starts. */
+export function openRequest(target: Target, host: string, path: string): Promise<IncomingMessage> {
+  return new Promise((resolve, reject) => {
+    get({ ...target, path, agent: false, headers: { host } }, resolve).once("error", reject);
   });
 }
