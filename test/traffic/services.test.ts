@@ -1,4 +1,4 @@
-import { execFile } from "node:child_process";
+import { execFile, execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { get, type IncomingMessage } from "node:http";
 import { get as getOverTls } from "node:https";
@@ -8,7 +8,7 @@ import { promisify } from "node:util";
 import { describe, expect, onTestFailed, onTestFinished, test } from "vitest";
 import { gossipdBin } from "#harness/agent-process.js";
 import { defaultWaitTimeout, eventually, withDeadline } from "#harness/waiting.js";
-import { missingNamespaces, missingPrograms } from "../support/programs.js";
+import { findProgram, missingNamespaces, missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
 import type { LoadGenerator, LoadOptions } from "./support/load-client.js";
 import type { LostRequest } from "./support/load-recorder.js";
@@ -20,6 +20,8 @@ import type { WebNode } from "./support/testbed.js";
 interface Service {
   readonly name: string;
   readonly load: LoadGenerator;
+  /** The balancer's reload count before the service was added. */
+  readonly earlierReloads: number;
   /** The running members, oldest first. */
   readonly members: WebNode[];
 }
@@ -42,7 +44,16 @@ function isCaddyReloadLoss({ failure, detail }: LostRequest): boolean {
 }
 
 function canRun(proxy: ProxyName): boolean {
-  return missingPrograms(proxy, "curl").length === 0 && missingNamespaces() === undefined;
+  if (missingPrograms(proxy, "curl").length > 0 || missingNamespaces() !== undefined) return false;
+  return proxy !== "caddy" || isCaddySupported();
+}
+
+/** The sample uses `stream_close_delay`, which needs Caddy 2.7. Prints a warning if Caddy is older. */
+function isCaddySupported(): boolean {
+  const version = execFileSync(findProgram("caddy") ?? "caddy", ["version"], { encoding: "utf8" });
+  if (!/^v?2\.[0-6]\./.test(version)) return true;
+  process.stderr.write(`SKIPPED: Caddy 2.7 or later is required, found ${version}`);
+  return false;
 }
 
 async function startTestbed(proxy: ProxyName, window = "10m"): Promise<ServicesTestbed> {
@@ -69,6 +80,7 @@ for (const proxy of ["haproxy", "nginx", "caddy", "traefik"] as const) {
       const testbed = await startTestbed(proxy, "1s");
       const addService = async (name: string): Promise<Service> => {
         const virtualHost = getServiceHost(name);
+        const earlierReloads = countReloads(testbed);
         const first = await testbed.add(name, `${name}1`);
         await waitForResponse(testbed.target, virtualHost, first.name);
         const load = startLoad({
@@ -78,20 +90,25 @@ for (const proxy of ["haproxy", "nginx", "caddy", "traefik"] as const) {
           rate: 20,
           requestTimeout: defaultWaitTimeout,
         });
-        return { name, load, members: [first] };
+        return { name, load, earlierReloads, members: [first] };
       };
       const addMember = async ({ name, load, members }: Service, number: number): Promise<void> => {
         const member = await testbed.add(name, `${name}${number}`);
         members.push(member);
         await eventually(`${member.name} is in use`, () => load.responseCount(member.name) > 0);
       };
-      const removeService = async ({ name, load, members }: Service): Promise<void> => {
+      const removeService = async (service: Service): Promise<void> => {
+        const { name, load, earlierReloads, members } = service;
         await load.waitForRequests(20);
         const { lost, servers } = await load.stop();
         const unexpected = lost.filter(
           (request) => proxy !== "caddy" || !isCaddyReloadLoss(request),
         );
         expect(unexpected, name).toEqual([]);
+        // A reload of Caddy can close one connection of each client.
+        const reloads = countReloads(testbed) - earlierReloads;
+        const clients = Object.values(selectClients(proxy)).reduce((sum, count) => sum + count);
+        expect(lost.length, name).toBeLessThanOrEqual(reloads * clients);
         expect(Object.keys(servers).sort()).toEqual([`${name}1`, `${name}2`, `${name}3`]);
         await Promise.all(members.map(stopMember));
         await waitForResponse(testbed.target, getServiceHost(name), "status 404");
@@ -191,4 +208,9 @@ async function waitForConnections(
   const readState = async (): Promise<string> =>
     (await promisify(execFile)(process.execPath, [gossipdBin, ...query])).stdout;
   await expect.poll(readState, { interval: 250 }).toContain(`"state":"draining","inUse":${count}`);
+}
+
+/** Returns the number of reloads that the balancer has started. */
+function countReloads({ agent }: ServicesTestbed): number {
+  return agent.combinedOutput.match(/reloading proxy/g)?.length ?? 0;
 }
