@@ -7,7 +7,10 @@ cd "$(dirname "$0")/../.."
 # shellcheck source=test/versions/releases.sh
 . test/versions/releases.sh
 releases=(trixie sid)
-traffic=(samples haproxy-start haproxy-runtime haproxy-rollback haproxy-adoption nginx nginx-drain dns vip)
+traffic=(
+  samples haproxy-start haproxy-runtime haproxy-rollback haproxy-adoption haproxy-round-robin
+  nginx nginx-drain service-routes service-tags dns vip
+)
 peers=(address-change)
 
 for release in "${releases[@]}"; do bootstrap_release "$release" & done
