@@ -82,6 +82,8 @@ for (const proxy of ["haproxy", "nginx", "caddy", "traefik"] as const) {
         const virtualHost = getServiceHost(name);
         const earlierReloads = countReloads(testbed);
         const first = await testbed.add(name, `${name}1`);
+        // A response is not enough, because an outgoing worker may still answer with 404.
+        await runCli(testbed, "wait", "-members=1", `-tag=role=${name}`, "-lb-applied");
         await waitForResponse(testbed.target, virtualHost, first.name);
         const load = startLoad({
           target: testbed.target,
@@ -200,17 +202,25 @@ async function echo(socket: Socket, message: string): Promise<string | undefined
 
 /** Waits until the balancer reports that `member` is draining and has `count` connections. */
 async function waitForConnections(
-  { agent }: ServicesTestbed,
+  testbed: ServicesTestbed,
   member: string,
   count: number,
 ): Promise<void> {
-  const query = ["query", `-rpc-addr=${agent.rpc}`, "-early", "-node=edge", "lb-drained", member];
-  const readState = async (): Promise<string> =>
-    (await promisify(execFile)(process.execPath, [gossipdBin, ...query])).stdout;
+  const readState = () => runCli(testbed, "query", "-early", "-node=edge", "lb-drained", member);
   await expect.poll(readState, { interval: 250 }).toContain(`"state":"draining","inUse":${count}`);
 }
 
 /** Returns the number of reloads that the balancer has started. */
 function countReloads({ agent }: ServicesTestbed): number {
   return agent.combinedOutput.match(/reloading proxy/g)?.length ?? 0;
+}
+
+/** Runs a command against the balancer's agent, and returns its output. */
+async function runCli(
+  { agent }: ServicesTestbed,
+  command: string,
+  ...args: string[]
+): Promise<string> {
+  const argv = [gossipdBin, command, `-rpc-addr=${agent.rpc}`, ...args];
+  return (await promisify(execFile)(process.execPath, argv)).stdout;
 }
