@@ -42,7 +42,7 @@ const controlCommands: readonly ControlCommandSpec[] = [
       "Confirms that a mass failure is real. When too many members fail at the same time, balancers keep the failed servers in their pools as a precaution. This command tells them to remove those servers. It also removes the hand-written server lines in a managed block that do not match any member.",
     options: defineFlags({
       "-pool NAME":
-        "Remove servers from this pool only. If the pool belongs to a service that has no members, the service is retired and its hosts are released.",
+        "Remove servers from this pool only. If the pool belongs to a service that has no members, the service is retired and its hosts are released. Otherwise, only the hosts that no alive member claims are released.",
     }),
     parse: (args) => ({ kind: "accept", pool: args.string("pool") }),
   },
