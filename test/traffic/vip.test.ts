@@ -67,8 +67,10 @@ describe.skipIf(shouldSkip)("virtual IP shared by two balancers", () => {
       const { lost } = await moveAddress(to, () => to.track.set(keepalivedTrackValues.preferred));
       // Connections do not move with the address, so each client can lose the one that it has open.
       expect(lost.length).toBeLessThanOrEqual(clients);
-      // The new holder resets such a connection. A timeout would mean that nobody held the address.
-      expect(lost.filter(({ failure }) => failure === "timeout")).toEqual([]);
+      // Such a connection is reset, or times out if the client is only waiting for its response. An
+      // unanswered SYN would mean that neither host held the address.
+      const unanswered = lost.filter(({ detail }) => detail.startsWith("no response"));
+      expect(unanswered.filter(({ failure }) => failure === "connect")).toEqual([]);
       await expectNoMove(to, () => to.track.set(keepalivedTrackValues.normal));
     }
   });
