@@ -272,7 +272,9 @@ describe.skipIf(missing.length > 0)("gossipd lb watch with a Serf agent", () => 
     // The balancer misses this leave because its agent is down.
     web2.agent.signalLeave();
     await web2.agent.ended;
-    // The restarted agent can learn of the leave only from web1.
+    // The restarted agent can learn of the leave only from web1. Serf records a failure instead if
+    // it misses the leave intent, so the leave is repeated there.
+    await web1.agent.forceLeave("web2");
     await waitForMemberStatus(web1.agent, "web2", "left");
     const restarted = await fixture.startEdge();
     await sidecar.waitFor("waits", () => sidecar.combinedOutput.includes("agent has no peers"));

@@ -51,6 +51,10 @@ export class ClusterAgent extends AgentProcess {
     await this.#withClient((client) => client.join([address], false));
   }
 
+  async forceLeave(name: string): Promise<void> {
+    await this.#withClient((client) => client.forceLeave(name, false));
+  }
+
   /** Sends the signal that makes the agent leave gracefully. */
   signalLeave(): void {
     // Serf leaves gracefully only on SIGINT.
