@@ -7,8 +7,8 @@ import type { SwimBaseContext } from "./base-context.js";
 const joinThreshold = 2;
 
 /**
- * Fraction of the active members that the number of joins must also exceed to count as a join
- * storm.
+ * A burst of joins counts as a join storm only if the number of joins also exceeds this fraction of
+ * the active members.
  */
 const joinThresholdRatio = 1 / 8;
 

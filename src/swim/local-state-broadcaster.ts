@@ -93,7 +93,7 @@ export class LocalStateBroadcaster {
     this.reportNameConflict(now, { ...before, state: "alive" }, "exchange");
   }
 
-  /** Notifies the delegate that a member has the local name on record at another address. */
+  /** Notifies the delegate that a peer lists this node's name with a different address. */
   reportNameConflict(now: Instant, record: PushNodeState, source: MembershipUpdateSource): void {
     const { delegate } = this.#ctx;
     const { incarnation, ip, meta = emptyBytes, port, state, versions } = record;

@@ -115,8 +115,8 @@ export function handlePushPull(
   const { counters, host } = ctx;
   counters.pushPulls += 1;
   // Identify the sender's entry by IP, because a request does not name its sender and comes from an
-  // ephemeral port. A sender that knows no other member, as after a restart, ignores suspect and
-  // dead entries about others, so it can safely be sent all of them.
+  // ephemeral port. If the sender knows no other member, as after a restart, it is safe to include
+  // every entry, because the sender ignores suspect and dead entries for members it does not know.
   const isPeer = ({ address }: SwimMember): boolean =>
     request.members.length <= 1 || isSameAddress(address, { ip: from.ip, port: address.port });
   // Reply before merging, so that a joining node is not sent its own entry as if we already knew

@@ -47,8 +47,9 @@ export function spawnRetryProcess(env: Environment, log: StructuredLogger): void
 }
 
 /**
- * Calls `sync` periodically until no server is pending. Throws OperatorError if another process is
- * already doing so, or if `sync` does, for example because the agent has stopped.
+ * Calls `sync` periodically until no server is pending or `retryLimit` expires. Throws
+ * OperatorError if another process is already retrying. Errors from `sync`, such as when the agent
+ * has stopped, are propagated.
  */
 export async function retryWhilePending(
   stateDir: string,

@@ -3,8 +3,8 @@ import { type FileSystemOps, readFileIfExists, writePrivateFile } from "./disk.j
 
 /**
  * Keeps earlier versions of a file in a dedicated directory. Versions that the proxy loaded are
- * named like `000012-good`, and unconfirmed versions that were about to be overwritten like
- * `000013-found`.
+ * named like `000012-good`. Unconfirmed versions, which are saved just before they are overwritten,
+ * are named like `000013-found`.
  *
  * The ring retains the newest `capacity` versions plus the rollback target, which is the last good
  * version or, if there is none, the oldest.

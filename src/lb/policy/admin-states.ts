@@ -76,8 +76,8 @@ export function assignAdminStates(
 }
 
 /**
- * Lists a failed server that was taken out of rotation as `drain` or `out` until its sessions have
- * been closed.
+ * Keeps a failed server in the desired state after it is taken out of rotation, until its sessions
+ * have been closed. Its admin state is `drain` or `out`.
  */
 function addFailedServer(ctx: PoolContext, { endpoint, state }: PoolEntry): void {
   if (!isOut(state) || state.failure.reason !== "failed") return;

@@ -32,9 +32,9 @@ type AddressVerdict = "unknown" | "unreachable" | "other-service" | "service";
 const reconnectGrace: Millis = seconds(3);
 
 /**
- * Updates the failure of a failed server from its health checks. Returns true if the failure is
- * disputed: the service is still healthy and `disputeLimit` has not expired. `held` lists all held
- * servers of the pool.
+ * Updates a server's failure record with the results of its health checks. Returns true if the
+ * failure is disputed: the service is still healthy and `disputeLimit` has not expired. `held`
+ * lists all held servers of the pool.
  */
 export function crossCheckFailureWithHealthChecks(
   ctx: PoolContext,

@@ -138,7 +138,8 @@ export class SharedPoolPolicy implements PoolPolicy {
     if (held.length <= capacity) return;
     held.sort((a, b) => a.state.failure.at - b.state.failure.at || compareEntriesByKey(a, b));
     for (const entry of held.slice(0, -capacity)) {
-      // A member that has not been rediscovered yet has not flapped.
+      // Exclude this removal from flap damping. The member is not known to have failed: the cluster
+      // has not reported it since the balancer restarted.
       if (entry.state.name === "restored") entry.state.failure.counted = true;
       entry.apply("confirm", now);
     }
