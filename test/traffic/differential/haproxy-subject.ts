@@ -137,9 +137,7 @@ function chooseDistribution({
   // A stick table remembers the earlier steps, and the hand-written config starts afresh in each.
   const isInexact =
     persistence === "stick table" || (balance === "rdp-cookie" && hashType === "consistent");
-  if (isInexact) return "random";
-  // `slowstart` lowers the connection limit of a server that has just been enabled.
-  return keywords === "limits" ? "load-based" : distribution;
+  return isInexact ? "random" : distribution;
 }
 
 /** Returns the `global` and `defaults` sections, and the sections that follow them. */
@@ -258,6 +256,8 @@ function summarizeServers(rows: readonly StatsRow[]): unknown {
   const totalWeight = rows.reduce((sum, { weight }) => sum + Number(weight), 0);
   const summaries = rows.map((row) => ({
     weight: (Number(row.weight) / totalWeight).toFixed(3),
+    // `slowstart` throttles a newly enabled server, so the comparison waits for that to end.
+    throttle: row.throttle,
     backup: row.bck,
     maxconn: row.slim,
     maxqueue: row.qlimit,
