@@ -148,7 +148,9 @@ function renderConfig(
   servers: readonly string[],
   neighbour: Server,
 ): (directory: string) => readonly [string, string] {
-  const settings = [`balance ${c.balance}`, `hash-type ${c.hashType}`, defaultServer];
+  // HAProxy 3.2 hangs if `leastconn` selects servers with `redir`, even hand-written ones.
+  const balance = c.balance === "leastconn" && c.keywords === "redirect" ? "roundrobin" : c.balance;
+  const settings = [`balance ${balance}`, `hash-type ${c.hashType}`, defaultServer];
   const cookies = c.persistence.includes("cookie") ? persistence[c.persistence] : [];
   const isInherited = c.placement === "inherited defaults";
   const bindIp = c.launch === "environment" ? "$FRONTEND_IP" : ip;
