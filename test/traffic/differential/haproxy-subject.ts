@@ -3,7 +3,7 @@ import type { Certificate } from "./certificate.js";
 import { frontendPort } from "./clients.js";
 import type { Distribution, Proxy, Server, Subject } from "./compare.js";
 import { keywordGroups } from "./haproxy-keywords.js";
-import { originPort } from "./origins.js";
+import { originPort, patientProbe } from "./origins.js";
 import { type Combination, keysOf } from "./pairwise.js";
 import { type ProxyLaunch, ProxyProcess } from "./proxy-process.js";
 
@@ -114,6 +114,7 @@ export function createHaproxySubject(
       const pool = {
         name: "web",
         members: "role=web",
+        probe: patientProbe,
         ...(options && { server_options: options }),
       };
       const config = join(proxy.directory, "conf/web.cfg");

@@ -2,7 +2,7 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { frontendPort } from "./clients.js";
 import type { Distribution, Proxy, Server, Subject } from "./compare.js";
-import { originPort } from "./origins.js";
+import { originPort, patientProbe } from "./origins.js";
 import { type Combination, keysOf } from "./pairwise.js";
 import { type ProxyLaunch, ProxyProcess } from "./proxy-process.js";
 
@@ -93,6 +93,7 @@ export function createNginxSubject(c: NginxCase): Subject {
       const pool = {
         name: "web",
         members: "role=web",
+        probe: patientProbe,
         ...(options && { server_options: options }),
       };
       const file = c.layout === "same file" ? "nginx.conf" : "upstream.conf";

@@ -13,6 +13,12 @@ export const agentCheckPort = 8081;
 
 const proxyV2Signature = "\r\n\r\n\0\r\nQUIT\n";
 
+/**
+ * Health check settings for the origins, which share the test's event loop. If the first checks time
+ * out, the balancer serves unverified members and then withdraws those that pass last.
+ */
+export const patientProbe = { timeout: "10s" };
+
 /** The protocol layers of a connection, outermost first, and what was negotiated in them. */
 interface Transport {
   readonly layers: readonly string[];
