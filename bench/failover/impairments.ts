@@ -8,7 +8,7 @@ import type { Host, Network } from "#traffic/network.js";
 /** Degrades a network or the machine. Resolves with a function that stops its helper processes. */
 export type Impairment = (network: Network) => Promise<() => Promise<unknown>>;
 
-/** A process that stands in for the network must not wait for the CPU, or it would add outages. */
+/** The relay runs at the highest priority, because a stalled relay causes a network outage. */
 const topPriority = ["nice", "-n", "-20"];
 
 export const noImpairment: Impairment = async () => async () => {};

@@ -100,8 +100,8 @@ export function createGenericProxyDriver(
 
     async render(current: string | undefined, desired: DesiredState): Promise<string> {
       const text = await renderText(current, desired);
-      // A change that the file does not show causes no reload, but still changes whom the proxy
-      // serves. An example is a new member at the address of the one that it replaces.
+      // The servers can change while the file stays the same, for example when a new member reuses
+      // an address. No reload follows, so the record of the loaded servers is updated here.
       const { version, servers: loaded } = parseLastLoad(stateStore.read(lastLoadKey));
       const servers = toLiveServers(desired);
       if (version === computeShortHash(text) && !isDeepStrictEqual(servers, loaded))

@@ -28,7 +28,7 @@ export function expandHostPattern(pattern: string, label: string): string | unde
   return pattern.startsWith("*.") ? `${label}${pattern.slice(1)}` : undefined;
 }
 
-/** Returns true if `host` matches. As in a TLS certificate, `*` stands for exactly one label. */
+/** Returns true if `host` matches. As in a TLS certificate, `*` matches exactly one label. */
 export function matchesHostPattern(pattern: string, host: string): boolean {
   const [label = ""] = host.split(".", 1);
   return host === (expandHostPattern(pattern, label) ?? pattern);

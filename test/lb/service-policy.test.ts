@@ -160,7 +160,7 @@ test("keeps the host of a member that left during a restart for guard.window", (
   expect(routesOf(harness.advance(1))).toEqual({ api: ["api.apps.test"] });
 });
 
-test("releases a saved host at once when the member that claims it removes the tag", () => {
+test("releases a saved host immediately when the member that claims it removes the tag", () => {
   const harness = new PolicyHarness(servicesBalancer(), [serviceMember("api1", { host: www })]);
   harness.restart();
   harness.advance(settleConfig.settleTime);

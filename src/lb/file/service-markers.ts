@@ -11,8 +11,8 @@ export function findNamedBlocks(text: string, name: string, file: string): reado
 }
 
 /**
- * Returns the blocks called `name`, or throws OperatorError if there is none. `position` tells the
- * operator where the markers belong.
+ * Returns the blocks called `name`, or throws OperatorError if there is none. `position` is the
+ * part of the error message that describes where to add the markers.
  */
 export function requireNamedBlocks(
   text: string,

@@ -324,8 +324,8 @@ function compareServers(a: DesiredServer, b: DesiredServer): number {
 }
 
 /**
- * Hashes the pools and routes, independent of tag order. It joins the values with spaces and newlines, which
- * they cannot contain, because this is faster than JSON.
+ * Hashes the pools and routes, independent of tag order. It joins the values with spaces and
+ * newlines, which they cannot contain, because this is faster than JSON.
  */
 function computeVersion(
   pools: readonly DesiredPool[],

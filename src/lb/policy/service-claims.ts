@@ -238,7 +238,7 @@ function collectHostClaims(
 
 /**
  * Returns the sorted hosts of each service. A contested host stays with its holder. If it has none,
- * no service gets it, because any tie-break would reward whoever chooses the right name.
+ * no service gets it, because members choose their service names and could exploit any tie-break.
  */
 function assignHosts(
   claims: ReadonlyMap<string, HostClaims>,
