@@ -1,5 +1,5 @@
 import { type Instant, type Millis, minutes, seconds } from "../base/units.js";
-import { type ProcessEntry, readProcessEntry } from "../system/processes.js";
+import { type ProcessEntry, readProcessEntrySync } from "../system/processes.js";
 
 /** Bounds of the exponential backoff between unsuccessful searches. */
 const [minBackoff, maxBackoff]: readonly [Millis, Millis] = [seconds(1), minutes(1)];
@@ -24,7 +24,7 @@ export class ProcessLocator<Result extends { readonly process: ProcessEntry | un
     const cached = this.#cached;
     const entry = cached?.process;
     const isValid = entry
-      ? (await readProcessEntry(entry.pid))?.id === entry.id
+      ? readProcessEntrySync(entry.pid)?.id === entry.id
       : this.#now() < this.#nextSearchAt;
     if (cached !== undefined && isValid) return cached;
     this.#cached = await this.#search();

@@ -2,7 +2,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { isatty } from "node:tty";
 import { findInPath } from "../system/paths.js";
 import type { Environment } from "../system/process-group.js";
-import { readOwnProcessEntry } from "../system/processes.js";
+import { readProcessEntrySync } from "../system/processes.js";
 import { wrapWithListenPid } from "./socket-activation.js";
 
 /** The program to run and its arguments. They are not interpreted by a shell. */
@@ -48,7 +48,7 @@ export function shouldRunInForeground(launch: ApplicationLaunchSpec): boolean {
   if (!isatty(0) || !isatty(1) || launch.sockets?.length) return false;
   if (!canWrapInShell(launch)) return false;
   // Check that the agent's group is the terminal's foreground process group.
-  const self = readOwnProcessEntry();
+  const self = readProcessEntrySync("self");
   return self !== undefined && self.pgid === self.foregroundPgid;
 }
 

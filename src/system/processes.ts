@@ -26,8 +26,12 @@ export async function readProcessEntry(pid: number): Promise<ProcessEntry | unde
   return parseProcessStat(await readProcFile(`${pid}/stat`));
 }
 
-export function readOwnProcessEntry(): ProcessEntry | undefined {
-  return parseProcessStat(readProcFileSync("self", "stat"));
+/**
+ * Like {@link readProcessEntry}, but avoids five round trips through the thread pool. Use it to
+ * poll a single process. /proc is in memory, so the read does not wait for a disk.
+ */
+export function readProcessEntrySync(pid: number | "self"): ProcessEntry | undefined {
+  return parseProcessStat(readProcFileSync(pid, "stat"));
 }
 
 function parseProcessStat(text = ""): ProcessEntry | undefined {

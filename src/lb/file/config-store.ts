@@ -110,16 +110,11 @@ export class ConfigStore {
    */
   async read(): Promise<string | undefined> {
     try {
+      const cached = await this.#readCached();
+      if (cached !== undefined) return cached;
       await this.#replayJournal();
       const target = await this.#resolveTarget();
-      const stamp = getFileVersionToken(await this.#disk.stat(target).catch(ignoreMissingFile));
-      if (
-        stamp !== undefined &&
-        stamp === this.#cache?.stamp &&
-        this.#lastRead === this.#cache.bytes
-      ) {
-        return this.#cache.text;
-      }
+      const stamp = await this.#readStamp(target);
       this.#lastRead = await this.#readFinished(target);
       if (this.#lastRead === undefined) return undefined;
       const { text, encoding } = decodeFileLossless(this.#lastRead);
@@ -243,6 +238,21 @@ export class ConfigStore {
       await this.discard();
       throw toFileSystemError(`cannot restore ${this.#file}`, error);
     }
+  }
+
+  /**
+   * Returns the cached text if the file is unchanged. Every drift check calls this, so it makes a
+   * single system call. An interrupted write or a changed symlink also changes the stamp.
+   */
+  async #readCached(): Promise<string | undefined> {
+    const cache = this.#cache;
+    if (cache?.stamp === undefined) return undefined;
+    const stamp = await this.#readStamp(this.#file);
+    return stamp === cache.stamp && this.#lastRead === cache.bytes ? cache.text : undefined;
+  }
+
+  async #readStamp(path: string): Promise<string | undefined> {
+    return getFileVersionToken(await this.#disk.stat(path).catch(ignoreMissingFile));
   }
 
   async #readFinished(target: string): Promise<Buffer | undefined> {

@@ -80,7 +80,8 @@ function createDefaultLaunchInfo(file: string): HaproxyLaunchInfo {
 
 /** Returns all config files in load order. `own` is the index of `file` among them, or -1. */
 async function listConfigFiles({ configurations }: HaproxyLaunchInfo, file: string) {
-  const files = (await Promise.all(configurations.map(expandConfigPath))).flat();
+  const expanded = configurations.map((path) => (path === file ? [path] : expandConfigPath(path)));
+  const files = (await Promise.all(expanded)).flat();
   const matches = await Promise.all(files.map((path) => isSameFile(path, file)));
   return { files, own: matches.indexOf(true) };
 }

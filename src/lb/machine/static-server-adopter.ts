@@ -73,8 +73,11 @@ export class StaticServerAdopter {
 
   /** Sets the current contents of the file. */
   setText(text: string | undefined): void {
-    if (text === this.#text) return;
+    const isUnchanged = text === this.#text;
+    // Keep the new string even if it is equal, so that the next call compares two references
+    // instead of the contents of a large file.
     this.#text = text;
+    if (isUnchanged) return;
     const { proxy } = this.#ctx;
     // If a pool has no block, rendering reports that error later.
     const statics =
