@@ -1,4 +1,5 @@
 import { formatIp, parseIp, unmapIpv4 } from "../base/address.js";
+import { isHostLabel } from "../base/host-label.js";
 import { balancerTagName } from "../base/member.js";
 import type { Bytes } from "../base/units.js";
 import type { LbMember } from "../lb/model.js";
@@ -68,9 +69,6 @@ const maxSeeds = 10;
 
 const emptyMatch: DnsTargetMatch = { kind: "group", targetSet: new DnsTargetSet([]) };
 
-/** A valid hostname label. Underscores are allowed because resolvers accept them. */
-const hostLabelPattern = /^[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?$/i;
-
 /**
  * Resolves DNS names against a snapshot of the member list. Each name's targets are
  * computed on first use and cached for all clients.
@@ -123,7 +121,7 @@ export class DnsNameIndex {
     const { domain } = this.#naming;
     const name = `${member.name}.node.${domain}`;
     const isKnown = this.#byName.get(toLookupKey(member.name)) === member;
-    const isHost = member.name.split(".").every((label) => hostLabelPattern.test(label));
+    const isHost = member.name.split(".").every(isHostLabel);
     const isUsable = isKnown && isHost && name.length <= maxNameLength;
     return isUsable && formatIp(ip) === member.ip ? name : `${ipToHex(ip)}.addr.${domain}`;
   };

@@ -1,9 +1,10 @@
 import { catchOperatorError, OperatorError } from "../base/errors.js";
+import { routesBlock, servicesBlock } from "./block-names.js";
 import type { BalancerConfig } from "./config/config.js";
 import { tryReadProxyFile } from "./config/proxy-file-warnings.js";
 import { servicePoolPrefix } from "./config/service-pools.js";
-import { findManagedBlocks, routesBlock } from "./file/marker.js";
-import { findNamedBlocks, requireNamedBlocks, servicesBlock } from "./file/service-markers.js";
+import { findManagedBlocks } from "./file/marker.js";
+import { findNamedBlocks, requireNamedBlocks } from "./file/service-markers.js";
 
 /**
  * Describes why the balancer cannot manage its file at present. This is not an error, because the

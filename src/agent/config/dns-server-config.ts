@@ -1,4 +1,5 @@
 import { OperatorError, withErrorPrefix } from "../../base/errors.js";
+import { isHostLabel } from "../../base/host-label.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import type { DnsNamingConfig } from "../../dns/name-index.js";
 import type { TagSelector } from "../../lb/selector.js";
@@ -17,9 +18,6 @@ export interface DnsServerConfig extends DnsNamingConfig {
    */
   readonly allow: readonly IpRange[];
 }
-
-/** Matches a valid DNS label. */
-const labelPattern = /^[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?$/;
 
 /**
  * Maximum length of the DNS domain. The rest of a DNS name's 253 characters is left for member
@@ -60,7 +58,7 @@ export async function parseDnsNamingConfig({
   dnsServices = {},
 }: Settings): Promise<DnsNamingConfig> {
   const domain = dnsDomain.toLowerCase().replace(/\.$/, "");
-  const isValid = domain.split(".").every((label) => labelPattern.test(label));
+  const isValid = domain.split(".").every(isHostLabel);
   if (!isValid || domain.length > maxDomainLength) {
     throw new OperatorError(
       `dns_domain ${dnsDomain}: invalid domain (expected dot-separated labels of letters, digits and dashes, at most ${maxDomainLength} characters in total)`,
@@ -88,7 +86,7 @@ export async function parseDnsNamingConfig({
 /** Returns a label that the operator chose, in lower case. Throws {@link OperatorError}. */
 function parseCustomLabel(key: string, description: string, text: string): string {
   const label = text.toLowerCase();
-  if (labelPattern.test(label) && !label.startsWith("_") && !reservedLabels.includes(label)) {
+  if (isHostLabel(label) && !label.startsWith("_") && !reservedLabels.includes(label)) {
     return label;
   }
   throw new OperatorError(

@@ -3,6 +3,7 @@ import { formatAddress, formatIp } from "../../base/address.js";
 import { countOccurrences } from "../../base/collections.js";
 import { sortEntriesByKey } from "../../base/compare-strings.js";
 import { getErrorMessage, OperatorError, withErrorPrefix } from "../../base/errors.js";
+import { isHostLabel } from "../../base/host-label.js";
 import type { Member } from "../../base/member.js";
 import { shellQuote } from "../../base/shell-words.js";
 import { readTextFile } from "../../system/read-text.js";
@@ -57,9 +58,8 @@ function escapeFormula(text: string): string {
 /** Host names that have a special meaning on every machine. */
 const reservedHostPattern = /^(localhost|.*\.localhost|localhost\..*|broadcasthost|ip6-.*)$/;
 
-/** Valid host names according to RFC 1123, section 2.1, plus underscores. */
-const hostNamePattern =
-  /^(?=.{1,253}$)[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?(\.[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?)*$/;
+/** Maximum length of a host name (RFC 1035, section 2.3.4). */
+const maxHostNameLength = 253;
 
 /**
  * Renders members as /etc/hosts lines. Node names are untrusted, so invalid and reserved host names
@@ -90,7 +90,7 @@ export function formatMembersAsHostsFile(
  */
 function parseDomainSuffix(text: string): string {
   const suffix = text.toLowerCase().replace(/^\./, "").replace(/\.$/, "");
-  if (hostNamePattern.test(suffix)) return suffix;
+  if (isHostName(suffix)) return suffix;
   throw new OperatorError(
     `-domain: invalid domain ${JSON.stringify(text)} (expected a name such as example.internal)`,
   );
@@ -103,8 +103,7 @@ function findHostNameProblem(
 ): string | undefined {
   const lower = name.toLowerCase();
   // Resolvers interpret names such as 10.1 and 0x7f000001 as IP addresses.
-  if (!hostNamePattern.test(name) || /(^|\.)(\d+|0x[\da-f]*)$/.test(lower))
-    return "not a valid host name";
+  if (!isHostName(name) || /(^|\.)(\d+|0x[\da-f]*)$/.test(lower)) return "not a valid host name";
   if (reservedHostPattern.test(lower)) return "reserved host name";
   if (lower.includes(".")) {
     if (domain === undefined) return "names that contain a dot require -domain";
@@ -236,4 +235,8 @@ function describeTemplateError(error: unknown): string {
   const [line] = token.getPosition();
   const reason = (originalError?.message ?? message).replace(/, (file:.*, )?line:.*$/s, "");
   return `line ${line}: ${escapeControlCharacters(reason)}`;
+}
+
+function isHostName(text: string): boolean {
+  return text.length <= maxHostNameLength && text.split(".").every(isHostLabel);
 }

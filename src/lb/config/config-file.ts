@@ -6,6 +6,7 @@ import { getJsonField, isObject } from "../../base/json-object.js";
 import { parseFirstJsonValue } from "../../base/json-value.js";
 import type { WarningCallback } from "../../base/trailing-data.js";
 import { readTextFile } from "../../system/read-text.js";
+import { routesBlock, servicesBlock } from "../block-names.js";
 import type {
   BalancerConfig,
   HealthCheckConfig,
@@ -49,9 +50,6 @@ type ServicesKeys = InferConfig<typeof servicesConfigSchema>;
 type CommonKeys = InferConfig<typeof balancerConfigSchema>;
 
 const proxyKinds = Object.keys(configSchemaByProxyKind) as ProxyKind[];
-
-/** The managed blocks that gossipd writes for `services`, whose names no pool can have. */
-const serviceBlockNames = ["services", "routes"];
 
 /** The key that holds the load balancer configuration in an agent config file. */
 const agentSectionKey = "load_balancer";
@@ -269,8 +267,9 @@ function buildBalancerConfig(
 
 function rejectReservedPoolNames(pools: readonly PoolConfig[], location: ConfigLocation): void {
   for (const [index, { name }] of pools.entries()) {
-    if (!serviceBlockNames.includes(name) && !name.startsWith(servicePoolPrefix)) continue;
-    const message = `${formatValueForError(name)} is reserved when "services" is set; choose a name other than "services" or "routes" that does not start with "${servicePoolPrefix}"`;
+    const isBlockName = name === servicesBlock || name === routesBlock;
+    if (!isBlockName && !name.startsWith(servicePoolPrefix)) continue;
+    const message = `${formatValueForError(name)} is reserved when "services" is set; choose a name other than "${servicesBlock}" or "${routesBlock}" that does not start with "${servicePoolPrefix}"`;
     location.item(index).key("name").reject(message);
   }
 }

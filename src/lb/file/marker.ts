@@ -1,4 +1,5 @@
 import { OperatorError } from "../../base/errors.js";
+import { routesBlock } from "../block-names.js";
 
 /** The lines between a begin and an end marker, which gossipd manages. */
 export interface ManagedBlock {
@@ -18,12 +19,6 @@ export interface MarkerOptions {
   /** Names of additional blocks that may be absent. */
   readonly optional?: readonly string[];
 }
-
-/**
- * Name of the managed block that holds HAProxy's routing rules for services. It is the only block
- * that may occur several times, because each frontend needs its own.
- */
-export const routesBlock = "routes";
 
 /** Returns the name in each begin marker, which is empty for an unnamed one. Never throws. */
 export function listBlockNames(text: string): readonly string[] {

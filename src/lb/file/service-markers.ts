@@ -2,9 +2,6 @@ import { OperatorError } from "../../base/errors.js";
 import { type DesiredService, type DesiredState, listServingPools } from "../model.js";
 import { findManagedBlocks, formatMarkers, type ManagedBlock } from "./marker.js";
 
-/** Name of the managed block that holds the backends or upstreams of all services. */
-export const servicesBlock = "services";
-
 /** Returns the blocks called `name` in file order. Throws OperatorError for unbalanced markers. */
 export function findNamedBlocks(text: string, name: string, file: string): readonly ManagedBlock[] {
   return findManagedBlocks(text, [], { file, optional: [name] });

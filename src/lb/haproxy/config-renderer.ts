@@ -1,15 +1,11 @@
 import { weakMemoize } from "../../base/collections.js";
 import { OperatorError } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
+import { routesBlock, servicesBlock } from "../block-names.js";
 import type { BalancerConfig, HaproxyConfig } from "../config/config.js";
 import { findPoolConfig, getServiceName } from "../config/service-pools.js";
-import {
-  copyManagedBlocks,
-  formatMarkers,
-  replaceManagedBlocks,
-  routesBlock,
-} from "../file/marker.js";
-import { requireServicePools, servicesBlock } from "../file/service-markers.js";
+import { copyManagedBlocks, formatMarkers, replaceManagedBlocks } from "../file/marker.js";
+import { requireServicePools } from "../file/service-markers.js";
 import type { HealthCheckTransport } from "../health-check.js";
 import type { DesiredService, DesiredState, LiveServer, StaticServer } from "../model.js";
 import type { ProxyDriverDeps } from "../proxy.js";

@@ -1,7 +1,8 @@
 import { OperatorError } from "../../base/errors.js";
+import { routesBlock, servicesBlock } from "../block-names.js";
 import { servicePoolPrefix } from "../config/service-pools.js";
-import { listBlockNames, type ManagedBlock, routesBlock } from "../file/marker.js";
-import { requireNamedBlocks, servicesBlock } from "../file/service-markers.js";
+import { listBlockNames, type ManagedBlock } from "../file/marker.js";
+import { requireNamedBlocks } from "../file/service-markers.js";
 import {
   type ConfigSection,
   findEffectiveDirective,

@@ -1,5 +1,5 @@
-import { replaceManagedBlocks, routesBlock } from "../file/marker.js";
-import { servicesBlock } from "../file/service-markers.js";
+import { routesBlock, servicesBlock } from "../block-names.js";
+import { replaceManagedBlocks } from "../file/marker.js";
 import type { DesiredService } from "../model.js";
 
 /**

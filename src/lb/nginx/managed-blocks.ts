@@ -1,6 +1,7 @@
 import { redactUrl } from "../../base/address.js";
 import { sortEntriesByKey } from "../../base/compare-strings.js";
 import { OperatorError, runIgnoringOperatorError } from "../../base/errors.js";
+import { servicesBlock } from "../block-names.js";
 import type { BalancerConfig } from "../config/config.js";
 import { findPoolConfig, getServiceName } from "../config/service-pools.js";
 import {
@@ -11,7 +12,7 @@ import {
   type ManagedBlock,
   replaceManagedBlocks,
 } from "../file/marker.js";
-import { findNamedBlocks, requireServicePools, servicesBlock } from "../file/service-markers.js";
+import { findNamedBlocks, requireServicePools } from "../file/service-markers.js";
 import { renderTemplate } from "../file/template.js";
 import type { DesiredPool, DesiredState, LiveServer, StaticServer } from "../model.js";
 import { listReleasedPools } from "../policy/adoption-record.js";

@@ -1,6 +1,7 @@
 import { OperatorError } from "../../base/errors.js";
+import { servicesBlock } from "../block-names.js";
 import { servicePoolPrefix } from "../config/service-pools.js";
-import { requireNamedBlocks, servicesBlock } from "../file/service-markers.js";
+import { requireNamedBlocks } from "../file/service-markers.js";
 import {
   type Directive,
   flattenDirectives,

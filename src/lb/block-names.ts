@@ -1,0 +1,10 @@
+// Names of the managed blocks that gossipd writes when `services` is set.
+
+/** The block that holds the backends or upstreams of all services. */
+export const servicesBlock = "services";
+
+/**
+ * The block that holds HAProxy's routing rules for services. It is the only block that may occur
+ * several times, because each frontend needs its own.
+ */
+export const routesBlock = "routes";
