@@ -195,17 +195,17 @@ export class LoadBalancer {
   }
 
   /** Executes an operator command and returns a one-line result. Throws OperatorError. */
-  execute(execute: LbCommand): string {
-    if (execute.kind === "prefer") return this.#prefer(execute.node);
+  execute(command: LbCommand): string {
+    if (command.kind === "prefer") return this.#prefer(command.node);
     const targets = this.#balancers.filter(
-      ({ config }) => execute.balancer === undefined || config.name === execute.balancer,
+      ({ config }) => command.balancer === undefined || config.name === command.balancer,
     );
     if (targets.length === 0) {
       const names = this.#balancers.map(({ config }) => config.name).join(", ");
-      throw new OperatorError(`unknown balancer ${execute.balancer} (available: ${names})`);
+      throw new OperatorError(`unknown balancer ${command.balancer} (available: ${names})`);
     }
     const responses = targets.map((balancer) =>
-      catchOperatorError(() => balancer.execute(execute)),
+      catchOperatorError(() => balancer.execute(command)),
     );
     const messages = responses.filter((response) => typeof response === "string");
     // A command can name a pool that only one balancer has, so fail only if every balancer rejects

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import type { DesiredServer, StaticServer } from "../../src/lb/model.js";
 import { type AdoptionInput, adoptStaticServers } from "../../src/lb/policy/adoption.js";
 import { emptyAdoptionRecord, parseAdoptionRecord } from "../../src/lb/policy/adoption-record.js";
-import { applyInheritances } from "../../src/lb/policy/inherited-options.js";
+import { applyInheritedOptions } from "../../src/lb/policy/inherited-options.js";
 
 /** Parses `web1 ready alive`. The member is at 10.0.0.1 port 80 unless an IP address follows. */
 function server(text: string): DesiredServer {
@@ -144,15 +144,21 @@ describe("static servers that no member claims", () => {
 });
 
 test.for([
-  { members: ["web1 out failed", "web1 ready alive 10.0.1.1"], heirs: ["web1 10.0.1.1"] },
-  { members: ["web9 ready alive 10.0.0.1"], heirs: ["web9 10.0.0.1"] },
-  { members: ["web1 ready alive 10.0.1.1", "web9 ready alive 10.0.0.1"], heirs: ["web1 10.0.1.1"] },
-])("applies inherited options to $heirs when the members are $members", ({ members, heirs }) => {
-  const { inheritances } = adopt(["web1 ready alive"]).record;
-  const servers = applyInheritances(members.map(server), inheritances);
-  const inheriting = servers.filter(({ inheritedOptions }) => inheritedOptions !== undefined);
-  expect(inheriting.map(({ node, ip }) => `${node} ${ip}`)).toEqual(heirs);
-});
+  { members: ["web1 out failed", "web1 ready alive 10.0.1.1"], inheritors: ["web1 10.0.1.1"] },
+  { members: ["web9 ready alive 10.0.0.1"], inheritors: ["web9 10.0.0.1"] },
+  {
+    members: ["web1 ready alive 10.0.1.1", "web9 ready alive 10.0.0.1"],
+    inheritors: ["web1 10.0.1.1"],
+  },
+])(
+  "applies inherited options to $inheritors when the members are $members",
+  ({ members, inheritors }) => {
+    const { inheritances } = adopt(["web1 ready alive"]).record;
+    const servers = applyInheritedOptions(members.map(server), inheritances);
+    const inheriting = servers.filter(({ inheritedOptions }) => inheritedOptions !== undefined);
+    expect(inheriting.map(({ node, ip }) => `${node} ${ip}`)).toEqual(inheritors);
+  },
+);
 
 test("skips the invalid parts of a stored record", () => {
   const valid = { node: "web1", ip: "10.0.0.1", port: 80, line: "server a", options: "check" };

@@ -6,7 +6,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { createGenericProxyDriver } from "../../src/lb/command-proxy.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
 import type { DesiredPool, DesiredServer, DesiredState, LiveServer } from "../../src/lb/model.js";
-import { applyInheritances } from "../../src/lb/policy/inherited-options.js";
+import { applyInheritedOptions } from "../../src/lb/policy/inherited-options.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { createMemoryStore } from "./support/samples.js";
@@ -143,15 +143,15 @@ describe("hand-written lines of a command balancer", () => {
     const line = "to 10.0.0.1:80 max 5";
     const inheritance = { node: "a", ip: "10.0.0.1", port: 80, line, options: "" };
     const render = async (changes: Partial<DesiredServer>, inheritances = [inheritance]) => {
-      const servers = applyInheritances([createServerEntry("a", changes)], inheritances);
+      const servers = applyInheritedOptions([createServerEntry("a", changes)], inheritances);
       return driver.render(wrap(line), createState([...servers]), await driver.observe());
     };
     expect(await render({})).toBe(wrap(line));
     expect(await render({ ip: "10.0.0.7" })).toBe(wrap("to 10.0.0.7:80"));
     expect(await render({ port: 81 })).toBe(wrap("to 10.0.0.1:81"));
     const named = { ...inheritance, line: "to app:80" };
-    const heirs = [named, { ...named, node: "b", ip: "10.0.0.2" }];
-    expect(await render({}, heirs)).toBe(wrap("to 10.0.0.1:80"));
+    const inheritors = [named, { ...named, node: "b", ip: "10.0.0.2" }];
+    expect(await render({}, inheritors)).toBe(wrap("to 10.0.0.1:80"));
   });
 
   test("does not treat lines written by version 0.1.0 as static servers", () => {

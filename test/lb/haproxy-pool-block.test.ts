@@ -32,7 +32,7 @@ function member(number: number, changes: Partial<DesiredServer> = {}): DesiredSe
 }
 
 /** Returns a member that has claimed the hand-written `line`. */
-function heir(number: number, line: string): DesiredServer {
+function inheritor(number: number, line: string): DesiredServer {
   const inheritedOptions = line.split(" ").slice(3).join(" ");
   return member(number, { inheritedLine: line, inheritedOptions });
 }
@@ -105,7 +105,7 @@ describe.for(modes)("a block in %s mode", (kind) => {
     "server c 10.0.0.3:80 weight 1 check backup # web3 [adopted]",
     "server * 10.0.0.4:80 weight 1 check # web4",
   ];
-  const members = [heir(1, a), heir(3, c), member(4)];
+  const members = [inheritor(1, a), inheritor(3, c), member(4)];
   const written = renderAll(buildConfig(block), members, { kind, keep: [b] });
 
   test("assigns static lines to the members with matching addresses and leaves other lines unchanged", () => {
@@ -164,7 +164,7 @@ test("removes the address of a draining server that an agent check could enable 
 
 test("gives each member that inherits from the same line its own cookie", () => {
   const line = "server a app:80 id 7 cookie A check";
-  expect(render(buildConfig([line]), [heir(1, line), heir(2, line)])).toEqual([
+  expect(render(buildConfig([line]), [inheritor(1, line), inheritor(2, line)])).toEqual([
     "server a 10.0.0.1:80 id 7 weight 1 cookie A check # web1 [adopted]",
     expect.stringMatching(/^server \* 10\.0\.0\.2:80 weight 1 check cookie [0-9a-f]{12} # web2/),
   ]);
@@ -173,9 +173,9 @@ test("gives each member that inherits from the same line its own cookie", () => 
 test("appends server_options to an adopted line once", () => {
   const line = "server a 10.0.0.1:80 backup";
   const scenario = { kind: "named", serverOptions: "check" } as const;
-  const first = renderAll(buildConfig([line]), [heir(1, line)], scenario);
+  const first = renderAll(buildConfig([line]), [inheritor(1, line)], scenario);
   expect(first).toEqual(["server a 10.0.0.1:80 weight 1 backup check # web1 [adopted]"]);
-  expect(renderAll(buildConfig(first), [heir(1, line)], scenario)).toEqual(first);
+  expect(renderAll(buildConfig(first), [inheritor(1, line)], scenario)).toEqual(first);
 });
 
 test("skips slot names that other servers use as a name or a cookie", () => {

@@ -115,7 +115,7 @@ function toStatic(text: string) {
 }
 
 /** Returns a member that has replaced a hand-written line. */
-function heir(node: string, ip: string, text: string): DesiredServer {
+function inheritor(node: string, ip: string, text: string): DesiredServer {
   return server(node, { ip, inheritedLine: text, inheritedOptions: toStatic(text).options });
 }
 
@@ -129,8 +129,8 @@ test("keeps the order, address and options of hand-written lines as members repl
   const desired = {
     ...pool(
       server("a", { ip: "10.0.0.9" }),
-      heir("b", "10.0.0.1", current[2]),
-      heir("c", "10.0.0.3", current[0]),
+      inheritor("b", "10.0.0.1", current[2]),
+      inheritor("c", "10.0.0.3", current[0]),
     ),
     staticServers: [toStatic(current[1])],
   };
@@ -157,7 +157,7 @@ test("keeps comments, other directives and servers marked down in position", () 
     "pick()",
     "}",
   ];
-  const desired = pool(heir("a", "10.0.0.1", current[2]), server("c", { ip: "10.0.0.3" }));
+  const desired = pool(inheritor("a", "10.0.0.1", current[2]), server("c", { ip: "10.0.0.3" }));
   const rendered = renderUpstreamLines(desired, "", current);
   expect(rendered).toEqual([current[0], "server 10.0.0.1:80; # a (gossipd)", ...current.slice(3)]);
   expect(renderUpstreamLines(desired, "", rendered)).toEqual(rendered);
@@ -167,7 +167,7 @@ test("keeps comments, other directives and servers marked down in position", () 
 });
 
 test("writes the new port of a member that has replaced a hand-written line", () => {
-  const moved = { ...heir("a", "10.0.0.1", "server 10.0.0.1 max_fails=3;"), port: 81 };
+  const moved = { ...inheritor("a", "10.0.0.1", "server 10.0.0.1 max_fails=3;"), port: 81 };
   expect(renderUpstreamLines(pool(moved), "")).toEqual([
     "server 10.0.0.1:81 max_fails=3; # a (gossipd)",
   ]);
@@ -175,7 +175,9 @@ test("writes the new port of a member that has replaced a hand-written line", ()
 
 test("returns an adopted member to its position after a drain", () => {
   const current = ["server 10.0.0.1:80;", "server 10.0.0.2:80;", "server 10.0.0.3:80;"];
-  const [a, b, c] = current.map((line, index) => heir(`w${index}`, `10.0.0.${index + 1}`, line));
+  const [a, b, c] = current.map((line, index) =>
+    inheritor(`w${index}`, `10.0.0.${index + 1}`, line),
+  );
   const adopted = renderUpstreamLines(pool(a, b, c), "", current);
   const drained = renderUpstreamLines(pool(a, { ...b, admission: "drain" }, c), "", adopted);
   expect(parseServerLines(drained).map(({ host }) => host)).toEqual(["10.0.0.1", "10.0.0.3"]);
@@ -185,14 +187,14 @@ test("returns an adopted member to its position after a drain", () => {
 });
 
 test("prefers inherited options to the pool's options of the same name", () => {
-  const servers = pool(heir("a", "10.0.0.1", "server 10.0.0.1:80 max_fails=3;"));
+  const servers = pool(inheritor("a", "10.0.0.1", "server 10.0.0.1:80 max_fails=3;"));
   expect(renderUpstreamLines(servers, "max_fails=1 fail_timeout=2s")).toEqual([
     "server 10.0.0.1:80 max_fails=3 fail_timeout=2s; # a (gossipd)",
   ]);
 });
 
 test("adds the placeholder if only backup servers remain, and does not make a new member a backup", () => {
-  const backup = heir("a", "10.0.0.1", "server 10.0.0.1:80 backup;");
+  const backup = inheritor("a", "10.0.0.1", "server 10.0.0.1:80 backup;");
   const lines = renderUpstreamLines(pool(backup), "");
   expect(lines).toEqual(["server 127.0.0.1:1 down;", "server 10.0.0.1:80 backup; # a (gossipd)"]);
   expect(renderUpstreamLines(pool(backup, server("b", { ip: "10.0.0.2" })), "", lines)).toEqual([

@@ -26,7 +26,7 @@ export function requireNamedBlocks(
 }
 
 /** Returns the services that have a server in rotation. */
-export function listServingServices({
+export function listServicesInRotation({
   pools,
   services = [],
 }: DesiredState): readonly DesiredService[] {
@@ -44,7 +44,7 @@ export function requireServicePools(
   template: string,
   group: "backend" | "upstream",
 ): void {
-  const missing = listServingServices(desired).find(({ pool }) => !found.includes(pool));
+  const missing = listServicesInRotation(desired).find(({ pool }) => !found.includes(pool));
   if (missing === undefined) return;
   throw new OperatorError(
     `the output of ${template} has no ${group} for service ${missing.name}; for each entry of "services", write "${group} {{ service.pool }}" or use {% servers service.pool %}`,

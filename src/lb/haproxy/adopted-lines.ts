@@ -92,7 +92,7 @@ function appendMissingLines(
   kept: ReadonlySet<string>,
 ): readonly BlockEntry[] {
   const owned = new Set(assignOwners(pool, entries, kept).values());
-  const heirs = pool.servers.filter(
+  const inheritors = pool.servers.filter(
     (server) => server.inheritedOptions !== undefined && !owned.has(server),
   );
   const cookies = new Set(
@@ -100,8 +100,8 @@ function appendMissingLines(
       (entry) => entry.kind === "adopted" && getOptionValue(entry.line.options, "cookie"),
     ),
   );
-  const added = buildNamedServerLines(heirs, "", false, [], "adopted").map((line, index) => {
-    const inherited = heirs[index]?.inheritedOptions ?? "";
+  const added = buildNamedServerLines(inheritors, "", false, [], "adopted").map((line, index) => {
+    const inherited = inheritors[index]?.inheritedOptions ?? "";
     // Several members inherit from a line whose host name has several addresses. Each of them needs
     // its own ID and cookie.
     const shared = removeOptions(inherited, ["weight", "id", "guid", "cookie"], stateFlags);

@@ -111,9 +111,9 @@ export class Balancer {
     this.#decideSoon("membership changed");
   }
 
-  execute(execute: BalancerCommand): string {
+  execute(command: BalancerCommand): string {
     const { name } = this.config;
-    switch (execute.kind) {
+    switch (command.kind) {
       case "pause":
         this.#loop.setPaused(true);
         return `${name}: paused; no changes will be applied until it is resumed`;
@@ -125,12 +125,12 @@ export class Balancer {
         this.#loop.requestReconcile(operatorCause);
         return `${name}: sync ${this.#loop.isPaused ? "will start when the balancer is resumed" : "started"}`;
       case "drain":
-        this.#loop.setDrainDeadline(execute.node, execute.deadline);
+        this.#loop.setDrainDeadline(command.node, command.deadline);
         return `${name}: drain deadline set`;
       default: {
         const { adopter } = this.#loop.reconciler.file;
-        const removals = execute.kind === "accept" ? adopter.accept(execute.pool) : [];
-        const message = this.#policy.execute(this.#shared.host.now(), execute, removals);
+        const removals = command.kind === "accept" ? adopter.accept(command.pool) : [];
+        const message = this.#policy.execute(this.#shared.host.now(), command, removals);
         if (removals.length > 0) this.#loop.requestReconcile(operatorCause);
         this.#decide(operatorCause);
         return `${name}: ${message}`;

@@ -128,10 +128,10 @@ export class ReconcileLoop {
     this.#report.recordDecision(decision);
     if (getReconcileKey(before) === getReconcileKey(desired)) return;
     this.reconciler.isVerified = false;
-    const { servers, lessens } = diffServers(before, desired);
+    const { servers, hasRemovals } = diffServers(before, desired);
     this.#ctx.throttle.recordChange(now, servers);
     this.#cause = cause;
-    if (lessens && !desired.frozen) this.#evictDeadServers();
+    if (hasRemovals && !desired.frozen) this.#evictDeadServers();
   }
 
   /** Requests a reconciliation, subject to the throttle's debounce. */
@@ -318,5 +318,5 @@ function diffServers(before: DesiredState, after: DesiredState) {
     servers += old.size;
     if (old.size > 0) hasRemovals = true;
   }
-  return { servers, lessens: hasRemovals };
+  return { servers, hasRemovals };
 }

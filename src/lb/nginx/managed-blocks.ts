@@ -15,7 +15,7 @@ import {
 import { findNamedBlocks, requireServicePools } from "../file/service-markers.js";
 import { renderTemplate } from "../file/template.js";
 import type { DesiredPool, DesiredState, LiveServer, StaticServer } from "../model.js";
-import { listReleasedPools } from "../policy/adoption-record.js";
+import { listLegacyPools } from "../policy/adoption-record.js";
 import type { StateStore } from "../state-store.js";
 import { computeShortHash } from "../text-hash.js";
 import { defaultWeight, type ScaledPool, scalePoolWeights } from "../weights.js";
@@ -58,7 +58,7 @@ export class NginxManagedBlocks {
   /** The managed blocks other than those of the pools. */
   readonly #otherBlocks: readonly string[];
   /** The pools that version 0.1.0 has written, according to its stored state. */
-  readonly #releasedPools: readonly string[];
+  readonly #legacyPools: readonly string[];
   /** The weight scale with which each pool was last rendered. */
   readonly #scales = new Map<string, ScaledPool>();
 
@@ -67,7 +67,7 @@ export class NginxManagedBlocks {
     this.#generationUrl = generationUrl;
     this.#pools = config.pools.map(({ name }) => name);
     this.#otherBlocks = config.services ? [generationBlock, servicesBlock] : [generationBlock];
-    this.#releasedPools = listReleasedPools(stateStore, this.#pools);
+    this.#legacyPools = listLegacyPools(stateStore, this.#pools);
   }
 
   async render(
@@ -232,8 +232,8 @@ export class NginxManagedBlocks {
   }
 
   #isMemberLine(pool: string, line: ServerLine): boolean {
-    const wasReleased = this.#releasedPools.includes(pool);
-    return isMemberLine(line, wasReleased ? this.#serverOptions(pool) : undefined);
+    const isLegacy = this.#legacyPools.includes(pool);
+    return isMemberLine(line, isLegacy ? this.#serverOptions(pool) : undefined);
   }
 
   #serverOptions(pool: string): string {

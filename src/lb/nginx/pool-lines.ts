@@ -64,7 +64,7 @@ export function renderUpstreamLines(
   const byComment = new Map(existing.map(({ comment, start }) => [comment, start]));
   const preserved = listPreservedLines(current);
   const byText = new Map(preserved.map(({ text, start }) => [text, start]));
-  const findHeirPosition = (server: DesiredServer): number | undefined =>
+  const findInheritedPosition = (server: DesiredServer): number | undefined =>
     byLine.get(server.inheritedLine ?? "") ??
     byText.get(formatPositionComment(server)) ??
     byComment.get(`${server.node}${ownLineSuffix}`) ??
@@ -79,15 +79,15 @@ export function renderUpstreamLines(
   const getMemberPosition = (server: DesiredServer): number =>
     server.inheritedLine === undefined
       ? groupPosition
-      : (findHeirPosition(server) ?? groupPosition - 1);
-  const heirs = pool.servers.filter(({ inheritedLine }) => inheritedLine !== undefined);
-  const heirComments = new Set(heirs.map(formatPositionComment));
+      : (findInheritedPosition(server) ?? groupPosition - 1);
+  const inheritors = pool.servers.filter(({ inheritedLine }) => inheritedLine !== undefined);
+  const positionComments = new Set(inheritors.map(formatPositionComment));
   const lines: RenderedLine[] = [
     ...preserved
-      .filter(({ text }) => !heirComments.has(text))
+      .filter(({ text }) => !positionComments.has(text))
       .map(({ text, start }) => ({ text, isPrimary: false, position: start })),
-    ...heirs.flatMap((server) => {
-      const position = receivesTraffic(server) ? undefined : findHeirPosition(server);
+    ...inheritors.flatMap((server) => {
+      const position = receivesTraffic(server) ? undefined : findInheritedPosition(server);
       if (position === undefined) return [];
       return { text: formatPositionComment(server), isPrimary: false, position };
     }),

@@ -1,5 +1,5 @@
 import { servicePoolPrefix } from "../config/service-pools.js";
-import { listServingServices } from "../file/service-markers.js";
+import { listServicesInRotation } from "../file/service-markers.js";
 import type { DesiredState } from "../model.js";
 import { placeholderLine } from "./pool-lines.js";
 
@@ -24,7 +24,7 @@ export function renderServicesBlock(
   desired: DesiredState,
   getServerLines: (pool: string) => readonly string[],
 ): readonly string[] {
-  const serving = listServingServices(desired);
+  const serving = listServicesInRotation(desired);
   const upstreams = serving.flatMap(({ pool }) =>
     formatBlock(`upstream ${pool}`, [...getServerLines(pool), "keepalive 32;"]),
   );

@@ -44,7 +44,7 @@ export function getAdoptionRecordKey(pool: string): string {
 }
 
 /** Returns the pools that, according to the stored state, were last written by version 0.1.0. */
-export function listReleasedPools(store: StateStore, pools: readonly string[]): readonly string[] {
+export function listLegacyPools(store: StateStore, pools: readonly string[]): readonly string[] {
   const unrecorded = pools.filter((pool) => store.read(getAdoptionRecordKey(pool)) === undefined);
   const taken = store.read("taken");
   if (isStringArray(taken)) return unrecorded.filter((pool) => taken.includes(pool));

@@ -10,7 +10,11 @@ import {
 import { sanitizeLine } from "../validation.js";
 import type { AdoptionRecord } from "./adoption-record.js";
 import { getAddressKey } from "./candidates.js";
-import { applyInheritances, type Inheritance, mergeInheritedOptions } from "./inherited-options.js";
+import {
+  applyInheritedOptions,
+  type Inheritance,
+  mergeInheritedOptions,
+} from "./inherited-options.js";
 import { findStaticClaims, type ResolvedHosts, type StaticClaim } from "./static-claims.js";
 
 // Decides what happens to the static servers in a managed block, so that putting markers around a
@@ -71,7 +75,7 @@ export function adoptStaticServers(input: AdoptionInput): Adoption {
   };
   const staying = selectStayingClaims(input, claims, progress);
   const removed = claims.filter((claim) => !staying.includes(claim));
-  const heirs = removed.flatMap(({ claimants }) => claimants.map(getAddressKey));
+  const claimedAddresses = removed.flatMap(({ claimants }) => claimants.map(getAddressKey));
   const inheritances = mergeInheritedOptions(
     record.inheritances,
     listInheritances(removed, record),
@@ -84,7 +88,7 @@ export function adoptStaticServers(input: AdoptionInput): Adoption {
   return {
     pool: {
       ...pool,
-      servers: applyInheritances(servers, inheritances),
+      servers: applyInheritedOptions(servers, inheritances),
       staticServers,
       handWrittenOptions: [...staticServers, ...inheritances].map(({ options }) => options),
     },
@@ -95,7 +99,8 @@ export function adoptStaticServers(input: AdoptionInput): Adoption {
       .map(({ node }) => node),
     record: {
       ...record,
-      replaced: claims.length === 0 ? record.replaced : [...new Set([...replaced, ...heirs])],
+      replaced:
+        claims.length === 0 ? record.replaced : [...new Set([...replaced, ...claimedAddresses])],
       inheritances,
     },
   };
@@ -153,16 +158,16 @@ function listInheritances(
 ): readonly Inheritance[] {
   const byAddress = new Map<string, Inheritance>();
   for (const { server, ips, claimants } of removed) {
-    const { line, options, port } = server;
+    const { line, options, port: linePort } = server;
     // The host of an unclaimed line may start an agent later, unless the operator ran `lb accept`.
     const unclaimed =
-      port === undefined || claimants.length > 0 || accepted.includes(line)
+      linePort === undefined || claimants.length > 0 || accepted.includes(line)
         ? []
-        : ips.map((ip) => ({ node: undefined, ip, port }));
-    for (const heir of [...claimants, ...unclaimed]) {
-      const address = getAddressKey(heir);
+        : ips.map((ip) => ({ node: undefined, ip, port: linePort }));
+    for (const { node, ip, port } of [...claimants, ...unclaimed]) {
+      const address = getAddressKey({ ip, port });
       if (byAddress.has(address)) continue;
-      byAddress.set(address, { node: heir.node, ip: heir.ip, port: heir.port, line, options });
+      byAddress.set(address, { node, ip, port, line, options });
     }
   }
   return [...byAddress.values()];

@@ -34,28 +34,28 @@ export function mergeInheritedOptions(
  * a member with another name at the original address, such as a rebuilt host. They never apply to
  * two servers at once, because options such as `id` and `cookie` must be unique.
  */
-export function applyInheritances(
+export function applyInheritedOptions(
   servers: readonly DesiredServer[],
   inheritances: readonly Inheritance[],
 ): readonly DesiredServer[] {
   if (inheritances.length === 0) return servers;
   const byNode = groupBy(servers, ({ node }) => node);
   const byAddress = new Map(servers.map((server) => [getAddressKey(server), server]));
-  const byHeir = new Map<DesiredServer, Inheritance>();
+  const byServer = new Map<DesiredServer, Inheritance>();
   for (const inheritance of inheritances) {
     // A member that has just moved is also listed at its old address, where it is out of rotation.
-    const namesake = byNode
+    const sameMember = byNode
       .get(inheritance.node ?? "")
       ?.reduce((best, server) => (hasStricterAdminState(best, server) ? server : best));
-    const heir = namesake ?? byAddress.get(getAddressKey(inheritance));
-    if (heir === undefined) continue;
-    if (heir === namesake || !byHeir.has(heir)) byHeir.set(heir, inheritance);
+    const target = sameMember ?? byAddress.get(getAddressKey(inheritance));
+    if (target === undefined) continue;
+    if (target === sameMember || !byServer.has(target)) byServer.set(target, inheritance);
   }
   // A host with both an IPv4 and an IPv6 address counts once.
   const getLineKey = ({ ip, line }: Inheritance): string => `${ip.includes(":")} ${line}`;
   const byLine = groupBy(inheritances, getLineKey);
   return servers.map((server) => {
-    const inheritance = byHeir.get(server);
+    const inheritance = byServer.get(server);
     if (inheritance === undefined) return server;
     const hasMoved = getAddressKey(server) !== getAddressKey(inheritance);
     const isShared = (byLine.get(getLineKey(inheritance)) ?? []).length > 1;

@@ -164,17 +164,17 @@ export class BalancerPolicy {
    * Executes an operator command and returns a one-line result. `removals` describes what an
    * `accept` command has removed outside the policy. Throws OperatorError.
    */
-  execute(now: Instant, execute: PolicyCommand, removals: readonly string[] = []): string {
+  execute(now: Instant, command: PolicyCommand, removals: readonly string[] = []): string {
     this.#initialize(now);
-    switch (execute.kind) {
+    switch (command.kind) {
       case "accept":
-        return this.#releaseHeld(now, execute.pool, removals);
+        return this.#releaseHeld(now, command.pool, removals);
       case "forgive":
-        return this.#damping.clearPenalty(execute.node)
-          ? `${sanitizeLine(execute.node)}: flap penalty cleared`
-          : `${sanitizeLine(execute.node)}: no flap penalty to clear`;
+        return this.#damping.clearPenalty(command.node)
+          ? `${sanitizeLine(command.node)}: flap penalty cleared`
+          : `${sanitizeLine(command.node)}: no flap penalty to clear`;
       case "override":
-        return this.#overrides.apply(now, execute);
+        return this.#overrides.apply(now, command);
     }
   }
 
