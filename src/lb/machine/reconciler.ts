@@ -219,12 +219,13 @@ export class Reconciler {
     const { throttle, counters, host, config } = this.#ctx;
     throttle.cancelReload();
     this.#reloader.lastError = undefined;
+    // Set this before yielding, so that a change to the desired state in the meantime resets it.
+    this.isVerified = isComplete;
     yield* this.file.confirm(observed.process);
     if (run.hasChanges) counters.changes += 1;
     this.#hasDrifted = false;
     this.#isWaiting = plan.waits.length > 0;
     if (isComplete) this.applied = run.version;
-    this.isVerified = isComplete;
     host.log.debug({ balancer: config.name, version: run.version }, "balancer in sync");
     return { kind: "confirmed", waits: plan.waits, recheckAfter: plan.recheckAfter };
   }
@@ -240,8 +241,7 @@ export class Reconciler {
     }
     const { config, counters, host } = this.#ctx;
     const desired = this.file.effectiveDesired();
-    const isSettled =
-      this.applied === desired.version && !this.#isWaiting && !this.file.adopter.hasPendingChanges;
+    const isSettled = this.#isSettled(desired);
     let drift = yield* this.file.detectDrift(desired, observed, isSettled);
     const expectedProcess = this.updater.process ?? observed.process;
     if (observed.process !== expectedProcess) {
@@ -260,6 +260,13 @@ export class Reconciler {
     counters.drift += 1;
     host.log.warn({ balancer: config.name, drift }, "drift detected; reconciling");
     return drift;
+  }
+
+  /** Returns true if any difference from `desired` must be the result of an external change. */
+  #isSettled({ version }: DesiredState): boolean {
+    // Reverting a change restores the applied version, but the file may already contain the change.
+    if (this.applied !== version || this.file.version !== version) return false;
+    return !this.#isWaiting && !this.file.adopter.hasPendingChanges;
   }
 
   #findLiveDrift(desired: DesiredState, observed: ProxyObservation): string | undefined {
