@@ -784,6 +784,41 @@ test("marks a pool as unverified while its only ready servers have not passed a 
   expect(isUnverified()).toBe(false);
 });
 
+describe("Policy: servers that were admitted before their first health check", () => {
+  const startPool = () => {
+    const harness = new PolicyHarness(withPool({ probe: tcpCheck }));
+    for (const host of [1, 2, 3, 4]) harness.checkResults.set(`10.0.0.${host}:80`, "unknown");
+    expect(readyNodes(harness.setMembers(webMembers(3)))).toEqual(["web1", "web2", "web3"]);
+    harness.checkResults.set("10.0.0.1:80", "yes");
+    return harness;
+  };
+
+  test("stay in rotation when another server passes its check first", () => {
+    const harness = startPool();
+    expect(readyNodes(harness.decide())).toEqual(["web1", "web2", "web3"]);
+    harness.checkResults.set("10.0.0.2:80", "yes");
+    expect(readyNodes(harness.decide())).toEqual(["web1", "web2", "web3"]);
+  });
+
+  test("leave rotation when their own check fails", () => {
+    const harness = startPool();
+    harness.checkResults.set("10.0.0.2:80", "no");
+    expect(readyNodes(harness.decide())).toEqual(["web1", "web3"]);
+  });
+
+  test("keep the pool unverified until each of them has a result", () => {
+    const harness = startPool();
+    harness.checkResults.set("10.0.0.2:80", "no");
+    expect(harness.decide().desired.pools[0]?.isUnverified).toBe(true);
+    harness.checkResults.set("10.0.0.3:80", "yes");
+    expect(harness.decide().desired.pools[0]?.isUnverified).toBeUndefined();
+  });
+
+  test("do not cause a later member to be admitted without a check", () => {
+    expect(readyNodes(startPool().setMembers(webMembers(4)))).toEqual(["web1", "web2", "web3"]);
+  });
+});
+
 describe("Policy: flap damping", () => {
   const members = webMembers(6);
   const flap = (

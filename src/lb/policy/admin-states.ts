@@ -46,8 +46,8 @@ const maxAwareness = 3;
 
 /**
  * Adds a shared pool's servers to the desired state with their admin states. Call this after
- * failures have been evaluated. Returns true if a ready server is either held or disputed, or
- * alive and past its initial health check.
+ * failures have been evaluated. Returns true if the pool is verified: a ready server is held,
+ * disputed or past its initial health check, and no ready server is waiting for that check's result.
  */
 export function assignAdminStates(
   ctx: PoolContext,
@@ -72,7 +72,7 @@ export function assignAdminStates(
   for (const entry of entries.all()) addFailedServer(ctx, entry);
   addDrainingServers(ctx);
   const serving = kept.filter(({ endpoint }) => getRemovalOverride(ctx, endpoint) === undefined);
-  return addAliveServers(ctx, alive, entries.panicThreshold, serving.length) || serving.length > 0;
+  return addAliveServers(ctx, alive, entries, serving.length);
 }
 
 /**
@@ -104,12 +104,13 @@ function addDrainingServers(ctx: PoolContext): void {
 
 /**
  * Marks alive members as ready unless they await their initial health check, are flap-damped or are
- * suspended. `otherServers` is the number of held and disputed servers.
+ * suspended. `otherServers` is the number of held and disputed servers. Returns true if the pool is
+ * verified.
  */
 function addAliveServers(
   ctx: PoolContext,
   alive: readonly PoolEntry[],
-  threshold: PanicThreshold,
+  { isVerified: wasVerified, panicThreshold }: PoolEntryTable,
   otherServers: number,
 ): boolean {
   const { onSuspect } = ctx.pool;
@@ -119,16 +120,23 @@ function addAliveServers(
     ),
   );
   const verified = alive.filter((entry) => !pending.has(entry));
-  const damped = selectDampedServers(ctx, verified, threshold);
+  const damped = selectDampedServers(ctx, verified, panicThreshold);
   // If no other server is available, admit those that have not passed a health check yet rather
   // than leave the pool empty.
   const isLastResort = verified.length - damped.size + otherServers === 0;
-  const ready = (isLastResort ? alive : verified).filter((entry) => !damped.has(entry));
+  // A server that was admitted that way stays until its own check has a result. Otherwise the first
+  // server to pass would briefly receive all of the traffic.
+  const provisional = new Set(
+    [...pending].filter((entry) => !wasVerified && isServingWithoutResult(ctx, entry)),
+  );
+  const mustWait = (entry: PoolEntry): boolean =>
+    pending.has(entry) && !isLastResort && !provisional.has(entry);
+  const ready = alive.filter((entry) => !mustWait(entry) && !damped.has(entry));
   const suspended = selectSuspendedServers(ctx, ready);
   let hasReadyServer = false;
   for (const entry of alive) {
     if (suspended.has(entry)) entry.apply("suspend", ctx.now);
-    else entry.apply(pending.has(entry) && !isLastResort ? "wait" : "admit", ctx.now);
+    else entry.apply(mustWait(entry) ? "wait" : "admit", ctx.now);
     const add = (
       adminState: AdminState,
       cause: AdminStateCause,
@@ -146,7 +154,13 @@ function addAliveServers(
     else if (onSuspect === "weight") add("ready", "suspected", withReducedWeight(entry.endpoint));
     else add(onSuspect === "out" ? "out" : "drain", "suspected");
   }
-  return hasReadyServer;
+  return otherServers > 0 || (hasReadyServer && provisional.size === 0);
+}
+
+/** Returns true if a server is in rotation and its health check has neither passed nor failed. */
+function isServingWithoutResult(ctx: PoolContext, { endpoint, state }: PoolEntry): boolean {
+  if (state.name !== "alive") return false;
+  return requestHealthCheck(ctx, getHealthCheckTarget(ctx, endpoint)) === "unknown";
 }
 
 /** Returns true if an operator override forces the server to be ready. */

@@ -67,8 +67,8 @@ export interface PoolContext {
 /** The stateful policy of one pool, either shared or exclusive. */
 export interface PoolPolicy {
   /**
-   * Writes the pool's desired servers to `ctx`. Returns true if any server is ready, not counting
-   * servers that were admitted only to avoid an empty pool.
+   * Writes the pool's desired servers to `ctx`. Returns false if no server is ready, or if servers
+   * are ready only to avoid an empty pool.
    */
   decide(ctx: PoolContext): boolean;
   /** Takes all held servers out of rotation and returns their member names, sorted. */

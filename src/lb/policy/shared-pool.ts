@@ -57,14 +57,14 @@ export class SharedPoolPolicy implements PoolPolicy {
     if (present === 0) this.#keepLastServer(ctx, departing, present);
     entries.panicThreshold.observe(ctx.now, present + this.#countHeldFailures());
     this.#reportHolds(ctx, present);
-    const hasReadyServer = assignAdminStates(ctx, entries, snapshot);
+    entries.isVerified = assignAdminStates(ctx, entries, snapshot);
     entries.listed = new Set(ctx.servers.keys());
     for (const { endpoint, state } of down) {
       if (state.failure.counted || !isOut(state)) continue;
       state.failure.counted = true;
       if (state.failure.reason !== "refused") ctx.flapped.add(endpoint.node);
     }
-    return hasReadyServer;
+    return entries.isVerified;
   }
 
   releaseHeld(now: Instant): readonly string[] {
