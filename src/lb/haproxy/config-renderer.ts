@@ -185,7 +185,9 @@ export class HaproxyConfigRenderer {
   addNominalWeights(servers: readonly LiveServer[]): readonly LiveServer[] {
     return servers.map((server) => {
       const convert = server.node === undefined ? undefined : this.#weightScales.get(server.pool);
-      return convert === undefined ? server : { ...server, nominalWeight: convert(server) };
+      // The new property comes first, because V8 in Node.js 20 creates a separate hidden class for
+      // every object that gains a property after a spread. That dominates the cost of a poll.
+      return convert === undefined ? server : { nominalWeight: convert(server), ...server };
     });
   }
 

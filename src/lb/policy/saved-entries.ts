@@ -20,7 +20,7 @@ import {
 /** Returns an entry as JSON, with times relative to `now`. */
 export function serializePoolEntry({ endpoint, initialCheck, state }: PoolEntry, now: Instant) {
   const { hasPassed: admitted, fingerprint: mark } = initialCheck;
-  const saved = { ...serializeEndpoint(endpoint), admitted, mark };
+  const saved = { admitted, mark, ...serializeEndpoint(endpoint) };
   if (!isUp(state)) return { ...saved, loss: serializeDownState(state, now) };
   return state.name === "alive" ? saved : { ...saved, state: state.name };
 }
