@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import type { LbMember } from "../../src/lb/model.js";
+import type { BalancerStatus } from "../../src/lb/report/status.js";
 import { createView, webMembers } from "./support/policy.js";
 import { createSyncedBalancer, settleTime, VirtualBalancer } from "./support/virtual-balancer.js";
 
@@ -427,6 +428,24 @@ describe("Balancer: one-shot mode", () => {
       void run();
       await harness.host.until("the run has finished", () => text !== undefined);
       expect(text).toContain("web2 10.0.0.2 80 100 ready");
+    },
+  );
+
+  test.for([5, 100])(
+    "reconcileOnce reports a new pool as applied if its health checks take %i ms",
+    async (checkDuration) => {
+      const [pool] = sampleBalancerPools();
+      const probe = { path: undefined, timeout: 200, tries: 1 };
+      const harness = new VirtualBalancer({ pools: [{ ...pool, probe }] });
+      harness.checkDuration = checkDuration;
+      harness.proxy.delays.set("observe", 10);
+      let status: BalancerStatus | undefined;
+      const deadline = harness.host.now() + 30_000;
+      void harness.balancer.reconcileOnce(createView(webMembers(2)), deadline).then(() => {
+        status = harness.status;
+      });
+      await harness.host.until("the run has finished", () => status !== undefined);
+      expect(status).toMatchObject({ condition: "in step", applied: harness.status.version });
     },
   );
 

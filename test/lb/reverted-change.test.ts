@@ -18,7 +18,7 @@ describe.for([
   test.for([
     { original: "ready", changed: "draining", ready: ["web1", "web2"] },
     { original: "draining", changed: "ready", ready: ["web1"] },
-  ])("leaves the server $original and reports success only then", async (row) => {
+  ])("restores the $original state before it reports the version as applied", async (row) => {
     for (let delay = 0; delay <= sweepTime; delay += operationTime / 2) {
       const harness = await createSyncedBalancer(["web1", "web2"], {}, runtime);
       const { file, host, proxy } = harness;
@@ -26,6 +26,7 @@ describe.for([
       setState(row.original);
       await host.advance(60_000);
       const originalText = file.text;
+      const { version } = harness.status;
       for (const method of ["observe", "render", "perform", "reload"] as const)
         proxy.delays.set(method, operationTime);
 
@@ -33,7 +34,8 @@ describe.for([
       await host.advance(delay);
       setState(row.original);
       const message = `reverted after ${delay} ms`;
-      await host.until("the balancer is in sync", () => harness.isInSync);
+      await host.advance(operationTime);
+      await host.until("the version is applied", () => harness.status.applied === version);
       expect(proxy.ready, message).toEqual(row.ready);
       await host.advance(60_000);
       expect(proxy.ready, message).toEqual(row.ready);

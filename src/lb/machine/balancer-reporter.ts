@@ -160,7 +160,7 @@ export class BalancerReporter {
 
   status(loopState: ReconcileLoopState): BalancerStatus {
     const { config, counters, desired, host } = this.#ctx;
-    const { file, isVerified, updater } = this.#reconciler;
+    const { applied, file, updater } = this.#reconciler;
     const { observed } = updater;
     const result = this.result;
     const proxyError = observed?.error;
@@ -169,10 +169,7 @@ export class BalancerReporter {
     const unserved = findMembersWithoutTraffic(pools);
     const { holds } = file.effectiveDesired();
     const isFullyServed = unserved.length + holds.length + desired.refused.length === 0;
-    // Clients treat a matching version as success, so report it only while it is verified.
-    const isOutdated = this.#reconciler.applied === desired.version && !isVerified;
-    const applied = isOutdated ? undefined : this.#reconciler.applied;
-    const isApplied = config.dryRun || (applied === desired.version && loopState.isDecided);
+    const isApplied = config.dryRun || (this.#reconciler.isApplied && loopState.isDecided);
     let condition = toCondition(result);
     if (loopState.isRunning && condition !== "warming up") condition = "working";
     if (condition === "in step" && reason !== null) condition = "failed";
@@ -224,6 +221,7 @@ export class BalancerReporter {
 
   #createAppliedEvent(run: ReconcileRecorder, error: string | null): BalancerReconciledEvent {
     const { applied, updater } = this.#reconciler;
+    const isApplied = this.result?.kind === "confirmed" && applied === run.version;
     const nodes = this.#collectChangedNodes(updater.observed);
     // Failed servers are taken out of rotation outside a reconciliation, so the proxy may have been
     // updated before this one started.
@@ -237,7 +235,7 @@ export class BalancerReporter {
       cause: run.cause.slice(0, maxEventTextLength),
       nodes: nodes.slice(0, maxMemberNamesPerEvent),
       count: nodes.length,
-      ...(error === null && applied === run.version && { version: applied }),
+      ...(isApplied && { version: run.version }),
       ...(error !== null && { failure: error.slice(0, maxEventTextLength) }),
     };
   }

@@ -164,10 +164,9 @@ export class Balancer {
     this.#loop.reconcile();
     await this.#scheduler.waitUntil(deadline, () => {
       const { result, running, reconciler } = this.#loop;
-      const { desired } = this.#ctx;
       if (result === undefined || result === before || running.has("reconcile")) return false;
       if (result.kind !== "confirmed") return result.kind === "failed" || result.kind === "dry run";
-      return result.waits.length === 0 && this.#isDecided && reconciler.applied === desired.version;
+      return result.waits.length === 0 && this.#isDecided && reconciler.isApplied;
     });
   }
 

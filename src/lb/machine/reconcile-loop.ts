@@ -127,7 +127,7 @@ export class ReconcileLoop {
     this.#ctx.deadlines.forgetReadmitted(before, desired);
     this.#report.recordDecision(decision);
     if (getReconcileKey(before) === getReconcileKey(desired)) return;
-    this.reconciler.isVerified = false;
+    this.reconciler.onDesiredChange();
     const { servers, hasRemovals } = diffServers(before, desired);
     this.#ctx.throttle.recordChange(now, servers);
     this.#cause = cause;

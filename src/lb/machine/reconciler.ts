@@ -24,15 +24,17 @@ const maxIdenticalPlans = 2;
 export class Reconciler {
   readonly file: ManagedConfigFile;
   readonly updater: RuntimeUpdater;
-  /** The desired state version that the proxy was last confirmed to serve in full. */
-  applied: string | undefined;
-  /**
-   * Whether {@link applied} still describes the proxy. It becomes false when the desired state
-   * changes or the proxy is found to differ from it.
-   */
-  isVerified = false;
   readonly #ctx: ReconcilerContext;
   readonly #reloader: Reloader;
+  /** The desired state version that the proxy was last confirmed to serve in full. */
+  #applied: string | undefined;
+  /**
+   * Whether the applied version still describes the proxy. It becomes false when the desired state
+   * changes or the proxy is found to differ from it.
+   */
+  #isVerified = false;
+  /** Whether the desired state has changed since the last reconciliation started. */
+  #isSuperseded = false;
   #isReconciling = false;
   #isWaiting = false;
   /** The desired, on-disk and live state at the last check that found nothing to do. */
@@ -54,6 +56,29 @@ export class Reconciler {
     return this.#reloader.isReloading || this.file.isValidating;
   }
 
+  /**
+   * The version that the proxy was last confirmed to serve. Clients treat a match with the desired
+   * version as success, so that version is returned only while it is verified.
+   */
+  get applied(): string | undefined {
+    const isStale = this.#applied === this.#ctx.desired.version && !this.#isVerified;
+    return isStale ? undefined : this.#applied;
+  }
+
+  /** Whether the proxy is confirmed to serve the current desired state. */
+  get isApplied(): boolean {
+    return this.applied === this.#ctx.desired.version;
+  }
+
+  /**
+   * Records that the desired state has changed. Comparing versions is not enough, because a change
+   * can be reverted after part of it has reached the proxy.
+   */
+  onDesiredChange(): void {
+    this.#isVerified = false;
+    this.#isSuperseded = true;
+  }
+
   /** Clears cached failures and their backoff, because their cause may have been fixed. */
   clearFailures(): void {
     this.#ctx.throttle.resetBackoff();
@@ -67,6 +92,7 @@ export class Reconciler {
     counters.passes += 1;
     run.version = desired.version;
     this.#isReconciling = true;
+    this.#isSuperseded = false;
     this.updater.drainTracker.planned = desired;
     // A cached rejection must not delay a removal, so validate the config again.
     if (this.updater.hasFailed && this.updater.findRemovalDeadline() !== undefined)
@@ -155,10 +181,11 @@ export class Reconciler {
     if (observed.error === undefined && observed.isOutdated !== true) {
       yield* file.acceptNewProcess(observed.process);
     }
-    const isIdle = this.#isUnchanged(desired) && !updater.closer.hasDrains;
+    const hasWork = updater.closer.hasDrains || updater.drainTracker.hasUnobservedChanges;
+    const isIdle = this.#isUnchanged(desired) && !hasWork;
     if (isIdle && this.#ctx.config.template === undefined) {
       this.#hasDrifted = false;
-      this.isVerified = true;
+      this.#isVerified = !this.#isSuperseded;
       updater.drainTracker.confirm(desired, observed);
       return { kind: "confirmed", waits: [], recheckAfter: undefined };
     }
@@ -191,7 +218,7 @@ export class Reconciler {
         this.updater.drainTracker.confirm(desired, observed);
         return yield* this.#confirm(run, update, goal === desired);
       }
-      this.isVerified = false;
+      this.#isVerified = false;
       const planSummary = [...plan.steps.map((step) => step.description), plan.reload ?? []]
         .flat()
         .join("; ");
@@ -219,13 +246,12 @@ export class Reconciler {
     const { throttle, counters, host, config } = this.#ctx;
     throttle.cancelReload();
     this.#reloader.lastError = undefined;
-    // Set this before yielding, so that a change to the desired state in the meantime resets it.
-    this.isVerified = isComplete;
     yield* this.file.confirm(observed.process);
     if (run.hasChanges) counters.changes += 1;
     this.#hasDrifted = false;
     this.#isWaiting = plan.waits.length > 0;
-    if (isComplete) this.applied = run.version;
+    if (isComplete) this.#applied = run.version;
+    this.#isVerified = isComplete && !this.#isSuperseded;
     host.log.debug({ balancer: config.name, version: run.version }, "balancer in sync");
     return { kind: "confirmed", waits: plan.waits, recheckAfter: plan.recheckAfter };
   }
@@ -236,7 +262,7 @@ export class Reconciler {
    */
   *#findDrift(observed: ProxyObservation): Coroutine<string | undefined> {
     if (observed.error !== undefined) {
-      this.isVerified = false;
+      this.#isVerified = false;
       return observed.error;
     }
     const { config, counters, host } = this.#ctx;
@@ -245,12 +271,12 @@ export class Reconciler {
     let drift = yield* this.file.detectDrift(desired, observed, isSettled);
     const expectedProcess = this.updater.process ?? observed.process;
     if (observed.process !== expectedProcess) {
-      this.isVerified = false;
+      this.#isVerified = false;
       drift ??= "the proxy was restarted or reloaded externally";
     }
     if (drift === undefined && isSettled) {
       drift = this.#findLiveDrift(desired, observed);
-      if (drift !== undefined) this.isVerified = false;
+      if (drift !== undefined) this.#isVerified = false;
       // Edits outside the managed blocks that the proxy has not loaded yet need a reconciliation,
       // but are not counted as drift.
       if (!this.file.isConfirmed) return drift;
@@ -262,10 +288,10 @@ export class Reconciler {
     return drift;
   }
 
-  /** Returns true if any difference from `desired` must be the result of an external change. */
+  /** Returns true if the file was written for `desired` and the proxy has applied all of it. */
   #isSettled({ version }: DesiredState): boolean {
     // Reverting a change restores the applied version, but the file may already contain the change.
-    if (this.applied !== version || this.file.version !== version) return false;
+    if (this.#applied !== version || this.file.version !== version) return false;
     return !this.#isWaiting && !this.file.adopter.hasPendingChanges;
   }
 
@@ -275,7 +301,9 @@ export class Reconciler {
     const { steps, reload } = this.updater.plan(desired, text, observed);
     const first = steps[0]?.description ?? reload;
     if (first !== undefined) return `live state differs from desired state: ${first}`;
-    this.#lastNoOpInputs = [desired, text, this.updater.observed];
+    // An eviction may have recorded a different observation since this one was made.
+    if (this.updater.isLatest(observed))
+      this.#lastNoOpInputs = [desired, text, this.updater.observed];
     return undefined;
   }
 

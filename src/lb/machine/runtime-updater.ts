@@ -187,11 +187,8 @@ export class RuntimeUpdater {
     const seq = this.drainTracker.startObservation();
     const observation = yield* runBalancerTask("observe", "process");
     if (observation.servers.length > 0) return this.#recordObservation(seq, observation);
-    const previous = this.observed;
-    const merged = { ...observation, servers: previous?.servers ?? [] };
-    return previous !== undefined && isSameLiveState(previous, merged)
-      ? merged
-      : yield* this.observe();
+    const merged = { ...observation, servers: this.observed?.servers ?? [] };
+    return this.isLatest(merged) ? merged : yield* this.observe();
   }
 
   #needsFullObservation(): boolean {
@@ -208,11 +205,15 @@ export class RuntimeUpdater {
     return this.#recordObservation(seq, yield* runBalancerTask("observe"));
   }
 
+  /** Returns true if `observation` shows the same live state as the most recent one. */
+  isLatest(observation: ProxyObservation): boolean {
+    return this.observed !== undefined && isSameLiveState(this.observed, observation);
+  }
+
   #recordObservation(seq: number, observation: ProxyObservation): ProxyObservation {
     this.drainTracker.recordObservation(seq, observation);
     this.#observedAt = this.#ctx.host.now();
-    if (this.observed === undefined || !isSameLiveState(this.observed, observation))
-      this.observed = observation;
+    if (!this.isLatest(observation)) this.observed = observation;
     return observation;
   }
 }

@@ -28,6 +28,8 @@ export class VirtualBalancer {
   /** IP addresses whose health checks fail. */
   readonly unhealthyIps = new Set<string>();
   readonly checkedIps: string[] = [];
+  /** Time that each health check takes. */
+  checkDuration: Millis = 0;
   /** Called when the balancer's status changes. */
   onChange: () => void = () => {};
   readonly config: BalancerConfig;
@@ -62,6 +64,7 @@ export class VirtualBalancer {
       onReconciled: (event: BalancerReconciledEvent) => this.appliedEvents.push(event),
       probe: async ({ ip }: HealthCheckTarget) => {
         this.checkedIps.push(ip);
+        if (this.checkDuration > 0) await this.host.sleep(this.checkDuration);
         return this.unhealthyIps.has(ip) ? undefined : "";
       },
     };
