@@ -242,7 +242,7 @@ export class ConfigStore {
 
   /**
    * Returns the cached text if the file is unchanged. Every drift check calls this, so it makes a
-   * single system call. An interrupted write or a changed symlink also changes the stamp.
+   * single system call. It follows symlinks, so a changed link changes the stamp too.
    */
   async #readCached(): Promise<string | undefined> {
     const cache = this.#cache;
@@ -293,6 +293,8 @@ export class ConfigStore {
     }
     // Replaying the journal relies on the newest backup being the contents that are overwritten.
     await this.#ring.backUp(before);
+    // With coarse timestamps, an interrupted write can leave the stamp unchanged.
+    this.#cache &&= { ...this.#cache, stamp: undefined };
     await writePrivateFile(this.#disk, this.#journal, staged.bytes);
     await this.#rewriteInPlace(target, staged.bytes, before);
     this.#lastWritten = staged.bytes;
