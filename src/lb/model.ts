@@ -121,8 +121,8 @@ export interface DesiredPool {
   /** Sorted by node, IP and port. Any live server that is not listed is drained. */
   readonly servers: readonly DesiredServer[];
   /**
-   * True if servers are ready only so that the pool is not empty: none has passed its first health
-   * check, or some are still waiting for its result.
+   * True if servers were admitted before their first health check to avoid an empty pool, and none
+   * has passed it or some are still waiting for its result.
    */
   readonly isUnverified?: boolean;
   /** The static servers that stay in the managed block unchanged, beside the members' lines. */

@@ -784,6 +784,21 @@ test("marks a pool as unverified while its only ready servers have not passed a 
   expect(isUnverified()).toBe(false);
 });
 
+test("waits for a new health check result when a failed member rejoins", () => {
+  const harness = new PolicyHarness(withPool({ probe: tcpCheck }), webMembers(3));
+  for (const host of [1, 2, 3]) harness.checkResults.set(`10.0.0.${host}:80`, "yes");
+  harness.decide();
+  harness.checkResults.set("10.0.0.4:80", "unknown");
+  harness.setMembers(webMembers(4));
+  harness.checkResults.set("10.0.0.4:80", "no");
+  harness.setMembers(withChanges(webMembers(4), { web4: { status: "failed" } }));
+  harness.advance(5_000);
+  harness.checkResults.set("10.0.0.4:80", "unknown");
+  expect(readyNodes(harness.setMembers(webMembers(4)))).toEqual(["web1", "web2", "web3"]);
+  harness.checkResults.set("10.0.0.4:80", "yes");
+  expect(readyNodes(harness.decide())).toContain("web4");
+});
+
 describe("Policy: servers that were admitted before their first health check", () => {
   const startPool = () => {
     const harness = new PolicyHarness(withPool({ probe: tcpCheck }));
@@ -812,6 +827,14 @@ describe("Policy: servers that were admitted before their first health check", (
     expect(harness.decide().desired.pools[0]?.isUnverified).toBe(true);
     harness.checkResults.set("10.0.0.3:80", "yes");
     expect(harness.decide().desired.pools[0]?.isUnverified).toBeUndefined();
+  });
+
+  test("stay in rotation when the only server that has passed is disputed", () => {
+    const harness = startPool();
+    harness.decide();
+    const first = harness.setMembers(withChanges(webMembers(3), { web1: { status: "failed" } }));
+    expect(readyNodes(first)).toEqual(expect.arrayContaining(["web2", "web3"]));
+    expect(harness.decide().desired).toEqual(first.desired);
   });
 
   test("do not cause a later member to be admitted without a check", () => {

@@ -103,14 +103,14 @@ function addDrainingServers(ctx: PoolContext): void {
 }
 
 /**
- * Marks alive members as ready unless they await their initial health check, are flap-damped or are
- * suspended. `otherServers` is the number of held and disputed servers. Returns true if the pool is
- * verified.
+ * Marks alive members as ready unless they are flap-damped, are suspended, or await their initial
+ * health check in a pool that has other servers. `otherServers` is the number of held and disputed
+ * servers. Returns true if the pool is verified.
  */
 function addAliveServers(
   ctx: PoolContext,
   alive: readonly PoolEntry[],
-  { isVerified: wasVerified, panicThreshold }: PoolEntryTable,
+  { wasVerified, panicThreshold }: PoolEntryTable,
   otherServers: number,
 ): boolean {
   const { onSuspect } = ctx.pool;
@@ -154,7 +154,7 @@ function addAliveServers(
     else if (onSuspect === "weight") add("ready", "suspected", withReducedWeight(entry.endpoint));
     else add(onSuspect === "out" ? "out" : "drain", "suspected");
   }
-  return otherServers > 0 || (hasReadyServer && provisional.size === 0);
+  return provisional.size === 0 && (otherServers > 0 || hasReadyServer);
 }
 
 /** Returns true if a server is in rotation and its health check has neither passed nor failed. */

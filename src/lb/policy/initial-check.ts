@@ -23,6 +23,12 @@ export class InitialCheck {
     this.isListed = isListed;
   }
 
+  /** Starts over for a server that returns after a failure, with a new timeout. */
+  restart(needsCheck: boolean): void {
+    this.hasPassed = !needsCheck;
+    this.#startedAt = undefined;
+  }
+
   /**
    * Reads the latest result, and returns true if the server must still wait for a successful check.
    * If no result arrives in time, the server is admitted.

@@ -68,7 +68,7 @@ export interface PoolContext {
 export interface PoolPolicy {
   /**
    * Writes the pool's desired servers to `ctx`. Returns false if no server is ready, or if servers
-   * are ready only to avoid an empty pool.
+   * that were admitted to avoid an empty pool have not passed their initial health check.
    */
   decide(ctx: PoolContext): boolean;
   /** Takes all held servers out of rotation and returns their member names, sorted. */

@@ -31,7 +31,7 @@ export class PoolEntryTable {
   /** Keys of the servers in the last decision, including draining servers. */
   listed: ReadonlySet<string> = new Set();
   /** Whether the pool was verified in the last decision (see `assignAdminStates`). */
-  isVerified = true;
+  wasVerified = true;
   readonly #window: Millis;
   readonly #byKey = new Map<string, PoolEntry>();
   /** True until the first update, while all entries come from the saved state. */
@@ -103,7 +103,7 @@ export class PoolEntryTable {
       case "ready":
         entry.endpoint = candidate;
         // A released server must pass a health check again. A held server never left rotation.
-        if (isOut(entry.state)) entry.initialCheck.hasPassed = ctx.pool.probe === undefined;
+        if (isOut(entry.state)) entry.initialCheck.restart(ctx.pool.probe !== undefined);
         entry.apply("recover", ctx.now);
         if (isUp(entry.state) && !candidate.suspected) entry.state.checkFailed = false;
         return;

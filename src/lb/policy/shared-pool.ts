@@ -57,14 +57,15 @@ export class SharedPoolPolicy implements PoolPolicy {
     if (present === 0) this.#keepLastServer(ctx, departing, present);
     entries.panicThreshold.observe(ctx.now, present + this.#countHeldFailures());
     this.#reportHolds(ctx, present);
-    entries.isVerified = assignAdminStates(ctx, entries, snapshot);
+    const isVerified = assignAdminStates(ctx, entries, snapshot);
+    entries.wasVerified = isVerified;
     entries.listed = new Set(ctx.servers.keys());
     for (const { endpoint, state } of down) {
       if (state.failure.counted || !isOut(state)) continue;
       state.failure.counted = true;
       if (state.failure.reason !== "refused") ctx.flapped.add(endpoint.node);
     }
-    return entries.isVerified;
+    return isVerified;
   }
 
   releaseHeld(now: Instant): readonly string[] {
