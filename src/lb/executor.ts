@@ -1,4 +1,5 @@
 import { join } from "node:path";
+import { createDeferred } from "../base/deferred.js";
 import { formatDuration } from "../base/duration.js";
 import { OperatorError } from "../base/errors.js";
 import { type Millis, seconds } from "../base/units.js";
@@ -79,6 +80,7 @@ export function createBalancerTaskExecutor(
 ): TaskExecutor {
   const cachedFile = new CachedFile(config.file);
   const { probe = runHealthCheck } = host;
+  const firstObservation = createDeferred();
   const handlers: Partial<TaskHandlers> &
     Pick<TaskHandlers, "observe" | "read" | "render" | "probe" | "resolve"> = {
     observe: async (only) => {
@@ -86,11 +88,18 @@ export function createBalancerTaskExecutor(
         return await withTimeout(proxy.observe(only), proxyTimeout, "proxy status query", host);
       } catch (error) {
         return createFailedObservation(formatErrorLine(error));
+      } finally {
+        firstObservation.resolve();
       }
     },
     read: async () => (await cachedFile.read())?.text,
     render: async (...args) => await proxy.render(...args),
-    probe: async (target) => await probe(target, proxy.checkTransport?.(target.pool ?? "")),
+    probe: async (target) => {
+      // The driver learns each pool's protocol by observing the proxy. An earlier check would send
+      // plain HTTP, and fail on a healthy TLS or FastCGI server.
+      await firstObservation.promise;
+      return await probe(target, proxy.checkTransport?.(target.pool ?? ""));
+    },
     resolve: host.resolveHosts ?? resolveHosts,
     ...(writeAccess && createWriteHandlers(config, proxy, writeAccess, host)),
   };

@@ -463,6 +463,18 @@ describe("Balancer: one-shot mode", () => {
   });
 });
 
+test("starts no health check until the driver has read the proxy's configuration", async () => {
+  const [pool] = sampleBalancerPools();
+  const probe = { path: "/", timeout: 200, tries: 1 };
+  const harness = new VirtualBalancer({ pools: [{ ...pool, probe }] });
+  harness.proxy.delays.set("observe", 100);
+  harness.setMember("web1");
+  await harness.host.advance(90);
+  expect(harness.checkedIps).toEqual([]);
+  await harness.host.advance(20);
+  expect(harness.checkedIps).toContain("10.0.0.1");
+});
+
 test("makes no changes after a clean restart", async () => {
   const harness = await createSyncedBalancer(["web1", "web2"]);
   const text = harness.file.text;

@@ -6,7 +6,7 @@ import type { DesiredState, MembershipView } from "../model.js";
 import { BalancerPolicy } from "../policy/policy.js";
 import type { WarmUpConfig } from "../policy/warm-up.js";
 import { type BalancerStatus, createBalancerCounters } from "../report/status.js";
-import { startCoroutine } from "./coroutine.js";
+import { type Coroutine, startCoroutine } from "./coroutine.js";
 import { DrainDeadlines } from "./drain-deadlines.js";
 import { buildDrainResponse } from "./drain-response.js";
 import { HealthChecker } from "./health-checker.js";
@@ -175,14 +175,15 @@ export class Balancer {
    * cannot be rendered.
    */
   async preview(view: MembershipView): Promise<ReconcilePreview> {
+    const { reconciler } = this.#loop;
+    // Health checks wait for the first observation, and a read-only balancer makes none by itself.
+    await this.#run(reconciler.updater.observe());
     this.#applyViewNow(view);
     await this.#scheduler.waitUntil(
       this.#shared.host.now() + previewTimeout,
       () => this.#isDecided,
     );
-    return await new Promise((resolve, reject) => {
-      startCoroutine(this.#loop.reconciler.preview(), this.#ctx.execute, resolve, reject);
-    });
+    return await this.#run(reconciler.preview());
   }
 
   async stop(): Promise<void> {
@@ -202,6 +203,12 @@ export class Balancer {
    */
   get #isDecided(): boolean {
     return !this.#healthChecker.hasPendingChecks && this.#deferredCause === undefined;
+  }
+
+  #run<T>(coroutine: Coroutine<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      startCoroutine(coroutine, this.#ctx.execute, resolve, reject);
+    });
   }
 
   /** Applies a view without the warm-up. The caller guarantees that the view is complete. */
