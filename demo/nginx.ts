@@ -1,6 +1,7 @@
 import { spawnSync } from "node:child_process";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { ManagedProcess } from "#harness/managed-process.js";
+import { listChildProcesses, readProcessArgs } from "#system/processes.js";
 import { type DemoEnvironment, startTimeout } from "./environment.js";
 import { type DemoProxy, fetchStatus, type ListenConfig } from "./load-balancer.js";
 
@@ -30,7 +31,7 @@ export async function startNginx(
     env: { NGINX_CFG: config, NGINX_PID_FILE: pidFile },
     balancer: { kind: "nginx", binary: program, pid_file: pidFile },
     configFile: config,
-    served: createBackendReader(listen, config),
+    served: createBackendReader(listen, config, child.pid),
   };
 }
 
@@ -39,7 +40,11 @@ export async function startNginx(
  * started by a reload and has loaded the current file; a known worker still has the backends it
  * started with.
  */
-function createBackendReader(listen: ListenConfig, config: string): DemoProxy["served"] {
+function createBackendReader(
+  listen: ListenConfig,
+  config: string,
+  masterPid: number,
+): DemoProxy["served"] {
   /** Backends by worker PID. Grows by one entry per reload, a few dozen in a long run. */
   const loaded = new Map<string, readonly string[]>();
   return async () => {
@@ -48,10 +53,19 @@ function createBackendReader(listen: ListenConfig, config: string): DemoProxy["s
       workers.add(await fetchStatus(listen));
     const [worker] = workers;
     if (worker === undefined || workers.size > 1) return undefined;
+    // All samples can reach the new worker by chance while the old one still accepts connections.
+    if ((await countActiveWorkers(masterPid)) > 1) return undefined;
     const servers = loaded.get(worker) ?? parseUpstreamServers(readFileSync(config, "utf8"));
     loaded.set(worker, servers);
     return servers;
   };
+}
+
+/** Counts the workers that are not shutting down. Returns 0 on systems without /proc. */
+async function countActiveWorkers(masterPid: number): Promise<number> {
+  const children = await listChildProcesses(masterPid);
+  const titles = await Promise.all(children.map(({ pid }) => readProcessArgs(pid)));
+  return titles.filter((args) => args?.[0]?.includes("shutting down") === false).length;
 }
 
 /** Returns the upstream addresses in a configuration, excluding the `down` placeholder. */
