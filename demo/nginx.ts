@@ -53,7 +53,8 @@ function createBackendReader(
       workers.add(await fetchStatus(listen));
     const [worker] = workers;
     if (worker === undefined || workers.size > 1) return undefined;
-    // All samples can reach the new worker by chance while the old one still accepts connections.
+    // Both workers accept connections during a reload, so matching samples do not prove that the
+    // old worker has stopped.
     if ((await countActiveWorkers(masterPid)) > 1) return undefined;
     const servers = loaded.get(worker) ?? parseUpstreamServers(readFileSync(config, "utf8"));
     loaded.set(worker, servers);
