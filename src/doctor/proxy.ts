@@ -5,6 +5,8 @@ import {
 } from "../base/errors.js";
 import { pluralize } from "../base/format-text.js";
 import { servicePoolPrefix } from "../lb/config/service-pools.js";
+import { parseHaproxyErrorLine } from "../lb/haproxy/replies.js";
+import { parseNginxErrorLine } from "../lb/nginx/error-messages.js";
 import { readTextAnyEncoding } from "../system/read-text.js";
 import type { Finding } from "./finding.js";
 import { FindingCollector } from "./finding.js";
@@ -23,11 +25,8 @@ const proxyKinds = {
     group: "backend",
     status: 503,
     validateFlags: "-c -f",
-    /**
-     * Extracts the line number from a config validation error. `fixVerb` is the verb with which the
-     * remedy tells the operator to fix that line.
-     */
-    linePattern: /:(\d+)\]/,
+    parseErrorLine: parseHaproxyErrorLine,
+    /** The verb with which the remedy tells the operator to fix the line that has the error. */
     fixVerb: "change",
   },
   nginx: {
@@ -37,7 +36,7 @@ const proxyKinds = {
     group: "upstream",
     status: 502,
     validateFlags: "-t -c",
-    linePattern: /:(\d+)\D*$/,
+    parseErrorLine: parseNginxErrorLine,
     fixVerb: "check",
   },
 } as const;
@@ -122,9 +121,9 @@ function explainValidationError(
   context: ProxyCheckContext,
 ) {
   const { file, proxy } = context;
-  const { validateFlags, linePattern: named, fixVerb, title } = proxyKinds[proxy.kind];
-  const lineNumber = Number(named.exec(message)?.[1]);
-  const line = text.split("\n")[lineNumber - 1]?.trim();
+  const { validateFlags, parseErrorLine, fixVerb, title } = proxyKinds[proxy.kind];
+  const lineNumber = parseErrorLine(message);
+  const line = lineNumber === undefined ? undefined : text.split("\n")[lineNumber - 1]?.trim();
   const cause =
     code === "GOSSIPD_ERR_HOST_NOT_FOUND"
       ? 'HAProxy does not start if a host name cannot be resolved; use IP addresses or "init-addr last,libc,none"'

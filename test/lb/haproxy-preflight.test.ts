@@ -12,9 +12,9 @@ import {
 import {
   checkFileDescriptorLimit,
   estimateFileDescriptors,
-  summarizeHaproxyAlerts,
 } from "../../src/lb/haproxy/config-validation.js";
 import { ParsedHaproxyConfig } from "../../src/lb/haproxy/parsed-config.js";
+import { summarizeHaproxyAlerts } from "../../src/lb/haproxy/replies.js";
 
 const file = "/etc/haproxy/haproxy.cfg";
 const withBinds = (...binds: string[]): ParsedHaproxyConfig =>

@@ -3,17 +3,11 @@ import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
 import { readOpenFilesLimit, readProcFile, readProcStatusBitmask } from "../../system/processes.js";
 import { runProgram } from "../run-program.js";
-import { sanitizeLine } from "../validation.js";
 import { listDeclaredServers } from "./config-servers.js";
 import type { HaproxyLaunchWatcher } from "./launch-info.js";
 import type { ParsedHaproxyConfig } from "./parsed-config.js";
-import { getValidationErrorCode } from "./replies.js";
+import { getValidationErrorCode, summarizeHaproxyAlerts } from "./replies.js";
 import { getShowInfoField } from "./responses.js";
-
-/**
- * Maximum number of validator lines to include in an error. Later lines are usually repetitions.
- */
-const maxErrorLines = 3;
 
 /**
  * Validates the `staged` file with `haproxy -c`, using the other files, flags, directory and
@@ -48,30 +42,6 @@ export async function validateHaproxyConfig(
   throw new OperatorError(`HAProxy rejected ${file} (${exitReason}): ${alerts}`, {
     code: getValidationErrorCode(alerts),
   });
-}
-
-/** Matches summary lines that add no detail. */
-const summaryLinePattern =
-  /^config : (Error\(s\) found in configuration file|Fatal errors found in configuration)/;
-
-/**
- * Summarises the alerts in the validator's output, replacing the staging path with the real file
- * name.
- */
-export function summarizeHaproxyAlerts(output: string, staged: string, file: string): string {
-  const lines = output.split("\n").filter((line) => line.trim() !== "");
-  const alerts = lines.flatMap((line) => {
-    const message = /^\[ALERT\]\s*\([^)]*\)\s*:\s*(.*)$/.exec(line)?.[1];
-    return message === undefined || summaryLinePattern.test(message) ? [] : [message];
-  });
-  const relevant = alerts.length > 0 ? alerts : lines;
-  if (relevant.length === 0) return "no output";
-  const shown = relevant.slice(0, maxErrorLines).map((line) => {
-    const plain = line.replaceAll(staged, file).replace(/^config : /, "");
-    return sanitizeLine(plain, 300);
-  });
-  const omitted = relevant.length - shown.length;
-  return shown.join("; ") + (omitted > 0 ? `; and ${omitted} more` : "");
 }
 
 /**

@@ -7,10 +7,9 @@ import { hasListeningSocket } from "../../system/listening-sockets.js";
 import { ignoresSignal } from "../../system/process-group.js";
 import { readProcessEnvironment, readProcessStartTime } from "../../system/processes.js";
 import { ConfigRejectedError, ProxyBusyError } from "../proxy.js";
-import { summarizeHaproxyAlerts } from "./config-validation.js";
 import { observeHaproxy } from "./observe.js";
 import { findProcessTree } from "./process-table.js";
-import { classifyHaproxyReply } from "./replies.js";
+import { classifyHaproxyReply, summarizeHaproxyAlerts } from "./replies.js";
 import type { HaproxyMasterState, MasterSocket, RuntimeApi } from "./sockets.js";
 
 /** Options for reloading HAProxy. */

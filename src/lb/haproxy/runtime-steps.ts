@@ -2,7 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
 import type { HaproxyStep } from "./haproxy-server.js";
-import { classifyHaproxyReply, isNotFoundReply } from "./replies.js";
+import { classifyHaproxyReply, isNotFoundReply, isSetAddressSuccessReply } from "./replies.js";
 import { getShowInfoField, parseHaproxyProcessId, parseServerAddresses } from "./responses.js";
 import type { RuntimeApi } from "./sockets.js";
 
@@ -131,8 +131,7 @@ async function awaitAddressChanges(
  */
 export function isRuntimeSuccessReply(command: string, response: string): boolean {
   if (response === "") return true;
-  if (isSetAddress(command))
-    return response.split(", ").every((clause) => addressReplyPattern.test(clause));
+  if (isSetAddress(command)) return isSetAddressSuccessReply(response);
   if (isAddServer(command)) return classifyHaproxyReply(response) === "server-added";
   // A `del server` that fails because the server still has connections is not treated as an error.
   // It is retried for as long as the server exists.
@@ -142,11 +141,3 @@ export function isRuntimeSuccessReply(command: string, response: string): boolea
   }
   return false;
 }
-
-/**
- * Matches the success messages of `set server addr`. Up to 2.8 HAProxy reports both address and
- * port, and later versions report only what changed: `IP changed from '10.0.0.1' to '10.0.0.2', no
- * need to change the port by 'stats socket command'`. A no-op returns `nothing changed`.
- */
-const addressReplyPattern =
-  /^(IP changed from|port changed from|no need to change the (addr|port)|nothing changed)\b/;

@@ -10,6 +10,7 @@ import {
   toFileSystemError,
 } from "../file/disk.js";
 import { runProgram } from "../run-program.js";
+import { stripNginxLogMetadata } from "./error-messages.js";
 import { rewriteIncludes } from "./includes.js";
 import { createNginxEnvironment, type NginxCommand } from "./installation.js";
 
@@ -111,6 +112,6 @@ async function runConfigTest(options: NginxValidationOptions, mainFile: string):
   if (failure === undefined) return;
   // Report the real file name, because the staged file is deleted before the operator sees the
   // error.
-  const detail = failure.replaceAll(staged, file).replace(/\d\S+ \S+ (\[\w+\]) \d+#\d+: /g, "$1 ");
+  const detail = stripNginxLogMetadata(failure.replaceAll(staged, file));
   throw new OperatorError(`nginx rejected the config: ${detail}`);
 }

@@ -1,0 +1,13 @@
+// nginx reports errors as free-form log lines. This module interprets them, so that its callers do
+// not depend on nginx's wording.
+
+/** Removes the timestamp and the process and thread IDs from log lines, and keeps the level. */
+export function stripNginxLogMetadata(output: string): string {
+  return output.replace(/\d\S+ \S+ (\[\w+\]) \d+#\d+: /g, "$1 ");
+}
+
+/** Returns the line number in an error such as `unknown directive "x" in nginx.conf:20`. */
+export function parseNginxErrorLine(message: string): number | undefined {
+  const [, line] = /:(\d+)\D*$/.exec(message) ?? [];
+  return line === undefined ? undefined : Number(line);
+}
