@@ -10,6 +10,7 @@ import { FindingCollector, quotePath, quotePositionalArgument } from "./finding.
 import { resolvePathIn } from "./paths.js";
 import type { ExecutionEnvironment } from "./programs.js";
 import { findScriptArgument } from "./script-argument.js";
+import { isShellSyntaxError, parseDeniedPath, parseMissingPath } from "./shell-errors.js";
 
 /** An event handler script and the filters that trigger it. */
 export interface ConfiguredHandler {
@@ -144,18 +145,16 @@ function explainRunFailure({ exitStatus, output }: HandlerRun): string | undefin
   const suffix = lastLine === "" ? "" : `: ${lastLine.slice(0, 300)}`;
   if (exitStatus === 127) return `a command or file was not found${suffix}`;
   if (exitStatus === 126) return `a file is not executable${suffix}`;
-  if (exitStatus === 2 && /syntax|unexpected/i.test(lastLine)) return `shell syntax error${suffix}`;
+  if (exitStatus === 2 && isShellSyntaxError(lastLine)) return `shell syntax error${suffix}`;
   return lastLine === "" ? undefined : `last output: ${lastLine.slice(0, 300)}`;
 }
 
 function suggestRunRemedy({ exitStatus, id, output, result }: HandlerRun): string {
   if (result === "timed out") return "speed up the handler or increase handler_timeout";
   const lastLine = output.trim().split("\n").at(-1) ?? "";
-  const missing = /([\w./-]+): (?:not found|command not found|No such file or directory)/.exec(
-    lastLine,
-  )?.[1];
+  const missing = parseMissingPath(lastLine);
   if (exitStatus === 127 && missing !== undefined) return `install ${missing}, or correct its path`;
-  const denied = /([\w./-]+): Permission denied/.exec(lastLine)?.[1];
+  const denied = parseDeniedPath(lastLine);
   if (denied !== undefined)
     return `grant the agent's user access to the file; to check the current permissions, run: ls -l ${quotePath(denied)}`;
   return `view the full output of run ${id}: gossipd handlers log -failed -output`;

@@ -5,6 +5,7 @@ import { type Millis, seconds } from "../base/units.js";
 import { runProgram } from "../lb/run-program.js";
 import { findInPath, trySyscall } from "../system/paths.js";
 import { escapeLeadingDash, type FindingCollector } from "./finding.js";
+import { parseShellErrorLine } from "./shell-errors.js";
 
 export const shells: ReadonlySet<string> = new Set("ash bash busybox dash ksh sh zsh".split(" "));
 
@@ -75,7 +76,7 @@ async function blameBashSyntax(
   message: string,
 ): Promise<Bashism | undefined> {
   const bash = findInPath("bash", path);
-  const line = parseErrorLine(message);
+  const line = parseShellErrorLine(message);
   if (bash === undefined || line === undefined) return undefined;
   const { code } = await runProgram([bash, "-n", escapeLeadingDash(file)], { timeout });
   return code === 0 ? { line, cause: message, severity: "fail" } : undefined;
@@ -120,16 +121,10 @@ async function findBashCommand({ file, shell, text }: ShellScript): Promise<Bash
   const { code, output } = await runProgram([shell, "-c", pipeline, shell, prelude, file], {
     timeout,
   });
-  const line = code === 2 ? parseErrorLine(output) : undefined;
+  const line = code === 2 ? parseShellErrorLine(output) : undefined;
   return line === undefined
     ? undefined
     : { line: line - 1, cause: "dash does not support this command", severity: "fail" };
-}
-
-/** Parses the line number in `NAME: 3: Syntax error` (dash) or `NAME: line 3: syntax error` (ash). */
-function parseErrorLine(message: string): number | undefined {
-  const [, line] = /: (?:line )?(\d+): syntax error/i.exec(message) ?? [];
-  return line === undefined ? undefined : Number(line);
 }
 
 function reportBashism(
