@@ -1,12 +1,12 @@
 import { formatIp, parseIp, unmapIpv4 } from "../base/address.js";
-import { isHostLabel } from "../base/host-label.js";
+import { isHostLabel, maxDnsNameLength } from "../base/dns-name.js";
 import { balancerTagName } from "../base/member.js";
 import type { Bytes } from "../base/units.js";
 import type { LbMember } from "../lb/model.js";
 import type { TagSelector } from "../lb/selector.js";
 import { holdsVirtualIp, parseVipClaim, vipClaimTag } from "../lb/vip-claim.js";
 import { emptyNonTerminal, type MemberGroup, MemberGroups } from "./member-groups.js";
-import { collectParentNames, foldCase, maxNameLength, toLookupKey } from "./names.js";
+import { collectParentNames, foldCase, toLookupKey } from "./names.js";
 import {
   computeHashRingPosition,
   type DnsEligibility,
@@ -122,7 +122,7 @@ export class DnsNameIndex {
     const name = `${member.name}.node.${domain}`;
     const isKnown = this.#byName.get(toLookupKey(member.name)) === member;
     const isHost = member.name.split(".").every(isHostLabel);
-    const isUsable = isKnown && isHost && name.length <= maxNameLength;
+    const isUsable = isKnown && isHost && name.length <= maxDnsNameLength;
     return isUsable && formatIp(ip) === member.ip ? name : `${ipToHex(ip)}.addr.${domain}`;
   };
 

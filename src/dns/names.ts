@@ -4,11 +4,9 @@
  * backslash inside a label is written as a decimal escape (RFC 4343 section 2.1). Every dot in the
  * text therefore separates two labels.
  */
+import { maxDnsNameLength } from "../base/dns-name.js";
 import type { Bytes } from "../base/units.js";
 import { decodeText, encodeText } from "../wire/text.js";
-
-/** Maximum length of a name in text form, without the trailing dot. */
-export const maxNameLength = 253;
 
 const nonAsciiPattern = /[\u0080-\uffff]/;
 
@@ -43,7 +41,7 @@ export function toLookupKey(text: string): string {
 export function collectParentNames(names: Iterable<string>): ReadonlySet<string> {
   const parents = new Set<string>();
   for (const name of names) {
-    if (name.length > maxNameLength) continue;
+    if (name.length > maxDnsNameLength) continue;
     for (let dot = name.indexOf("."); dot >= 0; dot = name.indexOf(".", dot + 1)) {
       parents.add(name.slice(dot + 1));
     }

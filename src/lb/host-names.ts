@@ -1,7 +1,6 @@
-const labelPattern = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/;
+import { maxDnsNameLength } from "../base/dns-name.js";
 
-/** Maximum length of a host name (RFC 1035, section 2.3.4). */
-const maxHostLength = 253;
+const labelPattern = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/;
 
 /** Returns true for one lower-case DNS label (RFC 1123, section 2.1). */
 export function isDnsLabel(text: string): boolean {
@@ -10,7 +9,7 @@ export function isDnsLabel(text: string): boolean {
 
 /** Returns true for a lower-case host name without a port or a trailing dot. */
 export function isHostName(text: string): boolean {
-  return text.length <= maxHostLength && text.split(".").every(isDnsLabel);
+  return text.length <= maxDnsNameLength && text.split(".").every(isDnsLabel);
 }
 
 /** Converts only ASCII letters, because `toLowerCase` turns the Kelvin sign into "k". */

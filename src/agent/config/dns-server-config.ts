@@ -1,5 +1,5 @@
+import { isHostLabel } from "../../base/dns-name.js";
 import { OperatorError, withErrorPrefix } from "../../base/errors.js";
-import { isHostLabel } from "../../base/host-label.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import type { DnsNamingConfig } from "../../dns/name-index.js";
 import type { TagSelector } from "../../lb/selector.js";

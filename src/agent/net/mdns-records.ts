@@ -1,4 +1,5 @@
 import { type Address, unmapIpv4 } from "../../base/address.js";
+import { maxDnsNameLength } from "../../base/dns-name.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
 import type { DnsQuestion } from "../../dns/read-message.js";
@@ -13,8 +14,7 @@ const ttl = 120;
 /** Maximum length of a DNS label. */
 const maxLabelBytes = 63;
 
-/** Maximum length of a DNS name, of which the node name may use `maxInstanceBytes`. */
-const maxNameBytes = 253;
+/** The part of the maximum DNS name length that is reserved for the node name. */
 const maxInstanceBytes = 128;
 
 /** The DNS-SD service enumeration name (RFC 6763 section 9). */
@@ -28,7 +28,7 @@ export function getMdnsServiceName(cluster: string): string {
   const name = `_serf_${cluster}._tcp.local`;
   const fits = (label: string): boolean =>
     label !== "" && Buffer.byteLength(label) <= maxLabelBytes;
-  const fitsName = Buffer.byteLength(name) + maxInstanceBytes <= maxNameBytes;
+  const fitsName = Buffer.byteLength(name) + maxInstanceBytes <= maxDnsNameLength;
   if (fitsName && name.split(".").every(fits)) return name;
   throw new OperatorError(
     `-discover: '${cluster}' is not valid in a DNS name (each dot-separated label must be 1 to ${maxLabelBytes} bytes long, including the "_serf_" prefix)`,

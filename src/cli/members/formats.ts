@@ -2,8 +2,8 @@ import type { LiquidError } from "liquidjs";
 import { formatAddress, formatIp } from "../../base/address.js";
 import { countOccurrences } from "../../base/collections.js";
 import { sortEntriesByKey } from "../../base/compare-strings.js";
+import { isHostLabel, maxDnsNameLength } from "../../base/dns-name.js";
 import { getErrorMessage, OperatorError, withErrorPrefix } from "../../base/errors.js";
-import { isHostLabel } from "../../base/host-label.js";
 import type { Member } from "../../base/member.js";
 import { shellQuote } from "../../base/shell-words.js";
 import { readTextFile } from "../../system/read-text.js";
@@ -57,9 +57,6 @@ function escapeFormula(text: string): string {
 
 /** Host names that have a special meaning on every machine. */
 const reservedHostPattern = /^(localhost|.*\.localhost|localhost\..*|broadcasthost|ip6-.*)$/;
-
-/** Maximum length of a host name (RFC 1035, section 2.3.4). */
-const maxHostNameLength = 253;
 
 /**
  * Renders members as /etc/hosts lines. Node names are untrusted, so invalid and reserved host names
@@ -238,5 +235,5 @@ function describeTemplateError(error: unknown): string {
 }
 
 function isHostName(text: string): boolean {
-  return text.length <= maxHostNameLength && text.split(".").every(isHostLabel);
+  return text.length <= maxDnsNameLength && text.split(".").every(isHostLabel);
 }
