@@ -4,6 +4,7 @@ import { countOccurrences } from "../../base/collections.js";
 import { sortEntriesByKey } from "../../base/compare-strings.js";
 import { isHostLabel, maxDnsNameLength } from "../../base/dns-name.js";
 import { getErrorMessage, OperatorError, withErrorPrefix } from "../../base/errors.js";
+import { stripLiquidPosition } from "../../base/liquid-errors.js";
 import type { Member } from "../../base/member.js";
 import { shellQuote } from "../../base/shell-words.js";
 import { readTextFile } from "../../system/read-text.js";
@@ -230,7 +231,7 @@ function describeTemplateError(error: unknown): string {
     return escapeControlCharacters(getErrorMessage(error));
   const { token, originalError, message } = error as LiquidError;
   const [line] = token.getPosition();
-  const reason = (originalError?.message ?? message).replace(/, (file:.*, )?line:.*$/s, "");
+  const reason = stripLiquidPosition(originalError?.message ?? message);
   return `line ${line}: ${escapeControlCharacters(reason)}`;
 }
 

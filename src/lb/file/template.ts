@@ -7,6 +7,7 @@ import { getErrorMessage, InvariantError, OperatorError } from "../../base/error
 import { formatTruncatedList } from "../../base/format-text.js";
 import { isObject } from "../../base/json-object.js";
 import { lazyImport } from "../../base/lazy-import.js";
+import { parseUndefinedLiquidVariable, stripLiquidPosition } from "../../base/liquid-errors.js";
 import { decodeFileLossless } from "../../system/text-encoding.js";
 import type { DesiredPool, DesiredServer, DesiredState } from "../model.js";
 import {
@@ -286,7 +287,8 @@ function toTemplateServer({
  * enough to make rendering fail.
  */
 function formatMissingTagHint({ pools }: DesiredState, problem: string): string {
-  const [, tag] = /undefined variable: .*?\btags\.([A-Za-z_][\w.-]*)$/.exec(problem) ?? [];
+  const variable = parseUndefinedLiquidVariable(problem) ?? "";
+  const [, tag] = /\btags\.([A-Za-z_][\w.-]*)$/.exec(variable) ?? [];
   if (tag === undefined) return "";
   const nodes = pools.flatMap(({ servers }) =>
     servers.filter(({ tags }) => !filterSafeMemberTags(tags).has(tag)).map(({ node }) => node),
@@ -298,7 +300,7 @@ function formatMissingTagHint({ pools }: DesiredState, problem: string): string 
 /** Returns Liquid's own error message without the position that Liquid appends. */
 function getLiquidMessage(error: unknown): string {
   const original = error instanceof Error ? (error as LiquidError).originalError : undefined;
-  return sanitizeLine(getErrorMessage(original ?? error)).replace(/, (file:.*, )?line:.*$/, "");
+  return stripLiquidPosition(sanitizeLine(getErrorMessage(original ?? error)));
 }
 
 /** Formats a template error with its file and line, without Liquid's source excerpt. */
