@@ -1,4 +1,3 @@
-import { formatAddress } from "../base/address.js";
 import { createDeferred } from "../base/deferred.js";
 import {
   asOperatorErrorOrRethrow,
@@ -9,17 +8,16 @@ import {
 import type { WarningCallback } from "../base/trailing-data.js";
 import { type Millis, seconds } from "../base/units.js";
 import { Agent } from "./agent.js";
+import { getBanner } from "./banner.js";
 import type { SupervisedApp } from "./component.js";
 import { type AgentConfig, type ConfigInputs, loadConfig } from "./config/config.js";
 import { throwConfigError } from "./config/config-errors.js";
 import type { Settings } from "./config/settings.js";
-import type { AgentContext } from "./context.js";
 import { loadInitialTagsAndKeyring } from "./disk/agent-files.js";
 import { KeyringConflictError } from "./disk/keyring-file.js";
 import {
   type AgentStatusPrinter,
   type AgentTerminal,
-  type BannerEntry,
   createJsonStatusPrinter,
   createTextStatusPrinter,
 } from "./log/agent-output.js";
@@ -365,40 +363,4 @@ function getExitCode(
   if (app === undefined) return outcome === "left" ? 0 : 1;
   if (outcome !== "failed") return app.status ?? 0;
   return isLeaving ? (app.status ?? 1) : 1;
-}
-
-/** Returns the startup banner. Labels are aligned as in Serf. */
-function getBanner({
-  addressMonitor,
-  files,
-  liveSettings,
-  dns,
-  listeners,
-}: AgentContext): BannerEntry[] {
-  const { settings } = liveSettings;
-  const quoted = (key: string, label: string, value: BannerEntry["value"]): BannerEntry => ({
-    key,
-    value,
-    format: (text) => `${label}: '${text}'`,
-  });
-  const plain = (key: string, label: string, value: BannerEntry["value"]): BannerEntry => ({
-    key,
-    value,
-    format: (text) => `${label}: ${text}`,
-  });
-  return [
-    quoted("node", "                  Node name", settings.nodeName),
-    quoted("bindAddr", "                  Bind addr", formatAddress(addressMonitor.bound)),
-    quoted("advertiseAddr", "Advertise addr", formatAddress(addressMonitor.advertised)),
-    quoted("rpcAddr", "                   RPC addr", settings.rpcAddr),
-    quoted("httpAddrs", "                  HTTP addr", listeners.http),
-    quoted("dnsAddrs", "                   DNS addr", dns.addresses),
-    plain("encrypted", "                  Encrypted", files.keyring !== undefined),
-    plain("snapshot", "                   Snapshot", settings.snapshotPath !== ""),
-    plain("profile", "                    Profile", settings.profile),
-    plain("compression", "Message Compression Enabled", settings.compression),
-    ...(settings.discover === ""
-      ? []
-      : [plain("mdnsCluster", "               mDNS cluster", settings.discover)]),
-  ];
 }
