@@ -43,11 +43,21 @@ export function joinSequentially(
 
 /**
  * Joins through a former peer after checking with a TCP ping that the node at its address still has
- * its name. Serf skips this check. If the address now belongs to a node of another cluster, Serf's
- * push/pull merges the two clusters.
+ * its name. This name check is an extension of Serf.
  *
- * The check is skipped if gossip is encrypted, because the key already identifies the cluster. This
- * lets a cluster with fixed addresses and changing node names form again.
+ * Problem. Serf starts a push/pull with a former peer's address without any check. If the address
+ * now belongs to a node of another cluster, the push/pull merges the two clusters.
+ *
+ * Mechanism. The ping contains the expected name, and a node acknowledges only pings for its own
+ * name. The push/pull starts only after an ack.
+ *
+ * How it can go wrong. A peer that restarts at the same address under a new name fails the check,
+ * so a cluster in which every name changes needs seeds to form again. A node of another cluster
+ * that has both the same address and the same name passes the check, and the clusters merge.
+ *
+ * No option disables the extension, but the check is skipped if gossip is encrypted, because the
+ * key already identifies the cluster. This lets an encrypted cluster with fixed addresses and
+ * changing node names form again.
  */
 export function joinKnownMember(
   ctx: SwimContext,

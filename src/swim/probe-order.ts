@@ -16,13 +16,23 @@ const newMemberShare = 1 / 4;
  * a random point in the rest of the round. This also saves memory in the simulator, where nodes
  * share an initial member list and store only the positions that the shuffle has changed.
  *
- * If members join faster than they can be probed, a round that included all of them would never
- * end. New members therefore get a limited number of probes ({@link newMemberShare}), and the rest
- * wait for the next round. With N active members, a round takes at most 1.25 N probes, and every
- * member is probed at least once in 2.5 N probes.
- *
  * The list has three parts: the members that this round has visited, the members that it must still
  * visit, and the members that joined during it.
+ *
+ * This class also implements bounded probe rounds, an extension of SWIM.
+ *
+ * Problem. If members join faster than they can be probed, a round that included all of them would
+ * never end.
+ *
+ * Mechanism. New members get a limited number of probes ({@link newMemberShare}), and the rest wait
+ * for the next round. With N active members, a round takes at most 1.25 N probes, and every member
+ * is probed at least once in 2.5 N probes.
+ *
+ * How it can go wrong. Once a round has used its probes for new members, this node does not select
+ * the remaining ones until the next round. If one of them crashes soon after a burst of joins, the
+ * failure can take longer to detect.
+ *
+ * The extension is always enabled.
  */
 export class ProbeOrder {
   readonly #list: ProbeOrderList;
