@@ -32,7 +32,7 @@ export async function checkExecutable(context: ProgramCheckContext): Promise<rea
     const remedy = suggestMissingFileRemedy(file);
     return findings.fail("file does not exist", { cause: explainMissingPath(file), remedy });
   }
-  if (kind === "folder") return findings.fail("expected a file but found a directory");
+  if (kind === "directory") return findings.fail("expected a file but found a directory");
   if (kind === "other") return findings.fail("expected a file but found a device or socket");
   if (interpreter === undefined && !isExecutable(file)) {
     const cause = "the execute permission is not set";

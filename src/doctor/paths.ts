@@ -27,7 +27,7 @@ export function explainMissingPath(path: string, hints: readonly string[] = []):
     directory = dirname(directory);
   }
   if (missing !== undefined) return `the directory ${missing} does not exist`;
-  if (getPathKind(directory) !== "folder") return `${directory} is not a directory`;
+  if (getPathKind(directory) !== "directory") return `${directory} is not a directory`;
   const similar = findSimilarPath(path, hints);
   return similar === undefined
     ? `the directory ${directory} exists but does not contain a file with that name`
@@ -136,7 +136,7 @@ export function checkReadableFile(
     });
     return false;
   }
-  if (kind === "folder") {
+  if (kind === "directory") {
     findings.fail("expected a file but found a directory", {
       cause: "Docker creates a directory when the source of a bind mount does not exist",
       remedy: `remove the directory (rmdir ${quotePath(file)}) and create the file`,
@@ -172,7 +172,7 @@ export function checkWritableDirectory(
     findings.fail(`the directory ${directory} does not exist (${purpose})`, {
       remedy: `mkdir -p ${quotePath(directory)}`,
     });
-  } else if (kind !== "folder") findings.fail(`${directory} is not a directory (${purpose})`);
+  } else if (kind !== "directory") findings.fail(`${directory} is not a directory (${purpose})`);
   else if (!canAccess(directory, constants.W_OK)) {
     findings.fail(`the directory ${directory} is not writable by the current user (${purpose})`, {
       cause: "files are replaced atomically, which requires write access to the parent directory",

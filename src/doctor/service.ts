@@ -80,7 +80,7 @@ interface PathArgument {
    * Expected type of the path. `new` is a file that the program creates, so only its directory must
    * exist.
    */
-  readonly expected: "file" | "folder" | "new" | "any";
+  readonly expected: "file" | "directory" | "new" | "any";
   /** The option that the path belongs to, or an empty string for a positional argument. */
   readonly option: string;
 }
@@ -103,7 +103,7 @@ function findPathArguments(args: readonly string[], cwd: string): readonly PathA
 }
 
 function inferPathType(option: string, path: string): PathArgument["expected"] {
-  if (/dir|folder|(^|-)root|(^|-)wal$|data$/i.test(option)) return "folder";
+  if (/dir|folder|(^|-)root|(^|-)wal$|data$/i.test(option)) return "directory";
   if (/pid|log|sock|out/i.test(option)) return "new";
   if (/conf|cert|key|(^|-)ca$|pem|file/i.test(option) || option === "-c") return "file";
   return /^\.(ya?ml|json|toml|ini|conf|cfg|crt|key|pem|properties|xml)$/.test(extname(path))
@@ -121,12 +121,12 @@ function checkPathArgument(
   const kind = getPathKind(path);
   const quoted = quotePath(path);
   if (expected === "new") {
-    if (getPathKind(dirname(path)) !== "folder") {
+    if (getPathKind(dirname(path)) !== "directory") {
       findings.fail(`the parent directory ${dirname(path)} does not exist`, {
         remedy: `mkdir -p ${quotePath(dirname(path))}`,
       });
     }
-  } else if (kind === "missing" && expected === "folder") {
+  } else if (kind === "missing" && expected === "directory") {
     findings.fail("directory does not exist", { remedy: `mkdir -p ${quoted}` });
   } else if (kind === "missing") {
     const similar = findSimilarPath(path, hints);
@@ -134,14 +134,14 @@ function checkPathArgument(
       ? [`cp ${quotePath(similar)} ${quoted}`, "or change the path to the existing file"]
       : `create the directory (mkdir -p ${quotePath(dirname(path))}) and add the file`;
     findings.fail("file does not exist", { cause: explainMissingPath(path, hints), remedy });
-  } else if (kind === "folder" && expected === "file") {
+  } else if (kind === "directory" && expected === "file") {
     findings.fail("expected a file but found a directory", {
       cause: "Docker creates a directory when the source of a bind mount does not exist",
       remedy: `remove the directory (rmdir ${quoted}) and create the file`,
     });
-  } else if (kind === "file" && expected === "folder") {
+  } else if (kind === "file" && expected === "directory") {
     findings.fail("expected a directory but found a file");
-  } else if (expected === "folder" && !canAccess(path, constants.W_OK)) {
+  } else if (expected === "directory" && !canAccess(path, constants.W_OK)) {
     findings.fail("not writable by the current user", { remedy: `chown $(id -u) ${quoted}` });
   } else if (kind === "file" && !canAccess(path, constants.R_OK)) {
     findings.fail("not readable by the current user", { remedy: `chmod a+r ${quoted}` });

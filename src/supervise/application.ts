@@ -230,7 +230,11 @@ function describeSpawnFailure(
   // ENOENT is also returned when the program exists but its interpreter or dynamic loader is
   // missing.
   if (code === "ENOENT") return failure(126, `the interpreter for ${existingPath} was not found`);
-  if (code === "EACCES" && existingPath !== undefined && getPathKind(existingPath) === "folder") {
+  if (
+    code === "EACCES" &&
+    existingPath !== undefined &&
+    getPathKind(existingPath) === "directory"
+  ) {
     return failure(126, "is a directory");
   }
   if (code === "EACCES")

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { getErrnoCode } from "../base/system-errors.js";
 
 /** The type of file at a path. */
-export type PathKind = "missing" | "folder" | "file" | "other";
+export type PathKind = "missing" | "directory" | "file" | "other";
 
 /**
  * Runs a synchronous system call and returns undefined if it fails with any system error. Other
@@ -21,7 +21,7 @@ export function trySyscall<T>(call: () => T): T | undefined {
 export function getPathKind(path: string): PathKind {
   const stats = trySyscall(() => statSync(path));
   if (stats === undefined) return "missing";
-  if (stats.isDirectory()) return "folder";
+  if (stats.isDirectory()) return "directory";
   return stats.isFile() ? "file" : "other";
 }
 

@@ -38,9 +38,9 @@ function describeUnusablePaths({ handlerJournal, httpAddr, tagsFile }: Settings)
     ...sockets.map((address) => ({ flag: "-http-addr", path: address.slice("unix:".length) })),
   ].filter(({ path }) => path !== "");
   return paths.flatMap(({ flag, path }) => {
-    if (getPathKind(path) === "folder")
+    if (getPathKind(path) === "directory")
       return `${flag}: ${quoteValue(path)} is a directory; specify a file path`;
-    if (getPathKind(dirname(path)) === "folder") return [];
+    if (getPathKind(dirname(path)) === "directory") return [];
     return `${flag}: the directory of ${quoteValue(path)} does not exist; create it or correct the path`;
   });
 }
