@@ -109,7 +109,7 @@ export default defineConfig({
           include: ["test/peers/**/*.test.ts"],
           // Each file starts a cluster of real processes, which are mostly idle.
           maxWorkers: 4,
-          env: { TEST_PATIENCE_MS: "90000" },
+          env: { TEST_WAIT_TIMEOUT_MS: "90000" },
         },
       },
       {

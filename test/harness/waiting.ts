@@ -5,7 +5,7 @@ import type { Millis } from "#base/units.js";
  * Default timeout for waits. With real agents, an update that gossip missed arrives with the next
  * push/pull, up to 30 s later, and a busy machine is slow to start processes.
  */
-export const defaultWaitTimeout: Millis = Number(process.env.TEST_PATIENCE_MS ?? 60_000);
+export const defaultWaitTimeout: Millis = Number(process.env.TEST_WAIT_TIMEOUT_MS ?? 60_000);
 
 type Check<T> = () => T | Promise<T>;
 
