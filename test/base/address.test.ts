@@ -141,13 +141,13 @@ describe("address formatting and comparison", () => {
   });
 
   test.for([
-    { one: "", other: "", same: true },
-    { one: "01", other: "", same: false },
-    { one: "0102", other: "0102", same: true },
-    { one: "0102", other: "0103", same: false },
-    { one: "0102", other: "010203", same: false },
-  ])('bytesEqual("$one", "$other") returns $same', ({ one, other, same }) => {
-    expect(bytesEqual(bytes(one), bytes(other))).toBe(same);
+    { left: "", right: "", same: true },
+    { left: "01", right: "", same: false },
+    { left: "0102", right: "0102", same: true },
+    { left: "0102", right: "0103", same: false },
+    { left: "0102", right: "010203", same: false },
+  ])('bytesEqual("$left", "$right") returns $same', ({ left, right, same }) => {
+    expect(bytesEqual(bytes(left), bytes(right))).toBe(same);
   });
 });
 

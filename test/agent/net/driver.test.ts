@@ -22,21 +22,21 @@ async function waitForStatuses(
 
 describe("SerfDriver with real sockets", () => {
   test.for([
-    { how: "over IPv4", one: "127.0.0.1", other: "127.0.0.2", config: {} },
-    { how: "over IPv6", one: "::1", other: "::1", config: {} },
-    { how: "uncompressed", one: "127.0.0.1", other: "127.0.0.1", config: { compression: false } },
+    { how: "over IPv4", ipA: "127.0.0.1", ipB: "127.0.0.2", config: {} },
+    { how: "over IPv6", ipA: "::1", ipB: "::1", config: {} },
+    { how: "uncompressed", ipA: "127.0.0.1", ipB: "127.0.0.1", config: { compression: false } },
     {
       how: "encrypted",
-      one: "127.0.0.1",
-      other: "127.0.0.1",
+      ipA: "127.0.0.1",
+      ipB: "127.0.0.1",
       config: { keyring: new Keyring([new Uint8Array(32).fill(7)]) },
     },
-  ])("joins and leaves without warnings ($how)", async ({ one, other, config }) => {
-    const a = await startMember("a", one, config);
-    const b = await startMember("b", other, config);
+  ])("joins and leaves without warnings ($how)", async ({ ipA, ipB, config }) => {
+    const a = await startMember("a", ipA, config);
+    const b = await startMember("b", ipB, config);
     expect(await a.join(b.address)).toEqual({ contacted: 1, failures: [] });
     await waitForStatuses([a, b], { a: "alive", b: "alive" });
-    expect(b.serf.members()[0]?.tags).toEqual(new Map([["on", one]]));
+    expect(b.serf.members()[0]?.tags).toEqual(new Map([["on", ipA]]));
     await b.leave();
     await waitForStatuses([a, b], { a: "alive", b: "left" });
     for (const { log } of [a, b])
