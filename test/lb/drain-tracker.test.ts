@@ -101,3 +101,21 @@ test('reports an existing server as "serving" and a new one as "draining" while 
   const states = ["web1", "web2"].map((node) => harness.balancer.drainStatus(node).state);
   expect(states).toEqual(["serving", "draining"]);
 });
+
+test('does not report "out" while a config file that has not been loaded yet lists the node', async () => {
+  const harness = await createSyncedBalancer(["web1"], {}, false);
+  const { balancer, file, host, proxy } = harness;
+  harness.setMember("web2");
+  await host.until("the reload has added web2", () => proxy.has("web2"));
+  harness.setMember("web3");
+  await host.until("the file lists web3", () => file.text?.includes("web3") === true);
+  await host.advance(100);
+  balancer.execute({ kind: "pause" });
+  harness.setMember("web3", { tag: ["state", "draining"] });
+  await host.advance(10_000);
+  expect(proxy.has("web3")).toBe(false);
+  expect(balancer.drainStatus("web3").state).toBe("draining");
+  balancer.execute({ kind: "resume" });
+  await host.advance(1_000);
+  expect(balancer.drainStatus("web3").state).toBe("out");
+});

@@ -25,6 +25,11 @@ export class DrainTracker {
    */
   #unobservedChanges: { readonly nodes: ReadonlySet<string>; after: number }[] = [];
   /**
+   * Nodes that the config file puts in rotation but that the proxy has not been seen to serve. Any
+   * reload adds them, including one that another program triggers.
+   */
+  #unloadedNodes = new Set<string>();
+  /**
    * Nodes that old workers may still send requests to if the proxy cannot list its servers. Cleared
    * whenever no old workers remain, which bounds its size.
    */
@@ -59,6 +64,11 @@ export class DrainTracker {
     }
   }
 
+  /** Records that the config file has been written for `desired`. */
+  recordWrite(desired: DesiredState): void {
+    this.#unloadedNodes = new Set(listServingNodes(desired));
+  }
+
   /**
    * Returns the sequence number for a new observation, to be passed to {@link recordObservation}.
    */
@@ -79,10 +89,15 @@ export class DrainTracker {
     if (!this.#isKnown) return;
     if (observed.oldWorkers === 0 && !this.hasUnobservedChanges) this.#oldWorkerNodes.clear();
     this.#last = observed;
+    if (this.#unloadedNodes.size === 0) return;
+    for (const { node, state } of observed.servers) {
+      if (node !== undefined && state === "ready") this.#unloadedNodes.delete(node);
+    }
   }
 
   /** Records that the observed process has loaded the file written for `desired`. */
   confirm(desired: DesiredState, { cannotListServers, oldWorkers }: ProxyObservation): void {
+    this.#unloadedNodes.clear();
     const { loaded = [], tried = [] } = this.#assumed ?? {};
     if (oldWorkers > 0) for (const node of [...loaded, ...tried]) this.#oldWorkerNodes.add(node);
     this.#assumed = cannotListServers
@@ -132,6 +147,7 @@ export class DrainTracker {
   /** Returns true if a change that is due or in progress can put `node` in rotation. */
   #mayBeAdded(node: string, desired: DesiredState): boolean {
     return (
+      this.#unloadedNodes.has(node) ||
       this.#unobservedChanges.some(({ nodes }) => nodes.has(node)) ||
       [desired, this.planned].some((state) => state && listServingNodes(state).has(node))
     );

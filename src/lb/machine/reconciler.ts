@@ -196,6 +196,7 @@ export class Reconciler {
     const text = yield* runBalancerTask("render", file.text, desired, observed);
     if (this.#ctx.config.dryRun) return this.#planDryRun(desired, text, observed);
     yield* file.write(run, desired, text);
+    updater.drainTracker.recordWrite(desired);
     return yield* this.#apply(run, desired, text);
   }
 
