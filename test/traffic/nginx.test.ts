@@ -208,12 +208,10 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     expect(await fetchServerName(harness)).toBe("web2");
   });
 
-  test("fails the reload if nginx's verification URL does not return the new config generation", async () => {
+  test("fails every sync until the generation URL returns the new value, and reloads only once", async () => {
     const { port } = await startWebServer("web1");
-    const staleServer = createHttpServer((_, response) => response.end("0123456789ab")).listen(
-      0,
-      ip,
-    );
+    let generation = "0123456789ab";
+    const staleServer = createHttpServer((_, response) => response.end(generation)).listen(0, ip);
     await once(staleServer, "listening");
     onTestFinished(() => void staleServer.close());
     const { port: stalePort } = staleServer.address() as AddressInfo;
@@ -221,8 +219,13 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
       ip,
       overrides: { reload_timeout: "5s", generation: `http://${ip}:${stalePort}/` },
     });
-    await expect(harness.apply([makeServer("web1", ip, port)])).rejects.toThrow(
-      `http://${ip}:${stalePort}/ did not return the new config generation (last result: "0123456789ab")`,
-    );
+    const servers = [makeServer("web1", ip, port)];
+    const error = `http://${ip}:${stalePort}/ did not return the new config generation (last result: "0123456789ab")`;
+    await expect(harness.apply(servers)).rejects.toThrow(error);
+    const { process: reloaded } = await harness.proxy.observe();
+    await expect(harness.apply(servers)).rejects.toThrow(error);
+    generation = /return 200 "([0-9a-f]{12})/.exec(harness.configText)?.[1] ?? "";
+    expect((await harness.apply(servers)).process).toBe(reloaded);
+    expect(await harness.getReloadReason(servers)).toBeUndefined();
   });
 });

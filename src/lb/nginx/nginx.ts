@@ -161,18 +161,38 @@ export class NginxDriver implements ProxyDriver {
   async reload(desired: DesiredState, text: string): Promise<void> {
     const { reloadTimeout } = this.#config;
     const deadline = performance.now() + reloadTimeout;
-    const { installation, processes: before } = await this.#locator.findInstance(text);
+    const { installation, processes } = await this.#locator.findInstance(text);
+    const loaded = this.#workerConfigs.find(processes.workers);
+    // If only the verification of the last reload failed, new workers would not help.
+    const isLoaded =
+      this.#needsVerification(loaded) && loaded?.generation === this.#blocks.hash(text);
+    if (!isLoaded) await this.#replaceWorkers(processes, installation.errorLog, desired, text);
+    const url = this.#nginx.generation;
+    if (url === undefined) return;
+    await waitForConfigGeneration(url, text, Math.max(0, deadline - performance.now()));
+    this.#workerConfigs.markVerified();
+  }
+
+  async #replaceWorkers(
+    before: NginxProcesses,
+    errorLog: string | undefined,
+    desired: DesiredState,
+    text: string,
+  ): Promise<void> {
     this.#isReloading = true;
     try {
-      const after = await reloadNginx(before, installation.errorLog, reloadTimeout);
-      const loaded = this.#recordLoaded(after, text, desired);
+      const after = await reloadNginx(before, errorLog, this.#config.reloadTimeout);
+      const isUnverified = this.#nginx.generation !== undefined;
+      const loaded = this.#recordLoaded(after, text, desired, isUnverified);
       await this.#reader.keepIfUnchanged(computeProcessId(after, loaded));
     } finally {
       this.#isReloading = false;
     }
-    const url = this.#nginx.generation;
-    if (url === undefined) return;
-    await waitForConfigGeneration(url, text, Math.max(0, deadline - performance.now()));
+  }
+
+  /** Returns true if the `generation` URL is configured and has not reported `loaded` yet. */
+  #needsVerification(loaded: NginxLoadedConfig | undefined): boolean {
+    return loaded?.isUnverified === true && this.#nginx.generation !== undefined;
   }
 
   /** Checks the operator's part of the config, which may be in any file. */
@@ -191,11 +211,13 @@ export class NginxDriver implements ProxyDriver {
 
   #reloadReason(text: string, observed: ProxyObservation): string | undefined {
     if (observed.error !== undefined) return undefined;
-    const loaded = this.#loadedAtObservation.get(observed)?.generation;
-    if (loaded === this.#blocks.hash(text)) return undefined;
-    return loaded === undefined
-      ? "cannot determine which config nginx has loaded"
-      : "nginx is running an older version of the config file";
+    const loaded = this.#loadedAtObservation.get(observed);
+    if (loaded?.generation === undefined) return "cannot determine which config nginx has loaded";
+    if (loaded.generation !== this.#blocks.hash(text))
+      return "nginx is running an older version of the config file";
+    return this.#needsVerification(loaded)
+      ? "the generation URL has not confirmed the last reload"
+      : undefined;
   }
 
   /** Describes the removed servers that a second master still sends requests to. */
@@ -215,9 +237,11 @@ export class NginxDriver implements ProxyDriver {
     { workers }: NginxProcesses,
     text: string,
     desired = this.#desired,
+    isUnverified = false,
   ): NginxLoadedConfig {
     const loaded = {
       generation: this.#blocks.hash(text),
+      ...(isUnverified && { isUnverified }),
       workers: workers.filter(isActiveWorker).map(({ id }) => id),
       servers: this.#blocks.parseServers(text).map(createMemberAssigner(desired)),
     };

@@ -11,6 +11,8 @@ export interface NginxLoadedConfig {
   /** The {@link NginxWorker.id} of each worker. */
   readonly workers: readonly string[];
   readonly servers: readonly LiveServer[];
+  /** True from gossipd's reload until the `generation` URL has reported this configuration. */
+  readonly isUnverified?: boolean;
   /** True if the file is known to have changed after the workers started. Never persisted. */
   readonly isOutdated?: boolean;
 }
@@ -90,6 +92,14 @@ export class WorkerConfigTracker {
     this.#save();
   }
 
+  /** Records that the `generation` URL has reported the most recent configuration. */
+  markVerified(): void {
+    if (this.last === undefined) return;
+    const { isUnverified: _isUnverified, ...verified } = this.last;
+    this.last = verified;
+    this.#save();
+  }
+
   /** Returns the servers that the old workers among `workers` have and that are not `served`. */
   listRemovedServers(
     workers: readonly NginxWorker[],
@@ -157,10 +167,11 @@ function mergeGenerations(generations: readonly NginxLoadedConfig[]): NginxLoade
  * unreadable.
  */
 function parseLoadedConfig(value: unknown): NginxLoadedConfig | undefined {
-  const { generation, workers, servers } = isObject(value) ? value : {};
+  const { generation, isUnverified, workers, servers } = isObject(value) ? value : {};
   if (!Array.isArray(workers) || !Array.isArray(servers)) return undefined;
   return {
     generation: typeof generation === "string" ? generation : undefined,
+    ...(isUnverified === true && { isUnverified }),
     workers: workers.filter((id): id is string => typeof id === "string"),
     servers: servers.flatMap((item: unknown) =>
       isObject(item) && typeof item.pool === "string" ? (toLiveServer(item.pool, item) ?? []) : [],
