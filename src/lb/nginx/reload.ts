@@ -8,6 +8,7 @@ import type { Millis } from "../../base/units.js";
 import { toFileSystemError } from "../file/disk.js";
 import { ConfigRejectedError } from "../proxy.js";
 import { quoteUntrusted, sanitizeLine } from "../validation.js";
+import { getEmergencyMessage, isEmergency, isFinalEmergency } from "./error-messages.js";
 import { findNginxProcesses, isActiveWorker, type NginxProcesses } from "./processes.js";
 
 /** Polling interval for the process table during a reload. */
@@ -65,8 +66,7 @@ export async function reloadNginx(
     const workers = current.workers.filter(isActiveWorker);
     if (workers.length > 0 && workers.every((worker) => !old.has(worker.id))) return current;
     const lines = await readNewErrors();
-    // Bind failures are not final, because nginx retries them for a few seconds.
-    if (lines.some((line) => !/ bind\(\) to .* failed /.test(line))) {
+    if (lines.some(isFinalEmergency)) {
       throw new ConfigRejectedError(
         `nginx failed to reload and is still running the old config${await errorSuffix()}`,
       );
@@ -90,7 +90,7 @@ async function readEmergencyLines(path: string | undefined, start = 0): Promise<
     const buffer = Buffer.alloc(Math.min(maxLogBytes, size - position));
     const { bytesRead } = await file.read({ buffer, position });
     const lines = buffer.toString("utf8", 0, bytesRead).split("\n");
-    return lines.filter((line) => line.includes("[emerg]"));
+    return lines.filter(isEmergency);
   } finally {
     await file.close();
   }
@@ -98,7 +98,7 @@ async function readEmergencyLines(path: string | undefined, start = 0): Promise<
 
 /** Formats the first and last `[emerg]` lines as a suffix for an error message. */
 function formatEmergencies(emergencies: readonly string[]): string {
-  const lines = emergencies.map((line) => line.replace(/^.*?\[emerg\] (\d+#\d+: )?/, ""));
+  const lines = emergencies.map(getEmergencyMessage);
   if (lines.length === 0) return "; check the nginx error log";
   return `: ${sanitizeLine([...new Set([lines[0], lines.at(-1)])].join(" | "), 400)}`;
 }
