@@ -17,14 +17,27 @@ export function formatDrainProgress(
   return `Waiting for ${descriptions.join(", ")}`;
 }
 
-/** Prints each balancer's final response, followed by the overall result. */
+/**
+ * Prints each balancer's final response, followed by the overall result. `failedMembers` are the
+ * members with balancers that could not be queried because their agent has failed.
+ */
 export function printDrainResult(
   { node, target, timeout }: DrainWait,
   acks: readonly BalancerDrainAck[],
+  failedMembers: readonly string[],
   terminal: Terminal,
 ): void {
+  for (const member of failedMembers) {
+    terminal.err(
+      `Warning: the agent on ${escapeControlCharacters(member)} has failed. If its proxy is still running, it has not applied this change. Restart the agent, or run "gossipd force-leave" if the host is gone.\n`,
+    );
+  }
   if (acks.length === 0) {
-    terminal.out("No load balancers to wait for (no member has a balancer tag).\n");
+    terminal.out(
+      failedMembers.length === 0
+        ? "No load balancers to wait for (no member has a balancer tag).\n"
+        : "No load balancer confirmed the change, because all of their agents have failed.\n",
+    );
     return;
   }
   const sorted = acks.toSorted((a, b) =>

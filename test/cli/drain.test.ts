@@ -36,7 +36,7 @@ async function startFakeCluster(...replies: readonly RpcQueryRecord[]): Promise<
   fakeAgent.api.statsSections = new Map([["agent", new Map([["name", "web1"]])]]);
   fakeAgent.api.memberList = [
     member("lb1", { tags: { balancer: "edge" } }),
-    member("lb2", { tags: { balancer: "edge" }, status: "failed" }),
+    member("lb2", { tags: { balancer: "edge" }, status: "left" }),
     member("web1", { tags: { role: "web" } }),
     member("web 2", { tags: { role: "web" } }),
     member("web3", { status: "left" }),
@@ -70,7 +70,32 @@ describe.for([
       `setTags ${set}`,
       'membersFiltered  alive [["balancer","[\\\\s\\\\S]+"]]',
       `query lb-drained ${hex("web1")} [[],[["balancer","."]]] false,0,1000`,
+      'membersFiltered  failed [["balancer","[\\\\s\\\\S]+"]]',
     ]);
+  });
+
+  test.for([
+    { others: "another balancer confirms", status: "alive", code: 0, result: `web1 ${outcome}` },
+    {
+      others: "no balancer is alive",
+      status: "left",
+      code: 1,
+      result: "No load balancer confirmed",
+    },
+  ] as const)("warns about a failed balancer and exits with $code if $others", async (row) => {
+    const fakeAgent = await startFakeCluster(
+      responseFrom("lb1", drainStatusLine("edge", expectedState)),
+      done,
+    );
+    fakeAgent.api.memberList = [
+      member("lb1", { tags: { balancer: "edge" }, status: row.status }),
+      member("lb2", { tags: { balancer: "edge" }, status: "failed" }),
+    ];
+    expect(await runCliCommand(fakeAgent, command)).toMatchObject({
+      code: row.code,
+      stdout: expect.stringContaining(row.result),
+      stderr: expect.stringContaining("Warning: the agent on lb2 has failed."),
+    });
   });
 
   test("exits with 1 and lists the balancers that did not acknowledge", async () => {

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { formatDuration } from "../../base/duration.js";
 import { OperatorError, withErrorPrefixAsync } from "../../base/errors.js";
-import { balancerTagName, stateTagName } from "../../base/member.js";
+import { balancerTagName, type Member, stateTagName } from "../../base/member.js";
 import { type Millis, seconds } from "../../base/units.js";
 import {
   type BalancerDrainAckDeps,
@@ -98,35 +98,40 @@ async function changeState(
     timeout: timeout ?? defaultTimeout,
     closeTimeout,
   };
-  const cluster = createBalancerCluster(agent);
   return await withErrorPrefixAsync("Error", async () => {
     if (state === "maint") await warnUnlessStored(agent, node, terminal);
-    if (!args.isEnabled("no-wait")) return await waitForBalancers(wait, cluster, terminal);
-    if (state !== "ready" && timeout !== undefined) await announceDeadline(wait, cluster, terminal);
+    if (!args.isEnabled("no-wait")) return await waitForBalancers(wait, agent, terminal);
+    if (state !== "ready" && timeout !== undefined) await announceDeadline(wait, agent, terminal);
     return 0;
   });
 }
 
 async function waitForBalancers(
   wait: DrainWait,
-  cluster: BalancerDrainAckDeps,
+  agent: RpcClient,
   terminal: Terminal,
 ): Promise<number> {
+  const cluster = createBalancerCluster(agent);
   const progress = new StatusLine(terminal);
   const acks = await waitForBalancerDrainAcks(wait, cluster, (updates) => {
     if (updates.some(({ done }) => !done)) progress.show(formatDrainProgress(updates, wait.target));
   });
   progress.clear();
-  printDrainResult(wait, acks, terminal);
+  // A failed member can stay in the member list for a day, so waiting for it would block every
+  // deploy after the loss of one balancer host.
+  const failed = (await listBalancerMembers(agent, "failed")).map(({ name }) => name);
+  printDrainResult(wait, acks, failed, terminal);
+  if (acks.length === 0) return failed.length === 0 ? 0 : 1;
   return acks.every(({ done }) => done) ? 0 : 1;
 }
 
 /** Sends the drain deadline to the balancers when the command does not wait for the drain. */
 async function announceDeadline(
   { node, timeout }: DrainWait,
-  cluster: BalancerDrainAckDeps,
+  agent: RpcClient,
   terminal: Terminal,
 ): Promise<void> {
+  const cluster = createBalancerCluster(agent);
   const members = (await cluster.balancers()).map(({ name }) => name);
   if (members.length === 0) return;
   const accepted = await sendDrainDeadline(node, cluster.now() + timeout, members, cluster);
@@ -200,15 +205,17 @@ async function setRemoteState(agent: RpcClient, node: string, state: string): Pr
 
 /** Adapts an RPC client to the interface used to wait for balancer acknowledgements. */
 function createBalancerCluster(agent: RpcClient): BalancerDrainAckDeps {
-  const balancerFilter = {
-    name: "",
-    status: "alive",
-    tags: new Map([[balancerTagName, "[\\s\\S]+"]]),
-  };
   return {
     now: () => performance.now(),
     sleep,
-    balancers: () => agent.members(balancerFilter),
+    balancers: () => listBalancerMembers(agent, "alive"),
     query: (request, onReply) => queryMembers(agent, request, onReply),
   };
+}
+
+function listBalancerMembers(
+  agent: RpcClient,
+  status: "alive" | "failed",
+): Promise<readonly Member[]> {
+  return agent.members({ name: "", status, tags: new Map([[balancerTagName, "[\\s\\S]+"]]) });
 }
