@@ -7,7 +7,6 @@ import type { QueryRequest } from "../rpc/query-members.js";
 import { queryMemberListDigests } from "./members/agreement.js";
 import { escapeControlCharacters, escapeControlsAndWhitespace } from "./output.js";
 import { fetchMembers, getAliveMemberNames, sendBuiltinQuery } from "./rpc-requests.js";
-
 import { findDisagreement, summarizeNames, type WaitConditionState } from "./wait-conditions.js";
 
 /**
@@ -30,12 +29,8 @@ export async function checkBalancersInSync(
   if (differing !== undefined) return differing;
   const responses = await sendBuiltinQuery(agent, { name: "lb-status", ...recipients });
   const unresponsive = balancerNodes.filter((name) => !responses.has(name));
-  if (unresponsive.length > 0) {
-    return {
-      isMet: false,
-      description: `no response from the load balancers on ${summarizeNames(unresponsive)}`,
-    };
-  }
+  if (unresponsive.length > 0)
+    return { isMet: false, description: describeUnresponsive(unresponsive) };
   const balancers = [...responses].flatMap(([member, payload]) =>
     omitDryRuns(
       parseStatusResponses(payload),
@@ -48,12 +43,7 @@ export async function checkBalancersInSync(
   });
   if (waiting.length > 0)
     return { isMet: false, description: escapeControlCharacters(formatTruncatedList(waiting, 1)) };
-  const unserved = await describeUnservedMembers(
-    agent,
-    filter,
-    recipients,
-    balancers.map(({ response }) => response),
-  );
+  const unserved = await describeUnservedMembers(agent, filter, recipients, balancers);
   if (unserved !== undefined) return { isMet: false, description: unserved };
   const description = `${pluralize(balancers.length, "load balancer")} in sync`;
   return { isMet: balancers.length > 0, description };
@@ -83,28 +73,36 @@ async function describeUnservedMembers(
   agent: RpcClient,
   filter: MemberFilter,
   recipients: Pick<QueryRequest, "awaited" | "filterTags">,
-  balancers: readonly LbStatusResponse[],
+  balancers: readonly { readonly member: string; readonly response: LbStatusResponse }[],
 ): Promise<string | undefined> {
   // A balancer reports its condition only while it is not in sync.
-  if (balancers.every(({ condition }) => condition === undefined)) return undefined;
+  const unsettled = balancers.filter(({ response }) => response.condition !== undefined);
+  if (unsettled.length === 0) return undefined;
   const matching = await fetchMembers(agent, filter);
   const names = getAliveMemberNames(
     matching.filter(({ tags }) => !isDrainingOrInMaintenance(tags)),
   );
   if (names.length > maxQueriedMembers) {
-    const count = Math.max(...balancers.map(({ unserved = 0 }) => unserved));
+    const count = Math.max(...unsettled.map(({ response }) => response.unserved ?? 0));
     return count === 0 ? undefined : `${pluralize(count, "member")} not receiving traffic yet`;
   }
+  const required = [...new Set(unsettled.map(({ member }) => member))];
   for (const name of names) {
     const payloads = await sendBuiltinQuery(agent, {
       name: "lb-drained",
       payload: name,
       ...recipients,
     });
+    const unresponsive = required.filter((member) => !payloads.has(member));
+    if (unresponsive.length > 0) return describeUnresponsive(unresponsive);
     if ([...payloads.values()].flatMap(parseDrainResponses).some(({ missing }) => missing === true))
       return `${escapeControlsAndWhitespace(name)} is not receiving traffic yet`;
   }
   return undefined;
+}
+
+function describeUnresponsive(members: readonly string[]): string {
+  return `no response from the load balancers on ${summarizeNames(members)}`;
 }
 
 /** Returns why a balancer is not in sync, or undefined if it is. */

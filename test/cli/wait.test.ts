@@ -328,6 +328,17 @@ describe("wait -lb-applied", () => {
     expect(result.stdout).toBe("Condition not met: lb disagrees with the agent's member list\n");
   });
 
+  test("does not succeed if a balancer does not report whether a member receives traffic", async () => {
+    const fakeAgent = await startFakeAgent(...all);
+    const respond = createResponder({ lb: all }, { lb: { condition: "waiting" } });
+    fakeAgent.api.onQuery = (query) =>
+      query.name === "lb-drained" ? [{ kind: "done" }] : respond(query);
+    expect(await runCliCommand(fakeAgent, "wait", "-lb-applied", "-timeout=0")).toMatchObject({
+      code: 2,
+      stdout: "Condition not met: no response from the load balancers on lb\n",
+    });
+  });
+
   test("does not succeed when the cluster has no balancer", async () => {
     const result = await runCliCommand(
       await startFakeAgent(web("a")),
