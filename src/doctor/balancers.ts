@@ -1,5 +1,6 @@
 import { dirname } from "node:path";
 import { formatDuration } from "../base/duration.js";
+import { pluralize } from "../base/format-text.js";
 import { shellQuoteIfNeeded } from "../base/shell-words.js";
 import type { BalancerConfig, LbConfig } from "../lb/config/config.js";
 import type { MembershipView } from "../lb/model.js";
@@ -61,6 +62,8 @@ const accessDependentChecks: ReadonlySet<DoctorCheckName> = new Set([
 export async function checkBalancers(context: BalancerCheckContext): Promise<readonly Finding[]> {
   const { config, hasAgentAccess, path, status, view } = context;
   const findings = [...checkManager(context), ...checkVirtualIp(config, path, view, status)];
+  const isStale =
+    status !== undefined && describeStatusStaleness(status, new Date(), isPidRunning) !== undefined;
   for (const balancer of config.balancers) {
     const agentStatus = context.agentStatuses.find((entry) => entry.balancer === balancer.name);
     const isInSync =
@@ -85,8 +88,11 @@ export async function checkBalancers(context: BalancerCheckContext): Promise<rea
         findings.push(...(await checkPool(balancer, pool, view, context.deps)));
       findings.push(...(await checkServices(balancer, balancerStatus, view, context.deps)));
     }
-    if (balancerStatus !== undefined) findings.push(...checkBalancerStatus(balancerStatus));
-    else if (agentStatus !== undefined) findings.push(...checkReportedBalancerStatus(agentStatus));
+    // The file has more detail, but it stops changing if the agent cannot write it.
+    const isFileOutdated = isStale || (agentStatus?.ok === false && balancerStatus?.ok === true);
+    if (agentStatus !== undefined && (balancerStatus === undefined || isFileOutdated))
+      findings.push(...checkReportedBalancerStatus(agentStatus));
+    else if (balancerStatus !== undefined) findings.push(...checkBalancerStatus(balancerStatus));
   }
   return view === undefined ? findings : [...findings, ...checkUnmatchedMembers(config, view)];
 }
@@ -167,25 +173,29 @@ async function checkBalancerProxy(
   return findings.all;
 }
 
-/** Reports the agent's summary of a balancer whose status file cannot be read from here. */
+/** Reports the agent's summary of a balancer whose status file is unreadable or outdated. */
 export function checkReportedBalancerStatus({
   balancer,
   condition,
+  holds,
   ok,
   reason,
   applied,
+  unserved = 0,
   version,
 }: LbStatusResponse): readonly Finding[] {
   const findings = new FindingCollector("balancer", `balancer ${balancer}`);
   if (condition === "paused") return reportPaused(balancer, findings);
-  if (ok && applied !== null && applied === version)
-    return findings.ok("healthy, according to the agent");
   const remedy = createHostRemediationStep(
     "the agent's host, as the agent's user",
     "gossipd lb status",
   );
-  if (ok) return findings.warn(unconfirmedSummary, { remedy });
-  return findings.fail(reason ?? "unhealthy, according to the agent", { remedy });
+  if (!ok) return findings.fail(reason ?? "unhealthy, according to the agent", { remedy });
+  if (applied === null || applied !== version) findings.warn(unconfirmedSummary, { remedy });
+  if (holds > 0) findings.warn(`${pluralize(holds, "pool")} on hold`, { remedy });
+  if (unserved > 0)
+    findings.warn(`${pluralize(unserved, "member")} not receiving traffic`, { remedy });
+  return findings.okIfNoProblems("healthy, according to the agent");
 }
 
 const unconfirmedSummary = "the proxy has not confirmed the latest configuration";

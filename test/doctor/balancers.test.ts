@@ -4,7 +4,9 @@ import { checkBalancers } from "../../src/doctor/balancers.js";
 import { ApplicationProblemCache } from "../../src/doctor/peer-client.js";
 import { readLbConfig } from "../../src/lb/config/config-file.js";
 import type { LbStatusResponse } from "../../src/lb/queries.js";
+import type { LbStatus } from "../../src/lb/report/status.js";
 import { tempDir } from "../agent/temp-dir.js";
+import { balancerStatus } from "../support/balancer-status.js";
 import { formatProblems, summarizeFindings } from "./helpers.js";
 
 const inSyncStatus: LbStatusResponse = {
@@ -20,6 +22,7 @@ const inSyncStatus: LbStatusResponse = {
 async function runCheck(
   statuses: readonly LbStatusResponse[],
   hasAgentAccess: boolean,
+  status?: LbStatus,
 ): Promise<string> {
   const directory = tempDir({});
   const pools = [{ members: "role=web", port: 80 }];
@@ -36,7 +39,7 @@ async function runCheck(
       reservedPorts: new Set(),
       members: [],
     },
-    status: undefined,
+    status,
     agentStatuses: statuses,
     hasAgentAccess,
     file,
@@ -71,4 +74,43 @@ test.for([
 
 test("includes the given -lb file in the suggested command for starting an agent", async () => {
   expect(await runCheck([], false)).toMatch(/gossipd agent -lb \/\S+\/lb\.json,/);
+});
+
+test.for([
+  { changes: { holds: 1 }, warning: "1 pool on hold" },
+  { changes: { unserved: 2 }, warning: "2 members not receiving traffic" },
+])(
+  "warns about $warning if only the agent's summary is available",
+  async ({ changes, warning }) => {
+    const report = await runCheck([{ ...inSyncStatus, ...changes }], false);
+    expect(report).toMatch(new RegExp(`^warn.*${warning}`, "m"));
+    expect(report).not.toContain("healthy");
+  },
+);
+
+test.for([
+  {
+    file: "contradicts it",
+    renewal: 60_000,
+    changes: { ok: false, reason: "disk full" },
+    expected: /^fail.*disk full/m,
+  },
+  {
+    file: "is stale",
+    renewal: -60_000,
+    changes: { applied: "0" },
+    expected: /^warn.*has not confirmed/m,
+  },
+])("uses the agent's status if the status file $file", async ({ renewal, changes, expected }) => {
+  const status: LbStatus = {
+    at: new Date().toISOString(),
+    keeper: { pid: process.pid, renewedBy: new Date(Date.now() + renewal).toISOString() },
+    self: "lb1",
+    joined: true,
+    virtualIp: null,
+    balancers: [balancerStatus({ name: "haproxy", version: "1", applied: "1", pools: [] })],
+  };
+  const report = await runCheck([{ ...inSyncStatus, ...changes }], false, status);
+  expect(report).toMatch(expected);
+  expect(report).not.toContain("serving version");
 });
