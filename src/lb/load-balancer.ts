@@ -52,6 +52,8 @@ export class LoadBalancer {
   /** The member that the operator prefers as the holder of the virtual IP. */
   #preferred: string | undefined;
   #view: MembershipView | undefined;
+  /** Whether {@link reconcileOnce} was used instead of continuous updates. */
+  #isOneShot = false;
 
   private constructor(
     config: LbConfig,
@@ -161,6 +163,7 @@ export class LoadBalancer {
     timeout: Millis,
   ): Promise<{ ok: boolean } & Pick<LbStatus, "balancers">> {
     this.#view = view;
+    this.#isOneShot = true;
     const deadline = this.#host.now() + timeout;
     await Promise.all(this.#balancers.map((balancer) => balancer.reconcileOnce(view, deadline)));
     await this.#statusFile?.write();
@@ -267,7 +270,7 @@ export class LoadBalancer {
    */
   async stop(): Promise<void> {
     await Promise.all([this.#virtualIp, ...this.#balancers].map((component) => component?.stop()));
-    await this.#statusFile?.stop();
+    await this.#statusFile?.stop(this.#isOneShot);
     await this.#audit.flush();
     try {
       await this.#stateDir.close();

@@ -307,7 +307,7 @@ describe.skipIf(missing.length > 0)("gossipd lb watch with a Serf agent", () => 
     expect(await sidecar.stop()).toBe("exit status 0");
   });
 
-  test("lb status reports a killed lb watch process, and restarting lb watch does not reload the proxy", async () => {
+  test("lb status reports a killed or stopped lb watch process, and restarting lb watch does not reload the proxy", async () => {
     const fixture = await SerfFixture.open();
     const edge = await fixture.startEdge();
     const web1 = await fixture.startNode("web1", edge);
@@ -330,6 +330,7 @@ describe.skipIf(missing.length > 0)("gossipd lb watch with a Serf agent", () => 
     expect(report.lost, formatLoadReport(report)).toEqual([]);
     expect((await fixture.haproxy.master()).reloads).toBe(reloads);
     expect(await second.stop()).toBe("exit status 0");
+    expect(await status()).toBe("exit status 2");
   });
 });
 

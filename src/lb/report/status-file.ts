@@ -20,6 +20,7 @@ export class StatusFile {
   #cancelTimer: (() => void) | undefined;
   #writing: Promise<void> = Promise.resolve();
   #isActive = true;
+  #isOneShot = false;
   #hasLoggedError = false;
 
   constructor(path: string, host: LoadBalancerDeps, status: () => LbStatus) {
@@ -30,10 +31,10 @@ export class StatusFile {
 
   /**
    * Returns the PID of this process and the time by which it will rewrite the file, or null after
-   * `stop`.
+   * a one-shot run.
    */
   keeper(): LbStatus["keeper"] {
-    if (!this.#isActive) return null;
+    if (this.#isOneShot) return null;
     const renewedBy = new Date(Date.parse(this.#host.wallClock()) + 3 * heartbeatInterval);
     return { pid: process.pid, renewedBy: renewedBy.toISOString() };
   }
@@ -56,9 +57,13 @@ export class StatusFile {
     await this.#writing;
   }
 
-  /** Stops the heartbeat and writes a final status whose `keeper` is null. */
-  async stop(): Promise<void> {
+  /**
+   * Stops the heartbeat and writes the final status. The result of a one-shot run remains valid, so
+   * its `keeper` is null. Any other status keeps naming this process, so that readers see it as stale.
+   */
+  async stop(isOneShot: boolean): Promise<void> {
     this.#isActive = false;
+    this.#isOneShot = isOneShot;
     this.#cancelTimer?.();
     await this.write();
   }

@@ -18,8 +18,8 @@ export interface LbStatus {
   /** Time at which the status was captured. */
   readonly at: string;
   /**
-   * The process that maintains the file, and the deadline for its next heartbeat write. Null if no
-   * process maintains it, as after a one-shot run.
+   * The process that maintains the file, and the deadline for its next heartbeat write. Null
+   * after a one-shot run.
    */
   readonly keeper: { readonly pid: number; readonly renewedBy: string } | null;
   /** Name of the local member, or an empty string if unknown. */
