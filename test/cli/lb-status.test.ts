@@ -365,6 +365,14 @@ edge: agree, 2 of 2 on ${version}
     });
   });
 
+  test("reports a paused balancer and exits with 1", async () => {
+    const fakeAgent = await startFakeCluster({ lb1: statusLine("edge", { condition: "paused" }) });
+    expect(await runCliCommand(fakeAgent, "lb", "status", "-all")).toMatchObject({
+      code: 1,
+      stdout: expect.stringMatching(/^lb1 .* ok +paused$/m),
+    });
+  });
+
   test("compares versions only between balancers with the same version format", async () => {
     const newerFormatLine = (served: string): string =>
       statusLine("edge", { v: 2, version: otherVersion, applied: served });

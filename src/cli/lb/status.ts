@@ -122,7 +122,9 @@ async function showClusterStatus(args: ParsedArgs, terminal: Terminal): Promise<
     () =>
       `${formatClusterStatus(rows, groups, unresponsive)}${addresses.map(formatVirtualIpSummary).join("")}`,
   );
-  return isConsistent && rows.every(({ ok, holds }) => ok && holds === 0) ? 0 : 1;
+  const isHealthy = ({ condition, holds, ok }: BalancerRow): boolean =>
+    ok && holds === 0 && condition !== "paused";
+  return isConsistent && rows.every(isHealthy) ? 0 : 1;
 }
 
 /** Summary of all balancers with the same name, which should serve the same version. */
@@ -188,14 +190,14 @@ function formatClusterStatus(
   groups: readonly BalancerSummary[],
   unresponsive: readonly string[],
 ): string {
-  const table = rows.map(({ member, balancer, version, applied, ok, holds, reason }) => [
+  const table = rows.map(({ member, balancer, version, applied, ok, holds, reason, condition }) => [
     escapeControlsAndWhitespace(member),
     escapeControlsAndWhitespace(balancer),
     `wants ${escapeControlsAndWhitespace(version ?? "nothing")}`,
     `serves ${escapeControlsAndWhitespace(applied ?? "nothing")}`,
     ok ? "ok" : "failed",
     holds === 0 ? "" : `${holds} held`,
-    escapeControlCharacters(reason ?? ""),
+    escapeControlCharacters(reason ?? (condition === "paused" ? condition : "")),
   ]);
   const missing = unresponsive
     .map((member) => `${escapeControlsAndWhitespace(member)} did not respond\n`)
