@@ -6,4 +6,9 @@ export interface StateStore {
   read(key: string): unknown;
   /** Stores `value`, which must be JSON-serialisable. Never throws. */
   write(key: string, value: unknown): void;
+  /**
+   * Saves all values before it returns, if the store saves them in the background. Throws
+   * OperatorError if they cannot be saved.
+   */
+  flushSync?(): void;
 }

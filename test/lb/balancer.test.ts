@@ -356,6 +356,15 @@ describe("Balancer: steady state", () => {
 });
 
 describe("Balancer: operator commands", () => {
+  test.for(["pause", "resume"] as const)("warns if %s cannot be saved", async (kind) => {
+    const harness = await createSyncedBalancer(["web1"]);
+    harness.flushError = "disk full";
+    expect(harness.balancer.execute({ kind })).toContain(
+      "(warning: a restart will undo this: disk full)",
+    );
+    expect(harness.status.condition === "paused").toBe(kind === "pause");
+  });
+
   test("leaves the proxy unchanged while paused and catches up on resume", async () => {
     const harness = await createSyncedBalancer(["web1", "web2", "web3"]);
     expect(harness.balancer.execute({ kind: "pause" })).toBe(

@@ -120,3 +120,18 @@ test("writes the state file as versioned JSON with mode 0600", async () => {
   expect(readFileSync(join(path, "edge.json"), "utf8")).toBe('{"format":1,"value":{"a":1}}\n');
   expect(statSync(join(path, "edge.json")).mode & 0o777).toBe(0o600);
 });
+
+test("flushSync writes the values before it returns", async () => {
+  const path = tempDir();
+  const store = await (await open(path)).openStore("edge");
+  store.write("paused", true);
+  store.flushSync?.();
+  expect(JSON.parse(readFileSync(join(path, "edge.json"), "utf8")).value).toEqual({ paused: true });
+});
+
+test("flushSync throws if the state cannot be written", async () => {
+  const path = tempDir();
+  const store = await (await open(path)).openStore("edge");
+  mkdirSync(join(path, "edge.json", "blocker"), { recursive: true });
+  expect(() => store.flushSync?.()).toThrow(`cannot write ${join(path, "edge.json")}`);
+});

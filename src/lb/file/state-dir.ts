@@ -6,6 +6,7 @@ import { parseFirstJsonValue } from "../../base/json-value.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { formatSystemError } from "../../base/system-errors.js";
 import { readProcessIdentity } from "../../system/processes.js";
+import { replaceFile } from "../../system/replace-file.js";
 import { isPidRunning } from "../report/read-status.js";
 import type { StateStore } from "../state-store.js";
 import { computeShortHash } from "../text-hash.js";
@@ -99,7 +100,7 @@ export class StateDir {
 
   /** Saves a JSON value for the next run. Failures are only logged. */
   async #save(path: string, value: unknown): Promise<void> {
-    const bytes = Buffer.from(`${JSON.stringify({ format, value })}\n`);
+    const bytes = Buffer.from(serializeState(value));
     await writePrivateFile(nodeFileSystem, path, bytes).catch((cause: unknown) => {
       const error = `cannot write ${path}: ${formatSystemError(cause)}`;
       this.#log.warn({ error }, "failed to save balancer state");
@@ -132,6 +133,14 @@ export class StateDir {
         isDirty = true;
         if (this.#unlock && !this.#writing.has(store)) this.#writing.set(store, flush());
       },
+      flushSync: () => {
+        if (this.#unlock === undefined) return;
+        try {
+          replaceFile(path, serializeState(Object.fromEntries(values)), "owner");
+        } catch (error) {
+          throw toFileSystemError(`cannot write ${path}`, error);
+        }
+      },
     };
     return store;
   }
@@ -141,6 +150,10 @@ export class StateDir {
     for (const writing of this.#writing.values()) await writing;
     await this.#unlock?.();
   }
+}
+
+function serializeState(value: unknown): string {
+  return `${JSON.stringify({ format, value })}\n`;
 }
 
 /** Thrown when another process holds the lock on the state directory. */

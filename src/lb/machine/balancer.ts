@@ -1,3 +1,4 @@
+import { catchOperatorError } from "../../base/errors.js";
 import { isObject } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { BalancerConfig } from "../config/config.js";
@@ -116,10 +117,10 @@ export class Balancer {
     switch (command.kind) {
       case "pause":
         this.#loop.setPaused(true);
-        return `${name}: paused; no changes will be applied until it is resumed`;
+        return `${name}: paused; no changes will be applied until it is resumed${this.#saveDecision()}`;
       case "resume":
         this.#loop.setPaused(false);
-        return `${name}: resumed`;
+        return `${name}: resumed${this.#saveDecision()}`;
       case "apply":
         this.#loop.reconciler.clearFailures();
         this.#loop.requestReconcile(operatorCause);
@@ -203,6 +204,12 @@ export class Balancer {
    */
   get #isDecided(): boolean {
     return !this.#healthChecker.hasPendingChecks && this.#deferredCause === undefined;
+  }
+
+  /** Saves an operator's decision. Returns a warning to append to the response if that fails. */
+  #saveDecision(): string {
+    const error = catchOperatorError(() => this.#ctx.stateStore.flushSync?.());
+    return error === undefined ? "" : ` (warning: a restart will undo this: ${error.message})`;
   }
 
   #run<T>(coroutine: Coroutine<T>): Promise<T> {

@@ -1,3 +1,4 @@
+import { OperatorError } from "../../../src/base/errors.js";
 import type { Millis } from "../../../src/base/units.js";
 import type { BalancerConfig, LbConfig } from "../../../src/lb/config/config.js";
 import { createBalancerTaskExecutor, ReloadQueue } from "../../../src/lb/executor.js";
@@ -32,6 +33,8 @@ export class VirtualBalancer {
   checkDuration: Millis = 0;
   /** Called when the balancer's status changes. */
   onChange: () => void = () => {};
+  /** The error with which flushing the state store fails, if any. */
+  flushError: string | undefined;
   readonly config: BalancerConfig;
   readonly #storedState = new Map<string, unknown>();
   /** Incremented on each restart, so that writes from a killed balancer are ignored. */
@@ -82,6 +85,9 @@ export class VirtualBalancer {
       write: (key: string, value: unknown) => {
         if (incarnation === this.#incarnation)
           this.#storedState.set(key, JSON.parse(JSON.stringify(value)));
+      },
+      flushSync: () => {
+        if (this.flushError !== undefined) throw new OperatorError(this.flushError);
       },
     };
     const writeAccess = {
