@@ -9,14 +9,13 @@ import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
 import { ClusterAgent } from "./support/cluster-agent.js";
 import { printMeasurement } from "./support/print-measurement.js";
-import { isFullRun } from "./support/size.js";
 import { Testbed } from "./support/testbed.js";
 
 /** With `drainsFirst`, members stop only after HAProxy, which polls DNS every second, has removed them. */
-const defaultCase = { by: "DNS, each drained first", wiring: "dns", drainsFirst: true } as const;
-const extraCases = [
+const discoveryCases = [
+  { by: "DNS, each drained first", wiring: "dns", drainsFirst: true },
   { by: "-lb", wiring: "built-in", drainsFirst: false },
-  { by: "DNS, each gone at once", wiring: "dns", drainsFirst: false },
+  { by: "DNS, without draining", wiring: "dns", drainsFirst: false },
 ] as const;
 
 describe.skipIf(missingPrograms("haproxy").length > 0)("HAProxy with DNS service discovery", () => {
@@ -38,7 +37,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("HAProxy with DNS service
     }
   });
 
-  test.for([defaultCase, ...(isFullRun ? extraCases : [])])(
+  test.for(discoveryCases)(
     "tracks joins, drains and crashes via $by",
     async ({ by, drainsFirst, wiring }) => {
       const testbed = await Testbed.start({ integration: wiring, lenientChecks: true });

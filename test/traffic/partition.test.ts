@@ -7,7 +7,7 @@ import type { LoadGenerator } from "./support/load-client.js";
 import { formatLoadReport } from "./support/load-recorder.js";
 import { Network } from "./support/network.js";
 import { printMeasurement } from "./support/print-measurement.js";
-import { isFullRun, quickOrFull } from "./support/size.js";
+import { quickOrFull } from "./support/size.js";
 import { Testbed } from "./support/testbed.js";
 
 const nodeCount = quickOrFull(4, 6);
@@ -29,7 +29,7 @@ const shouldSkip = missingPrograms("haproxy").length > 0 || missingNamespaces() 
 /** Whether the balancer health-checks a failed member's server before removing it. */
 const probeModes = [
   { asks: "without health checks", pool: { probe: false } },
-  ...(isFullRun ? [{ asks: "with health checks", pool: {} }] : []),
+  { asks: "with health checks", pool: {} },
 ];
 
 describe.skipIf(shouldSkip).for(probeModes)("network partitions (balancer $asks)", ({ pool }) => {

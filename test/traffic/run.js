@@ -1,6 +1,6 @@
 // Usage: npm run test:lb [-- --full] [VITEST_ARGUMENT...]
-// Runs the load balancer tests against real proxies. The default is the quick set that CI runs;
-// --full covers all iterations, sizes and client types.
+// Runs the load balancer tests against real proxies. --full runs the whole differential matrix, and
+// the other tests with more rounds and larger pools.
 import { spawnSync } from "node:child_process";
 
 const cliArgs = process.argv.slice(2);

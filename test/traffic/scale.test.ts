@@ -5,7 +5,7 @@ import { startLoad } from "./start-load.js";
 import { readFileAndRuntime } from "./support/file-state.js";
 import { formatLoadReport } from "./support/load-recorder.js";
 import { printMeasurement } from "./support/print-measurement.js";
-import { isFullRun, quickOrFull } from "./support/size.js";
+import { quickOrFull } from "./support/size.js";
 import { Testbed } from "./support/testbed.js";
 
 /** Each round scales up to ten web nodes and back down to two. */
@@ -16,7 +16,7 @@ const permanent = all.slice(0, 2);
 const transient = all.slice(2);
 
 /** The ways in which the balancer can add and remove HAProxy servers. */
-const modes = isFullRun ? (["slots", "dynamic", "reload"] as const) : (["slots"] as const);
+const modes = ["slots", "dynamic", "reload"] as const;
 
 const shouldSkip = missingPrograms("haproxy").length > 0;
 
@@ -106,7 +106,8 @@ async function fileEqualsRuntime(testbed: Testbed): Promise<true> {
     .poll(
       async () => {
         const { file, runtime } = await readFileAndRuntime(testbed.haproxy);
-        return file.join("\n") === runtime.join("\n") ? "equal" : { file, runtime };
+        // HAProxy lists dynamic servers in the order in which they were added.
+        return file.toSorted().join() === runtime.toSorted().join() ? "equal" : { file, runtime };
       },
       { timeout: defaultWaitTimeout },
     )

@@ -1,6 +1,6 @@
 /**
- * Whether to run the full test matrix (`npm run test:lb -- --full`) instead of the reduced one for
- * CI.
+ * Whether to run the tests with more rounds and larger pools (`npm run test:lb -- --full`). CI does
+ * so only for the differential matrix, so no other test case may depend on this flag to be defined.
  */
 export const isFullRun = process.env.TEST_LB_FULL !== undefined;
 
