@@ -113,8 +113,10 @@ function checkManager({
     return findings.warn(`no status file in ${config.stateDir}`, { cause, remedy });
   }
   const stale = describeStatusStaleness(status, new Date(), isPidRunning);
-  if (stale !== undefined) return findings.fail(`not running: ${stale}`, { remedy });
   const { keeper: manager } = status;
+  // A clean stop is only a warning, because doctor is also used to check a host before a start.
+  if (stale !== undefined)
+    return findings[manager?.stopped ? "warn" : "fail"](`not running: ${stale}`, { remedy });
   return findings.ok(
     manager === null ? "last updated by a one-off sync" : `managed by PID ${manager.pid}`,
   );

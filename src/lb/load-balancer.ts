@@ -52,8 +52,8 @@ export class LoadBalancer {
   /** The member that the operator prefers as the holder of the virtual IP. */
   #preferred: string | undefined;
   #view: MembershipView | undefined;
-  /** Whether {@link reconcileOnce} was used instead of continuous updates. */
-  #isOneShot = false;
+  /** True until the first {@link update}, which a one-shot run never makes. */
+  #isOneShot = true;
 
   private constructor(
     config: LbConfig,
@@ -145,6 +145,7 @@ export class LoadBalancer {
   /** Passes the current cluster view to all balancers. Does not wait for them to reconcile. */
   update(view: MembershipView): void {
     this.#view = view;
+    this.#isOneShot = false;
     const names = this.#config.balancers.map(({ name }) => name);
     for (const balancer of this.#balancers) {
       const rank = computeStaggerRank(view, names, balancer.config.name);
@@ -163,7 +164,6 @@ export class LoadBalancer {
     timeout: Millis,
   ): Promise<{ ok: boolean } & Pick<LbStatus, "balancers">> {
     this.#view = view;
-    this.#isOneShot = true;
     const deadline = this.#host.now() + timeout;
     await Promise.all(this.#balancers.map((balancer) => balancer.reconcileOnce(view, deadline)));
     await this.#statusFile?.write();

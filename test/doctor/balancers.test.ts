@@ -18,6 +18,19 @@ const inSyncStatus: LbStatusResponse = {
   reason: null,
 };
 
+/** Creates a status file for a balancer that is in sync, whose heartbeat is due in `renewal` ms. */
+function createStatus(renewal: number, stopped?: true): LbStatus {
+  const renewedBy = new Date(Date.now() + renewal).toISOString();
+  return {
+    at: new Date().toISOString(),
+    keeper: { pid: process.pid, renewedBy, ...(stopped && { stopped }) },
+    self: "lb1",
+    joined: true,
+    virtualIp: null,
+    balancers: [balancerStatus({ name: "haproxy", version: "1", applied: "1", pools: [] })],
+  };
+}
+
 /** Checks a balancer whose HAProxy binary and config file do not exist on this machine. */
 async function runCheck(
   statuses: readonly LbStatusResponse[],
@@ -102,15 +115,12 @@ test.for([
     expected: /^warn.*has not confirmed/m,
   },
 ])("uses the agent's status if the status file $file", async ({ renewal, changes, expected }) => {
-  const status: LbStatus = {
-    at: new Date().toISOString(),
-    keeper: { pid: process.pid, renewedBy: new Date(Date.now() + renewal).toISOString() },
-    self: "lb1",
-    joined: true,
-    virtualIp: null,
-    balancers: [balancerStatus({ name: "haproxy", version: "1", applied: "1", pools: [] })],
-  };
-  const report = await runCheck([{ ...inSyncStatus, ...changes }], false, status);
+  const report = await runCheck([{ ...inSyncStatus, ...changes }], false, createStatus(renewal));
   expect(report).toMatch(expected);
   expect(report).not.toContain("serving version");
+});
+
+test("warns about a balancer that was stopped, and fails one that no longer updates its status", async () => {
+  expect(await runCheck([], false, createStatus(60_000, true))).toMatch(/^warn.*was stopped/m);
+  expect(await runCheck([], false, createStatus(-60_000))).toMatch(/^fail.*not running/m);
 });

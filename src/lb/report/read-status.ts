@@ -66,6 +66,7 @@ export function describeStatusStaleness(
 ): string | undefined {
   if (keeper === null) return undefined;
   const age = formatStatusAge(at, now);
+  if (keeper.stopped) return `the balancer was stopped ${age} ago`;
   if (!isRunning(keeper.pid))
     return `process ${keeper.pid}, which wrote the status ${age} ago, is no longer running`;
   if (now.getTime() > Date.parse(keeper.renewedBy)) {

@@ -36,7 +36,11 @@ export class StatusFile {
   keeper(): LbStatus["keeper"] {
     if (this.#isOneShot) return null;
     const renewedBy = new Date(Date.parse(this.#host.wallClock()) + 3 * heartbeatInterval);
-    return { pid: process.pid, renewedBy: renewedBy.toISOString() };
+    return {
+      pid: process.pid,
+      renewedBy: renewedBy.toISOString(),
+      ...(!this.#isActive && { stopped: true }),
+    };
   }
 
   /** Schedules a write after a status change. */
@@ -59,7 +63,7 @@ export class StatusFile {
 
   /**
    * Stops the heartbeat and writes the final status. The result of a one-shot run remains valid, so
-   * its `keeper` is null. Any other status keeps naming this process, so that readers see it as stale.
+   * its `keeper` is null. Any other status is marked as stopped, so that readers see it as stale.
    */
   async stop(isOneShot: boolean): Promise<void> {
     this.#isActive = false;

@@ -21,7 +21,12 @@ export interface LbStatus {
    * The process that maintains the file, and the deadline for its next heartbeat write. Null
    * after a one-shot run.
    */
-  readonly keeper: { readonly pid: number; readonly renewedBy: string } | null;
+  readonly keeper: {
+    readonly pid: number;
+    readonly renewedBy: string;
+    /** Present only in the last status that the process wrote, if it stopped cleanly. */
+    readonly stopped?: true;
+  } | null;
   /** Name of the local member, or an empty string if unknown. */
   readonly self: string;
   /** Whether the local member has joined the cluster. */
