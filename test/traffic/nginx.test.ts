@@ -208,7 +208,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     expect(await fetchServerName(harness)).toBe("web2");
   });
 
-  test("fails every sync until the generation URL returns the new value, and reloads only once", async () => {
+  test("fails every sync until the generation URL returns the new value and reloads again only if it returns an old one", async () => {
     const { port } = await startWebServer("web1");
     let generation = "0123456789ab";
     const staleServer = createHttpServer((_, response) => response.end(generation)).listen(0, ip);
@@ -222,8 +222,12 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     const servers = [makeServer("web1", ip, port)];
     const error = `http://${ip}:${stalePort}/ did not return the new config generation (last result: "0123456789ab")`;
     await expect(harness.apply(servers)).rejects.toThrow(error);
-    const { process: reloaded } = await harness.proxy.observe();
+    const { process: first } = await harness.proxy.observe();
     await expect(harness.apply(servers)).rejects.toThrow(error);
+    const { process: reloaded } = await harness.proxy.observe();
+    expect(reloaded).not.toBe(first);
+    generation = "not found";
+    await expect(harness.apply(servers)).rejects.toThrow('(last result: "not found")');
     generation = /return 200 "([0-9a-f]{12})/.exec(harness.configText)?.[1] ?? "";
     expect((await harness.apply(servers)).process).toBe(reloaded);
     expect(await harness.getReloadReason(servers)).toBeUndefined();

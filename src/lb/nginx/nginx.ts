@@ -25,7 +25,7 @@ import { NginxDrainMonitor } from "./drain-monitor.js";
 import { NginxInstanceLocator } from "./instance-locator.js";
 import { NginxManagedBlocks } from "./managed-blocks.js";
 import { isActiveWorker, type NginxProcesses } from "./processes.js";
-import { reloadNginx, waitForConfigGeneration } from "./reload.js";
+import { reloadNginx, reportsOtherGeneration, waitForConfigGeneration } from "./reload.js";
 import { createMemberAssigner } from "./server-lines.js";
 import {
   emptyServiceRule,
@@ -39,6 +39,12 @@ const clockSlack: Millis = 100;
 
 /** How far a process start time can be off, because /proc reports it in ticks of 10 ms. */
 const startTimeError: Millis = 30;
+
+/**
+ * Time for which a retry polls the `generation` URL. It is short, because no server can be removed
+ * in the meantime.
+ */
+const retryVerificationTimeout: Millis = 500;
 
 /** Proxy driver for nginx, where every change needs a file write and a reload. */
 export class NginxDriver implements ProxyDriver {
@@ -159,17 +165,18 @@ export class NginxDriver implements ProxyDriver {
   }
 
   async reload(desired: DesiredState, text: string): Promise<void> {
-    const { reloadTimeout } = this.#config;
-    const deadline = performance.now() + reloadTimeout;
+    const deadline = performance.now() + this.#config.reloadTimeout;
+    const url = this.#nginx.generation;
     const { installation, processes } = await this.#locator.findInstance(text);
     const loaded = this.#workerConfigs.find(processes.workers);
-    // If only the verification of the last reload failed, new workers would not help.
-    const isLoaded =
+    const isRetry =
       this.#needsVerification(loaded) && loaded?.generation === this.#blocks.hash(text);
-    if (!isLoaded) await this.#replaceWorkers(processes, installation.errorLog, desired, text);
-    const url = this.#nginx.generation;
+    // After a failed verification, new workers help only if the current ones have another config.
+    if (!isRetry || (url !== undefined && (await reportsOtherGeneration(url, text))))
+      await this.#replaceWorkers(processes, installation.errorLog, desired, text);
     if (url === undefined) return;
-    await waitForConfigGeneration(url, text, Math.max(0, deadline - performance.now()));
+    const timeout = isRetry ? retryVerificationTimeout : Math.max(0, deadline - performance.now());
+    await waitForConfigGeneration(url, text, timeout);
     this.#workerConfigs.markVerified();
   }
 

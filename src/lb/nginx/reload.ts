@@ -132,11 +132,19 @@ export async function waitForConfigGeneration(
   }
 }
 
-/** Returns true if `response` contains a generation (12 hex digits) that also occurs in `text`. */
+/** Returns true if the generation URL responds with a generation that is not the one in `text`. */
+export async function reportsOtherGeneration(url: string, text: string): Promise<boolean> {
+  const response = await fetchGeneration(url).catch(() => "");
+  return listGenerations(response).length > 0 && !matchesGeneration(text, response);
+}
+
+/** Returns true if `response` contains a generation that also occurs in `text`. */
 function matchesGeneration(text: string, response: string): boolean {
-  return (response.match(/\b[0-9a-f]{12}\b/g) ?? []).some((generation) =>
-    text.includes(generation),
-  );
+  return listGenerations(response).some((generation) => text.includes(generation));
+}
+
+function listGenerations(response: string): readonly string[] {
+  return response.match(/\b[0-9a-f]{12}\b/g) ?? [];
 }
 
 function fetchGeneration(url: string): Promise<string> {
