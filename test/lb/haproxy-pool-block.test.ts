@@ -134,6 +134,18 @@ describe.for(modes)("a block in %s mode", (kind) => {
     ]);
   });
 
+  test.for([
+    "http-request deny if { srv_conn(a) gt 10 }",
+    "frontend users\nacl ok srv_is_up(web/a)",
+    "frontend users\nhttp-response set-header x-queue %[srv_queue(web/a),add(1)]",
+  ])("disables instead of removing a static server that is used in %j", (others) => {
+    const lines = ["server a 10.0.0.7:80", "server ab 10.0.0.8:80"];
+    expect(render(buildConfig(lines, "backend web", others), [member(1)], { kind })).toEqual([
+      "server a 127.0.0.1:1 disabled # [adopted]",
+      "server * 10.0.0.1:80 weight 1 # web1",
+    ]);
+  });
+
   test("needs a reload to add, edit or remove a static server", () => {
     const shape = (...lines: string[]): string => {
       const text = buildConfig(lines);

@@ -176,12 +176,22 @@ function isLineNeeded(name: string, { location }: AdoptionRequest, precedesOwned
   if (precedesOwned && findEffectiveDirective(section, "hash-type")?.words[1] === "consistent")
     return true;
   return allSections.some((other) =>
-    other.directives.some(({ words }) =>
-      words.some((word, index) => {
-        if (word !== "track" && word !== "use-server") return false;
-        const target = words[index + 1];
-        return target === `${section.name}/${name}` || (other === section && target === name);
-      }),
-    ),
+    other.directives
+      .flatMap(({ words }) => listServerReferences(words))
+      .some(
+        (target) => target === `${section.name}/${name}` || (other === section && target === name),
+      ),
+  );
+}
+
+/**
+ * Returns the `[BACKEND/]SERVER` arguments of `track`, `use-server` and sample fetches such as
+ * `srv_is_up`.
+ */
+function listServerReferences(words: readonly string[]): readonly string[] {
+  return words.flatMap((word, index) =>
+    word === "track" || word === "use-server"
+      ? (words[index + 1] ?? [])
+      : Array.from(word.matchAll(/\bsrv_\w+\(([^,)]+)/g), ([, target = ""]) => target),
   );
 }
