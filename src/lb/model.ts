@@ -114,6 +114,8 @@ export interface StaticServer {
   readonly port: number | undefined;
   /** The options that follow the address, in the proxy's syntax. */
   readonly options: string;
+  /** Number of servers that the line declares, if it is a template for several. */
+  readonly count?: number;
 }
 
 export interface DesiredPool {

@@ -121,6 +121,12 @@ describe("static servers that no member claims", () => {
     ]);
   });
 
+  test("count every server of a template towards the block's size", () => {
+    const statics = [line("template", { host: undefined, count: 2 })];
+    expect(adopt(["web1 ready alive"], { statics }).staying).toEqual(statics);
+    expect(adopt(["web1 ready alive", "web2 ready alive"], { statics }).staying).toEqual([]);
+  });
+
   test("are removed when an exclusive pool has a primary", () => {
     expect(adopt(["web2 ready alive"], { isExclusive: true }).staying).toEqual([]);
   });

@@ -74,10 +74,16 @@ describe("listStaticServers", () => {
     ["server a app.internal check", "app.internal", undefined, "check"],
     ['server a "10.0.0.1:$PORT" agent-send "a  b"', "10.0.0.1", 81, 'agent-send "a  b"'],
     ["server a unix@/run/app.sock", undefined, undefined, ""],
-    ["server-template a 3 app:80 check", undefined, undefined, "check"],
   ] as const)("lists %s", ([line, host, port, options]) => {
     const servers = listStaticServers(locate(buildConfig([`  ${line}`])));
     expect(servers).toEqual([{ line, host, port, options }]);
+  });
+
+  test("lists a server-template once, with the number of its servers", () => {
+    const line = "server-template a 3 app:80 check";
+    expect(listStaticServers(locate(buildConfig([line])))).toEqual([
+      { line, host: undefined, port: undefined, options: "check", count: 3 },
+    ]);
   });
 
   test.for([

@@ -1,4 +1,4 @@
-import { weakMemoize } from "../../base/collections.js";
+import { groupBy, weakMemoize } from "../../base/collections.js";
 import type { StaticServer } from "../model.js";
 import { type DeclaredServer, listSectionServers } from "./config-servers.js";
 import type { PoolLocation } from "./parsed-config.js";
@@ -26,14 +26,15 @@ export type BlockEntry =
 
 /** Returns the lines of a pool's managed block, or none if the pool has no markers. */
 export const listBlockEntries = weakMemoize((location: PoolLocation): readonly BlockEntry[] => {
-  const declaredAt = new Map(listSectionServers(location.section).map((at) => [at.line, at]));
+  const declaredAt = groupBy(listSectionServers(location.section), ({ line }) => line);
   const managedNames = new Set(location.lines.map(({ name }) => name));
   const seen = new Set<string>();
   return [...location.blockLines].flatMap(([number, text]): BlockEntry | [] => {
-    const declared = declaredAt.get(number);
+    const servers = declaredAt.get(number) ?? [];
+    const declared = servers.at(-1);
     if (declared === undefined) return { kind: "other", text };
     const line = managedNames.has(declared.name) ? parseServerLine(text) : undefined;
-    if (line === undefined) return toStaticEntry(text, declared);
+    if (line === undefined) return toStaticEntry(text, declared, servers.length);
     // HAProxy rejects duplicate names, so only the first of such lines is kept.
     if (seen.has(line.name)) return [];
     seen.add(line.name);
@@ -56,7 +57,7 @@ export function listHandWrittenOptions(location: PoolLocation): readonly string[
   });
 }
 
-function toStaticEntry(text: string, declared: DeclaredServer): StaticEntry {
+function toStaticEntry(text: string, declared: DeclaredServer, count: number): StaticEntry {
   const words = splitWords(stripComment(text));
   const isTemplate = words[0] === "server-template";
   // Unix sockets and other address families cannot be the address of a member.
@@ -66,6 +67,7 @@ function toStaticEntry(text: string, declared: DeclaredServer): StaticEntry {
     host: hasHost ? (declared.ip ?? declared.host) : undefined,
     port: hasHost && declared.port > 0 ? declared.port : undefined,
     options: words.slice(isTemplate ? 4 : 3).join(" "),
+    ...(count > 1 && { count }),
   };
   return { kind: "static", text, server, declared, isTemplate };
 }

@@ -11,7 +11,7 @@ export interface StaticClaim {
   /** The line's IP address, or the addresses of its host name. */
   readonly ips: readonly string[];
   readonly claimants: readonly DesiredServer[];
-  /** Number of hosts behind the line, which is more than one if its name has several addresses. */
+  /** Number of hosts behind the line. A template, or a name with several addresses, has more than one. */
   readonly hostCount: number;
 }
 
@@ -31,7 +31,12 @@ export function findStaticClaims(
       .filter(({ port }) => server.port === undefined || server.port === port);
     // A host with both an IPv4 and an IPv6 address counts once.
     const ipv6Count = ips.filter((ip) => ip.includes(":")).length;
-    return { server, ips, claimants, hostCount: Math.max(1, ipv6Count, ips.length - ipv6Count) };
+    return {
+      server,
+      ips,
+      claimants,
+      hostCount: Math.max(server.count ?? 1, ipv6Count, ips.length - ipv6Count),
+    };
   });
 }
 
