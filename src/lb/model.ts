@@ -116,6 +116,11 @@ export interface StaticServer {
   readonly options: string;
   /** Number of servers that the line declares, if it is a template for several. */
   readonly count?: number;
+  /**
+   * True if the line forwards clients to several ports, depending on the port that they connected
+   * to. A member has only one port, so it cannot replace such a line.
+   */
+  readonly hasSeveralPorts?: boolean;
 }
 
 export interface DesiredPool {

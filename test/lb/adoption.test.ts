@@ -61,6 +61,18 @@ describe("a member with the address of a static server", () => {
     expect(staying).toEqual([statics[0], three]);
   });
 
+  test("does not replace a line that serves several ports until the operator accepts it", () => {
+    const statics = [line("10.0.0.1", { port: undefined, hasSeveralPorts: true })];
+    expect(adopt(["web1 ready alive"], { statics })).toMatchObject({
+      staying: statics,
+      listed: [],
+      holds: [{ reason: expect.stringContaining("several frontend ports") }],
+    });
+    expect(adopt(["web1 drain draining"], { statics }).undrainedNodes).toEqual(["web1"]);
+    const record = { ...emptyAdoptionRecord, accepted: ["server 10.0.0.1"] };
+    expect(adopt(["web1 ready alive"], { statics, record }).staying).toEqual([]);
+  });
+
   test("claims a host name that also has an IPv6 address", () => {
     const resolved = new Map([["app", ["2001:db8::1", "10.0.0.1"]]]);
     const result = adopt(["web1 ready alive"], { statics: [line("app"), two], resolved });

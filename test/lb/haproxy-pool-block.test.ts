@@ -79,6 +79,26 @@ describe("listStaticServers", () => {
     expect(servers).toEqual([{ line, host, port, options }]);
   });
 
+  test.for([
+    ["listen web\nbind :80,:443", "10.0.0.1", true],
+    ["listen web\nbind :80-81 transparent", "10.0.0.1:+1000", true],
+    [
+      "frontend a\nbind :80\ndefault_backend web\nfrontend b\nbind :81\nuse_backend web\nbackend web",
+      "10.0.0.1",
+      true,
+    ],
+    [
+      "frontend a\nbind :80\ndefault_backend web\nfrontend b\nbind :81\nuse_backend api\nbackend web",
+      "10.0.0.1",
+      undefined,
+    ],
+    ["listen web\nbind :80\nbind :::80", "10.0.0.1", undefined],
+    ["listen web\nbind :80,:443", "10.0.0.1:80", undefined],
+  ] as const)("after %j, a server at %s has several ports: %s", ([before, address, expected]) => {
+    const servers = listStaticServers(locate(buildConfig([`server a ${address}`], before)));
+    expect(servers.map(({ hasSeveralPorts }) => hasSeveralPorts)).toEqual([expected]);
+  });
+
   test("lists a server-template once, with the number of its servers", () => {
     const line = "server-template a 3 app:80 check";
     expect(listStaticServers(locate(buildConfig([line])))).toEqual([

@@ -1,7 +1,13 @@
 import { groupBy, weakMemoize } from "../../base/collections.js";
 import type { StaticServer } from "../model.js";
+import { parseBindAddresses } from "./binds.js";
 import { type DeclaredServer, listSectionServers } from "./config-servers.js";
-import type { PoolLocation } from "./parsed-config.js";
+import {
+  type ConfigSection,
+  findDirectives,
+  findEffectiveDirective,
+  type PoolLocation,
+} from "./parsed-config.js";
 import { parseServerLine, type ServerLine } from "./server-lines.js";
 import { splitWords, stripComment } from "./server-options.js";
 
@@ -34,7 +40,7 @@ export const listBlockEntries = weakMemoize((location: PoolLocation): readonly B
     const declared = servers.at(-1);
     if (declared === undefined) return { kind: "other", text };
     const line = managedNames.has(declared.name) ? parseServerLine(text) : undefined;
-    if (line === undefined) return toStaticEntry(text, declared, servers.length);
+    if (line === undefined) return toStaticEntry(text, declared, servers.length, location);
     // HAProxy rejects duplicate names, so only the first of such lines is kept.
     if (seen.has(line.name)) return [];
     seen.add(line.name);
@@ -57,7 +63,12 @@ export function listHandWrittenOptions(location: PoolLocation): readonly string[
   });
 }
 
-function toStaticEntry(text: string, declared: DeclaredServer, count: number): StaticEntry {
+function toStaticEntry(
+  text: string,
+  declared: DeclaredServer,
+  count: number,
+  location: PoolLocation,
+): StaticEntry {
   const words = splitWords(stripComment(text));
   const isTemplate = words[0] === "server-template";
   // Unix sockets and other address families cannot be the address of a member.
@@ -68,6 +79,29 @@ function toStaticEntry(text: string, declared: DeclaredServer, count: number): S
     port: hasHost && declared.port > 0 ? declared.port : undefined,
     options: words.slice(isTemplate ? 4 : 3).join(" "),
     ...(count > 1 && { count }),
+    ...(hasHost &&
+      declared.port === 0 &&
+      listClientPorts(location).size > 1 && { hasSeveralPorts: true }),
   };
   return { kind: "static", text, server, declared, isTemplate };
 }
+
+/** Returns the ports of the frontends that route to a pool's backend by its name. */
+const listClientPorts = weakMemoize(
+  ({ allSections, section }: PoolLocation): ReadonlySet<number> => {
+    const routesToBackend = (frontend: ConfigSection): boolean =>
+      frontend === section ||
+      [
+        ...findDirectives(frontend, "use_backend"),
+        findEffectiveDirective(frontend, "default_backend"),
+      ].some((directive) => directive?.words[1] === section.name);
+    const binds = allSections
+      .filter(routesToBackend)
+      .flatMap((frontend) => findDirectives(frontend, "bind"));
+    // Without their options, transparent binds are parsed too.
+    const addresses = binds.flatMap(({ line, words }) =>
+      parseBindAddresses({ line, words: words.slice(0, 2) }),
+    );
+    return new Set(addresses.map(({ port }) => port));
+  },
+);

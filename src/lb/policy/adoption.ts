@@ -124,8 +124,9 @@ function selectStayingClaims(
   // In an exclusive pool, only the primary may receive traffic.
   if (isExclusive && ready > 0) return [];
   const remaining = claims.filter(({ server }) => !record.accepted.includes(server.line));
-  const staying = remaining.filter(({ claimants, hostCount }) => {
-    const active = claimants.filter((server) => !isWaiting(pool, server));
+  const staying = remaining.filter(({ claimants, hostCount, server }) => {
+    if (server.hasSeveralPorts) return true;
+    const active = claimants.filter((member) => !isWaiting(pool, member));
     if (new Set(active.map(({ ip }) => ip)).size >= hostCount) return false;
     return active.length < claimants.length || ready < required;
   });
@@ -195,11 +196,14 @@ function deferToStaticServers(
     pool.servers.length === 0
       ? "no members match the pool's selector yet"
       : `${ready} of ${pluralize(required, "member")} ready`;
+  const limitation = staying.some(({ server }) => server.hasSeveralPorts)
+    ? "; members cannot replace a server line without a port that serves several frontend ports"
+    : "";
   const takeover: ActiveSafeguard = {
     pool: pool.name,
     kind: "takeover",
     nodes: [...new Set(waiting.map(({ node }) => node))],
-    reason: `${situation}; keeping ${pluralize(staying.length, "static server")} (${list}) until members replace them or you run "gossipd lb accept"`,
+    reason: `${situation}; keeping ${pluralize(staying.length, "static server")} (${list}) until members replace them or you run "gossipd lb accept"${limitation}`,
     until: undefined,
   };
   return { servers, holds: [...holds.filter(({ kind }) => kind !== "last server"), takeover] };
