@@ -73,6 +73,13 @@ describe("a member with the address of a static server", () => {
     expect(adopt(["web1 ready alive"], { statics, record }).staying).toEqual([]);
   });
 
+  test("inherits the options of the active line if a backup line has the same address", () => {
+    const backup = line("10.0.0.1", { line: "server spare", options: "check backup" });
+    expect(adopt(["web1 ready alive"], { statics: [backup, one] }).listed).toEqual([
+      ["web1", one.options],
+    ]);
+  });
+
   test("claims a host name that also has an IPv6 address", () => {
     const resolved = new Map([["app", ["2001:db8::1", "10.0.0.1"]]]);
     const result = adopt(["web1 ready alive"], { statics: [line("app"), two], resolved });

@@ -158,7 +158,10 @@ function listInheritances(
   { accepted }: AdoptionRecord,
 ): readonly Inheritance[] {
   const byAddress = new Map<string, Inheritance>();
-  for (const { server, ips, claimants } of removed) {
+  // If several lines have the same address, the first one that is not a backup is inherited.
+  const isBackup = ({ server }: StaticClaim): boolean => /(^| )backup( |$)/.test(server.options);
+  const ordered = removed.toSorted((a, b) => Number(isBackup(a)) - Number(isBackup(b)));
+  for (const { server, ips, claimants } of ordered) {
     const { line, options, port: linePort } = server;
     // The host of an unclaimed line may start an agent later, unless the operator ran `lb accept`.
     const unclaimed =
