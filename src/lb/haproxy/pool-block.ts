@@ -116,8 +116,15 @@ function createLineFormatter({ kind, location }: PoolRequest) {
   };
 }
 
+/** Appends `added` unless `options` contain it and no later option overrides it. */
 function appendMissing(options: string, added: string): string {
-  return ` ${options} `.includes(` ${added} `) ? options : joinOptions(options, added);
+  const index = ` ${options} `.lastIndexOf(` ${added} `);
+  if (index < 0) return joinOptions(options, added);
+  const later = splitWords(options.slice(index + added.length));
+  const isOverridden = splitWords(added).some(
+    (word) => /^[a-z]/.test(word) && (later.includes(word) || later.includes(`no-${word}`)),
+  );
+  return isOverridden ? joinOptions(options, added) : options;
 }
 
 /** Returns the slots or named lines for the members of `pool`. */
