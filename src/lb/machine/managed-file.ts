@@ -1,6 +1,7 @@
 import { setLruEntry } from "../../base/collections.js";
 import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
+import { joinBlockLines } from "../block-contents.js";
 import type { DesiredState, ProxyObservation } from "../model.js";
 import type { ProxyDriver } from "../proxy.js";
 import { hashText } from "../text-hash.js";
@@ -38,6 +39,8 @@ export class ManagedConfigFile {
   #validationFailures = 0;
   /** Whether the operator has changed the static servers since the last known good version. */
   #hasStaticEdits = false;
+  /** Whether another program has changed any line of a managed block since the last confirmation. */
+  #hasBlockEdits = false;
 
   constructor(ctx: ReconcilerContext) {
     this.#ctx = ctx;
@@ -68,10 +71,21 @@ export class ManagedConfigFile {
 
   *read(): Coroutine<void> {
     const text = yield* runBalancerTask("read");
+    if (this.#changesBlocks(text)) this.#hasBlockEdits = true;
     const before = this.adopter.staticLines;
     this.#setText(text);
     if (this.adopter.staticLines !== before) this.#hasStaticEdits = true;
     yield* this.adopter.resolveHostNames();
+  }
+
+  /** Returns true if the managed blocks in `text` differ from those last read or written. */
+  #changesBlocks(text: string | undefined): boolean {
+    const { pools, template } = this.#ctx.config;
+    const known = this.#text;
+    if (template !== undefined || known === undefined || text === undefined || text === known)
+      return false;
+    const names = pools.map(({ name }) => name);
+    return joinBlockLines(text, names) !== joinBlockLines(known, names);
   }
 
   /**
@@ -166,6 +180,7 @@ export class ManagedConfigFile {
   *confirm(process: string): Coroutine<void> {
     this.#ctx.stateStore.write("process", process);
     this.adopter.confirm();
+    if (this.isConfirmed) this.#hasBlockEdits = false;
     if (!this.isConfirmed) yield* this.#saveLastGood(this.#managedHash);
   }
 
@@ -191,6 +206,7 @@ export class ManagedConfigFile {
       yield* runBalancerTask("confirm");
       this.#confirmedHash = hash;
       this.#hasStaticEdits = false;
+      this.#hasBlockEdits = false;
     } catch (error) {
       const fields = { balancer: this.#ctx.config.name, error: getErrorMessage(error) };
       this.#ctx.host.log.warn(fields, "failed to back up last known-good config");
@@ -209,7 +225,7 @@ export class ManagedConfigFile {
    */
   *restore(): Coroutine<boolean> {
     // The backup is older than the operator's edit, and restoring it would revert that edit.
-    if (this.#hasStaticEdits) return false;
+    if (this.#hasStaticEdits || this.#hasBlockEdits) return false;
     const { isWhole, text } = yield* runBalancerTask("restore");
     this.#setText(text);
     this.#recordWritten(text, undefined);

@@ -4,7 +4,7 @@ import { runIgnoringOperatorError } from "../../base/errors.js";
 import { pluralize } from "../../base/format-text.js";
 import { isStringArray } from "../../base/json-object.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
-import { listBlockWords } from "../block-words.js";
+import { listBlockWords } from "../block-contents.js";
 import { getServiceName } from "../config/service-pools.js";
 import type { DesiredPool, DesiredServer, DesiredState, StaticServer } from "../model.js";
 import { type Adoption, adoptStaticServers, formatStaticServers } from "../policy/adoption.js";

@@ -14,3 +14,9 @@ export function listBlockWords(
   const lines = blocks?.find(({ name }) => name === pool)?.lines ?? [];
   return new Set(lines.flatMap((line) => line.split(/[\s;]+/)));
 }
+
+/** Returns the lines of all pools' managed blocks as one text, or undefined if a block is missing. */
+export function joinBlockLines(text: string, pools: readonly string[]): string | undefined {
+  const blocks = runIgnoringOperatorError(() => findManagedBlocks(text, pools));
+  return blocks?.flatMap(({ lines }) => lines).join("\n");
+}
