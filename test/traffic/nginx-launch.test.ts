@@ -1,5 +1,6 @@
 import { execFileSync } from "node:child_process";
-import { chmodSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { chmodSync, mkdirSync, writeFileSync } from "node:fs";
+import { readFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { findFreePort, freshIp } from "#harness/loopback.js";
@@ -51,9 +52,10 @@ async function startNginx() {
   const program = execFileSync("sh", ["-c", "command -v nginx"], { env }).toString().trim();
   execFileSync(program, args, { cwd: directory, env, stdio: "ignore" });
   const waitForMaster = async (previous?: number): Promise<number> => {
-    const read = (): number => (existsSync(pidFile) ? Number(readFileSync(pidFile, "utf8")) : 0);
+    // The file is briefly missing during a binary upgrade, because nginx renames it.
+    const read = async () => Number(await readFile(pidFile, "utf8").catch(() => 0));
     await timeUntil("the master has a worker", async () => {
-      const pid = read();
+      const pid = await read();
       return (
         pid > 0 &&
         pid !== previous &&
@@ -61,7 +63,7 @@ async function startNginx() {
         (await findNginxProcesses(pid))?.workers.length !== 0
       );
     });
-    const pid = read();
+    const pid = await read();
     onTestFinished(async () => {
       if (await readProcessEntry(pid)) process.kill(pid, "SIGTERM");
       await timeUntil("the master has exited", async () => !(await readProcessEntry(pid)));
