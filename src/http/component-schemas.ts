@@ -350,7 +350,11 @@ export const componentSchemas = {
   }),
   LbStatus: objectSchema({
     at: dateTimeSchema,
-    keeper: recordOrNull({ pid: integerSchema, renewedBy: dateTimeSchema }),
+    keeper: recordOrNull({
+      pid: integerSchema,
+      renewedBy: dateTimeSchema,
+      "stopped?": booleanSchema,
+    }),
     self: stringSchema,
     joined: booleanSchema,
     virtualIp: withDescription(

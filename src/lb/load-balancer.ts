@@ -52,8 +52,6 @@ export class LoadBalancer {
   /** The member that the operator prefers as the holder of the virtual IP. */
   #preferred: string | undefined;
   #view: MembershipView | undefined;
-  /** True until the first {@link update}, which a one-shot run never makes. */
-  #isOneShot = true;
 
   private constructor(
     config: LbConfig,
@@ -145,7 +143,6 @@ export class LoadBalancer {
   /** Passes the current cluster view to all balancers. Does not wait for them to reconcile. */
   update(view: MembershipView): void {
     this.#view = view;
-    this.#isOneShot = false;
     const names = this.#config.balancers.map(({ name }) => name);
     for (const balancer of this.#balancers) {
       const rank = computeStaggerRank(view, names, balancer.config.name);
@@ -266,11 +263,11 @@ export class LoadBalancer {
 
   /**
    * Stops all balancers and waits for running tasks. The proxies keep serving their current
-   * configuration.
+   * configuration. The last status is marked as stale, unless this was a one-shot run.
    */
-  async stop(): Promise<void> {
+  async stop({ isOneShot = false } = {}): Promise<void> {
     await Promise.all([this.#virtualIp, ...this.#balancers].map((component) => component?.stop()));
-    await this.#statusFile?.stop(this.#isOneShot);
+    await this.#statusFile?.stop(isOneShot);
     await this.#audit.flush();
     try {
       await this.#stateDir.close();

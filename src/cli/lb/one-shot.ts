@@ -64,7 +64,7 @@ If a member's service is not responding yet, the handler leaves a background pro
         const view = await withAgentConnection(args, terminal, fetchClusterView);
         return await balancer.reconcileOnce(view, Math.max(0, deadline - performance.now()));
       } finally {
-        await balancer.stop();
+        await balancer.stop({ isOneShot: true });
       }
     };
     if (isRetryProcess(terminal.env)) {
