@@ -216,12 +216,20 @@ test("appends server_options to an adopted line once", () => {
   expect(renderAll(buildConfig(first), [inheritor(1, line)], scenario)).toEqual(first);
 });
 
-test("applies server_options to an adopted line again when an earlier value is restored", () => {
-  const line = "server a 10.0.0.1:80 weight 1 inter 1s inter 2s # web1 [adopted]";
-  expect(render(buildConfig([line]), [member(1)], { serverOptions: "inter 1s" })).toEqual([
-    "server a 10.0.0.1:80 weight 1 inter 1s inter 2s inter 1s # web1 [adopted]",
-  ]);
-});
+test.for([
+  ["inter 1s", "inter 2s"],
+  ["ssl", "no-ssl"],
+  ["no-ssl", "ssl"],
+] as const)(
+  "appends the server_options %j to an adopted line again after %j",
+  ([serverOptions, later]) => {
+    const line = (options: string) => `server a 10.0.0.1:80 weight 1 ${options} # web1 [adopted]`;
+    const text = buildConfig([line(`${serverOptions} ${later}`)]);
+    expect(render(text, [member(1)], { serverOptions })).toEqual([
+      line(`${serverOptions} ${later} ${serverOptions}`),
+    ]);
+  },
+);
 
 test("skips slot names that other servers use as a name or a cookie", () => {
   const line = "server s01 10.0.0.8:80 cookie s02";

@@ -120,10 +120,10 @@ function createLineFormatter({ kind, location }: PoolRequest) {
 function appendMissing(options: string, added: string): string {
   const index = ` ${options} `.lastIndexOf(` ${added} `);
   if (index < 0) return joinOptions(options, added);
-  const later = splitWords(options.slice(index + added.length));
-  const isOverridden = splitWords(added).some(
-    (word) => /^[a-z]/.test(word) && (later.includes(word) || later.includes(`no-${word}`)),
-  );
+  const listKeywords = (text: string): readonly string[] =>
+    splitWords(text).flatMap((word) => (/^[a-z]/.test(word) ? word.replace(/^no-/, "") : []));
+  const later = listKeywords(options.slice(index + added.length));
+  const isOverridden = listKeywords(added).some((keyword) => later.includes(keyword));
   return isOverridden ? joinOptions(options, added) : options;
 }
 
