@@ -200,7 +200,7 @@ function deferToStaticServers(
       ? "no members match the pool's selector yet"
       : `${ready} of ${pluralize(required, "member")} ready`;
   const limitation = staying.some(({ server }) => server.hasSeveralPorts)
-    ? "; members cannot replace a server line without a port that serves several frontend ports"
+    ? "; a line without a port serves several frontend ports here, so add a port to it before a member can replace it"
     : "";
   const takeover: ActiveSafeguard = {
     pool: pool.name,
