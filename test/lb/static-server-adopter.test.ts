@@ -136,14 +136,19 @@ test("does not roll back a static server that the operator added when a reload i
   expect(harness.status.counters.reloadFailures).toBeGreaterThan(0);
 });
 
-test("does not roll back a directive that the operator edited in a block when a reload is rejected", async () => {
-  const harness = new AdoptingBalancer([]);
-  harness.file.text += "# gossipd begin web\nkeepalive 8\n# gossipd end web\n";
-  harness.setMember("web1");
-  await harness.settle();
-  harness.proxy.copyManagedBlocks = (_text, lastGood) => `${lastGood}trap\n`;
-  harness.file.text = `${harness.file.text?.replace("keepalive 8", "keepalive 32")}trap\n`;
-  await harness.settle();
-  expect(harness.status.ok).toBe(false);
-  expect(harness.file.text).toContain("keepalive 32");
-});
+test.for(["running", "stopped"])(
+  "does not roll back a block that was edited while the balancer was %s",
+  async (state) => {
+    const harness = new AdoptingBalancer([]);
+    harness.file.text += "# gossipd begin web\nkeepalive 8\n# gossipd end web\n";
+    harness.setMember("web1");
+    await harness.settle();
+    harness.proxy.copyManagedBlocks = (_text, lastGood) => `${lastGood}trap\n`;
+    harness.file.text = `${harness.file.text?.replace("keepalive 8", "keepalive 32")}trap\n`;
+    if (state === "stopped") await harness.crashAndRestart();
+    harness.pushView();
+    await harness.settle();
+    expect(harness.status.ok).toBe(false);
+    expect(harness.file.text).toContain("keepalive 32");
+  },
+);

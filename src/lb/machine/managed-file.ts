@@ -19,6 +19,9 @@ const rejectionTtl: Millis = seconds(60);
  */
 const maxShapes = 20;
 
+/** State store key for the hash of the managed blocks that were last written. */
+const blocksKey = "blocks";
+
 /**
  * Manages the proxy's config file during reconciliation. Validates, replaces and restores the file
  * and tracks its on-disk state.
@@ -71,21 +74,26 @@ export class ManagedConfigFile {
 
   *read(): Coroutine<void> {
     const text = yield* runBalancerTask("read");
-    if (this.#changesBlocks(text)) this.#hasBlockEdits = true;
+    if (text !== undefined && text !== this.#text && this.#changesBlocks(text))
+      this.#hasBlockEdits = true;
     const before = this.adopter.staticLines;
     this.#setText(text);
     if (this.adopter.staticLines !== before) this.#hasStaticEdits = true;
     yield* this.adopter.resolveHostNames();
   }
 
-  /** Returns true if the managed blocks in `text` differ from those last read or written. */
-  #changesBlocks(text: string | undefined): boolean {
+  /** Returns true if the managed blocks in `text` are known to differ from those last written. */
+  #changesBlocks(text: string): boolean {
+    const written = asString(this.#ctx.stateStore.read(blocksKey));
+    return written !== undefined && written !== this.#hashBlocks(text);
+  }
+
+  /** Returns null if the file is generated from a template or lacks a block. */
+  #hashBlocks(text: string): string | null {
     const { pools, template } = this.#ctx.config;
-    const known = this.#text;
-    if (template !== undefined || known === undefined || text === undefined || text === known)
-      return false;
     const names = pools.map(({ name }) => name);
-    return joinBlockLines(text, names) !== joinBlockLines(known, names);
+    const lines = template === undefined ? joinBlockLines(text, names) : undefined;
+    return lines === undefined ? null : hashText(lines);
   }
 
   /**
@@ -221,7 +229,8 @@ export class ManagedConfigFile {
 
   /**
    * Rolls the managed blocks back to the last known good version and keeps unmanaged edits. Returns
-   * true if the whole file now equals that version. Throws on I/O errors.
+   * true if the whole file now equals that version. Does nothing if the operator has edited a block
+   * since. Throws on I/O errors.
    */
   *restore(): Coroutine<boolean> {
     // The backup is older than the operator's edit, and restoring it would revert that edit.
@@ -277,7 +286,9 @@ export class ManagedConfigFile {
   }
 
   #recordWritten(text: string, version: string | undefined): void {
-    this.#managedHash = hashText(text);
+    const hash = hashText(text);
+    if (hash !== this.#managedHash) this.#ctx.stateStore.write(blocksKey, this.#hashBlocks(text));
+    this.#managedHash = hash;
     this.version = version;
     this.#ctx.stateStore.write("own", this.#managedHash);
     this.#ctx.stateStore.write("written", version ?? null);
