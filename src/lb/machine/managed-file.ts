@@ -189,7 +189,7 @@ export class ManagedConfigFile {
     this.#ctx.stateStore.write("process", process);
     this.adopter.confirm();
     if (this.isConfirmed) this.#hasBlockEdits = false;
-    if (!this.isConfirmed) yield* this.#saveLastGood(this.#managedHash);
+    else yield* this.#saveLastGood(this.#managedHash);
   }
 
   /**

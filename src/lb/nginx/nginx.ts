@@ -168,13 +168,13 @@ export class NginxDriver implements ProxyDriver {
     const deadline = performance.now() + this.#config.reloadTimeout;
     const url = this.#nginx.generation;
     const { installation, processes } = await this.#locator.findInstance(text);
+    const replaceWorkers = () =>
+      this.#replaceWorkers(processes, installation.errorLog, desired, text);
+    if (url === undefined) return await replaceWorkers();
     const loaded = this.#workerConfigs.find(processes.workers);
-    const isRetry =
-      this.#needsVerification(loaded) && loaded?.generation === this.#blocks.hash(text);
+    const isRetry = loaded?.isUnverified === true && loaded.generation === this.#blocks.hash(text);
     // After a failed verification, new workers help only if the current ones have another config.
-    if (!isRetry || (url !== undefined && (await reportsOtherGeneration(url, text))))
-      await this.#replaceWorkers(processes, installation.errorLog, desired, text);
-    if (url === undefined) return;
+    if (!isRetry || (await reportsOtherGeneration(url, text))) await replaceWorkers();
     const timeout = isRetry ? retryVerificationTimeout : Math.max(0, deadline - performance.now());
     await waitForConfigGeneration(url, text, timeout);
     this.#workerConfigs.markVerified();
@@ -197,11 +197,6 @@ export class NginxDriver implements ProxyDriver {
     }
   }
 
-  /** Returns true if the `generation` URL is configured and has not reported `loaded` yet. */
-  #needsVerification(loaded: NginxLoadedConfig | undefined): boolean {
-    return loaded?.isUnverified === true && this.#nginx.generation !== undefined;
-  }
-
   /** Checks the operator's part of the config, which may be in any file. */
   #checkServiceSetup(): void {
     const config = this.#reader.getTree();
@@ -222,7 +217,7 @@ export class NginxDriver implements ProxyDriver {
     if (loaded?.generation === undefined) return "cannot determine which config nginx has loaded";
     if (loaded.generation !== this.#blocks.hash(text))
       return "nginx is running an older version of the config file";
-    return this.#needsVerification(loaded)
+    return loaded.isUnverified && this.#nginx.generation !== undefined
       ? "the generation URL has not confirmed the last reload"
       : undefined;
   }

@@ -95,8 +95,7 @@ export class WorkerConfigTracker {
   /** Records that the `generation` URL has reported the most recent configuration. */
   markVerified(): void {
     if (this.last === undefined) return;
-    const { isUnverified: _isUnverified, ...verified } = this.last;
-    this.last = verified;
+    this.last = { ...this.last, isUnverified: false };
     this.#save();
   }
 

@@ -31,12 +31,8 @@ export function findStaticClaims(
       .filter(({ port }) => server.port === undefined || server.port === port);
     // A host with both an IPv4 and an IPv6 address counts once.
     const ipv6Count = ips.filter((ip) => ip.includes(":")).length;
-    return {
-      server,
-      ips,
-      claimants,
-      hostCount: Math.max(server.count ?? 1, ipv6Count, ips.length - ipv6Count),
-    };
+    const hostCount = Math.max(server.count ?? 1, ipv6Count, ips.length - ipv6Count);
+    return { server, ips, claimants, hostCount };
   });
 }
 
