@@ -26,7 +26,7 @@ const proxyKinds = {
     status: 503,
     validateFlags: "-c -f",
     parseErrorLine: parseHaproxyErrorLine,
-    /** The verb with which the remedy tells the operator to fix the line that has the error. */
+    /** The first word of the suggested fix for a config validation error. */
     fixVerb: "change",
   },
   nginx: {
