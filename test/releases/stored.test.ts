@@ -1,4 +1,4 @@
-import { cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { cpSync, existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect } from "vitest";
@@ -81,5 +81,41 @@ agentTest.for(readdirSync(releases))(
       { last: () => servers },
     );
     expect(agent.output).not.toMatch(/unreadable|made anew|Unrecognized|\[ERR\]/);
+  },
+);
+
+agentTest.for(
+  readdirSync(releases).filter((name) => existsSync(join(releases, name, "stored/edge"))),
+)(
+  "an agent restores the maintenance, pauses and services of release %s",
+  async (release, { directory, start }) => {
+    cpSync(join(releases, release, "stored/edge"), directory, { recursive: true });
+    // A balancer ignores state that was saved for another config file.
+    for (const name of readdirSync(directory, { recursive: true, encoding: "utf8" })) {
+      if (!/\.(json|cfg|conf)$/.test(name)) continue;
+      const text = readFileSync(join(directory, name), "utf8");
+      writeFileSync(
+        join(directory, name),
+        text.replaceAll("/tmp/gossipd-recorded/edge", directory),
+      );
+    }
+    const lbFile = join(directory, "lb.json");
+    const lb = JSON.parse(readFileSync(lbFile, "utf8"));
+    writeFileSync(lbFile, JSON.stringify({ ...lb, settle_time: "0s" }));
+    const agent = await start([`-snapshot=${join(directory, "snapshot")}`, `-lb=${lbFile}`]);
+    const env = { SERF_RPC_ADDR: agent.rpc };
+    const runJson = async (...args: string[]) =>
+      JSON.parse((await runCli("gossipd", [...args, "-format=json"], { env })).stdout);
+
+    expect((await runJson("info")).tags).toMatchObject({ state: "maint" });
+    const service = { name: "gossipd_app", hosts: ["app.example.com", "shop.example.com"] };
+    await expect
+      .poll(async () => (await runJson("lb", "status")).balancers)
+      .toMatchObject([
+        { condition: "paused", pools: [{ name: "app" }, { name: "hashed" }, service] },
+        { condition: "paused", pools: [{ name: "app" }, service] },
+        { condition: "paused", pools: [{ name: "app" }] },
+      ]);
+    expect(agent.output).not.toMatch(/unreadable|Unrecognized/);
   },
 );
