@@ -68,6 +68,17 @@ export interface LocalNameConflict extends Omit<SwimMember, "changedAt" | "name"
   readonly source: MembershipUpdateSource;
 }
 
+/**
+ * Why a member departed. Members that only receive the dead message learn the same cause as the
+ * member that sent it.
+ *
+ * - `leave`: the member announced its own departure.
+ * - `crash`: a gossipd agent saw evidence that the member's process has ended.
+ * - `timeout`: a suspicion timed out, so the member may still be running and refute it. Every
+ *   failure that a Serf agent declares has this cause.
+ */
+export type DepartureCause = "leave" | "crash" | "timeout";
+
 /** Receives membership changes, like memberlist's EventDelegate. */
 interface MemberListener {
   /**
@@ -75,8 +86,8 @@ interface MemberListener {
    * startup.
    */
   handleJoin(now: Instant, member: SwimMember): void;
-  /** Called when a member dies or leaves. {@link SwimMember.state} tells which. */
-  handleLeave(now: Instant, member: SwimMember): void;
+  /** Called when a member dies or leaves. */
+  handleLeave(now: Instant, member: SwimMember, cause: DepartureCause): void;
   /**
    * Called when a member's metadata changes, or when it moves to a new address before being
    * declared dead.

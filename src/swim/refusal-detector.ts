@@ -5,7 +5,7 @@ import { pickEstablishedPeers, pickRandomAlivePeers } from "./base-context.js";
 import type { SwimContext } from "./context.js";
 import type { MemberRecord } from "./member.js";
 import {
-  createDeadMessage,
+  createCrashMessage,
   createSuspectMessage,
   declareDead,
   handleSuspectMessage,
@@ -329,7 +329,7 @@ export class RefusalDetector {
     declareDead(ctx, now, suspect, "refused");
     ctx.sender.sendToEach(
       pickEstablishedPeers(ctx, now, maxDirectNotifications, suspect.name),
-      createDeadMessage(ctx, suspect),
+      createCrashMessage(ctx, suspect),
     );
   }
 }

@@ -1,6 +1,7 @@
 import type { Instant } from "../base/units.js";
 import type { DeadMessage, SuspectMessage } from "../wire/swim-messages.js";
 import type { SwimContext } from "./context.js";
+import type { DepartureCause } from "./host.js";
 import { isolationThresholdIntervals } from "./isolation.js";
 import {
   endSuspicion,
@@ -35,6 +36,13 @@ type SuspectVerdict = DeadVerdict | "confirm";
  */
 type SuspicionSource = "claim" | "exchange" | "isolation";
 
+/**
+ * Appended to the sender's name in a dead message that rests on evidence of a crash. memberlist
+ * drops unknown fields when it rebroadcasts a message, but it preserves the sender's name, and only
+ * logs it and compares it with the name of the dead node.
+ */
+const crashSuffix = " (crash)";
+
 /** Decides how to handle a suspect message (memberlist state.go, suspectNode). */
 export function evaluateSuspectMessage(
   message: SuspectMessage,
@@ -67,6 +75,13 @@ export function classifyDeadMessage(message: DeadMessage): "dead" | "left" {
   return message.from === message.node ? "left" : "dead";
 }
 
+/** Returns the member that sent a dead message first, and why it did. */
+function parseDeadMessage({ from, node }: DeadMessage): { by: string; cause: DepartureCause } {
+  if (from === node) return { by: from, cause: "leave" };
+  if (!from.endsWith(crashSuffix)) return { by: from, cause: "timeout" };
+  return { by: from.slice(0, -crashSuffix.length), cause: "crash" };
+}
+
 /** Creates a suspect message about `node`, with the local node as the accuser. */
 export function createSuspectMessage(
   { local }: SwimContext,
@@ -85,6 +100,14 @@ export function createDeadMessage(
   { incarnation, name }: SwimMember,
 ): DeadMessage {
   return { kind: "dead", node: name, incarnation, from: local.name };
+}
+
+/** Creates a dead message that tells other gossipd agents that the member has crashed. */
+export function createCrashMessage(ctx: SwimContext, member: SwimMember): DeadMessage {
+  const message = createDeadMessage(ctx, member);
+  const from = message.from + crashSuffix;
+  // A sender's name that equals the member's would announce a graceful leave.
+  return from === member.name ? message : { ...message, from };
 }
 
 export function handleSuspectMessage(
@@ -114,11 +137,12 @@ export function handleDeadMessage(
   onFinished?: () => void,
 ): void {
   const { counters, delegate, host, isolation, members, neighbours, sender } = ctx;
-  const { from, incarnation, node } = message;
+  const { incarnation, node } = message;
+  const { by: from, cause } = parseDeadMessage(message);
   const existing = members.get(node);
   if (existing === undefined) return;
   const verdict = evaluateDeadMessage(message, createUpdateContext(ctx, existing));
-  if (verdict === "refute") refute(ctx, message, false);
+  if (verdict === "refute") refute(ctx, { ...message, from }, false);
   if (verdict !== "accept") return;
   const member = members.getMutable(existing);
   counters.deadClaims += 1;
@@ -137,7 +161,7 @@ export function handleDeadMessage(
   );
   const state = newState === "dead" ? "failed" : newState;
   host.observe?.({ kind: "gone", node, state, by: from, why: reason, incarnation, confirmations });
-  delegate.membership.handleLeave(now, member);
+  delegate.membership.handleLeave(now, member, cause);
 }
 
 /**
@@ -180,7 +204,8 @@ export function declareDead(
     { member: member.name, confirmations },
     `Marking ${member.name} as failed, ${description} (${confirmations} peer confirmations)`,
   );
-  handleDeadMessage(ctx, now, createDeadMessage(ctx, member), reason);
+  const createMessage = reason === "timeout" ? createDeadMessage : createCrashMessage;
+  handleDeadMessage(ctx, now, createMessage(ctx, member), reason);
 }
 
 /**
