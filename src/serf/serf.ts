@@ -120,8 +120,8 @@ export class Serf {
   }
 
   /** Called when an outbound connection has been established. */
-  streamConnected(stream: StreamId): void {
-    this.#swim.streams.handleConnect(stream);
+  streamConnected(stream: StreamId, localPort: number | undefined): void {
+    this.#swim.streams.handleConnect(stream, localPort);
   }
 
   /** Called when a stream ends. `reason` is undefined if the peer closed it normally. */

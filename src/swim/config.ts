@@ -93,7 +93,7 @@ export const allGossipExtensions = {
 
 /**
  * Disables the four gossip extensions, so that gossip and push/pull are scheduled as in memberlist.
- * Other extensions, such as refusal detection, have their own options.
+ * Other extensions, such as crash detection, have their own options.
  */
 export const noGossipExtensions: GossipExtensions = {
   neighbours: false,
@@ -132,8 +132,8 @@ export interface SwimConfig {
    */
   readonly verifyAddressChanges?: boolean;
   /**
-   * Whether to declare a member dead as soon as other members confirm that its host refuses
-   * connections. See {@link RefusalDetector}. memberlist has no equivalent. Defaults to false.
+   * Whether to declare a member dead when it closes a held connection and then stays silent. See
+   * {@link CrashDetector}. memberlist has no equivalent. Defaults to false.
    */
   readonly refusals?: boolean;
   /**
@@ -148,7 +148,7 @@ export interface SwimConfig {
   readonly watchPings?: boolean;
   /** Whether to hold a TCP connection to each watched member. Defaults to false. */
   readonly watchConnections?: boolean;
-  /** Whether to hold a TCP connection to the next member on the hash ring. Defaults to false. */
+  /** Whether to hold TCP connections to the next members on the hash ring. Defaults to false. */
   readonly neighbourConnections?: boolean;
   /**
    * The size limit of a datagram's payload, including the label, encryption and checksum. Without a

@@ -1,7 +1,7 @@
 import type { CancelTimer } from "../base/timers.js";
 import type { Instant } from "../base/units.js";
 import type { SwimContext } from "./context.js";
-import { HeldConnection } from "./held-connection.js";
+import { HeldConnection, type HeldConnectionListener } from "./held-connection.js";
 import {
   establishedAge,
   isDeadOrLeft,
@@ -17,13 +17,14 @@ const maxWatchedConnections = 100;
 const tcpPingProtocolVersion = 3;
 
 /**
- * Maintains the {@link HeldConnection}s to the watched members and to the next member on the hash
- * ring. Every node computes the same ring, so each member is watched by its predecessor.
+ * Maintains the {@link HeldConnection}s to the watched members and to the next members on the hash
+ * ring. Every node computes the same ring, so each member is watched by its three predecessors, and
+ * its crash is noticed even if two of them crash with it or are Serf agents.
  */
 export class ConnectionWatcher {
   readonly #ctx: SwimContext;
-  readonly #onRefused: (now: Instant, name: string) => void;
-  /** Connections by member name: at most {@link maxWatchedConnections} plus two neighbours. */
+  readonly #listener: HeldConnectionListener;
+  /** Connections by member name: at most {@link maxWatchedConnections} plus four neighbours. */
   readonly #connections = new Map<string, HeldConnection>();
   #watched: ReadonlySet<string> = new Set();
   /** The earliest time of the next update. It limits the rate of new connections under churn. */
@@ -31,9 +32,9 @@ export class ConnectionWatcher {
   #isUpdateScheduled = false;
   #cancelRecheck: CancelTimer = () => {};
 
-  constructor(ctx: SwimContext, onRefused: (now: Instant, name: string) => void) {
+  constructor(ctx: SwimContext, listener: HeldConnectionListener) {
     this.#ctx = ctx;
-    this.#onRefused = onRefused;
+    this.#listener = listener;
   }
 
   start(now: Instant): void {
@@ -51,8 +52,7 @@ export class ConnectionWatcher {
   }
 
   #scheduleUpdate(): void {
-    // A held connection exists only to detect refused connections, so it requires refusal
-    // detection.
+    // Held connections exist only to detect crashes.
     if (this.#isUpdateScheduled || this.#ctx.config.refusals !== true) return;
     this.#isUpdateScheduled = true;
     this.#ctx.host.timers.at(this.#nextUpdateAt, (now) => this.#update(now));
@@ -72,9 +72,7 @@ export class ConnectionWatcher {
     for (const [name, member] of wanted) {
       if (this.#connections.has(name) || !supportsProtocol(member, tcpPingProtocolVersion))
         continue;
-      const connection = new HeldConnection(this.#ctx, member, (time) =>
-        this.#onRefused(time, name),
-      );
+      const connection = new HeldConnection(this.#ctx, member, this.#listener);
       this.#connections.set(name, connection);
       connection.open(now);
     }
@@ -91,21 +89,22 @@ export class ConnectionWatcher {
   }
 
   /**
-   * Selects the successor on the ring. If it has only just joined, it may soon leave again, so the
-   * first established member after it is selected too. Under sustained churn, the established
+   * Selects the successors on the ring. If they have all just joined, they may soon leave again, so
+   * the first established member after them is selected too. Under sustained churn, the established
    * members then still watch each other.
    */
   #selectNeighbours(now: Instant): SwimMember[] {
     const { config, local, neighbours } = this.#ctx;
-    const successor = config.neighbourConnections === true ? neighbours.successor : undefined;
-    if (successor === undefined) return [];
-    if (isEstablished(successor, now)) return [successor];
-    this.#scheduleRecheck(successor.changedAt + establishedAge);
+    const successors = config.neighbourConnections === true ? neighbours.successors : [];
+    if (successors.length === 0 || successors.some((member) => isEstablished(member, now)))
+      return successors;
+    const oldestChange = Math.min(...successors.map(({ changedAt }) => changedAt));
+    this.#scheduleRecheck(oldestChange + establishedAge);
     // A node that has just started regards no member as established, so skip the search.
     const fallback = isEstablished(local, now)
       ? neighbours.findSuccessor((member) => isEstablished(member, now))
       : undefined;
-    return fallback === undefined ? [successor] : [successor, fallback];
+    return fallback === undefined ? successors : [...successors, fallback];
   }
 
   #scheduleRecheck(when: Instant): void {

@@ -39,7 +39,7 @@ export class SwimCounters {
   probesDegraded = 0;
   /** Suspicions that timed out before all expected confirmations arrived. */
   suspicionsDegraded = 0;
-  /** Suspicions that ended early because the suspect's host refused connections. */
+  /** Members that crash detection declared dead without waiting for the suspicion timeout. */
   suspicionsShortened = 0;
   /** TCP pings that failed with "connection refused". */
   refusalsSeen = 0;

@@ -1,26 +1,34 @@
-import type { Address } from "../base/address.js";
+import { type Address, isSameAddress } from "../base/address.js";
 import type { CancelTimer } from "../base/timers.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
 import type { SwimContext } from "./context.js";
-import type { SwimMember } from "./member.js";
-import { type HeldStream, maxHoldTime, type StreamOutcome } from "./stream-manager.js";
-import { createWatchPing, isHoldAck } from "./watch-messages.js";
+import { isDeadOrLeft, type SwimMember } from "./member.js";
+import {
+  closedByPeerReason,
+  type HeldStream,
+  maxHoldTime,
+  type StreamOutcome,
+} from "./stream-manager.js";
+import { createWatchPing, isHoldAck, portRequestSeq, readObservedPort } from "./watch-messages.js";
 
 /**
  * How a connection is kept open.
  *
  * - `acked`: it starts with a ping. A gossipd agent acks and keeps the connection open. Any other
  *   agent acks and closes it.
+ * - `extended`: like `acked`, for an agent that reported the source port in its last ack. Such an
+ *   agent keeps the connection open for longer than earlier releases do.
  * - `idle`: nothing is sent, so the peer waits for a request until its stream timeout.
  */
-type HoldMode = "acked" | "idle";
+type HoldMode = "acked" | "extended" | "idle";
 
 /** Serf closes an idle stream after this time and logs two errors, unless its profile is `local`. */
 const serfStreamTimeout: Millis = seconds(10);
 
 /** The time after which a connection is replaced. It leaves a margin before the peer's timeout. */
 const lifetimes: Readonly<Record<HoldMode, Millis>> = {
-  acked: (2 / 3) * maxHoldTime,
+  acked: seconds(60),
+  extended: (2 / 3) * maxHoldTime,
   idle: 0.8 * serfStreamTimeout,
 };
 
@@ -39,16 +47,22 @@ const attemptsAfterRefusal = 3;
 /** A connection that ends sooner than this counts as a failed attempt. */
 const minStableTime: Millis = seconds(1);
 
+export interface HeldConnectionListener {
+  /** Called when the member's host closes a connection that should have stayed open. */
+  handleClose(now: Instant, member: SwimMember): void;
+  /** Called when the host of a member that was reachable starts to refuse connections. */
+  handleRefusal(now: Instant, member: SwimMember): void;
+}
+
 /**
- * Keeps a TCP connection open to a member's gossip port, and reports when the member's host starts
- * to refuse connections. The kernel closes a crashed process's connections immediately, so this
- * takes two round trips. See member-watcher.ts.
+ * Keeps a TCP connection open to a member's gossip port, and reports when the member closes it. The
+ * kernel closes a crashed process's connections immediately. See member-watcher.ts.
  */
 export class HeldConnection {
   readonly address: Address;
   readonly #ctx: SwimContext;
   readonly #name: string;
-  readonly #onRefused: (now: Instant) => void;
+  readonly #listener: HeldConnectionListener;
   #current: HeldStream | undefined;
   #cancelNextDial: CancelTimer = () => {};
   #failedAttempts = 0;
@@ -58,12 +72,14 @@ export class HeldConnection {
   #canIdle: boolean;
   /** Whether the peer closed the last idle connection and has not refused one since. */
   #wasIdleClosed = false;
+  /** Whether a proxy, such as a service mesh's sidecar, terminates the connections to the member. */
+  #isProxied = false;
 
-  constructor(ctx: SwimContext, { address, name }: SwimMember, onRefused: (now: Instant) => void) {
+  constructor(ctx: SwimContext, { address, name }: SwimMember, listener: HeldConnectionListener) {
     this.address = address;
     this.#ctx = ctx;
     this.#name = name;
-    this.#onRefused = onRefused;
+    this.#listener = listener;
     this.#canIdle = ctx.config.timing.streamTimeout >= serfStreamTimeout;
   }
 
@@ -81,21 +97,53 @@ export class HeldConnection {
     const { host, local, streams } = this.#ctx;
     // The jitter spreads the renewals of connections that were opened together.
     const deadline = now + lifetimes[mode] * (1 - host.random.next() / 10);
-    const ping = mode === "acked" ? createWatchPing(0, this.#name, local.name) : undefined;
+    const ping =
+      mode === "idle" ? undefined : createWatchPing(portRequestSeq, this.#name, local.name);
+    // Until the ping is acked, any program may have accepted the connection.
+    let isMemberListening = mode === "idle";
     const stream = streams.hold(this.address, ping, deadline, (time, outcome) => {
+      // If the deadline has passed, the peer timed out only because the local process was paused.
+      const isEarly = stream.status.connected && time < deadline;
+      if (isEarly && isMemberListening) this.#reportClose(time, outcome);
       // A connection that has been replaced needs no action, because it is closed at its deadline.
       if (this.#current !== stream) return;
-      if (outcome.kind === "ack") this.#handleAck(time, isHoldAck(outcome));
-      else {
-        const wasStable = stream.status.connected && time - now >= minStableTime;
-        if (wasStable) this.#failedAttempts = 0;
-        // If the deadline has passed, the peer timed out only because the local process was paused.
-        if (mode === "idle") this.#wasIdleClosed = stream.status.connected && time < deadline;
-        this.#handleEnd(time, outcome);
+      if (outcome.kind === "ack") {
+        isMemberListening = true;
+        const observedPort = readObservedPort(outcome);
+        this.#detectProxy(stream, observedPort);
+        this.#scheduleDial(deadline - overlap, observedPort === undefined ? "acked" : "extended");
+        this.#handleAck(time, isHoldAck(outcome));
+        return;
       }
+      if (stream.status.connected && time - now >= minStableTime) this.#failedAttempts = 0;
+      if (mode === "idle") this.#wasIdleClosed = isEarly;
+      this.#handleEnd(time, outcome);
     });
     this.#current = stream;
     this.#scheduleDial(deadline - overlap, mode);
+  }
+
+  /**
+   * Reports a connection that ended as it does when a process dies: with a FIN from the member's own
+   * kernel. A reset can come from a firewall, and a proxy closes connections when it restarts.
+   */
+  #reportClose(now: Instant, outcome: StreamOutcome): void {
+    const isFin = outcome.kind === "failure" && outcome.reason === closedByPeerReason;
+    const member = this.#getMember();
+    if (isFin && !this.#isProxied && member !== undefined) this.#listener.handleClose(now, member);
+  }
+
+  /**
+   * A proxy opens a connection of its own, so the member sees another source port. NAT normally
+   * preserves the port. A Serf agent does not report it, so its connections count as direct.
+   */
+  #detectProxy({ status: { localPort } }: HeldStream, observedPort: number | undefined): void {
+    const isProxied = observedPort !== undefined && observedPort !== localPort;
+    if (isProxied && !this.#isProxied) {
+      const message = "connection to member is proxied; a crash will be detected by timeout";
+      this.#ctx.host.log.debug({ member: this.#name }, message);
+    }
+    this.#isProxied = isProxied;
   }
 
   #handleAck(now: Instant, isHeld: boolean): void {
@@ -116,8 +164,16 @@ export class HeldConnection {
     this.#scheduleDial(now + delay, "acked");
     if (!isRefused) return;
     this.#wasIdleClosed = false;
-    if (this.#wasReachable) this.#onRefused(now);
+    const member = this.#getMember();
+    if (this.#wasReachable && member !== undefined) this.#listener.handleRefusal(now, member);
     this.#wasReachable = false;
+  }
+
+  /** Returns the member, unless it has departed or moved since the connection was opened. */
+  #getMember(): SwimMember | undefined {
+    const member = this.#ctx.members.get(this.#name);
+    if (member === undefined || isDeadOrLeft(member)) return undefined;
+    return isSameAddress(member.address, this.address) ? member : undefined;
   }
 
   #scheduleDial(when: Instant, mode: HoldMode): void {

@@ -24,10 +24,9 @@ import type { MemberRecord, ReadonlyMemberRecord } from "./member.js";
  *   member a chance to refute (isolation-recovery.ts).
  *
  * How it can go wrong. A message from any other member counts as contact (peer-contact.ts), so the
- * check does not cover a partition with several members on each side. A firewall that rejects
- * connections produces refusals, which count as evidence (refusal-detector.ts). A quiet moment in a
- * small cluster can be mistaken for isolation, which delays the detection of a real failure by one
- * probe, or by two probe intervals once the member is suspected.
+ * check does not cover a partition with several members on each side. A quiet moment in a small
+ * cluster can be mistaken for isolation, which delays the detection of a real failure by one probe,
+ * or by two probe intervals once the member is suspected.
  *
  * `-disable-isolation-check` (SwimConfig.isolation) turns the check off. Isolation is then only
  * reported.

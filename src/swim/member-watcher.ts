@@ -2,13 +2,13 @@ import type { CancelTimer } from "../base/timers.js";
 import type { Instant } from "../base/units.js";
 import { ConnectionWatcher } from "./connection-watcher.js";
 import type { SwimContext } from "./context.js";
-import { isDeadOrLeft } from "./member.js";
-import type { Prober } from "./prober.js";
+import { CrashDetector } from "./crash-detector.js";
+import { isDeadOrLeft, type SwimMember } from "./member.js";
 import { WatchPinger } from "./watch-pinger.js";
 
 /**
  * Number of probe intervals for which a refused connection keeps a member locally suspected. By
- * then, the probe that it started has either been acked or raised an ordinary suspicion.
+ * then, crash detection has declared a crashed member dead.
  */
 const refusalIntervals = 2;
 
@@ -23,21 +23,20 @@ const refusalIntervals = 2;
  * - {@link WatchPinger} pings them every 100 ms. Two consecutive misses raise a local suspicion, and
  *   the first ack clears it. A local suspicion is never gossiped and does not affect membership.
  * - {@link ConnectionWatcher} holds a TCP connection to them. If it closes and the next attempt is
- *   refused, that raises a local suspicion too, and the member is probed immediately.
- * - Every node also holds a connection to its successor on the hash ring, so that a crash is probed
- *   immediately in a cluster without watch lists.
+ *   refused, that raises a local suspicion too.
+ * - Every node also holds connections to its successors on the hash ring. When a member closes
+ *   either kind of connection, {@link CrashDetector} checks whether it has crashed.
  *
  * How it can go wrong. Two lost packets or a short pause of the member raise a local suspicion, so
  * the host must confirm it by other means before it acts. A Serf agent piggybacks its broadcasts on
- * the acks, which leaves fewer transmissions for other members. It also logs errors about an idle
- * connection if this node is paused or unreachable when the connection is due to be replaced.
+ * the acks, so this node has to forward them. It also logs errors about an idle connection if this
+ * node is paused or unreachable when the connection is due to be replaced.
  *
  * `-disable-server-pings`, `-disable-server-connections` and `-disable-neighbour-connections` turn
  * off the three mechanisms. `-disable-refusal-detection` turns off both kinds of connection.
  */
 export class MemberWatcher {
   readonly #ctx: SwimContext;
-  readonly #prober: Prober;
   readonly #pinger: WatchPinger;
   readonly #connections: ConnectionWatcher;
   #watched: ReadonlySet<string> = new Set();
@@ -45,14 +44,17 @@ export class MemberWatcher {
   /** The expiry timers of the watched members that recently refused a connection, by name. */
   readonly #refusals = new Map<string, CancelTimer>();
 
-  constructor(ctx: SwimContext, prober: Prober) {
+  constructor(ctx: SwimContext) {
     this.#ctx = ctx;
-    this.#prober = prober;
     this.#pinger = new WatchPinger(ctx, {
       handleChange: (name) => this.#reportChange(name),
       handleAck: (name) => this.#clearRefusal(name),
     });
-    this.#connections = new ConnectionWatcher(ctx, (now, name) => this.#handleRefusal(now, name));
+    const crashDetector = new CrashDetector(ctx);
+    this.#connections = new ConnectionWatcher(ctx, {
+      handleClose: (now, member) => crashDetector.check(now, member),
+      handleRefusal: (now, member) => this.#handleRefusal(now, member),
+    });
   }
 
   start(now: Instant): void {
@@ -79,13 +81,10 @@ export class MemberWatcher {
     return this.#watched.has(name) && member !== undefined && !isDeadOrLeft(member);
   }
 
-  #handleRefusal(now: Instant, name: string): void {
-    const { config, host, members, self } = this.#ctx;
-    const member = members.get(name);
-    if (member === undefined || isDeadOrLeft(member) || self.leaving) return;
-    host.log.debug({ member: name }, "persistent connection closed and reconnect was refused");
-    this.#prober.probeAfterRefusal(now, member);
+  #handleRefusal(now: Instant, { name }: SwimMember): void {
     if (!this.#watched.has(name)) return;
+    const { config, host } = this.#ctx;
+    host.log.debug({ member: name }, "persistent connection closed and reconnect was refused");
     const expiresAt = now + refusalIntervals * config.timing.probeInterval;
     this.#refusals.get(name)?.();
     this.#refusals.set(

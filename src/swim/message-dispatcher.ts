@@ -12,7 +12,6 @@ import { isPeerMessage, isPingFor } from "./peer-contact.js";
 import { PingHandler } from "./ping-handler.js";
 import type { Prober } from "./prober.js";
 import { handlePushPull } from "./push-pull.js";
-import type { RefusalDetector } from "./refusal-detector.js";
 import type { StreamListener, StreamReplyCallback } from "./stream-manager.js";
 import { handleDeadMessage, handlePeerContact, handleSuspectMessage } from "./suspect-dead.js";
 
@@ -20,14 +19,12 @@ import { handleDeadMessage, handlePeerContact, handleSuspectMessage } from "./su
 export class MessageDispatcher implements StreamListener {
   readonly #ctx: SwimContext;
   readonly #prober: Prober;
-  readonly #refusalDetector: RefusalDetector;
   readonly #pingHandler: PingHandler;
   readonly #recovery: IsolationRecovery;
 
-  constructor(ctx: SwimContext, prober: Prober, refusalDetector: RefusalDetector) {
+  constructor(ctx: SwimContext, prober: Prober) {
     this.#ctx = ctx;
     this.#prober = prober;
-    this.#refusalDetector = refusalDetector;
     this.#pingHandler = new PingHandler(ctx);
     this.#recovery = new IsolationRecovery(ctx);
   }
@@ -120,7 +117,6 @@ export class MessageDispatcher implements StreamListener {
           return;
         case "suspect":
           handleSuspectMessage(ctx, now, message);
-          this.#refusalDetector.handleSuspicion(now, message, from);
           return;
         case "dead":
           handleDeadMessage(ctx, now, message);

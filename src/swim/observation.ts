@@ -36,18 +36,17 @@ export interface ProbeAckedObservation extends ObservationBase {
 /**
  * Describes a probe whose direct ping was not acked in time (SWIM section 3.1). The outcomes are:
  *
- * - `late`: the direct ping was acked after the timeout, or only when it was repeated after a
- *   refused connection.
+ * - `late`: the direct ping was acked after the timeout.
  * - `helped`: only an indirect ping was acked.
  * - `tcp`: only the TCP fallback was acked, which suggests that UDP is blocked.
- * - `lost`: nothing was acked, and the member is now suspected.
+ * - `lost`: nothing was acked, and the member is now suspected or declared dead.
  */
 export interface ProbeTimeoutObservation extends ObservationBase {
   readonly kind: "probe";
   readonly outcome: "late" | "helped" | "tcp" | "lost";
   /** Time from the first ping to the outcome. */
   readonly took: Millis;
-  /** Names of the relays that were sent a ping-req, at most three. */
+  /** Names of the relays that were sent a ping-req, at most four. */
   readonly helpers: readonly string[];
   /** Number of relays that replied with a nack. */
   readonly nacks: number;
@@ -123,10 +122,11 @@ export interface MemberDepartedObservation extends ObservationBase {
    */
   readonly by: string;
   /**
-   * The cause. `timeout`: the local suspicion timed out. `refused`: its host refuses connections.
-   * `told`: a peer reported it.
+   * The cause. `timeout`: the local suspicion timed out. `closed`: it closed a held connection and
+   * then stayed silent. `refused`: like `closed`, and its host refuses connections. `told`: a peer
+   * reported it.
    */
-  readonly why: "timeout" | "refused" | "told";
+  readonly why: "timeout" | "closed" | "refused" | "told";
   readonly incarnation: number;
   /** Number of accusers known to the local node, excluding the first. */
   readonly confirmations: number;

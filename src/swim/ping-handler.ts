@@ -9,7 +9,7 @@ import { isPingFor } from "./peer-contact.js";
 import { startPushPull } from "./push-pull.js";
 import type { StreamReplyCallback } from "./stream-manager.js";
 import { createDeadMessage } from "./suspect-dead.js";
-import { holdAckPayload, isWatchPing } from "./watch-messages.js";
+import { createHoldAckPayload, isWatchPing } from "./watch-messages.js";
 
 /**
  * How long to wait for gossip to announce an unknown sender before starting a push/pull with it.
@@ -47,7 +47,9 @@ export class PingHandler {
 
   handleTcpPing(now: Instant, ping: PingMessage, from: Address, reply: StreamReplyCallback): void {
     if (!this.#acceptPing(now, ping, from)) return;
-    const payload = isWatchPing(ping) ? holdAckPayload : observedIpPayload(ping, from);
+    const payload = isWatchPing(ping)
+      ? createHoldAckPayload(ping, from.port)
+      : observedIpPayload(ping, from);
     reply({ kind: "ack", seq: ping.seq, payload });
   }
 

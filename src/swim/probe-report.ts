@@ -15,7 +15,7 @@ import type { Probe } from "./probe.js";
 const timerLagThreshold: Millis = 20;
 
 /**
- * Reports the probe to the observer, at most once. Call it before acting on the result, so that the
+ * Reports the probe to the observer. Call it before acting on the result, so that the
  * event history lists the probe before the suspicion that it causes.
  */
 export function reportProbe(
@@ -25,9 +25,7 @@ export function reportProbe(
   outcome: ProbeTimeoutObservation["outcome"],
 ): void {
   const { diagnostics } = probe;
-  if (host.observe === undefined || diagnostics.isReported) return;
-  diagnostics.isReported = true;
-  host.observe({
+  host.observe?.({
     kind: "probe",
     node: probe.target.name,
     outcome,
@@ -57,9 +55,9 @@ export function recordTimerLag(
  * counts as unreachable.
  */
 function classifyTcpResult(probe: Probe, isPastDeadline: boolean): ProbeTimeoutObservation["tcp"] {
-  const { tcpAcked, diagnostics, tcpStream, refusalState } = probe;
+  const { tcpAcked, diagnostics, tcpStream } = probe;
   if (tcpAcked) return "acked";
-  if (refusalState.refusals > 0) return "refused";
+  if (diagnostics.wasRefused) return "refused";
   if (tcpStream === undefined) return "untried";
   if (tcpStream.connected) return tcpStream.ended ? "closed" : "silent";
   return diagnostics.dialFailed || isPastDeadline ? "unreachable" : "untried";

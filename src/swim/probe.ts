@@ -15,7 +15,7 @@ export class Probe {
   readonly deadline: Instant;
   isFinished = false;
   /**
-   * Whether an ack may now come from a relay or belong to a repeated ping, which makes it unusable
+   * Whether an ack may now come from a relay or belong to a retried ping, which makes it unusable
    * as an RTT sample.
    */
   indirect = false;
@@ -29,7 +29,6 @@ export class Probe {
   tcpStream: OutboundStreamStatus | undefined;
   /** Deadline of the retry, if the probe was retried (see {@link Prober.handleContact}). */
   retryDeadline: Instant | undefined;
-  readonly refusalState = new ProbeRefusalState();
   readonly diagnostics = new ProbeDiagnostics();
 
   constructor(now: Instant, seq: number, target: ReadonlyMemberRecord, interval: Millis) {
@@ -41,22 +40,12 @@ export class Probe {
   }
 }
 
-/** The evidence that a probe has gathered for refusal detection (see refusal-detector.ts). */
-class ProbeRefusalState {
-  /** Number of connections that the target's host refused, at most two. */
-  refusals = 0;
-  /**
-   * Whether the target was suspected before the probe ended, because its host refused connections.
-   */
-  accused = false;
-}
-
 /** Details that are recorded only for the probe's report. They never affect the protocol. */
 class ProbeDiagnostics {
   /** True if the most recent TCP fallback ping ended without a response. */
   dialFailed = false;
-  /** Whether a report for this probe has been sent to the observer. */
-  isReported = false;
+  /** Whether the target's host refused a connection. */
+  wasRefused = false;
   /** Whether an unrelated packet from the target arrived during the probe. */
   receivedPacket = false;
   /** The largest lag of any of this probe's timers. */

@@ -5,13 +5,7 @@ import type { SwimContext } from "./context.js";
 import { type ReadonlyMemberRecord, supportsProtocol } from "./member.js";
 import { Probe } from "./probe.js";
 import { recordTimerLag, reportProbe } from "./probe-report.js";
-import type { RefusalDetector } from "./refusal-detector.js";
 import { createSuspectMessage, handleSuspectMessage } from "./suspect-dead.js";
-
-/**
- * Maximum number of concurrent unscheduled probes. Further members wait for their regular probe.
- */
-const maxExtraProbes = 16;
 
 /**
  * The failure detector. It sends a direct ping, then indirect pings, and suspects the target if
@@ -19,22 +13,16 @@ const maxExtraProbes = 16;
  */
 export class Prober {
   readonly #ctx: SwimContext;
-  readonly #refusalDetector: RefusalDetector;
-  /** The regular probe in flight. */
+  /** The probe in flight. */
   #current: Probe | undefined;
-  /**
-   * Names of the members with an unscheduled probe in flight. Bounded by {@link maxExtraProbes}.
-   */
-  readonly #extraTargets = new Set<string>();
   /**
    * Whether a tick fired while a probe was in flight. The next probe then starts as soon as that
    * one ends.
    */
   #tickMissed = false;
 
-  constructor(ctx: SwimContext, refusalDetector: RefusalDetector) {
+  constructor(ctx: SwimContext) {
     this.#ctx = ctx;
-    this.#refusalDetector = refusalDetector;
   }
 
   /**
@@ -52,23 +40,6 @@ export class Prober {
       else this.#tickMissed = true;
     };
     host.timers.at(due, onTick);
-  }
-
-  /**
-   * Probes a member immediately because its host has just refused a connection. That counts as the
-   * probe's first refusal. The second connection is timed so that the member is declared dead after
-   * 1.25 probe timeouts at the earliest, which leaves a process half a second to restart.
-   */
-  probeAfterRefusal(now: Instant, target: ReadonlyMemberRecord): void {
-    const { config, counters, host, members } = this.#ctx;
-    if (this.#extraTargets.has(target.name) || this.#extraTargets.size >= maxExtraProbes) return;
-    this.#extraTargets.add(target.name);
-    const probe = this.#startProbe(now, members.getMutable(target));
-    probe.refusalState.refusals = 1;
-    counters.refusalsSeen += 1;
-    const { probeTimeout } = config.timing;
-    host.timers.at(now + probeTimeout / 4, () => this.#repeatPing(probe));
-    host.timers.at(now + 0.75 * probeTimeout, (time) => this.#pingOverTcp(time, probe));
   }
 
   /** Records whether a packet came from the target of the current probe, for the probe's report. */
@@ -89,14 +60,7 @@ export class Prober {
     const { config, host, isolation } = this.#ctx;
     const probe = this.#current;
     if (config.isolation !== true || probe === undefined) return;
-    // Do not retry after a refused connection, because that shows that our packets reach the
-    // target's host.
-    if (
-      !probe.indirect ||
-      probe.refusalState.refusals > 0 ||
-      !isolation.isSilentSince(probe.sentAt)
-    )
-      return;
+    if (!probe.indirect || !isolation.isSilentSince(probe.sentAt)) return;
     const { probeTimeout } = config.timing;
     probe.retryDeadline = now + 2 * probeTimeout;
     // The current packet may be an ack or a nack, which makes the retry unnecessary.
@@ -133,27 +97,10 @@ export class Prober {
     });
     const probe = new Probe(now, seq, target, interval);
     this.#ping(probe);
-    // Almost all probes are acked within half the timeout, so the later timers are set only if this
-    // one finds no ack.
-    host.timers.at(now + probeTimeout / 2, (time) => this.#onHalfTimeout(time, probe));
-    return probe;
-  }
-
-  /**
-   * Called after half the probe timeout. With refusal detection enabled, the TCP fallback starts
-   * now, so that two refused connections can be observed by the time the ping times out.
-   */
-  #onHalfTimeout(now: Instant, probe: Probe): void {
-    if (probe.isFinished) return;
-    const { config, host } = this.#ctx;
-    recordTimerLag(probe, now, config.timing.probeTimeout / 2);
-    if (config.refusals === true && probe.refusalState.refusals === 0)
-      this.#pingOverTcp(now, probe);
     // The timeout is not scaled by local health, because waiting longer does not help a lost packet
     // (Lifeguard).
-    const timeout = probe.sentAt + config.timing.probeTimeout;
-    host.sendTimers.at(timeout, (time) => this.#onProbeTimeout(time, probe));
-    host.sendTimers.at(probe.deadline, (time) => this.#onProbeDeadline(time, probe));
+    host.sendTimers.at(now + probeTimeout, (time) => this.#onProbeTimeout(time, probe));
+    return probe;
   }
 
   /**
@@ -171,8 +118,6 @@ export class Prober {
   #handleAck(now: Instant, probe: Probe, payload: Bytes | undefined, from: Address): void {
     const { config, delegate, host } = this.#ctx;
     const rtt = now - probe.sentAt;
-    if (probe.refusalState.refusals > 0)
-      this.#refusalDetector.handleAckAfterRefusal(now, probe.target);
     if (!probe.indirect && rtt <= config.timing.probeTimeout) {
       host.observe?.({ kind: "acked", node: probe.target.name, rtt });
       delegate.handleRoundTrip(probe.target, rtt, payload);
@@ -195,7 +140,8 @@ export class Prober {
     probe.indirect = true;
     host.log.debug({}, `Failed UDP ping: ${target.name} (timeout reached)`);
     this.#sendIndirectPings(probe);
-    if (probe.tcpStream === undefined) this.#pingOverTcp(now, probe);
+    this.#pingOverTcp(now, probe);
+    host.sendTimers.at(probe.deadline, (time) => this.#onProbeDeadline(time, probe));
   }
 
   #sendIndirectPings(probe: Probe): void {
@@ -217,57 +163,23 @@ export class Prober {
    */
   #pingOverTcp(now: Instant, probe: Probe): void {
     if (probe.isFinished || !supportsProtocol(probe.target, 3)) return;
-    const { host, sender, streams } = this.#ctx;
+    const { counters, host, sender, streams } = this.#ctx;
     const { address, name } = probe.target;
     const ping = sender.ping(probe.seq, name);
     probe.diagnostics.dialFailed = false;
     const deadline = Math.max(now, probe.deadline, probe.retryDeadline ?? now);
-    probe.tcpStream = streams.dial(address, ping, deadline, (time, outcome) => {
+    probe.tcpStream = streams.dial(address, ping, deadline, (_time, outcome) => {
       if (outcome.kind !== "failure") {
         probe.tcpAcked ||= outcome.kind === "ack" && outcome.seq === probe.seq;
-        if (!probe.tcpAcked) return;
-        this.#refusalDetector.handleTcpAck(probe.target);
-        // The member has restarted since the refusal, and was not listening for the earlier pings.
-        if (probe.refusalState.refusals > 0) this.#repeatPing(probe);
-      } else {
-        probe.diagnostics.dialFailed = true;
-        const fields = { to: formatAddress(address), reason: outcome.reason };
-        host.log.debug(fields, `Failed fallback TCP ping: ${name}`);
-        if (outcome.refused === true) this.#handleRefusal(time, probe);
+        return;
       }
+      probe.diagnostics.dialFailed = true;
+      const fields = { to: formatAddress(address), reason: outcome.reason };
+      host.log.debug(fields, `Failed fallback TCP ping: ${name}`);
+      if (outcome.refused !== true) return;
+      probe.diagnostics.wasRefused = true;
+      counters.refusalsSeen += 1;
     });
-  }
-
-  /**
-   * Handles a refused TCP connection. After the first refusal, the connection is retried when the
-   * UDP ping has timed out, because the process may be restarting. A second refusal raises a
-   * suspicion.
-   */
-  #handleRefusal(now: Instant, probe: Probe): void {
-    const { config, counters, host } = this.#ctx;
-    const { refusalState, target } = probe;
-    refusalState.refusals += 1;
-    counters.refusalsSeen += 1;
-    if (probe.isFinished || !this.#refusalDetector.trustsRefusals(target)) return;
-    if (refusalState.refusals === 1) {
-      // If a firewall rejects TCP, the member may be healthy and only the UDP ping was lost, so
-      // repeat it.
-      const { probeTimeout } = config.timing;
-      this.#repeatPing(probe);
-      host.timers.at(now + probeTimeout / 4, () => this.#repeatPing(probe));
-      const retryAt = Math.max(now, probe.sentAt + probeTimeout);
-      host.timers.at(retryAt, (time) => this.#pingOverTcp(time, probe));
-      return;
-    }
-    refusalState.accused = true;
-    reportProbe(this.#ctx, now, probe, "lost");
-    this.#refusalDetector.accuse(now, target, probe.incarnation);
-  }
-
-  #repeatPing(probe: Probe): void {
-    if (probe.isFinished) return;
-    probe.indirect = true;
-    this.#ping(probe);
   }
 
   #onProbeDeadline(now: Instant, probe: Probe): void {
@@ -275,10 +187,9 @@ export class Prober {
     const { config, counters, host, isolation } = this.#ctx;
     const { target } = probe;
     const { name } = target;
-    const { accused } = probe.refusalState;
     const { retryDeadline = probe.deadline } = probe;
     // A nack shows that a relay received our request, so there is no need to wait for the retry.
-    if (now < retryDeadline && probe.nacks === 0 && !probe.tcpAcked && !accused) {
+    if (now < retryDeadline && probe.nacks === 0 && !probe.tcpAcked) {
       host.sendTimers.at(retryDeadline, (time) => this.#onProbeDeadline(time, probe));
       return;
     }
@@ -291,9 +202,7 @@ export class Prober {
       return;
     }
     counters.probesFailed += 1;
-    if (!accused) {
-      host.log.info({ member: name }, `Suspect ${name} has failed, no acks received`);
-    }
+    host.log.info({ member: name }, `Suspect ${name} has failed, no acks received`);
     const isIsolated = config.isolation === true && isolation.isSilentSince(probe.sentAt);
     const source = isIsolated ? "isolation" : "claim";
     reportProbe(this.#ctx, now, probe, "lost");
@@ -306,9 +215,7 @@ export class Prober {
     // Missing nacks suggest that our own network or host is at fault (Lifeguard, LHA-Probe).
     const missingNacks = Math.max(0, probe.expectedNacks - probe.nacks);
     const healthPenalty = probe.expectedNacks > 0 ? missingNacks : 1;
-    // A refused connection proves that our network and host work, so it does not worsen the local
-    // health score.
-    this.#finishProbe(now, probe, accused ? 0 : healthPenalty);
+    this.#finishProbe(now, probe, healthPenalty);
   }
 
   #finishProbe(now: Instant, probe: Probe, awarenessDelta: number): void {
@@ -317,10 +224,6 @@ export class Prober {
     acks.unregister(probe.seq);
     awareness.apply(awarenessDelta);
     probe.isFinished = true;
-    if (probe !== this.#current) {
-      this.#extraTargets.delete(probe.target.name);
-      return;
-    }
     this.#current = undefined;
     if (!this.#tickMissed) return;
     this.#tickMissed = false;

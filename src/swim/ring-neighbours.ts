@@ -3,8 +3,11 @@ import { hash32 } from "../base/random.js";
 import { isDeadOrLeft, type ReadonlyMemberRecord, type SwimMember } from "./member.js";
 import type { MemberTable } from "./member-table.js";
 
-/** Number of neighbours tracked in each direction. The second is a fallback for the first. */
-const neighboursPerSide = 2;
+/** Number of successors to which each node holds a connection (see connection-watcher.ts). */
+export const watchedSuccessorCount = 3;
+
+/** Number of neighbours tracked in each direction. Gossip uses only the nearest two. */
+const neighboursPerSide = watchedSuccessorCount;
 
 interface Neighbour {
   readonly name: string;
@@ -67,15 +70,15 @@ export class RingNeighbours {
     return [...names].slice(nearerCount).flatMap((name) => this.#members.get(name) ?? []);
   }
 
-  /** The next active member on the ring, or undefined if there is none. */
-  get successor(): ReadonlyMemberRecord | undefined {
+  /** The next {@link watchedSuccessorCount} active members on the ring, nearest first. */
+  get successors(): ReadonlyMemberRecord[] {
     this.#sides ??= this.#computeSides();
-    return this.#getFirst(this.#sides.successors);
+    return this.#getMembers(this.#sides.successors);
   }
 
   /** Returns the next active member on the ring that passes `filter`. This scans all members. */
   findSuccessor(filter: (member: SwimMember) => boolean): ReadonlyMemberRecord | undefined {
-    return this.#getFirst(this.#computeSides(filter).successors);
+    return this.#getMembers(this.#computeSides(filter).successors)[0];
   }
 
   /** Called when the local address, and with it our ring position, changes. */
@@ -103,8 +106,8 @@ export class RingNeighbours {
     if (successors.some(isSameMember) || predecessors.some(isSameMember)) this.#sides = undefined;
   }
 
-  #getFirst([first]: readonly Neighbour[]): ReadonlyMemberRecord | undefined {
-    return first && this.#members.get(first.name);
+  #getMembers(side: readonly Neighbour[]): ReadonlyMemberRecord[] {
+    return side.flatMap(({ name }) => this.#members.get(name) ?? []);
   }
 
   #computeSides(filter?: (member: SwimMember) => boolean): Sides {

@@ -33,7 +33,7 @@ const maxInboundReading = 127;
 const maxInboundBytes = 64 * 1_048_576;
 
 /** How long an inbound connection stays open for a peer that watches this node. */
-export const maxHoldTime: Millis = seconds(90);
+export const maxHoldTime: Millis = seconds(270);
 
 /** The result of an outbound request: the peer's response, or the reason for the failure. */
 export type StreamOutcome =
@@ -63,7 +63,7 @@ type OutgoingStreamMessage = Exclude<StreamMessage, PushPullMessage> | OutgoingP
 export type StreamReplyCallback = (message: OutgoingStreamMessage) => void;
 
 /** The status of an outbound connection. */
-export type OutboundStreamStatus = Readonly<Pick<OpenStream, "connected" | "ended">>;
+export type OutboundStreamStatus = Readonly<Pick<OpenStream, "connected" | "ended" | "localPort">>;
 
 /** An outbound connection that was opened with {@link StreamManager.hold}. */
 export interface HeldStream {
@@ -84,6 +84,8 @@ interface OpenStream {
   connected: boolean;
   /** Whether the peer closed the connection or it failed. */
   ended: boolean;
+  /** The source port of an established outbound connection. */
+  localPort: number | undefined;
   receivedBytes: number;
   cancelTimeout: CancelTimer;
   /** `requested` if the connection may stay open after the ack, and `held` once it does. */
@@ -152,13 +154,12 @@ export class StreamManager {
     return { status: connection, close };
   }
 
-  /**
-   * Called when an outbound connection is established. This is used only to classify a later
-   * failure.
-   */
-  handleConnect(stream: StreamId): void {
+  /** Called when an outbound connection is established from `localPort`. */
+  handleConnect(stream: StreamId, localPort?: number): void {
     const connection = this.#connections.get(stream);
-    if (connection !== undefined) connection.connected = true;
+    if (connection === undefined) return;
+    connection.connected = true;
+    connection.localPort = localPort;
   }
 
   /** Registers an inbound connection. Returns undefined if the connection limit is reached. */
@@ -233,6 +234,7 @@ export class StreamManager {
       done,
       connected: false,
       ended: false,
+      localPort: undefined,
       receivedBytes: 0,
       cancelTimeout: this.#scheduleTimeout(stream, deadline),
       hold: undefined,

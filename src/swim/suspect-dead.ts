@@ -146,7 +146,10 @@ export function handleDeadMessage(
   if (verdict !== "accept") return;
   const member = members.getMutable(existing);
   counters.deadClaims += 1;
-  const isPrivate = reason === "timeout" && isIsolated(ctx, now);
+  // A crash check is shorter than the isolation threshold, so a shorter silence makes it private.
+  const isPrivate =
+    (reason === "timeout" && isIsolated(ctx, now)) ||
+    (reason === "closed" && isIsolated(ctx, now, 1));
   if (isPrivate) isolation.addPrivateVerdict(now, member);
   else sender.broadcast(message, message.node, onFinished);
   const confirmations = member.suspicion?.totalConfirmations ?? 0;
@@ -188,32 +191,26 @@ export function handlePeerContact({ host, isolation, members }: SwimContext, now
   }
 }
 
-/**
- * Declares a suspect dead, either because the suspicion timed out or because its host refuses
- * connections (see {@link RefusalDetector}).
- */
-export function declareDead(
-  ctx: SwimContext,
-  now: Instant,
-  member: ReadonlyMemberRecord,
-  reason: "timeout" | "refused",
-): void {
+/** Declares a suspect dead because its suspicion has timed out. */
+function declareDead(ctx: SwimContext, now: Instant, member: ReadonlyMemberRecord): void {
   const confirmations = member.suspicion?.confirmations;
-  const description = reason === "timeout" ? "suspect timeout reached" : "connection refused";
   ctx.host.log.info(
     { member: member.name, confirmations },
-    `Marking ${member.name} as failed, ${description} (${confirmations} peer confirmations)`,
+    `Marking ${member.name} as failed, suspect timeout reached (${confirmations} peer confirmations)`,
   );
-  const createMessage = reason === "timeout" ? createDeadMessage : createCrashMessage;
-  handleDeadMessage(ctx, now, createMessage(ctx, member), reason);
+  handleDeadMessage(ctx, now, createDeadMessage(ctx, member), "timeout");
 }
 
 /**
- * Returns true if the isolation check is enabled and nothing has been received for
- * `isolationThresholdIntervals` probe intervals.
+ * Returns true if the isolation check is enabled and nothing has been received for the given number
+ * of probe intervals.
  */
-function isIsolated({ config, isolation }: SwimContext, now: Instant): boolean {
-  const since = now - isolationThresholdIntervals * config.timing.probeInterval;
+function isIsolated(
+  { config, isolation }: SwimContext,
+  now: Instant,
+  intervals = isolationThresholdIntervals,
+): boolean {
+  const since = now - intervals * config.timing.probeInterval;
   return config.isolation === true && isolation.isSilentSince(since);
 }
 
@@ -341,5 +338,5 @@ function onSuspicionTimeout(
     return;
   }
   if (suspicion.degraded) counters.suspicionsDegraded += 1;
-  declareDead(ctx, now, member, "timeout");
+  declareDead(ctx, now, member);
 }

@@ -72,11 +72,6 @@ export class Suspicion {
     return this.#accusers.size - 1;
   }
 
-  /** Returns the number of accusers other than `name`. */
-  countAccusersExcept(name: string): number {
-    return this.#accusers.size - (this.#accusers.has(name) ? 1 : 0);
-  }
-
   /**
    * Time at which the suspect is declared dead unless it refutes. A confirmation may move it into
    * the past.
@@ -115,61 +110,4 @@ export class Suspicion {
     this.confirmations += 1;
     return true;
   }
-}
-
-/** The evidence that a suspect has crashed, from local probes and from other members. */
-export interface CrashEvidence {
-  /**
-   * Number of probe rounds since the local node accused the suspect in which a connection was
-   * refused and no ping was acked.
-   */
-  readonly rounds: number;
-  /** Number of other members that accuse the suspect, for any reason. */
-  readonly accusers: number;
-}
-
-/**
- * The confirmation counts from which {@link isCrashConfirmed} derives how many accusers it
- * requires.
- */
-export interface CrashQuorumParams {
-  /**
-   * Number of confirmations at which Lifeguard reaches its minimum timeout (`suspicionMult - 2`).
-   */
-  readonly expected: number;
-  /** Number of active members other than the local node and the suspect. */
-  readonly available: number;
-}
-
-/**
- * Minimum number of probe rounds before a suspect is declared dead, so that it has time to receive
- * the accusation and refute it.
- */
-const minRounds = 2;
-
-/**
- * Extra probe rounds for each confirmation that the cluster is too small to supply. They give a
- * restarting process time to listen again.
- */
-const roundsPerMissingConfirmation = 2;
-
-/**
- * Returns true if there is enough evidence to declare a suspect dead before its suspicion times
- * out.
- *
- * This requires as many independent accusers as Lifeguard expects. A cluster of two or three nodes
- * cannot supply them, so more probe rounds are required instead. The extra rounds rule out a
- * restart, but not a firewall between the two nodes. In such a small cluster, memberlist also
- * declares a member dead on a single accusation.
- */
-export function isCrashConfirmed(
-  { accusers, rounds }: CrashEvidence,
-  quorum: CrashQuorumParams,
-): boolean {
-  const { available, expected } = quorum;
-  const required = Math.max(0, Math.min(expected, available));
-  return (
-    accusers >= required &&
-    rounds >= minRounds + roundsPerMissingConfirmation * (expected - required)
-  );
 }

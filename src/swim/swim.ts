@@ -16,7 +16,6 @@ import { MessageDispatcher } from "./message-dispatcher.js";
 import type { NodeIdentityProbe } from "./name-probe.js";
 import { Prober } from "./prober.js";
 import { pushPullWithRandomPeer, startAntiEntropy, startPushPull } from "./push-pull.js";
-import { RefusalDetector } from "./refusal-detector.js";
 import type { StreamManager } from "./stream-manager.js";
 import { createDeadMessage, handleDeadMessage } from "./suspect-dead.js";
 
@@ -63,10 +62,9 @@ export class Swim {
     this.streams = ctx.streams;
     this.#ctx = ctx;
     this.#gossiper = new Gossiper(ctx);
-    const refusalDetector = new RefusalDetector(ctx);
-    this.#prober = new Prober(ctx, refusalDetector);
-    this.watcher = new MemberWatcher(ctx, this.#prober);
-    this.#dispatcher = new MessageDispatcher(ctx, this.#prober, refusalDetector);
+    this.#prober = new Prober(ctx);
+    this.watcher = new MemberWatcher(ctx);
+    this.#dispatcher = new MessageDispatcher(ctx, this.#prober);
   }
 
   /** Lifeguard's local health score, where 0 is healthy. */

@@ -229,12 +229,12 @@ describe("timeline", () => {
     const lines = rows.map(
       (row) => `${row.who.toSorted().join()}: ${formatTimelineRow(row, plainFormatter)}`,
     );
-    const accused = lines.findIndex((line) => / suspects web$/.test(line));
+    const probed = lines.findIndex((line) => line.includes("no ack from web"));
     const gone = lines.findIndex((line) => line.includes("web declared failed"));
     expect(lines).toContain("a,b,c,d: web joined at 10.0.0.5:7946");
     expect(lines.at(-1)).toBe("a,b,c,d: emitted member-failed");
-    expect(accused).toBeGreaterThan(0);
-    expect(gone).toBeGreaterThan(accused);
+    expect(probed).toBeGreaterThan(0);
+    expect(gone).toBeGreaterThan(probed);
     expect(lines.filter((line) => line.includes("TCP: connection refused"))).not.toEqual([]);
     expect(rows.map(({ at }) => at)).toEqual(rows.map(({ at }) => at).sort((x, y) => x - y));
   });

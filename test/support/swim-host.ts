@@ -5,6 +5,7 @@ import { TimerQueue } from "../../src/base/timers.js";
 import type { Bytes, Instant, Millis } from "../../src/base/units.js";
 import { type SwimConfig, timingProfiles } from "../../src/swim/config.js";
 import type {
+  DepartureCause,
   LocalNameConflict,
   StreamId,
   SwimDelegate,
@@ -99,6 +100,8 @@ export class TestDelegate implements SwimDelegate {
   readonly membership = this;
   readonly broadcasts = this;
   readonly events: string[] = [];
+  /** The name and departure cause of each member that died or left. */
+  readonly departures: string[] = [];
   readonly merges: { state: string; join: boolean; isLocalJoin: boolean }[] = [];
   readonly userMessages: string[] = [];
   metaBytes: Bytes = text("meta");
@@ -158,7 +161,8 @@ export class TestDelegate implements SwimDelegate {
     this.events.push(`join ${member.name}`);
   }
 
-  handleLeave(_now: Instant, member: SwimMember): void {
+  handleLeave(_now: Instant, member: SwimMember, cause: DepartureCause): void {
+    this.departures.push(`${member.name} ${cause}`);
     this.events.push(`${member.state} ${member.name}`);
   }
 

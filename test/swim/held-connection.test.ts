@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { type Millis, minutes, seconds } from "../../src/base/units.js";
 import { type SwimConfig, timingProfiles } from "../../src/swim/config.js";
 import type { StreamId } from "../../src/swim/host.js";
-import { createWatchPing, holdAckPayload } from "../../src/swim/watch-messages.js";
+import { createWatchPing } from "../../src/swim/watch-messages.js";
 import { makeAliveMessage, SwimHarness } from "../support/swim-host.js";
 
 /** Disables probes and push/pull, so that every connection is a held one. */
@@ -73,9 +73,21 @@ test("replaces an idle connection to a Serf agent within 8 s, opening the new on
 
 test("keeps a connection that a gossipd agent holds open for most of a minute", () => {
   const node = watchMembers(1);
-  node.reply(takeStream(node), { kind: "ack", seq: 0, payload: holdAckPayload });
+  node.reply(takeStream(node), { kind: "ack", seq: 0, payload: Uint8Array.of(1) });
   node.run(seconds(50));
   expect(node.takeOutputs().filter(({ kind }) => kind !== "packet")).toEqual([]);
+});
+
+test.for([
+  { peer: "an earlier release", payload: Uint8Array.of(1), renewals: 11 },
+  { peer: "an agent that reports the source port", payload: Uint8Array.of(1, 0, 9), renewals: 4 },
+])("renews the connection to $peer $renewals times in 11 minutes", ({ payload, renewals }) => {
+  const node = watchMembers(1);
+  for (; node.now < minutes(11); node.run(100)) {
+    const dial = node.takeDial();
+    if (dial !== undefined) node.reply(dial.stream, { kind: "ack", seq: 1, payload });
+  }
+  expect(node.swim.counters.streamsDialled).toBe(1 + renewals);
 });
 
 test("stops opening idle connections to a running peer that closes them early", () => {
@@ -130,13 +142,13 @@ test("holds connections to at most 100 members", () => {
   expect(watchMembers(300).swim.resourceCounts().openStreams).toBe(100);
 });
 
-test("keeps a watcher's connection open for 90 s", () => {
+test("keeps a watcher's connection open for 270 s", () => {
   const node = SwimHarness.started();
   expect(node.request(createWatchPing(0, "me", "m2"))).toEqual({
-    reply: { kind: "ack", seq: 0, payload: holdAckPayload },
+    reply: { kind: "ack", seq: 0, payload: Uint8Array.of(1) },
     closed: false,
   });
-  node.run(seconds(89));
+  node.run(seconds(269));
   expect(node.swim.resourceCounts().openStreams).toBe(1);
   node.run(seconds(2));
   expect(node.swim.resourceCounts().openStreams).toBe(0);
@@ -150,7 +162,7 @@ test("closes a watcher's connection that is meant for another node", () => {
   });
 });
 
-test("keeps watching an established member when a new one takes its place on the ring", () => {
+test("keeps watching an established member when new ones take its place on the ring", () => {
   const node = watchMembers(1, { watchConnections: false, neighbourConnections: true });
   const established = takeStream(node);
   node.run(seconds(11));
@@ -158,8 +170,8 @@ test("keeps watching an established member when a new one takes its place on the
     node.receive("10.0.0.2:7946", makeAliveMessage(`m${number}`));
   }
   node.run(seconds(1));
-  expect(node.swim.resourceCounts().openStreams).toBe(2);
+  expect(node.swim.resourceCounts().openStreams).toBe(4);
   node.run(seconds(10));
-  expect(node.swim.resourceCounts().openStreams).toBe(1);
+  expect(node.swim.resourceCounts().openStreams).toBe(3);
   expect(node.takeOutputs()).toContainEqual({ kind: "close", stream: established });
 });

@@ -208,7 +208,7 @@ describe("probe observations", () => {
   test("reports timer lag only if it is at least 20 ms", () => {
     const delays = [0, 19, 140].map((late) => {
       const { bench } = startProbing(1);
-      bench.run(240);
+      bench.run(490);
       bench.now += 10 + late;
       bench.host.timers.runDue(bench.now);
       bench.run(1_000);
@@ -235,33 +235,6 @@ describe("probe observations", () => {
     bench.host.observations.length = 0;
     bench.run(1_000);
     expect(takeProbeReport(bench)).toMatchObject({ outcome: "lost", tcp: "untried" });
-  });
-
-  test("reports a failed probe only once when two refused connections end it early", () => {
-    const { bench, target } = startProbing(1, { refusals: true });
-    const refuse = (): void => {
-      const { stream } = bench.takeDial() ?? { stream: 0 };
-      bench.swim.streams.handleClose(bench.now, stream, "connection refused", true);
-    };
-    bench.run(250);
-    refuse();
-    bench.run(250);
-    expect(takeObservations(bench)).toEqual([]);
-    refuse();
-    const [probe, suspicion] = takeObservations(bench);
-    expect(probe).toMatchObject({ kind: "probe", outcome: "lost", took: 500, tcp: "refused" });
-    expect(suspicion).toMatchObject({ kind: "suspected", node: target, by: "me" });
-    bench.run(500);
-    expect(takeObservations(bench).filter(({ kind }) => kind === "probe")).toEqual([]);
-  });
-
-  test('reports outcome "late" for an ack that follows a refused connection', () => {
-    const { bench, target } = startProbing(1, { refusals: true });
-    bench.run(250);
-    bench.swim.streams.handleClose(bench.now, bench.takeDial()?.stream ?? 0, "refused", true);
-    bench.run(100);
-    bench.receive(addressOf(target), ack);
-    expect(takeProbeReport(bench)).toMatchObject({ outcome: "late", took: 350, tcp: "refused" });
   });
 });
 
@@ -330,7 +303,7 @@ describe("suspicion observations", () => {
     expect(last).toMatchObject({ incarnation: 1, confirmations: expect.toSatisfy((n) => n >= 2) });
   });
 
-  test("reports a failure detected by refused connections", () => {
+  test("waits for the timeout if a host only refuses connections", () => {
     const bench = addPeers(1, SwimHarness.started({ refusals: true }));
     for (let time = 0; time < 6_000; time += 5) {
       const { stream } = bench.takeDial() ?? { stream: 0 };
@@ -338,7 +311,7 @@ describe("suspicion observations", () => {
       bench.run(5);
     }
     const gone = takeObservations(bench).filter(({ kind }) => kind === "gone");
-    expect(gone).toMatchObject([{ node: "m2", state: "failed", by: "me", why: "refused" }]);
+    expect(gone).toMatchObject([{ node: "m2", state: "failed", by: "me", why: "timeout" }]);
   });
 });
 

@@ -88,7 +88,7 @@ export class SerfDriver {
     });
     tcp.start({
       accept: (from: Address) => this.dispatch((at) => serf.acceptStream(at, from)),
-      connected: (stream) => serf.streamConnected(stream),
+      connected: (stream, localPort) => serf.streamConnected(stream, localPort),
       receive: (stream, chunk) => this.dispatch((at) => serf.receiveStream(at, stream, chunk)),
       closed: (stream, reason, refused) =>
         this.dispatch((at) => serf.streamClosed(at, stream, reason, refused)),

@@ -29,7 +29,7 @@ export interface TcpStreamCallbacks {
   /** Called for an inbound connection. Returning undefined rejects it. */
   accept(from: Address): StreamId | undefined;
   /** Called when an outbound connection is established. */
-  connected(stream: StreamId): void;
+  connected(stream: StreamId, localPort: number | undefined): void;
   receive(stream: StreamId, chunk: Bytes): void;
   /**
    * Called when a stream ends. An undefined `reason` means a clean EOF from the peer. See {@link
@@ -138,7 +138,7 @@ export class TcpStreamTransport {
     }
     this.#outbound += 1;
     socket.on("connect", () => {
-      if (this.#open.has(stream)) this.#handler?.connected(stream);
+      if (this.#open.has(stream)) this.#handler?.connected(stream, socket.localPort);
     });
     socket.on("close", () => {
       this.#outbound -= 1;

@@ -44,8 +44,8 @@ const eventCounters: Readonly<Record<string, EventCounter>> = {
     read: (event) => event.kind === "cleared" && event.why,
   },
   "gossipd_members_failed_total{why}": {
-    help: "Total number of members declared failed. The `why` label gives the reason: timeout (the suspicion timed out), refused (the host refused connections) or told (another member reported the failure).",
-    values: ["timeout", "refused", "told"],
+    help: "Total number of members declared failed. The `why` label gives the reason: timeout (the suspicion timed out), closed (the member closed its connection and then stayed silent), refused (like closed, and its host refused connections) or told (another member reported the failure).",
+    values: ["timeout", "closed", "refused", "told"],
     read: (event) => event.kind === "gone" && event.state === "failed" && event.why,
   },
   "gossipd_stalls_total{how}": {

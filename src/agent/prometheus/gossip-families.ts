@@ -71,7 +71,7 @@ export const gossipMetricFamilies: MetricFamilies = {
     suspicionsDegraded:
       "gossipd_suspicions_unconfirmed_total Total number of suspicions that timed out with fewer confirmations than expected.",
     suspicionsShortened:
-      "gossipd_suspicions_shortened_total Total number of suspicion timeouts that were cut short because the suspected member's host refused connections.",
+      "gossipd_suspicions_shortened_total Total number of members that this agent declared failed without waiting for the suspicion timeout, because they had crashed.",
     refutations:
       "gossipd_refutations_total Total number of times this node refuted a report that it was suspect or dead.",
     pingsRelayed:

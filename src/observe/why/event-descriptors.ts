@@ -114,7 +114,7 @@ const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEv
       node: isShortString,
       state: oneOf("failed", "left"),
       by: isShortString,
-      why: oneOf("timeout", "refused", "told"),
+      why: oneOf("timeout", "closed", "refused", "told"),
       incarnation: count,
       confirmations: count,
     },
@@ -305,7 +305,7 @@ function describeGone(
   const confirmationNote =
     confirmations === 0 ? "" : ` (${pluralize(confirmations, "confirmation")})`;
   if (trigger === "told") return `${name} declared failed by ${fmt.name(by)}`;
-  const reason = trigger === "refused" ? "connection refused" : "suspicion timed out";
+  const reason = trigger === "timeout" ? "suspicion timed out" : `connection ${trigger}`;
   return `${name} declared failed: ${reason}${confirmationNote}`;
 }
 

@@ -149,7 +149,7 @@ export class ClusterSimulator {
     return nodes.map((node) => this.start(node, {}, shared));
   }
 
-  /** Kills the node's process. With `hostDown`, its peers do not see their connections reset. */
+  /** Kills the node's process. With `hostDown`, its peers do not see their connections close. */
   crash(node: SimNode, disk: DiskStateAfterCrash = "kept", hostDown = false): void {
     const { process } = node;
     if (process?.up !== true) return;
@@ -158,6 +158,11 @@ export class ClusterSimulator {
     node.hostUp = !hostDown;
     this.#tcp.abortAll(process, hostDown);
     node.disk.end(disk, this.#random);
+  }
+
+  /** Closes the connections of a node whose process keeps running. */
+  disconnect(node: SimNode): void {
+    if (node.process?.up === true) this.#tcp.disconnectAll(node.process);
   }
 
   pause(node: SimNode): void {

@@ -89,6 +89,8 @@ function affectsLink({ both, from, to }: ActiveFault, source: number, target: nu
  */
 export class SimulatedNetwork {
   conditions: NetworkConditions;
+  /** The nodes whose TCP connections pass through a proxy, as in a service mesh. */
+  readonly proxiedNodes = new Set<number>();
   readonly #random: RandomSource;
   /** The active faults. Bounded by the number of faults in the plan. */
   #active: ActiveFault[] = [];

@@ -45,11 +45,14 @@ const retransmitBackoff: readonly Millis[] = [200, 400, 800, 1_600, 3_200, 6_400
 /** Maximum segment size. */
 const segmentBytes = 1_448;
 
+/** The source port of a proxy's connections. Direct ones come from the port of the process. */
+const proxySourcePort = 15_001;
+
 const resetReason = "connection reset by peer";
 
 /**
  * Simulates TCP as the driver sees it: reliable and ordered, but possibly slow. A dead process
- * resets its connections, a paused process accepts them but never replies, and across a partition
+ * closes its connections, a paused process accepts them but never replies, and across a partition
  * nothing arrives until one side times out.
  */
 export class SimulatedTcp {
@@ -92,16 +95,25 @@ export class SimulatedTcp {
   }
 
   /**
-   * Resets the connections of a process that ended. If its host went down too, peers are not
+   * Closes the connections of a process that ended. If its host went down too, peers are not
    * notified.
    */
   abortAll(process: SimProcess, hostDown: boolean): void {
     for (const end of this.#ends.get(process)?.values() ?? []) {
       end.open = false;
       end.unsent.length = 0;
-      if (!hostDown) this.#finish(end, "reset");
+      if (!hostDown) this.#finish(end, "end");
     }
     this.#ends.delete(process);
+  }
+
+  /** Closes both ends of a running process's connections, as a proxy in between does when it exits. */
+  disconnectAll(process: SimProcess): void {
+    for (const end of [...(this.#ends.get(process)?.values() ?? [])]) {
+      if (end.peer.process === undefined) continue;
+      this.#deliver(end.peer.process, end.peer, "end");
+      this.#deliver(process, end, "end");
+    }
   }
 
   #register(process: SimProcess, id: StreamId, end: StreamEnd): void {
@@ -134,13 +146,16 @@ export class SimulatedTcp {
       const listener = network.refusesConnections(node.index)
         ? undefined
         : this.#hosts.listenerAt(to);
-      if (listener !== undefined) this.#accept(client.peer, listener, process.address);
+      const isProxied = [process.node, node.index].some((end) => network.proxiedNodes.has(end));
+      const { ip, port } = process.address;
+      if (listener !== undefined)
+        this.#accept(client.peer, listener, { ip, port: isProxied ? proxySourcePort : port });
       this.#world.at(now + outboundDelay + returnDelay, () => {
         if (listener === undefined) {
           this.#fail(client, `dial tcp ${formatAddress(to)}: connect: connection refused`, true);
           return;
         }
-        if (client.open && client.id !== undefined) process.serf.streamConnected(client.id);
+        if (client.open && client.id !== undefined) process.serf.streamConnected(client.id, port);
         this.#send(client, 0);
       });
     });

@@ -1,3 +1,4 @@
+import { execFileSync } from "node:child_process";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { AgentKind } from "#harness/agent-process.js";
 import { freshNet } from "#harness/loopback.js";
@@ -5,8 +6,20 @@ import { eventually } from "#harness/waiting.js";
 import { Agent, waitForMemberStatuses } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 
-describe.skipIf(missingPrograms("serf").length > 0)(
-  "refusal detection in a cluster of three Serf and four gossipd agents",
+/** Waits until a connection to the agent's gossip port has outlasted any request. */
+async function waitUntilWatched({ gossip, name }: Agent): Promise<void> {
+  const firstSeen = new Map<string, number>();
+  await eventually(`a member holds a connection to ${name}`, () => {
+    const sockets = execFileSync("ss", ["-Htn", "state", "established", "dst", gossip]).toString();
+    return (sockets.match(/\S+:\d+(?= +\S+:\d+)/g) ?? []).some((source) => {
+      if (!firstSeen.has(source)) firstSeen.set(source, Date.now());
+      return Date.now() - (firstSeen.get(source) as number) > 1_000;
+    });
+  });
+}
+
+describe.skipIf(missingPrograms("serf", "ss").length > 0)(
+  "crash detection in a cluster of two Serf and four gossipd agents",
   () => {
     const ip = freshNet();
     const agents = new Map<string, Agent>();
@@ -26,6 +39,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
     async function kill(name: string): Promise<void> {
       const agent = agents.get(name) as Agent;
       agents.delete(name);
+      await waitUntilWatched(agent);
       await agent.end();
     }
 
@@ -38,7 +52,9 @@ describe.skipIf(missingPrograms("serf").length > 0)(
     beforeAll(async () => {
       await start("gossipd", "g1");
       const join = [`-join=${agents.get("g1")?.gossip ?? ""}`];
-      for (const name of ["s1", "g2", "s2", "g3", "s3"]) {
+      // Apart from the victim, only two members hold no connections, so one of any victim's three
+      // predecessors on the ring watches it.
+      for (const name of ["s1", "g2", "s2", "g3"]) {
         await start(name.startsWith("s") ? "serf" : "gossipd", name, join);
       }
       await start("gossipd", "g4", [...join, "-disable-refusal-detection"]);
@@ -48,7 +64,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
         g3: "alive",
         g4: "alive",
         s1: "alive",
-        s3: "alive",
+        s2: "alive",
       });
     });
 
@@ -56,8 +72,8 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       for (const agent of agents.values()) await agent.end();
     });
 
-    test.for(["s3", "g3"])(
-      "gossipd declares the killed agent %s failed when its connection is refused, and the Serf agents accept the failure",
+    test.for(["s2", "g3"])(
+      "gossipd declares the killed agent %s failed when it closes its connection, and the Serf agents accept the failure",
       async (name) => {
         await kill(name);
         await waitForStatuses({ [name]: "failed" });

@@ -1,0 +1,178 @@
+import { describe, expect, test } from "vitest";
+import { type Millis, seconds } from "../../src/base/units.js";
+import { noGossipExtensions, type SwimConfig, timingProfiles } from "../../src/swim/config.js";
+import type { StreamId } from "../../src/swim/host.js";
+import { createWatchPing, portRequestSeq } from "../../src/swim/watch-messages.js";
+import type { PacketMessage } from "../../src/wire/swim-messages.js";
+import { makeAliveMessage, SwimHarness } from "../support/swim-host.js";
+
+const localPort = 40_000;
+
+const addressOf = (name: string): string => `10.0.0.${name.slice(1)}:7946`;
+
+const holdAck = (port: number) =>
+  ({ kind: "ack", seq: 1, payload: Uint8Array.of(1, port >> 8, port & 0xff) }) as const;
+
+/** Starts a node with the peers m2, m3, ... that has connected to m2. It sends no regular probes. */
+function connectToMember(peerCount = 9, overrides: Partial<SwimConfig> = {}) {
+  const node = SwimHarness.started({
+    timing: { ...timingProfiles.lan, probeInterval: 1e9, pushPullInterval: 1e9 },
+    gossipExtensions: noGossipExtensions,
+    refusals: true,
+    watchConnections: true,
+    ...overrides,
+  });
+  for (let number = 2; number < 2 + peerCount; number += 1)
+    node.receive("10.0.0.2:7946", makeAliveMessage(`m${number}`));
+  node.swim.watcher.watch(node.now, ["m2"], () => {});
+  node.run(0);
+  const stream = node.takeDial()?.stream as StreamId;
+  node.swim.streams.handleConnect(stream, localPort);
+  return { node, stream };
+}
+
+/** Like {@link connectToMember}, but m2 then acks and closes the connection. */
+function startCheck(peerCount?: number): SwimHarness {
+  const { node, stream } = connectToMember(peerCount);
+  node.reply(stream, holdAck(localPort));
+  node.swim.streams.handleClose(node.now, stream, undefined);
+  return node;
+}
+
+/** Returns the ping-reqs sent since the last call. */
+function takeRelayRequests(node: SwimHarness): { to: string; seq: number }[] {
+  return node
+    .takePackets()
+    .flatMap(({ messages: [first], to }) =>
+      first?.kind === "indirect-ping" ? [{ to, seq: first.seq }] : [],
+    );
+}
+
+/** Lets `count` of the relays that were asked send a nack, and then runs for `duration`. */
+function nackAndRun(node: SwimHarness, count: number, duration: Millis): string | undefined {
+  for (const { seq, to } of takeRelayRequests(node).slice(0, count))
+    node.receive(to, { kind: "nack", seq });
+  node.run(duration);
+  return node.view().m2;
+}
+
+describe("a connection that the member closes", () => {
+  test("declares the member dead after 625 ms if two relays nack", () => {
+    const node = startCheck();
+    expect(nackAndRun(node, 2, 624)).toBe("alive 1");
+    const pings = node.takePackets().filter(({ messages: [first] }) => first?.kind === "ping");
+    expect(pings.map(({ to }) => to)).toEqual(new Array(4).fill(addressOf("m2")));
+    node.run(1);
+    expect(node.delegate.departures).toEqual(["m2 crash"]);
+    expect(node.host.observations.slice(-2)).toMatchObject([
+      { kind: "probe", outcome: "lost", nacks: 2, tcp: "unreachable" },
+      { kind: "gone", by: "me", why: "closed" },
+    ]);
+    expect(node.swim.counters.suspicionsShortened).toBe(1);
+    expect(node.swim.resourceCounts().pendingAcks).toBe(0);
+  });
+
+  test('reports the cause "refused" if the host refuses connections', () => {
+    const node = startCheck();
+    nackAndRun(node, 2, 0);
+    node.takeOutputs();
+    node.run(125);
+    node.swim.streams.handleClose(node.now, node.takeDial()?.stream as StreamId, "refused", true);
+    node.run(500);
+    expect(node.host.observations.at(-1)).toMatchObject({ kind: "gone", why: "refused" });
+  });
+
+  test("gives up if only one relay nacks, however often it does", () => {
+    const node = startCheck();
+    const [{ seq, to }] = takeRelayRequests(node) as [{ seq: number; to: string }];
+    node.receive(to, { kind: "nack", seq }, { kind: "nack", seq });
+    node.run(seconds(3));
+    expect(node.view().m2).toBe("alive 1");
+    expect(node.swim.resourceCounts().pendingAcks).toBe(0);
+  });
+
+  test("asks relays again if the first ones do not respond", () => {
+    const node = startCheck();
+    expect(takeRelayRequests(node)).toHaveLength(4);
+    node.run(625);
+    expect(nackAndRun(node, 2, 125)).toBe("dead 1");
+  });
+
+  test("keeps the member if a relay forwards an ack", () => {
+    const node = startCheck();
+    for (const [index, { seq, to }] of takeRelayRequests(node).entries())
+      node.receive(to, { kind: index === 0 ? "ack" : "nack", seq, payload: undefined });
+    node.run(seconds(3));
+    expect(node.view().m2).toBe("alive 1");
+  });
+
+  test("keeps the member if its host accepts a connection", () => {
+    const node = startCheck();
+    nackAndRun(node, 4, 0);
+    node.takeOutputs();
+    node.run(125);
+    node.swim.streams.handleConnect(node.takeDial()?.stream as StreamId);
+    node.run(seconds(3));
+    expect(node.view().m2).toBe("alive 1");
+  });
+
+  test("keeps the member if it announces a new incarnation", () => {
+    const node = startCheck();
+    nackAndRun(node, 4, 600);
+    node.receive(addressOf("m3"), makeAliveMessage("m2", { incarnation: 2 }));
+    expect(nackAndRun(node, 4, seconds(3))).toBe("alive 2");
+  });
+
+  test("does not count a pause of the local process as silence", () => {
+    const node = startCheck(1);
+    node.now += seconds(5);
+    expect(nackAndRun(node, 0, seconds(1))).toBe("alive 1");
+  });
+
+  test("detects the crash of a Serf agent, which holds only an idle connection", () => {
+    const { node, stream } = connectToMember();
+    node.reply(stream, { kind: "ack", seq: 1, payload: undefined });
+    const idle = node.takeDial()?.stream as StreamId;
+    node.swim.streams.handleConnect(idle, localPort);
+    node.swim.streams.handleClose(node.now, idle, undefined);
+    expect(nackAndRun(node, 2, 625)).toBe("dead 1");
+  });
+
+  test("detects a crash while the connection is being replaced", () => {
+    const { node, stream } = connectToMember();
+    node.reply(stream, holdAck(localPort));
+    while (node.takeDial() === undefined) node.run(100);
+    node.swim.streams.handleClose(node.now, stream, undefined);
+    expect(nackAndRun(node, 2, 625)).toBe("dead 1");
+  });
+});
+
+test.for([
+  { what: "is reset", ack: holdAck(localPort), reason: "connection reset by peer" },
+  { what: "passes through a proxy", ack: holdAck(localPort + 1), reason: undefined },
+  { what: "is closed before the ack", ack: undefined, reason: undefined },
+])("starts no check for a connection that $what", ({ ack, reason }) => {
+  const { node, stream } = connectToMember();
+  if (ack !== undefined) node.reply(stream, ack);
+  node.swim.streams.handleClose(node.now, stream, reason);
+  expect(takeRelayRequests(node)).toEqual([]);
+});
+
+test("reports the source port to a watcher that asks for it", () => {
+  const { reply } = SwimHarness.started().request(createWatchPing(portRequestSeq, "me", "m2"));
+  expect(reply).toEqual(holdAck(40_000));
+});
+
+test.for([
+  { from: "m3 (crash)", by: "m3", cause: "crash" },
+  { from: "m3", by: "m3", cause: "timeout" },
+  { from: "m2", by: "m2", cause: "leave" },
+])("reports the cause $cause for a dead message from $from, and gossips it unchanged", (row) => {
+  const { node } = connectToMember();
+  const message: PacketMessage = { kind: "dead", node: "m2", incarnation: 1, from: row.from };
+  node.receive(addressOf("m4"), message);
+  expect(node.delegate.departures).toEqual([`m2 ${row.cause}`]);
+  expect(node.host.observations.at(-1)).toMatchObject({ kind: "gone", by: row.by, why: "told" });
+  node.run(200);
+  expect(node.takePackets().flatMap(({ messages }) => messages)).toContainEqual(message);
+});
