@@ -93,6 +93,8 @@ export class MessageDispatcher implements StreamListener {
     if (messages.some((message) => isPeerMessage(this.#ctx, message)))
       this.#handleContact(now, from);
     this.#prober.recordPacketSource(from);
+    if (first.kind === "ack" && messages.length > 1)
+      this.#ctx.acks.handlePiggyback(first.seq, messages);
     for (const message of messages) this.#handlePacketMessage(now, from, message);
   }
 

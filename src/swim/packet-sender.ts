@@ -102,6 +102,19 @@ export class PacketSender {
     }
   }
 
+  /** Sends another member's broadcasts in one gossip packet, leaving out those that do not fit. */
+  forward(to: SwimMember, broadcasts: readonly PacketMessage[]): void {
+    const frames: Bytes[] = [];
+    let remaining = getPacketBudgetBytes(this.#ctx.config);
+    for (const frame of broadcasts.map(encodePacketMessage)) {
+      if (frame.length + compoundPartOverheadBytes > remaining) continue;
+      remaining -= frame.length + compoundPartOverheadBytes;
+      frames.push(frame);
+    }
+    if (frames.length === 0) return;
+    this.#sendFrame(to.address, packCompound(frames), this.#getSealOptionsFor(to), "gossip");
+  }
+
   /** Sends a packet of queued broadcasts. Returns false if there were none. */
   gossip(to: SwimMember): boolean {
     const frames = this.#takeBroadcasts(getPacketBudgetBytes(this.#ctx.config));

@@ -1,5 +1,7 @@
 import type { Address } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
+import type { PacketMessage } from "../wire/swim-messages.js";
+import { classifyPacket } from "./counters.js";
 
 /** Callbacks for the response to a ping. */
 export interface AckHandler {
@@ -7,6 +9,8 @@ export interface AckHandler {
   handleAck(now: Instant, payload: Bytes | undefined, from: Address): void;
   /** Called when a relay could not reach the target either. The handler stays registered. */
   handleNack?(now: Instant): void;
+  /** Called before `handleAck` with the broadcasts that are piggybacked on the ack, if any. */
+  handlePiggyback?(broadcasts: readonly PacketMessage[]): void;
 }
 
 /** Number of recently used sequence numbers for which a late ack is still recognised. */
@@ -53,6 +57,13 @@ export class PendingAcks {
     const handler = this.#handlers.get(seq);
     this.#handlers.delete(seq);
     handler?.handleAck(now, payload, from);
+  }
+
+  /** Dispatches the broadcasts of a packet that starts with the ack for `seq`. */
+  handlePiggyback(seq: number, packet: readonly PacketMessage[]): void {
+    this.#handlers
+      .get(seq)
+      ?.handlePiggyback?.(packet.filter((message) => classifyPacket(message) === "gossip"));
   }
 
   handleNack(now: Instant, seq: number): void {

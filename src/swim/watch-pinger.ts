@@ -1,5 +1,7 @@
 import type { Address } from "../base/address.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
+import type { PacketMessage } from "../wire/swim-messages.js";
+import { pickRandomAlivePeers } from "./base-context.js";
 import type { SwimContext } from "./context.js";
 import { isDeadOrLeft } from "./member.js";
 import { RttEstimator } from "./rtt-estimator.js";
@@ -126,7 +128,10 @@ export class WatchPinger {
     const address = member === undefined || isDeadOrLeft(member) ? undefined : member.address;
     if (address !== target.address) this.#reset(target, address);
     if (address === undefined) return;
-    const seq = acks.register({ handleAck: (time) => this.#handleAck(time, target, seq, now) });
+    const seq = acks.register({
+      handleAck: (time) => this.#handleAck(time, target, seq, now),
+      handlePiggyback: (broadcasts) => this.#forwardBroadcasts(name, broadcasts),
+    });
     unacked.push({ seq, sentAt: now });
     this.#waiting.add(target);
     // Broadcasts are not piggybacked, because these pings would use up most of their transmissions.
@@ -140,6 +145,16 @@ export class WatchPinger {
     this.#forgetPings(target, target.unacked.findIndex((ping) => ping.seq === seq) + 1);
     this.#setUnresponsive(target, false);
     this.#listener.handleAck(target.name);
+  }
+
+  /**
+   * A Serf agent piggybacks its broadcasts on every ack, and counts that as one of their few
+   * transmissions. Passing them on to a random member makes the transmission as useful as the gossip
+   * packet that it displaced.
+   */
+  #forwardBroadcasts(sender: string, broadcasts: readonly PacketMessage[]): void {
+    const [peer] = pickRandomAlivePeers(this.#ctx, 1, sender);
+    if (peer !== undefined) this.#ctx.sender.forward(peer, broadcasts);
   }
 
   /** Schedules a check for the time at which the second unacked ping counts as missed. */

@@ -1,7 +1,8 @@
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { type Millis, seconds } from "../../src/base/units.js";
 import { createWatchPing, isWatchPing } from "../../src/swim/watch-messages.js";
-import { makeAliveMessage, SwimHarness, text } from "../support/swim-host.js";
+import type { PacketMessage, PingMessage } from "../../src/wire/swim-messages.js";
+import { makeAliveMessage, type SentPacket, SwimHarness, text } from "../support/swim-host.js";
 
 function watchMembers(count: number): SwimHarness {
   const node = SwimHarness.started({ watchPings: true });
@@ -61,4 +62,36 @@ test("acks a watch ping without a payload or piggybacked broadcasts", () => {
   expect(node.takePackets()).toMatchObject([
     { to: "10.9.9.9:1234", messages: [{ kind: "ack", seq: 7, payload: undefined }] },
   ]);
+});
+
+describe("broadcasts that a Serf agent piggybacks on an ack", () => {
+  const query = { kind: "user", payload: text("query") } as const;
+
+  /** Acks m2's next watch ping with `messages` attached, and returns the packets sent in response. */
+  function ackWith(node: SwimHarness, ...messages: PacketMessage[]): SentPacket[] {
+    node.takePackets();
+    node.run(100);
+    const ping = node
+      .takePackets()
+      .flatMap((packet) => packet.messages)
+      .find((message) => message.kind === "ping" && message.node === "m2" && isWatchPing(message));
+    const { seq } = ping as PingMessage;
+    node.receive("10.0.0.2:7946", { kind: "ack", seq, payload: undefined }, ...messages);
+    return node.takePackets();
+  }
+
+  test("are forwarded once per ack, to a random other member", () => {
+    const node = watchMembers(4);
+    const packets = Array.from({ length: 30 }, () => ackWith(node, query)).flat();
+    expect(packets.map(({ messages }) => messages)).toEqual(new Array(30).fill([query]));
+    expect(new Set(packets.map(({ to }) => to))).toEqual(
+      new Set(["10.0.0.3:7946", "10.0.0.4:7946", "10.0.0.5:7946"]),
+    );
+  });
+
+  test("are forwarded without other messages and without those that exceed the packet size", () => {
+    const large = { kind: "user", payload: new Uint8Array(2_000).fill(1) } as const;
+    const packets = ackWith(watchMembers(2), large, { kind: "nack", seq: 99 }, query);
+    expect(packets).toMatchObject([{ to: "10.0.0.3:7946", messages: [query] }]);
+  });
 });
