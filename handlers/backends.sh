@@ -4,7 +4,7 @@
 # another proxy. Members whose `state` tag is set to anything but "ready" (starting, draining,
 # maint) are omitted.
 #
-# Usage: backends.sh
+# Usage: backends.sh [-]
 #
 # Environment:
 #   GOSSIPD        Command that lists the members (default: gossipd; serf also works).
@@ -15,6 +15,10 @@
 # Exit status 3 means that no server is available, but not because all of them left gracefully. This
 # node may be partitioned, or the first member may still be starting. The caller should keep its
 # previous list and rely on the proxy's health checks.
+#
+# With "-", the script reads the previous list from stdin, in the format of its output. If no server
+# is available and some of those members have left, are draining, have another role or were reaped,
+# it prints the rest of that list instead of exiting with 3.
 #
 # Names and tags are untrusted input. A member whose name, address or port does not match a strict
 # pattern is skipped and reported on stderr, so the output is safe to put in a config file. The
@@ -27,7 +31,10 @@ members=$("${GOSSIPD:-gossipd}" members -format=json) || {
   echo "backends.sh: $members" >&2
   exit 1
 }
-printf '%s\n' "$members" | awk '
+{
+  [ "${1:-}" != - ] || sed 's/^/previous /'
+  printf '%s\n' "$members"
+} | awk '
   function string_value(line) {
     sub(/^ *"[a-z]*": "/, "", line)
     sub(/",?$/, "", line)
@@ -46,6 +53,10 @@ printf '%s\n' "$members" | awk '
     print "backends.sh: skipping invalid name, address or port: " substr(name, 1, 60) | "cat >&2"
   }
 
+  # A member that is missing from the list may not have been discovered yet, unless this is a reap.
+  function is_gone(name) { return name in gone ? gone[name] : ENVIRON["SERF_EVENT"] == "member-reap" }
+
+  /^previous / && is_name($2) && is_host($3) && is_port($4) { previous[$2] = $3 " " $4 }
   /^  "members": / { has_members = 1 }
   /^    \{/ { name = host = status = role = state = ""; port = ENVIRON["port"] }
   /^      "name": "/ { name = string_value($0) }
@@ -54,6 +65,9 @@ printf '%s\n' "$members" | awk '
   /^        "role": "/ { role = string_value($0) }
   /^        "port": "/ { port = string_value($0) }
   /^        "state": "/ { state = string_value($0) }
+  /^    }/ {
+    gone[name] = role != ENVIRON["role"] || status ~ /^(left|leaving)$/ || state !~ /^(ready|starting)?$/
+  }
   /^    }/ && role == ENVIRON["role"] {
     if (status == "left" || status == "leaving") left++
     else if (status != "alive") failed++
@@ -67,5 +81,8 @@ printf '%s\n' "$members" | awk '
   }
   END {
     if (!has_members) exit 2
-    if (!alive && (failed || !left)) exit 3
+    if (alive || (left && !failed)) exit 0
+    for (name in previous) removed += is_gone(name)
+    if (!removed) exit 3
+    for (name in previous) if (!is_gone(name)) print name, previous[name] | "sort"
   }'

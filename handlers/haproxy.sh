@@ -19,7 +19,8 @@
 #   HAPROXY_SERVER_OPTIONS  Options appended to each server line, such as "check".
 #   HAPROXY_CHECK           Shell command that validates the config (default: haproxy -c -f "$1").
 #   HAPROXY_RELOAD          Shell command that reloads HAProxy (default: use the master socket if
-#                           available, otherwise send SIGUSR2 to the master process).
+#                           available, otherwise send SIGUSR2 to the master process). It must exit
+#                           with 2 if HAProxy is not running, or the change is rolled back.
 #   HAPROXY_MASTER_SOCKET   Master socket, as in haproxy -W -S (default: /run/haproxy-master.sock).
 #                           Requires socat.
 #   HAPROXY_PID_FILE        PID file, as in haproxy -W -p (default: /run/haproxy.pid).
@@ -28,6 +29,7 @@
 # validation, for example because a port is in use.
 set -eu
 self=$(readlink -f -- "$0") socket=${HAPROXY_MASTER_SOCKET:-/run/haproxy-master.sock}
+pid_file=${HAPROXY_PID_FILE:-/run/haproxy.pid}
 
 master_command() {
   echo "$1" | socat -t 5 - "UNIX-CONNECT:$socket" 2>/dev/null
@@ -40,26 +42,32 @@ reload_status() {
 
 case ${1:-} in
   lines)
-    servers=$(sh "${self%/*}/backends.sh")
+    servers=$(sed -n 's/^ *server \([^ ]*\) \([^ ]*\):\([0-9]*\).*/\1 \2 \3/p' "${2:-/dev/null}" |
+      sh "${self%/*}/backends.sh" -)
     printf '%s\n' "$servers" | while read -r name host port; do
       [ -z "$name" ] || printf '    server %s %s:%s%s\n' "$name" "$host" "$port" \
         "${HAPROXY_SERVER_OPTIONS:+ $HAPROXY_SERVER_OPTIONS}"
     done
     ;;
   check)
-    sh -c "${HAPROXY_CHECK:-haproxy -c -f \"\$1\" >/dev/null}" sh "$2"
+    if [ -n "${HAPROXY_CHECK:-}" ]; then exec sh -c "$HAPROXY_CHECK" sh "$2"; fi
+    # The master creates both files, so either one shows which user it runs as.
+    [ -s "$pid_file" ] || pid_file=$socket
+    sh "${self%/*}/update-block.sh" --check "$pid_file" "$2" haproxy -c -f "$2" >/dev/null
     ;;
   reload)
     if [ -n "${HAPROXY_RELOAD:-}" ]; then exec sh -c "$HAPROXY_RELOAD"; fi
-    if [ ! -S "$socket" ] || ! command -v socat >/dev/null; then
-      pid=$(cat "${HAPROXY_PID_FILE:-/run/haproxy.pid}") && kill -0 "$pid" || exit 2
-      exec kill -USR2 "$pid"
-    fi
     before=$(reload_status)
-    [ -n "$before" ] || exit 2
+    if [ -z "$before" ]; then
+      # The socket is missing or left over from an earlier run, or socat is not installed.
+      pid=$(sh "${self%/*}/update-block.sh" --master "$pid_file" 'haproxy|hapee' USR2)
+      kill -USR2 "$pid" || exit 2
+      exit 0
+    fi
     master_command reload >/dev/null || :
-    for _ in 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20; do
-      sleep 0.2
+    tries=0
+    while [ $((tries += 1)) -le 80 ]; do
+      sleep 0.05
       after=$(reload_status)
       if [ -n "$after" ] && [ "${after% *}" != "${before% *}" ]; then exec test "${after#* }" = '0]'; fi
     done

@@ -38,12 +38,16 @@ case $node in
   *) export node ;;
 esac
 
-workers=$(haproxy_command "${HAPROXY_MASTER_SOCKET:-/run/haproxy-master.sock}" 'show proc')
+# Ask for the workers last, so that a reload between the two commands shows up as an old worker.
+master=${HAPROXY_MASTER_SOCKET:-/run/haproxy-master.sock}
+servers=$(haproxy_command "${HAPROXY_SOCKET:-/run/haproxy-admin.sock}" 'show stat -1 4 -1')
+workers=$(haproxy_command "$master" 'show proc')
 old=$(printf '%s\n' "$workers" | awk '
   /^#/ { old = /^# old workers/; next }
   old && NF { count++ }
   END { print count + 0 }')
-servers=$(haproxy_command "${HAPROXY_SOCKET:-/run/haproxy-admin.sock}" 'show stat -1 4 -1')
+# The master does not respond during a reload, which is when old workers are most likely to exist.
+[ -n "$workers" ] || [ ! -e "$master" ] || servers=
 export old
 printf '%s\n' "$servers" | awk -F, -v balancer="${BALANCER:-haproxy}" '
   /^# pxname,/ { reachable = 1 }

@@ -21,14 +21,16 @@
 #   NGINX_SERVER_OPTIONS  Parameters for each server (default: max_fails=1 fail_timeout=2s).
 #   NGINX_CHECK           Shell command that validates the config (default: nginx -t -q -c "$1").
 #   NGINX_RELOAD          Shell command that reloads nginx (default: send SIGHUP to the master
-#                         process and, if pgrep is installed, verify that the reload succeeded).
+#                         process and, if pgrep is installed, verify that the reload succeeded). It
+#                         must exit with 2 if nginx is not running, or the change is rolled back.
 #   NGINX_PID_FILE        PID file (default: /run/nginx.pid).
 set -eu
-self=$(readlink -f -- "$0")
+self=$(readlink -f -- "$0") pid_file=${NGINX_PID_FILE:-/run/nginx.pid}
 
 case ${1:-} in
   lines)
-    servers=$(sh "${self%/*}/backends.sh")
+    servers=$(sed -n 's/^ *server \([^ ]*\):\([0-9]*\) .*; # \([^ ]*\)$/\3 \1 \2/p' "${2:-/dev/null}" |
+      sh "${self%/*}/backends.sh" -)
     [ -n "$servers" ] || echo '        server 127.0.0.1:1 down;'
     printf '%s\n' "$servers" | while read -r name host port; do
       [ -z "$name" ] || printf '        server %s:%s %s; # %s\n' "$host" "$port" \
@@ -36,17 +38,19 @@ case ${1:-} in
     done
     ;;
   check)
-    sh -c "${NGINX_CHECK:-nginx -t -q -c \"\$1\"}" sh "$2"
+    if [ -n "${NGINX_CHECK:-}" ]; then exec sh -c "$NGINX_CHECK" sh "$2"; fi
+    sh "${self%/*}/update-block.sh" --check "$pid_file" "$2" nginx -t -q -c "$2"
     ;;
   reload)
     if [ -n "${NGINX_RELOAD:-}" ]; then exec sh -c "$NGINX_RELOAD"; fi
-    pid=$(cat "${NGINX_PID_FILE:-/run/nginx.pid}") && kill -0 "$pid" || exit 2
-    command -v pgrep >/dev/null || exec kill -HUP "$pid"
-    before=" $(pgrep -P "$pid" | tr '\n' ' ')"
-    kill -HUP "$pid"
+    pid=$(sh "${self%/*}/update-block.sh" --master "$pid_file" 'nginx|openresty|angie' HUP)
+    before=" $(pgrep -P "$pid" 2>/dev/null | tr '\n' ' ')"
+    kill -HUP "$pid" || exit 2
+    command -v pgrep >/dev/null || exit 0
     # nginx forks new workers only if it loaded the new configuration.
-    for _ in 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20; do
-      sleep 0.2
+    tries=0
+    while [ $((tries += 1)) -le 80 ]; do
+      sleep 0.05
       for worker in $(pgrep -P "$pid"); do
         case $before in *" $worker "*) ;; *) exit 0 ;; esac
       done

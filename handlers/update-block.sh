@@ -3,9 +3,11 @@
 # proxy. Used by haproxy.sh and nginx.sh.
 #
 # Usage: update-block.sh FILE BEGIN END PROXY
+#        update-block.sh --master PID_FILE NAME SIGNAL
+#        update-block.sh --check PID_FILE FILE COMMAND...
 #
 # PROXY is a shell script that implements three subcommands:
-#   PROXY lines       Print the new lines. Exit with 3 to keep the current ones.
+#   PROXY lines FILE  Print the new lines. FILE contains the current ones. Exit with 3 to keep them.
 #   PROXY check FILE  Exit with 0 if FILE is a valid configuration.
 #   PROXY reload      Exit with 0 on success, 2 if the proxy is not running, or any other status if
 #                     the reload failed.
@@ -18,29 +20,147 @@
 #
 # FILE is replaced by a new file with the same owner and mode. In a container, mount its directory
 # rather than the file itself.
+#
+# PROXY can call the other two forms, which keep a stale PID file or a less privileged user from
+# deciding what is signalled or run. See print_master and run_check below.
 set -eu
-export LC_ALL=C begin="$2" end="$3"
-proxy=$4
+export LC_ALL=C
 die() {
-  echo "update-block.sh: $*" >&2
-  exit 1
+  echo "update-block.sh: $1" >&2
+  exit "${2:-1}"
 }
+
+# Sets mode, uid and gid from a file. The arguments are passed to ls, because stat is not portable.
+read_owner() {
+  read -r mode _ uid gid _ <<END
+$(ls -ldn "$@")
+END
+}
+
+# Sets name, state, user (the real user ID), caught (the signal mask) and title from a process.
+read_process() {
+  if [ -d /proc/self/fd ]; then
+    process=$(awk -F '\t' -v pid="$1" '{ field[$1] = $2 } END {
+      if (field["Tgid:"] == pid) print field["Uid:"], substr(field["State:"], 1, 1), field["SigCgt:"],
+        field["Name:"] }' "/proc/$1/status") title=$(tr '\0' ' ' <"/proc/$1/cmdline")
+  else
+    process=$(ps -o ruid= -o state= -p "$1")" ffffffff "$(ps -o ucomm= -p "$1") title=$(ps -o args= -p "$1")
+  fi 2>/dev/null
+  read -r user state caught name <<END
+$process
+END
+}
+
+# Prints the PID in the file $1 if it is safe to send the signal $3 (HUP or USR2) to that process,
+# whose name must match the regular expression $2. Exits with 2 otherwise.
+print_master() {
+  if [ ! -f "$1" ] || [ ! -r "$1" ]; then die "cannot read the PID file $1" 2; fi
+  read_owner -- "$1"
+  link_uid=$uid
+  # Inspect the open file, so that it cannot be replaced between the check and the read.
+  {
+    read_owner -L /dev/fd/0
+    read -r pid _ || :
+  } <"$1"
+  case $pid in '' | 0* | *[!0-9]*) die "$1 does not contain a PID" 2 ;; *) ;; esac
+
+  # A proxy that is starting or reloading has no signal handler yet. The signal would kill it or be lost.
+  case $3 in HUP) bit=1 ;; *) bit=2048 ;; esac
+  tries=0
+  while :; do
+    read_process "$pid" || :
+    case $state in '' | Z*) die "$1 is stale: process $pid is not running" 2 ;; *) ;; esac
+    printf '%s\n' "$name" | grep -Eq "^($2)" || die "$1 is stale: process $pid is another program" 2
+    case $title in *': worker'* | *': cache'*) die "$1 is stale: process $pid is a worker" 2 ;; *) ;; esac
+    [ $((0x${caught#"${caught%????}"} & bit)) -eq 0 ] || break
+    tries=$((tries + 1))
+    [ "$tries" -lt 30 ] || die "process $pid in $1 is not a master process: it does not handle SIG$3" 2
+    sleep 0.1
+  done
+
+  # Whoever can write the file must be able to signal the process without our help.
+  for writer in "$link_uid" "$uid"; do
+    case $writer in
+      0 | "$(id -u)" | "$user") ;;
+      *) die "ignoring $1: it belongs to user $writer, but process $pid belongs to user $user" 2 ;;
+    esac
+  done
+  case $mode:$gid in
+    ????????w*) ;;
+    ?????[!w]* | *:0 | *:"$(id -g)") echo "$pid" && return ;;
+    *) ;;
+  esac
+  die "ignoring $1: other users can write to it (run chmod go-w)" 2
+}
+
+# Runs a command that validates the config file $2. Validation executes the modules and scripts that
+# the file names, so root validates another user's file as that user, unless the PID file or
+# socket $1 shows that the proxy loads it as root anyway.
+run_check() {
+  pid_file=$1 file=$2
+  shift 2
+  [ "$(id -u)" -eq 0 ] || exec "$@"
+  if [ -s "$pid_file" ] || [ -S "$pid_file" ]; then
+    read_owner -- "$pid_file"
+    [ "$uid" -ne 0 ] || exec "$@"
+  fi
+  for path in "${file%/*}/" "$file"; do
+    read_owner -- "$path"
+    [ "$uid" -ne 0 ] || continue
+    # shellcheck disable=SC2012 # only ls portably shows the name of the owner
+    account=$(ls -ld -- "$path" | awk '{ print $3 }')
+    # The owner can read the environment of its processes.
+    unset SERF_RPC_AUTH GOSSIPD_RPC_AUTH GOSSIPD_ENCRYPT_KEY GOSSIPD_HTTP_TOKEN
+    if ! setpriv --help 2>&1 | grep -q reuid; then
+      # shellcheck disable=SC2016 # expanded by the inner shell
+      exec su -s /bin/sh -c 'exec "$0" "$@"' -- "$account" "$@"
+    elif group=$(id -g "$account" 2>/dev/null); then
+      exec setpriv --reuid "$uid" --regid "$group" --init-groups "$@"
+    else
+      exec setpriv --reuid "$uid" --regid "$uid" --clear-groups "$@"
+    fi
+  done
+  exec "$@"
+}
+
+case $1 in
+  --master)
+    print_master "$2" "$3" "$4"
+    exit
+    ;;
+  --check) shift && run_check "$@" ;;
+  *) ;;
+esac
+
+export begin="$2" end="$3"
+proxy=$4
 [ -f "$1" ] || die "file not found: $1"
 cfg=$(readlink -f -- "$1")
 seen=$cfg.gossipd-seen new=$cfg.gossipd-new old=$cfg.gossipd-old lock=$cfg.gossipd-lock
 export cfg seen
 [ -w "${cfg%/*}/" ] || die "cannot write to ${cfg%/*}"
 
+# Succeeds if the process is another run of this script. After a restart, the PID in a left-over lock
+# may belong to any program.
+is_other_run() {
+  read_process "$1" || :
+  [ "$1" != $$ ] && case $title in *"${0##*/}"*) ;; *) false ;; esac
+}
+
 # Serialize runs with a symlink that points to the owner's PID. The lock is stale if the owner has
-# exited or it is over ten minutes old (the PID may have been reused). The mkdir ensures that only
-# one waiter removes a stale lock.
-tries=0
+# exited or it is over ten minutes old. The mkdir ensures that only one waiter removes a stale lock.
+# It is held for a moment, so a directory that stays for five seconds was left by a killed run.
+tries=0 blocked=0
 until ln -s $$ "$lock" 2>/dev/null; do
   owner=$(readlink "$lock" || :)
-  if [ -n "$owner" ] && { ! kill -0 "$owner" || [ -n "$(find "$lock" -mmin +10)" ]; } &&
-    mkdir "$lock.stale"; then
-    [ "$(readlink "$lock")" != "$owner" ] || rm -f "$lock"
-    rmdir "$lock.stale"
+  if [ -n "$owner" ] && { ! is_other_run "$owner" || [ -n "$(find "$lock" -mmin +10)" ]; }; then
+    if mkdir "$lock.stale"; then
+      [ "$(readlink "$lock")" != "$owner" ] || rm -f "$lock"
+      rmdir "$lock.stale" || :
+      blocked=0
+    elif blocked=$((blocked + 1)) && [ $((blocked % 50)) -eq 0 ]; then
+      rmdir "$lock.stale" || :
+    fi
   fi 2>/dev/null
   tries=$((tries + 1))
   [ "$tries" -lt 300 ] || die "$lock is held by PID '$owner' (if stale, remove it and $lock.stale)"
@@ -49,8 +169,24 @@ done
 trap 'rm -f "$seen" "$new" "$lock"' EXIT
 trap 'exit 1' HUP INT TERM
 
-lines=$(sh "$proxy" lines) || case $? in
-  3) exit 0 ;;
+# Copies a file without writing through a link that was left at the destination.
+copy() {
+  rm -f "$2"
+  cp -p "$1" "$2"
+}
+
+rm -f "$seen"
+(
+  umask 077
+  set -C
+  awk '
+    { trimmed = $0; gsub(/^[ \t]+|[ \t\r]+$/, "", trimmed) }
+    trimmed == ENVIRON["end"] { inside = 0 }
+    inside
+    trimmed == ENVIRON["begin"] { inside = 1 }' <"$cfg" >"$seen"
+)
+lines=$(sh "$proxy" lines "$seen") || case $? in
+  3) if [ -e "$old" ]; then lines=$(cat "$seen"); else exit 0; fi ;;
   *) die "failed to generate the server list; $cfg is unchanged" ;;
 esac
 
@@ -64,8 +200,8 @@ is_being_written() {
 
 # Writes and validates the new file. Exits if there is nothing to do.
 stage() {
-  cp -p "$cfg" "$seen"
-  cp -p "$seen" "$new"
+  copy "$cfg" "$seen"
+  copy "$seen" "$new"
   printf '%s\n' "$lines" | awk '
     FILENAME != ENVIRON["seen"] { if (NF) lines = lines $0 "\n"; next }
     { trimmed = $0; gsub(/^[ \t]+|[ \t\r]+$/, "", trimmed) }
@@ -90,8 +226,9 @@ while :; do
 done
 
 [ -e "$old" ] && was_pending=true || was_pending=false
+[ ! -L "$old" ] || rm -f "$old"
 mv -f "$seen" "$old"
-cp -p "$new" "$seen"
+copy "$new" "$seen"
 mv -f "$new" "$cfg"
 sh "$proxy" reload && status=0 || status=$?
 case $status in
@@ -100,7 +237,7 @@ case $status in
   *)
     cmp -s "$seen" "$cfg" ||
       die "the proxy did not load $cfg; not restoring the previous version, because it has been edited"
-    cp -p "$old" "$new"
+    copy "$old" "$new"
     mv -f "$new" "$cfg"
     # An earlier run may have written the restored version without reloading it.
     if sh "$proxy" reload || ! $was_pending; then rm -f "$old"; fi

@@ -73,6 +73,18 @@ describe.for(shells)("lb-drained.sh in $name", (shell) => {
     },
   );
 
+  test("responds with unknown while the master's socket exists but does not respond", async () => {
+    const sandbox = new Sandbox(shell);
+    sandbox.write("master", "");
+    sandbox.writeScript("bin/socat", `case $4 in *admin*) echo '${header}' ;; esac`);
+    const { stdout } = await sandbox.run(
+      "lb-drained.sh",
+      { HAPROXY_MASTER_SOCKET: "master" },
+      "web1\n",
+    );
+    expect(stdout).toBe(expectedLine("unknown", 0));
+  });
+
   test("exits with 1 and no response for an invalid server name", async () => {
     for (const name of ['web1"', "we b", "$(id)", "a,b"]) {
       expect(await queryDrained(name, [header])).toMatchObject({ status: 1, stdout: "" });

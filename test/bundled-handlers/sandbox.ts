@@ -67,7 +67,19 @@ const busyboxTools = [
   "mkdir",
   "mv",
 ];
-busyboxTools.push("readlink", "rm", "rmdir", "sh", "sleep", "sort", "tr", "pgrep");
+busyboxTools.push(
+  "readlink",
+  "rm",
+  "rmdir",
+  "sh",
+  "sleep",
+  "sort",
+  "tr",
+  "pgrep",
+  "sed",
+  "grep",
+  "id",
+);
 
 /** The shells installed on this machine. CI must have all of them except bash. */
 export const shells: readonly Shell[] = [

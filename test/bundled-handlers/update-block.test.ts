@@ -1,10 +1,11 @@
-import { spawnSync } from "node:child_process";
+import { spawn, spawnSync } from "node:child_process";
 import {
   chmodSync,
   closeSync,
   existsSync,
   lstatSync,
   lutimesSync,
+  mkdirSync,
   openSync,
   readlinkSync,
   renameSync,
@@ -12,7 +13,7 @@ import {
   symlinkSync,
   writeSync,
 } from "node:fs";
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { hostileMembers, membersWithHostileTags, unrelatedMembers } from "./hostile.js";
 import { type ListedMember, Sandbox, type Shell, shells } from "./sandbox.js";
@@ -137,6 +138,83 @@ describe.for([haproxy, nginx])("$handler", (proxy) => {
     sandbox.setMembers([{ ...web1, status: "left" }]);
     await sandbox.update();
     expect(sandbox.block()).toBe(proxy.emptyBlock);
+  });
+
+  const failed: ListedMember = { ...web2, status: "failed" };
+  const onlyWeb2 = proxy.line("web2", "10.0.0.2:8080");
+
+  test.for([
+    { what: "leaves", members: [{ ...web1, status: "left" }, failed] },
+    { what: "drains", members: [{ ...web1, tags: { role: "web", state: "draining" } }, failed] },
+    { what: "changes its role", members: [{ ...web1, tags: { role: "db" } }, failed] },
+    { what: "is reaped", members: [failed], event: "member-reap" },
+  ])("keeps only the failed server when the other member $what", async ({ members, event }) => {
+    const sandbox = new FakeProxySandbox(proxy);
+    sandbox.setMembers([web1, web2]);
+    await sandbox.update();
+    sandbox.setMembers(members);
+    expect(await sandbox.update({ SERF_EVENT: event ?? "state" })).toMatchObject({ status: 0 });
+    expect(sandbox.block("loaded")).toBe(onlyWeb2);
+  });
+
+  test.for([
+    { what: "changes its role", members: [{ ...web1, tags: {} }], event: "member-update" },
+    { what: "is reaped", members: [], event: "member-reap" },
+  ])("empties the block when the last member $what", async ({ members, event }) => {
+    const sandbox = new FakeProxySandbox(proxy);
+    sandbox.setMembers([web1]);
+    await sandbox.update();
+    sandbox.setMembers(members);
+    expect(await sandbox.update({ SERF_EVENT: event })).toMatchObject({ status: 0 });
+    expect(sandbox.block("loaded")).toBe(proxy.emptyBlock);
+  });
+
+  describe.for(shells)("with a PID file in $name", (shell) => {
+    const { envPrefix } = proxy;
+
+    /** Starts a shell called `name` that logs the reload signals, and returns a function that stops it. */
+    async function startProcess(sandbox: Sandbox, name: string, title = name) {
+      symlinkSync("/bin/sh", sandbox.path(name));
+      const script = 'trap "echo signalled" HUP USR2; echo ready; read -r line; read -r line';
+      const child = spawn(sandbox.path(name), ["-c", script, title]);
+      onTestFinished(() => void child.kill());
+      let output = "";
+      child.stdout.on("data", (text) => {
+        output += text;
+      });
+      await eventually("the process is ready", () => output !== "");
+      const stop = async () => {
+        await new Promise((resolve) => child.once("close", resolve).stdin.end());
+        return output;
+      };
+      return { pid: String(child.pid), stop };
+    }
+
+    const program = envPrefix.toLowerCase();
+    test.for([
+      { what: "names another program", name: "other", error: "is another program" },
+      { what: "names a worker", title: "nginx: worker process", error: "is a worker" },
+      { what: "is empty", text: "", error: "does not contain a PID" },
+      { what: "names a process group", text: "-PID", error: "does not contain a PID" },
+      { what: "names no process", text: "99999999", error: "is not running" },
+      { what: "is world-writable", mode: 0o646, error: "other users can write to it" },
+    ])("writes the config and sends no signal if the file $what", async (row) => {
+      const sandbox = new FakeProxySandbox(proxy, shell);
+      const { pid, stop } = await startProcess(sandbox, row.name ?? program, row.title);
+      sandbox.write("pid", `${(row.text ?? "PID").replace("PID", pid)}\n`);
+      chmodSync(sandbox.path("pid"), row.mode ?? 0o644);
+      sandbox.setMembers([web1]);
+      const { status, stderr } = await sandbox.update({
+        [`${envPrefix}_RELOAD`]: "",
+        [`${envPrefix}_PID_FILE`]: sandbox.path("pid"),
+        HAPROXY_MASTER_SOCKET: sandbox.path("no-socket"),
+      });
+      expect(stderr).toContain(row.error);
+      expect(stderr).toContain("the proxy is not running");
+      expect(status).toBe(1);
+      expect(sandbox.block()).toBe(proxy.line("web1", "10.0.0.1:80"));
+      expect(await stop()).toBe("ready\n");
+    });
   });
 
   test.for(["user", "query"])("ignores a %s event and prints no response", async (event) => {
@@ -335,6 +413,19 @@ test("completes the reload of a run that was killed after writing the config", a
   expect(sandbox.files("proxy.cfg")).toEqual(["proxy.cfg"]);
 });
 
+test("does not write through links that were left in place of its temporary files", async () => {
+  const sandbox = new FakeProxySandbox();
+  sandbox.setMembers([web1]);
+  sandbox.write("other", "unrelated\n");
+  for (const name of ["seen", "new", "old"]) {
+    symlinkSync("other", sandbox.path(`proxy.cfg.gossipd-${name}`));
+  }
+  expect(await sandbox.update()).toMatchObject({ status: 0 });
+  expect(sandbox.read("other")).toBe("unrelated\n");
+  expect(sandbox.block("loaded")).toBe(web1Line);
+  expect(sandbox.files("proxy.cfg")).toEqual(["proxy.cfg"]);
+});
+
 test("preserves the config file's mode and a symlink to it", async () => {
   const sandbox = new FakeProxySandbox();
   sandbox.setMembers([web1]);
@@ -398,11 +489,29 @@ describe.for(shells)("locking in $name", (shell) => {
     expect(sandbox.files("proxy.cfg")).toEqual(["proxy.cfg"]);
   });
 
+  /** Starts a process that looks like a run of the script, and returns its PID. */
+  function startOtherRun(): string {
+    const run = spawn("sh", ["-c", "read -r line", "update-block.sh"]);
+    onTestFinished(() => void run.kill());
+    return String(run.pid);
+  }
+
+  test("breaks a lock whose PID now belongs to another program, despite a left-over guard directory", async () => {
+    const sandbox = new FakeProxySandbox(haproxy, shell);
+    sandbox.setMembers([web1]);
+    sandbox.writeScript("bin/sleep", "");
+    symlinkSync(String(process.pid), sandbox.path("proxy.cfg.gossipd-lock"));
+    mkdirSync(sandbox.path("proxy.cfg.gossipd-lock.stale"));
+    expect(await sandbox.update()).toMatchObject({ status: 0 });
+    expect(sandbox.block()).toBe(web1Line);
+    expect(sandbox.files("proxy.cfg")).toEqual(["proxy.cfg"]);
+  });
+
   test("breaks a lock older than ten minutes even if a process with its PID is running", async () => {
     const sandbox = new FakeProxySandbox(haproxy, shell);
     sandbox.setMembers([web1]);
     const lock = sandbox.path("proxy.cfg.gossipd-lock");
-    symlinkSync(String(process.pid), lock);
+    symlinkSync(startOtherRun(), lock);
     const staleTime = Date.now() / 1_000 - 11 * 60;
     lutimesSync(lock, staleTime, staleTime);
     expect(await sandbox.update()).toMatchObject({ status: 0 });
@@ -414,12 +523,13 @@ describe.for(shells)("locking in $name", (shell) => {
     const sandbox = new FakeProxySandbox(haproxy, shell);
     sandbox.setMembers([web1]);
     const lock = sandbox.path("proxy.cfg.gossipd-lock");
-    symlinkSync(String(process.pid), lock);
+    const owner = startOtherRun();
+    symlinkSync(owner, lock);
     sandbox.writeScript("bin/sleep", 'echo >>"$DIR/waited"; exec /bin/sleep "$@"');
     const run = sandbox.update();
     await eventually("it waits", () => sandbox.read("waited").length >= 2);
     expect(sandbox.read("asked")).toBe("");
-    expect(readlinkSync(lock)).toBe(String(process.pid));
+    expect(readlinkSync(lock)).toBe(owner);
     renameSync(lock, sandbox.path("gone"));
     expect(await run).toMatchObject({ status: 0 });
     expect(existsSync(lock)).toBe(false);

@@ -1,5 +1,5 @@
 import { spawnSync } from "node:child_process";
-import { copyFileSync, existsSync, statSync } from "node:fs";
+import { chmodSync, chownSync, copyFileSync, existsSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { freshIp } from "#harness/loopback.js";
@@ -50,10 +50,11 @@ class HaproxySandbox extends Sandbox {
     };
   }
 
-  async start(): Promise<void> {
-    const haproxy = findProgram("haproxy") ?? "haproxy";
+  /** Starts HAProxy, through the command `prefix` if there is one. */
+  async start(prefix: readonly string[] = []): Promise<void> {
+    const [program, ...leading] = [...prefix, findProgram("haproxy") ?? "haproxy"];
     const args = ["-W", "-S", this.path("master.sock"), "-p", "haproxy.pid", "-f", "haproxy.cfg"];
-    const started = startInSandbox(this, haproxy, args, this.environment);
+    const started = startInSandbox(this, program, [...leading, ...args], this.environment);
     this.readLog = () => started.combinedOutput;
     await eventually("haproxy answers", async () => (await httpGet(this.target)).status !== 0, {
       last: () => started.combinedOutput,
@@ -187,6 +188,31 @@ describe.skipIf(missing.length > 0)("haproxy.sh with a real HAProxy", () => {
     expect(sandbox.master()).toBe(before);
   });
 
+  test("reloads by signal if the master socket is left over from an earlier run", async () => {
+    const sandbox = new HaproxySandbox("signal");
+    const listenAndExit =
+      'require("net").createServer().listen("stale.sock", () => process.kill(process.pid, 9))';
+    spawnSync(process.execPath, ["-e", listenAndExit], { cwd: sandbox.dir });
+    expect(statSync(sandbox.path("stale.sock")).isSocket()).toBe(true);
+    const a = await startWebMember("web-a");
+    await sandbox.start();
+    expect(await sandbox.update([a], { HAPROXY_MASTER_SOCKET: "stale.sock" })).toEqual(
+      silentSuccess,
+    );
+    await waitUntilServedBy(sandbox.target, ["web-a"]);
+  });
+
+  test("does not report a reload if the PID file names a worker", async () => {
+    const sandbox = new HaproxySandbox("signal");
+    await sandbox.start();
+    sandbox.write("haproxy.pid", `${sandbox.master().split(" ")[2]}\n`);
+    const { status, stderr } = await sandbox.update([{ name: "web-a" }]);
+    expect({ status, stderr }).toEqual({
+      status: 1,
+      stderr: expect.stringContaining("is not a master process"),
+    });
+  });
+
   test("empties the pool when all members have left but keeps it when all have failed", async () => {
     const sandbox = new HaproxySandbox("signal");
     const a = await startWebMember("web-a");
@@ -213,6 +239,50 @@ describe.skipIf(missing.length > 0)("haproxy.sh with a real HAProxy", () => {
       await waitUntilServedBy(sandbox.target, ["web-a"]);
       expect(await sandbox.update([a])).toEqual(silentSuccess);
       await waitUntilServedBy(sandbox.target, ["web-a"]);
+    },
+  );
+});
+
+const nobody = 65_534;
+
+describe.skipIf(missing.length > 0 || process.getuid?.() !== 0)("haproxy.sh as root", () => {
+  test("ignores another user's PID file that names root's HAProxy", async () => {
+    const sandbox = new HaproxySandbox("signal");
+    await sandbox.start();
+    chownSync(sandbox.path("haproxy.pid"), nobody, nobody);
+    const { status, stderr } = await sandbox.update([{ name: "web-a" }]);
+    expect({ status, stderr }).toEqual({
+      status: 1,
+      stderr: expect.stringContaining(`it belongs to user ${nobody}`),
+    });
+    expect(sandbox.master()).toMatch(/^0 0 /);
+  });
+
+  test.for([
+    { reloadMethod: "signal", uid: nobody, tool: "setpriv" },
+    { reloadMethod: "socket", uid: nobody, tool: "su" },
+    { reloadMethod: "signal", uid: 0, tool: "setpriv" },
+    { reloadMethod: "socket", uid: 0, tool: "setpriv" },
+  ] as const)(
+    "validates another user's config as user $uid, which runs HAProxy, and reloads by $reloadMethod ($tool)",
+    async ({ reloadMethod, uid, tool }) => {
+      const sandbox = new HaproxySandbox(reloadMethod);
+      sandbox.write("uid.lua", `os.execute("id -u >>uids")\n`);
+      sandbox.write("uids", "");
+      chmodSync(sandbox.path("uids"), 0o666);
+      const config = sandbox.read("haproxy.cfg");
+      sandbox.write(
+        "haproxy.cfg",
+        config.replace("\nglobal\n", "\nglobal\n    lua-load uid.lua\n"),
+      );
+      for (const name of ["", "haproxy.cfg"]) chownSync(sandbox.path(name), nobody, nobody);
+      if (tool === "su") sandbox.writeScript("bin/setpriv", "exit 1");
+      const a = await startWebMember("web-a");
+      await sandbox.start(["setpriv", `--reuid=${uid}`, `--regid=${uid}`, "--clear-groups"]);
+      expect(await sandbox.update([a])).toEqual(silentSuccess);
+      await waitUntilServedBy(sandbox.target, ["web-a"]);
+      // The script ran at start-up, in the validation and in the reload.
+      expect(sandbox.read("uids")).toBe(`${uid}\n`.repeat(3));
     },
   );
 });

@@ -18,8 +18,8 @@ case ${1:-} in
     ;;
   lines)
     # backends.sh exits with 3 if no server is available and not all of them left gracefully. `set
-    # -e` propagates that status, which keeps the current list.
-    servers=$(sh "$HANDLERS/backends.sh")
+    # -e` propagates that status, which keeps the current list, minus the members that are gone.
+    servers=$(cat "$nodes"/* 2>/dev/null | sh "$HANDLERS/backends.sh" -)
     printf '%s\n' "$servers" | while read -r name address port; do
       [ -n "$name" ] || continue
       echo "$name $address $port" > "$nodes/.new"
