@@ -1,3 +1,4 @@
+import { hideSystemPreload } from "../system/private-runtime.js";
 import type { Environment } from "../system/process-group.js";
 
 /**
@@ -14,6 +15,7 @@ export function restoreLauncherEnvironment(env: NodeJS.ProcessEnv): void {
   const saved = env.GOSSIPD_SAVED_NODE_OPTIONS;
   if (saved === "") delete env.NODE_OPTIONS;
   else if (saved !== undefined) env.NODE_OPTIONS = saved.slice(1);
+  if (env.GOSSIPD_SAVED_LD_PRELOAD !== undefined) env.LD_PRELOAD = env.GOSSIPD_SAVED_LD_PRELOAD;
   // These are the variables that dash drops, as NUL-terminated assignments in hexadecimal.
   const hex = env.GOSSIPD_SAVED_VARIABLES?.replace(/\s/g, "") ?? "";
   for (const assignment of Buffer.from(hex, "hex").toString().split("\0")) {
@@ -21,6 +23,7 @@ export function restoreLauncherEnvironment(env: NodeJS.ProcessEnv): void {
     if (separator > 0) env[assignment.slice(0, separator)] = assignment.slice(separator + 1);
   }
   delete env.GOSSIPD_NODE_OPTIONS;
+  delete env.GOSSIPD_SAVED_LD_PRELOAD;
   delete env.GOSSIPD_SAVED_NODE_OPTIONS;
   delete env.GOSSIPD_SAVED_VARIABLES;
 }
@@ -28,5 +31,5 @@ export function restoreLauncherEnvironment(env: NodeJS.ProcessEnv): void {
 /** Returns the environment for a gossipd child process that is started without a launcher. */
 export function hideNodeOptions(env: Environment): Environment {
   const saved = env.NODE_OPTIONS === undefined ? "" : `=${env.NODE_OPTIONS}`;
-  return { ...env, NODE_OPTIONS: "", GOSSIPD_SAVED_NODE_OPTIONS: saved };
+  return { ...hideSystemPreload(env), NODE_OPTIONS: "", GOSSIPD_SAVED_NODE_OPTIONS: saved };
 }

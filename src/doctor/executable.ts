@@ -18,6 +18,8 @@ interface ProgramCheckContext {
    * are irrelevant.
    */
   readonly interpreter?: string;
+  /** The shell that runs a script for /bin/sh, or one without a shebang (default /bin/sh). */
+  readonly defaultShell?: string;
   readonly findings: FindingCollector;
 }
 
@@ -110,18 +112,19 @@ function suggestMissingFileRemedy(file: string): readonly string[] {
 
 /** Returns the interpreter that will run a script, or undefined if it is unknown or missing. */
 function resolveInterpreter(
-  { file, findings, path }: ProgramCheckContext,
+  { defaultShell = "/bin/sh", file, findings, path }: ProgramCheckContext,
   text: string,
 ): string | undefined {
   const shebang = /^#![ \t]*(\S+)(?:[ \t]+(-S[ \t]+)?(\S+))?/.exec(text);
   if (shebang === null) {
     // Without a shebang, the shell that runs the handler's command line interprets the script
     // itself.
-    return !isAbsolute(file) || /^\s*(#|[\w"'[.$(:{])/.test(text) ? "/bin/sh" : undefined;
+    return !isAbsolute(file) || /^\s*(#|[\w"'[.$(:{])/.test(text) ? defaultShell : undefined;
   }
   const [, program = "", , argument = ""] = shebang;
   const isEnv = basename(program) === "env";
-  const resolved = isEnv ? findInPath(argument, path) : program;
+  const absolute = program === "/bin/sh" ? defaultShell : program;
+  const resolved = isEnv ? findInPath(argument, path) : absolute;
   if (resolved !== undefined && isExecutable(resolved)) return resolved;
   const name = basename(isEnv ? argument : program);
   const alternative = findInPath(name, path);

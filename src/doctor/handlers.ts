@@ -4,6 +4,7 @@ import { pluralize } from "../base/format-text.js";
 import { parseFirstShellCommand } from "../base/shell-words.js";
 import type { HandlerRun, HandlerStatus } from "../observe/handler-run.js";
 import { findInPath, isExecutable } from "../system/paths.js";
+import { getShellSearchPath, shellPath } from "../system/private-runtime.js";
 import { checkExecutable } from "./executable.js";
 import type { Finding } from "./finding.js";
 import { FindingCollector, quotePath, quotePositionalArgument } from "./finding.js";
@@ -31,7 +32,8 @@ export async function checkHandler(
   handler: ConfiguredHandler,
   commandEnv: ExecutionEnvironment,
 ): Promise<readonly Finding[]> {
-  const { cwd, path } = commandEnv;
+  const { cwd } = commandEnv;
+  const path = getShellSearchPath(commandEnv.path);
   const findings = new FindingCollector(
     "handler",
     `handler ${handler.filters.join(",")}=${handler.script}`,
@@ -45,7 +47,7 @@ export async function checkHandler(
   const file = resolvePathIn(cwd, program);
   if (program.includes("/")) {
     if (script === undefined || !isExecutable(file))
-      await checkExecutable({ file, path, findings });
+      await checkExecutable({ file, path, findings, defaultShell: shellPath });
   } else if (!shellBuiltins.has(program) && findInPath(program, path) === undefined) {
     const isInCwd = isExecutable(file);
     return findings.fail(`${program} was not found in the agent's PATH`, {

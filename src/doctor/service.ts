@@ -4,6 +4,7 @@ import { parseFirstShellCommand } from "../base/shell-words.js";
 import { runProgram } from "../lb/run-program.js";
 import { getPortListenStatus, readListeningSockets } from "../system/listening-sockets.js";
 import { canAccess, getPathKind } from "../system/paths.js";
+import { shellPath } from "../system/private-runtime.js";
 import { checkExecutable } from "./executable.js";
 import type { Finding } from "./finding.js";
 import { FindingCollector, quotePath } from "./finding.js";
@@ -226,7 +227,7 @@ async function checkTrialRun(
   findings: FindingCollector,
 ): Promise<readonly Finding[]> {
   const limits = { timeout: trialRunTimeout, cwd };
-  const { code, output, signal, timedOut } = await runProgram(["/bin/sh", "-c", command], limits);
+  const { code, output, signal, timedOut } = await runProgram([shellPath, "-c", command], limits);
   const lastLines = output.trim().split("\n").slice(-3).join(" | ");
   const cause = lastLines === "" ? undefined : `last output: ${lastLines}`;
   if (timedOut) {

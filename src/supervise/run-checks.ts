@@ -4,6 +4,7 @@ import { OutputTailBuffer } from "../base/output-tail.js";
 import { formatSystemError } from "../base/system-errors.js";
 import { type Millis, maxTimerDelay } from "../base/units.js";
 import { tryConnect } from "../system/listening-sockets.js";
+import { shellPath } from "../system/private-runtime.js";
 import type { Environment } from "../system/process-group.js";
 import { Subprocess, type SubprocessExit } from "../system/subprocess.js";
 import { raceTimeout } from "../system/timers.js";
@@ -89,7 +90,7 @@ async function checkCommand(
   environment: Environment,
 ): Promise<CheckFailure> {
   const tail = new OutputTailBuffer(maxOutputBytes);
-  const child = new Subprocess(["/bin/sh", "-c", command], {
+  const child = new Subprocess([shellPath, "-c", command], {
     env: environment,
     onOutput: (chunk) => tail.write(chunk),
     killOnExit: true,

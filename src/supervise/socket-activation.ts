@@ -1,6 +1,7 @@
 import { fstatSync } from "node:fs";
 import type { StructuredLogger } from "../base/log.js";
 import { isExecutable, trySyscall } from "../system/paths.js";
+import { shellPath } from "../system/private-runtime.js";
 import type { Environment } from "../system/process-group.js";
 
 /** The descriptors that the application inherits, and the environment that describes them. */
@@ -33,7 +34,7 @@ export function resolveSocketActivation(
   const sockets = Array.from({ length: Number(count) }, (_, index) => firstDescriptor + index);
   const missing = sockets.find((fd) => !isInherited(fd));
   if (missing !== undefined) return ignore(`file descriptor ${missing} was not inherited`);
-  if (!isExecutable("/bin/sh")) return ignore("/bin/sh is required to set LISTEN_PID");
+  if (!isExecutable(shellPath)) return ignore("/bin/sh is required to set LISTEN_PID");
   // LISTEN_PIDFDID is a second identifier of the process, which the application would not match.
   return { sockets, environment: { ...environment, LISTEN_PIDFDID: undefined } };
 }
@@ -43,7 +44,7 @@ export function resolveSocketActivation(
  * between fork and exec, so a shell does it.
  */
 export function wrapWithListenPid(command: readonly string[]): readonly string[] {
-  return ["/bin/sh", "-c", 'export LISTEN_PID=$$; exec "$@"', "gossipd-activation", ...command];
+  return [shellPath, "-c", 'export LISTEN_PID=$$; exec "$@"', "gossipd-activation", ...command];
 }
 
 /** The first descriptor that was not inherited is Node's own event poll, which has no file type. */

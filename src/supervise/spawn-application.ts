@@ -1,6 +1,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { isatty } from "node:tty";
 import { findInPath } from "../system/paths.js";
+import { resolveSystemProgram, shellPath } from "../system/private-runtime.js";
 import type { Environment } from "../system/process-group.js";
 import { readProcessEntrySync } from "../system/processes.js";
 import { wrapWithListenPid } from "./socket-activation.js";
@@ -32,7 +33,7 @@ export interface ApplicationLaunchSpec {
  */
 const jobControlScript = `[ -n "$BASH_VERSION" ] || trap : INT
 set -m
-/bin/sh -c 'echo "$$" >&3; exec 3>&- "$@"' "$0" "$@"
+${shellPath} -c 'echo "$$" >&3; exec 3>&- "$@"' "$0" "$@"
 status=$?
 resume() { [ "$status" -gt 128 ] && kill -s 0 %1 2>/dev/null && { fg %1 >/dev/null; status=$?; resume; }; }
 resume
@@ -40,7 +41,7 @@ exit "$status"`;
 
 /**
  * Whether to run the application in the terminal's foreground. This requires that the agent is in
- * the foreground and that /bin/sh exists. In a pipeline the application stays in the background,
+ * the foreground and that a shell exists. In a pipeline the application stays in the background,
  * because other commands may need the terminal.
  */
 export function shouldRunInForeground(launch: ApplicationLaunchSpec): boolean {
@@ -57,7 +58,7 @@ export function shouldRunInForeground(launch: ApplicationLaunchSpec): boolean {
  * the error is reported by us and not by the shell.
  */
 function canWrapInShell({ environment, program }: ApplicationLaunchSpec): boolean {
-  return ["/bin/sh", program].every((name) => findInPath(name, environment.PATH) !== undefined);
+  return [shellPath, program].every((name) => findInPath(name, environment.PATH) !== undefined);
 }
 
 /** Spawns the application in a new session. */
@@ -85,7 +86,7 @@ export function spawnInForeground(
     ...buildEnvPrefix(environment),
     program,
   ];
-  const child = spawn("/bin/sh", [...shellArgs, ...args], {
+  const child = spawn(shellPath, [...shellArgs, ...args], {
     env: environment,
     stdio: ["inherit", "inherit", "inherit", "pipe"],
   });
@@ -103,5 +104,5 @@ function buildEnvPrefix(environment: Environment): string[] {
   const assignments = Object.entries(environment)
     .filter(([name, value]) => value !== undefined && !/^[A-Za-z_]\w*$/.test(name))
     .map(([name, value]) => `${name}=${value}`);
-  return assignments.length === 0 ? [] : ["/usr/bin/env", ...assignments];
+  return assignments.length === 0 ? [] : [resolveSystemProgram("/usr/bin/env"), ...assignments];
 }

@@ -1,5 +1,6 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
+import { shellPath } from "../system/private-runtime.js";
 import type { Environment } from "../system/process-group.js";
 
 /** Environment variable that identifies the processes of one application run. */
@@ -11,7 +12,7 @@ const markerVariable = "RUN_BY_GOSSIPD";
  *
  * EOF on stdin means that the agent has died, and the script then terminates the current target. It
  * ignores signals that are sent to a whole session or service. SIGHUP precedes SIGKILL because
- * interactive shells exit on it and forward it to their jobs.
+ * interactive shells exit on it and forward it to their jobs. The `kill` of BusyBox does not accept `--`.
  */
 const watchdogScript = `trap '' HUP INT QUIT TERM USR1 USR2
 application=
@@ -23,7 +24,7 @@ reach() {
     *=*) set -- $(grep -ls "$application" /proc/[0-9]*/environ | tr -dc '0-9\\n') ;;
     *) set -- "-$application" ;;
   esac
-  [ "$#" -gt 0 ] && kill -s "$signal" -- "$@" 2>/dev/null
+  [ "$#" -gt 0 ] && kill "-$signal" "$@" 2>/dev/null
 }
 reach TERM || exit 0
 left=20
@@ -39,12 +40,12 @@ export class Watchdog {
   readonly #child: ChildProcess;
 
   constructor() {
-    this.#child = spawn("/bin/sh", ["-c", watchdogScript, "gossipd-guard"], {
+    this.#child = spawn(shellPath, ["-c", watchdogScript, "gossipd-guard"], {
       stdio: ["pipe", "ignore", "ignore"],
       detached: true,
     });
     this.#child.unref();
-    // If /bin/sh cannot be spawned, run without a watchdog.
+    // If the shell cannot be spawned, run without a watchdog.
     this.#child.on("error", () => {});
     this.#child.stdin?.on("error", () => {});
   }

@@ -9,6 +9,7 @@ import { createDeferred } from "../../base/deferred.js";
 import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import { getErrnoCode } from "../../base/system-errors.js";
 import { type Bytes, type Millis, maxTimerDelay } from "../../base/units.js";
+import { hideSystemPreload } from "../../system/private-runtime.js";
 import { readTextAnyEncoding } from "../../system/read-text.js";
 import { expandSearchDomains } from "./search-domains.js";
 
@@ -178,7 +179,7 @@ export class DnsLookupSubprocess {
   #start(): ChildProcess {
     const child = spawn(process.execPath, ["-e", childSource], {
       // Clear NODE_OPTIONS, which may preload modules meant for the main program.
-      env: { ...process.env, NODE_OPTIONS: "" },
+      env: { ...hideSystemPreload(process.env), NODE_OPTIONS: "" },
       stdio: ["ignore", "ignore", "ignore", "ipc"],
     });
     const onExit = (): void => {

@@ -6,6 +6,7 @@ import { type Millis, seconds } from "../../base/units.js";
 import { getInheritedEnvironment } from "../../handlers/script/handler-input.js";
 import type { SeedSource } from "../../serf/seed-joiner.js";
 import type { Serf } from "../../serf/serf.js";
+import { shellPath } from "../../system/private-runtime.js";
 import { Subprocess } from "../../system/subprocess.js";
 import { describeSystemError } from "../../system/system-errors.js";
 import { raceTimeout } from "../../system/timers.js";
@@ -113,7 +114,7 @@ async function runSeedCommand(command: string): Promise<string[]> {
     new OutputTailBuffer(maxOutputBytes),
     new OutputTailBuffer(maxStderrBytes),
   ];
-  const child = new Subprocess(["/bin/sh", "-c", command], {
+  const child = new Subprocess([shellPath, "-c", command], {
     env: getInheritedEnvironment(process.env, ""),
     onOutput: (chunk) => output.write(chunk),
     onStderr: (chunk) => errors.write(chunk),

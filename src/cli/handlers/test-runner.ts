@@ -20,6 +20,7 @@ import {
   type HandlerEvent,
 } from "../../handlers/script/handler-input.js";
 import { getPathKind, isExecutable, listExecutableCandidates } from "../../system/paths.js";
+import { shellPath } from "../../system/private-runtime.js";
 import type { Environment } from "../../system/process-group.js";
 import { createPrivateDirectoryCopy } from "./directory-copy.js";
 import {
@@ -231,7 +232,7 @@ function createShims(directory: string, sources: readonly string[], path: string
   });
   for (const { real, word } of programs.slice(0, maxCommands)) {
     const logCall = `printf '%s\\0' ${shellQuote(word)} "$@" '' >>${shellQuote(`${directory}.record`)}`;
-    const script = `#!/bin/sh\n${logCall}\nexec ${shellQuote(real)} "$@"\n`;
+    const script = `#!${shellPath}\n${logCall}\nexec ${shellQuote(real)} "$@"\n`;
     writeFileSync(join(directory, word), script, { mode: 0o755 });
   }
 }

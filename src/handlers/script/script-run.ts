@@ -2,6 +2,7 @@ import { constants } from "node:os";
 import { getErrorMessage } from "../../base/errors.js";
 import { OutputTailBuffer } from "../../base/output-tail.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
+import { shellPath } from "../../system/private-runtime.js";
 import type { Environment } from "../../system/process-group.js";
 import { Subprocess } from "../../system/subprocess.js";
 import { scheduleTimeout, type TimeoutScheduler } from "../../system/timers.js";
@@ -55,7 +56,7 @@ const pipeGrace: Millis = seconds(1);
  * Shell wrapper that runs the script with stderr redirected to stdout. Using a single pipe keeps
  * the two streams in the order in which they were written, as in Serf.
  */
-const mergeStderrWrapper = 'exec /bin/sh -c "$0" 2>&1';
+const mergeStderrWrapper = `exec ${shellPath} -c "$0" 2>&1`;
 
 /**
  * A single execution of a script. The run ends when the process has exited and its output pipe is
@@ -77,7 +78,7 @@ export class ScriptRun {
   constructor(options: ScriptRunOptions) {
     const { cwd, environment, onTimeout, script, stdin, timeout } = options;
     this.#schedule = options.schedule ?? scheduleTimeout;
-    this.child = new Subprocess(["/bin/sh", "-c", mergeStderrWrapper, script], {
+    this.child = new Subprocess([shellPath, "-c", mergeStderrWrapper, script], {
       cwd,
       env: environment,
       stdin,
