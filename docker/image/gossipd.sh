@@ -1,18 +1,24 @@
 #!/bin/sh
 # Runs gossipd on its private Node.js. As PID 1, it runs under tini to reap the orphaned processes
 # of handlers and applications, because Node.js reaps only its own children.
-home=/usr/local/lib/gossipd
+#
+# `npm run package` sets the directory below, and replaces the first line with the bundled BusyBox,
+# which is statically linked and has grep and od built in. Variables have a prefix so that they do
+# not overwrite environment variables that the application inherits.
+_gossipd_home=/usr/local/lib/gossipd
 
 # The agent writes its health status to this file (see src/agent/services/health-file.ts). /dev/shm
 # is writable even in read-only containers.
-address=${SERF_RPC_ADDR:-${GOSSIPD_RPC_ADDR:-}}
-health_file=/dev/shm/gossipd-health-${address##*/}
+_gossipd_address=${SERF_RPC_ADDR:-${GOSSIPD_RPC_ADDR:-}}
+_gossipd_health_file=/dev/shm/gossipd-health-${_gossipd_address##*/}
 
 # Fast path for `gossipd health`, which runs every few seconds: reports the status from the health
 # file without starting Node.js. Falls back to querying the agent if the file is missing, stale,
 # owned by another user, or was written by an agent that has exited.
+# shellcheck disable=SC3043 # every shell that runs this script supports local
 report_cached_health() {
-  [ ! -L "$health_file" ] && [ -O /proc/self/fd/0 ] || return
+  local expires pid start stack alive ready now proc_stat _
+  [ ! -L "$_gossipd_health_file" ] && [ -O /proc/self/fd/0 ] || return
   read -r expires pid start stack && read -r alive && read -r ready || return
   read -r now _ < /proc/uptime && [ "${now%.*}" -lt "$expires" ] || return
   read -r proc_stat < "/proc/$pid/stat" || return
@@ -24,8 +30,8 @@ report_cached_health() {
   exit "${alive%% *}"
 }
 case $* in
-  health | 'health -ready' | 'health --ready') [ -f "$health_file" ] && report_cached_health "$@" 2> /dev/null < "$health_file" ;;
-  agent* | run*) export GOSSIPD_HEALTH_FILE="$health_file" ;;
+  health | 'health -ready' | 'health --ready') [ -f "$_gossipd_health_file" ] && report_cached_health "$@" 2> /dev/null < "$_gossipd_health_file" ;;
+  agent* | run*) [ ! -d /proc/self ] || export GOSSIPD_HEALTH_FILE="$_gossipd_health_file" ;;
 esac
 
 # Keep an application's NODE_OPTIONS out of gossipd. See src/cli/launcher-environment.ts.
@@ -41,13 +47,22 @@ export NODE_OPTIONS="${GOSSIPD_NODE_OPTIONS:-$NODE_OPTIONS}"
 # need them. If a flag comes first, the command is not known here.
 case $1 in
   agent | doctor | handlers | lb | run | -*)
-    GOSSIPD_SAVED_VARIABLES=$({ LC_ALL=C grep -azv '^[A-Za-z_][A-Za-z0-9_]*=' | od -An -v -tx1; } 2> /dev/null < /proc/self/environ)
+    GOSSIPD_SAVED_VARIABLES=$({ LC_ALL=C grep -azv '^[A-Za-z_][A-Za-z0-9_]*=' | od -An -v -tx1; } 2>&- < /proc/self/environ)
     [ "${#GOSSIPD_SAVED_VARIABLES}" -gt 131000 ] || export GOSSIPD_SAVED_VARIABLES
     ;;
 esac
 
+# A preloaded library is built for the system's C library, and may fail to load with the bundled one.
+[ -z "${LD_PRELOAD+set}" ] || export GOSSIPD_SAVED_LD_PRELOAD="$LD_PRELOAD"
+unset LD_PRELOAD
+
+# Undo the changes that the BusyBox shell makes to the environment.
+SHLVL=$((SHLVL - 1))
+[ "$SHLVL" -gt 0 ] || unset SHLVL
+[ "$PATH" != /sbin:/usr/sbin:/bin:/usr/bin ] || grep -qz ^PATH= /proc/$$/environ 2>&- || unset PATH
+
 # Optimizing on the main thread saves 3 MB after ten minutes, because each compiler thread keeps memory of its own.
 # Measure before adding a flag: most V8 flags invalidate the code cache of Node's built-in modules.
-set -- "$home/node" --no-concurrent-recompilation "$home/start.cjs" "$@"
-[ $$ -ne 1 ] || exec "$home/tini" -- "$@"
+set -- "$_gossipd_home/node" --no-concurrent-recompilation "$_gossipd_home/start.cjs" "$@"
+[ $$ -ne 1 ] || exec "$_gossipd_home/tini" -- "$@"
 exec "$@"

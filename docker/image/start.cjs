@@ -1,4 +1,5 @@
-// The image's entry point: like bin/gossipd.js, but with the V8 code cache that compile.sh recorded.
+// The entry point of the self-contained builds: like bin/gossipd.js, but with the V8 code cache that
+// compile.sh recorded.
 //
 // Node's own compile cache is per user, and omits functions that are compiled on their first call,
 // which most are. This cache is shared by all users and comes from a real run. Without it, the agent
@@ -6,14 +7,17 @@
 // compiles the source as usual.
 const { existsSync, readFileSync, writeFileSync } = require("node:fs");
 const { createRequire } = require("node:module");
-const { join } = require("node:path");
+const { basename, join } = require("node:path");
 const { Script } = require("node:vm");
 
-const bundleDir = join(__dirname, "node_modules/gossipd/dist/bundle/cli");
+const bundlePath = "node_modules/gossipd/dist/bundle/cli";
+const bundleDir = join(__dirname, bundlePath);
 const requirePackage = createRequire(join(bundleDir, "main.cjs"));
 const modules = new Map();
 /** The compiled scripts by cache file. Only set while compile.sh records the cache. */
 let recorded;
+/** Set by compile.sh to the directory that this file will be installed in. */
+const installedHome = process.env.KEEP_GOSSIPD_CODE;
 
 /** The `require` of the bundle's chunks. Built-in modules and packages go to Node's own loader. */
 function requireChunk(name) {
@@ -42,7 +46,8 @@ function compile(filename) {
   const script = new Script(
     `(function (exports, require, module, __filename, __dirname) {\n${source}\n})`,
     {
-      filename,
+      // On Node.js 20, stack traces show the name that the script had when the cache was recorded.
+      filename: recorded ? join(installedHome, bundlePath, basename(filename)) : filename,
       lineOffset: -1,
       cachedData: existsSync(cacheFile) ? readFileSync(cacheFile) : undefined,
     },
@@ -67,5 +72,5 @@ function recordCodeCache() {
   process.on("exit", write);
 }
 
-if (process.env.KEEP_GOSSIPD_CODE === "yes") recordCodeCache();
+if (installedHome) recordCodeCache();
 requireChunk("./main.cjs").start();

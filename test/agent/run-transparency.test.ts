@@ -21,7 +21,7 @@ function installLauncher(kind: "npm" | "image", directory: string): string {
     return launcher;
   }
   const script = readFileSync(join(packageRoot, "docker/image/gossipd.sh"), "utf8");
-  writeFileSync(launcher, script.replace(/^home=.*/m, `home=${directory}`), { mode: 0o755 });
+  writeFileSync(launcher, script.replace("/usr/local/lib/gossipd", directory), { mode: 0o755 });
   symlinkSync(process.execPath, join(directory, "node"));
   symlinkSync(gossipdBin, join(directory, "start.cjs"));
   return launcher;
