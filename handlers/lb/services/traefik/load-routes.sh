@@ -19,6 +19,9 @@ command -v curl >/dev/null || { echo "curl is not installed" >&2; exit 1; }
 
 checksum=$(cksum <"$file" | tr ' ' -)
 sed "s/@CHECKSUM@/$checksum/" "$file" >"$directory/gossipd.tmp"
+# Traefik usually runs as another user, so the mode must not depend on the agent's umask. The routes
+# contain no secrets, and the directory's permissions still apply.
+chmod 644 "$directory/gossipd.tmp"
 mv "$directory/gossipd.tmp" "$directory/gossipd.yml"
 
 deadline=$(($(date +%s) + 10))
