@@ -19,6 +19,8 @@ const lb = member("lb1", { tags: { role: "lb" } });
 const web1 = member("web1", { ip: [10, 0, 0, 1], tags: { role: "web", port: "80" } });
 const web2 = member("web2", { ip: [10, 0, 0, 2], tags: { role: "web", port: "80" } });
 
+const joinedStatus = { joined: true, isolated: false, health: 0 };
+
 const initialConfig = "# mine\nweb:\n    # gossipd begin web\n    # gossipd end web\n# mine too\n";
 
 function configWithServers(...lines: readonly string[]): string {
@@ -41,6 +43,7 @@ class LbFixture {
     const fakeAgent = await TestRpcServer.start();
     fakeAgent.api.memberList = [lb, ...members];
     fakeAgent.api.statsSections = new Map([["agent", new Map([["name", "lb1"]])]]);
+    fakeAgent.api.topics = new Map([["self", joinedStatus]]);
     return new LbFixture(fakeAgent);
   }
 
@@ -167,7 +170,10 @@ describe("lb render and lb diff", () => {
         ...api.statsSections,
         ["load_balancer", new Map([["status_file", file]])],
       ]);
-      api.topics = new Map([["setup", { lbFile }]]);
+      api.topics = new Map<string, unknown>([
+        ["self", joinedStatus],
+        ["setup", { lbFile }],
+      ]);
       const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${port}` });
       const code = await runCommandLine(["lb", "diff"], terminal);
       return { code, stdout: terminal.stdout, stderr: terminal.stderr };
@@ -298,4 +304,58 @@ test("as an event handler, lb apply adds a member whose service starts after the
     StateDir.open(join(fixture.directory, "state/retry"), new RecordedLog());
   const lock = await eventually("the background process releases its lock", openRetryLock);
   await lock.close();
+});
+
+describe("an incomplete member list", () => {
+  const served = configWithServers("server web1 10.0.0.1:80", "server web2 10.0.0.2:80");
+  const failed = [web1, web2].map((web) => ({ ...web, status: "failed" as const }));
+  const notJoined = new Map([["self", { ...joinedStatus, joined: false }]]);
+
+  async function createServingFixture(hasState: boolean): Promise<LbFixture> {
+    const fixture = await LbFixture.create(web1, web2);
+    await fixture.runLb("apply");
+    if (!hasState) rmSync(join(fixture.directory, "state"), { recursive: true });
+    return fixture;
+  }
+
+  test.for([
+    { agent: "a lone Serf agent", hasState: true, peers: [], reason: "has no peers" },
+    { agent: "a lone Serf agent", hasState: false, peers: [], reason: "has no peers" },
+    { agent: "a partitioned Serf agent", hasState: false, peers: failed, reason: "cannot reach" },
+    { agent: "an unjoined agent", hasState: true, topics: notJoined, reason: "has not joined" },
+    { agent: "an unjoined agent", hasState: false, topics: notJoined, reason: "has not joined" },
+  ])(
+    "apply, render and diff fail and change nothing on $agent (state directory: $hasState)",
+    async ({ hasState, peers = [], reason, topics }) => {
+      const fixture = await createServingFixture(hasState);
+      Object.assign(fixture.fakeAgent.api, { memberList: [lb, ...peers], topics });
+      const refusal = { stdout: "", stderr: expect.stringContaining(reason) };
+      // The second run must not mistake the files of the first for knowledge of the servers.
+      for (const command of ["apply", "apply", "render"])
+        expect(await fixture.runLb(command)).toEqual({ code: 1, ...refusal });
+      expect(await fixture.runLb("diff")).toEqual({ code: 2, ...refusal });
+      expect([fixture.text, fixture.reloads]).toEqual([served, 1]);
+    },
+  );
+
+  test("apply holds the servers that it knows when all peers of a Serf agent fail", async () => {
+    const fixture = await createServingFixture(true);
+    Object.assign(fixture.fakeAgent.api, { memberList: [lb, ...failed], topics: undefined });
+    const { code, stdout } = await fixture.runLb("apply");
+    expect(stdout).toContain("held: web: isolated (web1, web2)");
+    expect([code, fixture.text]).toEqual([0, served]);
+  });
+
+  test("as an event handler, apply syncs once the agent has joined, without another event", async () => {
+    const fixture = await LbFixture.create(web1);
+    fixture.fakeAgent.api.topics = notJoined;
+    fixture.handlerEnv = { SERF_EVENT: "member-join" };
+    expect(await fixture.spawnLb("apply", "-q")).toMatchObject({ code: 1 });
+    fixture.fakeAgent.api.topics = new Map([["self", joinedStatus]]);
+    await eventually("the member is added", () => fixture.text.includes("web1"));
+    const lock = await eventually("the background process releases its lock", () =>
+      StateDir.open(join(fixture.directory, "state/retry"), new RecordedLog()),
+    );
+    await lock.close();
+  });
 });

@@ -1,11 +1,15 @@
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
-import { describe, expect, onTestFinished, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { LbSidecar, type LbSidecarDeps } from "../../src/cli/lb/watch.js";
+import { BalancerHost } from "../../src/lb/balancer-host.js";
+import { decodeLbConfig } from "../../src/lb/config/config-file.js";
 import type { LbCommand } from "../../src/lb/host.js";
+import { LoadBalancer } from "../../src/lb/load-balancer.js";
 import type { MembershipView } from "../../src/lb/model.js";
 import { RpcClient } from "../../src/rpc/client.js";
+import { tempDir } from "../agent/temp-dir.js";
 import { member } from "../rpc/scripted-api.js";
 import { TestRpcServer } from "../rpc/test-server.js";
 import { RecordedLog } from "../support/recorded-log.js";
@@ -14,11 +18,12 @@ const lb = member("lb1", { ip: [10, 0, 0, 1] });
 const web1 = member("web1", { ip: [10, 0, 0, 2], tags: { role: "web" } });
 const web2 = member("web2", { ip: [10, 0, 0, 3], tags: { role: "web" } });
 
-/** Starts a fake agent named lb1 with the given members. */
+/** Starts a fake Serf agent named lb1 with the given members. */
 async function startFakeAgent(
   ...members: readonly ReturnType<typeof member>[]
 ): Promise<TestRpcServer> {
   const fakeAgent = await TestRpcServer.start();
+  fakeAgent.api.topics = undefined;
   fakeAgent.api.memberList = members;
   fakeAgent.api.statsSections = new Map([["agent", new Map([["name", "lb1"]])]]);
   return fakeAgent;
@@ -36,48 +41,59 @@ class SidecarHarness {
 
   constructor(
     agent: TestRpcServer,
-    overrides: Partial<LbSidecarDeps> = {},
+    { settleTime = 40, ...overrides }: Partial<LbSidecarDeps> & { settleTime?: number } = {},
     balancerProps = { names: ["edge", "api"], includesSelf: false },
   ) {
     this.agent = agent;
     const stopped = new Promise<void>((resolve) => {
       this.stop = resolve;
     });
+    const balancer: Partial<LoadBalancer> = {
+      ...balancerProps,
+      update: (view) => void this.views.push(view),
+      drainStatus: (node) => {
+        const known = this.lastView?.members.find(({ name }) => name === node);
+        const state = known?.tags.get("state") === "draining" ? "draining" : "serving";
+        return [{ balancer: "edge", node, state, inUse: 1 }];
+      },
+      execute: (order) => {
+        this.commands.push(order);
+        return "paused";
+      },
+      status: () => ({
+        at: "",
+        keeper: null,
+        self: "lb1",
+        joined: true,
+        virtualIp: null,
+        balancers: [],
+      }),
+    };
+    vi.spyOn(LoadBalancer, "open").mockResolvedValueOnce(balancer as LoadBalancer);
+    const pools = [
+      { name: "web", members: "!role", port: 80, include_self: balancerProps.includesSelf },
+    ];
+    const config = decodeLbConfig(
+      {
+        state_dir: tempDir(),
+        settle_time: `${settleTime}ms`,
+        balancers: [{ config: "/proxy.conf", kind: "command", reload: ["true"], pools }],
+      },
+      "test",
+    );
     const sidecar = new LbSidecar({
       connect: () => RpcClient.connect({ host: "127.0.0.1", port: this.agent.port, authKey: "" }),
-      balancer: {
-        ...balancerProps,
-        update: (view) => void this.views.push(view),
-        drainStatus: (node) => {
-          const known = this.lastView?.members.find(({ name }) => name === node);
-          const state = known?.tags.get("state") === "draining" ? "draining" : "serving";
-          return [{ balancer: "edge", node, state, inUse: 1 }];
-        },
-        execute: (order) => {
-          this.commands.push(order);
-          return "paused";
-        },
-        status: () => ({
-          at: "",
-          keeper: null,
-          self: "lb1",
-          joined: true,
-          virtualIp: null,
-          balancers: [],
-        }),
-      },
-      settleTime: 40,
-      settleLimit: 2_000,
       pollInterval: 5_000,
       log: this.log,
-      now: () => performance.now(),
       after: (delay, run) => {
         const timer = setTimeout(run, delay);
         return () => clearTimeout(timer);
       },
       ...overrides,
     });
-    this.finished = sidecar.run(stopped);
+    this.finished = BalancerHost.open(config, { log: this.log, agent: sidecar }).then((host) =>
+      sidecar.run(host, stopped),
+    );
     onTestFinished(async () => {
       this.stop();
       await this.finished;
@@ -190,7 +206,9 @@ describe("balancer tag", () => {
     agent.api.failure = "tags are too long";
     const harness = new SidecarHarness(agent, { pollInterval: 50 });
     await eventually("the warning is logged", () =>
-      harness.log.messagesAt("warn").includes("failed to set tag"),
+      harness.log
+        .messagesAt("warn")
+        .some((message) => message.startsWith("failed to set the balancer tag")),
     );
     agent.api.memberList = [lb, web1, web2];
     await harness.waitForView("the other server", () => harness.names.includes("web2"));
@@ -335,5 +353,26 @@ describe("sidecar with an agent that has no peers", () => {
       { names: ["edge"], includesSelf: true },
     );
     expect(await harness.waitForView("a view", () => true)).toMatchObject({ joined: true });
+  });
+
+  test("reports joined=false while a gossipd agent that is its own server waits for a seed", async () => {
+    const agent = await startFakeAgent(lb);
+    const status = { joined: false, isolated: false, health: 0 };
+    agent.api.topics = new Map([["self", status]]);
+    const props = { names: ["edge"], includesSelf: true };
+    const harness = new SidecarHarness(agent, { pollInterval: 50 }, props);
+    expect(await harness.waitForView("a view", () => true)).toMatchObject({ joined: false });
+    status.joined = true;
+    await harness.waitForView("the join", ({ joined }) => joined);
+  });
+
+  test("keeps the last peers but follows the agent's own tags when all peers are reaped", async () => {
+    const agent = await startFakeAgent(lb, web1);
+    const harness = new SidecarHarness(agent, { pollInterval: 50 });
+    await harness.waitForView("a view", () => true);
+    agent.api.memberList = [member("lb1", { tags: { state: "draining" } })];
+    const view = await harness.waitForView("isolated", ({ health }) => health.isolated);
+    expect(harness.names).toEqual(["lb1", "web1"]);
+    expect(view.members[0]?.tags.get("state")).toBe("draining");
   });
 });

@@ -1,4 +1,4 @@
-import { readFileSync, writeFileSync } from "node:fs";
+import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { agentCommands } from "#harness/agent-process.js";
@@ -364,6 +364,31 @@ describe.skipIf(missing.length > 0)("gossipd lb apply as a Serf event handler", 
       async () => (await fixture.diff()) === "exit status 0",
     );
   });
+
+  test.for([true, false])(
+    "keeps the pool unchanged on a restarted agent without peers (state directory: %s)",
+    async (hasState) => {
+      const fixture = await SerfFixture.open();
+      const apply = () => fixture.lb("apply", `-rpc-addr=${fixture.edgeIp}:7373`);
+      const edge = await fixture.startEdge();
+      const nodes = [await fixture.startNode("web1", edge), await fixture.startNode("web2", edge)];
+      await waitForMemberStatus(edge, "web2", "alive");
+      expect(await apply().exited).toBe(0);
+      await fixture.waitForNodes(...nodes);
+      // Without their agents, the nodes cannot reconnect to the restarted one.
+      await Promise.all([edge, ...nodes.map(({ agent }) => agent)].map((agent) => agent.kill()));
+      const { state_dir } = JSON.parse(readFileSync(fixture.config, "utf8"));
+      if (!hasState) rmSync(state_dir, { recursive: true });
+      await fixture.startEdge();
+      const refused = apply();
+      expect([await refused.exited, refused.stderr]).toEqual([
+        1,
+        expect.stringContaining("has no peers"),
+      ]);
+      expect(fixture.addressesOnDisk).toEqual(nodes.map(({ web }) => web.address).sort());
+      await fixture.waitForNodes(...nodes);
+    },
+  );
 });
 
 /** Returns the handler command from the `lb apply` help, filled in for this fixture. */

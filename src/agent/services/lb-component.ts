@@ -1,13 +1,11 @@
 import { join } from "node:path";
-import { asOperatorErrorOrRethrow, getErrorMessage, OperatorError } from "../../base/errors.js";
+import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
-import { balancerTagName } from "../../base/member.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
+import type { BalancerHost } from "../../lb/balancer-host.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import type { LoadBalancerDeps } from "../../lb/host.js";
-import type { LoadBalancer } from "../../lb/load-balancer.js";
 import type { LbStatus } from "../../lb/report/status.js";
-import type { selectWatchedMembers } from "../../lb/watched-members.js";
 import type { Serf } from "../../serf/serf.js";
 import { resolvesWithin, type scheduleTimeout } from "../../system/timers.js";
 import type { LocalTagStore } from "../member/local-tags.js";
@@ -45,24 +43,15 @@ export interface LbComponentDeps
 }
 
 /**
- * The load balancer and its lazily loaded modules. Exists only while load balancing is configured.
- */
-interface LbInstance {
-  readonly config: LbConfig;
-  readonly loadBalancer: LoadBalancer;
-  readonly queries: typeof import("../../lb/queries.js");
-  readonly selectWatched: typeof selectWatchedMembers;
-}
-
-/**
- * Runs the load balancer inside the agent. It passes every membership change, including suspicions,
- * to the load balancer and answers load balancing queries from other members.
+ * Connects a {@link BalancerHost} to the agent in the same process, and replaces it when the
+ * configuration changes. The host receives every membership change, including suspicions.
  *
  * The modules in src/lb are loaded only if load balancing is configured.
  */
 export class LbComponent {
   readonly #deps: LbComponentDeps;
-  #instance: LbInstance | undefined;
+  /** Exists only while load balancing is configured. */
+  #host: BalancerHost | undefined;
   /** Promise chain that serializes configuration reloads. */
   #reloadQueue: Promise<unknown> = Promise.resolve();
   #isDirty = false;
@@ -77,7 +66,7 @@ export class LbComponent {
 
   /** Opens the load balancer if `config` is defined. Rejects with {@link OperatorError}. */
   async open(config: LbConfig | undefined): Promise<void> {
-    this.#instance = config && (await this.#createInstance(config));
+    this.#host = config && (await this.#openHost(config));
   }
 
   /**
@@ -85,13 +74,13 @@ export class LbComponent {
    */
   start(): void {
     this.#isRunning = true;
-    this.#setBalancerTag();
+    this.#advertise();
     this.#tick();
   }
 
   /** Schedules an asynchronous update after a membership change. */
   onMembersChanged(): void {
-    if (this.#instance === undefined || this.#isDirty) return;
+    if (this.#host === undefined || this.#isDirty) return;
     this.#isDirty = true;
     setImmediate(() => this.#pushMembers());
   }
@@ -107,13 +96,13 @@ export class LbComponent {
         const config = await read();
         // Comparing JSON is enough, because selectors and other non-JSON values are derived from
         // strings in the config.
-        if (JSON.stringify(config) === JSON.stringify(this.#instance?.config)) return "unchanged";
+        if (JSON.stringify(config) === JSON.stringify(this.#host?.config)) return "unchanged";
         await this.#replace(config);
         return "changed";
       } catch (error) {
         if (!(error instanceof OperatorError)) throw error;
         const message =
-          this.#instance === undefined
+          this.#host === undefined
             ? "invalid load balancer configuration"
             : "invalid load balancer configuration; keeping the previous configuration";
         for (const reason of error.message.split("\n")) log.error({ reason }, message);
@@ -129,43 +118,37 @@ export class LbComponent {
    * query.
    */
   handleQuery(name: string, payload: Bytes): string | undefined {
-    const instance = this.#getFreshInstance();
-    return instance?.queries.handleLbQuery(instance.loadBalancer, name, payload, this.#deps.now());
+    return this.#getFreshHost()?.handleQuery(name, payload);
   }
 
   /** Executes a JSON-encoded command and returns a one-line summary. Throws `OperatorError`. */
   runCommand(json: string): string {
-    const instance = this.#getFreshInstance();
-    if (instance === undefined)
-      throw new OperatorError("no load balancer is configured on this agent");
-    return instance.loadBalancer.execute(instance.queries.parseLbCommand(json, this.#deps.now()));
+    const host = this.#getFreshHost();
+    if (host === undefined) throw new OperatorError("no load balancer is configured on this agent");
+    return host.runCommand(json);
   }
 
   /** Whether one of this agent's balancers routes requests to the local member. */
   get routesToSelf(): boolean {
-    if (this.#instance === undefined || this.#stopped !== undefined) return false;
-    const { loadBalancer } = this.#instance;
-    if (!loadBalancer.includesSelf) return false;
-    return loadBalancer
-      .drainStatus(this.#deps.serf.local.name)
-      .some(({ state }) => state !== "out");
+    if (this.#host === undefined || this.#stopped !== undefined) return false;
+    return this.#host.routesToSelf(this.#deps.serf.local.name);
   }
 
   /** Names of the managed balancers, excluding those in dry-run mode. */
   get names(): readonly string[] {
-    return this.#instance?.loadBalancer.names ?? [];
+    return this.#host?.names ?? [];
   }
 
   /** The load balancer's status, or undefined if load balancing is not configured. */
   get status(): LbStatus | undefined {
-    return this.#instance?.loadBalancer.status();
+    return this.#host?.status();
   }
 
   /**
    * Path of the status file that `info` reports, or undefined if load balancing is not configured.
    */
   get statusFile(): string | undefined {
-    return this.#instance && join(this.#instance.config.stateDir, "status.json");
+    return this.#host && join(this.#host.config.stateDir, "status.json");
   }
 
   /**
@@ -178,20 +161,20 @@ export class LbComponent {
   }
 
   /**
-   * Flushes pending membership changes and returns the running instance, if any. Queries need the
+   * Flushes pending membership changes and returns the running host, if any. Queries need the
    * flush, because the querying member has often just changed its own state.
    */
-  #getFreshInstance(): LbInstance | undefined {
-    if (this.#instance === undefined || this.#stopped !== undefined) return undefined;
+  #getFreshHost(): BalancerHost | undefined {
+    if (this.#host === undefined || this.#stopped !== undefined) return undefined;
     if (this.#isDirty) this.#pushMembers();
-    return this.#instance;
+    return this.#host;
   }
 
   async #close(): Promise<void> {
     this.#cancelTick();
     this.#watch([]);
     // Wait for a pending reload, which may open a new load balancer.
-    const stopped = this.#reloadQueue.then(() => this.#instance?.loadBalancer.stop());
+    const stopped = this.#reloadQueue.then(() => this.#host?.stop());
     if (!(await resolvesWithin(stopTimeout, stopped))) {
       this.#deps.log.warn(
         {},
@@ -200,41 +183,39 @@ export class LbComponent {
     }
   }
 
-  async #createInstance(config: LbConfig): Promise<LbInstance> {
-    const { LoadBalancer } = await lazyImport(() => import("../../lb/load-balancer.js"));
-    const queries = await lazyImport(() => import("../../lb/queries.js"));
-    const watched = await lazyImport(() => import("../../lb/watched-members.js"));
-    const host: LoadBalancerDeps = {
+  async #openHost(config: LbConfig): Promise<BalancerHost> {
+    const { BalancerHost } = await lazyImport(() => import("../../lb/balancer-host.js"));
+    const { schedule, tags } = this.#deps;
+    return await BalancerHost.open(config, {
       ...this.#deps,
-      wallClock: () => new Date().toISOString(),
-      after: this.#deps.schedule,
-      publishClaim: (text) => this.#setVipTag(text),
-    };
-    const loadBalancer = await LoadBalancer.open(config, host, "manage", openTimeout);
-    return { config, loadBalancer, queries, selectWatched: watched.selectWatchedMembers };
+      after: schedule,
+      lockTimeout: openTimeout,
+      agent: {
+        setTags: (set) => tags.setTransient(set),
+        requestUpdate: () => this.onMembersChanged(),
+      },
+    });
   }
 
   async #replace(config: LbConfig | undefined): Promise<void> {
-    const previous = this.#instance;
+    const previous = this.#host;
     if (this.#stopped !== undefined) return;
     const { log } = this.#deps;
-    // Stop the old instance first, because both use the same state directory and possibly the same
+    // Stop the old host first, because both use the same state directory and possibly the same
     // files.
-    this.#instance = undefined;
-    await previous?.loadBalancer.stop();
+    this.#host = undefined;
+    await previous?.stop();
     if (this.#stopped !== undefined) return;
     try {
-      this.#instance = config && (await this.#createInstance(config));
+      this.#host = config && (await this.#openHost(config));
       log.info({ balancers: this.names.join(",") }, "load balancer configuration applied");
     } catch (error) {
-      this.#instance = previous && (await this.#reopen(previous.config));
+      this.#host = previous && (await this.#reopen(previous.config));
       throw error;
     } finally {
-      // Withdraw from the virtual IP election, or the other balancers would still consider this
-      // member a candidate.
-      if (previous?.config.virtualIp && !this.#instance?.config.virtualIp) this.#setVipTag("");
-      if (this.#instance === undefined) this.#watch([]);
-      this.#setBalancerTag();
+      void previous?.withdraw(this.#host);
+      if (this.#host === undefined) this.#watch([]);
+      this.#advertise();
       this.onMembersChanged();
     }
   }
@@ -243,9 +224,9 @@ export class LbComponent {
    * Reopens the previous configuration after a failed reload. Returns undefined on failure, so that
    * the next reload is applied even if the configuration is unchanged.
    */
-  async #reopen(config: LbConfig): Promise<LbInstance | undefined> {
+  async #reopen(config: LbConfig): Promise<BalancerHost | undefined> {
     try {
-      return await this.#createInstance(config);
+      return await this.#openHost(config);
     } catch (error) {
       const fields = { reason: asOperatorErrorOrRethrow(error).message };
       this.#deps.log.error(
@@ -256,34 +237,13 @@ export class LbComponent {
     }
   }
 
-  #setBalancerTag(): void {
-    const { log, tags } = this.#deps;
-    if (!this.#isRunning || this.#stopped !== undefined) return;
-    // Dry-run balancers are not advertised, so that draining members do not wait for them.
-    tags
-      .setTransient(new Map([[balancerTagName, this.names.join(",")]]))
-      .catch((error: unknown) => {
-        const reason = getErrorMessage(error);
-        log.warn(
-          { reason },
-          "failed to set the balancer tag; members will not wait for this load balancer when they drain",
-        );
-      });
-  }
-
-  #setVipTag(value: string): void {
-    const { log, tags } = this.#deps;
-    tags.setTransient(new Map([["vip", value]])).catch((error: unknown) => {
-      log.error(
-        { reason: getErrorMessage(error) },
-        "failed to set the vip tag; another member may take over the virtual IP",
-      );
-    });
+  #advertise(): void {
+    if (this.#isRunning && this.#stopped === undefined) void this.#host?.advertise();
   }
 
   #tick(): void {
     this.#cancelTick = this.#deps.schedule(healthInterval, () => {
-      if (this.#instance !== undefined && this.#serializeHealth() !== this.#lastHealth)
+      if (this.#host !== undefined && this.#serializeHealth() !== this.#lastHealth)
         this.onMembersChanged();
       this.#tick();
     });
@@ -300,18 +260,15 @@ export class LbComponent {
 
   #pushMembers(): void {
     this.#isDirty = false;
-    if (this.#instance === undefined || !this.#isRunning || this.#stopped !== undefined) return;
+    if (this.#host === undefined || !this.#isRunning || this.#stopped !== undefined) return;
     this.#lastHealth = this.#serializeHealth();
-    const { config, loadBalancer, selectWatched } = this.#instance;
     const { isJoined, now, serf, watcher } = this.#deps;
     const members = getLbMembers(serf).map((member) =>
       watcher?.isSuspected(member.name) ? { ...member, locallySuspected: true } : member,
     );
-    this.#watch(selectWatched(config, members));
-    // Report a member without peers as not joined, because it may join a cluster later and the
-    // balancer must keep its existing servers until then. The exception is a member whose balancer
-    // routes traffic to the member itself.
-    const joined = (members.length > 1 || loadBalancer.includesSelf) && isJoined();
-    loadBalancer.update({ self: serf.local.name, members, health: serf.health(now()), joined });
+    const health = serf.health(now());
+    const report = { self: serf.local.name, members, health, joined: isJoined() };
+    this.#watch(this.#host.selectWatchedMembers(report));
+    this.#host.update(report);
   }
 }

@@ -3,6 +3,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { StructuredLogger } from "../../base/log.js";
 import { type Millis, minutes, seconds } from "../../base/units.js";
+import { UntrustedMemberListError } from "../../lb/member-list-trust.js";
 import type { BalancerStatus } from "../../lb/report/status.js";
 import type { Environment } from "../../system/process-group.js";
 import { hideNodeOptions } from "../launcher-environment.js";
@@ -31,6 +32,14 @@ export function listPendingServers(balancers: readonly BalancerStatus[]): string
     );
 }
 
+/**
+ * Whether a sync was refused because the agent is still waiting for a seed. No event follows if the
+ * seed turns out to be the agent itself, so this also needs a retry.
+ */
+export function isAwaitingJoin(error: unknown): boolean {
+  return error instanceof UntrustedMemberListError && error.problem === "not-joined";
+}
+
 export function isRetryProcess(env: Environment): boolean {
   return env[retryVariable] !== undefined;
 }
@@ -47,9 +56,9 @@ export function spawnRetryProcess(env: Environment, log: StructuredLogger): void
 }
 
 /**
- * Calls `sync` periodically until no server is pending or `retryLimit` expires. Throws
- * OperatorError if another process is already retrying. Errors from `sync`, such as when the agent
- * has stopped, are propagated.
+ * Calls `sync` periodically until the agent has joined and no server is pending, or `retryLimit`
+ * expires. Throws OperatorError if another process is already retrying. Other errors from `sync`,
+ * such as when the agent has stopped, are propagated.
  */
 export async function retryWhilePending(
   stateDir: string,
@@ -64,7 +73,10 @@ export async function retryWhilePending(
     let previous: readonly string[] = [];
     let deadline = 0;
     for (;;) {
-      const pending = listPendingServers(await sync());
+      const pending = await sync().then(listPendingServers, (error: unknown) => {
+        if (isAwaitingJoin(error)) return ["join"];
+        throw error;
+      });
       if (pending.some((name) => !previous.includes(name)))
         deadline = performance.now() + retryLimit;
       if (pending.length === 0 || performance.now() >= deadline) return;

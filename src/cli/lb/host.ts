@@ -1,49 +1,34 @@
 import { OperatorError } from "../../base/errors.js";
 import { escapeControlCharacters } from "../../base/escape-controls.js";
 import type { LogFields, StructuredLogger } from "../../base/log.js";
-import type { Millis } from "../../base/units.js";
+import type { BalancerHost, BalancerHostOptions } from "../../lb/balancer-host.js";
 import type { LbConfig } from "../../lb/config/config.js";
-import type { LoadBalancerDeps } from "../../lb/host.js";
-import type { LoadBalancer } from "../../lb/load-balancer.js";
-import { type MembershipView, toLbMember } from "../../lb/model.js";
+import type { AgentReport } from "../../lb/member-list-trust.js";
+import { toLbMember } from "../../lb/model.js";
 import type { RpcStats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { formatLocalTime, scheduleTimeout } from "../../system/timers.js";
+import { formatLocalTime } from "../../system/timers.js";
 
-// Host services for a balancer that runs in a CLI command: clocks, logging, and membership over the
-// agent's RPC.
+// What a balancer needs to run in a CLI command: logging, and membership over the agent's RPC.
 
-/** The real clocks and timers of this process. */
-export const processClock: Pick<LoadBalancerDeps, "after" | "now" | "wallClock"> = {
-  now: () => performance.now(),
-  wallClock: () => new Date().toISOString(),
-  after: scheduleTimeout,
-};
-
-/**
- * Opens a load balancer, importing its module lazily. In `keep` mode it manages the proxies; in
- * `look` mode it is read-only. See {@link LoadBalancer.open}.
- */
-export async function openLoadBalancer(
+/** Calls {@link BalancerHost.open}, importing its module lazily. */
+export async function openBalancerHost(
   config: LbConfig,
-  log: StructuredLogger,
-  mode: "manage" | "read-only",
-  lockTimeout: Millis = 0,
-  hooks: Pick<LoadBalancerDeps, "publishClaim"> = {},
-): Promise<LoadBalancer> {
-  const { LoadBalancer } = await import("../../lb/load-balancer.js");
-  return await LoadBalancer.open(config, { log, ...processClock, ...hooks }, mode, lockTimeout);
+  options: BalancerHostOptions,
+): Promise<BalancerHost> {
+  const { BalancerHost } = await import("../../lb/balancer-host.js");
+  return await BalancerHost.open(config, options);
 }
 
-/** Fetches the agent's current view of the cluster. The agent is assumed to have joined. */
-export async function fetchClusterView(agent: RpcClient): Promise<MembershipView> {
-  const [members, stats] = await Promise.all([agent.members(), agent.stats()]);
-  return {
-    self: getNodeNameFromStats(stats),
-    members: members.map(toLbMember),
-    health: { isolated: false, awareness: 0 },
-    joined: true,
-  };
+/** Fetches an agent's report. Passing `knownName` saves a request to a Serf agent. */
+export async function fetchAgentReport(agent: RpcClient, knownName?: string): Promise<AgentReport> {
+  const self = knownName ?? getNodeNameFromStats(await agent.stats());
+  // Read the status first. In the other order, a list from before the join could count as joined.
+  const status = await agent.askIfSupported("self", {});
+  const members = (await agent.members()).map(toLbMember);
+  if (status === undefined) return { self, members };
+  const { health: awareness, isolated, joined } = status;
+  return { self, members, health: { isolated, awareness }, joined };
 }
 
 /** Returns the node name from the agent's stats, where both Serf and gossipd report it. */

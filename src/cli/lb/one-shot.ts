@@ -14,12 +14,13 @@ import { UsageError } from "../argv.js";
 import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
 import { defineFlagsWithRpc, rpcFlags, withAgentConnection } from "../rpc-options.js";
 import {
+  isAwaitingJoin,
   isRetryProcess,
   listPendingServers,
   retryWhilePending,
   spawnRetryProcess,
 } from "./apply-retry.js";
-import { createLbTextLogger, fetchClusterView, openLoadBalancer } from "./host.js";
+import { createLbTextLogger, fetchAgentReport, openBalancerHost } from "./host.js";
 import {
   balancerSelectionFlags,
   getLbConfigPath,
@@ -38,7 +39,7 @@ export const lbApplyCommand: CliCommand = {
   name: "lb apply",
   usage: "[options]",
   description:
-    "Syncs the proxies with the agent's member list once and prints the result. This command is safe to use as an event handler: it always reads the full member list, so lost or duplicate events are harmless, and concurrent runs are serialised. The exit code is 0 if every proxy is confirmed to be in sync.",
+    "Syncs the proxies with the agent's member list once and prints the result. This command is safe to use as an event handler: it always reads the full member list, so lost or duplicate events are harmless, and concurrent runs are serialised. The exit code is 0 if every proxy is confirmed to be in sync. If the agent has not joined a cluster, nothing is changed and the exit code is 1.",
   options: [
     ...lbConfigFlags,
     ...defineFlagsWithRpc({
@@ -57,14 +58,14 @@ If a member's service is not responding yet, the handler leaves a background pro
     const log = createLbTextLogger("warn", (line) => terminal.err(line));
     const sync = async () => {
       const deadline = performance.now() + timeout;
-      const balancer = await openLoadBalancer(config, log, "manage", timeout);
+      const host = await openBalancerHost(config, { log, lockTimeout: timeout });
       try {
         // Read the members only after acquiring the lock. A list read earlier could be older than
         // one that a concurrent run applied while we were waiting.
-        const view = await withAgentConnection(args, terminal, fetchClusterView);
-        return await balancer.reconcileOnce(view, Math.max(0, deadline - performance.now()));
+        const report = await withAgentConnection(args, terminal, fetchAgentReport);
+        return await host.reconcileOnce(report, Math.max(0, deadline - performance.now()));
       } finally {
-        await balancer.stop({ isOneShot: true });
+        await host.stop();
       }
     };
     if (isRetryProcess(terminal.env)) {
@@ -75,14 +76,17 @@ If a member's service is not responding yet, the handler leaves a background pro
       });
       return 0;
     }
-    const { ok, balancers } = await sync();
+    const isHandler = terminal.env.SERF_EVENT !== undefined;
+    const { ok, balancers } = await sync().catch((error: unknown) => {
+      if (isHandler && isAwaitingJoin(error)) spawnRetryProcess(terminal.env, log);
+      throw error;
+    });
     for (const status of balancers) {
       const isApplied =
         status.dryRun || (status.applied !== null && status.applied === status.version);
       if (!status.ok || !isApplied) terminal.err(formatApplyResult(status));
       else if (!args.isEnabled("q")) terminal.out(formatApplyResult(status));
     }
-    const isHandler = terminal.env.SERF_EVENT !== undefined;
     if (isHandler && listPendingServers(balancers).length > 0) spawnRetryProcess(terminal.env, log);
     return ok ? 0 : 1;
   }),
@@ -126,12 +130,12 @@ async function loadPreviews(
     (await withAgentConnection(args, terminal, fetchAgentLbFile));
   const config = await loadLbConfigFromFlags(args, terminal, file);
   const log = createLbTextLogger("warn", (line) => terminal.err(line));
-  const view = await withAgentConnection(args, terminal, fetchClusterView);
-  const balancer = await openLoadBalancer(config, log, "read-only");
+  const report = await withAgentConnection(args, terminal, fetchAgentReport);
+  const host = await openBalancerHost(config, { log, mode: "read-only" });
   try {
-    return await balancer.preview(view);
+    return await host.preview(report);
   } finally {
-    await balancer.stop();
+    await host.stop();
   }
 }
 

@@ -1,24 +1,21 @@
 import { asOperatorErrorOrRethrow, ignoreOperatorError, OperatorError } from "../../base/errors.js";
-import { balancerTagName, memberEventKinds } from "../../base/member.js";
+import type { StructuredLogger } from "../../base/log.js";
+import { memberEventKinds } from "../../base/member.js";
 import { type Millis, seconds } from "../../base/units.js";
-import type { LoadBalancerDeps } from "../../lb/host.js";
-import type { LoadBalancer } from "../../lb/load-balancer.js";
-import { type LbMember, toLbMember } from "../../lb/model.js";
-import { type WarmUpConfig, WarmUpGate } from "../../lb/policy/warm-up.js";
-import { handleLbQuery, lbQueryNames } from "../../lb/queries.js";
-import { vipClaimTag } from "../../lb/vip-claim.js";
+import type { BalancerHost, FollowedAgent } from "../../lb/balancer-host.js";
+import { lbQueryNames } from "../../lb/queries.js";
 import type { RpcEvent } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { raceTimeout } from "../../system/timers.js";
+import { raceTimeout, scheduleTimeout, type TimeoutScheduler } from "../../system/timers.js";
 import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
 import { connectAgentFromFlags, defineFlagsWithRpc } from "../rpc-options.js";
 import {
   createLbTextLogger,
+  fetchAgentReport,
   getNodeNameFromStats,
   type LbLogLevel,
   lbLogLevels,
-  openLoadBalancer,
-  processClock,
+  openBalancerHost,
 } from "./host.js";
 import { lbConfigFlags, loadLbConfigFromFlags, withErrorExitCode } from "./options.js";
 
@@ -56,25 +53,13 @@ async function watch(args: ParsedArgs, terminal: Terminal): Promise<number> {
     terminal.onInterrupt(resolve);
     terminal.onTerminate(resolve);
   });
-  // `sidecar` is declared below. It is initialised before this callback runs, because the balancer
-  // claims the virtual IP only after the sidecar has supplied a member list.
-  const claim = (text: string): void => void sidecar.claim(text);
-  const balancer = await openLoadBalancer(config, log, "manage", lockTimeout, {
-    publishClaim: claim,
-  });
   const connect = () => connectAgentFromFlags(args, terminal);
-  const sidecar = new LbSidecar({
-    ...config,
-    ...processClock,
-    balancer,
-    connect,
-    log,
-    pollInterval: poll,
-  });
+  const sidecar = new LbSidecar({ connect, log, after: scheduleTimeout, pollInterval: poll });
+  const host = await openBalancerHost(config, { log, lockTimeout, agent: sidecar });
   try {
-    await sidecar.run(stopped);
+    await sidecar.run(host, stopped);
   } finally {
-    await balancer.stop();
+    await host.stop();
   }
   return 0;
 }
@@ -101,14 +86,10 @@ const reconnectBackoff: readonly [Millis, Millis] = [250, 5_000];
 /** Maximum time to wait at shutdown for the balancer tags to be removed. */
 const shutdownTimeout: Millis = 1_000;
 
-export interface LbSidecarDeps
-  extends WarmUpConfig,
-    Pick<LoadBalancerDeps, "after" | "log" | "now"> {
+export interface LbSidecarDeps {
+  readonly log: StructuredLogger;
+  readonly after: TimeoutScheduler;
   readonly connect: () => Promise<RpcClient>;
-  readonly balancer: Pick<
-    LoadBalancer,
-    "drainStatus" | "includesSelf" | "names" | "execute" | "status" | "update"
-  >;
   /**
    * Interval at which members are polled. Polling is needed because Serf delivers events up to 3 s
    * late.
@@ -116,115 +97,89 @@ export interface LbSidecarDeps
   readonly pollInterval: Millis;
 }
 
+/** An open connection to the agent. */
+interface Session {
+  readonly agent: RpcClient;
+  readonly host: BalancerHost;
+  /** The agent's node name. */
+  readonly self: string;
+}
+
 /**
- * Keeps a load balancer in sync with the member list of an agent, over RPC. Works with any agent
- * that implements Serf's RPC protocol.
- *
- * While the agent is unreachable, the last view is kept and marked as isolated, so that no server
- * is removed. A restarted agent may not have rejoined yet, so after a reconnect its member list is
- * accepted only once it is stable and contains other members. The first connection needs no such
- * delay, because the load balancer has its own warm-up period.
+ * Connects a {@link BalancerHost} to an agent over RPC, and reconnects when the connection is lost.
+ * Works with any agent that implements Serf's RPC protocol.
  */
-export class LbSidecar {
+export class LbSidecar implements FollowedAgent {
   readonly #deps: LbSidecarDeps;
-  #agent: RpcClient | undefined;
-  #self = "";
-  /**
-   * The tag value with which this balancer claims the virtual IP, or an empty string if it makes no
-   * claim.
-   */
-  #claim = "";
-  /** The last accepted member list, or undefined if there has been none. */
-  #accepted: readonly LbMember[] | undefined;
-  /** Set after a reconnect, until the agent's member list is stable enough to accept. */
-  #warmUp: WarmUpGate | undefined;
+  #session: Session | undefined;
   #pendingRead: Promise<void> | undefined;
   #needsRefresh = false;
-  #hasWarnedAlone = false;
   #isStopped = false;
 
   constructor(deps: LbSidecarDeps) {
     this.#deps = deps;
   }
 
-  /** Runs until `stopped` resolves, then removes the sidecar's tags from the agent. */
-  async run(stopped: Promise<void>): Promise<void> {
+  /** Runs until `stopped` resolves, then removes the host's tags from the agent. */
+  async run(host: BalancerHost, stopped: Promise<void>): Promise<void> {
+    const { after, log } = this.#deps;
     const end = stopped.then(() => {
       this.#isStopped = true;
     });
     const [initialDelay, maxDelay] = reconnectBackoff;
     for (let wait = initialDelay; !this.#isStopped; wait = Math.min(wait * 2, maxDelay)) {
-      const reason = await Promise.race([this.#runSession().catch(toOperatorMessage), end]);
+      const reason = await Promise.race([this.#runSession(host).catch(toOperatorMessage), end]);
       if (this.#isStopped) break;
-      if (this.#agent !== undefined) wait = initialDelay;
-      this.#deps.log.warn(
-        { reason, retryMillis: wait },
-        "agent unreachable; keeping current servers",
-      );
-      this.#agent = undefined;
-      if (this.#accepted) this.#update(this.#accepted, { isolated: true, joined: true });
-      await raceTimeout(wait, end, this.#deps.after);
+      if (this.#session !== undefined) wait = initialDelay;
+      log.warn({ reason, retryMillis: wait }, "agent unreachable; keeping current servers");
+      this.#session = undefined;
+      host.onAgentLost();
+      await raceTimeout(wait, end, after);
     }
-    await this.#leave();
+    await raceTimeout(shutdownTimeout, host.withdraw(), after);
+    this.#session?.agent.close();
+    this.#session = undefined;
   }
 
-  /**
-   * Publishes the balancer's claim on the virtual IP as a tag. If the agent is unreachable, the tag
-   * is set on reconnect.
-   */
-  async claim(text: string): Promise<void> {
-    this.#claim = text;
-    await this.#setTag(vipClaimTag, text);
+  /** Does nothing while the agent is unreachable. The tags are set again on reconnect. */
+  async setTags(tags: ReadonlyMap<string, string>): Promise<void> {
+    const removed = [...tags.keys()].filter((tag) => tags.get(tag) === "");
+    const set = this.#isStopped ? [] : [...tags].filter(([, value]) => value !== "");
+    await this.#session?.agent.setTags(new Map(set), removed);
+  }
+
+  requestUpdate(): void {
+    void this.#refresh();
   }
 
   /** Connects and follows the agent until the connection is lost. Resolves with the reason. */
-  async #runSession(): Promise<string> {
-    const { balancer, connect, log } = this.#deps;
+  async #runSession(host: BalancerHost): Promise<string> {
+    const { connect, log } = this.#deps;
     const agent = await connect();
     try {
-      if (this.#isStopped) return "stopped";
       // Subscribe before the first read so that no change is missed in between.
-      await agent.stream(eventFilter, (event) => void this.#handleEvent(agent, event));
+      await agent.stream(eventFilter, (event) => void this.#handleEvent(agent, host, event));
       const stats = await agent.stats();
-      this.#self = getNodeNameFromStats(stats);
-      this.#agent = agent;
-      this.#warmUp = this.#accepted && new WarmUpGate(this.#deps);
-      log.info({ member: this.#self }, "connected to agent");
-      await this.#refresh(agent);
-      // A failure to set the balancer tag is not fatal. Draining members then do not wait for this
-      // balancer.
-      const names = balancer.names.join(",");
-      if (stats.get("tags")?.get(balancerTagName) !== names)
-        await this.#setTag(balancerTagName, names);
-      await this.#setTag(vipClaimTag, this.#claim);
-      const stopPolling = this.#startPolling(agent);
+      if (this.#isStopped) return "stopped";
+      const self = getNodeNameFromStats(stats);
+      this.#session = { agent, host, self };
+      log.info({ member: self }, "connected to agent");
+      await this.#refresh();
+      await host.advertise(stats.get("tags"));
+      const stopPolling = this.#startPolling();
       return await agent.closed.finally(stopPolling);
     } finally {
       agent.close();
     }
   }
 
-  async #setTag(tag: string, value: string): Promise<void> {
-    if (value === "") return;
-    await this.#agent?.setTags(new Map([[tag, value]]), []).catch((error: unknown) => {
-      this.#deps.log.warn({ tag, reason: toOperatorMessage(error) }, "failed to set tag");
-    });
-  }
-
-  #startPolling(agent: RpcClient): () => void {
+  #startPolling(): () => void {
     let isCancelled = false;
     let cancel = (): void => {};
     const next = (): void => {
       // The connection may have been lost during the read.
       if (isCancelled) return;
-      const { pollInterval, settleTime } = this.#deps;
-      const wait =
-        this.#warmUp === undefined
-          ? pollInterval
-          : Math.min(pollInterval, Math.max(50, settleTime / 4));
-      cancel = this.#deps.after(wait, () => {
-        void this.#refresh(agent).then(next);
-      });
+      cancel = this.#deps.after(this.#deps.pollInterval, () => void this.#refresh().then(next));
     };
     next();
     return () => {
@@ -233,15 +188,14 @@ export class LbSidecar {
     };
   }
 
-  async #handleEvent(agent: RpcClient, event: RpcEvent): Promise<void> {
-    const { balancer, log, now } = this.#deps;
+  async #handleEvent(agent: RpcClient, host: BalancerHost, event: RpcEvent): Promise<void> {
     // Queries also trigger a refresh, because their sender has usually just changed its tags.
-    await this.#refresh(agent);
+    await this.#refresh();
     if (event.kind !== "query") return;
-    const response = handleLbQuery(balancer, event.name, event.payload, now());
+    const response = host.handleQuery(event.name, event.payload);
     if (response === undefined) return;
     await agent.respond(event.id, Buffer.from(response)).catch((error: unknown) => {
-      log.warn(
+      this.#deps.log.warn(
         { query: event.name, reason: toOperatorMessage(error) },
         "failed to respond to query",
       );
@@ -252,66 +206,27 @@ export class LbSidecar {
    * Re-reads the member list. Calls during a read are coalesced into one further read. A failure
    * closes the connection.
    */
-  #refresh(agent: RpcClient): Promise<void> {
+  #refresh(): Promise<void> {
+    if (this.#session === undefined) return Promise.resolve();
     this.#needsRefresh = true;
-    this.#pendingRead ??= this.#refreshLoop(agent).finally(() => {
+    this.#pendingRead ??= this.#refreshLoop().finally(() => {
       this.#pendingRead = undefined;
     });
     return this.#pendingRead;
   }
 
-  async #refreshLoop(agent: RpcClient): Promise<void> {
-    do {
+  async #refreshLoop(): Promise<void> {
+    while (this.#needsRefresh && this.#session !== undefined) {
       this.#needsRefresh = false;
+      const session = this.#session;
       try {
-        const members = await agent.members();
-        if (agent !== this.#agent) return;
-        this.#handleMembers(members.map(toLbMember));
+        const report = await fetchAgentReport(session.agent, session.self);
+        if (session === this.#session) session.host.update(report);
       } catch (error) {
         ignoreOperatorError(error);
-        agent.close();
-        return;
+        session.agent.close();
       }
-    } while (this.#needsRefresh);
-  }
-
-  #handleMembers(members: readonly LbMember[]): void {
-    this.#warmUp?.update(this.#deps.now(), { members, joined: true });
-    if (this.#warmUp?.endedAt !== undefined) this.#warmUp = undefined;
-    if (this.#warmUp !== undefined) return;
-    if (this.#deps.balancer.includesSelf || members.length > 1) {
-      this.#accepted = members;
-      this.#hasWarnedAlone = false;
-      this.#update(members, { isolated: false, joined: true });
-      return;
     }
-    if (!this.#hasWarnedAlone) {
-      this.#deps.log.warn({ member: this.#self }, "agent has no peers; keeping current servers");
-    }
-    this.#hasWarnedAlone = true;
-    const hasMembers = (this.#accepted?.length ?? 0) > 0;
-    this.#update(this.#accepted ?? members, { isolated: hasMembers, joined: hasMembers });
-  }
-
-  #update(members: readonly LbMember[], state: { isolated: boolean; joined: boolean }): void {
-    const { isolated, joined } = state;
-    const health = { isolated, awareness: 0 };
-    this.#deps.balancer.update({ self: this.#self, members, health, joined });
-  }
-
-  /** Removes the balancer tags so that no member waits for responses from a stopped sidecar. */
-  async #leave(): Promise<void> {
-    const agent = this.#agent;
-    this.#agent = undefined;
-    if (agent === undefined) return;
-    if (this.#deps.balancer.names.length === 0) return agent.close();
-    const tags = this.#claim === "" ? [balancerTagName] : [balancerTagName, vipClaimTag];
-    await raceTimeout(
-      shutdownTimeout,
-      agent.setTags(new Map(), tags).catch(toOperatorMessage),
-      this.#deps.after,
-    );
-    agent.close();
   }
 }
 

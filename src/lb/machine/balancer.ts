@@ -223,7 +223,7 @@ export class Balancer {
     const settled = { settleTime: 0, settleLimit: 0 };
     if (this.#view === undefined) this.#policy = this.#restorePolicy(settled);
     else this.#policy = new BalancerPolicy(this.config, settled, this.#policy.serialize());
-    this.#view = { ...view, joined: true };
+    this.#view = view;
     this.#decide(operatorCause);
   }
 

@@ -383,7 +383,7 @@ describe("LbComponent reload", () => {
     await harness.component.reload(async () => harness.config());
     await waitForDesired(harness, "w1 ready (alive)");
     await harness.component.reload(async () => undefined);
-    expect(harness.tags).toEqual([{ balancer: "" }, { balancer: "edge" }, { balancer: "" }]);
+    expect(harness.tags).toEqual([{ balancer: "edge" }, { balancer: "" }]);
     expect(harness.sendQuery("lb-status")).toBeUndefined();
   });
 

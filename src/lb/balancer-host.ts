@@ -1,0 +1,266 @@
+import { getErrorMessage, runIgnoringOperatorError } from "../base/errors.js";
+import { balancerTagName } from "../base/member.js";
+import type { Bytes, Millis } from "../base/units.js";
+import { scheduleTimeout } from "../system/timers.js";
+import type { LbConfig } from "./config/config.js";
+import type { LoadBalancerDeps, ReconcilePreview } from "./host.js";
+import { LoadBalancer } from "./load-balancer.js";
+import {
+  type AgentReport,
+  findMemberListProblem,
+  getAgentHealth,
+  listPeers,
+  type MemberListProblem,
+  memberListProblemDescriptions,
+  UntrustedMemberListError,
+} from "./member-list-trust.js";
+import type { MembershipView } from "./model.js";
+import { WarmUpGate } from "./policy/warm-up.js";
+import { handleLbQuery, parseLbCommand } from "./queries.js";
+import { getStatusFilePath, readLbStatus } from "./report/read-status.js";
+import type { LbStatus } from "./report/status.js";
+import { vipClaimTag } from "./vip-claim.js";
+import { selectWatchedMembers } from "./watched-members.js";
+
+/** The agent that a long-running host follows, in the same process or over RPC. */
+export interface FollowedAgent {
+  /** Sets tags on the local member. An empty value removes the tag. */
+  setTags(tags: ReadonlyMap<string, string>): Promise<void>;
+  /** Asks for a call to {@link BalancerHost.update} with a current report. */
+  requestUpdate(): void;
+}
+
+export interface BalancerHostOptions
+  extends Pick<LoadBalancerDeps, "log" | "onReconciled" | "proxies">,
+    Partial<Pick<LoadBalancerDeps, "after" | "now">> {
+  /** See {@link LoadBalancer.open}. The default is "manage". */
+  readonly mode?: "manage" | "read-only";
+  /** How long to wait for another process to release the state directory. */
+  readonly lockTimeout?: Millis;
+  /** Absent in a one-shot command, which sets no tags and does not claim the virtual IP. */
+  readonly agent?: FollowedAgent;
+}
+
+/**
+ * Connects a load balancer to an agent, for `agent -lb`, `lb watch` and the one-shot commands.
+ *
+ * Every member list passes through {@link findMemberListProblem}. A one-shot operation rejects an
+ * untrusted list. A long-running host keeps the peers of the last trusted list instead, and marks
+ * the agent as isolated so that no server is removed.
+ */
+export class BalancerHost {
+  readonly config: LbConfig;
+  readonly #balancer: LoadBalancer;
+  readonly #deps: LoadBalancerDeps;
+  readonly #agent: FollowedAgent | undefined;
+  /** Whether the previous process acted on the last member list that it saw. */
+  readonly #wasTrusted: boolean;
+  /** The last report that was passed to the load balancer unchanged. */
+  #accepted: AgentReport | undefined;
+  /**
+   * Set while {@link #accepted} stands in for the agent's list, until that list is trusted and
+   * stable again. The first list needs no such delay, because the policy has its own warm-up.
+   */
+  #recovery: WarmUpGate | undefined;
+  #cancelRecoveryTimer: () => void = () => {};
+  #problem: MemberListProblem | undefined;
+  /** The value of the tag that claims the virtual IP. Empty until the first claim. */
+  #claim = "";
+
+  /** Opens the load balancer. Rejects with `OperatorError`. */
+  static async open(config: LbConfig, options: BalancerHostOptions): Promise<BalancerHost> {
+    const { agent, lockTimeout, mode, ...overrides } = options;
+    const deps: LoadBalancerDeps = {
+      now: () => performance.now(),
+      wallClock: () => new Date().toISOString(),
+      after: scheduleTimeout,
+      ...overrides,
+      // `host` exists by then, because a claim needs a member list.
+      ...(agent && { publishClaim: (claim) => host.#publishClaim(claim) }),
+    };
+    const previous = runIgnoringOperatorError(() =>
+      readLbStatus(getStatusFilePath(config.stateDir)),
+    );
+    const balancer = await LoadBalancer.open(config, deps, mode, lockTimeout);
+    const host = new BalancerHost(config, balancer, deps, agent, previous?.joined === true);
+    return host;
+  }
+
+  private constructor(
+    config: LbConfig,
+    balancer: LoadBalancer,
+    deps: LoadBalancerDeps,
+    agent: FollowedAgent | undefined,
+    wasTrusted: boolean,
+  ) {
+    this.config = config;
+    this.#balancer = balancer;
+    this.#deps = deps;
+    this.#agent = agent;
+    this.#wasTrusted = wasTrusted;
+  }
+
+  /** Names of the managed balancers, excluding those in dry-run mode. */
+  get names(): readonly string[] {
+    return this.#balancer.names;
+  }
+
+  /** Passes the agent's current report to the balancers. Does not wait for them to reconcile. */
+  update(report: AgentReport): void {
+    const problem = this.#findProblem(report);
+    const accepted = this.#accepted;
+    if (problem !== undefined && problem !== this.#problem) {
+      // Every agent starts without peers, so that alone is no reason to warn.
+      const message = `${memberListProblemDescriptions[problem]}; keeping current servers`;
+      this.#deps.log[accepted === undefined ? "info" : "warn"]({ member: report.self }, message);
+    }
+    this.#problem = problem;
+    if (problem !== undefined) this.#recovery = accepted && new WarmUpGate(this.config);
+    else this.#advanceRecovery(report);
+    if (accepted !== undefined && this.#recovery !== undefined) this.#hold(accepted, report);
+    else {
+      if (problem === undefined) this.#accepted = report;
+      this.#balancer.update(toView(report, problem === undefined));
+    }
+  }
+
+  /** Keeps the current servers until the agent, which may be restarting, has a stable list again. */
+  onAgentLost(): void {
+    if (this.#accepted === undefined) return;
+    this.#recovery = new WarmUpGate(this.config);
+    this.#hold(this.#accepted, this.#accepted);
+  }
+
+  /** See {@link LoadBalancer.reconcileOnce}. Rejects with {@link UntrustedMemberListError}. */
+  async reconcileOnce(
+    report: AgentReport,
+    timeout: Millis,
+  ): ReturnType<LoadBalancer["reconcileOnce"]> {
+    return await this.#balancer.reconcileOnce(this.#requireTrusted(report), timeout);
+  }
+
+  /** See {@link LoadBalancer.preview}. Rejects with {@link UntrustedMemberListError}. */
+  async preview(report: AgentReport): Promise<readonly ReconcilePreview[]> {
+    return await this.#balancer.preview(this.#requireTrusted(report));
+  }
+
+  /** Sets the host's tags on the agent, except for those that `current` already contains. */
+  async advertise(current?: ReadonlyMap<string, string>): Promise<void> {
+    for (const [tag, value] of this.#listTags()) {
+      if (current?.get(tag) !== value) await this.#setTag(tag, value);
+    }
+  }
+
+  /**
+   * Removes the host's tags, so that no member waits for it or considers it a candidate for the
+   * virtual IP. Tags that `successor` will set are kept, which avoids a needless failover.
+   */
+  async withdraw(successor?: BalancerHost): Promise<void> {
+    const tags = this.#listTags();
+    if (successor?.config.virtualIp !== undefined) tags.delete(vipClaimTag);
+    else if (this.config.virtualIp !== undefined) tags.set(vipClaimTag, "");
+    if (successor !== undefined && successor.names.length > 0) tags.delete(balancerTagName);
+    await Promise.all(Array.from(tags.keys(), (tag) => this.#setTag(tag, "")));
+  }
+
+  /** Returns the response to a load balancing query, or undefined for any other query. */
+  handleQuery(name: string, payload: Bytes): string | undefined {
+    return handleLbQuery(this.#balancer, name, payload, this.#deps.now());
+  }
+
+  /** Executes a JSON-encoded command and returns a one-line summary. Throws `OperatorError`. */
+  runCommand(json: string): string {
+    return this.#balancer.execute(parseLbCommand(json, this.#deps.now()));
+  }
+
+  /** Whether one of the balancers routes requests to the local member, which is named `self`. */
+  routesToSelf(self: string): boolean {
+    if (!this.#balancer.includesSelf) return false;
+    return this.#balancer.drainStatus(self).some(({ state }) => state !== "out");
+  }
+
+  /** Returns the names of the members that the agent should watch directly. */
+  selectWatchedMembers({ members }: AgentReport): readonly string[] {
+    return selectWatchedMembers(this.config, members);
+  }
+
+  status(): LbStatus {
+    return this.#balancer.status();
+  }
+
+  /** Stops reconciling and releases the state directory. The proxies keep their servers. */
+  async stop(): Promise<void> {
+    this.#cancelRecoveryTimer();
+    await this.#balancer.stop({ isOneShot: this.#agent === undefined });
+  }
+
+  #findProblem(report: AgentReport): MemberListProblem | undefined {
+    const wasTrusted = this.#wasTrusted || this.#accepted !== undefined;
+    return findMemberListProblem(report, this.config.balancers, wasTrusted);
+  }
+
+  #requireTrusted(report: AgentReport): MembershipView {
+    const problem = this.#findProblem(report);
+    if (problem !== undefined) throw new UntrustedMemberListError(problem);
+    return toView(report, true);
+  }
+
+  #advanceRecovery({ members }: AgentReport): void {
+    if (this.#recovery === undefined) return;
+    const now = this.#deps.now();
+    this.#recovery.update(now, { members, joined: true });
+    this.#cancelRecoveryTimer();
+    const { deadline } = this.#recovery;
+    if (deadline === undefined) this.#recovery = undefined;
+    else
+      this.#cancelRecoveryTimer = this.#deps.after(deadline - now, () =>
+        this.#agent?.requestUpdate(),
+      );
+  }
+
+  /** Passes on the peers of `accepted`. An agent is always right about itself. */
+  #hold(accepted: AgentReport, { members, self }: AgentReport): void {
+    const peers = listPeers(accepted).filter(({ name }) => name !== self);
+    this.#balancer.update({
+      self,
+      members: [...members.filter(({ name }) => name === self), ...peers],
+      health: { isolated: peers.length > 0, awareness: 0 },
+      joined: true,
+    });
+  }
+
+  #listTags(): Map<string, string> {
+    const tags = new Map([
+      [balancerTagName, this.names.join(",")],
+      [vipClaimTag, this.#claim],
+    ]);
+    return new Map([...tags].filter(([, value]) => value !== ""));
+  }
+
+  #publishClaim(claim: string): void {
+    this.#claim = claim;
+    void this.#setTag(vipClaimTag, claim);
+  }
+
+  /** Logs a failure instead of rejecting, because the proxies are still kept in sync. */
+  async #setTag(tag: string, value: string): Promise<void> {
+    try {
+      await this.#agent?.setTags(new Map([[tag, value]]));
+    } catch (error) {
+      const { log } = this.#deps;
+      const fields = { reason: getErrorMessage(error) };
+      if (value === "") log.warn({ tag, ...fields }, "failed to remove tag");
+      else if (tag === vipClaimTag)
+        log.error(fields, "failed to set the vip tag; another member may take over the virtual IP");
+      else
+        log.warn(
+          fields,
+          "failed to set the balancer tag; members will not wait for this load balancer when they drain",
+        );
+    }
+  }
+}
+
+function toView(report: AgentReport, joined: boolean): MembershipView {
+  return { self: report.self, members: report.members, health: getAgentHealth(report), joined };
+}
