@@ -158,22 +158,27 @@ export class Agent {
   }
 
   /**
-   * Applies a reloaded configuration. Returns an error message if the new log level is invalid, in
-   * which case the other settings are still applied.
+   * Applies a reloaded configuration. If the new log level is invalid, calls `onError` and still
+   * applies the other settings. Resolves with false if the load balancer kept its previous
+   * configuration. Rejects with `OperatorError` only before changing anything.
    */
-  reload(config: AgentConfig, warn: WarningCallback): string | undefined {
+  async reload(
+    config: AgentConfig,
+    warn: WarningCallback,
+    onError: (message: string) => void,
+  ): Promise<boolean> {
     const { lbComponent, liveSettings, dns, log } = this.context;
     const settingsDiffer = liveSettings.differsFrom(config.settings);
     const levelError = liveSettings.reload(config);
+    if (levelError !== undefined) onError(levelError);
     // Always reload the load balancer configuration, because its file may have changed even if no
     // setting did.
-    void lbComponent
-      .reload(() => loadAndCheckLbConfig(config, warn))
-      .then((result) => {
-        if (result === "unchanged" && !settingsDiffer) log.info({}, "configuration is unchanged");
-      });
-    void dns.reload(config.settings);
-    return levelError;
+    const [result] = await Promise.all([
+      lbComponent.reload(() => loadAndCheckLbConfig(config, warn)),
+      dns.reload(config.settings),
+    ]);
+    if (result === "unchanged" && !settingsDiffer) log.info({}, "configuration is unchanged");
+    return result !== "rejected";
   }
 
   /**

@@ -1,10 +1,12 @@
 import { createDeferred } from "../base/deferred.js";
 import {
   asOperatorErrorOrRethrow,
-  type OperatorError,
+  catchOperatorError,
+  OperatorError,
   withErrorPrefix,
   withErrorPrefixAsync,
 } from "../base/errors.js";
+import { lazyImport } from "../base/lazy-import.js";
 import type { WarningCallback } from "../base/trailing-data.js";
 import { type Millis, seconds } from "../base/units.js";
 import { Agent } from "./agent.js";
@@ -26,6 +28,7 @@ import type { LogRouter } from "./log/log-router.js";
 import type { SyslogWriter } from "./log/syslog.js";
 import { formatErrorList } from "./net/join-targets.js";
 import { resolveStartupConfig } from "./preflight/startup-config.js";
+import { createResultWriter } from "./result-file.js";
 import type { SupervisedAppFactory } from "./services/supervised-app.js";
 
 /** The signals that the agent handles, with the Go names that Serf prints for them. */
@@ -114,6 +117,11 @@ class AgentRunner {
   /** Prints a warning directly instead of logging it, so that no log level can hide it. */
   readonly #warn: WarningCallback = (warning) => this.#output.status("warn", warning);
   readonly #outcome = createDeferred<AgentOutcome>();
+  readonly #writeResult = createResultWriter(process.env);
+  /** Whether start-up, including the initial join, has succeeded. */
+  #isUp = false;
+  /** Whether SIGHUP arrived before there was an agent to reload. */
+  #isReloadPending = false;
   /** Whether the outcome has been decided and shutdown is in progress. */
   #isExiting = false;
   #interruptedAt = Number.NEGATIVE_INFINITY;
@@ -178,6 +186,10 @@ class AgentRunner {
     // Do not start the application if a leave was requested during startup.
     if (!agent.isLeaving) this.#app = app;
     await this.#join(agent, logs);
+    if (agent.isLeaving || this.#isExiting) return;
+    if (this.#isReloadPending) await this.#reload(agent);
+    this.#writeResult?.([]);
+    this.#isUp = true;
   }
 
   async #join(agent: Agent, logs: LogRouter): Promise<void> {
@@ -251,15 +263,34 @@ class AgentRunner {
     );
   }
 
-  #reload(agent: Agent): void {
+  async #reload(agent: Agent): Promise<void> {
     this.#printStatus("Reloading configuration...");
+    const errors: string[] = [];
+    const onError = (message: string): void => {
+      errors.push(message);
+      this.#printError(message);
+    };
     try {
-      const levelError = agent.reload(this.#reloadConfig(), this.#warn);
-      if (levelError !== undefined) this.#printError(levelError);
+      if (this.#writeResult !== undefined) await this.#requireValidConfig();
+      const isApplied = await agent.reload(this.#reloadConfig(), this.#warn, onError);
+      if (!isApplied) errors.push("The load balancer configuration was rejected; see the log");
     } catch (error) {
-      this.#printError(asOperatorErrorOrRethrow(error).message);
+      onError(asOperatorErrorOrRethrow(error).message);
       this.#printError("Failed to reload configs");
     }
+    if (!this.#isUp) return;
+    const error = catchOperatorError(() => this.#writeResult?.(errors));
+    if (error !== undefined) this.#printError(error.message);
+  }
+
+  /**
+   * Throws `OperatorError` unless the configuration would also pass a restart. A service manager
+   * reports a reload as one success or failure, so it must not be applied in part, as Serf does.
+   */
+  async #requireValidConfig(): Promise<void> {
+    const { checkConfig } = await lazyImport(() => import("./preflight/config-check.js"));
+    const { errorLines } = await checkConfig(this.#inputs);
+    if (errorLines.length > 0) throw new OperatorError(errorLines.join("\n"));
   }
 
   /**
@@ -286,13 +317,14 @@ class AgentRunner {
     this.#printStatus(`Caught signal: ${signalNames[signal]}`);
     const agent = this.#agent;
     if (agent === undefined) {
-      this.#finish("failed");
+      if (signal === "SIGHUP") this.#isReloadPending = true;
+      else this.#finish("failed");
       return;
     }
     // Startup may still be in progress. Stop buffering the log so that the shutdown is visible.
     agent.context.logs.open();
     const action = getSignalAction(signal, agent.context.liveSettings.settings);
-    if (action === "reload") this.#reload(agent);
+    if (action === "reload") void this.#reload(agent);
     // A signal during shutdown forces an immediate exit.
     else if (this.#isExiting) process.exit(1);
     else if (this.#isLeaveSignalled) {

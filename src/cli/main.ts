@@ -21,6 +21,9 @@ const exitGracePeriod: Millis = 500;
 
 /** Entry point of the CLI. */
 export async function start(): Promise<void> {
+  // A reload request must not end an agent that is still loading. It can be ignored, because the
+  // configuration has not been read yet. A launcher cannot do this: Node.js resets ignored signals.
+  if (process.argv[2] === "agent" || process.argv[2] === "run") process.on("SIGHUP", () => {});
   if (process.pid === 1) (await import("./pid-one.js")).delegatePidOneToInit();
   restoreLauncherEnvironment(process.env);
   const err = new StdioWriter(process.stderr, () => {});

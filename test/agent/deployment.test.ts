@@ -109,7 +109,7 @@ describe("systemd unit", () => {
 
   test("uses a valid gossipd command line and known environment variables", async () => {
     const [start = ""] = values("ExecStart");
-    await checkCommand(start.replace("/usr/local/bin/", "").split(" "));
+    await checkCommand(start.split(" "));
     for (const variable of values("Environment")) {
       const [name = ""] = variable.split("=");
       expect([name, isUnknownEnvVariable(name, "x")]).toEqual([name, false]);
@@ -121,7 +121,7 @@ describe("systemd unit", () => {
     () => {
       const path = join(tempDir(), "gossipd.service");
       // gossipd may not be installed on the test machine.
-      writeFileSync(path, unit.replace("/usr/local/bin/gossipd", "/bin/true"));
+      writeFileSync(path, unit.replace("ExecStart=gossipd", "ExecStart=/bin/true"));
       const analyze = (...args: string[]): string =>
         execFileSync("systemd-analyze", [...args, path], { encoding: "utf8", stdio: "pipe" });
       expect(analyze("verify")).toBe("");

@@ -27,6 +27,9 @@ const prefix = "GOSSIPD_";
  */
 export const healthFileEnvVariable = "GOSSIPD_HEALTH_FILE";
 
+/** Names the file in which the agent reports its start and reloads. The systemd unit sets it. */
+export const resultFileEnvVariable = "GOSSIPD_RESULT_FILE";
+
 /** All environment variables that the agent reads. */
 const knownVariables = settingDefinitions.map(({ variable }) => variable);
 
@@ -212,7 +215,8 @@ function nonBlank(items: readonly string[]): string[] {
  */
 export function isUnknownEnvVariable(name: string, value: string): boolean {
   if (!name.startsWith(prefix) || knownVariables.includes(name)) return false;
-  if (name === "GOSSIPD_EVENT_LOG" || name === healthFileEnvVariable) return false;
+  if (["GOSSIPD_EVENT_LOG", healthFileEnvVariable, resultFileEnvVariable].includes(name))
+    return false;
   if (/^GOSSIPD_(\w+_)?(SERVICE_(HOST|PORT)|PORT_\d)/.test(name)) return false;
   return !(/^GOSSIPD_(\w+_)?PORT$/.test(name) && /^(tcp|udp|sctp):\/\//.test(value));
 }
