@@ -34,6 +34,8 @@ export interface BalancerCheckContext {
   readonly config: LbConfig;
   /** PATH of the process that manages the balancers. */
   readonly path: string;
+  /** See `ProxyCheckContext.untrustedSources`. */
+  readonly untrustedSources?: readonly string[] | undefined;
   /** Undefined if no agent was reachable. */
   readonly view: MembershipView | undefined;
   readonly deps: ServerCheckDeps;
@@ -140,7 +142,7 @@ function checkBalancerFiles(
 async function checkBalancerProxy(
   balancer: BalancerConfig,
   isInSync: boolean,
-  { deps, path }: BalancerCheckContext,
+  { deps, path, untrustedSources }: BalancerCheckContext,
 ): Promise<readonly Finding[]> {
   const { file, name, proxy, template } = balancer;
   if (proxy.kind !== "command") {
@@ -155,6 +157,7 @@ async function checkBalancerProxy(
         ...balancer,
         proxy,
         path,
+        untrustedSources,
         isInSync,
         pools,
         hasServices,

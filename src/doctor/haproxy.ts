@@ -34,7 +34,7 @@ export async function createHaproxyInspector(
   text: string,
 ): Promise<ProxyInspector> {
   const { checkTimeout: timeout, file, pools, proxy } = context;
-  const launchWatcher = new HaproxyLaunchWatcher(file, () => performance.now(), proxy.binary);
+  const launchWatcher = new HaproxyLaunchWatcher(file, () => performance.now(), proxy);
   await launchWatcher.refresh();
   const { launch } = launchWatcher;
   const parsed = new ParsedHaproxyConfig(text, launchWatcher.context);

@@ -1,12 +1,14 @@
-import { ignoreOperatorError } from "../base/errors.js";
+import { asOperatorErrorOrRethrow, ignoreOperatorError } from "../base/errors.js";
 import { findManagedBlocks } from "../lb/file/marker.js";
 import { validateNginxConfig } from "../lb/nginx/config-validation.js";
-import { findNginxInstallation, type NginxInstallation } from "../lb/nginx/installation.js";
-import { findNginxLaunchInfo } from "../lb/nginx/launch-info.js";
-import { findNginxProcesses } from "../lb/nginx/processes.js";
+import {
+  findNginxInstallation,
+  locateNginx,
+  type NginxInstallation,
+  requireNginxProcesses,
+} from "../lb/nginx/installation.js";
 import { requireServicesBlock } from "../lb/nginx/service-block.js";
 import { parseUpstreams } from "../lb/nginx/upstreams.js";
-import { readTextAnyEncoding } from "../system/read-text.js";
 import type { Finding } from "./finding.js";
 import { FindingCollector } from "./finding.js";
 import type { ProxyCheckContext, ProxyInspector } from "./proxy-inspection.js";
@@ -16,7 +18,7 @@ export async function createNginxInspector(
   text: string,
 ): Promise<ProxyInspector> {
   const { checkTimeout: timeout, file, pools, proxy } = context;
-  const start = await findNginxLaunchInfo(file, timeout);
+  const start = await locateNginx(proxy, file, timeout);
   const locateInstallation = (binary?: string) =>
     findNginxInstallation({ ...proxy, binary }, file, text, start, timeout);
   return {
@@ -39,19 +41,10 @@ export async function createNginxInspector(
   };
 }
 
-async function checkNginxProcess({
-  mainFile,
-  master,
-}: NginxInstallation): Promise<readonly Finding[]> {
+async function checkNginxProcess(installation: NginxInstallation): Promise<readonly Finding[]> {
   const findings = new FindingCollector("proxy-process", "nginx process");
-  const text =
-    typeof master === "number" ? `${master}` : await readTextAnyEncoding(master).catch(() => "");
-  const pid = Number(text.trim());
-  const processes = pid > 0 ? await findNginxProcesses(pid) : undefined;
-  if (processes !== undefined) return findings.ok(`running (PID ${pid})`);
-  const problem = text
-    ? `PID ${text.trim()} (from ${master}) is not an nginx process`
-    : `the PID file ${master} does not exist`;
-  const remedy = `start nginx: nginx -c ${mainFile}   (or: systemctl start nginx)`;
-  return findings.fail(`nginx is not running: ${problem}`, { remedy });
+  const processes = await requireNginxProcesses(installation).catch(asOperatorErrorOrRethrow);
+  if (!(processes instanceof Error)) return findings.ok(`running (PID ${processes.master.pid})`);
+  const remedy = `start nginx: nginx -c ${installation.mainFile}   (or: systemctl start nginx)`;
+  return findings.fail(processes.message, { remedy });
 }

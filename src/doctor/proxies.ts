@@ -12,10 +12,12 @@ import { toLbMember } from "../lb/model.js";
 import { getStatusFilePath, readLbStatus } from "../lb/report/read-status.js";
 import type { AgentDiagnosticInfo } from "../observe/agent-setup.js";
 import { listProcessTreeListeners } from "../system/listening-sockets.js";
+import { sharesRootDirectory } from "../system/namespaces.js";
 import { getPathKind } from "../system/paths.js";
 import type { Environment } from "../system/process-group.js";
-import { sharesRootDirectory } from "../system/processes.js";
 import { readTextAnyEncoding } from "../system/read-text.js";
+import { parseSocketTable, readSocketTable, tcpStates } from "../system/socket-table.js";
+import { isTrustedUser } from "../system/trust.js";
 import type { AgentConnection } from "./agent-connection.js";
 import { checkBalancers, checkReportedBalancerStatus } from "./balancers.js";
 import type { Finding } from "./finding.js";
@@ -88,9 +90,11 @@ async function checkLbConfig(
   const view = connection && { self, members: members.map(toLbMember), health, joined: true };
   const hasAgentAccess = setup === undefined || (await isAgentLocal(setup));
   const status = runIgnoringOperatorError(() => readLbStatus(getStatusFilePath(config.stateDir)));
+  const sources = context.agentConfig.lb === undefined && setup?.lbFile ? [setup.lbFile] : [];
   return checkBalancers({
     config,
     path,
+    untrustedSources: (await isAgentTrusted(context)) ? undefined : sources,
     view,
     deps,
     status,
@@ -112,6 +116,27 @@ async function isAgentLocal({ pid, rpc }: AgentDiagnosticInfo): Promise<boolean>
   ]);
   const listensOnRpcPort = listeners?.some(({ port }) => rpc.endsWith(`:${port}`));
   return listensOnRpcPort === true && hasSameFiles === true;
+}
+
+/**
+ * Whether doctor may run what the agent names. Any user can listen on the RPC port and claim to be
+ * the agent, so the kernel is asked who owns that port.
+ */
+async function isAgentTrusted({ connection, target }: ProxyTaskContext): Promise<boolean> {
+  if (connection === undefined) return true;
+  const listeners = parseSocketTable((await readSocketTable("self")) ?? "", [
+    tcpStates.listen,
+  ]).filter(({ local }) => local.port === target.port);
+  const isOnThisHost =
+    /^(localhost|127\.[\d.]+|::1)$/.test(target.host) ||
+    listeners.some(({ local }) => local.ip === target.host);
+  const isOwnedByTrusted = listeners.length > 0 && listeners.every(({ uid }) => isTrustedUser(uid));
+  // The port may be forwarded to a container.
+  return (
+    isOnThisHost &&
+    isOwnedByTrusted &&
+    (!connection.setup || (await isAgentLocal(connection.setup)))
+  );
 }
 
 function createServerDeps({ connection, agentConfig }: ProxyTaskContext): ServerCheckDeps {
@@ -184,10 +209,12 @@ async function checkExternalProxy(
   const pidFile = kind === "nginx" ? handlerEnv.NGINX_PID_FILE : handlerEnv.HAPROXY_PID_FILE;
   const proxy = { kind, binary: kind, masterSocket, pidFile } as const;
   const reload = formatReloadRemedy(masterSocket, pidFile);
+  const sources = context.proxyConfigs.includes(file) ? [] : [file];
   const proxyContext = {
     file,
     proxy,
     path,
+    untrustedSources: (await isAgentTrusted(context)) ? undefined : sources,
     checkTimeout: 10_000,
     pools: [],
     reloadRemedy: reload,

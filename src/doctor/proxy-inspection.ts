@@ -11,6 +11,11 @@ export interface ProxyCheckContext {
   >;
   /** PATH in which to find the proxy binary for config validation. */
   readonly path: string;
+  /**
+   * Defined if `path` comes from an agent that is less privileged than doctor. Lists the files that
+   * doctor knows only from that agent and that decide what is run.
+   */
+  readonly untrustedSources?: readonly string[] | undefined;
   readonly checkTimeout: number;
   /** Pools that need a managed block in the file. Empty if no markers are required. */
   readonly pools: readonly string[];

@@ -8,6 +8,7 @@ import { servicePoolPrefix } from "../lb/config/service-pools.js";
 import { parseHaproxyErrorLine } from "../lb/haproxy/replies.js";
 import { parseNginxErrorLine } from "../lb/nginx/error-messages.js";
 import { readTextAnyEncoding } from "../system/read-text.js";
+import { isProtectedPath } from "../system/trust.js";
 import type { Finding } from "./finding.js";
 import { FindingCollector } from "./finding.js";
 import { createHaproxyInspector } from "./haproxy.js";
@@ -51,11 +52,20 @@ export async function checkProxy(
   const config = new FindingCollector("proxy-config", file);
   const isReadable = checkReadableFile(file, config, sample);
   const text = isReadable ? await readTextAnyEncoding(file) : "";
+  const unprotected = await findUnprotectedInput(context);
+  if (unprotected !== undefined) {
+    return config.skip(`not checked, because a less privileged user can change ${unprotected}`, {
+      cause: `validating the configuration would run that user's choice of program or ${title} modules`,
+      remedy: "run gossipd doctor as the agent's user",
+    });
+  }
   const inspection = await inspect(context, text);
   const program = new FindingCollector("proxy-program", title);
   const binaryName = proxy.binary ?? inspection.program ?? proxy.kind;
-  const binary = findProxyExecutable(binaryName, path, program);
-  program.okIfNoProblems(`found at ${binary}`);
+  const found = findProxyExecutable(binaryName, path, program);
+  // The PATH of an untrusted agent is only diagnosed. The program that runs comes from ours.
+  const binary = found && context.untrustedSources !== undefined ? binaryName : found;
+  program.okIfNoProblems(`found at ${found}`);
   if (!isReadable) return [...program.all, ...config.all];
   if (binary !== undefined) {
     const validationError = await inspection.validateConfig(binary).catch(asOperatorErrorOrRethrow);
@@ -70,6 +80,14 @@ export async function checkProxy(
   const running = await inspection.checkProcess(binary);
   const groups = await checkServerGroups(inspection, context, deps);
   return [...program.all, ...config.all, ...running, ...groups];
+}
+
+/** Returns a path through which an untrusted agent could make doctor run code, if there is one. */
+async function findUnprotectedInput({
+  untrustedSources = [],
+}: ProxyCheckContext): Promise<string | undefined> {
+  for (const path of untrustedSources) if (!(await isProtectedPath(path))) return path;
+  return undefined;
 }
 
 async function checkServerGroups(

@@ -4,6 +4,7 @@ import { shellQuoteIfNeeded } from "../base/shell-words.js";
 import { type Millis, seconds } from "../base/units.js";
 import { runProgram } from "../lb/run-program.js";
 import { findInPath, trySyscall } from "../system/paths.js";
+import { isProtectedPath } from "../system/trust.js";
 import { escapeLeadingDash, type FindingCollector } from "./finding.js";
 import { parseShellErrorLine } from "./shell-errors.js";
 
@@ -50,6 +51,11 @@ const bashCommands = "[[ declare mapfile popd pushd readarray shopt source types
  */
 export async function checkShellSyntax(script: ShellScript): Promise<boolean> {
   const { file, findings, shell } = script;
+  // The script and the PATH come from the agent, which may belong to a less privileged user.
+  if (!(await isProtectedPath(shell))) {
+    findings.skip(`syntax not checked, because another user can replace ${shell}`);
+    return true;
+  }
   // `/bin/sh` is usually a symlink to the real shell.
   const shellName = basename(trySyscall(() => realpathSync(shell)) ?? shell);
   const command = basename(shell) === "busybox" ? [shell, "sh"] : [shell];
@@ -77,7 +83,7 @@ async function blameBashSyntax(
 ): Promise<Bashism | undefined> {
   const bash = findInPath("bash", path);
   const line = parseShellErrorLine(message);
-  if (bash === undefined || line === undefined) return undefined;
+  if (bash === undefined || line === undefined || !(await isProtectedPath(bash))) return undefined;
   const { code } = await runProgram([bash, "-n", escapeLeadingDash(file)], { timeout });
   return code === 0 ? { line, cause: message, severity: "fail" } : undefined;
 }
@@ -103,7 +109,7 @@ async function findBashism(script: ShellScript, shellName: string): Promise<Bash
 /** Returns shellcheck's report, or undefined if it is not installed or cannot check the script. */
 async function runShellcheck({ file, path }: ShellScript, dialect: string) {
   const shellcheck = findInPath("shellcheck", path);
-  if (shellcheck === undefined) return undefined;
+  if (shellcheck === undefined || !(await isProtectedPath(shellcheck))) return undefined;
   const options = [`--shell=${dialect}`, "--severity=warning", "--format=gcc"];
   const argv = [shellcheck, ...options, escapeLeadingDash(file)];
   const { code, output } = await runProgram(argv, { timeout });

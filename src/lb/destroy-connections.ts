@@ -1,6 +1,7 @@
 import { formatHostPort } from "../base/address.js";
 import { type Millis, seconds } from "../base/units.js";
 import type { SocketTableRow } from "../system/socket-table.js";
+import { listNamespaceConnections } from "../system/tcp-connections.js";
 import { runProgram } from "./run-program.js";
 
 /** Maximum number of connections per run of `ss`, which limits the size of its filter. */
@@ -15,7 +16,10 @@ const timeout: Millis = seconds(2);
  * reaches the network namespace of this process. `ss` exits with status 0 even if it closed
  * nothing, so the caller must list the connections again to learn the result.
  */
-export async function destroyTcpConnections(connections: readonly SocketTableRow[]): Promise<void> {
+export async function destroyTcpConnections(targets: readonly SocketTableRow[]): Promise<void> {
+  // The addresses of a connection in another namespace may match an unrelated one in ours.
+  const local = new Set((await listNamespaceConnections("self"))?.map(({ inode }) => inode));
+  const connections = targets.filter(({ inode }) => local.has(inode));
   for (let start = 0; start < connections.length; start += batchSize) {
     const filter = connections
       .slice(start, start + batchSize)

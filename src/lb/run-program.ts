@@ -4,10 +4,11 @@ import { pluralize } from "../base/format-text.js";
 import { OutputTailBuffer } from "../base/output-tail.js";
 import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
 import type { Bytes, Millis } from "../base/units.js";
-import { defaultSearchPath } from "../system/paths.js";
+import { defaultSearchPath, findInPath } from "../system/paths.js";
 import type { Environment } from "../system/process-group.js";
 import { Subprocess, type SubprocessExit } from "../system/subprocess.js";
 import { raceTimeout } from "../system/timers.js";
+import type { Credentials } from "../system/trust.js";
 import { sanitizeLine } from "./validation.js";
 
 export interface RunProgramOptions {
@@ -19,6 +20,11 @@ export interface RunProgramOptions {
    * Defaults to the environment of this process.
    */
   readonly env?: Environment;
+  /**
+   * The user as whom to run the program. The environment then defaults to an empty one, because
+   * ours may contain secrets.
+   */
+  readonly user?: Credentials | undefined;
   /** Receives all of stdout. If set, {@link ProgramResult.output} contains only stderr. */
   readonly onStdout?: (chunk: Bytes) => void;
 }
@@ -49,17 +55,50 @@ const outputLimitBytes = 8 * 1024;
 const pipeGrace: Millis = 250;
 
 /**
+ * A Node.js script that switches to another user and runs a program. The `uid` option of `spawn`
+ * would drop the supplementary groups, through which a proxy may read its keys. The program's
+ * environment arrives on stdin, so that it has no effect while the script is still privileged.
+ */
+const switchUserScript = `
+const { argv, cwd, env, user } = JSON.parse(require("node:fs").readFileSync(0, "utf8"));
+process.setgroups(user.groups);
+process.setgid(user.gid);
+process.setuid(user.uid);
+const { error, signal, status } = require("node:child_process").spawnSync(argv[0], argv.slice(1), {
+  cwd,
+  env,
+  stdio: ["ignore", 1, 2],
+});
+if (error) console.error(error.message);
+if (signal) process.kill(process.pid, signal);
+process.exitCode = status ?? 126;
+`;
+
+/**
  * Runs a program to completion, without a shell and with an empty stdin. Never rejects. Processes
  * that it leaves behind, such as a daemonised proxy, are killed only on timeout.
  */
 export async function runProgram(
   argv: readonly string[],
-  { cwd, env = process.env, onStdout, timeout }: RunProgramOptions,
+  { cwd, user, env = user ? {} : process.env, onStdout, timeout }: RunProgramOptions,
 ): Promise<ProgramResult> {
   const output = new CappedOutput();
-  const child = new Subprocess(argv, {
-    cwd,
-    env: { ...env, PATH: buildSearchPath() },
+  const PATH = buildSearchPath();
+  const launch = { cwd, env: { ...env, PATH } };
+  const [program = ""] = argv;
+  if (user !== undefined && findInPath(program, PATH) === undefined) {
+    const result = {
+      code: undefined,
+      signal: undefined,
+      timedOut: false,
+      output: "",
+      missing: true,
+    };
+    return { ...result, failure: describeFailure(program, timeout, result) };
+  }
+  const stdin = user && Buffer.from(JSON.stringify({ ...launch, argv, user }));
+  const child = new Subprocess(stdin ? [process.execPath, "-e", switchUserScript] : argv, {
+    ...(stdin ? { cwd: "/", env: {}, stdin } : launch),
     onOutput: onStdout ?? ((chunk) => output.write(chunk)),
     onStderr: (chunk) => output.write(chunk),
   });
@@ -73,7 +112,7 @@ export async function runProgram(
     output: spawnError === undefined ? output.text() : formatSystemError(spawnError),
     missing: getErrnoCode(spawnError) === "ENOENT",
   };
-  return { ...result, failure: describeFailure(argv[0] ?? "", timeout, result) };
+  return { ...result, failure: describeFailure(program, timeout, result) };
 }
 
 /**
@@ -90,7 +129,7 @@ async function kill(child: Subprocess): Promise<SubprocessExit> {
  * Returns PATH with the sbin directories appended. Proxies are installed there, but an unprivileged
  * user's PATH usually omits them.
  */
-function buildSearchPath(): string {
+export function buildSearchPath(): string {
   return [process.env.PATH ?? defaultSearchPath, "/usr/local/sbin", "/usr/sbin"].join(":");
 }
 

@@ -1,6 +1,8 @@
-import { constants, type Stats } from "node:fs";
-import { opendir, readdir, readlink, stat } from "node:fs/promises";
+import { constants, opendirSync, readlinkSync, type Stats } from "node:fs";
+import { readdir, stat } from "node:fs/promises";
 import { basename } from "node:path";
+import { setImmediate as yieldToEventLoop } from "node:timers/promises";
+import { trySyscall } from "./paths.js";
 import { readProcFile } from "./processes.js";
 
 /**
@@ -19,26 +21,37 @@ export async function findFileWriter(path: string): Promise<number | undefined> 
   if (file === undefined) return undefined;
   const pids = (await readdir("/proc").catch(() => [])).filter((name) => /^\d+$/.test(name));
   for (const pid of pids) {
-    const descriptors = await listDescriptors(pid).catch(() => []);
-    const matches = descriptors.map((fd) => isWriting(pid, fd, path, file).catch(() => false));
-    if ((await Promise.all(matches)).includes(true)) return Number(pid);
+    // Compare names first, because stat can block on an unrelated file of a network file system.
+    for (const fd of trySyscall(() => listDescriptors(pid, basename(path))) ?? []) {
+      if (await isWriting(pid, fd, file).catch(() => false)) return Number(pid);
+    }
+    await yieldToEventLoop();
   }
   return undefined;
 }
 
-async function listDescriptors(pid: string): Promise<readonly string[]> {
-  const descriptors: string[] = [];
-  for await (const { name } of await opendir(`/proc/${pid}/fd`, { bufferSize: maxDescriptors })) {
-    if (descriptors.push(name) === maxDescriptors) break;
+/**
+ * Returns the process's descriptors of files called `name`. The calls are synchronous, because a
+ * round trip through the thread pool for each descriptor takes seconds on a starved host.
+ */
+function listDescriptors(pid: string, name: string): readonly string[] {
+  const directory = opendirSync(`/proc/${pid}/fd`, { bufferSize: maxDescriptors });
+  try {
+    const descriptors: string[] = [];
+    for (let count = 0; count < maxDescriptors; count += 1) {
+      const fd = directory.readSync()?.name;
+      if (fd === undefined) break;
+      const target = trySyscall(() => readlinkSync(`/proc/${pid}/fd/${fd}`));
+      if (target !== undefined && basename(target) === name) descriptors.push(fd);
+    }
+    return descriptors;
+  } finally {
+    directory.closeSync();
   }
-  return descriptors;
 }
 
-async function isWriting(pid: string, fd: string, path: string, file: Stats): Promise<boolean> {
-  const link = `/proc/${pid}/fd/${fd}`;
-  // Compare names first, because stat can block on an unrelated file of a network file system.
-  if (basename(await readlink(link)) !== basename(path)) return false;
-  const { dev, ino } = await stat(link);
+async function isWriting(pid: string, fd: string, file: Stats): Promise<boolean> {
+  const { dev, ino } = await stat(`/proc/${pid}/fd/${fd}`);
   if (dev !== file.dev || ino !== file.ino) return false;
   const flags = /^flags:\s*([0-7]+)$/m.exec((await readProcFile(`${pid}/fdinfo/${fd}`)) ?? "");
   return (Number.parseInt(flags?.[1] ?? "0", 8) & (constants.O_WRONLY | constants.O_RDWR)) !== 0;

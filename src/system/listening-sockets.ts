@@ -108,7 +108,7 @@ export async function listProcessTreeListeners(
 ): Promise<readonly ListeningSocket[] | undefined> {
   const pids = await listProcessTree(pid, maxProcesses);
   const [listeners, ...sockets] = await Promise.all([
-    readListeningSockets(),
+    readListeningSockets(pid),
     ...pids.map(readSocketInodes),
   ]);
   if (sockets.includes(undefined)) return undefined;

@@ -1,5 +1,6 @@
 import { readdirSync, readFileSync } from "node:fs";
-import { readdir, readFile, readlink, stat } from "node:fs/promises";
+import { readdir, readFile, readlink } from "node:fs/promises";
+import { setImmediate as yieldToEventLoop } from "node:timers/promises";
 import type { Millis } from "../base/units.js";
 import { trySyscall } from "./paths.js";
 
@@ -22,6 +23,9 @@ export interface ProcessEntry {
 /** USER_HZ, which Linux fixes at 100 on every architecture that Node.js supports. */
 const ticksPerSecond = 100;
 
+/** Number of processes that are read between two turns of the event loop. */
+const scanBatchSize = 50;
+
 export async function readProcessEntry(pid: number): Promise<ProcessEntry | undefined> {
   return parseProcessStat(await readProcFile(`${pid}/stat`));
 }
@@ -32,6 +36,11 @@ export async function readProcessEntry(pid: number): Promise<ProcessEntry | unde
  */
 export function readProcessEntrySync(pid: number | "self"): ProcessEntry | undefined {
   return parseProcessStat(readProcFileSync(pid, "stat"));
+}
+
+/** Whether the process is running. A later process with the same PID does not count. */
+export function isStillRunning({ id, pid }: Pick<ProcessEntry, "id" | "pid">): boolean {
+  return readProcessEntrySync(pid)?.id === id;
 }
 
 function parseProcessStat(text = ""): ProcessEntry | undefined {
@@ -57,6 +66,7 @@ function parseProcessStat(text = ""): ProcessEntry | undefined {
 export async function listChildProcesses(pid: number): Promise<readonly ProcessEntry[]> {
   const listed = await readProcFile(`${pid}/task/${pid}/children`);
   if (listed !== undefined) return readProcessEntries(listed.split(" "));
+  if (readProcessEntrySync(pid) === undefined) return [];
   // Not every kernel provides the `children` file.
   return (await listProcesses()).filter(({ ppid }) => ppid === pid);
 }
@@ -116,17 +126,6 @@ export async function readProcessLink(
 }
 
 /**
- * Whether the process has the same root directory as this one, which is false across containers.
- * Returns undefined if the process belongs to another user.
- */
-export async function sharesRootDirectory(pid: number): Promise<boolean | undefined> {
-  // Compare device and inode, because the link itself reads `/` in every container.
-  const roots = ["/", `/proc/${pid}/root/`].map((path) => stat(path).catch(() => undefined));
-  const [ownRoot, processRoot] = await Promise.all(roots);
-  return processRoot && ownRoot?.dev === processRoot.dev && ownRoot.ino === processRoot.ino;
-}
-
-/**
  * Returns the wall-clock start time of a process. It is accurate to a few tens of milliseconds
  * unless the system clock has been changed.
  */
@@ -147,6 +146,15 @@ export function readProcStatusBitmask(pid: number, field: "CapEff" | "SigIgn"): 
     readProcFileSync(pid, "status") ?? "",
   )?.[1];
   return mask === undefined ? undefined : BigInt(`0x${mask}`);
+}
+
+/** Reads a list of IDs from /proc/PID/status. The list is empty if it is unavailable. */
+export function readProcStatusNumbers(
+  pid: number,
+  field: "Gid" | "Groups" | "NSpid" | "Uid",
+): readonly number[] {
+  const line = new RegExp(`\\n${field}:(.*)`).exec(readProcFileSync(pid, "status") ?? "")?.[1];
+  return line?.match(/\d+/g)?.map(Number) ?? [];
 }
 
 /** Returns the soft and hard limits on open file descriptors (`ulimit -Sn` and `ulimit -Hn`). */
@@ -177,7 +185,11 @@ export async function readProcessIdentity(pid: number): Promise<string | undefin
 
 async function readProcessEntries(names: readonly string[]): Promise<readonly ProcessEntry[]> {
   const pids = names.filter((name) => /^\d+$/.test(name)).map(Number);
-  const entries = await Promise.all(pids.map(readProcessEntry));
+  const entries: (ProcessEntry | undefined)[] = [];
+  // On a starved host, each round trip through the thread pool can wait for a whole time slice.
+  for (const pid of pids) {
+    if (entries.push(readProcessEntrySync(pid)) % scanBatchSize === 0) await yieldToEventLoop();
+  }
   return entries.filter((entry) => entry !== undefined);
 }
 

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { findHaproxyLaunchInfo } from "../../src/lb/haproxy/launch-info.js";
+import { findHaproxyLaunchInfo, selectVariables } from "../../src/lb/haproxy/launch-discovery.js";
 import { tempDir } from "../agent/temp-dir.js";
 
 /** Spawns an idle process that looks like HAProxy started with `args`. */
@@ -28,5 +28,15 @@ test("finds the HAProxy process that uses a config file and ignores a haproxy -c
   expect(await findHaproxyLaunchInfo(file)).toMatchObject({
     process: { pid },
     masterSocket: "/run/some.sock",
+  });
+});
+
+test("keeps only those variables of an untrusted environment that the config uses as plain values", () => {
+  const variables = { PORT: "80", SITE: "a", SCRIPT: "/x.lua", LD_PRELOAD: "/x.so", UNUSED: "1" };
+  const config = 'lua-load "$SCRIPT"\n.if defined(SITE)\nbind ":$PORT" # $LD_PRELOAD\n.endif\n';
+  const runAs = { uid: 99, gid: 99, groups: [] };
+  expect(selectVariables({ variables, runAs, hasUntrustedVariables: true }, [config])).toEqual({
+    PORT: "80",
+    SITE: "a",
   });
 });

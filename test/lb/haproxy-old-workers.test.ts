@@ -3,6 +3,7 @@ import type { HaproxyServer } from "../../src/lb/haproxy/haproxy-server.js";
 import { closeOldWorkerConnections, type OldWorker } from "../../src/lb/haproxy/old-worker.js";
 import { inferPoolServers } from "../../src/lb/haproxy/old-worker-servers.js";
 import { SocketOldWorker } from "../../src/lb/haproxy/old-worker-sockets.js";
+import { type ProcessEntry, readProcessEntrySync } from "../../src/system/processes.js";
 import type { TcpConnection } from "../../src/system/tcp-connections.js";
 
 const address = { ip: "10.0.0.1", port: 5432 };
@@ -14,7 +15,9 @@ test("closes only the sockets that are known to belong to the old worker", async
   );
   const destroyTcpConnections = vi.fn(async () => {});
   const kernel = { listTcpConnections: async () => rows, destroyTcpConnections };
-  await new SocketOldWorker(process.pid, kernel).closeSessions(oldServer);
+  await new SocketOldWorker(readProcessEntrySync("self") as ProcessEntry, kernel).closeSessions(
+    oldServer,
+  );
   expect(destroyTcpConnections).toHaveBeenCalledExactlyOnceWith([rows[0]]);
 });
 
@@ -26,7 +29,7 @@ describe("a worker whose connections cannot be closed", () => {
     { isGuessed: false, sessions: 1, isNewest: true, isStopped: false },
   ])("is stopped only if it is old and known to use the server: %j", async (row) => {
     // Stopping a worker starts with this check, and failing it keeps any signal from being sent.
-    const isLocal = vi.fn(async () => false);
+    const findProcess = vi.fn(async () => undefined);
     const close = vi.fn(async () => {});
     const activity = { countSessions: () => row.sessions, hasWaitingClients: () => true };
     const worker: OldWorker = {
@@ -35,13 +38,13 @@ describe("a worker whose connections cannot be closed", () => {
       readActivity: async () => ({ ...activity, sessionCount: 5 }),
       closeSessions: close,
       closeWaitingClients: close,
-      isLocal,
+      findProcess,
       isNewest: async () => row.isNewest,
     };
     const server = { ...oldServer, isGuessed: row.isGuessed };
     const closing = closeOldWorkerConnections(worker, server, "worker");
     await expect(closing).rejects.toThrow("worker 7");
-    expect(isLocal).toHaveBeenCalledTimes(row.isStopped ? 1 : 0);
+    expect(findProcess).toHaveBeenCalledTimes(row.isStopped ? 1 : 0);
     expect(close).toHaveBeenCalledTimes(row.isNewest ? 0 : 2);
   });
 });

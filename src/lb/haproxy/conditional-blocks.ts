@@ -1,8 +1,7 @@
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { seconds } from "../../base/units.js";
 import { type RunProgramOptions, runProgram } from "../run-program.js";
+import { withScratchDirectory, writeScratchFile } from "../scratch-directory.js";
 
 // The conditions of `.if` blocks depend on HAProxy's version, build options and environment, so
 // HAProxy evaluates them. It is given a script that consists of only the conditional directives and
@@ -44,19 +43,12 @@ export async function findTakenBranches(
   command: readonly string[],
   options: Omit<RunProgramOptions, "timeout">,
 ): Promise<TakenBranches | undefined> {
-  const directory = await mkdtemp(join(tmpdir(), "gossipd-")).catch(() => undefined);
-  if (directory === undefined) return undefined;
-  try {
-    const path = join(directory, "conditions.cfg");
-    await writeFile(path, script);
-    const { output } = await runProgram([...command, "-f", path], { ...options, timeout });
-    const [, list] = new RegExp(`${variable}=([\\d,]+);`).exec(output) ?? [];
-    return list === undefined ? undefined : { script, numbers: list.split(",").map(Number) };
-  } catch {
-    return undefined;
-  } finally {
-    await rm(directory, { recursive: true, force: true });
-  }
+  const result = await withScratchDirectory(options.user, async (directory) => {
+    const path = await writeScratchFile(join(directory, "conditions.cfg"), script, options.user);
+    return runProgram([...command, "-f", path], { ...options, timeout });
+  }).catch(() => undefined);
+  const [, list] = new RegExp(`${variable}=([\\d,]+);`).exec(result?.output ?? "") ?? [];
+  return list === undefined ? undefined : { script, numbers: list.split(",").map(Number) };
 }
 
 /** Tracks the open conditional blocks while a config is read line by line. */

@@ -1,7 +1,11 @@
-import { listProcessTreeListeners } from "../../system/listening-sockets.js";
+import { listProcessTreeListeners, readListeningSockets } from "../../system/listening-sockets.js";
+import { sharesNetwork } from "../../system/namespaces.js";
 import type { BalancerConfig, HaproxyConfig } from "../config/config.js";
 import {
+  type BindDirectives,
   computeEffectiveBinds,
+  excludeBindDirectives,
+  parseBindAddresses,
   parseBindKey,
   rejectBindChanges,
   verifyNewBindsAvailable,
@@ -9,12 +13,14 @@ import {
 import { type HaproxyConfigCache, maxCachedTexts } from "./config-cache.js";
 import type { HaproxyConfigRenderer } from "./config-renderer.js";
 import { validateHaproxyConfig } from "./config-validation.js";
+import type { HaproxyEndpoints } from "./haproxy-endpoints.js";
 import type { HaproxyLaunchWatcher } from "./launch-info.js";
 import type { ParsedHaproxyConfig } from "./parsed-config.js";
 import type { HaproxyInspector } from "./running-haproxy.js";
 
 interface CheckerDeps {
   readonly configs: HaproxyConfigCache;
+  readonly endpoints: Pick<HaproxyEndpoints, "findProcess">;
   readonly launchWatcher: HaproxyLaunchWatcher;
   readonly renderer: Pick<HaproxyConfigRenderer, "shapeHash">;
   readonly running: Pick<HaproxyInspector, "checkDescriptors">;
@@ -34,7 +40,7 @@ export class HaproxyConfigChecker {
     this.#deps = deps;
   }
 
-  /** Implements `ProxyDriver.check`. `workerPid` is the PID of the serving process. */
+  /** Implements `ProxyDriver.check`. `workerPid` is the PID that the serving process reports. */
   async check(
     staged: string,
     text: string,
@@ -42,18 +48,19 @@ export class HaproxyConfigChecker {
     workerPid: number,
   ): Promise<void> {
     const { file } = this.#config;
-    const { configs, launchWatcher, running } = this.#deps;
+    const { configs, endpoints, launchWatcher, running } = this.#deps;
     await launchWatcher.refresh();
     const next = configs.parse(text);
     configs.requirePools(next);
     if (live === undefined) return await this.#validateSyntax(staged, next);
     const before = configs.parse(live);
-    const listeners = await listProcessTreeListeners(workerPid);
+    const worker = await endpoints.findProcess(workerPid, before);
+    const listeners = worker && (await listProcessTreeListeners(worker.pid));
     const ports = listeners && new Set(listeners.map(({ port }) => port));
     const binds = computeEffectiveBinds(before.binds, next.binds, ports);
     if (!this.#settings.allowBindChanges) rejectBindChanges(next.binds, binds, file);
     await this.#validateSyntax(staged, next);
-    await verifyNewBindsAvailable(next.binds, binds, file);
+    await this.#verifyNewBinds(next.binds, binds);
     await running.checkDescriptors(before, next);
   }
 
@@ -70,7 +77,15 @@ export class HaproxyConfigChecker {
     if (!this.#validatedShapes.includes(this.#deps.renderer.shapeHash(next)))
       await this.#validateSyntax(file, next);
     if (loadedBinds !== undefined)
-      await verifyNewBindsAvailable(next.binds, loadedBinds.map(parseBindKey), file);
+      await this.#verifyNewBinds(next.binds, loadedBinds.map(parseBindKey));
+  }
+
+  /** Tests the new addresses, unless HAProxy is in another network namespace, where we cannot. */
+  async #verifyNewBinds(next: BindDirectives, live: BindDirectives): Promise<void> {
+    if (excludeBindDirectives(next, live).length === 0) return;
+    const { process } = this.#deps.launchWatcher.launch;
+    const isLocal = (process && (await sharesNetwork(process.pid))) ?? (await areBoundHere(live));
+    if (isLocal) await verifyNewBindsAvailable(next, live, this.#config.file);
   }
 
   /**
@@ -85,4 +100,11 @@ export class HaproxyConfigChecker {
       -maxCachedTexts,
     );
   }
+}
+
+/** Returns false if the directives have TCP ports, and this network namespace listens on none. */
+async function areBoundHere(binds: BindDirectives): Promise<boolean> {
+  const ports = binds.flatMap(parseBindAddresses).map(({ port }) => port);
+  const listeners = await readListeningSockets();
+  return ports.length === 0 || (listeners?.some(({ port }) => ports.includes(port)) ?? true);
 }

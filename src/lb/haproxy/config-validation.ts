@@ -1,8 +1,13 @@
+import { readFile } from "node:fs/promises";
+import { basename, dirname, join } from "node:path";
 import { formatDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
 import { readOpenFilesLimit, readProcFile, readProcStatusBitmask } from "../../system/processes.js";
+import { nodeFileSystem, resolveSymlinks, toFileSystemError } from "../file/disk.js";
+import { describeValidatorContext } from "../process-locator.js";
 import { runProgram } from "../run-program.js";
+import { withScratchDirectory, writeScratchFile } from "../scratch-directory.js";
 import { listDeclaredServers } from "./config-servers.js";
 import type { HaproxyLaunchWatcher } from "./launch-info.js";
 import type { ParsedHaproxyConfig } from "./parsed-config.js";
@@ -20,10 +25,34 @@ export async function validateHaproxyConfig(
   timeout: Millis,
 ): Promise<void> {
   const { file } = watcher;
-  const { directory: cwd, flags, variables: env } = watcher.launch;
+  const { runAs } = watcher.launch;
+  try {
+    const isBesideFile =
+      staged === file || dirname(staged) === dirname(await resolveSymlinks(nodeFileSystem, file));
+    if (runAs === undefined || isBesideFile)
+      return await runConfigCheck(watcher, binary, staged, timeout);
+    // The file was staged in the state directory, which no other user can enter.
+    await withScratchDirectory(runAs, async (directory) => {
+      const copy = join(directory, basename(file));
+      await writeScratchFile(copy, await readFile(staged), runAs);
+      await runConfigCheck(watcher, binary, copy, timeout);
+    });
+  } catch (error) {
+    throw toFileSystemError(`cannot validate ${file}`, error);
+  }
+}
+
+async function runConfigCheck(
+  watcher: HaproxyLaunchWatcher,
+  binary: string,
+  staged: string,
+  timeout: Millis,
+): Promise<void> {
+  const { file } = watcher;
+  const { directory: cwd, flags, runAs: user, variables: env } = watcher.launch;
   const files = watcher.filesWith(staged).flatMap((path) => ["-f", path]);
   const argv = [binary, "-c", ...flags, ...files];
-  const result = await runProgram(argv, { timeout, cwd, env });
+  const result = await runProgram(argv, { timeout, cwd, env, user });
   if (result.missing) {
     throw new OperatorError(
       `cannot validate ${file}: ${binary} not found; install HAProxy or set "binary" to its path`,
@@ -39,7 +68,8 @@ export async function validateHaproxyConfig(
   if (result.code === 0) return;
   const exitReason =
     result.code === undefined ? (result.signal ?? "could not be started") : `status ${result.code}`;
-  throw new OperatorError(`HAProxy rejected ${file} (${exitReason}): ${alerts}`, {
+  const context = describeValidatorContext(watcher.launch);
+  throw new OperatorError(`HAProxy rejected ${file} (${exitReason}): ${alerts}${context}`, {
     code: getValidationErrorCode(alerts),
   });
 }

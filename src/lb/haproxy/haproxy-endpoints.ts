@@ -1,5 +1,9 @@
-import { OperatorError } from "../../base/errors.js";
+import { statSync } from "node:fs";
+import { ignoreOperatorError, OperatorError } from "../../base/errors.js";
 import { getErrnoCode } from "../../base/system-errors.js";
+import { findByInnerPid } from "../../system/namespaces.js";
+import { trySyscall } from "../../system/paths.js";
+import type { ProcessEntry } from "../../system/processes.js";
 import type { HaproxyConfig } from "../config/config.js";
 import type { HaproxyLaunchWatcher } from "./launch-info.js";
 import type { ParsedHaproxyConfig } from "./parsed-config.js";
@@ -26,13 +30,13 @@ export class HaproxyEndpoints {
   get master(): MasterSocket | undefined {
     const { masterSocket, pidFile } = this.#settings;
     const detected = pidFile === undefined ? this.#launchWatcher.launch.masterSocket : undefined;
-    const path = masterSocket ?? detected;
+    const path = masterSocket ?? this.#acceptSocket(detected);
     return path === undefined ? undefined : new MasterSocket(path, this.#settings.socketTimeout);
   }
 
   /** Returns the current worker's runtime API for queries, or undefined if there is none. */
   querySocket(config: ParsedHaproxyConfig | undefined): RuntimeApi | undefined {
-    const path = this.#settings.socket ?? config?.statsSocket;
+    const path = this.#settings.socket ?? this.#acceptSocket(config?.statsSocket);
     const stats =
       path === undefined ? undefined : new RuntimeSocket(path, this.#settings.socketTimeout);
     const viaMaster = this.master?.worker();
@@ -65,15 +69,45 @@ export class HaproxyEndpoints {
 
   /** Returns the PID of the master to signal. Throws OperatorError if it cannot be found. */
   async findMasterPid(config: ParsedHaproxyConfig | undefined): Promise<number> {
-    const { pidFile, process } = this.#launchWatcher.launch;
+    const { pidFile, process, refusal } = this.#launchWatcher.launch;
     const named = this.#settings.pidFile;
     if (named === undefined && process !== undefined)
       return await requireHaproxyMaster(process.pid);
     const path = named ?? config?.pidFile ?? pidFile;
-    if (path !== undefined) return await readMasterPid(path);
+    if (path !== undefined) return await readMasterPid(path, process);
     throw new OperatorError(
-      `cannot find a running HAProxy process that uses ${this.#launchWatcher.file}; start it with -W -S PATH and set "master_socket" to that path, or set "pid_file" to the path passed to -p`,
+      `cannot find a running HAProxy process that uses ${this.#launchWatcher.file}${refusal ? ` (${refusal})` : ""}; start it with -W -S PATH and set "master_socket" to that path, or, if it shares the agent's PID namespace, set "pid_file" to the path passed to -p`,
     );
+  }
+
+  /**
+   * Returns the HAProxy process that a socket reports as `pid`, or undefined if it is not visible.
+   * Only the known master and its workers qualify, because the PID may belong to another PID
+   * namespace, and because whoever serves the socket can report any PID.
+   */
+  async findProcess(pid: number, config?: ParsedHaproxyConfig): Promise<ProcessEntry | undefined> {
+    const master =
+      this.#launchWatcher.launch.process?.pid ??
+      (await this.findMasterPid(config).catch(ignoreOperatorError));
+    return master === undefined ? undefined : findByInnerPid(master, pid);
+  }
+
+  /**
+   * Returns the path of the server state file, which we replace and delete. A less privileged HAProxy
+   * must not choose that path, and it could not read the file anyway.
+   */
+  findStateFile(config: ParsedHaproxyConfig): string | undefined {
+    const { runAs, untrustedUid } = this.#launchWatcher.launch;
+    const isTrusted = runAs === undefined && untrustedUid === undefined;
+    return this.#settings.stateFile ?? (isTrusted ? config.stateFile : undefined);
+  }
+
+  /** Keeps a less privileged HAProxy from directing our commands to the socket of another user. */
+  #acceptSocket(path: string | undefined): string | undefined {
+    const { untrustedUid } = this.#launchWatcher.launch;
+    if (path === undefined || untrustedUid === undefined) return path;
+    const owner = trySyscall(() => statSync(path).uid) ?? untrustedUid;
+    return owner === untrustedUid ? path : undefined;
   }
 }
 

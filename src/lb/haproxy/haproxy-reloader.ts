@@ -1,5 +1,5 @@
 import { asOperatorErrorOrRethrow, getErrorMessage } from "../../base/errors.js";
-import type { BalancerConfig, HaproxyConfig } from "../config/config.js";
+import type { BalancerConfig } from "../config/config.js";
 import type { ProxyDriverDeps } from "../proxy.js";
 import type { HaproxyEndpoints } from "./haproxy-endpoints.js";
 import type { ParsedHaproxyConfig } from "./parsed-config.js";
@@ -20,12 +20,10 @@ interface ReloaderDeps extends Pick<ProxyDriverDeps, "log" | "now"> {
 /** Prepares the outgoing worker and the server state file, and then reloads HAProxy. */
 export class HaproxyReloader {
   readonly #config: BalancerConfig;
-  readonly #settings: HaproxyConfig;
   readonly #deps: ReloaderDeps;
 
-  constructor(config: BalancerConfig, settings: HaproxyConfig, deps: ReloaderDeps) {
+  constructor(config: BalancerConfig, deps: ReloaderDeps) {
     this.#config = config;
-    this.#settings = settings;
     this.#deps = deps;
   }
 
@@ -38,7 +36,7 @@ export class HaproxyReloader {
     const { endpoints, log, now } = this.#deps;
     const { file, reloadTimeout: timeout } = this.#config;
     const master = endpoints.master ?? (await endpoints.findMasterPid(next));
-    const stateFile = this.#settings.stateFile ?? next.stateFile;
+    const stateFile = endpoints.findStateFile(next);
     try {
       if (stateFile !== undefined) await this.#saveServerStates(stateFile, next, pools);
       await this.#trySend(

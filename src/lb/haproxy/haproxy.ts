@@ -63,7 +63,7 @@ export class HaproxyDriver implements ProxyDriver {
 
   constructor(config: BalancerConfig, settings: HaproxyConfig, deps: ProxyDriverDeps) {
     const { log, now, stateStore } = deps;
-    const launchWatcher = new HaproxyLaunchWatcher(config.file, now, settings.binary);
+    const launchWatcher = new HaproxyLaunchWatcher(config.file, now, settings);
     const configs = new HaproxyConfigCache(config, launchWatcher);
     const endpoints = new HaproxyEndpoints(settings, launchWatcher);
     const fallbacks = new ReloadFallbacks(config, stateStore);
@@ -79,6 +79,7 @@ export class HaproxyDriver implements ProxyDriver {
       file: config.file,
       log,
       endpoints,
+      launchWatcher,
       hasLoaded: (process, parsed) => loaded.has(process, parsed),
       isExclusive: (pool) => this.#isExclusive(pool),
     });
@@ -93,6 +94,7 @@ export class HaproxyDriver implements ProxyDriver {
     this.#running = running;
     this.#checker = new HaproxyConfigChecker(config, settings, {
       configs,
+      endpoints,
       launchWatcher,
       renderer,
       running,
@@ -102,7 +104,7 @@ export class HaproxyDriver implements ProxyDriver {
       oldWorkers: running.oldWorkers,
       findAdminSocket: () => endpoints.findAdminSocket(this.#diskConfig),
     });
-    this.#reloader = new HaproxyReloader(config, settings, { log, now, endpoints });
+    this.#reloader = new HaproxyReloader(config, { log, now, endpoints });
   }
 
   async observe(only?: "process"): Promise<ProxyObservation> {
@@ -111,7 +113,6 @@ export class HaproxyDriver implements ProxyDriver {
       const layouts = only === "process" ? [] : [...this.#layouts, ...this.#retiredLayouts];
       const { version, ...observed } = await this.#running.observe(config, layouts);
       const { process } = observed;
-      if (process !== this.#process) this.#launchWatcher.resetBackoff();
       this.#process = process;
       if (observed.error !== undefined || config === undefined) return observed;
       if (version !== undefined) this.#fallbacks.prune(version, this.#poolLocations);

@@ -1,8 +1,8 @@
 import { OperatorError } from "../../base/errors.js";
+import type { ProcessEntry } from "../../system/processes.js";
 import { listTcpConnections } from "../../system/tcp-connections.js";
 import { destroyTcpConnections } from "../destroy-connections.js";
 import type { OldWorker, OldWorkerActivity, OldWorkerServer } from "./old-worker.js";
-import { findProcessTree } from "./process-table.js";
 import { getShowInfoField, parseServerAddresses, parseStatRows } from "./responses.js";
 import { type MasterSocket, type RuntimeApi, WorkerNotFoundError } from "./sockets.js";
 
@@ -25,13 +25,20 @@ const activityCommands = ["show info", "show stat -1 1 -1", "show sess"];
 /** An old worker that is reached through the master CLI. */
 export class CliOldWorker implements OldWorker {
   readonly pid: number;
+  readonly findProcess: () => Promise<ProcessEntry | undefined>;
   readonly #master: Pick<MasterSocket, "state">;
   readonly #socket: RuntimeApi;
   readonly #canRouteTo: RouteTest;
   /** The worker's servers, which no longer change once it is stopping. */
   #servers: readonly OldWorkerServer[] | undefined;
 
-  constructor(pid: number, master: Pick<MasterSocket, "state" | "worker">, canRouteTo: RouteTest) {
+  constructor(
+    pid: number,
+    master: Pick<MasterSocket, "state" | "worker">,
+    canRouteTo: RouteTest,
+    findProcess: OldWorker["findProcess"],
+  ) {
+    this.findProcess = findProcess;
     this.pid = pid;
     this.#master = master;
     this.#socket = master.worker(pid);
@@ -71,8 +78,9 @@ export class CliOldWorker implements OldWorker {
    * kernel.
    */
   async closeWaitingClients(backend: string): Promise<void> {
-    if (!(await this.isLocal())) return;
-    const connections = (await listTcpConnections([this.pid])) ?? [];
+    const entry = await this.findProcess();
+    if (entry === undefined) return;
+    const connections = (await listTcpConnections([entry.pid])) ?? [];
     const [files = "", sessions = ""] = await this.#socket.send(["show fd", "show sess"]);
     const busy = listBusyClients(parseSessions(sessions), backend);
     const clients = files.matchAll(/^\s*(\d+) :.* back=0 .* lport=(\d+) rport=(\d+) fe=(\S+)/gm);
@@ -86,11 +94,6 @@ export class CliOldWorker implements OldWorker {
     await destroyTcpConnections(
       connections.filter(({ local, remote }) => waiting.has(`${local.port} ${remote.port}`)),
     );
-  }
-
-  async isLocal(): Promise<boolean> {
-    const { master } = await this.#master.state();
-    return (await findProcessTree(this.pid))?.master === master;
   }
 
   async isNewest(): Promise<boolean> {

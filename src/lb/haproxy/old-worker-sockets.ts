@@ -1,5 +1,7 @@
 import { OperatorError } from "../../base/errors.js";
 import { readListeningSockets } from "../../system/listening-sockets.js";
+import { readInnerPid } from "../../system/namespaces.js";
+import type { ProcessEntry } from "../../system/processes.js";
 import {
   filterConnectionsTo,
   listTcpConnections,
@@ -17,10 +19,12 @@ const systemKernel = { listTcpConnections, destroyTcpConnections };
  */
 export class SocketOldWorker implements OldWorker {
   readonly pid: number;
+  readonly #process: ProcessEntry;
   readonly #kernel: typeof systemKernel;
 
-  constructor(pid: number, kernel = systemKernel) {
-    this.pid = pid;
+  constructor(process: ProcessEntry, kernel = systemKernel) {
+    this.pid = readInnerPid(process.pid);
+    this.#process = process;
     this.#kernel = kernel;
   }
 
@@ -51,19 +55,21 @@ export class SocketOldWorker implements OldWorker {
     if (outgoing.length === 0) await this.#kernel.destroyTcpConnections(clients);
   }
 
-  async isLocal(): Promise<boolean> {
-    return true;
+  async findProcess(): Promise<ProcessEntry> {
+    return this.#process;
   }
 
   async isNewest(): Promise<boolean> {
-    return (await findProcessTree(this.pid))?.workers[0] === this.pid;
+    const { pid } = this.#process;
+    return (await findProcessTree(pid))?.workers[0] === pid;
   }
 
   async #listConnections() {
-    const connections = await this.#kernel.listTcpConnections([this.pid]);
+    const { pid } = this.#process;
+    const connections = await this.#kernel.listTcpConnections([pid]);
     if (connections === undefined)
       throw new OperatorError(`cannot list the connections of old HAProxy worker ${this.pid}`);
-    const ports = new Set((await readListeningSockets(this.pid))?.map(({ port }) => port));
+    const ports = new Set((await readListeningSockets(pid))?.map(({ port }) => port));
     return {
       clients: connections.filter(({ local }) => ports.has(local.port)).filter(isAttributed),
       outgoing: connections.filter(({ local }) => !ports.has(local.port)),

@@ -8,7 +8,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { ignoreOperatorError, OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
-import { isRunningHaproxy } from "./process-table.js";
+import { isStillRunning, type ProcessEntry } from "../../system/processes.js";
 
 /** A server in an old worker's configuration. */
 export interface OldWorkerServer {
@@ -32,14 +32,15 @@ export interface OldWorkerActivity {
 
 /** Access to one old worker. Every method throws OperatorError if it cannot be inspected. */
 export interface OldWorker {
+  /** The PID that the worker reports, which may belong to another PID namespace. */
   readonly pid: number;
   /** Returns the servers that the worker may still use, or undefined if it cannot list them. */
   listServers(): Promise<readonly OldWorkerServer[] | undefined>;
   readActivity(): Promise<OldWorkerActivity>;
   closeSessions(server: OldWorkerServer): Promise<void>;
   closeWaitingClients(backend: string): Promise<void>;
-  /** Returns true if {@link pid} identifies the worker in our own PID namespace. */
-  isLocal(): Promise<boolean>;
+  /** Returns the worker's process, or undefined if it is not visible. */
+  findProcess(): Promise<ProcessEntry | undefined>;
   /**
    * Returns true if this is actually the new worker, which happens if the outgoing worker was
    * observed as the current one during a reload.
@@ -95,10 +96,10 @@ export async function closeOldWorkerConnections(
 }
 
 async function stopWorker(worker: OldWorker): Promise<boolean> {
-  if (!(await worker.isLocal()) || !(await isRunningHaproxy(worker.pid))) return false;
-  if (await worker.isNewest()) return false;
+  const entry = await worker.findProcess();
+  if (entry === undefined || (await worker.isNewest()) || !isStillRunning(entry)) return false;
   try {
-    return process.kill(worker.pid, "SIGTERM");
+    return process.kill(entry.pid, "SIGTERM");
   } catch {
     return false;
   }

@@ -1,6 +1,6 @@
 import { OperatorError } from "../../base/errors.js";
 import { listChildProcesses, type ProcessEntry, readProcessEntry } from "../../system/processes.js";
-import { readTextAnyEncoding } from "../../system/read-text.js";
+import { readPidFile, resolvePidFile } from "../process-locator.js";
 
 /**
  * An HAProxy master and its workers according to the process table. Used when there is no master
@@ -30,22 +30,31 @@ export async function findProcessTree(pid: number): Promise<HaproxyProcessTree |
 
 /**
  * Returns the PID in a PID file. Throws OperatorError unless it is an HAProxy master, because the
- * reload signal would terminate any other process.
+ * reload signal would terminate any other process. `located` is the master, if it was found.
  */
-export async function readMasterPid(pidFile: string): Promise<number> {
-  const text = await readTextAnyEncoding(pidFile).catch((error: NodeJS.ErrnoException) => {
+export async function readMasterPid(
+  pidFile: string,
+  located: ProcessEntry | undefined,
+): Promise<number> {
+  const contents = await readPidFile(pidFile).catch((error: NodeJS.ErrnoException) => {
     throw new OperatorError(
       `cannot read HAProxy's PID from ${pidFile}: ${error.code === "ENOENT" ? `file not found; start HAProxy with -W -p ${pidFile}` : error.message}`,
       { cause: error },
     );
   });
-  const pid = /^\s*([1-9]\d{0,9})\s*$/.exec(text)?.[1];
+  const { pid, text } = contents;
   if (pid === undefined) {
     throw new OperatorError(
       `${pidFile} must contain only the PID of the HAProxy master (haproxy -W -p), got ${JSON.stringify(text.slice(0, 40))}`,
     );
   }
-  return await requireHaproxyMaster(Number(pid), `${pidFile} refers to`);
+  const entry = await resolvePidFile(contents, located);
+  if (entry === undefined) {
+    throw new OperatorError(
+      `${pidFile} refers to process ${pid}, which is not running or is in another PID namespace; if HAProxy runs in another container, set "master_socket" or share its PID namespace`,
+    );
+  }
+  return await requireHaproxyMaster(entry.pid, `${pidFile} refers to`);
 }
 
 /** Returns `pid` if it is an HAProxy master, and throws OperatorError otherwise. */
@@ -56,7 +65,7 @@ export async function requireHaproxyMaster(
   const entry = await readProcessEntry(pid);
   if (entry !== undefined && !isHaproxyProcess(entry)) {
     throw new OperatorError(
-      `${source} process ${pid}, which is ${JSON.stringify(entry.name)}, not HAProxy; the PID file is stale (start HAProxy with -W and pass this path to -p)`,
+      `${source} process ${pid}, which is ${JSON.stringify(entry.name)}, not HAProxy; the PID file is stale or comes from another PID namespace (start HAProxy with -W and pass this path to -p)`,
     );
   }
   if (entry === undefined || (await listWorkers(pid)).length === 0) {
@@ -65,12 +74,6 @@ export async function requireHaproxyMaster(
     );
   }
   return pid;
-}
-
-/** Returns true if `pid` is a running HAProxy process. */
-export async function isRunningHaproxy(pid: number): Promise<boolean> {
-  const entry = await readProcessEntry(pid);
-  return entry !== undefined && isHaproxyProcess(entry);
 }
 
 /** Returns the PIDs of a master's workers, newest first. */

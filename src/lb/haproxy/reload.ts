@@ -4,8 +4,14 @@ import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import { pluralize } from "../../base/format-text.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { hasListeningSocket } from "../../system/listening-sockets.js";
+import { readInnerPid } from "../../system/namespaces.js";
 import { ignoresSignal } from "../../system/process-group.js";
-import { readProcessEnvironment, readProcessStartTime } from "../../system/processes.js";
+import {
+  isStillRunning,
+  readProcessEntrySync,
+  readProcessEnvironment,
+  readProcessStartTime,
+} from "../../system/processes.js";
 import { ConfigRejectedError, ProxyBusyError } from "../proxy.js";
 import { observeHaproxy } from "./observe.js";
 import { findProcessTree } from "./process-table.js";
@@ -131,18 +137,21 @@ async function awaitMasterState(options: ReloadOptions, master: MasterSocket, de
 /**
  * Reloads with SIGUSR2, which gives no feedback. Since 3.1 the new worker parses the file itself,
  * so its existence does not prove success. The reload has succeeded once the old workers stop
- * listening.
+ * listening. Returns the PID that the new worker reports.
  */
 async function reloadViaSignal(
   options: ReloadOptions,
   master: number,
   deadline: Instant,
 ): Promise<number> {
+  const entry = readProcessEntrySync(master);
   // The master ignores the signal while it re-executes, for example when a rollback follows a
   // failed reload.
   while (ignoresSignal(master, "SIGUSR2") && options.now() < deadline) await sleep(pollInterval);
   const before = (await findProcessTree(master))?.workers ?? [];
   const initialWaitState = await readWaitState(master);
+  if (entry === undefined || !isStillRunning(entry))
+    throw new OperatorError(`cannot reload HAProxy: process ${master} has exited`);
   try {
     process.kill(master, "SIGUSR2");
   } catch (error) {
@@ -160,7 +169,8 @@ async function reloadViaSignal(
     const workers = (await findProcessTree(master))?.workers ?? [];
     const newWorker = workers.find((pid) => !before.includes(pid));
     const old = workers.filter((pid) => before.includes(pid));
-    if (newWorker !== undefined && (await haveStoppedListening(old, newWorker))) return newWorker;
+    if (newWorker !== undefined && (await haveStoppedListening(old, newWorker)))
+      return readInnerPid(newWorker);
     const isFinished =
       previousCandidate !== undefined || (waiting !== undefined && waiting !== initialWaitState);
     if (newWorker === undefined && isFinished) {

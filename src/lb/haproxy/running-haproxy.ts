@@ -1,6 +1,12 @@
 import { asOperatorErrorOrRethrow, ignoreOperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
-import { readProcessStartTime } from "../../system/processes.js";
+import { readInnerPid } from "../../system/namespaces.js";
+import {
+  isStillRunning,
+  type ProcessEntry,
+  readProcessEntrySync,
+  readProcessStartTime,
+} from "../../system/processes.js";
 import { createFailedObservation } from "../model.js";
 import { AgentCheckTracker } from "./agent-check.js";
 import { canRouteTo } from "./backend-behavior.js";
@@ -11,6 +17,7 @@ import {
 } from "./config-validation.js";
 import { createNoRuntimeSocketError, type HaproxyEndpoints } from "./haproxy-endpoints.js";
 import type { HaproxyObservation, HaproxyServer } from "./haproxy-server.js";
+import type { HaproxyLaunchWatcher } from "./launch-info.js";
 import { estimateLoadTime, type LoadTime, parseLoadTime } from "./loaded-config.js";
 import { type HaproxyPoolLayout, observeHaproxy } from "./observe.js";
 import type { OldWorker } from "./old-worker.js";
@@ -18,7 +25,7 @@ import { CliOldWorker } from "./old-worker-cli.js";
 import { SocketOldWorker } from "./old-worker-sockets.js";
 import { OldWorkerTracker } from "./old-worker-tracker.js";
 import type { ParsedHaproxyConfig } from "./parsed-config.js";
-import { findProcessTree, isRunningHaproxy } from "./process-table.js";
+import { findProcessTree } from "./process-table.js";
 import { getShowInfoField, parseHaproxyProcessId } from "./responses.js";
 import { ServerOwners } from "./server-owners.js";
 import type { HaproxyMasterState } from "./sockets.js";
@@ -27,6 +34,7 @@ interface InspectorDeps {
   readonly file: string;
   readonly log: StructuredLogger;
   readonly endpoints: HaproxyEndpoints;
+  readonly launchWatcher: Pick<HaproxyLaunchWatcher, "noteServingProcess">;
   /** Returns true if `process` is known to have loaded `config`. */
   hasLoaded(process: string, config: ParsedHaproxyConfig): boolean;
   isExclusive(pool: string): boolean;
@@ -44,8 +52,11 @@ export class HaproxyInspector {
   #masterState: HaproxyMasterState | undefined;
   /** Number of consecutive failed requests to the master. */
   #masterFailures = 0;
-  /** The PID of the last observed worker, and the old workers at that time. */
-  #last: { readonly pid: number; readonly workers: readonly OldWorker[] } | undefined;
+  /** The ID of the last observed worker, and the old workers at that time. */
+  #lastProcess = "";
+  #lastOldWorkers: readonly OldWorker[] = [];
+  /** The running processes that were observed serving without a master, newest first. */
+  #standalone: readonly ProcessEntry[] = [];
   /** The servers that a process without a runtime API has, according to the file that it loaded. */
   #assumed: { readonly process: string; readonly servers: readonly HaproxyServer[] } | undefined;
 
@@ -72,7 +83,12 @@ export class HaproxyInspector {
       ]);
       this.#masterState = master;
       if (observation.error !== undefined) return observation;
-      const workers = await this.#findOldWorkers(Number.parseInt(observation.process, 10), config);
+      const pid = Number.parseInt(observation.process, 10);
+      if (observation.process !== this.#lastProcess)
+        await this.#deps.launchWatcher.noteServingProcess(pid);
+      this.#lastProcess = observation.process;
+      const workers = await this.#findOldWorkers(pid, config);
+      this.#lastOldWorkers = workers;
       const servers =
         pools.length === 0 ? [] : await this.#listServers(observation, workers, config, pools);
       return { ...observation, servers, oldWorkers: workers.length };
@@ -84,8 +100,10 @@ export class HaproxyInspector {
   /** Returns when `process` read its config, or undefined if that is unknown. */
   async readLoadTime(process: string, config: ParsedHaproxyConfig): Promise<LoadTime | undefined> {
     const socket = this.#deps.endpoints.querySocket(config);
-    if (socket === undefined)
-      return estimateLoadTime(await readProcessStartTime(Number.parseInt(process, 10)));
+    if (socket === undefined) {
+      const worker = await this.#deps.endpoints.findProcess(Number.parseInt(process, 10), config);
+      return estimateLoadTime(worker && (await readProcessStartTime(worker.pid)));
+    }
     const responses = await socket
       .send(["show info", "show info float"])
       .catch(ignoreOperatorError);
@@ -98,7 +116,11 @@ export class HaproxyInspector {
   async checkDescriptors(live: ParsedHaproxyConfig, next: ParsedHaproxyConfig): Promise<void> {
     const request = this.#deps.endpoints.querySocket(live)?.send(["show info"]);
     const [info = ""] = (await request?.catch(() => undefined)) ?? [];
-    const tree = await findProcessTree(Number(getShowInfoField(info, "Pid")));
+    const worker = await this.#deps.endpoints.findProcess(
+      Number(getShowInfoField(info, "Pid")),
+      live,
+    );
+    const tree = worker && (await findProcessTree(worker.pid));
     const limit = tree && (await getFileDescriptorLimit(tree.master));
     checkFileDescriptorLimit(estimateFileDescriptors(info, live, next), limit, this.#deps.file);
   }
@@ -115,8 +137,9 @@ export class HaproxyInspector {
     const socket = endpoints.querySocket(config);
     if (socket !== undefined) return await observeHaproxy(socket, pools);
     const tree = await findProcessTree(await endpoints.findMasterPid(config));
-    if (tree === undefined) throw createNoRuntimeSocketError(file);
-    const process = `${tree.workers[0] ?? ""}@`;
+    const [worker] = tree?.workers ?? [];
+    if (worker === undefined) throw createNoRuntimeSocketError(file);
+    const process = `${readInnerPid(worker)}@`;
     return { error: undefined, process, cannotListServers: true, servers: [], oldWorkers: 0 };
   }
 
@@ -192,44 +215,41 @@ export class HaproxyInspector {
     current: number,
     config: ParsedHaproxyConfig | undefined,
   ): Promise<readonly OldWorker[]> {
+    const { endpoints } = this.#deps;
+    const { master } = endpoints;
     const state = this.#masterState;
-    const known = this.#last?.workers ?? [];
-    // While the master is unreachable, do not assume that workers in another container have exited.
-    if (
-      state === undefined &&
-      known[0] instanceof CliOldWorker &&
-      !(await isRunningHaproxy(current))
-    )
-      return known;
-    const master = state && this.#deps.endpoints.master;
-    // During a reload, the master may still name the previous worker as the current one.
-    const pids = state
-      ? [state.worker ?? [], ...state.oldWorkers].flat()
-      : await this.#scanWorkers(current);
-    const open = (pid: number): OldWorker => {
-      if (master === undefined) return new SocketOldWorker(pid);
-      const existing = known.find((worker) => worker.pid === pid);
-      if (existing instanceof CliOldWorker) return existing;
-      return new CliOldWorker(pid, master, (frontend, backend) =>
-        canRouteTo(config, frontend, backend),
+    const known = this.#lastOldWorkers;
+    if (state === undefined || master === undefined) {
+      const serving = await endpoints.findProcess(current, config);
+      // While the master is unreachable, do not assume that workers in another container have exited.
+      if (serving === undefined) return known[0] instanceof CliOldWorker ? known : [];
+      return (await this.#listOtherProcesses(serving)).map((entry) => new SocketOldWorker(entry));
+    }
+    const open = (pid: number): OldWorker =>
+      known.find((worker) => worker instanceof CliOldWorker && worker.pid === pid) ??
+      new CliOldWorker(
+        pid,
+        master,
+        (frontend, backend) => canRouteTo(config, frontend, backend),
+        () => endpoints.findProcess(pid, config),
       );
-    };
-    const workers = pids.filter((pid) => pid !== current).map(open);
-    this.#last = { pid: current, workers };
-    return workers;
+    // During a reload, the master may still name the previous worker as the current one.
+    const pids = [state.worker ?? [], ...state.oldWorkers].flat();
+    return pids.filter((pid) => pid !== current).map(open);
   }
 
-  /** Lists the workers without the master CLI. */
-  async #scanWorkers(current: number): Promise<readonly number[]> {
-    const tree = await findProcessTree(current);
-    if (tree !== undefined) return tree.workers;
+  /** Lists the workers other than `serving` without the master CLI. */
+  async #listOtherProcesses(serving: ProcessEntry): Promise<readonly ProcessEntry[]> {
+    const tree = await findProcessTree(serving.pid);
+    if (tree !== undefined) {
+      const others = tree.workers.filter((pid) => pid !== serving.pid);
+      return others.flatMap((pid) => readProcessEntrySync(pid) ?? []);
+    }
     // Without a master, a process that was replaced with -sf is known only because it was observed
-    // earlier.
-    const known = this.#last ? [this.#last.pid, ...this.#last.workers.map(({ pid }) => pid)] : [];
-    // The outgoing process can still respond after its successor has, so do not list the successor
-    // as old.
-    const others = known.slice(known.indexOf(current) + 1);
-    const isRunning = await Promise.all(others.map(isRunningHaproxy));
-    return others.filter((_, index) => isRunning[index]);
+    // earlier. It can still respond after its successor has, so do not list the successor as old.
+    const running = this.#standalone.filter(isStillRunning);
+    const others = running.slice(running.findIndex(({ id }) => id === serving.id) + 1);
+    this.#standalone = [serving, ...others];
+    return others;
   }
 }

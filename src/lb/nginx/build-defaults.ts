@@ -1,5 +1,6 @@
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
+import type { Credentials } from "../../system/trust.js";
 import { runProgram } from "../run-program.js";
 
 /** The compile-time default paths of an nginx binary. A relative path starts at the prefix. */
@@ -20,8 +21,9 @@ const builds = new Map<string, Promise<BuildDefaults | undefined>>();
 export async function getBuildDefaults(
   binary: string,
   timeout: Millis,
+  user?: Credentials,
 ): Promise<BuildDefaults | undefined> {
-  const build = builds.get(binary) ?? readBuildDefaults(binary, timeout);
+  const build = builds.get(binary) ?? readBuildDefaults(binary, timeout, user);
   builds.set(binary, build);
   // Do not cache a failure, because nginx may be installed later.
   build.catch(() => builds.delete(binary));
@@ -31,8 +33,9 @@ export async function getBuildDefaults(
 async function readBuildDefaults(
   binary: string,
   timeout: Millis,
+  user: Credentials | undefined,
 ): Promise<BuildDefaults | undefined> {
-  const result = await runProgram([binary, "-V"], { timeout });
+  const result = await runProgram([binary, "-V"], { timeout, user });
   if (result.missing)
     throw new OperatorError(`${result.failure}; install nginx or set "binary" to its path`);
   if (result.failure !== undefined || !result.output.includes("nginx")) return undefined;

@@ -22,10 +22,11 @@ export interface ConfigDump {
 
 /** Runs `nginx -T`. Returns the reason as a string if that fails. */
 export async function dumpNginxConfig(
-  { binary, args = [], cwd, mainFile }: NginxCommand,
+  command: NginxCommand,
   managedFile: string,
   timeout: Millis,
 ): Promise<ConfigDump | string> {
+  const { binary, args = [], cwd, mainFile, runAs: user } = command;
   const chunks: Bytes[] = [];
   let size = 0;
   const onStdout = (chunk: Bytes): void => {
@@ -33,8 +34,8 @@ export async function dumpNginxConfig(
     if (size <= maxDumpBytes) chunks.push(chunk);
   };
   const argv = [binary, "-T", "-q", ...args, "-c", mainFile];
-  const env = createNginxEnvironment();
-  const { failure } = await runProgram(argv, { timeout, cwd, env, onStdout });
+  const env = createNginxEnvironment(command);
+  const { failure } = await runProgram(argv, { timeout, cwd, env, user, onStdout });
   if (failure !== undefined) return failure;
   if (size > maxDumpBytes) return "the configuration is larger than 32 MiB";
   const resolvePath = (path: string) => resolveSymlinks(nodeFileSystem, path).catch(() => path);

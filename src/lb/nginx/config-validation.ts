@@ -1,5 +1,4 @@
-import { mkdir, mkdtemp, readdir, rm, symlink, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { chmod, mkdir, readdir, readFile, symlink } from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
@@ -9,7 +8,9 @@ import {
   resolveSymlinks,
   toFileSystemError,
 } from "../file/disk.js";
+import { describeValidatorContext } from "../process-locator.js";
 import { runProgram } from "../run-program.js";
+import { withScratchDirectory, writeScratchFile } from "../scratch-directory.js";
 import { stripNginxLogMetadata } from "./error-messages.js";
 import { rewriteIncludes } from "./includes.js";
 import { createNginxEnvironment, type NginxCommand } from "./installation.js";
@@ -53,13 +54,10 @@ async function testStaged(options: NginxValidationOptions): Promise<void> {
   if (file === mainFile && stagedDirectory === root) {
     return await runConfigTest(options, options.staged);
   }
-  const directory = await mkdtemp(join(tmpdir(), "gossipd-nginx-check-"));
-  try {
+  await withScratchDirectory(options.runAs, async (directory) => {
     const mirror = await mirrorDirectory(root, directory);
     await runConfigTest(options, await createTestMainFile(options, mirror, file, mainFile));
-  } finally {
-    await rm(directory, { recursive: true, force: true });
-  }
+  });
 }
 
 /**
@@ -70,6 +68,8 @@ async function mirrorDirectory(root: string, target: string): Promise<string> {
   const name = basename(root);
   const mirror = join(target, name);
   await mkdir(mirror, { recursive: true });
+  // The umask may exclude the user as whom nginx runs.
+  if (name !== "") await chmod(mirror, 0o755);
   for (const entry of await readdir(root)) await symlink(join(root, entry), join(mirror, entry));
   const siblings = name === "" ? [] : await readdir(dirname(root)).catch(() => []);
   for (const entry of siblings.slice(0, maxMirroredEntries)) {
@@ -79,24 +79,25 @@ async function mirrorDirectory(root: string, target: string): Promise<string> {
 }
 
 async function createTestMainFile(
-  { staged, mainFile: configuredMainFile }: NginxValidationOptions,
+  { staged, runAs, mainFile: configuredMainFile }: NginxValidationOptions,
   directory: string,
   file: string,
   mainFile: string,
 ): Promise<string> {
   const root = dirname(configuredMainFile);
   let copies = 0;
-  const copy = async (text: string): Promise<string> => {
+  const copy = (text: string | Buffer): Promise<string> => {
     copies += 1;
-    const path = join(directory, `.gossipd-copy-${copies}`);
-    await writeFile(path, text, { mode: 0o600, flag: "wx" });
-    return path;
+    return writeScratchFile(join(directory, `.gossipd-copy-${copies}`), text, runAs);
   };
   const bytes = await readFileIfExists(nodeFileSystem, file === mainFile ? staged : mainFile);
   if (bytes === undefined) throw new OperatorError(`${configuredMainFile} does not exist`);
   const text = bytes.toString("utf8");
   if (file === mainFile) return copy(text);
-  const main = await rewriteIncludes(text, { file, replacement: staged, copy, root });
+  // Another user cannot read a file that was staged in the state directory.
+  const isPrivate = runAs !== undefined && staged !== file && dirname(staged) !== dirname(file);
+  const replacement = isPrivate ? await copy(await readFile(staged)) : staged;
+  const main = await rewriteIncludes(text, { file, replacement, copy, root });
   if (main === undefined) {
     throw new OperatorError(
       `${configuredMainFile} does not include ${file}, so nginx would never load it; add an include directive, or set "main_file"`,
@@ -106,12 +107,19 @@ async function createTestMainFile(
 }
 
 async function runConfigTest(options: NginxValidationOptions, mainFile: string): Promise<void> {
-  const { args = [], binary, cwd, timeout, staged, file } = options;
+  const { args = [], binary, cwd, timeout, staged, file, runAs: user } = options;
   const argv = [binary, "-t", "-q", ...args, "-c", mainFile];
-  const { failure } = await runProgram(argv, { timeout, cwd, env: createNginxEnvironment() });
+  const { failure } = await runProgram(argv, {
+    timeout,
+    cwd,
+    user,
+    env: createNginxEnvironment(options),
+  });
   if (failure === undefined) return;
   // Report the real file name, because the staged file is deleted before the operator sees the
   // error.
   const detail = stripNginxLogMetadata(failure.replaceAll(staged, file));
-  throw new OperatorError(`nginx rejected the config: ${detail}`);
+  throw new OperatorError(
+    `nginx rejected the config: ${detail}${describeValidatorContext(options)}`,
+  );
 }

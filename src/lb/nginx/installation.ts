@@ -1,12 +1,15 @@
 import { dirname, resolve } from "node:path";
-import { OperatorError } from "../../base/errors.js";
+import { ignoreOperatorError, OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
 import type { Environment } from "../../system/process-group.js";
+import type { ProcessEntry } from "../../system/processes.js";
+import { type Credentials, findUntrustedOwner } from "../../system/trust.js";
 import type { NginxConfig } from "../config/config.js";
-import { CachedFile } from "../file/disk.js";
+import { CachedFile, ignoreMissingFile, toFileSystemError } from "../file/disk.js";
+import { inspectProcess, type PidFile, readPidFile, resolvePidFile } from "../process-locator.js";
 import { getBuildDefaults } from "./build-defaults.js";
 import { findArgument, parseNginxConfig } from "./config-parser.js";
-import { type NginxLaunchInfo, readNginxLaunchInfo } from "./launch-info.js";
+import { findNginxLaunchInfo, type NginxLaunchInfo, readNginxLaunchInfo } from "./launch-info.js";
 import { findNginxProcesses, type NginxProcesses } from "./processes.js";
 
 /** How to run nginx so that it interprets a config file as the running master does. */
@@ -16,17 +19,38 @@ export interface NginxCommand {
   readonly args?: readonly string[];
   readonly cwd?: string | undefined;
   readonly mainFile: string;
+  /** The user as whom to run nginx, or undefined for the user of this process. */
+  readonly runAs?: Credentials | undefined;
+  /** Why a process that may be the master was not used. */
+  readonly refusal?: string | undefined;
 }
 
 /** The paths and master process of an nginx installation. */
 export interface NginxInstallation extends NginxCommand {
   /** PID of the master if it is visible, otherwise the path of its PID file. */
   readonly master: number | string;
+  /** The master that is known to load the managed file, if any. */
+  readonly located: ProcessEntry | undefined;
   /** Path of the error log, or undefined if nginx does not log to a file. */
   readonly errorLog: string | undefined;
 }
 
 type NginxSettings = Partial<Omit<NginxConfig, "kind">>;
+
+/** Finds the running nginx that loads `file`, starting with the PID file that its config names. */
+export async function locateNginx(
+  config: NginxSettings,
+  file: string,
+  timeout: Millis,
+): Promise<NginxLaunchInfo> {
+  const findPidFile = async () => {
+    const text = (await new CachedFile(file).read())?.text ?? "";
+    return (await resolveInstallation(config, file, text, { process: undefined }, timeout)).master;
+  };
+  const path = config.pidFile ?? (await findPidFile().catch(ignoreOperatorError));
+  const pidFile = typeof path === "string" && (await readPidFile(path).catch(() => undefined));
+  return findNginxLaunchInfo(file, pidFile ? [pidFile] : [], timeout);
+}
 
 /**
  * Finds the main file, the master and the error log. The sources, in order of precedence, are
@@ -45,36 +69,51 @@ export async function findNginxInstallation(
   if (typeof master === "number") return installation;
   // The PID file may point to a master process that the process search missed. If so, resolve the
   // installation again with that master's command-line options.
-  const pid = parsePid(await readPidFile(master));
-  const named = pid === undefined ? undefined : await readNginxLaunchInfo(pid, timeout);
-  if (named === undefined || pid === launch.process?.pid) return installation;
+  const pidFile = await readPidFileIfExists(master);
+  const entry =
+    pidFile && (await resolvePidFile(pidFile, launch.process).catch(ignoreOperatorError));
+  if (entry === undefined || entry.id === launch.process?.id) return installation;
+  const process = await inspectProcess(entry);
+  const named =
+    process && (await readNginxLaunchInfo(process, file, timeout).catch(ignoreOperatorError));
+  if (named === undefined) return installation;
   const settings = { ...config, mainFile, pidFile: master };
-  return resolveInstallation(settings, file, text, named, timeout);
+  return {
+    ...(await resolveInstallation(settings, file, text, named, timeout)),
+    located: launch.process,
+  };
 }
 
 /** Returns the processes of an installation. Throws OperatorError if nginx is not running. */
 export async function requireNginxProcesses({
+  located,
   master,
+  refusal,
 }: NginxInstallation): Promise<NginxProcesses> {
-  const text = typeof master === "number" ? String(master) : await readPidFile(master);
-  const pid = parsePid(text);
+  const pidFile = typeof master === "number" ? undefined : await readPidFileIfExists(master);
+  const pid =
+    typeof master === "number" ? master : pidFile && (await resolvePidFile(pidFile, located))?.pid;
   const processes = pid === undefined ? undefined : await findNginxProcesses(pid);
   if (processes !== undefined) return processes;
   if (process.platform !== "linux") {
     throw new OperatorError('kind "nginx" requires Linux; use kind "command" on this platform');
   }
+  if (refusal !== undefined) throw new OperatorError(`cannot manage nginx: ${refusal}`);
+  if (typeof master === "number")
+    throw new OperatorError(`nginx is not running: process ${master} has exited`);
+  const problem = pidFile?.text
+    ? `${master} refers to process ${pidFile.text.slice(0, 10)}, which is not nginx`
+    : `no PID found in ${master}`;
   throw new OperatorError(
-    text === ""
-      ? `nginx is not running: no PID found in ${master}`
-      : `nginx is not running: ${master} refers to process ${text.slice(0, 10)}, which is not nginx`,
+    `nginx is not running: ${problem}; if it runs in another container, share its PID namespace with the agent, because only a signal can reload nginx`,
   );
 }
 
-/** Returns the environment in which to run nginx. */
-export function createNginxEnvironment(): Environment {
+/** Returns the environment in which to run nginx. Another user must not see our variables. */
+export function createNginxEnvironment({ runAs }: NginxCommand): Environment {
   // nginx interprets this variable as the list of sockets that it inherits in a binary upgrade.
   const { NGINX: _, ...env } = process.env;
-  return env;
+  return runAs === undefined ? env : {};
 }
 
 async function resolveInstallation(
@@ -85,7 +124,7 @@ async function resolveInstallation(
   timeout: Millis,
 ): Promise<NginxInstallation> {
   const binary = config.binary ?? launch.program ?? "nginx";
-  const build = await getBuildDefaults(binary, timeout);
+  const build = await getBuildDefaults(binary, timeout, launch.runAs);
   const isMain = /^[^#\n]*\bevents\s*\{/m.test(text);
   const defaultMainFile = isMain ? file : build && resolve(build.prefix, build.mainFile);
   const mainFile = config.mainFile ?? launch.mainFile ?? defaultMainFile;
@@ -103,7 +142,9 @@ async function resolveInstallation(
   const options = { "-p": launch.prefix, "-e": launch.errorLog, "-g": launch.globals };
   const args = Object.entries(options).flatMap(([flag, value]) => (value ? [flag, value] : []));
   const errorLog = isFile ? resolve(prefix, log) : undefined;
-  const paths = { binary, args, cwd: launch.cwd, mainFile, errorLog };
+  const { cwd, process: located, refusal } = launch;
+  const runAs = located === undefined ? await findUntrustedOwner([file, mainFile]) : launch.runAs;
+  const paths = { binary, args, cwd, mainFile, errorLog, located, refusal, runAs };
   if (config.pidFile === undefined && launch.process !== undefined)
     return { ...paths, master: launch.process.pid };
   const pidFile = config.pidFile ?? findArgument(directives, "pid") ?? build?.pidFile;
@@ -113,10 +154,10 @@ async function resolveInstallation(
   return { ...paths, master: resolve(prefix, pidFile) };
 }
 
-async function readPidFile(path: string): Promise<string> {
-  return (await new CachedFile(path).read())?.text.trim() ?? "";
-}
-
-function parsePid(text: string): number | undefined {
-  return /^[1-9]\d{0,9}$/.test(text) ? Number(text) : undefined;
+async function readPidFileIfExists(path: string): Promise<PidFile | undefined> {
+  try {
+    return await readPidFile(path).catch(ignoreMissingFile);
+  } catch (error) {
+    throw toFileSystemError(`cannot read ${path}`, error);
+  }
 }

@@ -4,10 +4,11 @@ import type { BalancerConfig, NginxConfig } from "../config/config.js";
 import { ProcessLocator } from "../process-locator.js";
 import {
   findNginxInstallation,
+  locateNginx,
   type NginxInstallation,
   requireNginxProcesses,
 } from "./installation.js";
-import { findNginxLaunchInfo, type NginxLaunchInfo } from "./launch-info.js";
+import type { NginxLaunchInfo } from "./launch-info.js";
 import { isActiveWorker, type NginxProcesses } from "./processes.js";
 
 /** A running nginx. */
@@ -30,7 +31,7 @@ export class NginxInstanceLocator {
     this.#config = config;
     this.#nginx = nginx;
     const { checkTimeout, file } = config;
-    this.#search = new ProcessLocator(() => findNginxLaunchInfo(file, checkTimeout), now);
+    this.#search = new ProcessLocator(() => locateNginx(nginx, file, checkTimeout), now);
   }
 
   /** Returns the installation, whether or not nginx is running. `text` is the managed file. */

@@ -1,22 +1,22 @@
-import { readlink, stat } from "node:fs/promises";
 import { isAbsolute, resolve } from "node:path";
+import { ignoreOperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
-import {
-  listProcesses,
-  type ProcessEntry,
-  readProcessEntry,
-  readProcessLink,
-  readProcFile,
-} from "../../system/processes.js";
+import { seesSameFile } from "../../system/namespaces.js";
+import { getPathKind } from "../../system/paths.js";
+import type { ProcessEntry } from "../../system/processes.js";
+import type { Credentials } from "../../system/trust.js";
 import { nodeFileSystem, resolveSymlinks } from "../file/disk.js";
-import { getBuildDefaults } from "./build-defaults.js";
-import { isFileLoadedBy } from "./includes.js";
 import {
-  findNginxProcesses,
-  isActiveWorker,
-  masterTitlePrefix,
-  readProcessTitle,
-} from "./processes.js";
+  acceptPath,
+  acceptProgram,
+  findProxy,
+  type ProxyHandle,
+  type ProxyProcess,
+} from "../process-locator.js";
+import { getBuildDefaults } from "./build-defaults.js";
+import { parseNginxConfig } from "./config-parser.js";
+import { isFileLoadedBy } from "./includes.js";
+import { findNginxProcesses, isActiveWorker, masterTitlePrefix } from "./processes.js";
 
 /**
  * The launch details of a running nginx that affect how its config is interpreted. A detail that is
@@ -26,6 +26,10 @@ import {
 export interface NginxLaunchInfo {
   /** The master process, or undefined if none was found. */
   readonly process: ProcessEntry | undefined;
+  /** Why a process that may be the master was not used. */
+  readonly refusal?: string | undefined;
+  /** The user as whom to run nginx, or undefined for the user of this process. */
+  readonly runAs?: Credentials | undefined;
   /** Path of the executable. */
   readonly program?: string | undefined;
   readonly cwd?: string | undefined;
@@ -42,47 +46,82 @@ export interface NginxLaunchInfo {
 /** The program and the option values in a master's process title. */
 type MasterCommandLine = Partial<Record<"program" | "c" | "e" | "g" | "p", string>>;
 
+const nginxName = /^(nginx|openresty)/;
+
+/** The global directives that neither load code nor make `nginx -t` create or change a file. */
+const harmlessDirective = /^(daemon|master_process|worker_\w+)$/;
+
 /** Finds the running nginx whose main file is `file` or includes it. */
-export async function findNginxLaunchInfo(file: string, timeout: Millis): Promise<NginxLaunchInfo> {
+export async function findNginxLaunchInfo(
+  file: string,
+  handles: readonly ProxyHandle[],
+  timeout: Millis,
+): Promise<NginxLaunchInfo> {
   const wanted = await resolveSymlinks(nodeFileSystem, file);
-  for (const { name, pid } of await listProcesses()) {
-    if (!/^(nginx|openresty)/.test(name) || !(await isTrustedProcess(pid, wanted))) continue;
-    const launch = await readNginxLaunchInfo(pid, timeout);
-    if (launch?.mainFile === undefined || !(await seesSameFile(pid, launch.mainFile))) continue;
-    if (!(await isFileLoadedBy(launch.mainFile, wanted).catch(() => false))) continue;
+  const readLaunch = async (process: ProxyProcess): Promise<NginxLaunchInfo | undefined> => {
+    const { pid } = process.entry;
+    // The includes are followed in our file system, so nginx must have the file at the same path.
+    if (process.sharesRoot !== undefined && !(await seesSameFile(pid, wanted))) {
+      if (getPathKind(wanted) !== "missing" || !process.sharesRoot) return undefined;
+    }
     // A master that is shutting down keeps running until its last connection closes, but cannot
     // reload.
-    if ((await findNginxProcesses(pid))?.workers.some(isActiveWorker)) return launch;
-  }
-  return { process: undefined };
+    if (!(await findNginxProcesses(pid))?.workers.some(isActiveWorker)) return undefined;
+    const launch = await readNginxLaunchInfo(process, file, timeout);
+    if (launch?.mainFile === undefined) return undefined;
+    return (await isFileLoadedBy(launch.mainFile, wanted).catch(() => false)) ? launch : undefined;
+  };
+  const hasProxyName = ({ name }: ProcessEntry): boolean => nginxName.test(name);
+  const { launch, refusal } = await findProxy({ file, handles, hasProxyName, readLaunch });
+  return launch ?? { process: undefined, refusal };
 }
 
 /**
- * Returns the launch details of a process, or undefined unless it is an nginx master. Paths that
- * mean something else to that process, because it runs in a container, are omitted.
+ * Returns the launch details of a process that may be used to run nginx, or undefined unless it is
+ * an nginx master. Throws OperatorError if its main file cannot be used.
  */
 export async function readNginxLaunchInfo(
-  pid: number,
+  process: ProxyProcess,
+  file: string,
   timeout: Millis,
 ): Promise<NginxLaunchInfo | undefined> {
-  const args = parseMasterTitle((await readProcessTitle(pid)) ?? "");
+  const args = parseMasterTitle(process.args.join(" "));
   if (args === undefined) return undefined;
-  const ifShared = async (path: string | undefined): Promise<string | undefined> =>
-    path !== undefined && isAbsolute(path) && (await seesSameFile(pid, path)) ? path : undefined;
+  const { entry, isTrusted, runAs } = process;
+  const accept = async (path: string | undefined): Promise<string | undefined> =>
+    path === undefined || !isAbsolute(path) || getPathKind(path) === "missing"
+      ? undefined
+      : acceptPath(process, path, file).catch(ignoreOperatorError);
   // After a package upgrade the executable is deleted, and the new one is at the original path.
-  const program = await ifShared((await readProcessLink(pid, "exe")) ?? args.program);
-  const cwd = await ifShared(await readWorkingDirectory(pid));
-  const build = await getBuildDefaults(program ?? "nginx", timeout).catch(() => undefined);
-  const prefix = resolve(cwd ?? "/", args.p ?? build?.prefix ?? "");
+  const executable = await accept(process.executable ?? args.program);
+  const program = await acceptProgram(process, executable, "nginx", nginxName);
+  const build = await getBuildDefaults(program ?? "nginx", timeout, runAs).catch(() => undefined);
+  const prefix = resolve(process.cwd ?? "/", args.p ?? build?.prefix ?? "");
   const mainFile = args.c ?? build?.mainFile;
+  const isUnrestricted = isTrusted || runAs !== undefined;
+  const selectGlobals = async (globals: string): Promise<string> => {
+    const kept: string[] = [];
+    for (const {
+      name,
+      args: [path = ""],
+      start,
+      end,
+    } of parseNginxConfig(globals)) {
+      const isSafeModule =
+        name === "load_module" && isAbsolute(path) && (await accept(path)) === path;
+      if (isSafeModule || harmlessDirective.test(name)) kept.push(globals.slice(start, end));
+    }
+    return kept.join(" ");
+  };
   return {
-    process: await readProcessEntry(pid),
+    process: entry,
+    runAs,
     program,
-    cwd,
-    mainFile: mainFile && resolve(prefix, mainFile),
-    prefix: args.p && (await ifShared(prefix)),
-    errorLog: args.e,
-    globals: args.g,
+    cwd: await accept(process.cwd),
+    mainFile: mainFile && (await acceptPath(process, resolve(prefix, mainFile), file)),
+    prefix: args.p && (await accept(prefix)),
+    errorLog: isUnrestricted ? args.e : undefined,
+    globals: isUnrestricted ? args.g : args.g && (await selectGlobals(args.g)),
   };
 }
 
@@ -104,35 +143,4 @@ export function parseMasterTitle(title: string): MasterCommandLine | undefined {
     if (letter === "c" || letter === "e" || letter === "p") args[letter] = value;
   }
   return args;
-}
-
-/** Returns the working directory of a process as that process names it, even in a chroot. */
-async function readWorkingDirectory(pid: number): Promise<string | undefined> {
-  const cwd = await readProcessLink(pid, "cwd");
-  const root = await readlink(`/proc/${pid}/root`).catch(() => "/");
-  return root !== "/" && cwd?.startsWith(`${root}/`) ? cwd.slice(root.length) : cwd;
-}
-
-/**
- * Whether a process can be trusted to be the nginx that serves `file`. gossipd runs that process's
- * executable with its options, and any user can give a process nginx's title. It must therefore
- * belong to root, to this user or to the owner of the file.
- */
-async function isTrustedProcess(pid: number, file: string): Promise<boolean> {
-  const uid = /^Uid:\s+(\d+)/m.exec((await readProcFile(`${pid}/status`)) ?? "")?.[1];
-  const owner = (await stat(file).catch(() => undefined))?.uid;
-  return uid !== undefined && [0, process.geteuid?.(), owner].includes(Number(uid));
-}
-
-/**
- * Whether `path` exists and is the same file for the process as for this one. Returns true if this
- * user cannot access the process's root directory.
- */
-async function seesSameFile(pid: number, path: string): Promise<boolean> {
-  const root = `/proc/${pid}/root`;
-  const [own, theirRoot, theirs] = await Promise.all(
-    [path, `${root}/`, `${root}${path}`].map((name) => stat(name).catch(() => undefined)),
-  );
-  if (own === undefined || theirRoot === undefined) return own !== undefined;
-  return own.dev === theirs?.dev && own.ino === theirs.ino;
 }

@@ -3,7 +3,7 @@ import { OperatorError } from "../../base/errors.js";
 import { getErrnoCode } from "../../base/system-errors.js";
 import type { Millis } from "../../base/units.js";
 import { readListeningSockets } from "../../system/listening-sockets.js";
-import { readProcessEntry } from "../../system/processes.js";
+import { isStillRunning } from "../../system/processes.js";
 import {
   filterConnectionsTo,
   listTcpConnections,
@@ -145,15 +145,15 @@ export async function closeOldWorkerConnections(
   return seen.size;
 }
 
-async function terminateWorker({ id, pid }: NginxWorker, { name }: LiveServer): Promise<void> {
-  const isRunning = async (): Promise<boolean> => (await readProcessEntry(pid))?.id === id;
+async function terminateWorker(worker: NginxWorker, { name }: LiveServer): Promise<void> {
+  const { pid } = worker;
   const failure = `cannot close the connections to ${name} in an old nginx worker (process ${pid})`;
   try {
-    if (await isRunning()) process.kill(pid, "SIGTERM");
+    if (isStillRunning(worker)) process.kill(pid, "SIGTERM");
   } catch (error) {
     if (getErrnoCode(error) !== "ESRCH") throw toFileSystemError(failure, error);
   }
-  for (let check = 0; await isRunning(); check += 1) {
+  for (let check = 0; isStillRunning(worker); check += 1) {
     if (check >= maxExitChecks) throw new OperatorError(`${failure}: it ignored SIGTERM`);
     await sleep(exitCheckInterval);
   }

@@ -32,7 +32,7 @@ export function isActiveWorker({ isShuttingDown, hasOtherMaster }: NginxWorker):
 }
 
 /**
- * Returns the master and its workers, or undefined if `pid` does not exist or is not nginx.
+ * Returns the master and its workers, or undefined if `pid` does not exist or is not an nginx master.
  *
  * During a binary upgrade, the old master is the parent of the new one and `pid` may be either.
  * The result has the workers of both, and the master that a reload must go to: the new one, unless
@@ -41,7 +41,7 @@ export function isActiveWorker({ isShuttingDown, hasOtherMaster }: NginxWorker):
 export async function findNginxProcesses(pid: number): Promise<NginxProcesses | undefined> {
   const [title, entry] = await Promise.all([readProcessTitle(pid), readProcessEntry(pid)]);
   // The PID may have been reused.
-  if (entry === undefined || !title?.includes("nginx")) return undefined;
+  if (entry === undefined || !title?.startsWith(masterTitlePrefix)) return undefined;
   const hasOlderMaster = (await readProcessTitle(entry.ppid))?.startsWith(masterTitlePrefix);
   const oldest = (hasOlderMaster && (await readProcessEntry(entry.ppid))) || entry;
   const masters = await listMasters(oldest);
@@ -70,6 +70,6 @@ async function listMasters(master: ProcessEntry): Promise<readonly NginxProcesse
   return [{ master: { pid: master.pid, id: master.id }, workers }, ...newer];
 }
 
-export async function readProcessTitle(pid: number): Promise<string | undefined> {
+async function readProcessTitle(pid: number): Promise<string | undefined> {
   return (await readProcessArgs(pid))?.join(" ");
 }

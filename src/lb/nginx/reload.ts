@@ -1,10 +1,11 @@
-import { open, stat } from "node:fs/promises";
+import { constants, open, stat } from "node:fs/promises";
 import { get } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
 import { redactUrl } from "../../base/address.js";
 import { formatDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
+import { isStillRunning } from "../../system/processes.js";
 import { toFileSystemError } from "../file/disk.js";
 import { ConfigRejectedError } from "../proxy.js";
 import { quoteUntrusted, sanitizeLine } from "../validation.js";
@@ -49,6 +50,7 @@ export async function reloadNginx(
   // The log may not exist yet or may be unreadable.
   const logged = errorLog === undefined ? undefined : await stat(errorLog).catch(() => undefined);
   const readNewErrors = () => readEmergencyLines(errorLog, logged?.size).catch(() => []);
+  if (!isStillRunning(before.master)) throw new OperatorError("nginx exited before the reload");
   try {
     process.kill(pid, "SIGHUP");
   } catch (error) {
@@ -82,7 +84,8 @@ export async function reloadNginx(
 /** Returns the `[emerg]` lines that nginx logged after byte offset `start`. */
 async function readEmergencyLines(path: string | undefined, start = 0): Promise<readonly string[]> {
   if (path === undefined) return [];
-  const file = await open(path, "r");
+  // The path may lead to a FIFO, which would block.
+  const file = await open(path, constants.O_RDONLY | constants.O_NONBLOCK);
   try {
     const { size } = await file.stat();
     // Start from the beginning if the log was rotated or truncated.

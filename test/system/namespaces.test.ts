@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { sharesRootDirectory } from "../../src/system/processes.js";
+import { sharesRootDirectory } from "../../src/system/namespaces.js";
 
 const unshareCommand = ["unshare", "-rm", "sh", "-c"] as const;
 const hasTools = "command -v mount && command -v pivot_root";

@@ -1,0 +1,29 @@
+import { chmodSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import { isProtectedPath } from "../../src/system/trust.js";
+import { tempDir } from "../agent/temp-dir.js";
+
+test.for([
+  { path: "parent/file", parent: 0o755, file: 0o644, isProtected: true },
+  { path: "parent/file", parent: 0o775, file: 0o664, isProtected: true },
+  { path: "parent/file", parent: 0o755, file: 0o666, isProtected: false },
+  { path: "parent/file", parent: 0o777, file: 0o644, isProtected: false },
+  { path: "parent/file", parent: 0o1777, file: 0o644, isProtected: true },
+  { path: "parent", parent: 0o1777, file: 0o644, isProtected: false },
+  { path: "parent/missing", parent: 0o755, file: 0o644, isProtected: false },
+  { path: "link", parent: 0o755, file: 0o644, isProtected: true },
+  { path: "link", parent: 0o777, file: 0o644, isProtected: false },
+])("isProtectedPath: %j", async ({ file, isProtected, parent, path }) => {
+  const root = tempDir();
+  mkdirSync(join(root, "parent"));
+  writeFileSync(join(root, "parent/file"), "");
+  symlinkSync("parent/file", join(root, "link"));
+  chmodSync(join(root, "parent/file"), file);
+  chmodSync(join(root, "parent"), parent);
+  expect(await isProtectedPath(join(root, path))).toBe(isProtected);
+});
+
+test("isProtectedPath rejects a path through the root directory of a process", async () => {
+  expect(await isProtectedPath(`/proc/${process.pid}/root${tempDir()}`)).toBe(false);
+});
