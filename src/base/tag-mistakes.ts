@@ -13,7 +13,8 @@ const wellKnownTags: ReadonlyMap<string, TagFormat> = new Map<string, TagFormat>
   [
     "role",
     {
-      isValid: (value) => /^[^,;]+$/.test(value) && !/\s\w+:/.test(value),
+      isValid: (value) =>
+        /^[^,;]+$/.test(value) && !/\s\w+:/.test(value) && !containsTagPair(value),
       expected: "a single name such as web",
     },
   ],

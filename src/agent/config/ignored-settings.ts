@@ -10,10 +10,11 @@ import {
   toRedactedConfigValue,
 } from "./settings.js";
 
-/** Flags that take a single value, although the agent supports several balancers and keys. */
+/** Flags that take a single value, although an operator may expect them to accumulate. */
 const fixByRepeatedFlag: Readonly<Record<string, string>> = {
   lb: "define all balancers in one file",
   encrypt: "to use several keys, list them in a -keyring-file",
+  role: "a member has only one role, so put the others in separate tags",
 };
 
 /** Returns a warning for each part of the command line that has no effect. */

@@ -108,8 +108,11 @@ function checkValues(
   tagPairs: readonly string[],
 ): CheckedValue[] {
   const { settings, origins } = merged;
-  if (option.kind === "text")
-    return [[describeTextMistake(option, settings[option.field]), origins[option.field]]];
+  if (option.kind === "text") {
+    const mistake = describeTextMistake(option, settings[option.field]);
+    const conflict = option.field === "role" ? describeOverriddenRole(settings) : undefined;
+    return [[mistake ?? conflict, origins[option.field]]];
+  }
   if (option.kind === "list") {
     return settings[option.field].map((text, index) => [
       describeTextMistake(option, text),
@@ -145,6 +148,7 @@ function describeTextMistake(option: SettingDefinition, text: string): string | 
   const [flag] = /^--?[a-z][\w-]*(?==|$)/.exec(text) ?? [];
   if (flag !== undefined && secret !== true && findSettingByFlag(flag) !== undefined)
     return `no value was given, so the next flag (${flag}) is used as the value`;
+  if (field === "role") return text === "" ? undefined : describeTagMistake("role", text);
   if (field === "eventHandlers") return describeHandlerMistake(text);
   if (field === "checkExec" || (field === "retryJoin" && text.startsWith("exec="))) {
     const mistake = findMistake(commandRules, text);
@@ -163,6 +167,12 @@ function describeTextMistake(option: SettingDefinition, text: string): string | 
 
 function describe(text: string, mistake: string | undefined): string | undefined {
   return mistake && `${quoteValue(text)} ${mistake}`;
+}
+
+function describeOverriddenRole({ role, tags }: Settings): string | undefined {
+  const tag = tags.get("role") ?? role;
+  if (role === "" || tag === role) return undefined;
+  return `${quoteValue(role)} overrides the tag ${quoteValue(`role=${tag}`)}, because a tag can have only one value; remove one of them`;
 }
 
 function describeUnsentTag(name: string, protocol: number): string | undefined {

@@ -133,9 +133,23 @@ function resolveHostPort(
     // The port is optional, so an IPv6 address needs no brackets. Kubernetes provides a pod's
     // address in that form.
     const { host, port } = splitHostPort(parseIp(text) === undefined ? text : `[${text}]`);
-    const ip = host === "" ? new Uint8Array(4) : parseIp(host);
+    const ip = host === "" ? new Uint8Array(4) : parseHostIp(host);
     return { ip: ip ?? (await keepProcessAliveUntil(lookupPreferIpv4(host))), port };
   });
+}
+
+/**
+ * Returns the host's IP address, or undefined if the host has to be looked up. Throws {@link
+ * OperatorError} for a number such as `32001`, which the system resolver would read as 0.0.125.1.
+ * Serf refuses all numbers, but `0` and those from 2^24 stand for usable addresses.
+ */
+export function parseHostIp(host: string): Bytes | undefined {
+  const number = /^(\d+|0x[\da-f]+)$/i.test(host) ? Number(host) : 0;
+  if (number === 0 || number >= 2 ** 24) return parseIp(host);
+  throw new OperatorError(
+    `lookup ${host}: no such host (expected an IP address or a host name, optionally followed by :PORT)`,
+    { code: "GOSSIPD_ERR_HOST_NOT_FOUND" },
+  );
 }
 
 /** The addresses at which clients can reach the agent. Each listener adds its own once it is bound. */

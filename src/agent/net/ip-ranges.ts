@@ -23,6 +23,11 @@ const isReserved = createRangeMatcher(
 /** Whether the address is neither loopback nor link-local. */
 export const isRoutableIp = (ip: Bytes): boolean => !isLoopbackIp(ip) && !isLinkLocalIp(ip);
 
+/** Matches "this network" (RFC 1122), the multicast ranges and the limited broadcast address. */
+const isNonUnicast = createRangeMatcher("0.0.0.0/8 224.0.0.0/4 255.255.255.255 ::/128 ff00::/8");
+/** Whether the address can identify a single host. */
+export const isUnicastIp = (ip: Bytes): boolean => !isNonUnicast(ip);
+
 /** Whether the address is routable on the Internet. */
 export function isPublicIp(ip: Bytes): boolean {
   return isRoutableIp(ip) && !isPrivateIp(ip) && !isReserved(ip);

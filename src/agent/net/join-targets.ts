@@ -14,7 +14,7 @@ import {
 } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import type { JoinResult } from "../../swim/join.js";
-import { defaultGossipPort, splitHostPort } from "./addresses.js";
+import { defaultGossipPort, parseHostIp, splitHostPort } from "./addresses.js";
 import { isLoopbackIp } from "./ip-ranges.js";
 import { lookupHost, lookupSrv } from "./lookup.js";
 
@@ -105,14 +105,14 @@ export function resolveJoinTarget(text: string, defaultPort: number): Promise<Ad
     const service = parseSrvName(text);
     if (service !== undefined) return await resolveService(service);
     const { host, port } = parseJoinTarget(text, defaultPort);
-    const ip = parseIp(host);
+    const ip = parseHostIp(host);
     const ips = ip === undefined ? await lookupHost(host) : [ip];
     return ips.map((resolvedIp) => ({ ip: resolvedIp, port }));
   });
 }
 
 /** Returns the SRV name in an address, or undefined if the address is a plain host. */
-function parseSrvName(text: string): string | undefined {
+export function parseSrvName(text: string): string | undefined {
   const [, prefixedName, bareName] = /^(?:dnssrv\+(.+)|(_[^/:]+))$/.exec(text) ?? [];
   return prefixedName ?? bareName;
 }

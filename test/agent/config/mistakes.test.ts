@@ -60,6 +60,14 @@ test.for([
   ["-retry-join=name/10.0.1", "not a valid IPv4 address"],
   ["-retry-join=10.0.0.1:7373", "default RPC port"],
   ["-retry-join=provider=aws", "exec=COMMAND"],
+  ["-role=web,api", "expected a single name"],
+  ["-role=web port=8080", "expected a single name"],
+  ["GOSSIPD_ROLE=web;port=8080", "expected a single name"],
+  ["-role=-rejoin", "the next flag (-rejoin) is used as the value"],
+  ["-advertise=224.0.0.1", "multicast, broadcast or reserved"],
+  ["-advertise=0.0.125.1", "multicast, broadcast or reserved"],
+  ["-retry-join=[ff02::1]:7946", "multicast, broadcast or reserved"],
+  ["-retry-join=::", "is a wildcard"],
   ["-http-addr=7380:7380", "number where the host should be"],
   ["GOSSIPD_HTTP_HOSTS=ui.example.com:7380", "without a scheme or port"],
   ["GOSSIPD_HTTP_HOSTS=*.example.com", "wildcards are not supported"],
@@ -83,6 +91,47 @@ test.for([
 });
 
 test.for([
+  "0x7f000001",
+  "2130706433",
+  "10.0.0.x",
+  "10.0.0.1-5",
+  "10.0.0.1.7946",
+  "web..example.com",
+  "-web",
+  "web[1-3]",
+  "web*",
+  "root@web1",
+  "web1|web2",
+  "<seed>",
+  "web1:7946-7950",
+  "web1:7946/udp",
+  "web1:99999",
+  "dns+web.example.com",
+  "dnssrv+_gossip._tcp.example.com:7946",
+  "[web1",
+])("warns about the malformed address %j in every gossip address setting", (address) => {
+  for (const flag of ["-bind", "-advertise", "-join", "-retry-join"])
+    expect(load(`${flag}=${address}`).mistakes).toEqual([expect.stringMatching(/is not a valid/)]);
+});
+
+test.for([
+  "web1",
+  "WEB1.example.com.",
+  "project_web_1:7946",
+  "web.1",
+  "10.0.0.1.example.com",
+  "3f2a9c81d0b7",
+  "123456789012",
+  "240.0.0.1",
+  "::ffff:10.0.0.1",
+  "[fe80::1%eth0]:7946",
+])("accepts the address %j in every gossip address setting", (address) => {
+  for (const flag of ["-bind", "-advertise", "-join", "-retry-join"])
+    expect(load(`${flag}=${address}`).mistakes).toEqual([]);
+});
+
+test.for([
+  ["-role=web,port=8080", "expected a single name"],
   ["-tag=role=web,port=8080", "repeat -tag"],
   ["-tag=port=8080,role=web", "repeat -tag"],
   ["GOSSIPD_TAGS=role=web;port=8080", "separate tags with commas"],
@@ -92,6 +141,7 @@ test.for([
 });
 
 test.for([
+  "-role=web",
   "-tag=zones=a,b",
   "-tag=note=two words",
   "-tag=url=http://a/?b=1&c=2",
@@ -171,6 +221,8 @@ test("warns about a variable in the wrong letter case", () => {
 
 test.for([
   [["GOSSIPD_REPLAY_ON_JOIN=true", "-replay=false"], "false is treated as unset"],
+  [["-role=web", "-role=api"], "only the last value is used"],
+  [["-role=web", "-tag=role=api"], '"web" overrides the tag "role=api"'],
   [["-lb=a.json", "-lb=b.json"], "only the last value is used"],
   [["-protocol=2", "-tag=zone=a"], "supports only the role tag"],
 ] as const)("warns about the ignored part of %j", ([words, expected]) => {

@@ -219,3 +219,28 @@ test.for([
 ])("maps the listen host '$host' to the client address $address", ({ host, address }) => {
   expect(toLocalDialAddress(host, 7373)).toBe(address);
 });
+
+test.for(["32001", "32001:7946", "0x7d01"])(
+  "rejects the number in %j as a bind address, an advertised address and a seed",
+  async (text) => {
+    await expect(resolveAdvertiseFlag(text)).rejects.toThrow(
+      /^Invalid advertise address: lookup \w+: no such host/,
+    );
+    await expect(resolveBindAddress({ bind: text, interface: "" })).rejects.toThrow(
+      /^Invalid bind address: lookup \w+: no such host/,
+    );
+    expect(await resolveJoinTargets([text], 7_946)).toEqual({
+      targets: [],
+      failures: [expect.stringContaining("no such host")],
+    });
+  },
+);
+
+test.for([
+  ["0:7946", "0.0.0.0:7946"],
+  ["127.1", "127.0.0.1:7946"],
+  ["2130706433", "127.0.0.1:7946"],
+] as const)("still binds the abbreviated address %j to %s", async ([bind, expected]) => {
+  const { address } = await resolveBindAddress({ bind, interface: "" });
+  expect(formatAddress(address)).toBe(expected);
+});
