@@ -13,16 +13,20 @@ type ServerAddress = { readonly host: string; readonly port: number } | { readon
  * on failure.
  */
 export async function bindServer(server: Server, address: ServerAddress): Promise<number> {
-  await once(server.listen(address), "listening").catch((cause: unknown) => {
-    const name =
-      "path" in address
-        ? `unix ${address.path}`
-        : `tcp ${formatHostPort(address.host, address.port)}`;
-    throw new OperatorError(`listen ${name}: bind: ${formatSystemError(cause)}`, {
-      cause,
-      code: classifyListenError(cause),
-    });
-  });
+  // Without `exclusive`, the workers of `node:cluster` would share the address, and each client
+  // would reach a different agent.
+  await once(server.listen({ ...address, exclusive: true }), "listening").catch(
+    (cause: unknown) => {
+      const name =
+        "path" in address
+          ? `unix ${address.path}`
+          : `tcp ${formatHostPort(address.host, address.port)}`;
+      throw new OperatorError(`listen ${name}: bind: ${formatSystemError(cause)}`, {
+        cause,
+        code: classifyListenError(cause),
+      });
+    },
+  );
   const bound = server.address();
   return typeof bound === "object" && bound !== null ? bound.port : 0;
 }

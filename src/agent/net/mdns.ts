@@ -142,7 +142,7 @@ async function sendQueryOn(
   service: string,
   log: StructuredLogger,
 ): Promise<void> {
-  socket.bind(0);
+  socket.bind({ port: 0, exclusive: true });
   await once(socket, "listening");
   prepareToSend(socket, link, log);
   const id = 1 + Math.floor(Math.random() * 65_535);
@@ -189,7 +189,9 @@ async function openResponder(
   const socket = createSocket({ type: link.type, reuseAddr: true });
   // Bind to the group address so that hosts outside the link cannot query us. Windows does not
   // support this.
-  socket.bind(port, platform() === "win32" ? link.interface : groupBindAddress(link));
+  const address = platform() === "win32" ? link.interface : groupBindAddress(link);
+  // Workers of `node:cluster` would otherwise share one socket, and only one would see each query.
+  socket.bind({ port, ...(address !== undefined && { address }), exclusive: true });
   try {
     await once(socket, "listening");
     joinGroup(socket, link, log);
