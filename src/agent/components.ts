@@ -9,7 +9,11 @@ import { createRpcListener } from "./api/rpc-listener.js";
 import type { AgentComponent } from "./component.js";
 import type { AgentContext } from "./context.js";
 import { MetricsPoller } from "./metrics/metrics-poller.js";
-import { createAdvertiseAddressCheck } from "./net/path-check.js";
+import {
+  createAdvertiseAddressCheck,
+  createPathProber,
+  type PathProber,
+} from "./net/path-check.js";
 import { registerDoctorQueries } from "./queries/doctor-queries.js";
 import { registerMembershipViewQueries } from "./queries/view-queries.js";
 import { handleMemberHistoryQuery } from "./queries/why-query.js";
@@ -31,7 +35,11 @@ export function createAgentComponents(
   });
   const selfStatus = new AgentStatusReporter(context);
   const handlerStates = registerHandlerIntrospectionMethods(context.topics, context);
-  registerTopics(context, selfStatus);
+  const prober = createPathProber(addressMonitor, context.files.keyring, () => {
+    const { retryJoin, startJoin } = context.liveSettings.settings;
+    return [...startJoin, ...retryJoin];
+  });
+  registerTopics(context, selfStatus, prober);
   const health = createHealthFileWriter(process.env, context.listeners, () => {
     const { name, tags } = serf.local;
     return { name, state: tags.get(stateTagName) ?? "", self: selfStatus.info() };
@@ -45,7 +53,7 @@ export function createAgentComponents(
     { start: () => lbComponent.open(plan.lb) },
     { start: () => driver.start(), stop: () => driver.stop() },
     selfStatus,
-    createAdvertiseAddressCheck(context),
+    createAdvertiseAddressCheck(context, prober),
     context.joinState,
     ...(onRpcListening === undefined
       ? []
@@ -68,8 +76,12 @@ export function createAgentComponents(
 }
 
 /** Registers the topics and peer queries that gossipd offers in addition to Serf's API. */
-function registerTopics(context: AgentContext, selfStatus: AgentStatusReporter): void {
-  const { history, app, files, liveSettings, dns, peerQueries, serf, topics } = context;
+function registerTopics(
+  context: AgentContext,
+  selfStatus: AgentStatusReporter,
+  prober: PathProber,
+): void {
+  const { history, app, liveSettings, dns, peerQueries, serf, topics } = context;
   const { nodeName: self } = liveSettings.settings;
   const responseLimit = serf.responseSizeLimit;
   topics.on("members", (params) => ({ members: selfStatus.memberInfo.matching(params) }));
@@ -81,7 +93,7 @@ function registerTopics(context: AgentContext, selfStatus: AgentStatusReporter):
   registerMembershipViewQueries(context, serf, responseLimit);
   registerDoctorQueries(context, {
     members: () => serf.members(),
-    keyring: files.keyring,
+    prober,
     setup: () => selfStatus.setup(),
     application: () => app?.state,
     self,

@@ -93,7 +93,8 @@ export function checkAgent(
     health.warn(
       `local health is degraded (score ${score} of 8): probe acknowledgements are late or missing`,
       {
-        cause: "the host or its network is overloaded, or the process was paused",
+        cause:
+          "other members are unreachable, the host or its network is overloaded, or the process was paused",
         remedy:
           "check the load on this host with top, and monitor health_score in the output of gossipd info",
       },

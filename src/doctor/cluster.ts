@@ -3,6 +3,7 @@ import { asOperatorErrorOrRethrow } from "../base/errors.js";
 import { pluralize } from "../base/format-text.js";
 import type { Member } from "../base/member.js";
 import type { RpcClient } from "../rpc/client.js";
+import { findAddressProblems } from "./advertised-address.js";
 import type { Finding } from "./finding.js";
 import {
   createHostRemediationStep,
@@ -12,10 +13,16 @@ import {
   quotePositionalArgument,
 } from "./finding.js";
 import { ignoredPingsDetails, isIgnoringPings, keyMismatchDetails } from "./key-mismatch.js";
-import { checkLocalLoopback, checkPeerLoopback } from "./loopback.js";
+import { checkLocalLoopback } from "./loopback.js";
 import type { PeerDiagnosticsClient } from "./peer-client.js";
 import { describePingOutcome } from "./peer-client.js";
-import { checkPeerSample, formatAllowUdpRemedy, respondsOnTcpAndUdp } from "./peer-sample.js";
+import {
+  checkPeerSample,
+  formatAllowUdpRemedy,
+  type MemberFilter,
+  respondsOnTcpAndUdp,
+  udpBlockedCause,
+} from "./peer-sample.js";
 
 export interface ClusterCheckContext {
   readonly agent: RpcClient;
@@ -33,18 +40,41 @@ export interface ClusterCheckContext {
 /** Maximum number of failed members to probe, all concurrently. The rest are only listed. */
 const maxProbedFailedMembers = 64;
 
+/** Maximum number of alive members to probe if they do not ack a query. */
+const maxProbedAliveMembers = 8;
+
 /** Checks membership, connectivity between members, clock skew and encryption keys. */
 export async function checkCluster(context: ClusterCheckContext): Promise<readonly Finding[]> {
   const { members, self, setup } = context;
   // On a loopback address every other check fails in a way that looks like a firewall problem.
   const loopback = checkLocalLoopback(self, members, setup?.bound);
   if (loopback.length > 0) return loopback;
-  const checks = [checkMembership, checkFailedMembers, checkQueryAcks, checkPeers, checkKeys];
+  const checks = [checkMembership, checkConnectivity, checkKeys];
   return (await Promise.all(checks.map((check) => check(context)))).flat();
 }
 
-function checkPeers(context: ClusterCheckContext): Promise<readonly Finding[]> {
-  return checkPeerSample(context.peers, context.self, getAlivePeers(context));
+/** Rules out wrong addresses, and then looks for other reasons that members do not respond. */
+async function checkConnectivity(context: ClusterCheckContext): Promise<readonly Finding[]> {
+  const { members, peers, self } = context;
+  const alive = getAlivePeers(context);
+  const failed = members.filter(({ status }) => status === "failed");
+  const unacked = new Set(
+    alive.length === 0 ? [] : await peers.findUnresponsive(alive.map(({ name }) => name)),
+  );
+  const unresponsive = alive.filter(({ name }) => unacked.has(name));
+  const silent = [
+    ...unresponsive.slice(0, maxProbedAliveMembers),
+    ...failed.slice(0, maxProbedFailedMembers),
+  ];
+  const problems = await findAddressProblems(context, silent, unacked.size === alive.length);
+  const explained = new Set(problems.flatMap(({ affected }) => affected));
+  const isUnexplained = ({ name }: Member): boolean => !explained.has(name);
+  const others = await Promise.all([
+    checkFailedMembers(context, failed, isUnexplained),
+    checkQueryAcks(context, unresponsive, isUnexplained),
+    checkPeerSample(peers, self, alive, isUnexplained),
+  ]);
+  return [...problems.flatMap(({ findings }) => findings), ...others.flat()];
 }
 
 function getAlivePeers({ members, self }: ClusterCheckContext): readonly Member[] {
@@ -79,11 +109,15 @@ async function checkMembership(context: ClusterCheckContext): Promise<readonly F
 }
 
 /** Checks whether the members that are marked failed are really down. */
-async function checkFailedMembers(context: ClusterCheckContext): Promise<readonly Finding[]> {
-  const failed = context.members.filter(({ status }) => status === "failed");
+async function checkFailedMembers(
+  context: ClusterCheckContext,
+  failed: readonly Member[],
+  isUnexplained: MemberFilter,
+): Promise<readonly Finding[]> {
   const findings = new FindingCollector("members", "other members");
   const probes = failed
     .slice(0, maxProbedFailedMembers)
+    .filter(isUnexplained)
     .map((member) => checkFailedMember(member, context));
   findings.addAll((await Promise.all(probes)).flat());
   const unprobed = failed.slice(maxProbedFailedMembers);
@@ -97,10 +131,8 @@ async function checkFailedMembers(context: ClusterCheckContext): Promise<readonl
 
 async function checkFailedMember(
   member: Member,
-  { members, peers, self, setup }: ClusterCheckContext,
+  { peers, setup }: ClusterCheckContext,
 ): Promise<readonly Finding[]> {
-  const loopback = checkPeerLoopback(self, members, [member.name]);
-  if (loopback.length > 0) return loopback;
   const { name } = member;
   const address = formatAddress(member.address);
   const createFindings = (check: DoctorCheckName) =>
@@ -123,22 +155,9 @@ async function checkFailedMember(
   }
   if (reachability.tcp === "answers") {
     return createFindings("reach").fail("marked as failed; reachable over TCP but not over UDP", {
-      cause: "a firewall is probably blocking UDP, which is required for gossip and probes",
+      cause: udpBlockedCause,
       remedy: `allow UDP in both directions on ${name}: iptables -I INPUT -p udp --dport ${member.address.port} -j ACCEPT`,
     });
-  }
-  const seenAt = await peers.findObservedAddress(name);
-  if (seenAt !== undefined) {
-    return findings.warn(
-      `marked as failed, but its packets are arriving from a different address (${seenAt})`,
-      {
-        cause: "the host's address has changed, or it is behind NAT",
-        remedy: createHostRemediationStep(
-          name,
-          `restart the agent with ${seenAt} in -bind or -advertise`,
-        ),
-      },
-    );
   }
   const remedy = `restart its agent, or remove the member permanently: gossipd force-leave ${quotePositionalArgument(name)}`;
   const isRefused = reachability.tcp === "refused";
@@ -150,42 +169,61 @@ async function checkFailedMember(
   }
   const cause = isRefused
     ? "its agent stopped without leaving the cluster"
-    : "its host is down, or a firewall or network problem is blocking traffic";
+    : "its host is down, it advertises an address that this host cannot reach, or a firewall is blocking traffic";
   return findings.warn(summary, { cause, remedy });
 }
 
-/** Checks that every alive member acks Serf's built-in ping query. */
-async function checkQueryAcks(context: ClusterCheckContext): Promise<readonly Finding[]> {
-  const alivePeers = getAlivePeers(context);
+/** Reports the alive members that did not ack Serf's built-in ping query. */
+async function checkQueryAcks(
+  context: ClusterCheckContext,
+  unresponsive: readonly Member[],
+  isUnexplained: MemberFilter,
+): Promise<readonly Finding[]> {
+  const peerCount = getAlivePeers(context).length;
   const findings = new FindingCollector("reach", "query delivery");
-  if (alivePeers.length === 0) return [];
-  const unresponsive = await context.peers.findUnresponsive(alivePeers.map(({ name }) => name));
+  if (peerCount === 0) return [];
   if (unresponsive.length === 0)
-    return findings.ok(`acknowledged by ${pluralize(alivePeers.length, "peer")}`);
-  const loopback = checkPeerLoopback(context.self, context.members, unresponsive);
-  if (loopback.length > 0) return loopback;
-  const listed = unresponsive.slice(0, 8).join(", ");
-  const results = await Promise.all(
-    unresponsive.slice(0, 4).map((name) => context.peers.probe(name)),
-  );
-  if (results.every(isIgnoringPings)) {
-    return findings.fail(`no acknowledgement from ${listed}`, ignoredPingsDetails);
-  }
-  if (results.some(respondsOnTcpAndUdp) && unresponsive.length === alivePeers.length) {
+    return findings.ok(`acknowledged by ${pluralize(peerCount, "peer")}`);
+  const sample = unresponsive.slice(0, maxProbedAliveMembers).filter(isUnexplained);
+  if (sample.length === 0) return [];
+  const summary = `no acknowledgement from ${formatNameList(sample)}`;
+  const paths = await Promise.all(sample.map(({ name }) => context.peers.diagnosePath(name)));
+  const results = paths.map((path) => path?.reach);
+  if (results.every(isIgnoringPings)) return findings.fail(summary, ignoredPingsDetails);
+  if (results.some(respondsOnTcpAndUdp) && unresponsive.length === peerCount) {
     // The peers respond to pings sent from another local port, so the problem must be inbound
     // traffic to the gossip port.
     const port = context.members.find(({ name }) => name === context.self)?.address.port;
-    const summary = `no acknowledgement from ${listed}, although direct probes succeed`;
-    const cause = "a firewall on this host is probably dropping UDP packets to the gossip port";
-    return findings.fail(summary, { cause, remedy: formatAllowUdpRemedy(`${port}`) });
+    const allowUdp = formatAllowUdpRemedy(`${port}`);
+    return findings.fail(
+      `${summary}, although direct probes succeed`,
+      paths.some((path) => path?.local?.verdict === "correct")
+        ? {
+            cause:
+              "the advertised address is correct, so a firewall on this host is probably dropping UDP packets to the gossip port",
+            remedy: allowUdp,
+          }
+        : {
+            cause:
+              "the members cannot reach the advertised address, for example because this agent is behind NAT or on a container bridge, or a firewall is dropping UDP packets to it",
+            remedy: [
+              "behind NAT, restart the agent with the external address and port in -advertise",
+              allowUdp,
+            ],
+          },
+    );
   }
-  return findings.fail(`no acknowledgement from ${listed}`, {
-    cause: results.some(
-      (reachability) => reachability?.tcp === "answers" && reachability.udp !== "answers",
-    )
-      ? "TCP works but UDP does not, so a firewall is probably blocking UDP"
-      : "packets are being lost, or these members have just failed",
-    remedy: unresponsive.slice(0, 2).map((name) => `gossipd why ${quotePositionalArgument(name)}`),
+  const isUdpBlocked = results.some((reach) => reach?.tcp === "answers" && reach.udp !== "answers");
+  return findings.fail(summary, {
+    cause: isUdpBlocked
+      ? udpBlockedCause
+      : "these members have just failed, an advertised address is unreachable (as a container's bridge address is from other hosts), or packets are being lost",
+    remedy: sample
+      .slice(0, 2)
+      .flatMap(({ name }) => [
+        `gossipd why ${quotePositionalArgument(name)}`,
+        createHostRemediationStep(name, "gossipd doctor"),
+      ]),
   });
 }
 

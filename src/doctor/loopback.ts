@@ -1,4 +1,4 @@
-import { type Address, formatAddress, formatIp, unmapIpv4 } from "../base/address.js";
+import { formatAddress, formatIp } from "../base/address.js";
 import type { Member } from "../base/member.js";
 import { createHostRemediationStep, type Finding, FindingCollector } from "./finding.js";
 import { listLocalIps } from "./ports.js";
@@ -8,9 +8,8 @@ export function isLoopbackHost(text: string): boolean {
   return /^127\.|^::1$|^\[::1\]/.test(text);
 }
 
-/** Whether an address belongs to another host. */
-export function isRemoteAddress({ ip }: Address): boolean {
-  const host = formatIp(unmapIpv4(ip));
+/** Whether an IP address belongs to another host. */
+export function isRemoteHost(host: string): boolean {
   return !isLoopbackHost(host) && !listLocalIps().includes(host);
 }
 
@@ -27,7 +26,8 @@ export function checkLocalLoopback(
   const isBound = bound !== undefined && isLoopbackHost(bound);
   if (!isBound && !isLoopbackHost(advertised)) return [];
   const remote = members.find(
-    ({ address, name, status }) => name !== self && status !== "left" && isRemoteAddress(address),
+    ({ address, name, status }) =>
+      name !== self && status !== "left" && isRemoteHost(formatIp(address.ip)),
   );
   if (remote === undefined) return [];
   const peer = `member ${remote.name} at ${formatAddress(remote.address)}`;

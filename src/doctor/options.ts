@@ -1,10 +1,10 @@
 import type { OperatorError } from "../base/errors.js";
 import type { LbConfig } from "../lb/config/config.js";
+import type { SeedProbe } from "../observe/reachability.js";
 import type { Environment } from "../system/process-group.js";
 import type { Finding } from "./finding.js";
 import type { ConfiguredHandler } from "./handlers.js";
 import type { HostPort } from "./ports.js";
-import type { SeedCheckDeps } from "./seeds.js";
 
 export const defaultRpcAddress: HostPort = { host: "127.0.0.1", port: 7_373 };
 
@@ -51,7 +51,7 @@ export interface ConfigProblem {
  * The configuration that an agent would start with. It also carries the agent's own parsing and
  * probing functions, which doctor does not import directly.
  */
-export interface AgentConfigSummary extends SeedCheckDeps {
+export interface AgentConfigSummary {
   /** Whether any flag, file or environment variable configures more than the RPC address. */
   readonly isConfigured: boolean;
   /**
@@ -68,6 +68,12 @@ export interface AgentConfigSummary extends SeedCheckDeps {
   /** Event handler specifications, as written in the configuration. */
   readonly handlerSpecs: readonly string[];
   readonly seeds: readonly string[];
+  /** Whether encryption keys are configured. */
+  readonly encrypted: boolean;
+  /** Gossip bind address, or undefined if it cannot be determined. */
+  readonly gossip: HostPort | undefined;
+  /** Resolves the seeds and pings them with the configured keys. */
+  probeSeeds(): Promise<readonly SeedProbe[]>;
   readonly lb: LbConfig | undefined;
   /** Parses `-event-handler` values, skipping invalid ones. */
   parseHandlers(specs: readonly string[]): readonly ConfiguredHandler[];

@@ -8,10 +8,12 @@ import type {
 } from "../observe/introspection-topics.js";
 import {
   type HostPortStatus,
+  type PathDiagnosis,
   type Reachability,
   type ReachabilityRequest,
   type ReachabilityResponse,
   reachabilityQueryName,
+  type SeedProbe,
 } from "../observe/reachability.js";
 import type { RpcClient } from "../rpc/client.js";
 import { collectQueryResponses, queryMembers } from "../rpc/query-members.js";
@@ -30,6 +32,9 @@ export type ReachabilityResponses = ReadonlyMap<string, TimedResponse>;
 /** Time allowed for a member to probe an address and respond. */
 const queryTimeout = 3_000;
 
+/** Time allowed for the agent to resolve and probe its seeds. */
+const seedProbeTimeout = 20_000;
+
 /**
  * Maximum number of queries for one member's application problems. Each response holds only a few.
  */
@@ -43,6 +48,9 @@ export class PeerDiagnosticsClient {
   readonly #agent: RpcClient;
   readonly #self: string;
   readonly #connect: (() => Promise<RpcClient>) | undefined;
+  /** The result for each member that has been probed, which several checks share. */
+  readonly #paths = new Map<string, Promise<PathDiagnosis | undefined>>();
+  #seeds: Promise<readonly SeedProbe[] | undefined> | undefined;
 
   /**
    * `connect` opens an additional RPC connection. It is undefined for a Serf agent, which lacks the
@@ -59,7 +67,27 @@ export class PeerDiagnosticsClient {
    * or the agent does not support it.
    */
   async probe(node: string): Promise<Reachability | undefined> {
-    return (await this.#request("reach", { node }))?.reach ?? undefined;
+    return (await this.diagnosePath(node))?.reach;
+  }
+
+  /** Like {@link probe}, but includes the diagnosis of the local agent's advertised address. */
+  diagnosePath(node: string): Promise<PathDiagnosis | undefined> {
+    const path =
+      this.#paths.get(node) ??
+      this.#request("reach", { node }).then((answer) =>
+        answer?.reach ? { ...answer, reach: answer.reach } : undefined,
+      );
+    this.#paths.set(node, path);
+    return path;
+  }
+
+  /**
+   * Asks the local agent to probe its seeds, with its own keys and resolver. Returns undefined if the
+   * request fails or the agent does not support it.
+   */
+  probeSeeds(): Promise<readonly SeedProbe[] | undefined> {
+    this.#seeds ??= this.#request("seeds", {}, seedProbeTimeout).then((answer) => answer?.seeds);
+    return this.#seeds;
   }
 
   /**
@@ -68,12 +96,18 @@ export class PeerDiagnosticsClient {
    */
   async findObservedAddress(node: string): Promise<string | undefined> {
     const { entries = [] } = (await this.#request("chronicle", { node })) ?? {};
-    // Ignore events from before the member last joined or changed address.
-    const lastJoinIndex = entries.findLastIndex(
-      ({ deed: event }) => event.kind === "appeared" || event.kind === "moved",
-    );
-    const events = entries.slice(lastJoinIndex + 1).map(({ deed: event }) => event);
-    return events.findLast((event) => event.kind === "strayed")?.seen;
+    const events = entries.map(({ deed: event }) => event);
+    const index = events.findLastIndex(({ kind }) => kind === "strayed");
+    const mismatch = events[index];
+    if (mismatch?.kind !== "strayed") return undefined;
+    const later = events.slice(index + 1);
+    if (!later.some(({ kind }) => kind === "appeared" || kind === "moved")) return mismatch.seen;
+    // A member with a wrong address keeps failing and rejoining, so a rejoin makes the observation
+    // obsolete only if the member has a new address or has responded.
+    const { members = [] } = (await this.#request("members", {})) ?? {};
+    const member = members.find(({ name }) => name === node);
+    const isCurrent = member?.address === mismatch.held && member.lastAckedAt === null;
+    return isCurrent ? mismatch.seen : undefined;
   }
 
   /** Returns the status of the local agent's balancers. The agent must manage at least one. */
@@ -127,11 +161,12 @@ export class PeerDiagnosticsClient {
   async #request<Name extends IntrospectionMethodName>(
     topic: Name,
     params: IntrospectionMethods[Name]["ask"],
+    timeout = queryTimeout,
   ) {
     // Use a separate connection, because the agent handles the requests on one connection serially
     // and some take seconds.
     const agent = await this.#connect?.().catch(ignoreOperatorError);
-    const response = agent?.ask(topic, params, queryTimeout).finally(() => agent.close());
+    const response = agent?.ask(topic, params, timeout).finally(() => agent.close());
     return response?.catch(ignoreOperatorError);
   }
 

@@ -20,16 +20,23 @@ const maxQueriedPeers = 16;
  */
 const maxClockSkew = 1_000;
 
+/** The explanation for an agent that responds over TCP but not over UDP. */
+export const udpBlockedCause =
+  "the address works for TCP, so the port is published or forwarded only for TCP, or a firewall is blocking UDP, which is required for gossip and probes";
+
+export type MemberFilter = (member: Member) => boolean;
+
 /**
- * Checks connectivity in both directions with a sample of peers, and compares clocks and member
- * counts.
+ * Checks connectivity in both directions with a sample of the eligible peers, and compares clocks
+ * and member counts.
  */
 export async function checkPeerSample(
   peers: PeerDiagnosticsClient,
   self: string,
   alivePeers: readonly Member[],
+  isEligible: MemberFilter,
 ): Promise<readonly Finding[]> {
-  const sample = alivePeers.slice(0, maxQueriedPeers);
+  const sample = alivePeers.filter(isEligible).slice(0, maxQueriedPeers);
   if (sample.length === 0) return [];
   const names = sample.map(({ name }) => name);
   const responses = await peers.queryInboundReachability(names);
@@ -74,7 +81,7 @@ function checkInbound(
   if (noUdp.length > 0) {
     findings.fail(`${address} is unreachable over UDP from ${formatNameList(noUdp, 5)}`, {
       cause: noUdp.every(({ reach: reachability }) => reachability.tcp === "answers")
-        ? "TCP works, so a firewall is probably blocking UDP, which is required for gossip and probes"
+        ? udpBlockedCause
         : undefined,
       remedy: formatAllowUdpRemedy(port),
     });
@@ -115,10 +122,11 @@ async function checkOutbound(
     if (reachability.tcp === "answers") problem = "unreachable over UDP";
     if (reachability.udp === "answers") problem = "unreachable over TCP";
     findings.fail(`${name} at ${reachability.address}: ${problem}`, {
-      cause: "probes or their replies are being dropped",
+      cause:
+        "the member advertises the wrong address, or probes or their replies are being dropped",
       remedy: createHostRemediationStep(
         name,
-        `allow TCP and UDP port ${extractPort(reachability.address)} in both directions`,
+        `check -advertise, and allow TCP and UDP port ${extractPort(reachability.address)} in both directions`,
       ),
     });
   }

@@ -18,7 +18,7 @@ import {
 import { checkPortsAvailable } from "./ports.js";
 import { systemSearchPath } from "./programs.js";
 import { createProxyCheckGroups } from "./proxies.js";
-import { checkSeeds } from "./seeds.js";
+import { checkAgentSeeds, checkSeeds } from "./seeds.js";
 import { checkServiceCanStart } from "./service.js";
 import { checkKeepalived } from "./virtual-ip.js";
 
@@ -118,7 +118,8 @@ function* createCheckTasks(
       yield ["gossip ports", checkPortsAvailable("gossip", agentConfig.gossip)];
     yield ["RPC port", checkPortsAvailable("RPC", agentConfig.rpc ?? defaultRpcAddress)];
   }
-  if (agentConfig.seeds.length > 0) yield ["seeds", checkSeeds(agentConfig.seeds, agentConfig)];
+  if (agentConfig.seeds.length > 0) yield ["seeds", checkConfiguredSeeds(agentConfig)];
+  else if (connection?.seeds.length) yield ["seeds", checkAgentSeeds(connection)];
   if (connection !== undefined) yield* createClusterTasks(connection);
   const variables = { ...env, ...setup?.environment };
   yield* createProxyCheckGroups({
@@ -129,6 +130,12 @@ function* createCheckTasks(
     handlerEnv: variables,
   });
   if (keepalived !== undefined) yield ["keepalived", checkKeepalived(keepalived, commandEnv.path)];
+}
+
+async function checkConfiguredSeeds(config: AgentConfigSummary): Promise<readonly Finding[]> {
+  const { encrypted, gossip } = config;
+  const bound = gossip && formatHostPort(gossip.host, gossip.port);
+  return checkSeeds(await config.probeSeeds(), { encrypted, bound });
 }
 
 /** Returns the handlers of the running agent, or else the configured handlers. */

@@ -1,5 +1,5 @@
-import { type Address, formatAddress, formatHostPort, formatIp } from "../base/address.js";
-import type { Reachability } from "../observe/reachability.js";
+import type { SeedProbe, SeedTarget } from "../observe/reachability.js";
+import type { ClusterCheckContext } from "./cluster.js";
 import type { Finding } from "./finding.js";
 import {
   createHostRemediationStep,
@@ -7,42 +7,50 @@ import {
   FindingCollector,
   quotePositionalArgument,
 } from "./finding.js";
-import { isLoopbackHost, isRemoteAddress, reportLoopbackAgent } from "./loopback.js";
+import { isLoopbackHost, isRemoteHost, reportLoopbackAgent } from "./loopback.js";
 import { describePingOutcome } from "./peer-client.js";
-import type { HostPort } from "./ports.js";
+import { udpBlockedCause } from "./peer-sample.js";
 
-export interface SeedCheckDeps {
-  /** Resolves a seed to its addresses, or to an error message. */
-  resolveSeed(seed: string): Promise<readonly Address[] | string>;
-  /**
-   * Pings an address over TCP and UDP. The pings are encrypted with the configured keys unless
-   * `plaintext` is set.
-   */
-  probe(address: Address, plaintext: boolean): Promise<Reachability>;
+/** The settings of the agent that would join the seeds. */
+export interface JoiningAgent {
   /** Whether encryption keys are configured. */
   readonly encrypted: boolean;
-  /** Gossip bind address, or undefined if it cannot be determined. */
-  readonly gossip: HostPort | undefined;
+  /** Gossip bind address as `ip:port`, or undefined if it is not to be checked. */
+  readonly bound: string | undefined;
 }
 
-/** Checks that the seeds are reachable and would accept this agent. */
-export async function checkSeeds(
-  seeds: readonly string[],
-  deps: SeedCheckDeps,
-): Promise<readonly Finding[]> {
-  const sample = [...new Set(seeds)].slice(0, 16);
-  const findings = (await Promise.all(sample.map((seed) => checkSeed(seed, deps)))).flat();
+/** Checks that the seeds are reachable and would accept the agent. */
+export function checkSeeds(probes: readonly SeedProbe[], agent: JoiningAgent): readonly Finding[] {
+  const findings = probes.flatMap((probe) => checkSeed(probe, agent));
   // One reachable seed is enough to join, so the other failures are only warnings.
   return findings.some(({ result }) => result === "ok")
     ? findings.map(downgradeToWarning)
     : findings;
 }
 
-async function checkSeed(seed: string, deps: SeedCheckDeps): Promise<readonly Finding[]> {
+/** Checks the seeds that a running agent is configured with. */
+export async function checkAgentSeeds(context: ClusterCheckContext): Promise<readonly Finding[]> {
+  const { encrypted, members, peers, self, setup } = context;
+  const findings = new FindingCollector("seeds", "seeds");
+  const probes = await peers.probeSeeds();
+  if (probes === undefined)
+    return findings.skip("not checked by the agent (pass -retry-join to check a seed)");
+  if (probes.length === 0) return findings.skip("not checked: exec= commands are not run");
+  // Members often share one list of seeds, and reaching itself does not help an agent to join.
+  const others = probes.map((probe) => ({
+    ...probe,
+    targets: probe.targets.filter(({ local }) => local?.verdict !== "self"),
+  }));
+  const hasPeers = members.some(({ name, status }) => name !== self && status === "alive");
+  const results = checkSeeds(others, { encrypted, bound: hasPeers ? undefined : setup?.bound });
+  // An agent that has peers needs its seeds only after a restart.
+  return hasPeers ? results.map(downgradeToWarning) : results;
+}
+
+function checkSeed({ error, seed, targets }: SeedProbe, agent: JoiningAgent): readonly Finding[] {
   const findings = new FindingCollector("seeds", `seed ${seed}`);
-  const addresses = await deps.resolveSeed(seed);
-  if (typeof addresses === "string") {
-    return findings.fail(addresses, {
+  if (error !== null) {
+    return findings.fail(error, {
       cause: "the host name was not found in DNS or /etc/hosts",
       remedy: [
         `getent hosts ${quotePositionalArgument(seed.replace(/^.*\//, "").replace(/:\d+$/, ""))}`,
@@ -50,37 +58,35 @@ async function checkSeed(seed: string, deps: SeedCheckDeps): Promise<readonly Fi
       ],
     });
   }
-  // The probes below are not sent from the bind address, so they would succeed.
-  const remote = addresses.find(isRemoteAddress);
-  if (remote !== undefined && deps.gossip !== undefined && isLoopbackHost(deps.gossip.host)) {
-    const bound = formatHostPort(deps.gossip.host, deps.gossip.port);
-    return reportLoopbackAgent("-bind", bound, `the seed at ${formatAddress(remote)}`);
-  }
-  for (const address of addresses.slice(0, 4)) await checkSeedAddress(address, deps, findings);
+  // The probes are not sent from the bind address, so they succeed even if it is a loopback address.
+  const remote = targets.find(({ ip }) => isRemoteHost(ip));
+  if (remote !== undefined && agent.bound !== undefined && isLoopbackHost(agent.bound))
+    return reportLoopbackAgent("-bind", agent.bound, `the seed at ${remote.reach.address}`);
+  for (const target of targets) checkSeedAddress(target, agent, findings);
   return findings.all;
 }
 
-async function checkSeedAddress(
-  target: Address,
-  deps: SeedCheckDeps,
+function checkSeedAddress(
+  target: SeedTarget,
+  agent: JoiningAgent,
   findings: FindingCollector,
-): Promise<readonly Finding[]> {
-  const reachability = await deps.probe(target, false);
-  const [address, port] = [formatAddress(target), target.port];
+): readonly Finding[] {
+  const { ip, port, reach: reachability } = target;
+  const { address } = reachability;
   const subject = `seed at ${address}`;
   switch (reachability.tcp) {
     case "answers":
       if (reachability.udp === "answers")
         return findings.ok(`an agent responds at ${address} over TCP and UDP`);
       return findings.forSubject(subject, "reach").fail("reachable over TCP but not over UDP", {
-        cause: "a firewall is probably blocking UDP, which is required for gossip and probes",
+        cause: udpBlockedCause,
         remedy: createHostRemediationStep(
           "both hosts",
           `iptables -I INPUT -p udp --dport ${port} -j ACCEPT`,
         ),
       });
     case "mute":
-      return reportKeyMismatch(target, deps, findings.forSubject(subject, "keys"));
+      return reportKeyMismatch(target, agent, findings.forSubject(subject, "keys"));
     case "refused":
       return findings.fail(`connection to ${address} refused`, {
         cause:
@@ -95,21 +101,18 @@ async function checkSeedAddress(
         `${address} does not respond (${describePingOutcome(reachability.tcp)})`,
         {
           cause: "the host is down, the address is wrong, or a firewall is dropping packets",
-          remedy: [
-            `nc -vz ${formatIp(target.ip)} ${port}`,
-            `allow TCP and UDP port ${port} in both directions`,
-          ],
+          remedy: [`nc -vz ${ip} ${port}`, `allow TCP and UDP port ${port} in both directions`],
         },
       );
   }
 }
 
-async function reportKeyMismatch(
-  address: Address,
-  deps: SeedCheckDeps,
+function reportKeyMismatch(
+  { isPlaintext }: SeedTarget,
+  { encrypted }: JoiningAgent,
   findings: FindingCollector,
-): Promise<readonly Finding[]> {
-  if (deps.encrypted && (await deps.probe(address, true)).tcp === "answers") {
+): readonly Finding[] {
+  if (isPlaintext) {
     return findings.fail("the seed does not use encryption, but this agent does", {
       cause:
         "either all members must use the same encryption key, or encryption must be disabled on all of them",
@@ -117,16 +120,14 @@ async function reportKeyMismatch(
         "start all agents with the same -encrypt KEY or keyring_file, or disable encryption on this agent",
     });
   }
-  const reason = deps.encrypted
+  const reason = encrypted
     ? "the seed probably uses a different encryption key"
     : "it probably requires encryption";
   return findings.fail(`accepts connections but does not respond to this agent: ${reason}`, {
     cause: "the encryption settings do not match, or another program is using the port",
     remedy: [
       "start this agent with the key from the seed's configuration: -encrypt KEY",
-      ...(deps.encrypted
-        ? [createHostRemediationStep("a cluster member", "gossipd keys -list")]
-        : []),
+      ...(encrypted ? [createHostRemediationStep("a cluster member", "gossipd keys -list")] : []),
     ],
   });
 }

@@ -148,6 +148,10 @@ export const componentSchemas = {
       "True if the agent expects other members to be alive but is not receiving packets from any of them.",
       booleanSchema,
     ),
+    "addressConflicts?": withDescription(
+      "Names of up to eight other alive members whose advertised address leads to this agent.",
+      arraySchema(stringSchema),
+    ),
     loopDelayMillis: schemaRef("LoopDelays"),
     rssBytes: integerSchema,
     members: integers("alive", "leaving", "left", "failed", "suspected"),

@@ -8,7 +8,9 @@ export interface AgentHealthInput {
   /** Value of the agent's `state` tag, or an empty string if it has none. */
   readonly state: string;
   /** The agent's own status, or undefined for a Serf agent, which does not report it. */
-  readonly self: Pick<LocalAgentInfo, "joined" | "isolated" | "members"> | undefined;
+  readonly self:
+    | Pick<LocalAgentInfo, "joined" | "isolated" | "addressConflicts" | "members">
+    | undefined;
 }
 
 /**
@@ -49,5 +51,11 @@ function describeHealth({ self, state }: AgentHealthInput): string {
   const membership =
     self === undefined ? "responding to RPC" : `${pluralize(self.members.alive, "member")} alive`;
   const isolation = self?.isolated === true ? ", but no peer is reachable" : "";
-  return `${membership}${isolation}${state === "" ? "" : `, state ${state}`}`;
+  // A conflict does not fail the check, because the other member may be the misconfigured one, and
+  // a failed check can take this one out of service.
+  const [rival] = self?.addressConflicts ?? [];
+  const conflict =
+    rival &&
+    `, but ${rival} advertises this agent's address and is unreachable (run gossipd doctor)`;
+  return `${membership}${conflict ?? isolation}${state === "" ? "" : `, state ${state}`}`;
 }

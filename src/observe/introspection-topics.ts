@@ -7,7 +7,7 @@ import type {
   HandlerStatus,
 } from "./handler-run.js";
 import type { LocalAgentInfo, MemberInfo } from "./member-info.js";
-import type { Reachability } from "./reachability.js";
+import type { AddressDiagnosis, Reachability, SeedProbe } from "./reachability.js";
 import type { Resolution } from "./resolution.js";
 import type { MemberListDigestResponse } from "./view/view-query.js";
 
@@ -95,7 +95,12 @@ export interface IntrospectionMethods {
   readonly reach: {
     readonly ask: { readonly node: string };
     /** `reach` is null if the member is unknown. */
-    readonly answer: { readonly reach: Reachability | null };
+    readonly answer: { readonly reach: Reachability | null; readonly local?: AddressDiagnosis };
+  };
+  /** Checks whether the agent can reach its configured seeds right now. */
+  readonly seeds: {
+    readonly ask: Record<never, never>;
+    readonly answer: { readonly seeds: readonly SeedProbe[] };
   };
   /** Returns a digest of the member list, which is equal on all agents that have the same view. */
   readonly view: { readonly ask: object; readonly answer: MemberListDigestResponse };

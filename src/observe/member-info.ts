@@ -62,6 +62,11 @@ export interface LocalAgentInfo {
   readonly health: number;
   /** Whether the agent expects peers but receives nothing from any of them. */
   readonly isolated: boolean;
+  /**
+   * Names of up to eight other alive members whose advertised address leads to this agent. Undefined
+   * for older agents.
+   */
+  readonly addressConflicts?: readonly string[];
   readonly loopDelayMillis: EventLoopDelays;
   readonly rssBytes: number;
   readonly members: MemberCounts;

@@ -28,6 +28,54 @@ export interface Reachability {
   readonly udp: PingOutcome;
 }
 
+/** Whether an agent's advertised address is right for the path to one peer. */
+export interface AddressDiagnosis {
+  /**
+   * - `correct`: the agent listens on the address, and the peer sees it or shares its subnet.
+   * - `nat`: the peer sees an address that is neither advertised nor one of this host's.
+   * - `other-network`: the address belongs to this host, but the peer is reached from another one.
+   * - `foreign`: the address does not belong to this host, although there is no NAT on the path.
+   * - `forwarded`: the address may be right, but works only through port forwarding.
+   * - `self`: the peer's address leads to this agent.
+   * - `unknown`: the peer does not report what it sees, so NAT cannot be ruled out.
+   */
+  readonly verdict:
+    | "correct"
+    | "nat"
+    | "other-network"
+    | "foreign"
+    | "forwarded"
+    | "self"
+    | "unknown";
+  /** The advertised address, as `ip:port`. */
+  readonly advertised: string;
+  /** The IP address that the peer sees or, if it does not report one, the route's source address. */
+  readonly seenAs: string | null;
+}
+
+/** The result of probing the path from an agent to a peer. */
+export interface PathDiagnosis {
+  readonly reach: Reachability;
+  /** The diagnosis of the probing agent's own address. Undefined for older agents. */
+  readonly local?: AddressDiagnosis;
+}
+
+/** The result of resolving a seed and probing its addresses. */
+export interface SeedProbe {
+  /** The seed, as written in the configuration. */
+  readonly seed: string;
+  /** The reason that the seed did not resolve, or null if it did. */
+  readonly error: string | null;
+  readonly targets: readonly SeedTarget[];
+}
+
+export interface SeedTarget extends PathDiagnosis {
+  readonly ip: string;
+  readonly port: number;
+  /** Whether the seed ignored an encrypted ping but answered an unencrypted one. */
+  readonly isPlaintext: boolean;
+}
+
 /** The listening state of a TCP port, as reported by the host itself. */
 export interface HostPortStatus {
   readonly port: number;

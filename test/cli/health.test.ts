@@ -7,18 +7,18 @@ import { TestRpcServer } from "../rpc/test-server.js";
 import { FakeTerminal } from "./fake-terminal.js";
 import { failureResult, runCliCommand, successResult } from "./run-command.js";
 
-type SelfOverrides = Partial<Pick<LocalAgentInfo, "joined" | "isolated">> & {
+type SelfOverrides = Partial<Pick<LocalAgentInfo, "joined" | "isolated" | "addressConflicts">> & {
   readonly alive?: number;
 };
 
 /** Starts a fake agent named `web` with the given `state` tag and self status. */
 async function startFakeAgent(
   state: string,
-  { alive = 3, isolated = false, joined = true }: SelfOverrides = {},
+  { alive = 3, isolated = false, joined = true, ...rest }: SelfOverrides = {},
 ) {
   const fakeAgent = await TestRpcServer.start();
   const members = { alive, leaving: 0, left: 0, failed: 0, suspected: 0 };
-  fakeAgent.api.topics = new Map([["self", { joined, isolated, members }]]);
+  fakeAgent.api.topics = new Map([["self", { joined, isolated, members, ...rest }]]);
   fakeAgent.api.statsSections = createStats(state, "v24.0.0");
   return fakeAgent;
 }
@@ -37,6 +37,11 @@ test.for([
   ["ready", {}, "3 members alive, state ready"],
   ["draining", {}, "3 members alive, state draining"],
   ["maint", {}, "3 members alive, state maint"],
+  [
+    "",
+    { addressConflicts: ["web2"] },
+    "3 members alive, but web2 advertises this agent's address and is unreachable (run gossipd doctor)",
+  ],
   ["", { isolated: true }, "3 members alive, but no peer is reachable"],
 ] as const)(
   "health passes for the state '%s' with the status overrides %j",

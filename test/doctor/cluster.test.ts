@@ -6,7 +6,7 @@ import { FindingCollector } from "../../src/doctor/finding.js";
 import { checkReadableFile } from "../../src/doctor/paths.js";
 import { PeerDiagnosticsClient } from "../../src/doctor/peer-client.js";
 import type { AgentEvent } from "../../src/observe/agent-event.js";
-import type { Reachability } from "../../src/observe/reachability.js";
+import type { AddressDiagnosis, Reachability } from "../../src/observe/reachability.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { member } from "../rpc/scripted-api.js";
 import { TestRpcServer } from "../rpc/test-server.js";
@@ -18,6 +18,11 @@ interface Scenario {
   /** web1's response to the reach query. Undefined means that it does not respond. */
   readonly response?: unknown;
   readonly reach?: Reachability;
+  /** The diagnosis of this agent's address when it probes web1, and when it probes a seed. */
+  readonly verdict?: AddressDiagnosis["verdict"];
+  readonly seedVerdict?: AddressDiagnosis["verdict"];
+  /** Whether web1 has never acked a probe. */
+  readonly isNeverAcked?: boolean;
   readonly status?: MemberStatus;
   readonly encrypted?: boolean;
   readonly keys?: Partial<KeyReport>;
@@ -58,19 +63,25 @@ async function runCheck(scenario: Scenario = {}) {
   api.memberList = [
     member("self", { ip: ips[0] }),
     ...otherMembers,
-    ...failedNames.map((failedName) => member(failedName, { status: "failed" })),
+    ...failedNames.map((failedName) => member(failedName, { status: "failed", ip: ips[1] })),
   ];
   const waiting: (() => void)[] = [];
   api.ask = async (topic) => {
     if (topic === "chronicle")
       return { entries: events.map((deed, at) => ({ seq: at, at, deed })) };
+    if (topic === "members" && scenario.isNeverAcked)
+      return { members: [{ name, address: "10.0.0.1:1", lastAckedAt: null }] };
+    if (topic === "seeds" && scenario.seedVerdict) {
+      const targets = [{ reach: reachable, local: diagnose(scenario.seedVerdict) }];
+      return { seeds: [{ seed: "db", error: null, targets }] };
+    }
     if (topic !== "reach") return {};
     await new Promise<void>((resolve) => {
       waiting.push(resolve);
       if (waiting.length >= (scenario.minConcurrentProbes ?? 1))
         for (const release of waiting) release();
     });
-    return { reach };
+    return { reach, local: scenario.verdict && diagnose(scenario.verdict) };
   };
   const body = "response" in scenario ? scenario.response : createReachResponse({});
   const response = {
@@ -98,6 +109,10 @@ async function runCheck(scenario: Scenario = {}) {
   } finally {
     agent.close();
   }
+}
+
+function diagnose(verdict: AddressDiagnosis["verdict"]): AddressDiagnosis {
+  return { verdict, advertised: "172.17.0.2:7946", seenAs: "192.0.2.7" };
 }
 
 const createReachResponse = (overrides: object): object => ({
@@ -216,6 +231,10 @@ test("diagnoses an address change rather than a firewall when a failed member se
     await runCheck({ status: "failed", reach, events: [strayed, back] }),
   );
   expect(later).toContain("firewall");
+  const flapping = formatProblems(
+    await runCheck({ status: "failed", reach, events: [strayed, back], isNeverAcked: true }),
+  );
+  expect(flapping).toBe(report);
 });
 
 test("probes at most 64 failed members concurrently and lists the others without probing them", async () => {
@@ -267,7 +286,31 @@ const [loopback, remote, otherRemote] = [
 const noReply = { acks: false, response: undefined };
 const mute: Reachability = { ...reachable, tcp: "mute", udp: "silent" };
 
+const silent: Reachability = { ...reachable, tcp: "silent", udp: "silent" };
+
 test.for<[string, Scenario, string]>([
+  ["NAT", { ...noReply, verdict: "nat" }, "restart the agent with -advertise 192.0.2.7"],
+  ["NAT with a failed peer", { status: "failed", verdict: "nat" }, "behind NAT"],
+  ["NAT on both sides", { ...noReply, reach: silent, seedVerdict: "nat" }, "seed db sees it as"],
+  ["the wrong network", { ...noReply, verdict: "other-network" }, "on several networks"],
+  ["another host's address", { ...noReply, verdict: "foreign" }, "does not belong to this host"],
+  ["missing port forwarding", { ...noReply, verdict: "forwarded" }, "-p PORT:PORT/udp"],
+  ["a peer with a local address", { ...noReply, verdict: "self" }, "this agent probes itself"],
+  ["a shared address", { ...noReply, ips: [remote, remote] }, "the same address: self, web1"],
+  [
+    "an address shared with a failed member",
+    { status: "failed", ips: [remote, remote] },
+    "the same address: self, web1",
+  ],
+  [
+    "an alive peer behind NAT",
+    {
+      ...noReply,
+      reach: silent,
+      events: [{ kind: "strayed", node: "web1", held: "10.0.0.1:1", seen: "10.0.0.2:1" }],
+    },
+    "on web1: restart the agent with 10.0.0.2:1 in -advertise",
+  ],
   [
     "a loopback bind",
     { ...noReply, ips: [otherRemote, remote], setup: { bound: "[::1]:7946" } },
@@ -304,4 +347,18 @@ test.for<[string, Scenario, string]>([
   const report = formatProblems(await runCheck(scenario));
   expect(report).toContain(expected);
   expect(report).not.toMatch(/firewall|iptables|allow TCP/);
+});
+
+test.for([
+  ["correct", /the advertised address is correct, so a firewall/],
+  ["unknown", /behind NAT or on a container bridge, or a firewall/],
+] as const)(
+  "mentions a firewall after the address if the verdict is %s",
+  async ([verdict, cause]) => {
+    expect(formatProblems(await runCheck({ ...noReply, verdict }))).toMatch(cause);
+  },
+);
+
+test("does not question the address of an agent that its peers can reach", async () => {
+  expect(formatProblems(await runCheck({ verdict: "nat" }))).toBe("");
 });

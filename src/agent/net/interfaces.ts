@@ -1,8 +1,8 @@
 import { type NetworkInterfaceInfo, networkInterfaces } from "node:os";
 import { parseIp } from "../../base/address.js";
-import { getErrorMessage, OperatorError } from "../../base/errors.js";
+import { getErrorMessage, OperatorError, runIgnoringOperatorError } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
-import { isLinkLocalIp, isPrivateIp, isRoutableIp } from "./ip-ranges.js";
+import { type IpRange, isLinkLocalIp, isPrivateIp, isRoutableIp } from "./ip-ranges.js";
 
 /**
  * Returns the addresses of a network interface. Throws {@link OperatorError} if it does not exist.
@@ -33,6 +33,20 @@ export function getInterfaceBindIp(name: string): Bytes {
  */
 export function getHostAddresses(): readonly Bytes[] {
   return Object.values(readInterfaces()).flatMap((infos) => parseInterfaceIps(infos));
+}
+
+/**
+ * Like {@link getHostAddresses}, but includes the prefix lengths, and returns an empty list if the
+ * addresses cannot be read.
+ */
+export function getHostSubnets(): readonly IpRange[] {
+  const infos = Object.values(runIgnoringOperatorError(readInterfaces) ?? {}).flat();
+  return infos.flatMap((info) =>
+    parseInterfaceIps(info && [info]).map((ip) => ({
+      ip,
+      bits: Number(info?.cidr?.split("/")[1] ?? 8 * ip.length),
+    })),
+  );
 }
 
 function parseInterfaceIps(infos: readonly NetworkInterfaceInfo[] = []): Bytes[] {

@@ -1,22 +1,21 @@
-import { type Address, formatAddress, formatIp, isSameIp } from "../../base/address.js";
+import type { Address } from "../../base/address.js";
 import { getErrorMessage } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import type { LogFields, StructuredLogger } from "../../base/log.js";
-import type { Bytes } from "../../base/units.js";
 import type { EventHistory, EventHistoryEntry, WallTime } from "../../observe/event-history.js";
+import type { AddressDiagnosis, PathDiagnosis, SeedProbe } from "../../observe/reachability.js";
 import type { Serf } from "../../serf/serf.js";
 import type { Keyring } from "../../wire/keyring.js";
 import type { AgentComponent } from "../component.js";
-import { getHostAddresses } from "./interfaces.js";
-import type { NetworkPathProbeResult } from "./reachability-probe.js";
+import type { LocalAddresses } from "./address-diagnosis.js";
 
 /**
- * Number of consecutive probes that must succeed only over TCP before the network path is
- * diagnosed. A single one may just be packet loss.
+ * Number of consecutive probes without a UDP ack after which the network path is diagnosed. A single
+ * one may just be packet loss.
  */
-const tcpOnlyThreshold = 2;
+const streakThreshold = 2;
 
-/** Maximum number of members whose TCP-only probes are tracked at a time. */
+/** Maximum number of members whose unacked probes are tracked at a time. */
 const maxTrackedMembers = 64;
 
 /**
@@ -25,80 +24,111 @@ const maxTrackedMembers = 64;
  */
 const maxDiagnoses = 8;
 
-interface PathContext {
-  readonly log: StructuredLogger;
-  readonly serf: Pick<Serf, "local" | "member">;
-  readonly history: Pick<EventHistory, "subscribe" | "getLastRttSample">;
-  readonly files: { readonly keyring: Keyring | undefined };
+/** Probes network paths from the agent's point of view. */
+export interface PathProber {
+  probePeer(address: Address): Promise<Required<PathDiagnosis>>;
+  probeSeeds(): Promise<readonly SeedProbe[]>;
 }
 
-/** A run of consecutive probes of one member that succeeded only through the TCP fallback. */
-interface TcpOnlyStreak {
+interface PathContext {
+  readonly log: StructuredLogger;
+  readonly serf: Pick<Serf, "member">;
+  readonly history: Pick<EventHistory, "subscribe" | "getLastRttSample">;
+}
+
+/** A run of consecutive probes of one member that were lost or acked only over TCP. */
+interface ProbeStreak {
   readonly since: WallTime;
   count: number;
   /** Whether any UDP packet from the member arrived during the streak. */
   receivedUdp: boolean;
+  /** Whether the member refuted a suspicion during the streak, which shows that it is running. */
+  hasRefuted: boolean;
+}
+
+interface PathWarning {
+  readonly message: string;
+  readonly fields: LogFields;
+}
+
+/** Creates a prober that loads the probing code on first use. */
+export function createPathProber(
+  local: LocalAddresses,
+  keyring: Keyring | undefined,
+  getSeeds: () => readonly string[],
+): PathProber {
+  return {
+    async probePeer(address) {
+      const { diagnosePath } = await lazyImport(() => import("./reachability-probe.js"));
+      return await diagnosePath(address, local, keyring);
+    },
+    async probeSeeds() {
+      const { probeSeeds } = await lazyImport(() => import("./seed-probe.js"));
+      return await probeSeeds(getSeeds(), local, keyring);
+    },
+  };
 }
 
 /**
- * Creates a component that logs one warning if peers cannot reach the agent at its advertised
- * address. Typical causes are NAT, advertising an address on the wrong network, and a firewall that
- * blocks UDP in one or both directions.
+ * Creates a component that logs one warning if the agent and a peer cannot reach each other at their
+ * advertised addresses. Typical causes are NAT, an address on the wrong network, two members with one
+ * address, and a firewall that blocks UDP in one or both directions.
  *
- * Pings carry the advertised address as the reply address, so these problems show up as probes that
- * succeed only over TCP. Only then is the path probed, so a healthy agent sends no extra traffic.
+ * Pings carry the advertised address as the reply address, so a problem with ours shows up as probes
+ * that succeed only over TCP. A problem with the peer's shows up as a member that has never acked.
+ * Only then is the path probed, so a healthy agent sends no extra traffic.
  */
 export function createAdvertiseAddressCheck(
-  context: PathContext,
-  probe = loadAndProbeNetworkPath,
+  { history, log, serf }: PathContext,
+  prober: PathProber,
 ): AgentComponent {
-  const { history, files, log, serf } = context;
   /** Streaks by member name. Holds at most {@link maxTrackedMembers} entries. */
-  const streaks = new Map<string, TcpOnlyStreak>();
+  const streaks = new Map<string, ProbeStreak>();
   let diagnosisCount = 0;
   let isDiagnosing = false;
   const stop = history.subscribe(onEntry);
   return { stop };
 
   function onEntry({ at, deed: event }: EventHistoryEntry): void {
-    if (event.kind !== "probe" || event.outcome !== "tcp" || isDiagnosing) return;
+    if (event.kind === "cleared" && event.why === "refuted") {
+      const streak = streaks.get(event.node);
+      if (streak !== undefined) streak.hasRefuted = true;
+    }
+    if (event.kind !== "probe" || isDiagnosing) return;
+    const isLost = event.outcome === "lost";
+    const hasAcked = history.getLastRttSample(event.node) !== undefined;
+    if (isLost ? hasAcked : event.outcome !== "tcp") return;
     const streak = getOrCreateStreak(event.node, at);
     streak.count += 1;
     if (event.heard === true) streak.receivedUdp = true;
-    if (streak.count < tcpOnlyThreshold) return;
+    // Lost probes are normal for a member that has crashed, so they count only if it keeps refuting.
+    if (streak.count < streakThreshold || (isLost && !streak.hasRefuted)) return;
     streaks.delete(event.node);
     diagnosisCount += 1;
     if (diagnosisCount >= maxDiagnoses) stop();
-    void diagnose(event.node, streak.receivedUdp);
+    void diagnose(event.node, streak);
   }
 
-  function getOrCreateStreak(node: string, at: WallTime): TcpOnlyStreak {
+  function getOrCreateStreak(node: string, at: WallTime): ProbeStreak {
     const existing = streaks.get(node);
     const lastAckAt = history.getLastRttSample(node)?.at ?? 0;
     if (existing !== undefined && existing.since > lastAckAt) return existing;
-    const streak = { since: at, count: 0, receivedUdp: false };
+    const streak = { since: at, count: 0, receivedUdp: false, hasRefuted: false };
     if (streaks.size >= maxTrackedMembers) streaks.clear();
     streaks.set(node, streak);
     return streak;
   }
 
-  async function diagnose(member: string, receivedUdp: boolean): Promise<void> {
+  async function diagnose(member: string, streak: ProbeStreak): Promise<void> {
     const address = serf.member(member)?.address;
     if (address === undefined) return;
     isDiagnosing = true;
     try {
-      const path = await probe(address, files.keyring);
-      const advertised = serf.local.address;
-      const problem = diagnoseNetworkPath({
-        ...path,
-        member,
-        advertised,
-        receivedUdp,
-        localIps: getHostAddresses(),
-      });
-      if (problem === undefined) return;
+      const path = await prober.probePeer(address);
+      const warning = diagnoseNetworkPath({ ...path, ...streak, member });
+      if (warning === undefined) return;
       stop();
-      log.warn(problem.fields, problem.message);
+      log.warn(warning.fields, warning.message);
     } catch (error) {
       // The lazy import can fail if an upgrade has replaced the program's files.
       log.debug(
@@ -111,41 +141,26 @@ export function createAdvertiseAddressCheck(
   }
 }
 
-/** Probes the network path to `address`, loading the probe module on first use. */
-export async function loadAndProbeNetworkPath(address: Address, keyring: Keyring | undefined) {
-  const { probeNetworkPath, reachabilityProbeTimeout } = await lazyImport(
-    () => import("./reachability-probe.js"),
-  );
-  return await probeNetworkPath({ address, keyring, timeout: reachabilityProbeTimeout });
-}
-
-/** The results of probing the path to a member that only acks over TCP. */
-export interface NetworkPathDiagnostics extends NetworkPathProbeResult {
+/** The results of probing the path to a member that does not ack over UDP. */
+export interface NetworkPathDiagnostics
+  extends Required<PathDiagnosis>,
+    Pick<ProbeStreak, "receivedUdp" | "hasRefuted"> {
   readonly member: string;
-  /** The local node's advertised address. */
-  readonly advertised: Address;
-  /** All IP addresses of this host. */
-  readonly localIps: readonly Bytes[];
-  /** Whether UDP packets from the member arrive at this node. */
-  readonly receivedUdp: boolean;
 }
 
-/**
- * Returns a log record with the likely cause and its fix, or undefined if the findings show no
- * problem.
- */
-export function diagnoseNetworkPath(
-  findings: NetworkPathDiagnostics,
-): { message: string; fields: LogFields } | undefined {
-  const { receivedUdp, member, reach } = findings;
-  const advertised = formatAddress(findings.advertised);
-  if (reach.tcp !== "answers") return undefined;
-  const observedIp = findings.seenAs;
-  if (observedIp !== undefined && !isSameIp(observedIp, findings.advertised.ip)) {
-    const fields = { member, advertised, seenAs: formatIp(observedIp) };
-    const isLocal = findings.localIps.some((ip) => isSameIp(ip, observedIp));
-    return { fields, message: isLocal ? wrongAddressMessage : natMessage };
+/** Returns the likely cause and its fix, or undefined if the findings show no problem. */
+export function diagnoseNetworkPath(findings: NetworkPathDiagnostics): PathWarning | undefined {
+  const { hasRefuted, local, member, reach, receivedUdp } = findings;
+  const { advertised, seenAs, verdict } = local;
+  const peerFields = { member, address: reach.address };
+  if (verdict === "self") return { fields: peerFields, message: selfProbeMessage };
+  if (reach.tcp !== "answers") {
+    const isMisaddressed = hasRefuted && reach.tcp !== "mute" && reach.udp !== "answers";
+    return isMisaddressed ? { fields: peerFields, message: peerUnreachableMessage } : undefined;
   }
+  const addressMessage = addressMessages[verdict];
+  if (addressMessage !== undefined)
+    return { fields: { member, advertised, seenAs: seenAs ?? "" }, message: addressMessage };
   if (reach.udp === "answers") {
     // UDP replies reach the probe's ephemeral port, so the problem is specific to the advertised
     // address.
@@ -153,19 +168,26 @@ export function diagnoseNetworkPath(
       ? undefined
       : { fields: { member, advertised }, message: inboundBlockedMessage };
   }
-  const port = String(findings.advertised.port);
+  const port = advertised.slice(advertised.lastIndexOf(":") + 1);
   return {
     fields: { member, advertised, port },
     message: receivedUdp ? outboundBlockedMessage : udpBlockedMessage,
   };
 }
 
-const natMessage =
-  "advertised address is unreachable, and other members see this agent at a different address (NAT); set -advertise to an address that they can reach, and forward its TCP and UDP port to this agent";
 const wrongAddressMessage =
   "advertised address is unreachable, and other members receive this agent's traffic from a different local address; set -advertise to this host's address on the cluster network";
+const addressMessages: Partial<Record<AddressDiagnosis["verdict"], string>> = {
+  nat: "advertised address is unreachable, and other members see this agent at a different address (NAT); set -advertise to an address that they can reach, and forward its TCP and UDP port to this agent",
+  "other-network": wrongAddressMessage,
+  foreign: wrongAddressMessage,
+};
+const selfProbeMessage =
+  "another member advertises an address that leads to this agent, so this agent probes itself; set -advertise on each member to its host's address and published port";
+const peerUnreachableMessage =
+  "a member is running but has never responded at its advertised address; set -advertise on that member to an address that this agent can reach, and allow TCP and UDP traffic to it";
 const inboundBlockedMessage =
-  "inbound UDP to the advertised address is blocked, but other ports on this host can receive UDP replies; allow UDP traffic to the gossip port, or set -advertise to an address that other members can reach";
+  "inbound UDP to the advertised address is blocked, but other ports on this host can receive UDP replies; set -advertise to an address and port that other members can reach, and forward and allow UDP traffic to the gossip port";
 const outboundBlockedMessage =
   "outbound UDP to a member is blocked, but inbound UDP and TCP are working; allow UDP traffic to that member's gossip port";
 const udpBlockedMessage =

@@ -4,6 +4,7 @@ import { type Address, formatAddress, formatIp, unmapIpv4 } from "../../base/add
 import type { Bytes, Millis } from "../../base/units.js";
 import {
   classifySocketError,
+  type PathDiagnosis,
   type PingOutcome,
   type Reachability,
 } from "../../observe/reachability.js";
@@ -13,7 +14,10 @@ import type { Keyring } from "../../wire/keyring.js";
 import { decodePacket, encodePacketMessage } from "../../wire/packet.js";
 import { encodeStreamMessage, StreamReader } from "../../wire/stream.js";
 import type { PingMessage } from "../../wire/swim-messages.js";
+import { diagnoseAdvertisedAddress, type LocalAddresses } from "./address-diagnosis.js";
+import { getHostSubnets } from "./interfaces.js";
 import { generateNonce } from "./nonce.js";
+import { systemRouteFinder } from "./source-address.js";
 
 export interface ReachabilityProbeOptions {
   readonly address: Address;
@@ -32,7 +36,7 @@ const udpAttempts = 3;
 const label = "";
 
 /** The result of probing the path to a member. */
-export interface NetworkPathProbeResult {
+interface NetworkPathProbeResult {
   readonly reach: Reachability;
   /**
    * This host's IP address as seen by the member. Undefined if the member did not report it, which
@@ -57,6 +61,20 @@ export async function probeNetworkPath(
 ): Promise<NetworkPathProbeResult> {
   const [{ tcp, seenAs }, udp] = await Promise.all([pingOverTcp(probe), pingOverUdp(probe)]);
   return { reach: { address: formatAddress(probe.address), tcp, udp }, seenAs };
+}
+
+/** Probes a peer, and judges the agent's advertised address by the result. */
+export async function diagnosePath(
+  peer: Address,
+  { advertised, bound }: LocalAddresses,
+  keyring: Keyring | undefined,
+): Promise<Required<PathDiagnosis>> {
+  const [{ reach, seenAs }, source] = await Promise.all([
+    probeNetworkPath({ address: peer, keyring, timeout: reachabilityProbeTimeout }),
+    systemRouteFinder.getSourceAddress(peer),
+  ]);
+  const network = { advertised, bound, subnets: getHostSubnets() };
+  return { reach, local: diagnoseAdvertisedAddress({ peer, seenAs, source }, network) };
 }
 
 type TcpPingResult = Pick<Reachability, "tcp"> & Pick<NetworkPathProbeResult, "seenAs">;

@@ -7,13 +7,12 @@ import type { Finding } from "../../doctor/finding.js";
 import type { AgentDiagnosticInfo, ApplicationStatus } from "../../observe/agent-setup.js";
 import {
   type HostPortStatus,
-  type Reachability,
+  type PathDiagnosis,
   type ReachabilityResponse,
   reachabilityQueryName,
 } from "../../observe/reachability.js";
-import type { Keyring } from "../../wire/keyring.js";
 import { decodeText, encodeText } from "../../wire/text.js";
-import { loadAndProbeNetworkPath } from "../net/path-check.js";
+import type { PathProber } from "../net/path-check.js";
 import {
   getMaxResponsePayloadBytes,
   type IntrospectionServices,
@@ -23,7 +22,7 @@ import {
 /** Dependencies for answering the doctor's reachability and application queries. */
 export interface DoctorQueryDeps extends QueryResponseSizeParams {
   readonly members: () => readonly Member[];
-  readonly keyring: Keyring | undefined;
+  readonly prober: PathProber;
   readonly setup: () => AgentDiagnosticInfo;
   /** Returns the state of the supervised application, if there is one. */
   readonly application: () => ApplicationStatus | undefined;
@@ -52,7 +51,7 @@ export function registerDoctorQueries(
   { peerQueries, topics }: IntrospectionServices,
   deps: DoctorQueryDeps,
 ): void {
-  const { application, keyring, members, self, setup } = deps;
+  const { application, members, prober, self, setup } = deps;
   let inFlight = 0;
   let cachedReport:
     | { readonly at: number; readonly findings: Promise<readonly Finding[]> }
@@ -62,15 +61,16 @@ export function registerDoctorQueries(
   topics.on("application", () => ({ application: application() ?? null }));
   topics.on("reach", async ({ node }) => {
     if (typeof node !== "string") throw new OperatorError('"node" must be a string');
-    return { reach: await probeMember(node) };
+    return (await probeMember(node)) ?? { reach: null };
   });
+  topics.on("seeds", async () => ({ seeds: await prober.probeSeeds() }));
   peerQueries.set(reachabilityQueryName, async (payload, from) => {
     const request = parseReachabilityRequest(payload);
     if (request === undefined || inFlight >= maxConcurrentQueries) return undefined;
     inFlight += 1;
     try {
       const { node, port, skip } = request;
-      const [reachability, state] = await Promise.all([
+      const [path, state] = await Promise.all([
         node === undefined ? null : probeMember(node),
         port === undefined ? null : checkPort(port),
       ]);
@@ -78,7 +78,7 @@ export function registerDoctorQueries(
       const response: ReachabilityResponse = {
         now: Date.now(),
         alive,
-        reach: reachability,
+        reach: path?.reach ?? null,
         port: state,
       };
       if (skip === undefined) return encodeText(JSON.stringify(response));
@@ -88,11 +88,9 @@ export function registerDoctorQueries(
     }
   });
 
-  async function probeMember(node: string): Promise<Reachability | null> {
+  async function probeMember(node: string): Promise<PathDiagnosis | undefined> {
     const member = members().find(({ name }) => name === node);
-    return member === undefined
-      ? null
-      : (await loadAndProbeNetworkPath(member.address, keyring)).reach;
+    return member && (await prober.probePeer(member.address));
   }
 
   async function encodeWithApplication(

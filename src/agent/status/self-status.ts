@@ -11,14 +11,19 @@ import { isRpcExposedWithoutAuth } from "../config/rpc-exposure.js";
 import type { InitialTagsAndKeyring } from "../disk/agent-files.js";
 import type { InitialJoinTracker } from "../member/initial-join-tracker.js";
 import { EventLoopMonitor } from "../metrics/event-loop-monitor.js";
+import { isOwnAddress } from "../net/address-diagnosis.js";
 import type { AddressMonitor } from "../net/address-monitor.js";
 import type { ListenAddresses } from "../net/addresses.js";
 import { monotonicNow } from "../net/driver.js";
+import { getHostSubnets } from "../net/interfaces.js";
 import type { AgentStartupConfig } from "../preflight/startup-config.js";
 import type { DnsComponent } from "../services/dns-component.js";
 import type { LbComponent } from "../services/lb-component.js";
 import { createMemberInfoProvider } from "./member-info.js";
 import { packageVersion } from "./package-version.js";
+
+/** Maximum number of members with a conflicting address that the status lists. */
+const maxAddressConflicts = 8;
 
 export interface AgentStatusReporterDeps {
   readonly serf: Serf;
@@ -79,6 +84,7 @@ export class AgentStatusReporter implements AgentComponent {
       encrypted: files.keyring !== undefined,
       health,
       isolated,
+      addressConflicts: this.#findAddressConflicts(),
       loopDelayMillis: this.loop.delays(),
       rssBytes: process.memoryUsage.rss(),
       members: this.memberInfo.counts(),
@@ -128,5 +134,17 @@ export class AgentStatusReporter implements AgentComponent {
 
   stop(): void {
     this.loop.stop();
+  }
+
+  #findAddressConflicts(): string[] {
+    const { addressMonitor, serf } = this.#context;
+    const { advertised, bound } = addressMonitor;
+    const local = { advertised, bound, subnets: getHostSubnets() };
+    return serf
+      .members()
+      .filter(({ name, status }) => status === "alive" && name !== serf.local.name)
+      .filter(({ address }) => isOwnAddress(address, local))
+      .slice(0, maxAddressConflicts)
+      .map(({ name }) => name);
   }
 }

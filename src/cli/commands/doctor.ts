@@ -7,9 +7,8 @@ import {
   resolveBindAddress,
   splitHostAndRequiredPort,
 } from "../../agent/net/addresses.js";
-import { parseSeedCommand, resolveJoinTargets } from "../../agent/net/join-targets.js";
-import { keepProcessAliveUntil } from "../../agent/net/lookup.js";
-import { probeReachability } from "../../agent/net/reachability-probe.js";
+import { parseSeedCommand } from "../../agent/net/join-targets.js";
+import { probeSeeds } from "../../agent/net/seed-probe.js";
 import { checkConfig } from "../../agent/preflight/config-check.js";
 import { formatIp } from "../../base/address.js";
 import { groupBy } from "../../base/collections.js";
@@ -113,9 +112,6 @@ export const doctorCommand: CliCommand = {
   },
 };
 
-/** Timeout for pinging a seed. */
-const probeTimeout = seconds(1);
-
 async function summarizeAgentConfig(
   args: ParsedArgs,
   terminal: Terminal,
@@ -131,6 +127,11 @@ async function summarizeAgentConfig(
     ? undefined
     : runIgnoringOperatorError(() => splitHostAndRequiredPort(settings.rpcAddr));
   const isConfigured = hasAgentConfig(inputs.flags, terminal.env);
+  const bound = bind?.address ?? { ip: new Uint8Array(4), port: defaultGossipPort };
+  // Skip seed commands, which only the agent should execute.
+  const seeds = [...settings.startJoin, ...settings.retryJoin].filter(
+    (seed) => !parseSeedCommand(seed),
+  );
   return {
     isConfigured,
     appendConfigFlags: (command) => appendFlags(command, inputs.flags),
@@ -140,22 +141,11 @@ async function summarizeAgentConfig(
     rpcAuth: settings.rpcAuth || undefined,
     gossip: bind && { host: formatIp(bind.address.ip), port: bind.address.port },
     handlerSpecs: settings.eventHandlers,
-    // Skip seed commands, which only the agent should execute.
-    seeds: [...settings.startJoin, ...settings.retryJoin].filter((seed) => !parseSeedCommand(seed)),
+    seeds,
     encrypted: keyring !== undefined,
     lb: await loadLbConfig(config).catch(ignoreOperatorError),
     parseHandlers: parseConfiguredHandlers,
-    resolveSeed: async (seed) => {
-      const resolution = resolveJoinTargets([seed], bind?.address.port ?? defaultGossipPort);
-      const { failures, targets } = await keepProcessAliveUntil(resolution);
-      return targets.length === 0 ? failures.join("; ") : targets;
-    },
-    probe: (address, plaintext) =>
-      probeReachability({
-        address,
-        keyring: plaintext ? undefined : keyring,
-        timeout: probeTimeout,
-      }),
+    probeSeeds: () => probeSeeds(seeds, { bound, advertised: bound }, keyring),
   };
 }
 

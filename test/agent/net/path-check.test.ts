@@ -4,72 +4,71 @@ import {
   diagnoseNetworkPath,
   type NetworkPathDiagnostics,
 } from "../../../src/agent/net/path-check.js";
-import type { NetworkPathProbeResult } from "../../../src/agent/net/reachability-probe.js";
-import { parseIp } from "../../../src/base/address.js";
 import type { LogFields, StructuredLogger } from "../../../src/base/log.js";
-import type { Bytes } from "../../../src/base/units.js";
 import { EventHistory } from "../../../src/observe/event-history.js";
-import type { PingOutcome } from "../../../src/observe/reachability.js";
+import type {
+  AddressDiagnosis,
+  PathDiagnosis,
+  PingOutcome,
+} from "../../../src/observe/reachability.js";
 import type { ProbeTimeoutObservation } from "../../../src/swim/observation.js";
 import { SerfCluster } from "../../support/serf-cluster.js";
 
-function ip(text: string): Bytes {
-  const bytes = parseIp(text);
-  if (bytes === undefined) throw new Error(`no address: ${text}`);
-  return bytes;
+type Path = Required<PathDiagnosis>;
+
+function path(tcp: PingOutcome, udp: PingOutcome, verdict: AddressDiagnosis["verdict"]): Path {
+  return {
+    reach: { address: "10.0.0.2:7946", tcp, udp },
+    local: { verdict, advertised: "172.17.0.2:7946", seenAs: "192.0.2.7" },
+  };
 }
 
-function path(tcp: PingOutcome, udp: PingOutcome, seenAs?: string): NetworkPathProbeResult {
-  const reach = { address: "10.0.0.2:7946", tcp, udp };
-  return { reach, seenAs: seenAs === undefined ? undefined : ip(seenAs) };
-}
-
-function findings(probed: NetworkPathProbeResult, receivedUdp = false): NetworkPathDiagnostics {
-  const advertised = { ip: ip("::ffff:172.17.0.2"), port: 7946 };
-  const localIps = [ip("127.0.0.1"), ip("172.17.0.2"), ip("10.9.0.2")];
-  return { ...probed, member: "b", advertised, localIps, receivedUdp };
+function findings(probed: Path, receivedUdp = false): NetworkPathDiagnostics {
+  return { ...probed, member: "b", receivedUdp, hasRefuted: false };
 }
 
 describe("diagnoseNetworkPath", () => {
   test.for([
-    ["answers", "answers", "192.0.2.7", false, /a different address \(NAT\)/],
-    ["answers", "silent", "192.0.2.7", true, /a different address \(NAT\)/],
-    ["answers", "silent", "10.9.0.2", false, /from a different local address/],
-    ["answers", "answers", "172.17.0.2", false, /^inbound UDP to the advertised address/],
-    ["answers", "answers", undefined, false, /^inbound UDP to the advertised address/],
-    ["answers", "silent", "172.17.0.2", false, /^no UDP packets are arriving from a member/],
-    ["answers", "silent", "172.17.0.2", true, /^outbound UDP to a member is blocked/],
-    ["answers", "refused", undefined, true, /^outbound UDP to a member is blocked/],
+    ["answers", "answers", "nat", false, /a different address \(NAT\)/],
+    ["answers", "silent", "nat", true, /a different address \(NAT\)/],
+    ["answers", "silent", "other-network", false, /from a different local address/],
+    ["answers", "answers", "foreign", false, /from a different local address/],
+    ["answers", "answers", "self", true, /this agent probes itself/],
+    ["answers", "answers", "correct", false, /^inbound UDP to the advertised address/],
+    ["answers", "answers", "unknown", false, /^inbound UDP to the advertised address/],
+    ["answers", "silent", "correct", false, /^no UDP packets are arriving from a member/],
+    ["answers", "silent", "correct", true, /^outbound UDP to a member is blocked/],
+    ["answers", "refused", "unknown", true, /^outbound UDP to a member is blocked/],
   ] as const)(
-    "diagnoses the network problem for tcp=%s, udp=%s, seenAs=%s, receivedUdp=%s",
-    ([tcp, udp, seenAs, receivedUdp, pattern]) => {
-      expect(diagnoseNetworkPath(findings(path(tcp, udp, seenAs), receivedUdp))?.message).toMatch(
+    "diagnoses the network problem for tcp=%s, udp=%s, verdict=%s, receivedUdp=%s",
+    ([tcp, udp, verdict, receivedUdp, pattern]) => {
+      expect(diagnoseNetworkPath(findings(path(tcp, udp, verdict), receivedUdp))?.message).toMatch(
         pattern,
       );
     },
   );
 
   test.for([
-    ["answers", "answers", "172.17.0.2", true],
-    ["silent", "silent", undefined, false],
-    ["refused", "refused", undefined, false],
-    ["mute", "answers", undefined, false],
+    ["answers", "answers", "correct", true],
+    ["silent", "silent", "unknown", false],
+    ["refused", "refused", "unknown", false],
+    ["mute", "answers", "unknown", false],
   ] as const)(
-    "reports no network problem for tcp=%s, udp=%s, seenAs=%s, receivedUdp=%s",
-    ([tcp, udp, seenAs, receivedUdp]) => {
-      expect(diagnoseNetworkPath(findings(path(tcp, udp, seenAs), receivedUdp))).toBeUndefined();
+    "reports no network problem for tcp=%s, udp=%s, verdict=%s, receivedUdp=%s",
+    ([tcp, udp, verdict, receivedUdp]) => {
+      expect(diagnoseNetworkPath(findings(path(tcp, udp, verdict), receivedUdp))).toBeUndefined();
     },
   );
 
   test("includes the advertised and the observed address in the log fields", () => {
-    const problem = diagnoseNetworkPath(findings(path("answers", "answers", "192.0.2.7")));
+    const problem = diagnoseNetworkPath(findings(path("answers", "answers", "nat")));
     const fields = { member: "b", advertised: "172.17.0.2:7946", seenAs: "192.0.2.7" };
     expect(problem?.fields).toEqual(fields);
   });
 });
 
 /** Creates a path check that records its probes and warnings. */
-function setUpPathCheck(probed: NetworkPathProbeResult) {
+function setUpPathCheck(probed: Path) {
   let now = 0;
   const chronicle = new EventHistory(() => ++now);
   const warnings: { fields: LogFields; message: string }[] = [];
@@ -83,15 +82,15 @@ function setUpPathCheck(probed: NetworkPathProbeResult) {
     warn: (fields, message) => void warnings.push({ fields, message }),
   };
   const { serf } = new SerfCluster().add("a");
-  const peer = { ...serf.local, address: { ip: ip("10.0.0.2"), port: 7946 } };
-  const local = { ...serf.local, address: findings(probed).advertised };
-  const member = (name: string) => (name === "gone" ? undefined : peer);
-  const files = { tags: new Map(), keyring: undefined };
+  const member = (name: string) => (name === "gone" ? undefined : serf.local);
   createAdvertiseAddressCheck(
-    { history: chronicle, files, log, serf: { local, member } },
-    async () => {
-      probes.push(now);
-      return probed;
+    { history: chronicle, log, serf: { member } },
+    {
+      probePeer: async () => {
+        probes.push(now);
+        return probed;
+      },
+      probeSeeds: async () => [],
     },
   );
   const recordProbe = async (
@@ -114,7 +113,7 @@ function setUpPathCheck(probed: NetworkPathProbeResult) {
   return { chronicle, probes, recordProbe, warnings };
 }
 
-const natPath = path("answers", "answers", "192.0.2.7");
+const natPath = path("answers", "answers", "nat");
 
 test("warns once after two consecutive probes of a member are acked only over TCP", async () => {
   const { probes, recordProbe, warnings } = setUpPathCheck(natPath);
@@ -144,7 +143,7 @@ test("does not diagnose the network path after lost, late or indirectly acked pr
 });
 
 test("stops diagnosing network paths after eight inconclusive attempts", async () => {
-  const { probes, recordProbe, warnings } = setUpPathCheck(path("silent", "silent"));
+  const { probes, recordProbe, warnings } = setUpPathCheck(path("silent", "silent", "unknown"));
   for (let round = 0; round < 100; round += 1) await recordProbe("b");
   expect(warnings).toEqual([]);
   expect(probes).toHaveLength(8);
@@ -153,5 +152,42 @@ test("stops diagnosing network paths after eight inconclusive attempts", async (
 test("does not diagnose a member that is no longer known", async () => {
   const { probes, recordProbe } = setUpPathCheck(natPath);
   for (let round = 0; round < 4; round += 1) await recordProbe("gone");
+  expect(probes).toEqual([]);
+});
+
+const refutation = {
+  kind: "cleared",
+  node: "b",
+  why: "refuted",
+  incarnation: 1,
+  after: 1,
+} as const;
+
+test.for([
+  [path("answers", "answers", "self"), /this agent probes itself/],
+  [path("unreachable", "silent", "unknown"), /has never responded at its advertised address/],
+] as const)(
+  "warns about a member that refutes suspicions but has never acked (%#)",
+  async ([probed, pattern]) => {
+    const { chronicle, recordProbe, warnings } = setUpPathCheck(probed);
+    await recordProbe("b", "lost");
+    chronicle.observe(refutation);
+    await recordProbe("b", "lost");
+    expect(warnings).toEqual([
+      {
+        fields: { member: "b", address: "10.0.0.2:7946" },
+        message: expect.stringMatching(pattern),
+      },
+    ]);
+  },
+);
+
+test("does not blame the address of a flapping member that has acked before", async () => {
+  const { chronicle, probes, recordProbe } = setUpPathCheck(path("silent", "silent", "unknown"));
+  chronicle.observe({ kind: "acked", node: "b", rtt: 1 });
+  for (let round = 0; round < 3; round += 1) {
+    await recordProbe("b", "lost");
+    chronicle.observe(refutation);
+  }
   expect(probes).toEqual([]);
 });

@@ -3,6 +3,7 @@ import { once } from "node:events";
 import { createServer, type Server } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { freshIp } from "#harness/loopback.js";
+import { createPathProber } from "../../../src/agent/net/path-check.js";
 import { probeNetworkPath, probeReachability } from "../../../src/agent/net/reachability-probe.js";
 import { registerDoctorQueries } from "../../../src/agent/queries/doctor-queries.js";
 import { createIntrospectionServices } from "../../../src/agent/queries/introspection.js";
@@ -28,7 +29,9 @@ const setup: AgentDiagnosticInfo = {
   environment: {},
 };
 
-const baseDeps = { keyring: undefined, setup: () => setup, self: "a", responseLimit: 1_024 };
+const bound = { ip: parseTestIp("127.0.0.1"), port: 1 };
+const prober = createPathProber({ bound, advertised: bound }, undefined, () => []);
+const baseDeps = { prober, setup: () => setup, self: "a", responseLimit: 1_024 };
 
 const key = (fill: number): Keyring => new Keyring([new Uint8Array(16).fill(fill)]);
 
