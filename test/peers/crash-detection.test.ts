@@ -4,13 +4,14 @@ import type { AgentKind } from "#harness/agent-process.js";
 import { freshNet } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
 import { Agent, waitForMemberStatuses } from "../support/agents.js";
-import { missingPrograms } from "../support/programs.js";
+import { findProgram, missingPrograms } from "../support/programs.js";
 
 /** Waits until a connection to the agent's gossip port has outlasted any request. */
 async function waitUntilWatched({ gossip, name }: Agent): Promise<void> {
+  const ss = findProgram("ss") as string;
   const firstSeen = new Map<string, number>();
   await eventually(`a member holds a connection to ${name}`, () => {
-    const sockets = execFileSync("ss", ["-Htn", "state", "established", "dst", gossip]).toString();
+    const sockets = execFileSync(ss, ["-Htn", "state", "established", "dst", gossip]).toString();
     return (sockets.match(/\S+:\d+(?= +\S+:\d+)/g) ?? []).some((source) => {
       if (!firstSeen.has(source)) firstSeen.set(source, Date.now());
       return Date.now() - (firstSeen.get(source) as number) > 1_000;
