@@ -34,7 +34,12 @@ export class ConnectionWatcher {
 
   constructor(ctx: SwimContext, listener: HeldConnectionListener) {
     this.#ctx = ctx;
-    this.#listener = listener;
+    this.#listener = {
+      ...listener,
+      handleClose: (now, member) => {
+        if (!this.#mayBeProxied(member.name)) listener.handleClose(now, member);
+      },
+    };
   }
 
   start(now: Instant): void {
@@ -49,6 +54,17 @@ export class ConnectionWatcher {
     if (this.#ctx.config.watchConnections !== true) return;
     this.#watched = names;
     this.#scheduleUpdate();
+  }
+
+  /**
+   * A proxy closes connections when it restarts, so that is no evidence of a crash. A Serf agent does
+   * not reveal a proxy, so it is assumed to be behind one if any other member is.
+   */
+  #mayBeProxied(name: string): boolean {
+    return (
+      this.#connections.get(name)?.isProxied ??
+      [...this.#connections.values()].some(({ isProxied }) => isProxied === true)
+    );
   }
 
   #scheduleUpdate(): void {

@@ -59,9 +59,9 @@ class CrashCheck {
  * messages are used, so the member and the relays can be Serf agents.
  *
  * How it can go wrong. A proxy that closes its connections and then drops both TCP and UDP looks
- * like a crash. Connections to gossipd agents reveal a proxy and are then ignored, but connections
- * to Serf agents do not. A host that loses power or its network closes nothing, so it is detected
- * by the suspicion timeout.
+ * like a crash. Connections to gossipd agents reveal a proxy and are then ignored, but a proxy in
+ * front of Serf agents alone goes unnoticed. A host that loses power or its network closes nothing,
+ * so it is detected by the suspicion timeout.
  *
  * `-disable-refusal-detection` turns it off.
  */

@@ -48,7 +48,7 @@ const attemptsAfterRefusal = 3;
 const minStableTime: Millis = seconds(1);
 
 export interface HeldConnectionListener {
-  /** Called when the member's host closes a connection that should have stayed open. */
+  /** Called when the other end closes a connection that should have stayed open. */
   handleClose(now: Instant, member: SwimMember): void;
   /** Called when the host of a member that was reachable starts to refuse connections. */
   handleRefusal(now: Instant, member: SwimMember): void;
@@ -60,6 +60,11 @@ export interface HeldConnectionListener {
  */
 export class HeldConnection {
   readonly address: Address;
+  /**
+   * Whether a proxy, such as a service mesh's sidecar, terminates the connections to the member.
+   * Undefined if the member does not report the source port.
+   */
+  isProxied: boolean | undefined;
   readonly #ctx: SwimContext;
   readonly #name: string;
   readonly #listener: HeldConnectionListener;
@@ -72,8 +77,6 @@ export class HeldConnection {
   #canIdle: boolean;
   /** Whether the peer closed the last idle connection and has not refused one since. */
   #wasIdleClosed = false;
-  /** Whether a proxy, such as a service mesh's sidecar, terminates the connections to the member. */
-  #isProxied = false;
 
   constructor(ctx: SwimContext, { address, name }: SwimMember, listener: HeldConnectionListener) {
     this.address = address;
@@ -124,26 +127,26 @@ export class HeldConnection {
   }
 
   /**
-   * Reports a connection that ended as it does when a process dies: with a FIN from the member's own
-   * kernel. A reset can come from a firewall, and a proxy closes connections when it restarts.
+   * Reports a connection that ended with a FIN, as an idle one does when a process dies. A reset can
+   * come from a firewall instead.
    */
   #reportClose(now: Instant, outcome: StreamOutcome): void {
     const isFin = outcome.kind === "failure" && outcome.reason === closedByPeerReason;
     const member = this.#getMember();
-    if (isFin && !this.#isProxied && member !== undefined) this.#listener.handleClose(now, member);
+    if (isFin && member !== undefined) this.#listener.handleClose(now, member);
   }
 
   /**
    * A proxy opens a connection of its own, so the member sees another source port. NAT normally
-   * preserves the port. A Serf agent does not report it, so its connections count as direct.
+   * preserves the port.
    */
   #detectProxy({ status: { localPort } }: HeldStream, observedPort: number | undefined): void {
-    const isProxied = observedPort !== undefined && observedPort !== localPort;
-    if (isProxied && !this.#isProxied) {
+    const isProxied = observedPort === undefined ? undefined : observedPort !== localPort;
+    if (isProxied === true && this.isProxied !== true) {
       const message = "connection to member is proxied; a crash will be detected by timeout";
       this.#ctx.host.log.debug({ member: this.#name }, message);
     }
-    this.#isProxied = isProxied;
+    this.isProxied = isProxied;
   }
 
   #handleAck(now: Instant, isHeld: boolean): void {

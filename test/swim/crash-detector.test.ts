@@ -158,6 +158,20 @@ test.for([
   expect(takeRelayRequests(node)).toEqual([]);
 });
 
+test("starts no check for a Serf agent if the connection to another member is proxied", () => {
+  const { node, stream } = connectToMember();
+  node.reply(stream, { kind: "ack", seq: 1, payload: undefined });
+  const idle = node.takeDial()?.stream as StreamId;
+  node.swim.streams.handleConnect(idle, localPort);
+  node.swim.watcher.watch(node.now, ["m2", "m3"], () => {});
+  node.run(500);
+  const other = node.takeDial()?.stream as StreamId;
+  node.swim.streams.handleConnect(other, localPort);
+  node.reply(other, holdAck(localPort + 1));
+  node.swim.streams.handleClose(node.now, idle, undefined);
+  expect(takeRelayRequests(node)).toEqual([]);
+});
+
 test("reports the source port to a watcher that asks for it", () => {
   const { reply } = SwimHarness.started().request(createWatchPing(portRequestSeq, "me", "m2"));
   expect(reply).toEqual(holdAck(40_000));
