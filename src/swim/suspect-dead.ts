@@ -199,6 +199,24 @@ function declareDead(ctx: SwimContext, now: Instant, member: ReadonlyMemberRecor
     `Marking ${member.name} as failed, suspect timeout reached (${confirmations} peer confirmations)`,
   );
   handleDeadMessage(ctx, now, createDeadMessage(ctx, member), "timeout");
+  if (ctx.gossipExtensions.eagerGossip) repeatVerdict(ctx, now, member.name);
+}
+
+/**
+ * Sends a member its own dead message at each gossip interval for one probe interval, so that it can
+ * refute before handlers are told. In memberlist, gossip to the dead does this for about as long,
+ * but eager gossip uses up the transmissions sooner.
+ */
+function repeatVerdict(ctx: SwimContext, now: Instant, name: string): void {
+  const { config, host, isolation, members, sender } = ctx;
+  const { gossipInterval, probeInterval } = config.timing;
+  const send = (time: Instant): void => {
+    const member = members.get(name);
+    if (member?.state !== "dead" || isolation.isPrivate(member)) return;
+    sender.sendToEach([member], createDeadMessage(ctx, member));
+    if (time < now + probeInterval) host.sendTimers.at(time + gossipInterval, send);
+  };
+  host.sendTimers.at(now + gossipInterval, send);
 }
 
 /**

@@ -204,3 +204,18 @@ test("discards the queued dead message about the last peer instead of gossiping 
   expect(new Set(kinds)).toEqual(new Set(["dead"]));
   expect(bench.swim.queuedBroadcasts).toBe(0);
 });
+
+test("sends a member that timed out its dead message five times in the following second", () => {
+  const node = SwimHarness.started({ timing: { ...timingProfiles.lan, pushPullInterval: 1e9 } });
+  for (let number = 2; number < 200; number += 1)
+    node.receive("10.0.0.2:7946", makeAliveMessage(`m${number}`));
+  for (const from of ["m3", "m4", "m5"])
+    node.receive("10.0.0.3:7946", { kind: "suspect", node: "m2", incarnation: 1, from });
+  while (node.swim.members.get("m2")?.state !== "dead") node.run(100);
+  node.takePackets();
+  node.run(1_000);
+  const notices = node
+    .takePackets()
+    .filter(({ messages: [first], to }) => to === "10.0.0.2:7946" && first?.kind === "dead");
+  expect(notices).toHaveLength(5);
+});
