@@ -6,7 +6,7 @@ import { exitOnSignals } from "#harness/managed-process.js";
 import { kinds as allKinds } from "../peers/kinds.js";
 import { parseInteger } from "../peers/options.js";
 import { countFalseRemovals } from "./false-removals.js";
-import { measureIdleCpu } from "./idle-cpu.js";
+import { measureIdleCost } from "./idle-cost.js";
 import {
   delayPackets,
   dropPackets,
@@ -21,15 +21,17 @@ import { type Fault, measureRemoval } from "./removal.js";
 import { Results } from "./results.js";
 
 export const failoverUsage = `  failover [--only NAME,...] [--rounds 10] [--minutes 10] [--servers 60]
-           [--haproxy-config FILE] [--no-serf]
+           [--haproxy-config FILE] [--no-serf] [--baseline PROGRAM]
       Measure how quickly a failed server is removed, with gossipd and with Serf, and how often a
-      healthy one is. Needs root, nftables and socat.
+      healthy one is. Needs root, nftables and socat. The idle scenario compares with --baseline,
+      another build's gossipd command, or else with -disable-neighbour-connections.
 `;
 
 interface Settings {
   readonly rounds: number;
   readonly minutes: number;
   readonly servers: number;
+  readonly baseline: string | undefined;
   readonly kinds: readonly AgentKind[];
   readonly startHaproxy: StartProxy;
 }
@@ -59,8 +61,8 @@ const scenarios: Readonly<Record<string, Scenario>> = {
   loss: { title: "Healthy servers, 2% packet loss", run: falseRemovals(dropPackets) },
   delay: { title: "Healthy servers, 50 ± 20 ms delay", run: falseRemovals(delayPackets) },
   idle: {
-    title: "Idle CPU usage per member",
-    run: ({ minutes }, results) => measureIdleCpu(minutes, results),
+    title: "Idle CPU usage and traffic per member",
+    run: (settings, results) => measureIdleCost(settings, results),
   },
   busy: {
     title: "Healthy servers, all cores busy",
@@ -109,6 +111,7 @@ function parseOptions(args: readonly string[]): { names: string[]; settings: Set
       minutes: { type: "string", default: "10" },
       servers: { type: "string", default: "60" },
       "haproxy-config": { type: "string" },
+      baseline: { type: "string" },
       "no-serf": { type: "boolean", default: false },
     },
   });
@@ -122,6 +125,7 @@ function parseOptions(args: readonly string[]): { names: string[]; settings: Set
     rounds: parseInteger("rounds", values.rounds, 1, 100),
     servers: parseInteger("servers", values.servers, 10, 240),
     minutes: parseInteger("minutes", values.minutes, 1, 60),
+    baseline: values.baseline,
     kinds: values["no-serf"] ? ["gossipd"] : allKinds,
     startHaproxy: (kind, host) => startHaproxy(kind, host, values["haproxy-config"]),
   };

@@ -11,6 +11,8 @@ export interface AgentOptions {
   readonly name: string;
   readonly ip: string;
   readonly args?: readonly string[];
+  /** The program to run instead of the usual one for `kind`. */
+  readonly program?: string | undefined;
   readonly within?: readonly string[];
 }
 
@@ -23,7 +25,9 @@ export class BenchAgent extends AgentProcess {
   constructor(options: AgentOptions) {
     // With this variable set, the Docker image's agent refreshes its health check file.
     const env = { GOSSIPD_RPC_ADDR: `${options.ip}:${rpcPort}` };
-    super([...resolveCommand(options.kind), "agent"], { ...options, env, stdout: "ignore" });
+    const command =
+      options.program === undefined ? resolveCommand(options.kind) : [options.program];
+    super([...command, "agent"], { ...options, env, stdout: "ignore" });
     this.kind = options.kind;
   }
 

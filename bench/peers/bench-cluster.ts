@@ -17,6 +17,8 @@ export interface ClusterOptions {
   readonly hosts?: readonly Host[];
   /** Additional flags for every agent. */
   readonly args?: readonly string[];
+  /** See {@link AgentOptions.program}. */
+  readonly program?: string | undefined;
 }
 
 /** A cluster of agents of one implementation, each on its own address. */
@@ -38,7 +40,7 @@ export class BenchCluster {
   static async start(
     kind: AgentKind,
     size: number,
-    { args = [], hosts = [] }: ClusterOptions = {},
+    { args = [], hosts = [], program }: ClusterOptions = {},
   ): Promise<BenchCluster> {
     const cluster = new BenchCluster(kind, size);
     const ip = freshNet();
@@ -49,7 +51,14 @@ export class BenchCluster {
           (_, index) => offset + index,
         );
         const started = indexes.map((index) => {
-          const options = { kind, name: `n${index + 1}`, ip: ip(index + 1), args, ...hosts[index] };
+          const options = {
+            kind,
+            name: `n${index + 1}`,
+            ip: ip(index + 1),
+            args,
+            program,
+            ...hosts[index],
+          };
           cluster.#options.set(options.name, options);
           return BenchAgent.start(options);
         });

@@ -44,3 +44,20 @@ export function readCpuMillis(pid: number): number {
   }
   return nanos / 1e6;
 }
+
+/** Returns the IPv4 packets and bytes, with headers, sent from the network namespace of a process. */
+export function readSentTraffic(pid: number): { packets: number; bytes: number } {
+  const readCounter = (file: string, table: string, name: string): number => {
+    const [names = [], values = []] = readFileSync(`/proc/${pid}/net/${file}`, "utf8")
+      .split("\n")
+      .filter((line) => line.startsWith(`${table}:`))
+      .map((line) => line.split(" "));
+    const value = Number(values[names.indexOf(name)]);
+    if (Number.isNaN(value)) throw new Error(`no ${name} in /proc/${pid}/net/${file}`);
+    return value;
+  };
+  return {
+    packets: readCounter("snmp", "Ip", "OutRequests"),
+    bytes: readCounter("netstat", "IpExt", "OutOctets"),
+  };
+}
