@@ -1,26 +1,36 @@
 import { expect, test } from "vitest";
-import { type DetectionOptions, measureDetection } from "../../bench/detection.js";
+import { type DetectionOptions, measureDetection } from "../../bench/detection/scenario.js";
 import { seconds } from "../../src/base/units.js";
 import { seeds } from "../support/seeds.js";
 
-type Case = Omit<DetectionOptions, "seed" | "members" | "refusals">;
+type Case = Omit<DetectionOptions, "seed" | "members" | "extensions">;
 
-const cluster = { members: 8, duration: seconds(30) };
+const cluster = { members: 8, duration: seconds(30), uncoalesced: true };
 
-test.for(seeds(3))(
-  "refusal detection declares a killed process failed before the suspicion timeout (SEED=%i)",
-  (seed) => {
-    const options = { ...cluster, seed, scenario: { kind: "kill" } } as const;
-    const [withRefusals, withoutRefusals] = [true, false].map((refusals) =>
-      measureDetection({ ...options, refusals }),
-    );
-    expect(withRefusals?.shortened).toBeGreaterThan(0);
-    expect(withoutRefusals?.shortened).toBe(0);
-    expect(withRefusals?.last ?? Number.POSITIVE_INFINITY).toBeLessThan(
-      withoutRefusals?.first ?? 0,
-    );
-  },
-);
+test.for([
+  { members: 2, count: 1, limit: 1_700 },
+  { members: 3, count: 1, limit: 1_200 },
+  { members: 4, count: 1, limit: 700 },
+  { members: 4, count: 2, limit: 1_200 },
+  { members: 4, count: 3, limit: 1_700 },
+  { members: 12, count: 3, limit: 1_400 },
+])("reports $count of $members members killed at once within $limit ms", (row) => {
+  const { count, limit, members } = row;
+  for (const seed of seeds(2)) {
+    for (const inContainer of [true, false]) {
+      const scenario = { kind: "kill", count, inContainer } as const;
+      const options = { ...cluster, duration: seconds(5), members, scenario, seed };
+      const { last } = measureDetection({ ...options, extensions: true });
+      expect(last, `SEED=${seed}`).toBeLessThan(limit);
+    }
+  }
+});
+
+test("waits for the suspicion timeout of a killed process if the extensions are disabled", () => {
+  const scenario = { kind: "kill", count: 1, inContainer: false } as const;
+  const { first } = measureDetection({ ...cluster, scenario, seed: 1, extensions: false });
+  expect(first).toBeGreaterThan(seconds(4));
+});
 
 const benignCases: readonly (Case & { readonly label: string })[] = [
   { label: "packets are lost", scenario: { kind: "calm" }, loss: 0.1 },
@@ -43,7 +53,7 @@ test.for(benignCases)("reports no false failure when $label", ({ label, ...testC
       ...cluster,
       ...testCase,
       seed,
-      refusals: true,
+      extensions: true,
     });
     expect({ label, seed, falseAlarms: falsePositives, lateAlarms: staleFailures }).toEqual({
       label,

@@ -1,14 +1,27 @@
 import { randomIntBelow, SeededRandom } from "#base/random.js";
 import { type Instant, type Millis, seconds } from "#base/units.js";
 import type { SerfEvent } from "#serf/events.js";
-import { ClusterSimulator, type SimNode } from "#sim/cluster-simulator.js";
+import { ClusterSimulator, type SimNode, type SimNodeConfig } from "#sim/cluster-simulator.js";
 import { defaultNetworkConditions, type NetworkFault } from "#sim/network.js";
 import type { SimProcess } from "#sim/sim-process.js";
+import { noGossipExtensions } from "#swim/config.js";
+
+/**
+ * A temporary fault of one member, whose process keeps running.
+ *
+ * - `pause`: the process is suspended.
+ * - `outage`: all packets to and from its host are dropped.
+ * - `reject`: its firewall refuses connections and discards inbound datagrams.
+ * - `proxy`: a proxy in front of it closes all connections and then drops all traffic.
+ * - `mesh`: like `proxy`, but for all members at once.
+ */
+export type Interruption = "pause" | "outage" | "reject" | "proxy" | "mesh";
 
 /** A fault scenario for measuring detection latency and false positives. */
 type FaultScenario =
-  /** One process is killed while its host stays up. */
-  | { readonly kind: "kill" }
+  /** `count` processes are killed at once. A container's address disappears with its process. */
+  | { readonly kind: "kill"; readonly count: number; readonly inContainer: boolean }
+  | { readonly kind: "interruption"; readonly cause: Interruption; readonly time: Millis }
   /** One process is killed and restarted at the same address after `after`. */
   | { readonly kind: "restart"; readonly after: Millis }
   /** Every process is killed and restarted once, at random and possibly overlapping times. */
@@ -17,8 +30,6 @@ type FaultScenario =
   | { readonly kind: "pause"; readonly time: Millis }
   /** Like `pause`, but timers keep firing. This is the anomaly from the Lifeguard paper. */
   | { readonly kind: "block"; readonly time: Millis }
-  /** A third of the nodes are partitioned from the rest for `time`. */
-  | { readonly kind: "partition"; readonly time: Millis }
   /** No faults other than the configured network conditions. */
   | { readonly kind: "calm" };
 
@@ -26,8 +37,10 @@ export interface DetectionOptions {
   readonly seed: number;
   readonly members: number;
   readonly scenario: FaultScenario;
-  /** See {@link SwimConfig.refusals}. */
-  readonly refusals: boolean;
+  /** Whether gossipd's extensions are enabled. If not, the members behave like Serf agents. */
+  readonly extensions: boolean;
+  /** Whether to count every SWIM verdict. By default, only the events that reach handlers count. */
+  readonly uncoalesced?: boolean;
   /** Fraction of packets that are dropped. */
   readonly loss?: number;
   /**
@@ -41,7 +54,7 @@ export interface DetectionOptions {
 
 export interface DetectionResult {
   /**
-   * Time from the kill until the first and the last member detected it. Undefined if that never
+   * Time from the kill until the first and the last survivor reported a victim. Undefined if that never
    * happened.
    */
   readonly first: Millis | undefined;
@@ -51,28 +64,27 @@ export interface DetectionResult {
    * `propagationTime`.
    */
   readonly falsePositives: number;
-  /** The subset of `falsePositives` whose subject was not affected by any fault. */
-  readonly healthyFalsePositives: number;
   /** Number of `member-failed` events for a process that had only just restarted. */
   readonly staleFailures: number;
-  /** Total datagrams sent and TCP connections opened during the scenario. */
-  readonly packets: number;
-  readonly dials: number;
-  /** Number of suspicions that were cut short by a refused connection. */
-  readonly shortened: number;
 }
 
 /** Time for the cluster to converge and for its broadcast queues to drain. */
 const warmUpTime: Millis = seconds(40);
-
-/** Larger clusters start already converged instead of joining. */
-const maxJoinedClusterSize = 100;
 
 /** Time allowed for a dead message to propagate. */
 const propagationTime: Millis = seconds(1);
 
 /** Faults start at a random time within this window after {@link warmUpTime}. */
 const faultWindow: Millis = seconds(3);
+
+/** Like {@link faultWindow}, for interruptions. It includes a renewal of the held connections. */
+const interruptionWindow: Millis = seconds(20);
+
+const withoutExtensions: SimNodeConfig = {
+  refusals: false,
+  verifyAddressChanges: false,
+  gossipExtensions: noGossipExtensions,
+};
 
 /** Simulates one scenario. The result is deterministic for given options. */
 export function measureDetection(options: DetectionOptions): DetectionResult {
@@ -83,75 +95,73 @@ class DetectionRun {
   readonly #options: DetectionOptions;
   readonly #world: ClusterSimulator;
   readonly #random: SeededRandom;
-  /** Names of the nodes that a fault was injected into. */
-  readonly #affected = new Set<string>();
+  /** The time of each survivor's report of each victim. */
   readonly #detectedAt = new Map<string, Instant>();
-  #killed: { readonly name: string; readonly at: Instant } | undefined;
+  readonly #victims = new Set<string>();
+  #killedAt: Instant = 0;
   #falsePositives = 0;
   #staleFailures = 0;
-  #healthyFalsePositives = 0;
 
   constructor(options: DetectionOptions) {
-    const { refusals, seed } = options;
+    const { extensions, seed, uncoalesced = false } = options;
     this.#options = options;
     this.#random = new SeededRandom(seed, 0xf010);
-    const config = { coalescePeriod: 0, refusals };
+    const config = {
+      compression: false,
+      ...(extensions ? { isolation: true } : withoutExtensions),
+      ...(uncoalesced && { coalescePeriod: 0 }),
+    };
     this.#world = new ClusterSimulator({ seed, config, conditions: defaultNetworkConditions });
   }
 
   run(): DetectionResult {
     const world = this.#world;
     const { loss = 0, members, refusing = 0, duration = seconds(60) } = this.#options;
-    const names = Array.from({ length: members }, (_, index) => `n${index}`);
-    if (members > maxJoinedClusterSize) world.populate(names);
-    else for (const node of names.map((name) => world.add(name))) this.#start(node);
+    for (let index = 0; index < members; index += 1) world.add(`n${index}`);
+    this.#injectFaults();
+    for (const node of world.nodes) this.#start(node);
     world.run(warmUpTime);
     world.observer = { onEvent: (process, event) => this.#handleEvent(process, event) };
-    const before = this.#sumCounters();
     world.network.conditions = { ...world.network.conditions, loss };
     if (refusing > 0) {
       const refusers = this.#pick(Math.ceil(members * refusing)).map(({ index }) => index);
       world.network.injectFault(world.now, { kind: "refusal", nodes: refusers });
     }
-    this.#injectFaults();
     world.run(duration);
-    const after = this.#sumCounters();
-    const detectionTimes = [...this.#detectedAt.values()].sort((a, b) => a - b);
-    const killedAt = this.#killed?.at ?? 0;
-    const isDetectedByAll = detectionTimes.length >= members - 1;
-    const [first] = detectionTimes;
+    const delays = [...this.#detectedAt.values()].map((time) => time - this.#killedAt);
+    const isDetectedByAll = delays.length >= this.#victims.size * (members - this.#victims.size);
     return {
-      first: first === undefined ? undefined : first - killedAt,
-      last: isDetectedByAll ? (detectionTimes.at(-1) ?? 0) - killedAt : undefined,
+      first: delays[0],
+      last: isDetectedByAll ? delays.at(-1) : undefined,
       falsePositives: this.#falsePositives,
-      healthyFalsePositives: this.#healthyFalsePositives,
       staleFailures: this.#staleFailures,
-      packets: after.packets - before.packets,
-      dials: after.dials - before.dials,
-      shortened: after.shortened - before.shortened,
     };
   }
 
+  /** Schedules the scenario's faults for after the warm-up. */
   #injectFaults(): void {
     const world = this.#world;
     const { members, scenario } = this.#options;
     const third = Math.ceil(members / 3);
-    const randomStart = (): Instant => world.now + this.#random.next() * faultWindow;
+    const randomStart = (): Instant => warmUpTime + this.#random.next() * faultWindow;
     switch (scenario.kind) {
       case "kill":
+        world.at(randomStart(), () => this.#kill(scenario.count, scenario.inContainer));
+        return;
+      case "interruption":
+        this.#interrupt(scenario.cause, scenario.time);
+        return;
       case "restart":
-        for (const node of this.#pick(1)) this.#kill(node, randomStart(), scenario);
+        for (const node of this.#pick(1)) this.#restart(node, randomStart(), scenario.after);
         return;
       case "restart storm":
-        for (const node of world.nodes) {
-          this.#kill(node, world.now + 5 * this.#random.next() * faultWindow, scenario);
-        }
+        for (const node of world.nodes)
+          this.#restart(node, warmUpTime + 5 * this.#random.next() * faultWindow, scenario.after);
         return;
       case "pause":
       case "block": {
         const { kind, time } = scenario;
         for (const node of this.#pick(third)) {
-          this.#affected.add(node.name);
           for (const cycle of [0, 1, 2]) {
             const at = randomStart() + cycle * (time + faultWindow);
             world.at(at, () => (kind === "pause" ? world.pause(node) : world.block(node)));
@@ -162,30 +172,42 @@ class DetectionRun {
         }
         return;
       }
-      case "partition": {
-        const minority = this.#pick(third).map(({ index }) => index);
-        const rest = world.nodes
-          .map(({ index }) => index)
-          .filter((index) => !minority.includes(index));
-        const links = { from: minority, to: rest, both: true };
-        const fault: NetworkFault = { kind: "partition", period: 0, ...links };
-        for (const { name } of world.nodes) this.#affected.add(name);
-        world.network.injectFault(world.now, fault);
-        world.at(world.now + scenario.time, () => world.network.clearFault(fault));
-        return;
-      }
       case "calm":
     }
   }
 
-  #kill(node: SimNode, at: Instant, scenario: FaultScenario): void {
+  #kill(count: number, inContainer: boolean): void {
+    this.#killedAt = this.#world.now;
+    for (const node of this.#pick(count)) {
+      this.#victims.add(node.name);
+      this.#world.crash(node);
+      node.hostUp = !inContainer;
+    }
+  }
+
+  #interrupt(cause: Interruption, time: Millis): void {
     const world = this.#world;
-    this.#affected.add(node.name);
-    world.at(at, () => {
-      if (scenario.kind === "kill") this.#killed = { name: node.name, at: world.now };
-      world.crash(node);
-    });
-    if ("after" in scenario) world.at(at + scenario.after, () => this.#start(node));
+    const { network } = world;
+    const start = warmUpTime + this.#random.next() * interruptionWindow;
+    const isProxied = cause === "proxy" || cause === "mesh";
+    for (const node of cause === "mesh" ? world.nodes : this.#pick(1)) {
+      if (isProxied) network.proxiedNodes.add(node.index);
+      const faults = createNetworkFaults(cause, node, world.nodes);
+      world.at(start, () => {
+        if (cause === "pause") world.pause(node);
+        if (isProxied) world.disconnect(node);
+        for (const fault of faults) network.injectFault(world.now, fault);
+      });
+      world.at(start + time, () => {
+        for (const fault of faults) network.clearFault(fault);
+        world.resume(node);
+      });
+    }
+  }
+
+  #restart(node: SimNode, at: Instant, downtime: Millis): void {
+    this.#world.at(at, () => this.#world.crash(node));
+    this.#world.at(at + downtime, () => this.#start(node));
   }
 
   /** Starts a node and joins it through a random running peer. */
@@ -200,9 +222,9 @@ class DetectionRun {
   #handleEvent(process: SimProcess, event: SerfEvent): void {
     if (event.kind !== "member-failed") return;
     for (const { name } of event.members) {
-      if (name === this.#killed?.name) {
-        if (!this.#detectedAt.has(process.name))
-          this.#detectedAt.set(process.name, this.#world.now);
+      if (this.#victims.has(name)) {
+        const key = `${process.name} ${name}`;
+        if (!this.#detectedAt.has(key)) this.#detectedAt.set(key, this.#world.now);
         continue;
       }
       const node = this.#world.nodes.find((candidate) => candidate.name === name);
@@ -212,7 +234,6 @@ class DetectionRun {
         continue;
       }
       this.#falsePositives += 1;
-      if (!this.#affected.has(name)) this.#healthyFalsePositives += 1;
     }
   }
 
@@ -223,14 +244,19 @@ class DetectionRun {
       return node as SimNode;
     });
   }
+}
 
-  #sumCounters(): { packets: number; dials: number; shortened: number } {
-    const sums = { packets: 0, dials: 0, shortened: 0 };
-    for (const { serf } of this.#world.processes()) {
-      sums.packets += serf.swimCounters.packetsSent;
-      sums.dials += serf.swimCounters.streamsDialled;
-      sums.shortened += serf.swimCounters.suspicionsShortened;
-    }
-    return sums;
-  }
+function createNetworkFaults(
+  cause: Interruption,
+  victim: SimNode,
+  nodes: readonly SimNode[],
+): NetworkFault[] {
+  if (cause === "pause") return [];
+  const from = nodes.filter((node) => node !== victim).map(({ index }) => index);
+  const to = [victim.index];
+  if (cause !== "reject") return [{ kind: "partition", period: 0, from, to, both: true }];
+  return [
+    { kind: "refusal", nodes: to },
+    { kind: "filter", protocol: "udp", from, to, both: false },
+  ];
 }
