@@ -129,7 +129,7 @@ function* createCheckTasks(
     handlers,
     handlerEnv: variables,
   });
-  if (keepalived !== undefined) yield ["keepalived", checkKeepalived(keepalived, commandEnv.path)];
+  if (keepalived !== undefined) yield ["keepalived", checkKeepalived(keepalived, ownPath)];
 }
 
 async function checkConfiguredSeeds(config: AgentConfigSummary): Promise<readonly Finding[]> {
