@@ -6,7 +6,7 @@
 # Requires root, docker and debootstrap, and npm for the node images.
 set -eu
 
-image=${1:?"usage: ${0##*/} debian:SUITE-slim|node:MAJOR-SUITE-slim"}
+image=${1:?"usage: ${0##*/} debian:SUITE-slim|node:MAJOR-SUITE-slim|haproxy:TAG"}
 tmp_dir=$(mktemp -d)
 trap 'rm -rf "$tmp_dir"' EXIT
 
@@ -57,6 +57,22 @@ ENV NODE_EXTRA_CA_CERTS=/etc/ssl/certs/trusted.crt
 CMD ["node"]
 END
     docker build --quiet --build-arg "BASE=debian:$suite" -t "$image" "$tmp_dir" > /dev/null
+    ;;
+  haproxy:*)
+    # Debian's HAProxy with the official image's user, stop signal and entry point, which adds -W -db.
+    docker image inspect debian:bookworm-slim > /dev/null 2>&1 || "$0" debian:bookworm-slim
+    cat > "$tmp_dir/Dockerfile" << 'END'
+FROM debian:bookworm-slim
+RUN apt-get update && apt-get install -y --no-install-recommends haproxy \
+    && groupmod --gid 99 haproxy && usermod --uid 99 --gid 99 haproxy \
+    && rm -rf /var/lib/apt/lists/* /etc/haproxy /etc/default/haproxy /run/haproxy
+STOPSIGNAL SIGUSR1
+USER haproxy
+WORKDIR /var/lib/haproxy
+ENTRYPOINT ["sh", "-c", "exec \"$0\" -W -db \"$@\""]
+CMD ["haproxy", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]
+END
+    docker build --quiet -t "$image" "$tmp_dir" > /dev/null
     ;;
   *)
     echo "${0##*/}: cannot build a substitute for $image" >&2

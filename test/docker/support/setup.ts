@@ -52,7 +52,7 @@ async function isEngineRunning(): Promise<boolean> {
 }
 
 /** Pulls an image, or builds a local substitute if no registry is reachable. */
-async function ensureImage(image: string): Promise<void> {
+export async function ensureImage(image: string): Promise<void> {
   if (await succeeds(docker("image", "inspect", image))) return;
   if (await succeeds(timeStep(`pull ${image}`, () => docker("pull", "--quiet", image)))) return;
   await timeStep(`build a substitute for ${image}`, () => run(standInScript, [image]));
