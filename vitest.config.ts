@@ -95,7 +95,13 @@ export default defineConfig({
           ...compiled,
           name: "fast",
           include: ["test/**/*.test.ts"],
-          exclude: [...longTests, "test/peers/**", "test/traffic/**", "test/docker/**"],
+          exclude: [
+            ...longTests,
+            "test/peers/**",
+            "test/traffic/**",
+            "test/docker/**",
+            "test/systemd/**",
+          ],
         },
       },
       {
@@ -118,6 +124,15 @@ export default defineConfig({
           name: "traffic",
           include: ["test/traffic/**/*.test.ts"],
           // Each file puts real proxies under load and needs the cores for itself.
+          fileParallelism: false,
+        },
+      },
+      {
+        test: {
+          ...timeouts,
+          name: "systemd",
+          include: ["test/systemd/**/*.test.ts"],
+          // All tests use the addresses from the guide.
           fileParallelism: false,
         },
       },

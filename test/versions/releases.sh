@@ -5,19 +5,25 @@
 root=${GOSSIPD_VERSIONS_DIR:-/var/cache/gossipd-versions}
 programs=(/usr/sbin/haproxy /usr/sbin/nginx /usr/sbin/keepalived)
 
-# Bootstraps into a temporary directory, so that an interrupted run is not mistaken for a complete
+# bootstrap_tree NAME RELEASE PACKAGE...: creates $root/NAME unless it has all the packages. It
+# bootstraps into a temporary directory, so that an interrupted run is not mistaken for a complete
 # one.
-bootstrap_release() {
-  local release=$1 include
-  [ -f "$root/$release/usr/lib/nginx/modules/ngx_stream_module.so" ] && return
-  include=$(printf '%s,' haproxy nginx-light libnginx-mod-stream keepalived serf socat)
+bootstrap_tree() {
+  local tree=$root/$1 release=$2 include
+  shift 2
+  dpkg-query --admindir="$tree/var/lib/dpkg" --status "$@" >/dev/null 2>&1 && return
+  include=$(printf '%s,' "$@")
   mkdir -p "$root"
-  rm -rf "${root:?}/$release" "$root/$release.new"
-  debootstrap --variant=minbase --include="${include%,}" "$release" "$root/$release.new" >"$root/$release.log" || {
-    tail -5 "$root/$release.log" >&2
+  rm -rf "$tree" "$tree.new"
+  debootstrap --variant=minbase --include="${include%,}" "$release" "$tree.new" >"$tree.log" || {
+    tail -5 "$tree.log" >&2
     return 1
   }
-  mv "$root/$release.new" "$root/$release"
+  mv "$tree.new" "$tree"
+}
+
+bootstrap_release() {
+  bootstrap_tree "$1" "$1" haproxy nginx-light libnginx-mod-stream keepalived serf socat
 }
 
 # Creates a PATH directory of wrappers that run the release's programs in its chroot, with access to

@@ -1,0 +1,63 @@
+import { expect, test } from "vitest";
+import { Cluster } from "./cluster.js";
+import type { Machine } from "./machine.js";
+
+/** Like sd_watchdog_enabled(3), the application ignores a watchdog that is meant for another PID. */
+const application = `#!/usr/lib/gossipd/node
+const { execFile } = require("node:child_process");
+const { existsSync } = require("node:fs");
+const { WATCHDOG_PID = process.pid } = process.env;
+const notify = (message) => execFile("systemd-notify", [message], () => {});
+require("node:http").createServer((_, response) => response.end()).listen(8080, () => notify("READY=1"));
+if (Number(WATCHDOG_PID) === process.pid) setInterval(() => existsSync("/run/hang") || notify("WATCHDOG=1"), 500);`;
+
+async function installApplication(machine: Machine, settings: string): Promise<void> {
+  await machine.write("/opt/app/server", application);
+  await machine.write(
+    "/etc/systemd/system/app.service",
+    `[Service]\nExecStart=/opt/app/server\n${settings}`,
+  );
+  await machine.run("chmod +x /opt/app/server; systemctl daemon-reload");
+}
+
+test("one unit: keeps Type=notify and the watchdog working, and leaves at shutdown", async () => {
+  const cluster = await Cluster.create();
+  const { machine } = cluster;
+  await installApplication(machine, "Type=notify\nWatchdogSec=10");
+  await machine.follow("systemd", "One unit");
+  await cluster.waitForMachine("alive", "ready");
+  const fedAt = await machine.show("app", "WatchdogTimestampMonotonic");
+  await machine.waitFor(
+    `[ $(systemctl show --value -p WatchdogTimestampMonotonic app) != ${fedAt} ]`,
+  );
+
+  await machine.run("touch /run/hang");
+  await cluster.waitForMachine("left");
+  await machine.waitFor("systemctl is-failed app");
+  expect(await machine.show("app", "Result")).toBe("watchdog");
+
+  await machine.run("rm /run/hang; systemctl start app");
+  await cluster.waitForMachine("alive", "ready");
+  await machine.try("systemctl poweroff");
+  await cluster.waitForMachine("left");
+});
+
+test("two units: the member leaves before the application stops, and starts with it", async () => {
+  const cluster = await Cluster.create();
+  const { machine } = cluster;
+  await installApplication(machine, "");
+  await machine.run("systemctl start app");
+  await machine.follow("systemd", "Two units");
+  await cluster.waitForMachine("alive");
+  await machine.run("systemctl stop app");
+  await cluster.waitForMachine("left");
+  const agentStopped = await machine.show("gossipd", "InactiveEnterTimestampMonotonic");
+  const appSignalled = await machine.show("app", "ActiveExitTimestampMonotonic");
+  expect(Number(agentStopped)).toBeGreaterThan(0);
+  expect(Number(appSignalled)).toBeGreaterThan(Number(agentStopped));
+
+  await machine.run("systemctl start app");
+  await cluster.waitForMachine("alive");
+  await machine.try("systemctl poweroff");
+  await cluster.waitForMachine("left");
+});

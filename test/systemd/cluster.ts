@@ -1,0 +1,64 @@
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { onTestFinished } from "vitest";
+import { eventually } from "#harness/waiting.js";
+import { Agent } from "../support/agents.js";
+import { Machine, machineIp } from "./machine.js";
+
+/** A machine that is configured as in the guide, and the seeds that its configuration names. */
+export class Cluster {
+  readonly machine: Machine;
+  readonly seed: Agent;
+  readonly #key: string;
+
+  /** Starts the first seed, but not the machine's agent. */
+  static async create(): Promise<Cluster> {
+    const machine = await Machine.boot();
+    await machine.follow("systemd", "Configure the agent");
+    const key = await machine.run(". /etc/gossipd/gossipd.env; echo $GOSSIPD_ENCRYPT_KEY");
+    return new Cluster(
+      machine,
+      await startWebMember("web1", "192.0.2.11", [`-encrypt=${key}`]),
+      key,
+    );
+  }
+
+  private constructor(machine: Machine, seed: Agent, key: string) {
+    this.machine = machine;
+    this.seed = seed;
+    this.#key = key;
+  }
+
+  startSecondMember(): Promise<Agent> {
+    return startWebMember("web2", "192.0.2.12", [
+      `-encrypt=${this.#key}`,
+      `-join=${this.seed.gossip}`,
+    ]);
+  }
+
+  /** Waits until the seed lists the machine's member with this status and `state` tag. */
+  async waitForMachine(status: string, state?: string): Promise<void> {
+    const find = async () =>
+      (await this.seed.members()).find(({ addr }) => addr.startsWith(machineIp));
+    await eventually(`the machine is ${status}`, async () => {
+      const member = await find();
+      return member?.status === status && (state === undefined || member.tags.state === state);
+    });
+  }
+}
+
+/** Starts an agent and a web server that responds with its name, and never responds to `/hang`. */
+async function startWebMember(name: string, ip: string, args: readonly string[]): Promise<Agent> {
+  const server = createServer((request, response) => {
+    if (request.url === "/hang") response.write("hanging\n");
+    else response.end(name);
+  });
+  await once(server.listen(8080, ip), "listening");
+  const agent = await Agent.start({ kind: "gossipd", name, ip, tags: { role: "web" }, args });
+  onTestFinished(async () => {
+    server.close();
+    server.closeAllConnections();
+    await agent.end();
+  });
+  return agent;
+}
