@@ -1,19 +1,10 @@
 import { execFileSync } from "node:child_process";
-import {
-  chmodSync,
-  cpSync,
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  writeFileSync,
-} from "node:fs";
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
-
-const root = fileURLToPath(new URL("../../../", import.meta.url));
+import { createLayout } from "#package/layout.js";
+import { copyNpmPackage } from "#package/npm-package.js";
+import { collectRuntime } from "#package/runtime.js";
 
 /** `image` uses the launcher and code cache of the Docker image, and `npm` uses bin/gossipd.js. */
 export type InstallMethod = "image" | "npm";
@@ -29,70 +20,44 @@ export interface Installation {
 }
 
 /** Installs gossipd with the latest Node.js release of version `major`, downloaded from npm. */
-export function install(major: string, method: InstallMethod): Installation {
+export async function install(major: string, method: InstallMethod): Promise<Installation> {
   const directory = mkdtempSync(join(tmpdir(), "gossipd-cost-"));
-  const home = join(directory, "lib/gossipd");
-  const packageDirectory = join(home, "node_modules/gossipd");
+  const shmDirectory = mkdtempSync("/dev/shm/gossipd-cost-");
   const run = (program: string, ...args: readonly string[]): string =>
     execFileSync(program, args, { cwd: directory, encoding: "utf8" }).trim();
-  mkdirSync(packageDirectory, { recursive: true });
-  mkdirSync(join(directory, "bin"));
-
   const platform = `node-${process.platform}-${process.arch}`;
   const archive =
     run("npm", "pack", "--silent", "--prefer-offline", `${platform}@${major}`).split("\n").at(-1) ??
     "";
-  run("tar", "-xzf", archive, "package/bin/node");
-  const node = join(home, "node");
-  run("strip", "-o", node, "package/bin/node");
-  rmSync(join(directory, "package"), { recursive: true });
-  rmSync(join(directory, archive));
+  run("tar", "-xzf", archive, "package/bin/node", "package/LICENSE");
+  const downloadedNode = join(directory, "package/bin/node");
 
-  for (const part of ["bin", "dist/bundle", "package.json"]) {
-    cpSync(join(root, part), join(packageDirectory, part), { recursive: true });
-  }
-  for (const path of productionPackages()) {
-    cpSync(join(root, path), join(home, path), {
-      recursive: true,
-      filter: (file) => !/(\/test|\.map|\.d\.[cm]?ts)$/.test(file),
-    });
-  }
-  // Flush the binary, because its dirty page cache would count as the process's private memory.
-  run("sync", node);
+  const prefix = join(directory, "prefix");
+  const home = join(prefix, "lib/gossipd");
+  const node = join(home, "node");
+  const gossipd =
+    method === "npm"
+      ? join(home, "node_modules/gossipd/bin/gossipd.js")
+      : join(prefix, "bin/gossipd");
   if (method === "npm") {
-    const gossipd = join(packageDirectory, "bin/gossipd.js");
+    copyNpmPackage(home);
+    run("strip", "-o", node, downloadedNode);
     writeFileSync(gossipd, readFileSync(gossipd, "utf8").replace(/^#!.*/, `#!${node}`));
-    const remove = (): void => rmSync(directory, { recursive: true });
-    return { gossipd, node, megabytes: directorySizeBytes(directory) / 1e6, remove };
+  } else {
+    const runtime = await collectRuntime(downloadedNode, join(directory, "runtime"));
+    await createLayout(runtime, prefix, prefix);
+    writeFileSync(gossipd, readFileSync(gossipd, "utf8").replace("=/dev/shm", `=${shmDirectory}`));
   }
-  const gossipd = join(directory, "bin/gossipd");
-  const launcher = readFileSync(join(root, "docker/image/gossipd.sh"), "utf8");
-  const shmDirectory = mkdtempSync("/dev/shm/gossipd-cost-");
-  writeFileSync(
-    gossipd,
-    launcher.replace(/^home=.*$/m, `home=${home}`).replace("=/dev/shm", `=${shmDirectory}`),
-  );
-  chmodSync(gossipd, 0o755);
-  cpSync(join(root, "docker/image/start.cjs"), join(home, "start.cjs"));
-  run("env", `PATH=${directory}/bin:${process.env.PATH}`, join(root, "docker/image/compile.sh"));
+  // Flush the binaries, because their dirty page cache would count as the process's private memory.
+  run("sync", "--file-system", node);
   return {
     gossipd,
     node,
-    megabytes: directorySizeBytes(directory) / 1e6,
+    megabytes: directorySizeBytes(prefix) / 1e6,
     remove: () => {
       for (const path of [directory, shmDirectory]) rmSync(path, { recursive: true });
     },
   };
-}
-
-/** Returns the directories that the Dockerfile's `npm ci --omit=dev --omit=optional` installs. */
-function productionPackages(): string[] {
-  const { packages } = JSON.parse(readFileSync(join(root, "package-lock.json"), "utf8")) as {
-    packages: Record<string, { dev?: boolean; optional?: boolean; devOptional?: boolean }>;
-  };
-  return Object.entries(packages)
-    .filter(([path, { dev, optional, devOptional }]) => path && !(dev || optional || devOptional))
-    .map(([path]) => path);
 }
 
 function directorySizeBytes(directory: string): number {

@@ -69,7 +69,7 @@ export async function benchCost(args: readonly string[]): Promise<void> {
     throw new Error(`--install: expected "image" or "npm", got "${values.install}"`);
   }
   exitOnSignals();
-  const installation = install(values.node, values.install);
+  const installation = await install(values.node, values.install);
   process.once("exit", () => installation.remove());
   process.env.GOSSIPD = installation.gossipd;
   const run = new CostRun(installation, {
