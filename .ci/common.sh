@@ -33,7 +33,7 @@ apt_install() {
 # Installs the programs that the gate's tests run.
 install_gate_packages() {
   apt_install serf haproxy nginx-light libnginx-mod-stream openssl shellcheck socat busybox \
-    procps iproute2 curl bsdutils man-db systemd
+    procps iproute2 curl bsdutils man-db systemd binutils
 }
 
 # with_report NAME COMMAND...: runs a Vitest command so that its tests count in the summary.
