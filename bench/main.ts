@@ -4,6 +4,7 @@ import { benchCost, costUsage } from "./cost/run.js";
 import { benchDns } from "./dns.js";
 import { benchDocker, dockerUsage } from "./docker/run.js";
 import { benchFailover, failoverUsage } from "./failover/run.js";
+import { benchHandlers, handlersUsage } from "./handlers/run.js";
 import { benchLbIdle } from "./lb/idle.js";
 import { benchLb, lbUsage } from "./lb/run.js";
 import { benchLifeguard, lifeguardUsage } from "./lifeguard/run.js";
@@ -16,7 +17,7 @@ import { benchStorm, stormUsage } from "./storm/run.js";
 const usage = `Usage: npm run bench -- BENCHMARK [OPTIONS]
 
 Benchmarks with real processes:
-${peersUsage}${churnUsage}${costUsage}${failoverUsage}${lbUsage}  lb-idle
+${peersUsage}${churnUsage}${costUsage}${failoverUsage}${handlersUsage}${lbUsage}  lb-idle
       Measure the CPU usage of an idle load balancer.
   dns
       Measure DNS throughput and CPU usage.
@@ -52,6 +53,9 @@ switch (benchmark) {
     break;
   case "failover":
     process.exit(await benchFailover(args));
+    break;
+  case "handlers":
+    await benchHandlers(args);
     break;
   case "lb-idle":
     await benchLbIdle();

@@ -97,6 +97,7 @@ export function testLab(lab: Lab, stack: string): void {
       scenario: "Web container killed",
       measured: "until it is off the stats page",
       millis,
+      targetMillis: 1_500,
       requests: countRequests(report),
     });
     recordResult({
