@@ -3,6 +3,7 @@ import { stateTagName } from "../base/member.js";
 import type { WarningCallback } from "../base/trailing-data.js";
 import { type Millis, seconds } from "../base/units.js";
 import type { RpcApi } from "../rpc/api.js";
+import type { LeaveKind } from "../serf/snapshot-recorder.js";
 import { resolvesWithin } from "../system/timers.js";
 import { createRpcApi } from "./api/rpc-api.js";
 import type { AgentComponent } from "./component.js";
@@ -189,10 +190,10 @@ export class Agent {
    * if the broadcast takes longer than `timeout`. The agent keeps serving clients until {@link
    * stop}.
    */
-  async leave(timeout?: Millis): Promise<boolean> {
+  async leave(timeout?: Millis, kind: LeaveKind = "permanent"): Promise<boolean> {
     this.#readyToLeave ??= this.#drainAndStopApp();
     await this.#readyToLeave;
-    this.#leaveBroadcast ??= this.#broadcastLeave();
+    this.#leaveBroadcast ??= this.#broadcastLeave(kind);
     if (timeout !== undefined) return await resolvesWithin(timeout, this.#leaveBroadcast);
     await this.#leaveBroadcast;
     return true;
@@ -209,13 +210,13 @@ export class Agent {
     for (const component of this.#pendingLeaveHooks.splice(0)) component.onLeave?.();
   }
 
-  #broadcastLeave(): Promise<void> {
+  #broadcastLeave(kind: LeaveKind): Promise<void> {
     const { history, driver, log, serf } = this.context;
     log.info({}, "requesting graceful leave from Serf");
     history.record({ kind: "leaving", node: serf.local.name });
     return new Promise((resolve) => {
       this.#abortLeave = resolve;
-      driver.dispatch((at) => serf.leave(at, resolve));
+      driver.dispatch((at) => serf.leave(at, resolve, kind));
     });
   }
 

@@ -251,7 +251,11 @@ function wireMember(member: UnwiredMember): ConnectedStage {
     log,
     now: monotonicNow,
     self: () => serf.local,
-    members,
+    // State handlers learn of a failure no sooner than event handlers do.
+    members: () =>
+      members()?.map((each) =>
+        serf.isFailureWithheld(each.name) ? { ...each, status: "alive" } : each,
+      ),
     record: (event) => history.record(event),
     journal: openJournal(member),
     respond,

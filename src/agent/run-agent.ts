@@ -9,6 +9,7 @@ import {
 import { lazyImport } from "../base/lazy-import.js";
 import type { WarningCallback } from "../base/trailing-data.js";
 import { type Millis, seconds } from "../base/units.js";
+import type { LeaveKind } from "../serf/snapshot-recorder.js";
 import { Agent } from "./agent.js";
 import { getBanner } from "./banner.js";
 import type { SupervisedApp } from "./component.js";
@@ -252,7 +253,7 @@ class AgentRunner {
 
   #onAppExit(agent: Agent): void {
     agent.context.logs.open();
-    this.#leave(agent, "Application exited, leaving the cluster...");
+    this.#leave(agent, "Application exited, leaving the cluster...", "restart");
     // Warn if a forwarded signal probably caused the exit, because the drain was then skipped. The
     // nginx and HAProxy images, for example, use a STOPSIGNAL that the agent only forwards.
     const forwarded = this.#lastForwarded;
@@ -333,7 +334,12 @@ class AgentRunner {
     } else if (action === "stop") this.#finish("stopped");
     else {
       this.#isLeaveSignalled = true;
-      this.#leave(agent, "Gracefully shutting down agent...");
+      // Service managers restart with SIGTERM, on which Serf keeps its snapshot too.
+      this.#leave(
+        agent,
+        "Gracefully shutting down agent...",
+        signal === "SIGTERM" ? "restart" : "permanent",
+      );
     }
   }
 
@@ -348,10 +354,10 @@ class AgentRunner {
   }
 
   /** Leaves the cluster and exits once the leave has been broadcast or has timed out. */
-  #leave(agent: Agent, message: string): void {
+  #leave(agent: Agent, message: string, kind: LeaveKind): void {
     this.#printStatus(message);
     void agent
-      .leave(leaveTimeout)
+      .leave(leaveTimeout, kind)
       .then((wasBroadcast) => this.#finish(wasBroadcast ? "left" : "failed"));
   }
 

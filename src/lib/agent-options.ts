@@ -58,6 +58,11 @@ export interface AgentOptions {
    */
   readonly neighbourConnections?: boolean | undefined;
   /**
+   * Whether the first membership change after a quiet second is delivered immediately. If false,
+   * member events have Serf's timing. Default: true.
+   */
+  readonly immediateEvents?: boolean | undefined;
+  /**
    * Maximum UDP payload of a gossip packet in bytes, from 512 to 65,507. Set it to the network's MTU
    * minus 48 on every member. Default: the same packet sizes as in Serf.
    */

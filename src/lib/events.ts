@@ -12,9 +12,9 @@ import type { Member } from "./members.js";
 export type MemberEventType = `member-${"join" | "leave" | "failed" | "update" | "reap"}`;
 
 /**
- * A change in cluster membership. Changes are coalesced and delivered after a quiet period of one
- * second, with a maximum delay of three seconds. If a member changes state several times during
- * that period, only its latest state is reported.
+ * A change in cluster membership. The first change after a quiet second is delivered immediately,
+ * unless it is a failure declared by timeout. Other changes are coalesced for one to three seconds.
+ * If a member changes state several times during that period, only its latest state is reported.
  */
 export interface MemberEvent {
   /** Type of the change. */

@@ -48,6 +48,7 @@ export type SerfState = "alive" | "leaving" | "left";
 export class LocalNodeState {
   /** Time of the input that is currently being handled. */
   now: Instant = 0;
+  startedAt: Instant = 0;
   outbox: SerfOutput[] = [];
   state: SerfState = "alive";
   /** Whether the node has stopped because it lost a name conflict. */
@@ -55,6 +56,10 @@ export class LocalNodeState {
   tags: ReadonlyMap<string, string>;
   /** Number of joins in progress that ignore old user events. */
   joinsIgnoringOld = 0;
+  /** Whether any join has asked for old user events. */
+  hasRequestedReplay = false;
+  /** Whether the node has tried to join a cluster, or to rejoin one, and has not succeeded yet. */
+  isSeekingCluster = false;
   /** The seed joiner, once it has been started. */
   seeds: { onMembersChanged(now: Instant): void } | undefined;
 

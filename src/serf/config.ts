@@ -84,9 +84,13 @@ const tuning = {
   coalescePeriod: seconds(3),
   /** Coalesced member events are flushed after this much time without a further change. */
   quiescentPeriod: seconds(1),
+  /** Whether the first member event after a quiescent period is emitted without waiting for another. */
+  immediateEvents: true,
   /** Like {@link coalescePeriod}, for user events that allow coalescing. */
   userCoalescePeriod: seconds(3),
   userQuiescentPeriod: seconds(1),
+  /** Whether to deliver user events that were sent before this node started. */
+  replay: false,
   /** Whether to send network coordinates in acks and process those of other members. */
   coordinates: true,
   /** Whether to resolve conflicts over the local name by vote. If false, they are only logged. */

@@ -5,6 +5,7 @@ import type { JoinResult } from "../swim/join.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { JoinIntent, LamportTime, LeaveIntent } from "../wire/serf-messages.js";
 import type { SerfContext } from "./context.js";
+import type { LeaveKind } from "./snapshot-recorder.js";
 
 /*
  * Broadcasts join and leave intents, and refutes leave intents about the local node while it is
@@ -28,8 +29,11 @@ export function joinCluster(
   localState.now = now;
   if (localState.state !== "alive")
     throw new OperatorError("Serf can't Join after Leave or Shutdown");
-  if (!replay) localState.joinsIgnoringOld += 1;
+  if (replay) localState.hasRequestedReplay = true;
+  else localState.joinsIgnoringOld += 1;
+  localState.isSeekingCluster = true;
   swim.join(now, targets, (result) => {
+    if (result.contacted > 0) localState.isSeekingCluster = false;
     if (!replay) localState.joinsIgnoringOld -= 1;
     // Skip the join intent while leaving. Serf broadcasts it anyway, and a member that receives it
     // after the leave intent then mistakes the leave for a failure.
@@ -53,7 +57,12 @@ function broadcastJoin(
  * follows as a failure, then SWIM's dead message, and finally stays responsive for
  * `leavePropagateDelay`. Like the latest Serf, it only logs a warning if a broadcast times out.
  */
-export function leaveCluster(ctx: SerfContext, now: Instant, done: () => void): void {
+export function leaveCluster(
+  ctx: SerfContext,
+  now: Instant,
+  done: () => void,
+  kind: LeaveKind,
+): void {
   const { config, log, memberEvents, localState, recorder, swim, timers, userEvents } = ctx;
   if (localState.state === "leaving") throw new OperatorError("Leave already in progress");
   if (localState.state === "left") {
@@ -61,7 +70,7 @@ export function leaveCluster(ctx: SerfContext, now: Instant, done: () => void): 
     return;
   }
   localState.state = "leaving";
-  recorder?.recordLeave();
+  recorder?.recordLeave(kind);
   const finish = (finishedAt: Instant): void => {
     localState.state = "left";
     userEvents.coalescer.flush(finishedAt);

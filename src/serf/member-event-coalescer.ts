@@ -4,6 +4,8 @@ import type { Member, MemberEventKind, VersionRange } from "../base/member.js";
 import { type MemberRecordTable, UnsharedMemberRecordTable } from "../base/record-map.js";
 import type { TimerScheduler } from "../base/timers.js";
 import type { Instant, Millis } from "../base/units.js";
+import type { DepartureCause } from "../swim/host.js";
+import { computeMinSuspicionTimeout } from "../swim/scaling.js";
 import type { SerfBaseContext } from "./base-context.js";
 import type { EmittedMemberState, EmittedMemberStatus } from "./events.js";
 import { tagsEqual } from "./tags.js";
@@ -19,6 +21,8 @@ export interface MemberChange {
    * SWIM.
    */
   readonly forced?: boolean;
+  /** For failures that SWIM reported, how they were detected. */
+  readonly cause?: DepartureCause;
 }
 
 /** The timeouts that end a coalescing window. */
@@ -38,7 +42,18 @@ interface PendingChange {
   readonly hasJoined: boolean;
   /** How the member departed before it rejoined, if it did. */
   readonly departedAs: Exclude<EmittedMemberStatus, "here"> | undefined;
+  /**
+   * Set if the latest change is a failure that may still be refuted. It is emitted only at the end
+   * of a window, and not before this time.
+   */
+  readonly withheldUntil: Instant | undefined;
 }
+
+/**
+ * Delay before the first change after a quiet period is emitted. It merges the changes that have one
+ * cause, such as the members of a push/pull or of a crashed host.
+ */
+const immediateDelay: Millis = 50;
 
 /**
  * The event kinds in emission order, each with the resulting presence, its counter and its name in
@@ -68,6 +83,21 @@ const emitOrder = Object.keys(eventKinds) as readonly MemberEventKind[];
  * one. That loses address changes and joins that are quickly followed by a tag update, repeats
  * updates, and retains every name forever. We instead diff the last emitted state against the
  * current one ({@link diffEvents}).
+ *
+ * Emitting the first change immediately is an extension of Serf.
+ *
+ * Problem. Serf delays every change by the quiescent period, even in a quiet cluster.
+ *
+ * Mechanism. A change that follows a quiescent period without any is emitted after {@link
+ * immediateDelay}, and later ones at the end of the window as usual. Two kinds of change always
+ * wait: failures declared by timeout, which are often refuted within the window, and the members
+ * that a starting node discovers, because its list is still incomplete.
+ *
+ * How it can go wrong. A member that crashes and is back within seconds is seen to fail and join,
+ * and a burst of changes takes one more event.
+ *
+ * `-disable-immediate-events` disables the extension. It also withholds a crash for the suspicion
+ * timeout, because Serf would not have detected it sooner.
  */
 export class MemberEventCoalescer {
   /** Time at which the first remote member was seen. */
@@ -78,13 +108,14 @@ export class MemberEventCoalescer {
   readonly #lastEmitted: MemberRecordTable<EmittedMemberState>;
   /** Changes in the current window, one entry per member. */
   readonly #pending = new Map<string, PendingChange>();
+  #changedAt: Instant | undefined;
 
   constructor(ctx: SerfBaseContext) {
     this.#ctx = ctx;
     const { coalescePeriod: coalesce, quiescentPeriod: quiescent, stores } = ctx.config;
     this.#lastEmitted = stores?.lastEmitted ?? new UnsharedMemberRecordTable();
-    this.#window = new CoalesceWindow(ctx.timers, { coalesce, quiescent }, () =>
-      this.#flushPending(),
+    this.#window = new CoalesceWindow(ctx.timers, { coalesce, quiescent }, (now) =>
+      this.#flushPending(now),
     );
   }
 
@@ -94,12 +125,44 @@ export class MemberEventCoalescer {
   }
 
   handle(now: Instant, change: MemberChange): void {
+    if (this.#isImmediate(now)) {
+      this.#ctx.timers.at(now + immediateDelay, () => this.#flushPending(Number.NEGATIVE_INFINITY));
+    }
+    this.#changedAt = now;
     for (const step of expandChange(change)) this.#recordChange(now, step);
   }
 
   /** Emits all pending events immediately. */
   flush(now: Instant): void {
     this.#window.close(now);
+    this.#flushPending(Number.POSITIVE_INFINITY);
+  }
+
+  /** Returns true if the member has failed, but consumers are not told yet in case it refutes. */
+  isFailureWithheld(name: string): boolean {
+    const isWithheld = this.#pending.get(name)?.withheldUntil !== undefined;
+    return isWithheld && this.#lastEmitted.get(name)?.presence === "here";
+  }
+
+  #isImmediate(now: Instant): boolean {
+    const { config, localState } = this.#ctx;
+    if (!config.immediateEvents || config.coalescePeriod === 0) return false;
+    // The first change of all is the local node's own join.
+    if (this.#changedAt === undefined) return false;
+    if (this.firstPeerSeenAt === undefined && localState.isSeekingCluster) return false;
+    return now - this.#changedAt >= config.quiescentPeriod;
+  }
+
+  /** Returns {@link PendingChange.withheldUntil} for a change, and opens a window at that time. */
+  #withhold(now: Instant, { cause }: MemberChange): Instant | undefined {
+    const { config, swim, timers } = this.#ctx;
+    if (cause === "timeout") return now;
+    if (cause !== "crash" || config.immediateEvents) return undefined;
+    const { probeInterval, suspicionMult } = config.timing;
+    const until =
+      now + computeMinSuspicionTimeout(suspicionMult, swim.members.activeCount, probeInterval);
+    timers.at(until, (time) => this.#window.extend(time));
+    return until;
   }
 
   #recordChange(now: Instant, step: MemberChange): void {
@@ -111,18 +174,22 @@ export class MemberEventCoalescer {
     if (member.name !== config.name) this.firstPeerSeenAt ??= now;
     if (kind === "member-reap") coordinates.forgetNode(member.name);
     recorder?.recordMemberEvent(kind, member);
-    this.#pending.set(member.name, mergeChange(this.#pending.get(member.name), step));
+    const before = this.#pending.get(member.name);
+    this.#pending.set(member.name, mergeChange(before, step, this.#withhold(now, step)));
     this.#window.extend(now);
   }
 
   /**
-   * Emits the net changes of the window. Departures of members that moved come first. After that,
-   * joins precede departures, so that a handler's list is never temporarily empty.
+   * Emits the net changes, except for failures that are withheld beyond `cutoff`. Departures of
+   * members that moved come first. After that, joins precede departures, so that a handler's list
+   * is never temporarily empty.
    */
-  #flushPending(): void {
+  #flushPending(cutoff: Instant): void {
     const relocations: MemberChange[] = [];
     const remaining: MemberChange[] = [];
     for (const [name, pending] of this.#pending) {
+      if (pending.withheldUntil !== undefined && pending.withheldUntil > cutoff) continue;
+      this.#pending.delete(name);
       const events = diffEvents(this.#lastEmitted.get(name), pending);
       for (const { kind, member } of events) {
         const { presence } = eventKinds[kind];
@@ -132,7 +199,6 @@ export class MemberEventCoalescer {
       if (events[1]?.kind === "member-join") relocations.push(...events.splice(0, 1));
       remaining.push(...events);
     }
-    this.#pending.clear();
     this.#emitByKind(relocations);
     this.#emitByKind(remaining);
   }
@@ -226,6 +292,7 @@ function createDeparture(status: "left" | "failed", member: Member): MemberChang
 function mergeChange(
   before: PendingChange | undefined,
   { kind, member }: MemberChange,
+  withheldUntil: Instant | undefined,
 ): PendingChange {
   const { presence } = eventKinds[kind];
   const hasJoined = kind === "member-join" || before?.hasJoined === true;
@@ -235,6 +302,7 @@ function mergeChange(
     member,
     hasJoined,
     departedAs: hasDeparted && !hasJoined ? presence : before?.departedAs,
+    withheldUntil,
   };
 }
 

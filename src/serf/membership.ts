@@ -1,6 +1,7 @@
 import type { Member, MemberStatus } from "../base/member.js";
 import { type MemberRecordTable, UnsharedMemberRecordTable } from "../base/record-map.js";
 import { type Instant, type Millis, minutes } from "../base/units.js";
+import type { DepartureCause } from "../swim/host.js";
 import type { SwimMember } from "../swim/member.js";
 import type { JoinIntent, LamportTime, LeaveIntent } from "../wire/serf-messages.js";
 import type { SerfBaseContext } from "./base-context.js";
@@ -114,10 +115,11 @@ export class Membership {
   }
 
   /**
-   * Called when SWIM reports `peer` as dead or left. The intents received so far decide whether it
-   * failed or left.
+   * Called when SWIM reports `peer` as dead or left. It left if it announced that in either
+   * layer. Serf relies on the leave intent alone, which may be lost, or ignored because a push/pull
+   * has already applied its Lamport time as a join intent.
    */
-  handleLeave(now: Instant, peer: SwimMember): void {
+  handleLeave(now: Instant, peer: SwimMember, cause: DepartureCause): void {
     const record = this.#getMutable(peer.name);
     if (record === undefined) return;
     const { log, memberEvents } = this.#ctx;
@@ -130,14 +132,14 @@ export class Membership {
       return;
     }
     record.departedAt = now;
-    if (status === "leaving") {
+    if (status === "leaving" || cause === "leave") {
       this.#markLeft(now, record);
     } else if (record.pendingLeave?.incarnation === peer.incarnation) {
       record.statusLtime = Math.max(record.statusLtime, record.pendingLeave.ltime);
       this.#markLeft(now, record);
     } else {
       this.#setStatus(record, "failed");
-      memberEvents.handle(now, { kind: "member-failed", member: record.member });
+      memberEvents.handle(now, { kind: "member-failed", member: record.member, cause });
     }
   }
 

@@ -37,13 +37,7 @@ export function mergeRemoteState(
   if (remote.queryLtime > 0) clocks.query.witness(remote.queryLtime - 1);
   applyIntents(ctx, now, remote);
   if (ignoreOld) userEvents.recent.ignoreBefore(remote.eventLtime);
-  for (const slot of remote.events) {
-    if (slot === undefined) continue;
-    for (const { name, payload } of slot.events) {
-      const { ltime } = slot;
-      userEvents.handle(now, { kind: "user-event", ltime, name, payload, coalesce: false });
-    }
-  }
+  userEvents.merge(now, remote.events);
 }
 
 /**

@@ -25,7 +25,9 @@ export function startRejoin(ctx: SerfContext, startedAt: Instant): void {
     ({ name, address }) => name !== config.name && !isSameAddress(address, config.advertise),
   );
   let isFirstPass = true;
-  if (targets.length > 0) tryAll(startedAt);
+  if (targets.length === 0) return;
+  localState.isSeekingCluster = true;
+  tryAll(startedAt);
 
   function tryAll(now: Instant): void {
     const order = [...targets];

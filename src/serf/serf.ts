@@ -30,6 +30,7 @@ import { startReaper } from "./reaper.js";
 import { startRejoin } from "./rejoin.js";
 import { SeedJoiner, type SeedJoinerOptions } from "./seed-joiner.js";
 import { SerfDelegate } from "./serf-delegate.js";
+import type { LeaveKind } from "./snapshot-recorder.js";
 import {
   collectSerfStats,
   countSerfResources,
@@ -92,6 +93,7 @@ export class Serf {
   /** Starts the node as a cluster of one. */
   start(now: Instant): void {
     const { broadcasts, config, meter, recorder, swim, timers } = this.#enter(now);
+    this.#localState.startedAt = now;
     swim.start(now);
     startReaper(this.#ctx, now);
     recorder?.start(timers, now);
@@ -179,8 +181,8 @@ export class Serf {
    * Leaves the cluster gracefully and calls `done` once the leave has propagated. Throws if a leave
    * is already in progress.
    */
-  leave(now: Instant, done: () => void): void {
-    leaveCluster(this.#enter(now), now, done);
+  leave(now: Instant, done: () => void, kind: LeaveKind = "permanent"): void {
+    leaveCluster(this.#enter(now), now, done, kind);
   }
 
   /**
@@ -280,6 +282,11 @@ export class Serf {
   members(): Member[] {
     const members = Array.from(this.#ctx.membership.records(), ({ member }) => member);
     return members.sort(compareByName);
+  }
+
+  /** Returns true if `node` has failed, but its event is being withheld in case it refutes. */
+  isFailureWithheld(node: string): boolean {
+    return this.#ctx.memberEvents.isFailureWithheld(node);
   }
 
   /** Returns true if `node` is currently suspected of having failed. */

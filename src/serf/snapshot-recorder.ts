@@ -5,6 +5,12 @@ import type { LamportTime } from "../wire/serf-messages.js";
 import type { LamportClock } from "./lamport-clock.js";
 import type { SnapshotClockKind, SnapshotRecord, SnapshotState } from "./snapshot.js";
 
+/**
+ * Whether a node that leaves is expected back, as when its service is restarted. Peers see no
+ * difference, but only a permanent leave discards the snapshot.
+ */
+export type LeaveKind = "permanent" | "restart";
+
 /** Interval at which the member clock is checked and recorded. */
 const clockInterval: Millis = 500;
 
@@ -17,7 +23,7 @@ export class SnapshotRecorder {
   readonly #record: (record: SnapshotRecord) => void;
   /** The last recorded time of each clock. */
   readonly #times: Record<SnapshotClockKind, LamportTime>;
-  #leaving = false;
+  #leave: LeaveKind | undefined;
 
   /** `recovered` is the state already in the snapshot file, and `clock` is the member clock. */
   constructor(
@@ -36,7 +42,7 @@ export class SnapshotRecorder {
   }
 
   recordMemberEvent(kind: MemberEventKind, member: Member): void {
-    if (this.#leaving) return;
+    if (this.#leave !== undefined) return;
     const record = toSnapshotRecord(kind, member);
     if (record !== undefined) this.#record(record);
     this.#recordClock();
@@ -44,14 +50,17 @@ export class SnapshotRecorder {
 
   /** Records the Lamport time of an accepted user event or query, including internal queries. */
   witness(kind: "event-clock" | "query-clock", ltime: LamportTime): void {
-    if (!this.#leaving) this.#advance(kind, ltime);
+    if (this.#leave !== "permanent") this.#advance(kind, ltime);
   }
 
-  /** Records a graceful leave. Later member events, user events and queries are not recorded. */
-  recordLeave(): void {
-    if (this.#leaving) return;
-    this.#leaving = true;
-    this.#record({ kind: "leave" });
+  /**
+   * Records a graceful leave. Later member events are not recorded, so members that stop together
+   * still find each other. After a permanent leave, neither are user events and queries.
+   */
+  recordLeave(kind: LeaveKind): void {
+    if (this.#leave !== undefined) return;
+    this.#leave = kind;
+    if (kind === "permanent") this.#record({ kind: "leave" });
   }
 
   /** Records the last witnessed time, which is one less than the clock's current value. */

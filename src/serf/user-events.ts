@@ -3,7 +3,7 @@ import type { TimerScheduler } from "../base/timers.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { emptyBytes } from "../wire/bytes.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
-import type { UserEventMessage, UserEventSlot } from "../wire/serf-messages.js";
+import type { SerfPushPull, UserEventMessage, UserEventSlot } from "../wire/serf-messages.js";
 import { decodeText, encodeText } from "../wire/text.js";
 import type { SerfBaseContext } from "./base-context.js";
 import type { BroadcastQueues } from "./broadcast-queues.js";
@@ -13,6 +13,11 @@ import { type CoalescePeriods, CoalesceWindow } from "./member-event-coalescer.j
 import { checkBroadcastSize } from "./packet-size.js";
 
 type UserEventDeps = SerfBaseContext & { readonly broadcasts: BroadcastQueues };
+
+interface BufferedEvent extends Pick<UserEventMessage, "name" | "payload"> {
+  /** Unknown for an event that was learned from a Serf agent's push/pull. */
+  readonly sentAt: Instant | undefined;
+}
 
 /**
  * Hard limit on the size of a user event, regardless of configuration (Serf's UserEventSizeLimit).
@@ -44,8 +49,9 @@ const maxPending = 4_096;
 /** Sends and receives user events. Each event is delivered and rebroadcast at most once. */
 export class UserEventManager {
   readonly #ctx: UserEventDeps;
-  readonly recent: DedupBuffer<UserEventSlot["events"][number]>;
+  readonly recent: DedupBuffer<BufferedEvent>;
   readonly coalescer: UserEventCoalescer;
+  #hasMerged = false;
 
   constructor(ctx: UserEventDeps) {
     this.#ctx = ctx;
@@ -81,18 +87,72 @@ export class UserEventManager {
 
   /** Handles a user event. Returns true if it is new and should be rebroadcast. */
   handle(now: Instant, message: UserEventMessage): boolean {
-    const { clocks, counters, meter, recorder } = this.#ctx;
-    const { ltime, name, coalesce } = message;
-    clocks.event.witness(ltime);
-    const payload = message.payload === undefined ? undefined : Uint8Array.from(message.payload);
-    const encodedName = encodeText(name);
-    const weight = entryOverheadBytes + encodedName.length + (payload?.length ?? 0);
-    const key = `${name.length}:${name}${decodeText(payload ?? emptyBytes)}`;
-    const dedupResult = this.recent.add(ltime, key, weight, { name, payload });
-    if (dedupResult !== "new") {
-      recordDroppedMessage(this.#ctx, "event", message, dedupResult);
-      return false;
+    const buffered = this.#buffer(message, now);
+    if (buffered !== undefined) this.#deliver(now, { ...message, payload: buffered.payload });
+    return buffered !== undefined;
+  }
+
+  /**
+   * Merges the event buffer of a push/pull, and delivers the events that gossip has missed. Skipping
+   * those that predate this node is an extension of Serf.
+   *
+   * Problem. Serf skips old events only in a join that it starts itself. A restarted seed, which
+   * other members contact first, handles the whole buffer again.
+   *
+   * Mechanism. Each buffered event carries its age. One that is older than this node is buffered,
+   * so that it counts as seen, but is not delivered.
+   *
+   * How it can go wrong. Serf agents send no age. Such events count as old in this node's first
+   * push/pull and as missed in later ones, which is wrong if the first peer had just started too.
+   *
+   * `-replay` disables the extension.
+   */
+  merge(now: Instant, slots: SerfPushPull["events"]): void {
+    const { config, localState } = this.#ctx;
+    const isReplayWanted = config.replay || localState.hasRequestedReplay;
+    for (const { ltime, events } of slots.filter((slot) => slot !== undefined)) {
+      for (const { name, payload, age } of events) {
+        const message = { kind: "user-event", ltime, name, payload, coalesce: false } as const;
+        const sentAt = age === undefined ? undefined : now - age;
+        const isOld = sentAt === undefined ? !this.#hasMerged : sentAt < localState.startedAt;
+        const buffered = this.#buffer(message, sentAt);
+        if (buffered === undefined || (isOld && !isReplayWanted)) continue;
+        this.#deliver(now, { ...message, payload: buffered.payload });
+      }
     }
+    this.#hasMerged = true;
+  }
+
+  /** Returns the event buffer in push/pull format, with one slot per Lamport time. */
+  slots(): (UserEventSlot | undefined)[] {
+    const { config, localState } = this.#ctx;
+    const withAge = ({ name, payload, sentAt }: BufferedEvent) => {
+      const age = sentAt === undefined ? undefined : Math.ceil(localState.now - sentAt);
+      return { name, payload, age };
+    };
+    return this.recent
+      .latest(config.eventBuffer)
+      .map(
+        (slot) => slot && { ltime: slot.ltime, events: Array.from(slot.entries.values(), withAge) },
+      );
+  }
+
+  /** Adds a copy of an event to the buffer and returns it, or undefined if the event is not new. */
+  #buffer(message: UserEventMessage, sentAt: Instant | undefined): BufferedEvent | undefined {
+    const { ltime, name } = message;
+    this.#ctx.clocks.event.witness(ltime);
+    const payload = message.payload === undefined ? undefined : Uint8Array.from(message.payload);
+    const weight = entryOverheadBytes + encodeText(name).length + (payload?.length ?? 0);
+    const key = `${name.length}:${name}${decodeText(payload ?? emptyBytes)}`;
+    const buffered = { name, payload, sentAt };
+    const dedupResult = this.recent.add(ltime, key, weight, buffered);
+    if (dedupResult === "new") return buffered;
+    recordDroppedMessage(this.#ctx, "event", message, dedupResult);
+    return undefined;
+  }
+
+  #deliver(now: Instant, { ltime, name, payload, coalesce }: UserEventMessage): void {
+    const { counters, meter, recorder } = this.#ctx;
     counters.userEvents += 1;
     recorder?.witness("event-clock", ltime);
     meter.count(`serf.events.${name}`);
@@ -104,14 +164,6 @@ export class UserEventManager {
       coalesce,
     };
     this.coalescer.handle(now, event);
-    return true;
-  }
-
-  /** Returns the event buffer in push/pull format, with one slot per Lamport time. */
-  slots(): (UserEventSlot | undefined)[] {
-    return this.recent
-      .latest(this.#ctx.config.eventBuffer)
-      .map((slot) => slot && { ltime: slot.ltime, events: [...slot.entries.values()] });
   }
 }
 

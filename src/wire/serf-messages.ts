@@ -1,5 +1,5 @@
 import { assert } from "../base/errors.js";
-import type { Bytes } from "../base/units.js";
+import type { Bytes, Millis } from "../base/units.js";
 import { emptyBytes } from "./bytes.js";
 import { DecodeError } from "./errors.js";
 import {
@@ -231,9 +231,19 @@ const statusLtimes: FieldLayout<ReadonlyMap<string, LamportTime>> = {
   },
 };
 
+/** Whole milliseconds. Nanoseconds, as in Go's durations, would be exact for only 104 days. */
+const millisLayout: FieldLayout<Millis | undefined> = {
+  zeroValue: undefined,
+  shouldOmit: (time) => time === undefined,
+  write: (writer, time = 0) => writer.int(Math.min(time, Number.MAX_SAFE_INTEGER)),
+  read: (reader) => Math.max(0, reader.int()),
+};
+
 const bufferedEvent = new StructLayout({
   name: ["Name", stringLayout],
   payload: ["Payload", zeroCopyBytesLayout],
+  /** Time since the event was sent, if known. Serf ignores this field and never sends it. */
+  age: ["Age", millisLayout],
 });
 
 /** All user events with the same Lamport time, as sent in a push/pull. */

@@ -46,18 +46,19 @@ test("retries the rejoin until a member from the snapshot is reachable", async (
 });
 
 test.for([
-  { rejoin: [], members: ["a"] },
-  { rejoin: ["-rejoin"], members: ["a", "b"] },
-])(
-  "lists the members $members when restarted with the flags '$rejoin' after a graceful leave",
+  { signal: "SIGINT", rejoin: [], members: ["a"] },
+  { signal: "SIGINT", rejoin: ["-rejoin"], members: ["a", "b"] },
+  { signal: "SIGTERM", rejoin: [], members: ["a", "b"] },
+] as const)(
+  "lists the members $members when restarted with the flags '$rejoin' after leaving on $signal",
   async (row, { directory, start }) => {
     const file = join(directory, "snapshot");
     const ip = freshIp();
     const peer = await start([], { name: "b" });
     const before = await start([`-snapshot=${file}`, `-join=${peer.ip}`, ...row.rejoin], { ip });
-    before.signal("SIGTERM");
+    before.signal(row.signal);
     expect(await before.exited).toBe(0);
-    expect(readFileSync(file, "utf8")).toMatch(/^leave$/m);
+    expect(/^leave$/m.test(readFileSync(file, "utf8"))).toBe(row.signal === "SIGINT");
 
     const after = await start([`-snapshot=${file}`, ...row.rejoin], { ip });
     await eventually("the member list matches", async () => {
@@ -65,6 +66,7 @@ test.for([
       return seen.join() === row.members.join();
     });
     expect(after.output.includes("re-join")).toBe(row.members.length > 1);
+    if (row.members.length === 1) await waitForOutput(after, "use -rejoin");
   },
 );
 

@@ -113,7 +113,7 @@ const message: fc.Arbitrary<SerfMessage> = fc.oneof(
     statusLtimes: fc.array(fc.tuple(name, ltime)).map((entries) => new Map(entries)),
     leftMembers: fc.array(name),
     events: fc.array(
-      fc.option(fc.record({ ltime, events: fc.array(fc.record({ name, payload })) }), {
+      fc.option(fc.record({ ltime, events: fc.array(fc.record({ name, payload, age: ltime })) }), {
         nil: undefined,
       }),
     ),

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { UserEvent } from "../../src/serf/events.js";
-import { emptySnapshot } from "../support/serf-cluster.js";
+import { emptySnapshot, SerfCluster } from "../support/serf-cluster.js";
 import { peerAddress, remoteState, SerfHarness } from "../support/serf-harness.js";
 
 test("sends the local clocks, status times and left members in a push/pull", () => {
@@ -163,7 +163,7 @@ test("restores a pruned member that is still alive", () => {
 });
 
 test("does not rebroadcast anything learned from a push/pull", () => {
-  const local = new SerfHarness();
+  const local = new SerfHarness({ replay: true });
   const events = [{ ltime: 3, events: [{ name: "deploy", payload: undefined }] }];
   local.pushPull(remoteState({ eventLtime: 4, statusLtimes: new Map([["x", 9]]), events }));
   expect(local.serf.stats()).toMatchObject({ intentQueue: 0, eventQueue: 0, eventTime: 4 });
@@ -171,11 +171,47 @@ test("does not rebroadcast anything learned from a push/pull", () => {
   expect(userEvents).toMatchObject([{ name: "deploy", ltime: 3, coalesce: false }]);
 });
 
-test("delivers past user events from a push/pull that a peer initiated", () => {
+test.for([
+  { replay: false, names: ["newer", "missed"] },
+  { replay: true, names: ["older", "newer", "unknown", "missed"] },
+])("delivers $names from push/pulls that a peer initiated if replay is $replay", (row) => {
+  const local = new SerfHarness({ replay: row.replay });
+  local.run(5_000);
+  const slot = (ltime: number, name: string, age?: number) => ({
+    ltime,
+    events: [{ name, payload: undefined, age }],
+  });
+  const events = [slot(1, "older", 5_100), slot(2, "newer", 4_900), slot(3, "unknown")];
+  local.pushPull(remoteState({ eventLtime: 4, events }), true);
+  local.pushPull(remoteState({ eventLtime: 5, events: [...events, slot(4, "missed")] }));
+  const userEvents = local.node.events.filter((event): event is UserEvent => event.kind === "user");
+  expect(userEvents.map(({ name }) => name)).toEqual(row.names);
+});
+
+test("does not deliver old events to two new members that meet before the cluster finds them", () => {
+  const cluster = new SerfCluster();
+  const [old] = cluster.addJoined(["old1", "old2"]);
+  old.serf.userEvent(cluster.now, "before", new Uint8Array(), false);
+  cluster.run(5_000);
+  const [seed, fresh] = cluster.addJoined(["seed", "fresh"]);
+  old.serf.userEvent(cluster.now, "after", new Uint8Array(), false);
+  cluster.run(5_000);
+  cluster.join(old, seed);
+  cluster.run(90_000);
+  for (const { events } of [seed, fresh]) {
+    expect(events.filter(({ kind }) => kind === "user")).toMatchObject([{ name: "after" }]);
+  }
+});
+
+test("reports a leave whose intent is ignored because a push/pull applied its Lamport time first", () => {
   const local = new SerfHarness();
-  const events = [undefined, { ltime: 3, events: [{ name: "old", payload: undefined }] }];
-  local.pushPull(remoteState({ eventLtime: 9, events }), true);
-  expect(local.node.events).toMatchObject([{ kind: "user", name: "old" }]);
+  local.receiveAlive("a", 2);
+  local.run(2_000);
+  local.pushPull(remoteState({ ltime: 6, statusLtimes: new Map([["a", 5]]) }));
+  local.receiveSerf({ kind: "leave", ltime: 5, node: "a", prune: false });
+  local.receiveDead("a", { from: "a" });
+  local.run(2_000);
+  expect(local.node.memberEvents.slice(1)).toEqual(["member-leave a"]);
 });
 
 test.for([
@@ -187,9 +223,9 @@ test.for([
   expect(local.serf.stats().memberTime).toBe(1);
 });
 
-test("delivers past user events from an inbound push/pull while an outbound join is ignoring old events", () => {
+test("delivers missed user events from an inbound push/pull while an outbound join is ignoring old events", () => {
   const local = new SerfHarness();
-  const events = [{ ltime: 3, events: [{ name: "old", payload: undefined }] }];
+  const events = [{ ltime: 3, events: [{ name: "old", payload: undefined, age: 0 }] }];
   local.serf.join(0, [peerAddress(7)], false, () => {});
   local.pushPull(remoteState({ eventLtime: 9, events }), true);
   expect(local.node.events).toMatchObject([{ kind: "user", name: "old" }]);

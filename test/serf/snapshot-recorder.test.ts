@@ -143,7 +143,7 @@ test("records nothing but the member clock after the local node leaves", () => {
 
 test("delivers only user events that are newer than the snapshot", () => {
   const snapshot = { alive: new Map(), clock: 12, eventClock: 7, queryClock: 3 };
-  const local = new SerfHarness({ snapshot });
+  const local = new SerfHarness({ snapshot, replay: true });
   expect(local.serf.stats()).toMatchObject({ memberTime: 13, eventTime: 8, queryTime: 4 });
   const named = (name: string) => [{ name, payload: undefined }];
   const events = [
@@ -155,6 +155,23 @@ test("delivers only user events that are newer than the snapshot", () => {
   expect(local.node.events).toMatchObject([{ kind: "user", ltime: 8, name: "new" }]);
   local.run(1_000);
   expect(takeLines(local)).toEqual(["alive: self 10.0.0.1:7946", "event-clock: 8"]);
+});
+
+test("keeps the members and records late events when a node leaves for a restart", () => {
+  const local = new SerfHarness({ snapshot: emptySnapshot });
+  local.receiveAlive("peer", 2);
+  local.serf.leave(local.cluster.now, () => {}, "restart");
+  local.receiveDead("peer", { from: "peer" });
+  local.receiveSerf({
+    kind: "user-event",
+    ltime: 4,
+    name: "x",
+    payload: undefined,
+    coalesce: false,
+  });
+  local.run(10_000);
+  expect([...local.node.snapshot.alive.keys()]).toEqual(["self", "peer"]);
+  expect(local.node.snapshot.eventClock).toBe(4);
 });
 
 test("neither delivers nor rebroadcasts a query that predates the snapshot's query clock", () => {

@@ -87,7 +87,7 @@ export const filter: fc.Arbitrary<QueryFilter> = fc.oneof(
   record({ kind: fc.constant("tag"), tag: name, expr: name }),
 );
 
-const event = record({ name, payload: optionalBytes });
+const event = record({ name, payload: optionalBytes, age: fc.option(ltime, { nil: undefined }) });
 const slot = record({ ltime, events: fc.array(event, { maxLength: 5 }) });
 
 const plainSerfMessage: fc.Arbitrary<SerfMessage> = fc.oneof(

@@ -127,6 +127,7 @@ const settingSpecs = {
     "enable_neighbour_connections",
     "disable-neighbour-connections",
   ),
+  immediateEvents: onByDefault("enable_immediate_events", "disable-immediate-events"),
   maxPacketSize: { kind: "integer", flag: "max-packet-size BYTES" },
   broadcastTimeout: { kind: "duration", flag: "broadcast-timeout DURATION", default: 5_000 },
   rpcAddr: { kind: "text", flag: "rpc-addr ADDR", default: "127.0.0.1:7373", value: "address" },
@@ -253,6 +254,8 @@ const help: Readonly<Record<keyof Settings, string>> = {
     "Disable the TCP connections that a load balancer keeps open to the servers in its pools. The load balancer uses these connections to detect a crashed agent within milliseconds. Not available in Serf.",
   neighbourConnections:
     "Disable the TCP connection that each agent keeps open to one other member. If this connection closes and cannot be reopened, the agent probes that member immediately, which detects crashes sooner. Not available in Serf.",
+  immediateEvents:
+    "Deliver member events with Serf's timing: wait for a quiet second before every event, and for the suspicion timeout before reporting a crash. By default, the first change after a quiet second is delivered immediately, so an agent that crashes and restarts is reported as failed and then joined. Not available in Serf.",
   maxPacketSize:
     "Maximum UDP payload of a gossip or statsd packet in bytes, from 512 to 65507. On every member, set this option to the network's MTU minus 48 bytes (for example, 1232 for an MTU of 1280). Events, queries, responses and tags that do not fit in a packet are rejected. By default, gossip packets are limited to 1405 bytes, as in Serf, and larger query responses rely on IP fragmentation. Not available in Serf.",
   broadcastTimeout:

@@ -98,7 +98,14 @@ export function openSnapshot(
   const content = isNew ? new Uint8Array() : readSnapshot(ctx);
   const bytes = normalizeEditorChanges(content ?? new Uint8Array());
   const end = bytes.lastIndexOf(lineFeed) + 1;
-  const state = replaySnapshot(decodeText(bytes.subarray(0, end)), rejoinAfterLeave);
+  const text = decodeText(bytes.subarray(0, end));
+  const state = replaySnapshot(text, rejoinAfterLeave);
+  if (!rejoinAfterLeave && text.lastIndexOf("\nleave\n") > text.lastIndexOf("\nalive: ")) {
+    log.info(
+      { path },
+      "not rejoining the members in the snapshot, because this agent left the cluster; use -rejoin to rejoin after a leave",
+    );
+  }
   for (const line of state.unknown) {
     const excerpt =
       line.length > maxLoggedLineLength ? `${line.slice(0, maxLoggedLineLength)}...` : line;

@@ -145,6 +145,8 @@ export function buildSerfConfig(
     userEventSizeLimit: settings.userEventSizeLimit,
     querySizeLimit: settings.querySizeLimit,
     queryResponseSizeLimit: settings.queryResponseSizeLimit,
+    immediateEvents: settings.immediateEvents,
+    replay: settings.replayOnJoin,
     coordinates: !settings.disableCoordinates,
     nameResolution: !settings.disableNameResolution,
     validateNames: settings.validateNodeNames,

@@ -92,6 +92,8 @@ export class ClusterEventDispatcher {
     if (event.kind !== "user" && event.kind !== "query")
       this.#context.record?.(toDispatchedEvent(event));
     for (const sink of this.#sinks) sink(event);
+    // A failure that was withheld enters the state handlers' list only now.
+    if (event.kind === "member-failed") this.stateHandlers.onMembersChanged();
     if (!this.#isStopped) for (const worker of this.#workers) worker.enqueue(event);
   }
 

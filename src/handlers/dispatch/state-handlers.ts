@@ -39,6 +39,8 @@ interface StateWorker {
 const debounceDelay: Millis = 50;
 /** Upper bound on how long debouncing can delay a change. */
 const maxDebounceDelay: Millis = 500;
+/** A change that follows this long without one is not delayed by the changes after it. */
+const quietPeriod: Millis = 1_000;
 
 /**
  * Runs state handlers, which are level-triggered: they receive the full member list instead of
@@ -49,7 +51,9 @@ export class StateHandlerRunner {
   readonly #context: StateContext;
   /** Workers keyed by filter and script. */
   #workers = new Map<string, StateWorker>();
-  #dirtySince: Instant | undefined;
+  /** The latest time for the pending run, if there is one. */
+  #dueAt: Instant | undefined;
+  #changedAt: Instant | undefined;
   #cancelDebounce: () => void = () => {};
   #stopped = false;
 
@@ -76,11 +80,13 @@ export class StateHandlerRunner {
   onMembersChanged(): void {
     if (this.#workers.size === 0 || this.#stopped) return;
     const now = this.#context.now();
-    this.#dirtySince ??= now;
+    const wasQuiet = now - (this.#changedAt ?? now) >= quietPeriod;
+    this.#changedAt = now;
+    this.#dueAt ??= now + (wasQuiet ? debounceDelay : maxDebounceDelay);
     this.#cancelDebounce();
-    const delay = Math.min(debounceDelay, this.#dirtySince + maxDebounceDelay - now);
+    const delay = Math.min(debounceDelay, this.#dueAt - now);
     this.#cancelDebounce = this.#context.schedule(Math.max(0, delay), () => {
-      this.#dirtySince = undefined;
+      this.#dueAt = undefined;
       for (const worker of this.#workers.values()) void this.#sync(worker);
     });
   }

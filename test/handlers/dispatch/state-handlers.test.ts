@@ -134,6 +134,17 @@ const web = (name: string, tags: Readonly<Record<string, string>> = {}) =>
   member(name, { tags: { role: "web", ...tags } });
 
 describe("StateHandlerRunner", () => {
+  test("runs 50 ms after the first change in a quiet second, even if more changes follow", async () => {
+    const { started, finish, advance, setMembers } = createHarness("state=x");
+    await advance(1_000);
+    await finish();
+    setMembers(web("a"));
+    await advance(40);
+    setMembers(web("a"), web("b"));
+    await advance(10);
+    expect(started()).toEqual(["x: ", "x: a b"]);
+  });
+
   test("runs a state handler at startup, even with an empty member list, and whenever the list changes", async () => {
     const { started, finish, advance, setMembers } = createHarness("state:role=web=x");
     await advance(50);
