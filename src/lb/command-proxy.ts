@@ -46,12 +46,7 @@ export function createGenericProxyDriver(
   const { check, confirm, reload } = command;
   const { stateStore } = deps;
   const initial = parseLastLoad(stateStore.read(lastLoadKey));
-  const blockLines = new CommandBlockLines(
-    config,
-    command,
-    stateStore,
-    initial.version !== undefined,
-  );
+  const blockLines = new CommandBlockLines(config, command);
   const drains = new CommandDrainMonitor(config, command, deps.now);
   const saved = stateStore.read(removedKey);
   drains.recordReload(Array.isArray(saved) ? saved.filter(isLiveServer) : [], initial.servers);
@@ -109,8 +104,8 @@ export function createGenericProxyDriver(
       return text;
     },
 
-    listStaticServers: (text) =>
-      template === undefined ? blockLines.listStaticServers(text) : new Map(),
+    listStaticServers: (text, pools) =>
+      template === undefined ? blockLines.listStaticServers(text, pools) : new Map(),
 
     shape: (text) => text,
 

@@ -121,6 +121,12 @@ export interface StaticServer {
    * to. A member has only one port, so it cannot replace such a line.
    */
   readonly hasSeveralPorts?: boolean;
+  /**
+   * Set if the line is not simply the operator's. An earlier release has `generated` it for a current
+   * member, which therefore has nothing to inherit. An `adopted` line already belongs to a member, and
+   * is listed so that its options can be restored if the saved state is lost.
+   */
+  readonly origin?: "generated" | "adopted";
 }
 
 export interface DesiredPool {

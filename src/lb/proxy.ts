@@ -3,6 +3,7 @@ import type { StructuredLogger } from "../base/log.js";
 import type { Instant } from "../base/units.js";
 import type { HealthCheckTransport } from "./health-check.js";
 import type {
+  DesiredPool,
   DesiredState,
   LiveServer,
   ProxyObservation,
@@ -72,10 +73,14 @@ export interface ProxyDriver {
   ): Promise<string>;
 
   /**
-   * Returns, by pool, the enabled server lines in the managed blocks of `text` that gossipd did not
-   * write. The map is empty in template mode. Throws OperatorError if a pool has no block.
+   * Returns, by pool, the enabled server lines in the managed blocks of `text` that gossipd is not
+   * known to have generated. The members in `pools` serve to recognise the lines of earlier releases.
+   * The map is empty in template mode. Throws OperatorError if a pool has no block.
    */
-  listStaticServers?(text: string): ReadonlyMap<string, readonly StaticServer[]>;
+  listStaticServers?(
+    text: string,
+    pools?: readonly DesiredPool[],
+  ): ReadonlyMap<string, readonly StaticServer[]>;
 
   /**
    * Returns `text` with its managed blocks copied from `source`. Only needed by drivers that manage

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { createGenericProxyDriver } from "../../src/lb/command-proxy.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
+import { stripBlockRecords } from "../../src/lb/file/block-record.js";
 import type { DesiredPool, DesiredServer, DesiredState, LiveServer } from "../../src/lb/model.js";
 import { applyInheritedOptions } from "../../src/lb/policy/inherited-options.js";
 import { tempDir } from "../agent/temp-dir.js";
@@ -134,8 +135,13 @@ describe("hand-written lines of a command balancer", () => {
     ];
     const desired = createState(servers, { staticServers: [plain] });
     const text = await driver.render(current, desired, await driver.observe());
-    expect(text).toBe(wrap("to app1:80 max 5", "to 10.0.0.2:80", "to 10.0.0.3:80"));
-    expect(open().listStaticServers?.(text).get("web")).toEqual([plain]);
+    expect(stripBlockRecords(text)).toBe(
+      wrap("to app1:80 max 5", "to 10.0.0.2:80", "to 10.0.0.3:80"),
+    );
+    expect(open().listStaticServers?.(text).get("web")).toEqual([
+      { ...named, origin: "adopted" },
+      plain,
+    ]);
   });
 
   test("writes the configured format for a member whose address no longer matches its adopted line", async () => {
@@ -144,7 +150,8 @@ describe("hand-written lines of a command balancer", () => {
     const inheritance = { node: "a", ip: "10.0.0.1", port: 80, line, options: "" };
     const render = async (changes: Partial<DesiredServer>, inheritances = [inheritance]) => {
       const servers = applyInheritedOptions([createServerEntry("a", changes)], inheritances);
-      return driver.render(wrap(line), createState([...servers]), await driver.observe());
+      const desired = createState([...servers]);
+      return stripBlockRecords(await driver.render(wrap(line), desired, await driver.observe()));
     };
     expect(await render({})).toBe(wrap(line));
     expect(await render({ ip: "10.0.0.7" })).toBe(wrap("to 10.0.0.7:80"));
@@ -152,11 +159,5 @@ describe("hand-written lines of a command balancer", () => {
     const named = { ...inheritance, line: "to app:80" };
     const inheritors = [named, { ...named, node: "b", ip: "10.0.0.2" }];
     expect(await render({}, inheritors)).toBe(wrap("to 10.0.0.1:80"));
-  });
-
-  test("does not treat lines written by version 0.1.0 as static servers", () => {
-    const { open, stateStore } = createHarness();
-    stateStore.write("command", { version: "0123456789ab", servers: [] });
-    expect(open().listStaticServers?.(wrap("to 10.0.0.2:80")).get("web")).toEqual([]);
   });
 });

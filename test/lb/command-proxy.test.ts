@@ -64,6 +64,7 @@ test("renders one line per ready server between the config markers, using the co
   # gossipd begin web
   web1=10.0.0.1:80 (10.0.0.1 80 7 100%)
   web2=[2001:db8::1]:80 (2001:db8::1 80 7 100%)
+  # gossipd format=2 owns=07c56346,11967b98
   # gossipd end web
 `);
   expect(await proxy.render(configWithMarkers, createDesiredState(), observed)).toContain(

@@ -53,6 +53,7 @@ backend web
     # gossipd begin web
     server s01 10.0.0.1:80 weight 100 check # web1
     server s02 127.0.0.1:1 disabled
+    # gossipd format=2 owns=s01..s02
     # gossipd end web
     server last 10.9.9.8:80 backup
 

@@ -114,7 +114,8 @@ describe("listStaticServers", () => {
     "server a 10.0.0.1:80 disabled",
     "# server a 10.0.0.1:80",
   ])("does not list %s", (line) => {
-    expect(listStaticServers(locate(buildConfig([line])))).toEqual([]);
+    const block = [line, "# gossipd format=2 owns=s01..s02,web1-3fa2"];
+    expect(listStaticServers(locate(buildConfig(block)))).toEqual([]);
   });
 });
 

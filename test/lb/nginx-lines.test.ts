@@ -2,11 +2,7 @@ import { expect, test } from "vitest";
 import type { DesiredServer } from "../../src/lb/model.js";
 import { computeConfigGeneration } from "../../src/lb/nginx/managed-blocks.js";
 import { renderUpstreamLines } from "../../src/lb/nginx/pool-lines.js";
-import {
-  isMemberLine,
-  parseServerLines,
-  parseUpstreamServers,
-} from "../../src/lb/nginx/server-lines.js";
+import { parseServerLines, parseUpstreamServers } from "../../src/lb/nginx/server-lines.js";
 
 function server(node: string, overrides: Partial<DesiredServer> = {}): DesiredServer {
   const defaults = {
@@ -75,24 +71,6 @@ test.for([
   const [found] = parseUpstreamServers("web", [line]);
   if (expected === undefined) expect(found).toBeUndefined();
   else expect(found).toMatchObject(expected);
-});
-
-test.for([
-  ["server 10.0.0.1:80; # web1 (gossipd)", "", true],
-  ["server 10.0.0.1:80 weight=100 max_fails=1 fail_timeout=2s; # web1", "", true],
-  ["server [::1]:80 max_fails=1 fail_timeout=2s; # web1", "max_conns=5", true],
-  ["server 10.0.0.1:80 weight=7 max_conns=5; # web1", "max_conns=5", true],
-  ["server 10.0.0.1:80 weight=100 max_conns=9; # web1", "max_conns=5", true],
-  ["server 10.0.0.1:80 weight=100 max_fails=1 fail_timeout=2s; # web1", undefined, true],
-  ["server 10.0.0.2:80 max_fails=3; # web2", undefined, false],
-  ["server 10.0.0.2:80 weight=100 max_fails=3; # web2", undefined, false],
-  ["server 10.0.0.1:80;", "", false],
-  ["server 10.0.0.1:80; # rack1", "", false],
-  ["server 10.0.0.1:80 weight=100; # rack1", "", false],
-  ["server 10.0.0.1:80 weight=2 max_conns=5; # rack1", "", false],
-  ["server app1:80 max_fails=1 fail_timeout=2s; # rack1", "", false],
-] as const)("tells who wrote %s with the server options %j", ([text, options, expected]) => {
-  expect(parseServerLines([text]).map((line) => isMemberLine(line, options))).toEqual([expected]);
 });
 
 test("parses servers that share a line or span several lines", () => {
@@ -200,13 +178,6 @@ test("adds the placeholder if only backup servers remain, and does not make a ne
   expect(renderUpstreamLines(pool(backup, server("b", { ip: "10.0.0.2" })), "", lines)).toEqual([
     "server 10.0.0.1:80 backup; # a (gossipd)",
     "server 10.0.0.2:80; # b (gossipd)",
-  ]);
-});
-
-test("drops the default options of version 0.1.0", () => {
-  const current = ["server 10.0.0.1:80 weight=100 max_fails=1 fail_timeout=2s; # a"];
-  expect(renderUpstreamLines(pool(server("a")), "", current)).toEqual([
-    "server 10.0.0.1:80; # a (gossipd)",
   ]);
 });
 

@@ -1,7 +1,8 @@
+import { isDeepStrictEqual } from "node:util";
 import { formatHostPort, normalizeIp } from "../../base/address.js";
-import { isObject } from "../../base/json-object.js";
 import type { BalancerConfig, GenericProxyConfig } from "../config/config.js";
 import { findPoolConfig } from "../config/service-pools.js";
+import { formatBlockRecord, parseBlockRecord } from "../file/block-record.js";
 import { findManagedBlocks } from "../file/marker.js";
 import {
   type DesiredPool,
@@ -9,145 +10,132 @@ import {
   receivesTraffic,
   type StaticServer,
 } from "../model.js";
-import type { StateStore } from "../state-store.js";
-
-/** State store key under which the hand-written lines of each pool are saved. */
-const stateKey = "command-lines";
-
-/** What each placeholder of the `line` format can expand to. */
-const placeholderPatterns: Readonly<Record<string, string>> = {
-  "%n": "[\\w.:-]+",
-  "%a": "[0-9a-f.:]+",
-  "%p": "\\d+",
-  "%w": "\\d+",
-  "%h": "(?:[\\d.]+|\\[[0-9a-f.:]+\\]):\\d+",
-  "%%": "%",
-};
-
-/** The hand-written lines that gossipd has left in a pool's block. */
-interface KeptLines {
-  readonly static: readonly unknown[];
-  /** The hand-written lines that a member has adopted. */
-  readonly inherited: readonly unknown[];
-}
+import { computeShortHash } from "../text-hash.js";
 
 /**
  * Renders and recognises the server lines of a `command` balancer.
  *
- * The proxy's syntax is unknown, so each hand-written line is treated as one server. A member that
- * adopts a line keeps it unchanged for as long as its address resolves only to that member. A
- * hand-written line may also have exactly the configured format. Such a line counts as hand-written
- * if it was in the block before gossipd first wrote the block.
+ * The proxy's syntax is unknown, so each hand-written line is treated as one server, and a line cannot
+ * be marked with a trailing comment. The block's record lists the hashes of gossipd's lines instead.
+ * A member that adopts a line keeps it unchanged for as long as its address resolves only to that
+ * member.
  */
 export class CommandBlockLines {
   readonly #config: BalancerConfig;
   readonly #command: GenericProxyConfig;
-  readonly #stateStore: StateStore;
-  readonly #formatPattern: RegExp;
-  /** Whether an earlier version, which saved no lines, has already written the blocks. */
-  readonly #wasWrittenBefore: boolean;
 
-  constructor(
-    config: BalancerConfig,
-    command: GenericProxyConfig,
-    stateStore: StateStore,
-    hasLoaded: boolean,
-  ) {
+  constructor(config: BalancerConfig, command: GenericProxyConfig) {
     this.#config = config;
     this.#command = command;
-    this.#stateStore = stateStore;
-    this.#wasWrittenBefore = hasLoaded && !isObject(stateStore.read(stateKey));
-    const pattern = command.line
-      .trim()
-      .replace(/%[napwh%]|[\\^$.*+?()[\]{}|]/g, (part) => placeholderPatterns[part] ?? `\\${part}`);
-    this.#formatPattern = new RegExp(`^${pattern}$`);
   }
 
   /** Returns the lines of each pool's block. `current` is the file, unless a template renders it. */
   render(pools: readonly DesiredPool[], current: string | undefined): Map<string, string[]> {
     const blocks = current === undefined ? undefined : this.#readBlocks(current);
-    if (blocks !== undefined) this.#saveKeptLines(pools, blocks);
     return new Map(
       pools.map((pool) => [pool.name, this.#renderPool(pool, blocks?.get(pool.name))]),
     );
   }
 
-  listStaticServers(text: string): ReadonlyMap<string, readonly StaticServer[]> {
+  listStaticServers(
+    text: string,
+    pools: readonly DesiredPool[] = [],
+  ): ReadonlyMap<string, readonly StaticServer[]> {
     return new Map(
-      [...this.#readBlocks(text)].map(([pool, lines]) => {
-        const kept = this.#readKeptLines(pool);
-        const isUnwritten = kept === undefined && !this.#wasWrittenBefore;
-        const isStatic = (line: string): boolean =>
-          isUnwritten ||
-          kept?.static.includes(line) ||
-          !(this.#formatPattern.test(line) || kept?.inherited.includes(line));
-        const servers = lines.filter(isStatic);
-        return [pool, servers.map((line) => ({ line, ...findAddress(line), options: "" }))];
+      [...this.#readBlocks(text)].map(([name, block]) => {
+        const members = pools.find((pool) => pool.name === name)?.servers ?? [];
+        return [name, this.#listStatics(block, members)];
       }),
     );
   }
 
-  #renderPool(pool: DesiredPool, current: readonly string[] = []): string[] {
+  #listStatics(
+    block: readonly string[],
+    members: readonly DesiredServer[],
+  ): readonly StaticServer[] {
+    const record = parseBlockRecord(block);
+    const [owned, adopted] = [new Set(record?.owns), new Set(record?.adopted)];
+    const generated = this.#recognizeLines(block, record ? [] : members);
+    return block.flatMap((line): StaticServer | [] => {
+      if (!this.#isServer(line) || owned.has(hashLine(line))) return [];
+      const member = generated.get(line);
+      if (member !== undefined)
+        return { line, host: member.ip, port: member.port, options: "", origin: "generated" };
+      const server = { line, ...findAddress(line), options: "" };
+      return adopted.has(hashLine(line)) ? { ...server, origin: "adopted" } : server;
+    });
+  }
+
+  /** `block` is undefined for the output of a template, which needs no record. */
+  #renderPool(pool: DesiredPool, block: readonly string[] | undefined): string[] {
     const { emptyLine, line: format } = this.#command;
     const weightTag = findPoolConfig(this.#config, pool.name)?.weightTag ?? "";
+    const current = block ?? [];
     const positions = new Map(current.map((line, index) => [line, index]));
     const getPosition = (line = ""): number => positions.get(line) ?? current.length;
     const members = pool.servers.filter(receivesTraffic).map((server) => {
       // A weight tag can only take effect through the configured format.
       const isWeighted = format.includes("%w") && server.tags.has(weightTag);
       const kept = isWeighted || server.needsOwnAddress ? undefined : server.inheritedLine;
-      return { line: kept ?? expandLineFormat(format, server), position: getPosition(kept) };
+      const line = kept ?? expandLineFormat(format, server);
+      return { line, position: getPosition(kept), isAdopted: kept !== undefined };
     });
     const statics = (pool.staticServers ?? []).map(({ line }) => ({
       line,
       position: getPosition(line),
     }));
     // Hand-written lines keep their order, because a hashing algorithm may depend on it.
-    const lines = [...statics, ...members].sort((a, b) => a.position - b.position);
-    return lines.length > 0 || emptyLine === "" ? lines.map(({ line }) => line) : [emptyLine];
+    const lines = [...statics, ...members]
+      .sort((a, b) => a.position - b.position)
+      .map(({ line }) => line);
+    if (lines.length === 0) return emptyLine === "" ? [] : [emptyLine];
+    if (block === undefined || members.length === 0) return lines;
+    const listHashes = (adopted: boolean): readonly string[] =>
+      members.filter(({ isAdopted }) => isAdopted === adopted).map(({ line }) => hashLine(line));
+    const record = { kept: {}, owns: listHashes(false), adopted: listHashes(true) };
+    return [...lines, ...formatBlockRecord(record)];
   }
 
-  #saveKeptLines(pools: readonly DesiredPool[], blocks: ReadonlyMap<string, readonly string[]>) {
-    const stored = this.#stateStore.read(stateKey);
-    const entries = pools.map(({ name, servers, staticServers = [] }) => {
-      // Keep the record of a line while it is in the file, because this output may never be
-      // written.
-      const inFile = this.#readKeptLines(name)?.inherited.filter((line) =>
-        blocks.get(name)?.includes(String(line)),
-      );
-      const inherited = servers.flatMap(({ inheritedLine }) => inheritedLine ?? []);
-      const kept: KeptLines = {
-        static: staticServers.map(({ line }) => line),
-        inherited: [...new Set([...(inFile ?? []), ...inherited])],
-      };
-      return [name, kept] as const;
-    });
-    const updated = { ...(isObject(stored) && stored), ...Object.fromEntries(entries) };
-    if (JSON.stringify(updated) !== JSON.stringify(stored))
-      this.#stateStore.write(stateKey, updated);
+  /**
+   * Returns the lines that an earlier release, which left no record, has generated for `members`.
+   * It wrote them in the order of the members.
+   */
+  #recognizeLines(
+    block: readonly string[],
+    members: readonly DesiredServer[],
+  ): ReadonlyMap<string, DesiredServer> {
+    const present = new Set(block);
+    const found = new Map(
+      members
+        .map((member) => [expandLineFormat(this.#command.line, member).trim(), member] as const)
+        .filter(([line]) => present.has(line)),
+    );
+    const isInOrder = isDeepStrictEqual(
+      [...found.keys()],
+      block.filter((line) => found.has(line)),
+    );
+    return isInOrder ? found : new Map();
   }
 
-  #readKeptLines(pool: string): KeptLines | undefined {
-    const stored = this.#stateStore.read(stateKey);
-    const kept = isObject(stored) ? stored[pool] : undefined;
-    if (!isObject(kept) || !Array.isArray(kept.static) || !Array.isArray(kept.inherited))
-      return undefined;
-    return { static: kept.static, inherited: kept.inherited };
+  #isServer(line: string): boolean {
+    return !/^(#|\/\/|$)/.test(line) && line !== this.#command.emptyLine.trim();
   }
 
-  /** Returns the server lines of each block, without indentation, blank lines and comments. */
+  /** Returns the lines of each block, without indentation. */
   #readBlocks(text: string): ReadonlyMap<string, readonly string[]> {
     const { file, pools } = this.#config;
-    const isServer = (line: string): boolean =>
-      !/^(#|\/\/|$)/.test(line) && line !== this.#command.emptyLine.trim();
     const names = pools.map(({ name }) => name);
     return new Map(
       findManagedBlocks(text, names, { file }).map(({ name, lines }) => [
         name,
-        lines.map((line) => line.trim()).filter(isServer),
+        lines.map((line) => line.trim()),
       ]),
     );
   }
+}
+
+function hashLine(line: string): string {
+  return computeShortHash(line.trim()).slice(0, 8);
 }
 
 function expandLineFormat(line: string, { node, ip, port, weight }: DesiredServer): string {

@@ -48,7 +48,7 @@ export const listBlockEntries = weakMemoize((location: PoolLocation): readonly B
   });
 });
 
-/** Returns the enabled servers that the operator wrote in a pool's managed block. */
+/** Returns the enabled servers in a pool's managed block that gossipd does not own. */
 export function listStaticServers(location: PoolLocation): readonly StaticServer[] {
   return listBlockEntries(location).flatMap((entry) =>
     entry.kind === "static" && !entry.declared.disabled ? entry.server : [],

@@ -4,35 +4,43 @@ import { lazyImport } from "../../base/lazy-import.js";
 import { routesBlock, servicesBlock } from "../block-names.js";
 import type { BalancerConfig, HaproxyConfig } from "../config/config.js";
 import { findPoolConfig, getServiceName } from "../config/service-pools.js";
+import { stripBlockRecords } from "../file/block-record.js";
 import { copyManagedBlocks, formatMarkers, replaceManagedBlocks } from "../file/marker.js";
 import { requireServicePools } from "../file/service-markers.js";
 import type { HealthCheckTransport } from "../health-check.js";
-import type { DesiredService, DesiredState, LiveServer, StaticServer } from "../model.js";
+import { rememberKeptDefaults } from "../kept-defaults.js";
+import type {
+  DesiredPool,
+  DesiredService,
+  DesiredState,
+  LiveServer,
+  StaticServer,
+} from "../model.js";
 import type { ProxyDriverDeps } from "../proxy.js";
 import { hashText } from "../text-hash.js";
 import { listStaticServers } from "./block-entries.js";
 import type { HaproxyConfigCache } from "./config-cache.js";
 import { getPoolServerDefaults, parseCheckTransport } from "./config-servers.js";
-import { isManagedLine } from "./line-origin.js";
+import type { LineModeSelector } from "./line-mode.js";
+import { parseUnrecordedSlot } from "./line-origin.js";
 import type { ParsedHaproxyConfig, PoolLocation } from "./parsed-config.js";
 import { type PoolBlock, renderPoolBlock } from "./pool-block.js";
 import {
   matchServerLinesToMembers,
   rejectSharedBackends,
-  type ServerLineMode,
   stripRuntimeSettingsFromConfig,
 } from "./pool-lines.js";
 import { detectPoolTransport } from "./pool-transport.js";
 import type { PoolPlanInput } from "./runtime-slot.js";
-import { parseServerLines } from "./server-lines.js";
+import { hasGeneratedName, parseServerLines } from "./server-lines.js";
 import { requireServiceBlocks } from "./service-blocks.js";
 import { replaceServiceBlocks } from "./service-renderer.js";
 import { resolveServerOptions } from "./shared-options.js";
+import { recognizeSlots } from "./unrecorded-block.js";
 
 interface RendererDeps extends Pick<ProxyDriverDeps, "log" | "stateStore"> {
   readonly configs: HaproxyConfigCache;
-  /** Returns how a pool's servers are updated: in slots, dynamically, or only by a reload. */
-  lineMode(config: ParsedHaproxyConfig | undefined, pool: string): ServerLineMode;
+  readonly modes: Pick<LineModeSelector, "select" | "findKeptMode">;
 }
 
 /** The state of the running HAProxy that affects how slots are assigned. */
@@ -85,12 +93,15 @@ export class HaproxyConfigRenderer {
     running: RunningState,
   ): Promise<string> {
     const { file, pools, template } = this.#config;
-    const { configs, lineMode } = this.#deps;
+    const { configs, modes } = this.#deps;
     const { services } = desired;
     if (template !== undefined) {
       const lines = this.#renderPools(config, desired, running);
       const { renderTemplate } = await lazyImport(() => import("../file/template.js"));
       const text = await renderTemplate({ template, desired, lines });
+      // A template that writes its own server lines uses nominal weights.
+      const locations = configs.locatePools(configs.parse(text));
+      for (const { pool, record } of locations) if (!record) this.#weightScales.delete(pool);
       if (services === undefined) return text;
       const found = configs.requirePools(configs.parse(text)).map(({ pool }) => pool);
       requireServicePools(desired, found, template, "backend");
@@ -110,7 +121,7 @@ export class HaproxyConfigRenderer {
     // This call also validates the file: it throws if the markers are outside a backend.
     const locations = configs.requirePools(config);
     rejectSharedBackends(
-      locations.filter(({ pool }) => lineMode(config, pool) === "slots"),
+      locations.filter(({ pool }) => modes.select(config, pool) === "slots"),
       file,
     );
     if (services === undefined) return text;
@@ -130,10 +141,13 @@ export class HaproxyConfigRenderer {
     requireServiceBlocks(config, this.#config.file);
     const locations = configs.requirePools(config);
     const textLines = config.text.split("\n");
+    const isGenerated = (text: string): boolean =>
+      parseUnrecordedSlot(text) !== undefined ||
+      parseServerLines([text]).some((line) => hasGeneratedName(line));
     const listOwnLines = (pool: string): readonly string[] =>
       [...(locations.find((location) => location.pool === pool)?.lineNumbers ?? [])]
         .map((number) => textLines[number - 1]?.trim() ?? "")
-        .filter((text) => parseServerLines([text]).some(isManagedLine));
+        .filter(isGenerated);
     return configs.parse(replaceServiceBlocks(config.text, services, listOwnLines));
   }
 
@@ -143,7 +157,7 @@ export class HaproxyConfigRenderer {
     desired: DesiredState,
     running: RunningState,
   ): ReadonlyMap<string, readonly string[]> {
-    const { configs, lineMode, log, stateStore } = this.#deps;
+    const { configs, modes, log, stateStore } = this.#deps;
     const request = {
       config: this.#config,
       locations: configs.locatePools(config),
@@ -157,15 +171,18 @@ export class HaproxyConfigRenderer {
       if (getServiceName(this.#config, pool) !== undefined) this.#weightScales.delete(pool);
     }
     for (const pool of desired.pools) {
-      const block = renderPoolBlock(pool, { ...request, kind: lineMode(config, pool.name) });
-      const { lines, nodesWithoutSlot: nodes } = block;
-      if (nodes.length > 0) log.warn({ pool: pool.name, nodes }, "no free server slots");
-      blocks.set(pool.name, lines);
-      // A template that writes its own server lines uses nominal weights.
       const location = request.locations.find((candidate) => candidate.pool === pool.name);
-      if (this.#config.template === undefined || location?.lines.some(isManagedLine))
-        this.#weightScales.set(pool.name, block.toNominalWeight);
-      else this.#weightScales.delete(pool.name);
+      const kind = modes.select(config, pool.name);
+      const keptMode = config && location && modes.findKeptMode(config, location);
+      const block = renderPoolBlock(pool, { ...request, kind, keptMode });
+      const { kept, lines, nodesWithoutSlot: nodes, record } = block;
+      if (nodes.length > 0) log.warn({ pool: pool.name, nodes }, "no free server slots");
+      const isService = getServiceName(this.#config, pool.name) !== undefined;
+      if (!isService) rememberKeptDefaults(stateStore, pool.name, kept);
+      // The block of the services is gossipd's as a whole, so they need no record in it.
+      const hasOwnBlock = !isService || this.#config.template !== undefined;
+      blocks.set(pool.name, hasOwnBlock ? [...lines, ...record] : lines);
+      this.#weightScales.set(pool.name, block.toNominalWeight);
     }
     return blocks;
   }
@@ -191,29 +208,42 @@ export class HaproxyConfigRenderer {
     });
   }
 
-  listStaticServers(config: ParsedHaproxyConfig): ReadonlyMap<string, readonly StaticServer[]> {
+  listStaticServers(
+    config: ParsedHaproxyConfig,
+    pools: readonly DesiredPool[] = [],
+  ): ReadonlyMap<string, readonly StaticServer[]> {
     if (this.#config.template !== undefined) return new Map();
-    const locations = this.#deps.configs.requirePools(config);
-    return new Map(locations.map((location) => [location.pool, listStaticServers(location)]));
+    const { configs, modes } = this.#deps;
+    const list = (location: PoolLocation): readonly StaticServer[] => {
+      const servers = listStaticServers(location);
+      const pool = pools.find(({ name }) => name === location.pool);
+      const settings = findPoolConfig(this.#config, location.pool);
+      if (!pool || !settings || modes.select(config, pool.name) !== "slots") return servers;
+      const slots = recognizeSlots(location, pool, settings);
+      return servers.map((server) =>
+        slots.has(server.line) ? { ...server, origin: "generated" } : server,
+      );
+    };
+    return new Map(configs.requirePools(config).map((location) => [location.pool, list(location)]));
   }
 
   /** Returns the config's text without the values that the runtime API can change. */
   shape(config: ParsedHaproxyConfig): string {
-    const { configs, lineMode } = this.#deps;
+    const { configs, modes } = this.#deps;
     const locations = configs.locatePools(config);
     // The "mode" setting applies to the whole balancer, so all pools that are not updated by
     // reloads have the same mode.
-    const runtimePools = locations.filter(({ pool }) => lineMode(config, pool) !== "named");
+    const runtimePools = locations.filter(({ pool }) => modes.select(config, pool) !== "named");
     const [first] = runtimePools;
-    if (first === undefined) return config.text;
-    return stripRuntimeSettingsFromConfig(config.text, runtimePools, lineMode(config, first.pool));
+    if (first === undefined) return stripBlockRecords(config.text);
+    const mode = modes.select(config, first.pool);
+    return stripBlockRecords(stripRuntimeSettingsFromConfig(config.text, runtimePools, mode));
   }
 
   shapeHash(config: ParsedHaproxyConfig): string {
-    const { configs, lineMode } = this.#deps;
-    const modes = configs
+    const modes = this.#deps.configs
       .locatePools(config)
-      .map(({ pool }) => lineMode(config, pool))
+      .map(({ pool }) => this.#deps.modes.select(config, pool))
       .join();
     const cached = this.#shapes.get(config);
     if (cached?.modes === modes) return cached.hash;
@@ -232,7 +262,7 @@ export class HaproxyConfigRenderer {
       const pool = desired.pools.find(({ name }) => name === location.pool);
       const settings = findPoolConfig(this.#config, location.pool);
       if (pool === undefined || settings === undefined) return [];
-      const isDynamic = this.#deps.lineMode(config, location.pool) === "dynamic";
+      const isDynamic = this.#deps.modes.select(config, location.pool) === "dynamic";
       return {
         pool: location.pool,
         backend: location.section.name,

@@ -6,6 +6,7 @@ import { CachedFile } from "../file/disk.js";
 import type { HealthCheckTransport } from "../health-check.js";
 import {
   createFailedObservation,
+  type DesiredPool,
   type DesiredState,
   type LiveServer,
   type ProxyObservation,
@@ -67,12 +68,18 @@ export class HaproxyDriver implements ProxyDriver {
     const configs = new HaproxyConfigCache(config, launchWatcher);
     const endpoints = new HaproxyEndpoints(settings, launchWatcher);
     const fallbacks = new ReloadFallbacks(config, stateStore);
-    const modes = new LineModeSelector(settings, { configs, endpoints, fallbacks, launchWatcher });
+    const modes = new LineModeSelector(settings, {
+      configs,
+      endpoints,
+      fallbacks,
+      launchWatcher,
+      stateStore,
+    });
     const renderer = new HaproxyConfigRenderer(config, settings, {
       log,
       stateStore,
       configs,
-      lineMode: (parsed, pool) => modes.select(parsed, pool),
+      modes,
     });
     const loaded = new LoadedConfigTracker(stateStore, (parsed) => renderer.shapeHash(parsed));
     const running = new HaproxyInspector({
@@ -155,8 +162,11 @@ export class HaproxyDriver implements ProxyDriver {
     return text;
   }
 
-  listStaticServers(text: string): ReadonlyMap<string, readonly StaticServer[]> {
-    return this.#renderer.listStaticServers(this.#configs.parse(text));
+  listStaticServers(
+    text: string,
+    pools?: readonly DesiredPool[],
+  ): ReadonlyMap<string, readonly StaticServer[]> {
+    return this.#renderer.listStaticServers(this.#configs.parse(text), pools);
   }
 
   copyManagedBlocks(text: string, source: string): string {

@@ -1,5 +1,7 @@
 import type { HaproxyConfig } from "../config/config.js";
+import { recallKeptDefaults } from "../kept-defaults.js";
 import type { ProxyObservation } from "../model.js";
+import type { StateStore } from "../state-store.js";
 import { getBackendBehavior } from "./backend-behavior.js";
 import type { HaproxyConfigCache } from "./config-cache.js";
 import type { HaproxyEndpoints } from "./haproxy-endpoints.js";
@@ -7,6 +9,7 @@ import type { HaproxyLaunchWatcher } from "./launch-info.js";
 import type { ParsedHaproxyConfig, PoolLocation } from "./parsed-config.js";
 import type { ServerLineMode } from "./pool-lines.js";
 import type { ReloadFallbacks } from "./reload-fallbacks.js";
+import { hasGeneratedName, listDynamicSalts, type ServerLine } from "./server-lines.js";
 import { parseSlotNumber } from "./slots.js";
 
 interface LineModeDeps {
@@ -14,6 +17,7 @@ interface LineModeDeps {
   readonly endpoints: Pick<HaproxyEndpoints, "querySocket">;
   readonly fallbacks: Pick<ReloadFallbacks, "getReason">;
   readonly launchWatcher: Pick<HaproxyLaunchWatcher, "launch">;
+  readonly stateStore: StateStore;
 }
 
 /** Decides how each pool is updated: in slots, dynamically, or ("named") only by reloads. */
@@ -30,20 +34,69 @@ export class LineModeSelector {
     const location = this.#deps.configs
       .locatePools(config)
       .find((candidate) => candidate.pool === pool);
-    const mode = this.#selectPreferred(config, location);
-    return config && location && this.#findFallbackReason(config, location, mode) ? "named" : mode;
+    if (config === undefined || location === undefined)
+      return this.#selectPreferred(config, location);
+    const { mode, reason } = this.#resolve(config, location);
+    return reason === undefined ? mode : "named";
+  }
+
+  /**
+   * Returns the value of `mode` that a pool keeps from an earlier release, if today's rules could
+   * choose another. Switching would rename its servers and change its cookies.
+   */
+  findKeptMode(
+    config: ParsedHaproxyConfig,
+    location: PoolLocation,
+  ): HaproxyConfig["mode"] | undefined {
+    const { blockLines, pool, record } = location;
+    const isGenerated = ({ adopted }: ServerLine): boolean => adopted === undefined;
+    // Services, and templates that format their own lines, have no block of their own.
+    const isUnrecorded = !record && blockLines.size > 0 && location.lines.some(isGenerated);
+    const name = isUnrecorded
+      ? this.#inferKeptMode(config, location, location.lines.filter(isGenerated))
+      : (record?.kept ?? recallKeptDefaults(this.#deps.stateStore, pool, {})).mode;
+    const { mode } = this.#settings;
+    const allowed = mode === "auto" ? (["slots", "reload"] as const) : [mode];
+    return allowed.find((candidate) => candidate === name);
   }
 
   /** Returns the pools that are updated by reloads although the settings prefer the runtime API. */
   listFallbacks(config: ParsedHaproxyConfig): NonNullable<ProxyObservation["reloadFallbacks"]> {
     return this.#deps.configs.locatePools(config).flatMap((location) => {
-      const reason = this.#findFallbackReason(
-        config,
-        location,
-        this.#selectPreferred(config, location),
-      );
+      const { reason } = this.#resolve(config, location);
       return reason === undefined ? [] : { pool: location.pool, reason };
     });
+  }
+
+  /** Returns a pool's preferred mode, and why it is updated by reloads instead. */
+  #resolve(
+    config: ParsedHaproxyConfig,
+    location: PoolLocation,
+  ): { readonly mode: ServerLineMode; readonly reason: string | undefined } {
+    const kept = this.findKeptMode(config, location);
+    if (kept === "reload") return { mode: "named", reason: undefined };
+    const mode = this.#selectPreferred(config, location);
+    if (mode === "named") return { mode, reason: undefined };
+    const limitation = kept === undefined ? findLimitation(location, mode) : undefined;
+    return { mode, reason: limitation ?? this.#findFailure(config, location) };
+  }
+
+  #inferKeptMode(
+    config: ParsedHaproxyConfig,
+    location: PoolLocation,
+    lines: readonly ServerLine[],
+  ): HaproxyConfig["mode"] | undefined {
+    const { mode } = this.#settings;
+    const isDynamic = (line: ServerLine): boolean =>
+      line.id !== undefined && hasGeneratedName(line, listDynamicSalts(line));
+    if (mode === "dynamic")
+      return lines.every(isDynamic) && findLimitation(location, mode) ? mode : undefined;
+    const isLimited = findLimitation(location, "slots") !== undefined;
+    if (lines.some(({ name }) => parseSlotNumber(name) !== undefined))
+      return isLimited ? "slots" : undefined;
+    // A pool that has fallen back to reloads returns to the runtime API when the cause is gone.
+    const hasFallenBack = this.#deps.fallbacks.getReason(config, location) !== undefined;
+    return mode === "auto" && !isLimited && !hasFallenBack ? "reload" : undefined;
   }
 
   #selectPreferred(
@@ -62,21 +115,21 @@ export class LineModeSelector {
     return keepsSlots ? "slots" : "named";
   }
 
-  #findFallbackReason(
-    config: ParsedHaproxyConfig,
-    location: PoolLocation,
-    mode: ServerLineMode,
-  ): string | undefined {
-    if (mode === "named") return undefined;
+  #findFailure(config: ParsedHaproxyConfig, location: PoolLocation): string | undefined {
     const { endpoints, fallbacks, launchWatcher } = this.#deps;
-    const { forcedPersistence, prefersLowIds } = getBackendBehavior(location);
-    if (forcedPersistence !== undefined)
-      return `"${forcedPersistence}" keeps sending sticky sessions to a disabled server until it is removed from the config file`;
-    if (mode === "dynamic" && prefersLowIds)
-      return '"balance first" depends on the server order, which cannot be set through the runtime API';
     const isRunning = launchWatcher.launch.process !== undefined;
     if (isRunning && endpoints.querySocket(config) === undefined)
       return "HAProxy has neither a stats socket nor a master socket";
     return fallbacks.getReason(config, location);
   }
+}
+
+/** Returns why the backend's settings make the runtime API unsuitable, if they do. */
+function findLimitation(location: PoolLocation, mode: ServerLineMode): string | undefined {
+  const { forcedPersistence, prefersLowIds } = getBackendBehavior(location);
+  if (forcedPersistence !== undefined)
+    return `"${forcedPersistence}" keeps sending sticky sessions to a disabled server until it is removed from the config file`;
+  if (mode === "dynamic" && prefersLowIds)
+    return '"balance first" depends on the server order, which cannot be set through the runtime API';
+  return undefined;
 }

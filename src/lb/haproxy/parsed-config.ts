@@ -2,9 +2,10 @@ import { resolve } from "node:path";
 import { OperatorError } from "../../base/errors.js";
 import type { Environment } from "../../system/process-group.js";
 import { servicePoolPrefix } from "../config/service-pools.js";
+import { type BlockRecord, isRecordLine, parseBlockRecord } from "../file/block-record.js";
 import { findManagedBlocks, listBlockNames, type ManagedBlock } from "../file/marker.js";
 import { BranchTracker, type TakenBranches } from "./conditional-blocks.js";
-import { isManagedLine } from "./line-origin.js";
+import { listOwnLines } from "./line-origin.js";
 import { parseServerLines, type ServerLine } from "./server-lines.js";
 import { tokenizeHaproxyLine } from "./tokenizer.js";
 
@@ -37,7 +38,12 @@ export interface PoolLocation {
   readonly allSections: readonly ConfigSection[];
   /** The pool's servers. In a managed block, static servers are not among them. */
   readonly lines: readonly ServerLine[];
-  /** The text between the markers by 1-based line number, without the markers' indentation. */
+  /** What gossipd has recorded in the pool's managed block, if anything. */
+  readonly record?: BlockRecord | undefined;
+  /**
+   * The text between the markers by 1-based line number, without the record and the markers'
+   * indentation.
+   */
   readonly blockLines: ReadonlyMap<number, string>;
   /** The line number at which servers are added. Only earlier `default-server` lines apply. */
   readonly insertionLine: number;
@@ -214,12 +220,14 @@ export class ParsedHaproxyConfig {
         text.startsWith(indent) ? text.slice(indent.length) : text.trimStart(),
       ]),
     );
+    for (const [number, text] of blockLines) if (isRecordLine(text)) blockLines.delete(number);
+    const record = parseBlockRecord(block.lines);
     const active = block.lines.filter((_, index) => !this.#skippedLines.has(begin + 1 + index));
-    const lines = parseServerLines(active).filter((line) => isFromTemplate || isManagedLine(line));
+    const lines = isFromTemplate ? parseServerLines(active) : listOwnLines(active, record);
     const lastGenerated = lines.findLast(({ adopted }) => adopted === undefined)?.name;
     const last = findDirectives(section, "server").find(({ words }) => words[1] === lastGenerated);
     return {
-      ...{ pool, section, allSections: this.sections, lines, blockLines, marked: true },
+      ...{ pool, section, allSections: this.sections, lines, record, blockLines, marked: true },
       insertionLine: last?.line ?? begin + 1 + block.lines.length,
       lineNumbers: new Set(blockLines.keys()),
     };

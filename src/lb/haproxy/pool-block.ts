@@ -1,19 +1,35 @@
 import type { BalancerConfig } from "../config/config.js";
-import { findPoolConfig } from "../config/service-pools.js";
+import { findPoolConfig, getServiceName } from "../config/service-pools.js";
+import { formatBlockRecord, type KeptDefaults } from "../file/block-record.js";
+import { recallKeptDefaults } from "../kept-defaults.js";
 import { type DesiredPool, getServerKey, type LiveServer } from "../model.js";
 import type { StateStore } from "../state-store.js";
-import { defaultWeight, type ScaledPool } from "../weights.js";
+import {
+  defaultWeight,
+  inferKeptWeight,
+  type ScaledPool,
+  scalePoolWeights,
+  type WeightContext,
+} from "../weights.js";
 import { adoptLines, vacateLine } from "./adopted-lines.js";
 import { honoursDisabled } from "./backend-behavior.js";
 import { type BlockEntry, listBlockEntries } from "./block-entries.js";
 import { getPoolServerDefaults, listSectionServers } from "./config-servers.js";
+import { formatOwnedNames } from "./line-origin.js";
 import { findEffectiveDirective, type PoolLocation } from "./parsed-config.js";
 import type { ServerLineMode } from "./pool-lines.js";
-import { getImplicitWeight, scaleToBackend } from "./pool-weights.js";
+import { applyAdoptedWeights, getImplicitWeight, getWeightContext } from "./pool-weights.js";
 import { buildNamedServerLines, renderServerLine, type ServerLine } from "./server-lines.js";
-import { getOptionValue, joinOptions, removeOptions, splitWords } from "./server-options.js";
+import {
+  getOptionValue,
+  joinOptions,
+  parseWeightOption,
+  removeOptions,
+  splitWords,
+} from "./server-options.js";
 import { resolveServerOptions } from "./shared-options.js";
 import { assignSlots, findNodesWithoutSlot } from "./slots.js";
+import { takeOverSlots } from "./unrecorded-block.js";
 
 export interface PoolBlockRequest {
   readonly config: BalancerConfig;
@@ -22,6 +38,8 @@ export interface PoolBlockRequest {
   /** The live servers, or undefined if HAProxy is unreachable. */
   readonly served: readonly LiveServer[] | undefined;
   readonly kind: ServerLineMode;
+  /** The mode to record, if the pool keeps it from an earlier release. */
+  readonly keptMode?: string | undefined;
   readonly slots: number;
   /** Whether surplus slots may be removed. True only if a reload is already pending. */
   readonly canShrink: boolean;
@@ -29,8 +47,10 @@ export interface PoolBlockRequest {
 }
 
 export interface PoolBlock extends Pick<ScaledPool, "toNominalWeight"> {
-  /** The lines of the managed block. */
+  /** The lines of the managed block, without its record. */
   readonly lines: readonly string[];
+  readonly record: readonly string[];
+  readonly kept: KeptDefaults;
   /** The members that got no line because the pool exceeds the slot limit. */
   readonly nodesWithoutSlot: readonly string[];
 }
@@ -59,11 +79,24 @@ export function renderPoolBlock(nominal: DesiredPool, all: PoolBlockRequest): Po
   const request = { ...all, location, served };
   const settings = findPoolConfig(config, nominal.name) ?? defaultSettings;
   const entries = updateEntries(nominal, request, settings.serverOptions);
+  // The blocks of templates and services have no entries, because all their lines are generated.
+  const existing =
+    config.template === undefined && getServiceName(config, nominal.name) === undefined
+      ? entries.flatMap((entry) => (entry.kind === "generated" ? entry.line : []))
+      : (location?.lines ?? []);
   const sharesBackend = locations.filter(({ section }) => section === location?.section).length > 1;
-  const scaled = scaleToBackend(nominal, { entries, location, settings, sharesBackend });
+  const context = getWeightContext({ location, settings, sharesBackend });
+  const pool = applyAdoptedWeights(nominal, entries);
+  const found = location?.record?.kept ?? inferKeptDefaults(pool, existing, request, context);
+  const kept = {
+    weight: settings.weight === undefined ? found.weight : undefined,
+    mode: all.keptMode,
+    cookies: needsCookies(location) ? found.cookies : undefined,
+  };
+  const scaled = scalePoolWeights(pool, { ...context, keptWeight: kept.weight });
   const members = new Map(scaled.pool.servers.map((server) => [getServerKey(server), server]));
   const configured = removeOptions(settings.serverOptions ?? "", ["weight"]);
-  const kept = entries.map((entry) => {
+  const weighted = entries.map((entry) => {
     if (entry.kind !== "adopted") return entry;
     const key = getServerKey(entry.line);
     const weight = members.get(key)?.weight ?? entry.line.weight;
@@ -72,12 +105,47 @@ export function renderPoolBlock(nominal: DesiredPool, all: PoolBlockRequest): Po
     return { ...entry, line: { ...entry.line, weight, options } };
   });
   const others = { ...scaled.pool, servers: [...members.values()] };
-  const generated = generateLines(others, kept, request);
+  const generated = generateLines(others, weighted, existing, kept, request);
   return {
-    lines: mergeLines(kept, generated).flatMap(createLineFormatter(request)),
+    lines: mergeLines(weighted, generated).flatMap(createLineFormatter(request)),
+    record: formatBlockRecord({ kept, owns: formatOwnedNames(generated), adopted: [] }),
+    kept,
     nodesWithoutSlot: findNodesWithoutSlot(others, generated),
     toNominalWeight: scaled.toNominalWeight,
   };
+}
+
+/** Returns the defaults with which an earlier release has written the `existing` generated lines. */
+function inferKeptDefaults(
+  pool: DesiredPool,
+  existing: readonly ServerLine[],
+  { config, location, stateStore }: PoolRequest,
+  context: WeightContext,
+): KeptDefaults {
+  // Services came with today's defaults.
+  if (getServiceName(config, pool.name) !== undefined) return {};
+  const recalled = recallKeptDefaults(stateStore, pool.name, { weight: defaultWeight });
+  if (existing.length === 0) return recalled;
+  const adopted = location?.lines.filter((line) => line.adopted !== undefined) ?? [];
+  const written = [...existing, ...adopted].flatMap((line) => {
+    // HAProxy uses the last weight on a line, which may come from `server_options`.
+    const weight = parseWeightOption(line.options) ?? line.weight;
+    return weight === undefined ? [] : { ...line, weight };
+  });
+  const hasCookies = existing.some(({ options }) => getOptionValue(options, "cookie"));
+  return {
+    weight:
+      written.length === 0
+        ? recalled.weight
+        : inferKeptWeight(pool, context, written, adopted.length === 0),
+    cookies: hasCookies ? undefined : "off",
+  };
+}
+
+/** Returns true if the backend persists clients with a cookie whose values are on the server lines. */
+function needsCookies(location: PoolLocation | undefined): boolean {
+  const cookie = location && findEffectiveDirective(location.section, "cookie");
+  return cookie?.words.includes("dynamic", 2) === false;
 }
 
 function updateEntries(
@@ -95,7 +163,7 @@ function updateEntries(
   return adoptLines({
     pool,
     location,
-    entries: listBlockEntries(location),
+    entries: kind === "slots" ? takeOverSlots(location, pool) : listBlockEntries(location),
     implicitWeight,
     isBusy,
   });
@@ -131,17 +199,18 @@ function appendMissing(options: string, added: string): string {
 function generateLines(
   pool: DesiredPool,
   entries: readonly BlockEntry[],
+  lines: readonly ServerLine[],
+  kept: KeptDefaults,
   request: PoolRequest,
 ): readonly ServerLine[] {
   const { canShrink, config, kind, location, served, slots, stateStore } = request;
   const setting = (keyword: string) =>
     location && findEffectiveDirective(location.section, keyword)?.words.slice(1);
-  const lines = location?.lines.filter(({ adopted }) => adopted === undefined) ?? [];
   const shared = resolveServerOptions(config, pool.name, location, stateStore);
   const options = removeOptions(shared, ["weight"]);
-  // With cookie persistence, each server line needs its own cookie value.
   const sticky =
-    setting("cookie")?.includes("dynamic", 1) === false &&
+    needsCookies(location) &&
+    kept.cookies !== "off" &&
     getOptionValue(options, "cookie") === undefined;
   if (kind === "slots") {
     const cooldown = setting("http-reuse")?.[0] === "never" ? slotCooldown : 0;

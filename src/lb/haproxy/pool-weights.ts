@@ -1,9 +1,8 @@
 import type { PoolConfig } from "../config/config.js";
 import { type DesiredPool, getServerKey } from "../model.js";
-import { defaultWeight, type ScaledPool, scalePoolWeights } from "../weights.js";
+import { defaultWeight, type WeightContext } from "../weights.js";
 import type { BlockEntry } from "./block-entries.js";
 import { getPoolServerDefaults, listSectionServers } from "./config-servers.js";
-import { isManagedLine } from "./line-origin.js";
 import type { PoolLocation } from "./parsed-config.js";
 import { parseWeightOption } from "./server-options.js";
 
@@ -15,8 +14,6 @@ export interface PoolWeightRequest {
   readonly location: PoolLocation | undefined;
   /** Whether another pool is in the same backend. */
   readonly sharesBackend: boolean;
-  /** The block's entries, with the adopted lines assigned to their members. */
-  readonly entries: readonly BlockEntry[];
 }
 
 /** Returns the weight that a new line in the pool has if it does not set one. */
@@ -26,10 +23,11 @@ export function getImplicitWeight(location: PoolLocation | undefined, serverOpti
   );
 }
 
-/** Converts the weights of a pool's members to the scale of its backend. */
-export function scaleToBackend(pool: DesiredPool, request: PoolWeightRequest): ScaledPool {
-  const { entries, location, settings, sharesBackend } = request;
-  // The file records the inherited weights, so that they do not depend on the saved state.
+/** Returns `pool` with the inherited weights that the file records, which need no saved state. */
+export function applyAdoptedWeights(
+  pool: DesiredPool,
+  entries: readonly BlockEntry[],
+): DesiredPool {
   const inherited = new Map(
     entries.flatMap((entry) => {
       if (entry.kind !== "adopted") return [];
@@ -41,24 +39,31 @@ export function scaleToBackend(pool: DesiredPool, request: PoolWeightRequest): S
     const inheritedOptions = inherited.get(getServerKey(server));
     return inheritedOptions === undefined ? server : { ...server, inheritedOptions };
   });
-  return scalePoolWeights(
-    { ...pool, servers },
-    {
-      // Scaling each pool separately would change the ratio between the pools of one backend.
-      settings: sharesBackend
-        ? { ...settings, weight: settings.weight ?? defaultWeight }
-        : settings,
-      implicitWeight: getImplicitWeight(location, settings.serverOptions),
-      neighbourWeights: location === undefined ? [] : listNeighbourWeights(location),
-      maxWeight,
-      parseWeight: parseWeightOption,
-    },
-  );
+  const { handWrittenOptions = [] } = pool;
+  return {
+    ...pool,
+    servers,
+    handWrittenOptions:
+      handWrittenOptions.length > 0 ? handWrittenOptions : [...inherited.values()],
+  };
+}
+
+/** Returns the settings with which the weights of a pool's members are scaled to its backend. */
+export function getWeightContext(request: PoolWeightRequest): WeightContext {
+  const { location, settings, sharesBackend } = request;
+  return {
+    // Scaling each pool separately would change the ratio between the pools of one backend.
+    settings: sharesBackend ? { ...settings, weight: settings.weight ?? defaultWeight } : settings,
+    implicitWeight: getImplicitWeight(location, settings.serverOptions),
+    neighbourWeights: location === undefined ? [] : listNeighbourWeights(location),
+    maxWeight,
+    parseWeight: parseWeightOption,
+  };
 }
 
 function listNeighbourWeights(location: PoolLocation): readonly number[] {
   const { blockLines, lines, section } = location;
-  const managed = new Set(lines.filter(isManagedLine).map(({ name }) => name));
+  const managed = new Set(lines.map(({ name }) => name));
   return listSectionServers(section)
     .filter(({ line, name }) => !blockLines.has(line) && !managed.has(name))
     .map(({ weight = 1 }) => weight);

@@ -185,13 +185,32 @@ export function buildNamedServerLines(
 /** Matches the names that `buildNamedServerLines` generates, such as `web1-3fa2`. */
 export const generatedServerNamePattern = /^[A-Za-z0-9._:-]+-[0-9a-f]{4,}$/;
 
+/** Returns true if the name ends with the hash that `buildNamedServerLines` computes for the line. */
+export function hasGeneratedName(
+  line: ServerLine,
+  salts = ["", ...listDynamicSalts(line)],
+): boolean {
+  if (line.node === undefined || !generatedServerNamePattern.test(line.name)) return false;
+  const server = { ...line, node: line.node };
+  return salts.some((salt) => formatFullName(server, salt).startsWith(line.name));
+}
+
+/** Returns the salts that the name of a dynamic server may have: its options, less a cookie's value. */
+export function listDynamicSalts({ options }: ServerLine): string[] {
+  return [options, options.replace(/(?<=\bcookie) \S+$/, "")];
+}
+
 function uniqueServerName(server: DesiredServer, salt: string, names: ReadonlySet<string>): string {
-  const digits = hash("sha256", getServerKey(server) + salt);
-  const safeName = server.node.replace(/[^A-Za-z0-9._:-]/g, "_");
-  for (let length = 4; ; length += 4) {
-    const name = `${safeName}-${digits.slice(0, length)}`;
-    if (!names.has(name) || length >= digits.length) return name;
+  const fullName = formatFullName(server, salt);
+  for (let length = fullName.lastIndexOf("-") + 5; ; length += 4) {
+    const name = fullName.slice(0, length);
+    if (!names.has(name) || length >= fullName.length) return name;
   }
+}
+
+function formatFullName(server: Pick<DesiredServer, "node" | "ip" | "port">, salt: string): string {
+  const safeName = server.node.replace(/[^A-Za-z0-9._:-]/g, "_");
+  return `${safeName}-${hash("sha256", getServerKey(server) + salt)}`;
 }
 
 /** Returns an unused ID. HAProxy requires a positive 31-bit integer. */

@@ -10,6 +10,9 @@ import {
 /** Maximum number of slots per pool. Slots cost memory: 5,000 free ones take 37 MB. */
 const maxSlots = 5_000;
 
+/** Minimum number of slots in a new pool, and of spare slots after it has grown. */
+export const minSlots = 4;
+
 export interface SlotAssignmentRequest {
   readonly pool: DesiredPool;
   /**
@@ -49,7 +52,7 @@ export interface SlotAssignmentRequest {
  */
 export function assignSlots(request: SlotAssignmentRequest): readonly ServerLine[] {
   const { pool, options, sticky = false, reserved = new Set() } = request;
-  const slots = collectSlots(request).filter(({ number }) => !reserved.has(slotName(number)));
+  const slots = collectSlots(request).filter(({ number }) => !reserved.has(formatSlotName(number)));
   const wanted = new Set(pool.servers.map(getServerKey));
   const assignments = new Map<string, number>();
   for (const slot of slots) {
@@ -96,7 +99,7 @@ export function assignSlots(request: SlotAssignmentRequest): readonly ServerLine
     pool.servers.map((server) => [assignments.get(getServerKey(server)), server]),
   );
   return [...numbers].sort(ascending).map((number): ServerLine => {
-    const name = slotName(number);
+    const name = formatSlotName(number);
     const base = {
       name,
       id: undefined,
@@ -130,14 +133,14 @@ export function findNodesWithoutSlot(
     .map(({ node }) => node);
 }
 
-function slotName(number: number): string {
+export function formatSlotName(number: number): string {
   return `s${String(number).padStart(2, "0")}`;
 }
 
 /** Parses a slot name such as `s01`. Returns undefined for any other name. */
 export function parseSlotNumber(name: string): number | undefined {
   const number = Number(/^s(\d{2,4})$/.exec(name)?.[1]);
-  return number >= 1 && number <= maxSlots && slotName(number) === name ? number : undefined;
+  return number >= 1 && number <= maxSlots && formatSlotName(number) === name ? number : undefined;
 }
 
 interface KnownSlot extends Pick<ServerLine, "ip" | "port" | "weight" | "node"> {
@@ -213,12 +216,12 @@ function hasLastOwner({ lastOwner }: KnownSlot): boolean {
 /** Adds the lowest unused slot numbers until there are `size`. */
 function grow(numbers: Set<number>, size: number, reserved: ReadonlySet<string>): void {
   for (let number = 1; number <= maxSlots && numbers.size < size; number += 1) {
-    if (!reserved.has(slotName(number))) numbers.add(number);
+    if (!reserved.has(formatSlotName(number))) numbers.add(number);
   }
 }
 
 function withSpares(count: number): number {
-  return Math.max(count + 4, Math.ceil(count * 1.5));
+  return Math.max(count + minSlots, Math.ceil(count * 1.5));
 }
 
 /** Removes trailing unused slots if there are more than twice as many as needed. */

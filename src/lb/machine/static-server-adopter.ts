@@ -2,7 +2,6 @@ import { formatHostPort } from "../../base/address.js";
 import { weakMemoize } from "../../base/collections.js";
 import { runIgnoringOperatorError } from "../../base/errors.js";
 import { pluralize } from "../../base/format-text.js";
-import { isStringArray } from "../../base/json-object.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { listBlockWords } from "../block-contents.js";
 import { getServiceName } from "../config/service-pools.js";
@@ -78,15 +77,9 @@ export class StaticServerAdopter {
     // instead of the contents of a large file.
     this.#text = text;
     if (isUnchanged) return;
-    const { proxy } = this.#ctx;
-    // If a pool has no block, rendering reports that error later.
-    const statics =
-      text === undefined
-        ? undefined
-        : runIgnoringOperatorError(() => proxy.listStaticServers?.(text));
-    this.#statics = statics ?? new Map();
-    this.staticLines = [...this.#statics.values()]
-      .flat()
+    this.#statics = this.#readStatics();
+    this.staticLines = [...this.#statics.keys()]
+      .flatMap((pool) => this.#listStatics(pool))
       .map(({ line }) => line)
       .join("\n");
     this.#cache = new WeakMap();
@@ -168,7 +161,10 @@ export class StaticServerAdopter {
     // Service blocks are entirely generated, so they have no static servers.
     const isService = (pool: string) => getServiceName(this.#ctx.config, pool) !== undefined;
     const configured = desired.pools.filter(({ name }) => !isService(name));
-    const all = configured.map((pool) => this.#adoptPool(desired, pool));
+    const isAdopting = ({ name }: DesiredPool): boolean =>
+      !this.#records.has(name) || this.#listStatics(name).length > 0;
+    const statics = configured.some(isAdopting) ? this.#readStatics(configured) : this.#statics;
+    const all = configured.map((pool) => this.#adoptPool(desired, pool, statics.get(pool.name)));
     const adoptions = all.filter(({ pool }) => !this.#isUntouched(pool));
     const pools = adoptions.map(({ pool }) => pool);
     pools.push(...desired.pools.filter(({ name }) => isService(name)));
@@ -182,7 +178,11 @@ export class StaticServerAdopter {
     return state;
   }
 
-  #adoptPool({ holds }: DesiredState, pool: DesiredPool): Adoption {
+  #adoptPool(
+    { holds }: DesiredState,
+    pool: DesiredPool,
+    statics: readonly StaticServer[] = [],
+  ): Adoption {
     const { name } = pool;
     const poolNames = this.#ctx.config.pools.map((config) => config.name);
     let words: ReadonlySet<string> | undefined;
@@ -192,7 +192,8 @@ export class StaticServerAdopter {
       isExclusive: this.#ctx.config.pools.some(
         (config) => config.name === name && config.exclusive,
       ),
-      statics: this.#listStatics(name),
+      // A stored record knows the adopted lines as the operator wrote them.
+      statics: statics.filter(({ origin }) => origin !== "adopted" || !this.#records.has(name)),
       resolved: this.#resolved,
       record: this.#records.get(name) ?? emptyAdoptionRecord,
       isInBlock: ({ ip, port }: DesiredServer) => {
@@ -209,11 +210,17 @@ export class StaticServerAdopter {
   }
 
   #listStatics(pool: string): readonly StaticServer[] {
-    // Releases without adoption records listed the pools that they had written under "taken". They
-    // replaced the whole block, so none of its lines is static, whatever its format.
-    const taken = this.#ctx.stateStore.read("taken");
-    if (!this.#records.has(pool) && isStringArray(taken) && taken.includes(pool)) return [];
-    return this.#statics.get(pool) ?? [];
+    return (this.#statics.get(pool) ?? []).filter(({ origin }) => origin !== "adopted");
+  }
+
+  #readStatics(pools?: readonly DesiredPool[]): ReadonlyMap<string, readonly StaticServer[]> {
+    const text = this.#text;
+    if (text === undefined) return new Map();
+    // If a pool has no block, rendering reports that error later.
+    const statics = runIgnoringOperatorError(() =>
+      this.#ctx.proxy.listStaticServers?.(text, pools),
+    );
+    return statics ?? new Map();
   }
 
   #store(pool: string, record: AdoptionRecord): void {

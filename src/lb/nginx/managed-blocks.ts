@@ -4,6 +4,7 @@ import { OperatorError, runIgnoringOperatorError } from "../../base/errors.js";
 import { servicesBlock } from "../block-names.js";
 import type { BalancerConfig } from "../config/config.js";
 import { findPoolConfig, getServiceName } from "../config/service-pools.js";
+import { isRecordLine, stripBlockRecords } from "../file/block-record.js";
 import {
   copyManagedBlocks,
   findManagedBlocks,
@@ -14,21 +15,19 @@ import {
 } from "../file/marker.js";
 import { findNamedBlocks, requireServicePools } from "../file/service-markers.js";
 import { renderTemplate } from "../file/template.js";
+import { recallKeptDefaults, rememberKeptDefaults } from "../kept-defaults.js";
 import type { DesiredPool, DesiredState, LiveServer, StaticServer } from "../model.js";
-import { listLegacyPools } from "../policy/adoption-record.js";
 import type { StateStore } from "../state-store.js";
 import { computeShortHash } from "../text-hash.js";
-import { defaultWeight, type ScaledPool, scalePoolWeights } from "../weights.js";
+import { defaultWeight } from "../weights.js";
 import { flattenDirectives, parseNginxConfig } from "./config-parser.js";
-import { renderUpstreamLines, splitOptions } from "./pool-lines.js";
+import { firstDefaults, listStaticServers, type PoolBlock, renderPoolBlock } from "./pool-block.js";
 import {
   isMemberLine,
   listPreservedLines,
   ownLineSuffix,
   parseServerLines,
   parseUpstreamServers,
-  parseWeight,
-  type ServerLine,
 } from "./server-lines.js";
 import { requireServicesBlock } from "./service-block.js";
 import { renderServicesBlock } from "./service-renderer.js";
@@ -37,8 +36,7 @@ import { extractUpstreamLines, type UpstreamNeighbours } from "./upstreams.js";
 /** Name of the managed block in the location that reports the live config generation. */
 const generationBlock = "generation";
 
-/** nginx has no limit on weights. This one only keeps their sum far from overflowing. */
-const maxWeight = 1_000_000;
+const defaultSettings = { weight: defaultWeight, weightTag: "", serverOptions: undefined };
 
 type BlockLines = ReadonlyMap<string, readonly string[]>;
 
@@ -57,17 +55,16 @@ export class NginxManagedBlocks {
   readonly #pools: readonly string[];
   /** The managed blocks other than those of the pools. */
   readonly #otherBlocks: readonly string[];
-  /** The pools that version 0.1.0 has written, according to its stored state. */
-  readonly #legacyPools: readonly string[];
+  readonly #stateStore: StateStore;
   /** The weight scale with which each pool was last rendered. */
-  readonly #scales = new Map<string, ScaledPool>();
+  readonly #scales = new Map<string, PoolBlock["toNominalWeight"]>();
 
   constructor(config: BalancerConfig, generationUrl: string | undefined, stateStore: StateStore) {
     this.#config = config;
     this.#generationUrl = generationUrl;
     this.#pools = config.pools.map(({ name }) => name);
     this.#otherBlocks = config.services ? [generationBlock, servicesBlock] : [generationBlock];
-    this.#legacyPools = listLegacyPools(stateStore, this.#pools);
+    this.#stateStore = stateStore;
   }
 
   async render(
@@ -77,22 +74,28 @@ export class NginxManagedBlocks {
   ): Promise<string> {
     const { file, template } = this.#config;
     for (const pool of this.#scales.keys()) if (this.#isService(pool)) this.#scales.delete(pool);
-    const renderPools = (blocks?: BlockLines): BlockLines =>
-      new Map(
-        desired.pools.map((pool) => {
-          const { name } = pool;
-          const scaled = this.#scaleWeights(pool, getNeighbours(name));
-          return [name, renderUpstreamLines(scaled, this.#serverOptions(name), blocks?.get(name))];
-        }),
+    const renderPools = (blocks: readonly ManagedBlock[] = []): BlockLines => {
+      const existing = trimBlocks(blocks);
+      return new Map(
+        desired.pools.map((pool) => [
+          pool.name,
+          this.#renderPool(pool, existing.get(pool.name) ?? [], getNeighbours(pool.name)),
+        ]),
       );
-    if (template !== undefined) return await this.#renderTemplate(template, desired, renderPools());
+    };
+    if (template !== undefined) {
+      // The previous output has a block for each pool whose lines came from gossipd.
+      const options = { file, optional: this.#pools };
+      const blocks = runIgnoringOperatorError(() => findManagedBlocks(current ?? "", [], options));
+      return await this.#renderTemplate(template, desired, renderPools(blocks));
+    }
     if (current === undefined) {
       throw new OperatorError(
         `${file} does not exist; create it (see handlers/lb/nginx.conf for a sample), or set "template"`,
       );
     }
     this.#requireGeneration(current);
-    const lines = renderPools(this.#readBlocks(current));
+    const lines = renderPools(findManagedBlocks(current, this.#pools, { file }));
     const blocks = new Map([...lines].filter(([pool]) => !this.#isService(pool)));
     if (desired.services !== undefined) {
       requireServicesBlock(current, file);
@@ -115,7 +118,7 @@ export class NginxManagedBlocks {
     const { services } = desired;
     const routes = services?.map(({ hosts, pool }) => [pool, ...hosts].join(" "));
     const generation = computeConfigGeneration(
-      routes === undefined ? lines : new Map([...lines, [servicesBlock, routes]]),
+      omitRecords(routes === undefined ? lines : new Map([...lines, [servicesBlock, routes]])),
     );
     const text = await renderTemplate({ template, desired, lines, generation });
     // A template that formats its own server lines uses the nominal weights.
@@ -125,20 +128,19 @@ export class NginxManagedBlocks {
     return text;
   }
 
-  listStaticServers(text: string): ReadonlyMap<string, readonly StaticServer[]> {
-    if (this.#config.template !== undefined) return new Map();
+  listStaticServers(
+    text: string,
+    pools: readonly DesiredPool[] = [],
+  ): ReadonlyMap<string, readonly StaticServer[]> {
+    const { file, template } = this.#config;
+    if (template !== undefined) return new Map();
+    const blocks = trimBlocks(findManagedBlocks(text, this.#pools, { file }));
     return new Map(
-      [...this.#readBlocks(text)].map(([pool, lines]) => [
-        pool,
-        parseServerLines(lines)
-          .filter((line) => !this.#isMemberLine(pool, line))
-          .map(({ line, host, port, options }) => ({
-            line,
-            host,
-            port,
-            options: options.join(" "),
-          })),
-      ]),
+      [...blocks].map(([name, lines]) => {
+        const settings = findPoolConfig(this.#config, name) ?? defaultSettings;
+        const pool = pools.find((candidate) => candidate.name === name);
+        return [name, listStaticServers(lines, settings, pool)];
+      }),
     );
   }
 
@@ -153,9 +155,9 @@ export class NginxManagedBlocks {
    */
   shape(text: string): string {
     if (this.#config.template !== undefined) return text;
-    const reduceBlock = (pool: string, lines: readonly string[]): readonly string[] => {
+    const reduceBlock = (lines: readonly string[]): readonly string[] => {
       const servers = parseServerLines(lines).map((line) =>
-        this.#isMemberLine(pool, line)
+        isMemberLine(line)
           ? line.options.filter((option) => !option.startsWith("weight=")).join(" ")
           : line.line,
       );
@@ -166,7 +168,7 @@ export class NginxManagedBlocks {
     };
     const reduceFile = (): string => {
       const pools = [...this.#readBlocks(text)].map(
-        ([pool, lines]) => [pool, reduceBlock(pool, lines)] as const,
+        ([pool, lines]) => [pool, reduceBlock(lines)] as const,
       );
       // The members of all services have the same options, and their upstreams are never empty.
       const services = [...this.#readServicesBlock(text)].map(
@@ -184,7 +186,7 @@ export class NginxManagedBlocks {
    * blocks.
    */
   hash(text: string): string {
-    if (this.#config.template !== undefined) return computeShortHash(text);
+    if (this.#config.template !== undefined) return computeShortHash(stripBlockRecords(text));
     return computeConfigGeneration(
       new Map([...this.#readBlocks(text), ...this.#readServicesBlock(text)]),
     );
@@ -195,7 +197,7 @@ export class NginxManagedBlocks {
     const services = this.#readServicePools(text);
     if (this.#config.template === undefined) {
       return [...this.#readBlocks(text), ...services].flatMap(([pool, lines]) =>
-        parseUpstreamServers(pool, lines, (line) => this.#isMemberLine(pool, line)),
+        parseUpstreamServers(pool, lines, isMemberLine),
       );
     }
     // A template can also output markers.
@@ -209,40 +211,33 @@ export class NginxManagedBlocks {
 
   /** Adds the server's weight on the scale of the desired state. */
   withNominalWeight(server: LiveServer): LiveServer {
-    const scale = this.#scales.get(server.pool);
-    return scale === undefined
-      ? server
-      : { ...server, nominalWeight: scale.toNominalWeight(server) };
+    const convert = this.#scales.get(server.pool);
+    return convert === undefined ? server : { ...server, nominalWeight: convert(server) };
   }
 
-  #scaleWeights(pool: DesiredPool, neighbours: UpstreamNeighbours): DesiredPool {
-    const settings = findPoolConfig(this.#config, pool.name);
-    if (settings === undefined) return pool;
-    // Scaling each of several pools in one upstream would change their shares of the traffic.
-    const weight = settings.weight ?? (neighbours.hasOtherPools ? defaultWeight : undefined);
-    const scale = scalePoolWeights(pool, {
-      settings: { ...settings, weight },
-      implicitWeight: 1,
-      neighbourWeights: neighbours.weights,
-      maxWeight,
-      parseWeight: (options) => parseWeight(splitOptions(options)),
+  #renderPool(
+    pool: DesiredPool,
+    current: readonly string[],
+    neighbours: UpstreamNeighbours,
+  ): readonly string[] {
+    const { name } = pool;
+    const block = renderPoolBlock(pool, {
+      settings: findPoolConfig(this.#config, name) ?? defaultSettings,
+      neighbours,
+      current,
+      isFromTemplate: this.#config.template !== undefined,
+      recalled: recallKeptDefaults(this.#stateStore, name, firstDefaults),
     });
-    this.#scales.set(pool.name, scale);
-    return scale.pool;
-  }
-
-  #isMemberLine(pool: string, line: ServerLine): boolean {
-    const isLegacy = this.#legacyPools.includes(pool);
-    return isMemberLine(line, isLegacy ? this.#serverOptions(pool) : undefined);
-  }
-
-  #serverOptions(pool: string): string {
-    return findPoolConfig(this.#config, pool)?.serverOptions ?? "";
+    this.#scales.set(name, block.toNominalWeight);
+    // Services came with today's defaults and have no hand-written lines, so they need no record.
+    if (this.#isService(name)) return block.lines;
+    rememberKeptDefaults(this.#stateStore, name, block.kept);
+    return [...block.lines, ...block.record];
   }
 
   #readBlocks(text: string): BlockLines {
     const blocks = findManagedBlocks(text, this.#pools, { file: this.#config.file });
-    return trimBlocks(blocks);
+    return omitRecords(trimBlocks(blocks));
   }
 
   /** The result is empty if the balancer has no services or the block is missing. */
@@ -283,4 +278,11 @@ export class NginxManagedBlocks {
 
 function trimBlocks(blocks: readonly ManagedBlock[]): BlockLines {
   return new Map(blocks.map(({ name, lines }) => [name, lines.map((line) => line.trim())]));
+}
+
+/** A record means nothing to nginx, so a change to it must not cause a reload. */
+function omitRecords(blocks: BlockLines): BlockLines {
+  return new Map(
+    [...blocks].map(([name, lines]) => [name, lines.filter((line) => !isRecordLine(line))]),
+  );
 }

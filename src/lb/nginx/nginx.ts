@@ -9,6 +9,7 @@ import type { HealthCheckTransport } from "../health-check.js";
 import {
   compareByPoolAndName,
   createFailedObservation,
+  type DesiredPool,
   type DesiredState,
   type LiveServer,
   type ProxyObservation,
@@ -131,8 +132,11 @@ export class NginxDriver implements ProxyDriver {
     return text;
   }
 
-  listStaticServers(text: string): ReadonlyMap<string, readonly StaticServer[]> {
-    return this.#blocks.listStaticServers(text);
+  listStaticServers(
+    text: string,
+    pools?: readonly DesiredPool[],
+  ): ReadonlyMap<string, readonly StaticServer[]> {
+    return this.#blocks.listStaticServers(text, pools);
   }
 
   copyManagedBlocks(text: string, source: string): string {

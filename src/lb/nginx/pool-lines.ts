@@ -3,12 +3,12 @@ import { type DesiredPool, type DesiredServer, receivesTraffic } from "../model.
 import { computeShortHash } from "../text-hash.js";
 import {
   isDownByOperator,
-  isLegacyLine,
   listPreservedLines,
   ownLineSuffix,
   parseAllServerLines,
   parseServerLines,
   type ServerLine,
+  splitOptions,
 } from "./server-lines.js";
 
 /**
@@ -108,10 +108,6 @@ export function renderUpstreamLines(
   return lines.sort((a, b) => a.position - b.position).map(({ text }) => text);
 }
 
-export function splitOptions(options: string): readonly string[] {
-  return options.split(/\s+/).filter((option) => option !== "");
-}
-
 /** Returns the comment that holds the position of an adopted line while its member is out. */
 function formatPositionComment({ inheritedLine, node }: DesiredServer): string {
   const id = computeShortHash(`${node} ${inheritedLine}`);
@@ -135,12 +131,12 @@ function renderMember(
 
 /**
  * Returns the options that all servers of the block have, so that a new member is treated like
- * them. The defaults that version 0.1.0 wrote were not the operator's choice and do not count.
+ * them.
  */
 function findSharedOptions(pool: DesiredPool, existing: readonly ServerLine[]): readonly string[] {
   const [first = [], ...others] = [
     ...(pool.handWrittenOptions ?? []).map(splitOptions),
-    ...existing.filter((line) => !isLegacyLine(line, "")).map(({ options }) => options),
+    ...existing.map(({ options }) => options),
   ];
   const shared = first.filter((option) => others.every((options) => options.includes(option)));
   return omitOptions(shared, individualOptions);

@@ -21,9 +21,6 @@ export interface ServerLine extends Pick<StaticServer, "line" | "host" | "port">
  */
 export const ownLineSuffix = " (gossipd)";
 
-/** The options that version 0.1.0 wrote if the pool had no `server_options`. */
-const legacyDefaultOptions = "max_fails=1 fail_timeout=2s";
-
 /** A line of a managed block that gossipd keeps as it is. */
 export interface PreservedLine {
   readonly text: string;
@@ -72,10 +69,7 @@ export function listPreservedLines(lines: readonly string[]): readonly Preserved
 
 /** Whether the line is marked `down`, and is neither a placeholder nor a member's line. */
 export function isDownByOperator(line: ServerLine): boolean {
-  const { address, comment } = line;
-  return (
-    isDown(line) && !placeholderAddresses.includes(address) && !comment.endsWith(ownLineSuffix)
-  );
+  return isDown(line) && !placeholderAddresses.includes(line.address) && !isMemberLine(line);
 }
 
 function isDown({ options }: ServerLine): boolean {
@@ -101,30 +95,18 @@ export function parseWeight(options: readonly string[]): number | undefined {
   return option === undefined ? undefined : Number(option.slice("weight=".length));
 }
 
-/**
- * Whether this or an earlier version of gossipd wrote the line for a member. For `legacyOptions`,
- * see {@link isLegacyLine}.
- */
-export function isMemberLine(line: ServerLine, legacyOptions: string | undefined): boolean {
-  return line.comment.endsWith(ownLineSuffix) || isLegacyLine(line, legacyOptions);
+export function splitOptions(options: string): readonly string[] {
+  return options.split(/\s+/).filter((option) => option !== "");
 }
 
-/**
- * Whether the line has the format of version 0.1.0: an IP address and port, a weight unless it was
- * 1, the pool's options, and the member's name as a comment.
- *
- * Operators write such lines too, so only that version's default options count, unless it is known
- * to have written the pool. `legacyOptions` is then the pool's `server_options`, and the weight of
- * 100 identifies a line whose options have changed since.
- */
-export function isLegacyLine(line: ServerLine, legacyOptions: string | undefined): boolean {
-  const { address, comment, host = "", options, port = 0 } = line;
-  if (validateNodeName(comment).error !== undefined) return false;
-  if (address !== formatHostPort(validateIp(host).value ?? "", port)) return false;
-  const rest = options.join(" ").replace(/^weight=\d+ ?/, "");
-  if (rest === legacyDefaultOptions) return true;
-  if (rest === "" || legacyOptions === undefined) return false;
-  return rest === legacyOptions.trim().replace(/\s+/g, " ") || options[0] === "weight=100";
+/** Whether the line is marked as one that gossipd wrote for a member. */
+export function isMemberLine({ comment }: ServerLine): boolean {
+  return comment.endsWith(ownLineSuffix);
+}
+
+/** Returns the member that a line's comment names, if it is a valid name. */
+export function getCommentNode({ comment }: ServerLine): string | undefined {
+  return validateNodeName(comment.replace(ownLineSuffix, "")).value;
 }
 
 /**
@@ -137,7 +119,7 @@ export function parseUpstreamServers(
   hasMember: (line: ServerLine) => boolean = () => true,
 ): readonly LiveServer[] {
   return parseServerLines(lines).flatMap((line) => {
-    const node = hasMember(line) ? line.comment.replace(ownLineSuffix, "") : undefined;
+    const node = hasMember(line) ? getCommentNode(line) : undefined;
     const weight = parseWeight(line.options) ?? 1;
     return toLiveServer(pool, { ip: line.host, port: line.port, weight, node }) ?? [];
   });

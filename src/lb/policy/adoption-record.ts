@@ -1,5 +1,4 @@
 import { isObject, isStringArray } from "../../base/json-object.js";
-import type { StateStore } from "../state-store.js";
 import { type Inheritance, maxInheritances } from "./inherited-options.js";
 import { parseSavedObjectList } from "./saved-state.js";
 
@@ -41,13 +40,4 @@ export function parseAdoptionRecord(saved: unknown): AdoptionRecord | undefined 
 
 export function getAdoptionRecordKey(pool: string): string {
   return `adoption of ${pool}`;
-}
-
-/** Returns the pools that, according to the stored state, were last written by version 0.1.0. */
-export function listLegacyPools(store: StateStore, pools: readonly string[]): readonly string[] {
-  const unrecorded = pools.filter((pool) => store.read(getAdoptionRecordKey(pool)) === undefined);
-  const taken = store.read("taken");
-  if (isStringArray(taken)) return unrecorded.filter((pool) => taken.includes(pool));
-  // The first release wrote all pools, and did not list them.
-  return store.read("written") !== undefined && unrecorded.length === pools.length ? pools : [];
 }

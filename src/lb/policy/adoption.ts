@@ -61,7 +61,8 @@ const maxListedServers = 20;
 /** Combines a pool's members with its static servers. */
 export function adoptStaticServers(input: AdoptionInput): Adoption {
   const { pool, record, isExclusive } = input;
-  const claims = findStaticClaims(input.statics, pool.servers, input.resolved);
+  const all = findStaticClaims(input.statics, pool.servers, input.resolved);
+  const claims = all.filter(({ server }) => server.origin !== "adopted");
   const claimed = new Set(claims.flatMap(({ claimants }) => claimants.map(getAddressKey)));
   // Member lines that the block had when its static servers appeared count towards its size.
   const replaced = (
@@ -76,9 +77,13 @@ export function adoptStaticServers(input: AdoptionInput): Adoption {
   const staying = selectStayingClaims(input, claims, progress);
   const removed = claims.filter((claim) => !staying.includes(claim));
   const claimedAddresses = removed.flatMap(({ claimants }) => claimants.map(getAddressKey));
+  const inherited = [
+    ...all.filter(({ server }) => server.origin === "adopted"),
+    ...removed.filter(({ server }) => server.origin !== "generated"),
+  ];
   const inheritances = mergeInheritedOptions(
     record.inheritances,
-    listInheritances(removed, record),
+    listInheritances(inherited, record),
   );
   const { servers, holds } =
     staying.length === 0
