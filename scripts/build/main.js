@@ -12,17 +12,18 @@ const outdir = "dist/bundle";
 const manifest = JSON.parse(readFileSync("package.json", "utf8"));
 
 rmSync(outdir, { recursive: true, force: true });
+const pageResults = await bundleStatusPage(outdir);
+const statusPage = readFileSync(`${outdir}/page/page.html`, "utf8");
 const results = await Promise.all([
   bundleCli(outdir),
-  bundleLibrary(outdir),
+  bundleLibrary(outdir, { version: manifest.version, statusPage }),
   bundleSimulator(outdir),
   bundleReportAssets(outdir),
-  bundleStatusPage(outdir),
 ]);
 await writeManPage(outdir, manifest.version);
 writeDeclarations(outdir);
 
-const metafiles = results.flat().map(({ metafile }) => metafile);
+const metafiles = [...results.flat(), ...pageResults].map(({ metafile }) => metafile);
 const packages = bundledPackages(metafiles.flatMap(({ inputs }) => Object.keys(inputs)));
 checkDeclared(packages, manifest.dependencies);
 writeFileSync(`${outdir}/THIRD-PARTY.txt`, licenceNotices(packages));

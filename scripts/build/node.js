@@ -1,5 +1,6 @@
 // The options of all bundles that run on Node.js, and the bundles that need esbuild only.
 import { writeFileSync } from "node:fs";
+import { isBuiltin } from "node:module";
 import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import { build } from "esbuild";
@@ -47,12 +48,38 @@ export const nodeOptions = {
 /** For bundles that own their process or thread, and may therefore change how stacks are printed. */
 export const programOptions = { ...nodeOptions, inject: ["src/cli/source-mapped-stacks.ts"] };
 
-/** The library is not minified, so that its stack traces are readable without source maps too. */
-export function bundleLibrary(outdir) {
+/**
+ * The external packages that bundlers resolve to CommonJS. Their `require` of a built-in module fails
+ * in an application that is bundled as an ES module, so the library includes them.
+ */
+const commonJsPackages = ["liquidjs", "prom-client"];
+
+/** Turns `require` of a built-in module into an import, which works in every output format. */
+const importedBuiltins = {
+  name: "imported-builtins",
+  setup(build) {
+    const namespace = "builtin";
+    build.onResolve({ filter: /^[\w:]+$/ }, ({ kind, path }) =>
+      kind === "require-call" && isBuiltin(path) ? { path, namespace } : undefined,
+    );
+    build.onLoad({ filter: /.*/, namespace }, ({ path }) => ({
+      contents: `export * from "${path}";`,
+    }));
+  },
+};
+
+/**
+ * The library is not minified, so that its stack traces are readable without source maps too. It
+ * reads no files of the package, so that an application can bundle it.
+ */
+export function bundleLibrary(outdir, { version, statusPage }) {
   return build({
     ...nodeOptions,
     entryPoints: ["src/lib/index.ts"],
     outdir: `${outdir}/lib`,
+    external: externalPackages.filter((name) => !commonJsPackages.includes(name)),
+    plugins: [...nodeOptions.plugins, importedBuiltins],
+    define: { INLINED_VERSION: JSON.stringify(version), INLINED_PAGE: JSON.stringify(statusPage) },
     // A program that only uses RpcClient does not load the agent.
     splitting: true,
   });

@@ -39,8 +39,8 @@ const commonHeaders: Readonly<Record<string, string>> = {
   "x-content-type-options": "nosniff",
 };
 
-/** Path of the dashboard page, relative to the bundles in dist/bundle/cli and dist/bundle/lib. */
-const bundledPage = new URL("../page/page.html", import.meta.url);
+/** The dashboard's HTML. Only the library's build defines it, because applications may bundle it. */
+declare const INLINED_PAGE: string | undefined;
 
 /**
  * Serves the dashboard. The file is read on each request, because visits are rare and caching it
@@ -55,7 +55,7 @@ const pageRoute = defineGetRoute("/", "page", {
   ),
   otherResponses: notFoundResponse,
   handler(c) {
-    const html = readPage(c.env.server.page ?? bundledPage);
+    const html = readPage(c.env.server.page);
     return c.body(html, 200, {
       "content-type": "text/html; charset=utf-8",
       "content-security-policy": buildContentSecurityPolicy(html),
@@ -149,9 +149,11 @@ function toHttpError(error: unknown, { log }: HttpServerDeps): HttpError {
   return new HttpError(500, "internal server error", "See the agent's log for details.");
 }
 
-function readPage(file: URL): string {
+function readPage(file: URL | undefined): string {
+  if (typeof INLINED_PAGE === "string") return INLINED_PAGE;
   try {
-    return readFileSync(file, "utf8");
+    // The default path is relative to the bundle in dist/bundle/cli.
+    return readFileSync(file ?? new URL("../page/page.html", import.meta.url), "utf8");
   } catch {
     throw new HttpError(
       404,

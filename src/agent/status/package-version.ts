@@ -1,10 +1,14 @@
 import { readFileSync } from "node:fs";
 
+/** Only the library's build defines this, because applications may bundle it. */
+declare const INLINED_VERSION: string | undefined;
+
 /**
  * The version of the running program. It is read at startup, because an upgrade may replace the
  * files later.
  */
-export const packageVersion: string = readVersion();
+export const packageVersion: string =
+  typeof INLINED_VERSION === "string" ? INLINED_VERSION : readVersion();
 
 function readVersion(): string {
   try {
@@ -12,7 +16,6 @@ function readVersion(): string {
     const file = new URL("../../../package.json", import.meta.url);
     return (JSON.parse(readFileSync(file, "utf8")) as { version: string }).version;
   } catch {
-    // package.json is missing when gossipd is bundled into another program.
     return "unknown";
   }
 }
