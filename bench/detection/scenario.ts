@@ -82,6 +82,7 @@ const interruptionWindow: Millis = seconds(20);
 
 const withoutExtensions: SimNodeConfig = {
   refusals: false,
+  immediateEvents: false,
   verifyAddressChanges: false,
   gossipExtensions: noGossipExtensions,
 };

@@ -95,7 +95,7 @@ export const simulateFlags = defineFlags({
     "Compress messages as a real agent does. Compression slows the simulation considerably, so " +
     `it is enabled by default only for clusters of up to ${maxCompressingNodes} members.`,
   "-disable-refusal-detection":
-    "Always wait for the full suspicion timeout, even if a member's host refuses connections. Same as the agent flag.",
+    "Always wait for the full suspicion timeout, even if a member has crashed. Same as the agent flag.",
   "-seed NUMBER": "Random seed (default 1). Runs with the same seed produce identical results.",
   "-repeat COUNT":
     "Number of runs per cluster size, each with a different random seed. The report shows medians and ranges.",

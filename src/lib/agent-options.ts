@@ -33,8 +33,8 @@ export interface AgentOptions {
   /** Whether to compress outgoing messages. Default: true. */
   readonly compression?: boolean | undefined;
   /**
-   * Whether to declare a member failed without waiting for the full suspicion timeout when its host
-   * refuses connections. Default: true.
+   * Whether to declare a member failed without waiting for the full suspicion timeout when it
+   * closes its connections and then stops responding. Default: true.
    */
   readonly refusalDetection?: boolean | undefined;
   /**
@@ -53,8 +53,8 @@ export interface AgentOptions {
    */
   readonly serverConnections?: boolean | undefined;
   /**
-   * Whether to keep a TCP connection open to one other member, so that the agent can detect a crash
-   * of that member sooner. Default: true.
+   * Whether to keep TCP connections open to three other members, so that the agent can detect their
+   * crashes sooner. Default: true.
    */
   readonly neighbourConnections?: boolean | undefined;
   /**

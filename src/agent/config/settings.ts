@@ -245,7 +245,7 @@ const help: Readonly<Record<keyof Settings, string>> = {
   protocol: "Serf protocol version to use, from 2 to 5 (default 5).",
   compression: "Disable compression of outgoing messages.",
   refusalDetection:
-    "Always wait for the full suspicion timeout, even if a member's host refuses connections. By default, a member is declared failed as soon as other members confirm that its host refuses connections. Not available in Serf.",
+    "Always wait for the full suspicion timeout, even if a member has crashed. By default, a member is declared failed within about a second if it closes its connections and then stops responding. Not available in Serf.",
   isolationCheck:
     "Mark unresponsive members as suspect even if no other member is reachable. By default, an agent that cannot reach any other member assumes that its own network is down and waits longer before declaring members failed. Not available in Serf.",
   serverPings:
@@ -253,7 +253,7 @@ const help: Readonly<Record<keyof Settings, string>> = {
   serverConnections:
     "Disable the TCP connections that a load balancer keeps open to the servers in its pools. The load balancer uses these connections to detect a crashed agent within milliseconds. Not available in Serf.",
   neighbourConnections:
-    "Disable the TCP connection that each agent keeps open to one other member. If this connection closes and cannot be reopened, the agent probes that member immediately, which detects crashes sooner. Not available in Serf.",
+    "Disable the TCP connections that each agent keeps open to three other members. The agent uses these connections to detect a crash without waiting for the suspicion timeout. Not available in Serf.",
   immediateEvents:
     "Deliver member events with Serf's timing: wait for a quiet second before every event, and for the suspicion timeout before reporting a crash. By default, the first change after a quiet second is delivered immediately, so an agent that crashes and restarts is reported as failed and then joined. Not available in Serf.",
   maxPacketSize:
