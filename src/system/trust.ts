@@ -2,8 +2,8 @@
 // Only root and this process's own user are trusted. This file applies the rule to users and paths,
 // and lb/process-locator.ts applies it to processes and PID files.
 import type { Stats } from "node:fs";
-import { lstat, realpath, stat } from "node:fs/promises";
-import { dirname, resolve } from "node:path";
+import { lstat, readlink, stat } from "node:fs/promises";
+import { dirname, isAbsolute, join, resolve } from "node:path";
 import { readProcStatusBitmask } from "./processes.js";
 
 /** The identity with which a program runs. */
@@ -23,6 +23,9 @@ const overflowGid = 65_534;
 const worldWritable = 0o002;
 const sticky = 0o1000;
 
+/** The number of symlinks after which Linux gives up on a path (see path_resolution(7)). */
+const maxSymlinks = 40;
+
 export function isTrustedUser(uid: number): boolean {
   return uid === 0 || uid === process.geteuid?.();
 }
@@ -41,17 +44,40 @@ export async function isProtectedPath(
   path: string,
   owners: readonly number[] = [],
 ): Promise<boolean> {
-  const target = await realpath(path).catch(() => undefined);
-  // The links in /proc lead wherever their process wants.
-  if (target === undefined || resolve(path).startsWith("/proc/")) return false;
-  const leaves = [resolve(path), target];
-  for (const component of new Set(leaves.flatMap(listPathComponents))) {
-    const stats = await lstat(component).catch(() => undefined);
+  // With `link/..`, the path and its normalized form are different files. A caller may use either.
+  const forms = new Set([isAbsolute(path) ? path : `${process.cwd()}/${path}`, resolve(path)]);
+  for (const form of forms) if (!(await hasProtectedComponents(form, owners))) return false;
+  return true;
+}
+
+/**
+ * Checks each component of an absolute path in the order in which the kernel resolves them.
+ * realpath(3) would hide the symlinks on the way.
+ */
+async function hasProtectedComponents(path: string, owners: readonly number[]): Promise<boolean> {
+  const pending = path.split("/");
+  let directory = "/";
+  let symlinks = 0;
+  for (let name = pending.shift(); name !== undefined; name = pending.shift()) {
+    // `directory` contains no symlinks, so `..` can be applied to it lexically.
+    const current = join(directory, name);
+    // The links in /proc lead wherever their process wants.
+    if (current === "/proc") return false;
+    const stats = await lstat(current).catch(() => undefined);
     if (stats === undefined || !(isTrustedUser(stats.uid) || owners.includes(stats.uid)))
       return false;
+    if (stats.isSymbolicLink()) {
+      const target = await readlink(current).catch(() => undefined);
+      if (target === undefined || ++symlinks > maxSymlinks) return false;
+      pending.unshift(...target.split("/"));
+      if (isAbsolute(target)) directory = "/";
+      continue;
+    }
+    const isParent = pending.length > 0;
+    if (isParent && !stats.isDirectory()) return false;
     // In a sticky directory such as /tmp, others can add entries but cannot replace them.
-    const isStickyParent = (stats.mode & sticky) !== 0 && !leaves.includes(component);
-    if (isWorldWritable(stats) && !isStickyParent) return false;
+    if (isWorldWritable(stats) && !(isParent && (stats.mode & sticky) !== 0)) return false;
+    directory = current;
   }
   return true;
 }
@@ -74,10 +100,4 @@ export async function findUntrustedOwner(
       return { uid: stats.uid, gid: stats.gid === 0 ? overflowGid : stats.gid, groups: [] };
   }
   return undefined;
-}
-
-/** Returns an absolute path and all its parent directories. */
-function listPathComponents(path: string): readonly string[] {
-  const parent = dirname(path);
-  return parent === path ? [path] : [path, ...listPathComponents(parent)];
 }

@@ -24,6 +24,35 @@ test.for([
   expect(await isProtectedPath(join(root, path))).toBe(isProtected);
 });
 
+test.for([
+  { path: "safe/../file", isProtected: true },
+  { path: "safe/deep/../../file", isProtected: true },
+  { path: "open/link/../../file", isProtected: false },
+  { path: "open/../file", isProtected: false },
+  { path: "chain", isProtected: false },
+  { path: "to-deep/../file", isProtected: false },
+  { path: "to-deep/../open", isProtected: false },
+  { path: "to-proc/file", isProtected: false },
+  { path: "file/../file", isProtected: false },
+  { path: "loop", isProtected: false },
+])("isProtectedPath resolves a path as the kernel does: %j", async ({ isProtected, path }) => {
+  const root = tempDir();
+  mkdirSync(join(root, "safe/deep"), { recursive: true });
+  mkdirSync(join(root, "open"));
+  chmodSync(join(root, "open"), 0o777);
+  writeFileSync(join(root, "file"), "");
+  writeFileSync(join(root, "safe/file"), "");
+  writeFileSync(join(root, "safe/open"), "");
+  chmodSync(join(root, "safe/file"), 0o666);
+  symlinkSync("../safe/deep", join(root, "open/link"));
+  symlinkSync("../file", join(root, "open/hop"));
+  symlinkSync("open/hop", join(root, "chain"));
+  symlinkSync(join(root, "safe/deep"), join(root, "to-deep"));
+  symlinkSync(`/proc/self/root${root}`, join(root, "to-proc"));
+  symlinkSync("loop", join(root, "loop"));
+  expect(await isProtectedPath(`${root}/${path}`)).toBe(isProtected);
+});
+
 test("isProtectedPath rejects a path through the root directory of a process", async () => {
   expect(await isProtectedPath(`/proc/${process.pid}/root${tempDir()}`)).toBe(false);
 });
