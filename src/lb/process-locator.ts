@@ -261,11 +261,13 @@ export async function readPidFile(path: string): Promise<PidFile> {
 /**
  * Returns the process that a PID file names, or undefined if there is none. `located` is the proxy's
  * process, if it was found. Throws OperatorError if the file's writer could not have signalled that
- * process, because we would then send signals on the writer's behalf.
+ * process, because we would then send signals on the writer's behalf. The same applies to
+ * `chosenBy`, the untrusted user whose config file supplied the path.
  */
 export async function resolvePidFile(
   { path, pid, uid }: PidFile,
   located: ProcessEntry | undefined,
+  chosenBy?: number,
 ): Promise<ProcessEntry | undefined> {
   if (pid === undefined) return undefined;
   if (located && isStillRunning(located) && [located.pid, readInnerPid(located.pid)].includes(pid))
@@ -273,6 +275,11 @@ export async function resolvePidFile(
   const entry = await readProcessEntry(pid);
   if (entry === undefined) return undefined;
   const [processUid] = readProcStatusNumbers(pid, "Uid");
+  if (chosenBy !== undefined && chosenBy !== processUid) {
+    throw new OperatorError(
+      `${path} refers to process ${pid} of user ${processUid}, which is not known to load the config of user ${chosenBy}; if it does, set "pid_file" to that path`,
+    );
+  }
   if (uid !== undefined && (isTrustedUser(uid) || uid === processUid)) return entry;
   const writer = uid === undefined ? "any user" : `user ${uid}`;
   throw new OperatorError(

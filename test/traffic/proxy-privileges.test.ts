@@ -1,9 +1,18 @@
-import { chmodSync, chownSync, copyFileSync } from "node:fs";
+import { chmodSync, chownSync, copyFileSync, readFileSync } from "node:fs";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { eventually } from "#harness/waiting.js";
+import { decodeLbConfig } from "../../src/lb/config/config-file.js";
+import { HaproxyEndpoints } from "../../src/lb/haproxy/haproxy-endpoints.js";
 import { findHaproxyLaunchInfo } from "../../src/lb/haproxy/launch-discovery.js";
+import { HaproxyLaunchWatcher } from "../../src/lb/haproxy/launch-info.js";
+import { ParsedHaproxyConfig } from "../../src/lb/haproxy/parsed-config.js";
 import { readMasterPid } from "../../src/lb/haproxy/process-table.js";
-import { locateNginx } from "../../src/lb/nginx/installation.js";
+import {
+  findNginxInstallation,
+  locateNginx,
+  requireNginxProcesses,
+} from "../../src/lb/nginx/installation.js";
+import { findNginxProcesses } from "../../src/lb/nginx/processes.js";
 import { acceptPath, findProxy, inspectProcess } from "../../src/lb/process-locator.js";
 import { tryConnect } from "../../src/system/listening-sockets.js";
 import { listChildProcesses, readProcessEntrySync } from "../../src/system/processes.js";
@@ -164,6 +173,94 @@ describe.skipIf(isUnavailable)("a proxy that runs as another user", () => {
     expect(listUsers(files)).toEqual([`uid=${nobody}`]);
   });
 });
+
+describe.skipIf(isUnavailable)(
+  "another user's config that names the handles of root's proxy",
+  () => {
+    /** Writes an HAProxy config with the socket and PID file of `owner`. */
+    const writeHaproxyConfig = (files: ProxyFiles, owner: ProxyFiles): string =>
+      files.writeHaproxyConfig(
+        `stats socket ${owner.path("admin")} level admin\npidfile ${owner.path("pid")}`,
+      );
+
+    async function openEndpoints(config: string, settings = {}) {
+      const balancers = [{ config, pools, ...settings }];
+      const proxy = decodeLbConfig({ balancers }, "test").balancers[0]?.proxy;
+      if (proxy?.kind !== "haproxy") throw new Error("no HAProxy balancer");
+      // The clock stands still, so the backoff between searches never ends.
+      const watcher = new HaproxyLaunchWatcher(config, () => 0, proxy);
+      await watcher.refresh();
+      const parsed = new ParsedHaproxyConfig(readFileSync(config, "utf8"));
+      return { watcher, parsed, endpoints: new HaproxyEndpoints(proxy, watcher) };
+    }
+
+    test("reaches an unrelated HAProxy only if lb.json names the handles", async () => {
+      const [root, user] = [new ProxyFiles(), new ProxyFiles()];
+      const pid = await startProxy(root, ["haproxy", "-W", "-f", writeHaproxyConfig(root, root)]);
+      const config = writeHaproxyConfig(user, root);
+      chownSync(config, nobody, nobody);
+      const { endpoints, parsed } = await openEndpoints(config);
+      await expect(endpoints.findAdminSocket(parsed)).rejects.toThrow('set "socket" to that path');
+      await expect(endpoints.findMasterPid(parsed)).rejects.toThrow("not known to load");
+      const named = await openEndpoints(config, {
+        socket: root.path("admin"),
+        pid_file: root.path("pid"),
+      });
+      expect(named.endpoints.querySocket(parsed)?.path).toBe(root.path("admin"));
+      expect(await named.endpoints.findMasterPid(parsed)).toBe(pid);
+    });
+
+    test("reaches root's HAProxy as soon as it loads that config", async () => {
+      const files = new ProxyFiles();
+      const config = writeHaproxyConfig(files, files);
+      chownSync(config, nobody, nobody);
+      const { endpoints, parsed, watcher } = await openEndpoints(config);
+      await watcher.refresh();
+      const pid = await startProxy(files, ["haproxy", "-W", "-f", config]);
+      await watcher.refresh();
+      expect(endpoints.querySocket(parsed)?.path).toBe(files.path("admin"));
+      expect(await endpoints.findMasterPid(parsed)).toBe(pid);
+    });
+
+    /** Starts nginx as root, and returns its PID when it has a worker. */
+    async function startNginx(files: ProxyFiles): Promise<number> {
+      const pid = await startProxy(files, ["nginx", "-c", files.path("nginx.conf")]);
+      await eventually(
+        "the worker is ready",
+        async () => !!(await findNginxProcesses(pid))?.workers.length,
+      );
+      return pid;
+    }
+
+    test("reaches an unrelated nginx only if lb.json names the PID file", async () => {
+      const [root, user] = [new ProxyFiles(), new ProxyFiles()];
+      root.writeNginxConfig();
+      const pid = await startNginx(root);
+      const pidFile = `${root.run}/nginx.pid`;
+      const text = `pid ${pidFile}; events {}`;
+      const file = user.write("nginx.conf", text);
+      chownSync(file, nobody, nobody);
+      const launch = await locateNginx({}, file, 30_000);
+      const installation = await findNginxInstallation({}, file, text, launch, 30_000);
+      expect(installation.runAs?.uid).toBe(nobody);
+      await expect(requireNginxProcesses(installation)).rejects.toThrow("not known to load");
+      const named = await findNginxInstallation({ pidFile }, file, text, launch, 30_000);
+      expect((await requireNginxProcesses(named)).master.pid).toBe(pid);
+    });
+
+    test("reaches root's nginx as soon as it loads that config", async () => {
+      const files = new ProxyFiles();
+      const file = files.writeNginxConfig();
+      chownSync(file, nobody, nobody);
+      const settings = { mainFile: files.path("nginx.conf") };
+      const stopped = await locateNginx(settings, file, 30_000);
+      const pid = await startNginx(files);
+      const installation = await findNginxInstallation(settings, file, "", stopped, 30_000);
+      expect(installation.runAs).toBeUndefined();
+      expect((await requireNginxProcesses(installation)).master.pid).toBe(pid);
+    });
+  },
+);
 
 describe.skipIf(isUnavailable)("doctor as root", () => {
   test("does not run the binary from an lb.json that the agent's user can change", async () => {

@@ -29,8 +29,10 @@ export class HaproxyEndpoints {
   /** The master socket, or undefined if none is known. */
   get master(): MasterSocket | undefined {
     const { masterSocket, pidFile } = this.#settings;
-    const detected = pidFile === undefined ? this.#launchWatcher.launch.masterSocket : undefined;
-    const path = masterSocket ?? this.#acceptSocket(detected);
+    const { launch } = this.#launchWatcher;
+    const detected = pidFile === undefined ? launch.masterSocket : undefined;
+    // Without a process, the path is the Debian package's default, which no other user has chosen.
+    const path = masterSocket ?? (launch.process ? this.#acceptSocket(detected) : detected);
     return path === undefined ? undefined : new MasterSocket(path, this.#settings.socketTimeout);
   }
 
@@ -55,7 +57,7 @@ export class HaproxyEndpoints {
   /** Returns the runtime API that is most likely to accept changes. Throws OperatorError. */
   async findAdminSocket(config: ParsedHaproxyConfig | undefined): Promise<RuntimeApi> {
     const socket = this.querySocket(config);
-    if (socket === undefined) throw createNoRuntimeSocketError(this.#launchWatcher.file);
+    if (socket === undefined) throw this.createNoSocketError(config);
     const { master } = this;
     if (master === undefined || master.path === socket.path) return socket;
     const [level] = await socket.send(["show cli level"]);
@@ -69,12 +71,13 @@ export class HaproxyEndpoints {
 
   /** Returns the PID of the master to signal. Throws OperatorError if it cannot be found. */
   async findMasterPid(config: ParsedHaproxyConfig | undefined): Promise<number> {
-    const { pidFile, process, refusal } = this.#launchWatcher.launch;
+    const { pidFile, process, refusal, untrustedUid } = this.#launchWatcher.launch;
     const named = this.#settings.pidFile;
     if (named === undefined && process !== undefined)
       return await requireHaproxyMaster(process.pid);
     const path = named ?? config?.pidFile ?? pidFile;
-    if (path !== undefined) return await readMasterPid(path, process);
+    const chosenBy = path === named || path === pidFile ? undefined : untrustedUid;
+    if (path !== undefined) return await readMasterPid(path, process, chosenBy);
     throw new OperatorError(
       `cannot find a running HAProxy process that uses ${this.#launchWatcher.file}${refusal ? ` (${refusal})` : ""}; start it with -W -S PATH and set "master_socket" to that path, or, if it shares the agent's PID namespace, set "pid_file" to the path passed to -p`,
     );
@@ -97,22 +100,25 @@ export class HaproxyEndpoints {
    * must not choose that path, and it could not read the file anyway.
    */
   findStateFile(config: ParsedHaproxyConfig): string | undefined {
-    const { runAs, untrustedUid } = this.#launchWatcher.launch;
-    const isTrusted = runAs === undefined && untrustedUid === undefined;
+    const isTrusted = this.#launchWatcher.launch.untrustedUid === undefined;
     return this.#settings.stateFile ?? (isTrusted ? config.stateFile : undefined);
   }
 
-  /** Keeps a less privileged HAProxy from directing our commands to the socket of another user. */
+  /** Explains why {@link querySocket} has returned no socket. */
+  createNoSocketError(config: ParsedHaproxyConfig | undefined): OperatorError {
+    const { file, launch } = this.#launchWatcher;
+    return new OperatorError(
+      config?.statsSocket === undefined
+        ? `no socket is configured for querying HAProxy; add "stats socket PATH mode 600 level admin" to the global section of ${file}, or set "socket" or "master_socket"`
+        : `${config.statsSocket} does not belong to user ${launch.untrustedUid}, who runs HAProxy or owns ${file}; if it is the socket of this HAProxy, set "socket" to that path`,
+    );
+  }
+
+  /** Keeps a less privileged user from directing our commands to the socket of another user. */
   #acceptSocket(path: string | undefined): string | undefined {
     const { untrustedUid } = this.#launchWatcher.launch;
     if (path === undefined || untrustedUid === undefined) return path;
     const owner = trySyscall(() => statSync(path).uid) ?? untrustedUid;
     return owner === untrustedUid ? path : undefined;
   }
-}
-
-export function createNoRuntimeSocketError(file: string): OperatorError {
-  return new OperatorError(
-    `no socket is configured for querying HAProxy; add "stats socket PATH mode 600 level admin" to the global section of ${file}, or set "socket" or "master_socket"`,
-  );
 }

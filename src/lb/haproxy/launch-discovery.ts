@@ -35,7 +35,10 @@ export interface HaproxyLaunchInfo {
   readonly refusal?: string | undefined;
   /** The user as whom to validate, or undefined for the user of this process. */
   readonly runAs?: Credentials | undefined;
-  /** The less privileged user who launched HAProxy, and who therefore chose the paths that it uses. */
+  /**
+   * The less privileged user who chose the paths that HAProxy uses: the user who launched it or, if
+   * no process is visible, the owner of the managed file.
+   */
   readonly untrustedUid?: number | undefined;
   /** Path of the executable, or undefined if it is unknown or must not be run. */
   readonly program?: string | undefined;

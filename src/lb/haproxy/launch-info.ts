@@ -1,3 +1,4 @@
+import { stat } from "node:fs/promises";
 import { isDeepStrictEqual } from "node:util";
 import { type Instant, minutes } from "../../base/units.js";
 import { findByInnerPid } from "../../system/namespaces.js";
@@ -17,7 +18,7 @@ import {
   listConfigFiles,
   selectVariables,
 } from "./launch-discovery.js";
-import type { HaproxyConfigContext } from "./parsed-config.js";
+import { type HaproxyConfigContext, ParsedHaproxyConfig } from "./parsed-config.js";
 
 interface Evaluation {
   readonly texts: readonly string[];
@@ -47,6 +48,8 @@ export class HaproxyLaunchWatcher {
   readonly #binary: string | undefined;
   /** The inputs and the result of the last evaluation of the conditional blocks. */
   #evaluation: Evaluation | undefined;
+  /** When the config's socket and PID file were last changed. */
+  #handleTimes: readonly (number | undefined)[] = [];
 
   constructor(
     file: string,
@@ -66,6 +69,7 @@ export class HaproxyLaunchWatcher {
   }
 
   async refresh(): Promise<void> {
+    await this.#noteNewHandles();
     const found = await this.#locator.find();
     const { files, own } = await listConfigFiles(found, this.file);
     // If the managed file was removed, keep its position in the list.
@@ -80,7 +84,9 @@ export class HaproxyLaunchWatcher {
     const contents = await Promise.all(this.#files.map(readOrEmpty));
     // Without a process, the environment is our own, which another user must not see in full.
     const owner = found.process === undefined ? await findUntrustedOwner([this.file]) : undefined;
-    const launch = owner ? { ...found, runAs: owner, hasUntrustedVariables: true } : found;
+    const launch = owner
+      ? { ...found, runAs: owner, untrustedUid: owner.uid, hasUntrustedVariables: true }
+      : found;
     this.launch = { ...launch, variables: selectVariables(launch, contents) };
     const context = {
       before: contents.slice(0, this.#managedIndex),
@@ -102,6 +108,20 @@ export class HaproxyLaunchWatcher {
     this.#locator.resetBackoff();
     this.#locator.forget();
     await this.refresh();
+  }
+
+  /**
+   * Allows an immediate search if the socket or PID file of an untrusted config has changed. They
+   * are not used until their process is found, so {@link noteServingProcess} cannot report its start.
+   */
+  async #noteNewHandles(): Promise<void> {
+    if (this.launch.process !== undefined || this.launch.untrustedUid === undefined) return;
+    const managed = await this.#files[this.#managedIndex]?.read().catch(() => undefined);
+    const { pidFile, statsSocket } = new ParsedHaproxyConfig(managed?.text ?? "", this.context);
+    const readTime = async (path = "") => (await stat(path).catch(() => undefined))?.ctimeMs;
+    const times = await Promise.all([pidFile, statsSocket].map(readTime));
+    if (!isDeepStrictEqual(times, this.#handleTimes)) this.#locator.resetBackoff();
+    this.#handleTimes = times;
   }
 
   /** Asks HAProxy which branches it takes, unless the conditions and the launch are unchanged. */

@@ -30,11 +30,13 @@ export async function findProcessTree(pid: number): Promise<HaproxyProcessTree |
 
 /**
  * Returns the PID in a PID file. Throws OperatorError unless it is an HAProxy master, because the
- * reload signal would terminate any other process. `located` is the master, if it was found.
+ * reload signal would terminate any other process. See {@link resolvePidFile} for `located` and
+ * `chosenBy`.
  */
 export async function readMasterPid(
   pidFile: string,
   located: ProcessEntry | undefined,
+  chosenBy?: number,
 ): Promise<number> {
   const contents = await readPidFile(pidFile).catch((error: NodeJS.ErrnoException) => {
     throw new OperatorError(
@@ -48,7 +50,7 @@ export async function readMasterPid(
       `${pidFile} must contain only the PID of the HAProxy master (haproxy -W -p), got ${JSON.stringify(text.slice(0, 40))}`,
     );
   }
-  const entry = await resolvePidFile(contents, located);
+  const entry = await resolvePidFile(contents, located, chosenBy);
   if (entry === undefined) {
     throw new OperatorError(
       `${pidFile} refers to process ${pid}, which is not running or is in another PID namespace; if HAProxy runs in another container, set "master_socket" or share its PID namespace`,

@@ -15,7 +15,7 @@ import {
   estimateFileDescriptors,
   getFileDescriptorLimit,
 } from "./config-validation.js";
-import { createNoRuntimeSocketError, type HaproxyEndpoints } from "./haproxy-endpoints.js";
+import type { HaproxyEndpoints } from "./haproxy-endpoints.js";
 import type { HaproxyObservation, HaproxyServer } from "./haproxy-server.js";
 import type { HaproxyLaunchWatcher } from "./launch-info.js";
 import { estimateLoadTime, type LoadTime, parseLoadTime } from "./loaded-config.js";
@@ -133,12 +133,12 @@ export class HaproxyInspector {
     config: ParsedHaproxyConfig | undefined,
     pools: readonly HaproxyPoolLayout[],
   ): Promise<HaproxyObservation> {
-    const { endpoints, file } = this.#deps;
+    const { endpoints } = this.#deps;
     const socket = endpoints.querySocket(config);
     if (socket !== undefined) return await observeHaproxy(socket, pools);
     const tree = await findProcessTree(await endpoints.findMasterPid(config));
     const [worker] = tree?.workers ?? [];
-    if (worker === undefined) throw createNoRuntimeSocketError(file);
+    if (worker === undefined) throw endpoints.createNoSocketError(config);
     const process = `${readInnerPid(worker)}@`;
     return { error: undefined, process, cannotListServers: true, servers: [], oldWorkers: 0 };
   }

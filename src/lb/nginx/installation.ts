@@ -9,7 +9,12 @@ import { CachedFile, ignoreMissingFile, toFileSystemError } from "../file/disk.j
 import { inspectProcess, type PidFile, readPidFile, resolvePidFile } from "../process-locator.js";
 import { getBuildDefaults } from "./build-defaults.js";
 import { findArgument, parseNginxConfig } from "./config-parser.js";
-import { findNginxLaunchInfo, type NginxLaunchInfo, readNginxLaunchInfo } from "./launch-info.js";
+import {
+  findNginxLaunchInfo,
+  type NginxLaunchInfo,
+  readLaunchInfoIfLoading,
+  readNginxLaunchInfo,
+} from "./launch-info.js";
 import { findNginxProcesses, type NginxProcesses } from "./processes.js";
 
 /** How to run nginx so that it interprets a config file as the running master does. */
@@ -31,6 +36,8 @@ export interface NginxInstallation extends NginxCommand {
   readonly master: number | string;
   /** The master that is known to load the managed file, if any. */
   readonly located: ProcessEntry | undefined;
+  /** The untrusted owner of the config, unless the operator has named the PID file. */
+  readonly pidFileChosenBy?: number | undefined;
   /** Path of the error log, or undefined if nginx does not log to a file. */
   readonly errorLog: string | undefined;
 }
@@ -65,7 +72,7 @@ export async function findNginxInstallation(
   timeout: Millis,
 ): Promise<NginxInstallation> {
   const installation = await resolveInstallation(config, file, text, launch, timeout);
-  const { master, mainFile } = installation;
+  const { master, mainFile, pidFileChosenBy } = installation;
   if (typeof master === "number") return installation;
   // The PID file may point to a master process that the process search missed. If so, resolve the
   // installation again with that master's command-line options.
@@ -74,13 +81,21 @@ export async function findNginxInstallation(
     pidFile && (await resolvePidFile(pidFile, launch.process).catch(ignoreOperatorError));
   if (entry === undefined || entry.id === launch.process?.id) return installation;
   const process = await inspectProcess(entry);
-  const named =
-    process && (await readNginxLaunchInfo(process, file, timeout).catch(ignoreOperatorError));
+  if (process === undefined) return installation;
+  if (pidFileChosenBy !== undefined && pidFileChosenBy !== process.uid) {
+    // A config can name any PID file, so another user's master counts only if it loads the file.
+    const loading = await readLaunchInfoIfLoading(process, file, timeout).catch(
+      ignoreOperatorError,
+    );
+    return loading ? resolveInstallation(config, file, text, loading, timeout) : installation;
+  }
+  const named = await readNginxLaunchInfo(process, file, timeout).catch(ignoreOperatorError);
   if (named === undefined) return installation;
   const settings = { ...config, mainFile, pidFile: master };
   return {
     ...(await resolveInstallation(settings, file, text, named, timeout)),
     located: launch.process,
+    pidFileChosenBy,
   };
 }
 
@@ -88,11 +103,14 @@ export async function findNginxInstallation(
 export async function requireNginxProcesses({
   located,
   master,
+  pidFileChosenBy,
   refusal,
 }: NginxInstallation): Promise<NginxProcesses> {
   const pidFile = typeof master === "number" ? undefined : await readPidFileIfExists(master);
   const pid =
-    typeof master === "number" ? master : pidFile && (await resolvePidFile(pidFile, located))?.pid;
+    typeof master === "number"
+      ? master
+      : pidFile && (await resolvePidFile(pidFile, located, pidFileChosenBy))?.pid;
   const processes = pid === undefined ? undefined : await findNginxProcesses(pid);
   if (processes !== undefined) return processes;
   if (process.platform !== "linux") {
@@ -151,7 +169,8 @@ async function resolveInstallation(
   if (pidFile === undefined) {
     throw new OperatorError(`${mainFile} has no pid directive; set "pid_file"`);
   }
-  return { ...paths, master: resolve(prefix, pidFile) };
+  const pidFileChosenBy = config.pidFile === undefined ? runAs?.uid : undefined;
+  return { ...paths, master: resolve(prefix, pidFile), pidFileChosenBy };
 }
 
 async function readPidFileIfExists(path: string): Promise<PidFile | undefined> {

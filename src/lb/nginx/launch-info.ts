@@ -57,23 +57,30 @@ export async function findNginxLaunchInfo(
   handles: readonly ProxyHandle[],
   timeout: Millis,
 ): Promise<NginxLaunchInfo> {
-  const wanted = await resolveSymlinks(nodeFileSystem, file);
-  const readLaunch = async (process: ProxyProcess): Promise<NginxLaunchInfo | undefined> => {
-    const { pid } = process.entry;
-    // The includes are followed in our file system, so nginx must have the file at the same path.
-    if (process.sharesRoot !== undefined && !(await seesSameFile(pid, wanted))) {
-      if (getPathKind(wanted) !== "missing" || !process.sharesRoot) return undefined;
-    }
-    // A master that is shutting down keeps running until its last connection closes, but cannot
-    // reload.
-    if (!(await findNginxProcesses(pid))?.workers.some(isActiveWorker)) return undefined;
-    const launch = await readNginxLaunchInfo(process, file, timeout);
-    if (launch?.mainFile === undefined) return undefined;
-    return (await isFileLoadedBy(launch.mainFile, wanted).catch(() => false)) ? launch : undefined;
-  };
+  const readLaunch = (process: ProxyProcess) => readLaunchInfoIfLoading(process, file, timeout);
   const hasProxyName = ({ name }: ProcessEntry): boolean => nginxName.test(name);
   const { launch, refusal } = await findProxy({ file, handles, hasProxyName, readLaunch });
   return launch ?? { process: undefined, refusal };
+}
+
+/** Like {@link readNginxLaunchInfo}, but returns undefined unless the master is serving `file`. */
+export async function readLaunchInfoIfLoading(
+  process: ProxyProcess,
+  file: string,
+  timeout: Millis,
+): Promise<NginxLaunchInfo | undefined> {
+  const wanted = await resolveSymlinks(nodeFileSystem, file);
+  const { pid } = process.entry;
+  // The includes are followed in our file system, so nginx must have the file at the same path.
+  if (process.sharesRoot !== undefined && !(await seesSameFile(pid, wanted))) {
+    if (getPathKind(wanted) !== "missing" || !process.sharesRoot) return undefined;
+  }
+  // A master that is shutting down keeps running until its last connection closes, but cannot
+  // reload.
+  if (!(await findNginxProcesses(pid))?.workers.some(isActiveWorker)) return undefined;
+  const launch = await readNginxLaunchInfo(process, file, timeout);
+  if (launch?.mainFile === undefined) return undefined;
+  return (await isFileLoadedBy(launch.mainFile, wanted).catch(() => false)) ? launch : undefined;
 }
 
 /**
