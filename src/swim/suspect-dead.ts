@@ -152,6 +152,10 @@ export function handleDeadMessage(
     (reason === "closed" && isIsolated(ctx, now, 1));
   if (isPrivate) isolation.addPrivateVerdict(now, member);
   else sender.broadcast(message, message.node, onFinished);
+  // A crash verdict skips the suspect state, but event stream clients and metrics rely on a
+  // suspicion that precedes the failure.
+  if (cause === "crash" && member.state !== "suspect")
+    host.observe?.({ kind: "suspected", node, by: from, incarnation, unheard: isPrivate });
   const confirmations = member.suspicion?.totalConfirmations ?? 0;
   const newState = classifyDeadMessage(message);
   member.incarnation = incarnation;

@@ -56,6 +56,20 @@ function nackAndRun(node: SwimHarness, count: number, duration: Millis): string 
   return node.view().m2;
 }
 
+test.for([false, true])(
+  "records one suspicion for a crash that a peer reports (already suspected: %s)",
+  (isSuspected) => {
+    const { node } = connectToMember();
+    const claim = { node: "m2", incarnation: 1, from: "m3" };
+    if (isSuspected) node.receive(addressOf("m3"), { kind: "suspect", ...claim });
+    node.receive(addressOf("m3"), { kind: "dead", ...claim, from: "m3 (crash)" });
+    const kinds = ["suspected", "gone"];
+    expect(node.host.observations.filter(({ kind }) => kinds.includes(kind))).toMatchObject(
+      kinds.map((kind) => ({ kind, node: "m2", by: "m3" })),
+    );
+  },
+);
+
 describe("a connection that the member closes", () => {
   test("declares the member dead after 625 ms if two relays nack", () => {
     const node = startCheck();
@@ -64,8 +78,9 @@ describe("a connection that the member closes", () => {
     expect(pings.map(({ to }) => to)).toEqual(new Array(4).fill(addressOf("m2")));
     node.run(1);
     expect(node.delegate.departures).toEqual(["m2 crash"]);
-    expect(node.host.observations.slice(-2)).toMatchObject([
+    expect(node.host.observations.slice(-3)).toMatchObject([
       { kind: "probe", outcome: "lost", nacks: 2, tcp: "unreachable" },
+      { kind: "suspected", node: "m2", by: "me" },
       { kind: "gone", by: "me", why: "closed" },
     ]);
     expect(node.swim.counters.suspicionsShortened).toBe(1);
