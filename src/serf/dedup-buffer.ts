@@ -71,6 +71,12 @@ export class DedupBuffer<T> {
     return ring;
   }
 
+  /** Returns the entry that was added with `ltime` and `key`, if it is still buffered. */
+  get(ltime: LamportTime, key: string): T | undefined {
+    const slot = this.#slots[ltime % this.#length];
+    return slot?.ltime === ltime ? slot.entries.get(key) : undefined;
+  }
+
   /** Makes later calls to `add` ignore entries whose Lamport time is before `ltime`. */
   ignoreBefore(ltime: LamportTime): void {
     this.#ignoredBefore = Math.max(this.#ignoredBefore, ltime);

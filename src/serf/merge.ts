@@ -37,7 +37,7 @@ export function mergeRemoteState(
   if (remote.queryLtime > 0) clocks.query.witness(remote.queryLtime - 1);
   applyIntents(ctx, now, remote);
   if (ignoreOld) userEvents.recent.ignoreBefore(remote.eventLtime);
-  userEvents.merge(now, remote.events);
+  userEvents.merge(now, remote);
 }
 
 /**

@@ -3,7 +3,12 @@ import type { TimerScheduler } from "../base/timers.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { emptyBytes } from "../wire/bytes.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
-import type { SerfPushPull, UserEventMessage, UserEventSlot } from "../wire/serf-messages.js";
+import type {
+  LamportTime,
+  SerfPushPull,
+  UserEventMessage,
+  UserEventSlot,
+} from "../wire/serf-messages.js";
 import { decodeText, encodeText } from "../wire/text.js";
 import type { SerfBaseContext } from "./base-context.js";
 import type { BroadcastQueues } from "./broadcast-queues.js";
@@ -17,6 +22,8 @@ type UserEventDeps = SerfBaseContext & { readonly broadcasts: BroadcastQueues };
 interface BufferedEvent extends Pick<UserEventMessage, "name" | "payload"> {
   /** Unknown for an event that was learned from a Serf agent's push/pull. */
   readonly sentAt: Instant | undefined;
+  /** Whether the event predates this node and has not been delivered. */
+  isSkipped: boolean;
 }
 
 /**
@@ -51,7 +58,8 @@ export class UserEventManager {
   readonly #ctx: UserEventDeps;
   readonly recent: DedupBuffer<BufferedEvent>;
   readonly coalescer: UserEventCoalescer;
-  #hasMerged = false;
+  /** The peer's event clock in this node's first push/pull. */
+  #firstMergeLtime: LamportTime | undefined;
 
   constructor(ctx: UserEventDeps) {
     this.#ctx = ctx;
@@ -100,27 +108,30 @@ export class UserEventManager {
    * other members contact first, handles the whole buffer again.
    *
    * Mechanism. Each buffered event carries its age. One that is older than this node is buffered,
-   * so that it counts as seen, but is not delivered.
+   * so that it counts as seen, but is not delivered until a join asks for a replay.
    *
-   * How it can go wrong. Serf agents send no age. Such events count as old in this node's first
-   * push/pull and as missed in later ones, which is wrong if the first peer had just started too.
+   * How it can go wrong. Serf agents send no age. Such events count as old if they precede the
+   * event clock of this node's first push/pull, which is too low if that peer had just started too.
    *
    * `-replay` disables the extension.
    */
-  merge(now: Instant, slots: SerfPushPull["events"]): void {
+  merge(now: Instant, { eventLtime, events: slots }: SerfPushPull): void {
     const { config, localState } = this.#ctx;
     const isReplayWanted = config.replay || localState.hasRequestedReplay;
+    this.#firstMergeLtime ??= eventLtime;
     for (const { ltime, events } of slots.filter((slot) => slot !== undefined)) {
       for (const { name, payload, age } of events) {
         const message = { kind: "user-event", ltime, name, payload, coalesce: false } as const;
         const sentAt = age === undefined ? undefined : now - age;
-        const isOld = sentAt === undefined ? !this.#hasMerged : sentAt < localState.startedAt;
-        const buffered = this.#buffer(message, sentAt);
-        if (buffered === undefined || (isOld && !isReplayWanted)) continue;
-        this.#deliver(now, { ...message, payload: buffered.payload });
+        const isOld =
+          sentAt === undefined ? ltime < this.#firstMergeLtime : sentAt < localState.startedAt;
+        const added = this.#buffer(message, sentAt);
+        const buffered = added ?? (isReplayWanted ? this.#findSkipped(message) : undefined);
+        if (buffered === undefined) continue;
+        buffered.isSkipped = isOld && !isReplayWanted;
+        if (!buffered.isSkipped) this.#deliver(now, { ...message, payload: buffered.payload });
       }
     }
-    this.#hasMerged = true;
   }
 
   /** Returns the event buffer in push/pull format, with one slot per Lamport time. */
@@ -143,12 +154,16 @@ export class UserEventManager {
     this.#ctx.clocks.event.witness(ltime);
     const payload = message.payload === undefined ? undefined : Uint8Array.from(message.payload);
     const weight = entryOverheadBytes + encodeText(name).length + (payload?.length ?? 0);
-    const key = `${name.length}:${name}${decodeText(payload ?? emptyBytes)}`;
-    const buffered = { name, payload, sentAt };
-    const dedupResult = this.recent.add(ltime, key, weight, buffered);
+    const buffered = { name, payload, sentAt, isSkipped: false };
+    const dedupResult = this.recent.add(ltime, getDedupKey(message), weight, buffered);
     if (dedupResult === "new") return buffered;
     recordDroppedMessage(this.#ctx, "event", message, dedupResult);
     return undefined;
+  }
+
+  #findSkipped(message: UserEventMessage): BufferedEvent | undefined {
+    const buffered = this.recent.get(message.ltime, getDedupKey(message));
+    return buffered?.isSkipped === true ? buffered : undefined;
   }
 
   #deliver(now: Instant, { ltime, name, payload, coalesce }: UserEventMessage): void {
@@ -165,6 +180,10 @@ export class UserEventManager {
     };
     this.coalescer.handle(now, event);
   }
+}
+
+function getDedupKey({ name, payload }: UserEventMessage): string {
+  return `${name.length}:${name}${decodeText(payload ?? emptyBytes)}`;
 }
 
 /**

@@ -188,6 +188,39 @@ test.for([
   expect(userEvents.map(({ name }) => name)).toEqual(row.names);
 });
 
+test("skips an old event without an age that the first peer did not have", () => {
+  const local = new SerfHarness();
+  local.pushPull(remoteState({ eventLtime: 4 }));
+  const events = [3, 4].map((ltime) => ({
+    ltime,
+    events: [{ name: "deploy", payload: undefined }],
+  }));
+  local.pushPull(remoteState({ eventLtime: 5, events }));
+  expect(local.node.events.filter(({ kind }) => kind === "user")).toMatchObject([{ ltime: 4 }]);
+});
+
+test("delivers skipped events once when a later join asks for a replay", () => {
+  const cluster = new SerfCluster();
+  const old = cluster.add("old");
+  old.serf.userEvent(cluster.now, "deploy", Uint8Array.of(1), false);
+  cluster.flush(old);
+  cluster.run(5_000);
+  const late = cluster.add("late");
+  const countDelivered = (): number => late.events.filter(({ kind }) => kind === "user").length;
+  // Another member uses up the event's retransmissions, so that only a push/pull carries it.
+  const peer = cluster.add("peer");
+  cluster.join(peer, old);
+  cluster.run(10_000);
+  cluster.join(old, late);
+  cluster.run(5_000);
+  expect(countDelivered()).toBe(0);
+  for (let round = 0; round < 2; round += 1) {
+    cluster.join(late, old, true);
+    cluster.run(5_000);
+    expect(countDelivered()).toBe(1);
+  }
+});
+
 test("does not deliver old events to two new members that meet before the cluster finds them", () => {
   const cluster = new SerfCluster();
   const [old] = cluster.addJoined(["old1", "old2"]);
