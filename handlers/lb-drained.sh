@@ -28,6 +28,14 @@ haproxy_command() {
   echo "$2" | socat -t 5 - "UNIX-CONNECT:$1" 2>/dev/null || :
 }
 
+# Succeeds if the master socket belongs to the running HAProxy, although it did not respond. A master
+# that is reloading refuses connections like a left-over socket, but its workers know the path.
+is_master_busy() {
+  [ -w "$master" ] || return 1
+  case $(socat -u /dev/null "UNIX-CONNECT:$master" 2>&1) in *'Connection refused'*) ;; *) return 0 ;; esac
+  haproxy_command "$socket" 'show env HAPROXY_MASTER_CLI' | grep -F -- "${master##*/}" | grep -q ^HAPROXY_MASTER_CLI=
+}
+
 IFS= read -r node || [ -n "${node:-}" ] || exit 0
 case $node in
   # haproxy.sh never writes a server name with other characters.
@@ -40,14 +48,15 @@ esac
 
 # Ask for the workers last, so that a reload between the two commands shows up as an old worker.
 master=${HAPROXY_MASTER_SOCKET:-/run/haproxy-master.sock}
-servers=$(haproxy_command "${HAPROXY_SOCKET:-/run/haproxy-admin.sock}" 'show stat -1 4 -1')
+socket=${HAPROXY_SOCKET:-/run/haproxy-admin.sock}
+servers=$(haproxy_command "$socket" 'show stat -1 4 -1')
 workers=$(haproxy_command "$master" 'show proc')
 old=$(printf '%s\n' "$workers" | awk '
   /^#/ { old = /^# old workers/; next }
   old && NF { count++ }
   END { print count + 0 }')
 # The master does not respond during a reload, which is when old workers are most likely to exist.
-[ -n "$workers" ] || [ ! -e "$master" ] || servers=
+if [ -z "$workers" ] && is_master_busy; then servers=; fi
 export old
 printf '%s\n' "$servers" | awk -F, -v balancer="${BALANCER:-haproxy}" '
   /^# pxname,/ { reachable = 1 }

@@ -85,6 +85,23 @@ describe.for(shells)("lb-drained.sh in $name", (shell) => {
     expect(stdout).toBe(expectedLine("unknown", 0));
   });
 
+  test.for([
+    { socket: "is left over", env: "Variable not found", state: "out" },
+    { socket: "is another master's", env: "HAPROXY_MASTER_CLI=unix@/run/other", state: "out" },
+    { socket: "is being reopened", env: "HAPROXY_MASTER_CLI=unix@/run/master", state: "unknown" },
+  ])("responds with $state if a refusing master socket $socket", async ({ env, state }) => {
+    const sandbox = new Sandbox(shell);
+    sandbox.write("master", "");
+    sandbox.writeScript(
+      "bin/socat",
+      `case $* in *master) echo 'E connect(): Connection refused' >&2; exit 1 ;; esac
+      case $(cat) in 'show env'*) echo '${env}' ;; *) echo '${header}' ;; esac`,
+    );
+    const environment = { HAPROXY_MASTER_SOCKET: "master" };
+    const { stdout } = await sandbox.run("lb-drained.sh", environment, "web1\n");
+    expect(stdout).toBe(expectedLine(state, 0));
+  });
+
   test("exits with 1 and no response for an invalid server name", async () => {
     for (const name of ['web1"', "we b", "$(id)", "a,b"]) {
       expect(await queryDrained(name, [header])).toMatchObject({ status: 1, stdout: "" });
