@@ -113,12 +113,15 @@ run_check() {
     unset SERF_RPC_AUTH GOSSIPD_RPC_AUTH GOSSIPD_ENCRYPT_KEY GOSSIPD_HTTP_TOKEN
     if ! setpriv --help 2>&1 | grep -q reuid; then
       # shellcheck disable=SC2016 # expanded by the inner shell
-      exec su -s /bin/sh -c 'exec "$0" "$@"' -- "$account" "$@"
+      su -s /bin/sh -c 'exec "$0" "$@"' -- "$account" "$@"
     elif group=$(id -g "$account" 2>/dev/null); then
-      exec setpriv --reuid "$uid" --regid "$group" --init-groups "$@"
+      setpriv --reuid "$uid" --regid "$group" --init-groups "$@"
     else
-      exec setpriv --reuid "$uid" --regid "$uid" --clear-groups "$@"
-    fi
+      setpriv --reuid "$uid" --regid "$uid" --clear-groups "$@"
+    fi && exit
+    die "validation failed as user $account, who owns $path. If the proxy runs as root and needs files \
+that $account cannot read, set HAPROXY_PID_FILE or NGINX_PID_FILE to its PID file, or set \
+HAPROXY_CHECK or NGINX_CHECK to a validation command"
   done
   exec "$@"
 }

@@ -285,4 +285,19 @@ describe.skipIf(missing.length > 0 || process.getuid?.() !== 0)("haproxy.sh as r
       expect(sandbox.read("uids")).toBe(`${uid}\n`.repeat(3));
     },
   );
+
+  test("names the user and the fix if validation as the config's owner fails", async () => {
+    const sandbox = new HaproxySandbox("signal");
+    sandbox.write("secret.lua", "");
+    chmodSync(sandbox.path("secret.lua"), 0o600);
+    const config = sandbox.read("haproxy.cfg");
+    sandbox.write(
+      "haproxy.cfg",
+      config.replace("\nglobal\n", "\nglobal\n    lua-load secret.lua\n"),
+    );
+    for (const name of ["", "haproxy.cfg"]) chownSync(sandbox.path(name), nobody, nobody);
+    const { status, stderr } = await sandbox.update([await startWebMember("web-a")]);
+    expect(status).toBe(1);
+    expect(stderr).toMatch(/validation failed as user nobody, .*HAPROXY_PID_FILE.*HAPROXY_CHECK/);
+  });
 });
