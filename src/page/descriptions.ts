@@ -79,6 +79,7 @@ const describers: {
     const failed = (...cause: SentencePart[]) =>
       describe("Members", "bad", [toMemberLink(node), " failed"], ...cause);
     if (reason === "refused") return failed("Connection refused; the agent is not running");
+    if (reason === "closed") return failed("Connection closed; the agent stopped responding");
     if (reason === "told")
       return failed("Reported by ", by === self ? "this agent" : toMemberLink(by));
     const suffix = confirmations > 0 ? ` (${pluralize(confirmations, "confirmation")})` : "";
@@ -230,7 +231,9 @@ const tcpOutcomeLabels = {
  */
 export function getFailureCause(event: AgentEvent): string | undefined {
   if (event.kind === "probe") return failureCauses[event.tcp];
-  return event.kind === "gone" && event.why === "refused" ? failureCauses.refused : undefined;
+  if (event.kind !== "gone") return undefined;
+  if (event.why === "closed") return "connection closed";
+  return event.why === "refused" ? failureCauses.refused : undefined;
 }
 
 /** The failure cause for each outcome of the TCP fallback ping. */

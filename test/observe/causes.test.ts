@@ -137,6 +137,25 @@ const cases: [string, readonly MemberReport[], Partial<Diagnosis>][] = [
     { cause: "stranger" },
   ],
   [
+    "a killed container, which closed its connection and became unreachable",
+    [
+      report("a", [
+        probe({}),
+        suspected("a"),
+        {
+          kind: "gone",
+          node: "web",
+          state: "failed",
+          by: "a",
+          why: "closed",
+          incarnation: 1,
+          confirmations: 0,
+        },
+      ]),
+    ],
+    { cause: "process-gone", summary: "The agent on web exited, or its container was killed." },
+  ],
+  [
     "a firewall that rejects TCP to a running agent",
     [
       report("a", [probe({ tcp: "refused" }), suspected("a"), cleared]),

@@ -87,6 +87,7 @@ const cases: readonly (readonly [AgentEvent, string])[] = [
   ],
   [gone, "web failed: Suspicion timed out (2 confirmations)"],
   [{ ...gone, why: "refused" }, "web failed: Connection refused; the agent is not running"],
+  [{ ...gone, why: "closed" }, "web failed: Connection closed; the agent stopped responding"],
   [{ ...gone, why: "told", by: "db" }, "web failed: Reported by db"],
   [{ ...gone, state: "left" }, "web left: Graceful leave"],
   [

@@ -8,7 +8,7 @@ type CauseName =
   | "restarted" // The agent restarted at the same address.
   | "moved" // The member's address changed.
   | "contested" // Two agents use the same name.
-  | "process-gone" // The process is down but its host is reachable.
+  | "process-gone" // The process has exited: its connections were closed or refused.
   | "stranger" // Another program listens on the gossip port.
   | "paused" // The process was paused.
   | "overloaded" // The process was overloaded or slow.

@@ -21,6 +21,7 @@ import {
   diagnoseUnhealthyProber,
 } from "./causes/paths.js";
 import {
+  diagnoseCrash,
   diagnoseForeignListener,
   diagnoseProcessDown,
   diagnoseSlowAcks,
@@ -44,6 +45,7 @@ import { buildTimeline, type TimelineRow } from "./timeline.js";
 const departureRules: readonly DiagnosisRule[] = [
   diagnoseLeave,
   diagnoseProcessDown,
+  diagnoseCrash,
   diagnoseStall,
   diagnoseForeignListener,
   diagnoseUnhealthyProber,

@@ -31,9 +31,23 @@ export const diagnoseProcessDown: DiagnosisRule = (evidence, fmt, name) => {
     confidence: deadDeclarations.length > 0 ? "certain" : "likely",
     summary: `The agent on ${name} ${verb} not running, but its host ${verb} up.`,
     because: reasons,
-    advice: isResolved
-      ? undefined
-      : `Find out why the agent on ${name} exited (killed, out of memory or crashed), then restart it.`,
+    advice: isResolved ? undefined : formatRestartAdvice(name),
+  };
+};
+
+/** Matches a process that closed its connections before its address vanished, as in a container. */
+export const diagnoseCrash: DiagnosisRule = (evidence, fmt, name) => {
+  const verdicts = evidence.getEvents("gone").filter(({ deed: event }) => event.why === "closed");
+  if (verdicts.length === 0 || ranThroughout(evidence)) return undefined;
+  return {
+    cause: "process-gone",
+    confidence: "likely",
+    summary: `The agent on ${name} exited, or its container was killed.`,
+    because: [
+      `it closed its connection to ${fmt.names(getReporterNames(verdicts))} and then stopped responding`,
+      describeLastAck(evidence, fmt),
+    ],
+    advice: evidence.incident.isResolved ? undefined : formatRestartAdvice(name),
   };
 };
 
@@ -149,6 +163,10 @@ function ranThroughout({ incident, selfReport }: IncidentEvidence): boolean {
     ({ at, deed: event }) => event.kind === "started" && at >= incident.begin - 1_000,
   );
   return !started && selfReport.historyStart < incident.begin;
+}
+
+function formatRestartAdvice(name: string): string {
+  return `Find out why the agent on ${name} exited (killed, out of memory or crashed), then restart it.`;
 }
 
 function describeSilentConnections(
