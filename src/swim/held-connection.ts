@@ -47,6 +47,12 @@ const attemptsAfterRefusal = 3;
 /** A connection that ends sooner than this counts as a failed attempt. */
 const minStableTime: Millis = seconds(1);
 
+/**
+ * The number of consecutive idle connections that a running peer must close early before no more are
+ * opened. A single close can also be a quick restart.
+ */
+const maxIdleCloses = 2;
+
 export interface HeldConnectionListener {
   /** Called when the other end closes a connection that should have stayed open. */
   handleClose(now: Instant, member: SwimMember): void;
@@ -77,6 +83,8 @@ export class HeldConnection {
   #canIdle: boolean;
   /** Whether the peer closed the last idle connection and has not refused one since. */
   #wasIdleClosed = false;
+  /** The number of consecutive idle connections that the peer closed early and then acked a ping. */
+  #idleCloses = 0;
 
   constructor(ctx: SwimContext, { address, name }: SwimMember, listener: HeldConnectionListener) {
     this.address = address;
@@ -108,6 +116,7 @@ export class HeldConnection {
       // If the deadline has passed, the peer timed out only because the local process was paused.
       const isEarly = stream.status.connected && time < deadline;
       if (isEarly && isMemberListening) this.#reportClose(time, outcome);
+      if (mode === "idle" && stream.status.connected && !isEarly) this.#idleCloses = 0;
       // A connection that has been replaced needs no action, because it is closed at its deadline.
       if (this.#current !== stream) return;
       if (outcome.kind === "ack") {
@@ -151,9 +160,10 @@ export class HeldConnection {
 
   #handleAck(now: Instant, isHeld: boolean): void {
     this.#wasReachable = true;
-    // A running peer that closed an idle connection has a shorter timeout, and would log errors for
-    // each new idle connection.
-    if (this.#wasIdleClosed) this.#canIdle = false;
+    // A running peer that keeps closing idle connections has a shorter timeout, and would log errors
+    // for each new idle connection.
+    if (this.#wasIdleClosed) this.#idleCloses += 1;
+    if (this.#idleCloses >= maxIdleCloses) this.#canIdle = false;
     this.#wasIdleClosed = false;
     if (!isHeld && this.#canIdle) this.#dial(now, "idle");
   }

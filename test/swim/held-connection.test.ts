@@ -92,11 +92,29 @@ test.for([
 
 test("stops opening idle connections to a running peer that closes them early", () => {
   const node = watchMembers(1);
-  const idle = ackLikeSerf(node) as StreamId;
-  node.run(seconds(1));
-  node.swim.streams.handleClose(node.now, idle, undefined);
-  node.run(0);
+  for (let closes = 0; closes < 2; closes += 1) {
+    const idle = ackLikeSerf(node);
+    expect(idle).toBeDefined();
+    node.run(seconds(1));
+    node.swim.streams.handleClose(node.now, idle as StreamId, undefined);
+    node.run(0);
+  }
   expect(ackLikeSerf(node)).toBeUndefined();
+});
+
+test("keeps opening idle connections to a Serf agent that restarts now and then", () => {
+  const node = watchMembers(1);
+  for (let restarts = 0; restarts < 3; restarts += 1) {
+    expect(ackLikeSerf(node)).toBeDefined();
+    node.run(seconds(8));
+    const renewed = takeStream(node);
+    node.swim.streams.handleConnect(renewed);
+    node.run(seconds(1));
+    node.swim.streams.handleClose(node.now, renewed, undefined);
+    node.receive("10.0.0.2:7946", makeAliveMessage("m2", { incarnation: 2 + restarts }));
+    node.run(0);
+  }
+  expect(ackLikeSerf(node)).toBeDefined();
 });
 
 test("keeps opening idle connections if the peer timed out during a local pause", () => {
