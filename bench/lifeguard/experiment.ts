@@ -111,6 +111,8 @@ class Experiment implements SimulationObserver {
       timing: { ...timingProfiles.lan, suspicionMult: alpha, suspicionMaxTimeoutMult: beta },
       lifeguard: features,
       isolation,
+      // The paper's configurations have none of gossipd's extensions.
+      refusals: isolation,
       gossipExtensions: isolation ? allGossipExtensions : noGossipExtensions,
       compression: false,
       coalescePeriod: 0,

@@ -69,9 +69,13 @@ test("isolation detection does not delay the detection of unresponsive members (
     runThreshold({ ...lifeguard, isolation }, "block", cell, 1, size),
   );
   expect(baseline).toHaveLength(3);
-  for (const [index, detection] of (baseline ?? []).entries()) {
+  for (const detection of baseline ?? []) {
     expect(detection?.first).toBeGreaterThan(5_000);
     expect(detection?.full).toBeLessThan(30_000);
-    expect(improved?.[index]?.full).toBeLessThan(1.1 * (detection?.full ?? 0));
   }
+  // Which member is probed first is random, so only the totals of the two runs are comparable.
+  const [before, after] = [baseline, improved].map((detections) =>
+    detections.reduce((sum, detection) => sum + (detection?.full ?? Number.NaN), 0),
+  );
+  expect(after).toBeLessThan(1.1 * before);
 });
