@@ -151,6 +151,10 @@ describe("config check", () => {
     ],
     ["-bind=127.0.0.1:x", "Invalid bind address: address tcp/x: unknown port (flag -bind)"],
     ["-advertise=1:2:3", "Invalid advertise address: address 1:2:3: too many colons in address"],
+    ["-retry-join=web[1-3]", "Failed to resolve web[1-3]"],
+    ["-retry-join=web1:7946-7950", "Failed to resolve web1:7946-7950"],
+    ["-retry-join=web1:99999", "Failed to resolve web1:99999"],
+    ["-retry-join=[web1", "Failed to resolve [web1"],
   ] as const)("rejects the flag %s", async ([arg, line]) => {
     const { code, stdout } = await runConfig(["check", bind, arg]);
     expect(code).toBe(1);

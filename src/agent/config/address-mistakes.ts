@@ -93,12 +93,15 @@ function isHostName(text: string): boolean {
   return !/^(\d+\.){3}/.test(name) || /\.[a-z]{2,}$/i.test(name);
 }
 
-function explainInvalidAddress(text: string, form: string): string {
+function explainInvalidAddress(text: string, form: string): string | undefined {
   if (/^[1-9]\d{0,4}$/.test(text)) return `is treated as a host, not as a port; use HOST:${text}`;
-  return (
-    findMistake(explanations, text) ??
-    `is not a valid address; expected ${form}, where HOST is an IP address or a host name, and PORT is from 1 to 65535`
-  );
+  const explanation = findMistake(explanations, text);
+  // A value that cannot be split into its parts is already reported as an error.
+  const hostPort = text.slice(text.indexOf("/") + 1);
+  const isRefused =
+    text.startsWith("/") || !runIgnoringOperatorError(() => splitHostPort(hostPort));
+  if (explanation !== undefined || isRefused) return explanation;
+  return `is not a valid address; expected ${form}, where HOST is an IP address or a host name, and PORT is from 1 to 65535`;
 }
 
 /** If the last group of an IPv6 address resembles a gossip port, it was probably meant as one. */
