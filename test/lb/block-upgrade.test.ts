@@ -133,7 +133,10 @@ describe("HAProxy", () => {
 
   test("a slot without a member keeps serving if its block has no free slot", async () => {
     const block = [1, 2, 3, 4].map((number) => slot(number, 100));
-    await expectUnchanged("weight=100 owns=s01,s03..s04", "haproxy", block, members(1, 3, 4));
+    expect(await sync("haproxy", block, members(1, 3, 4))).toEqual([
+      ...block.with(0, `${block[0]} [adopted, weight 100]`),
+      "# gossipd format=2 weight=100 owns=s03..s04",
+    ]);
   });
 
   test("removes the slot of a departed member if a free slot shows who wrote the block", async () => {
@@ -190,7 +193,9 @@ describe("HAProxy", () => {
   test("hand-written slots that name their members keep their different weights", async () => {
     const block = [slot(1, 10), slot(2, 10), slot(3, 10), slot(4, 30)];
     const lines = await sync("haproxy", block, members(1, 2, 3, 4));
-    expect(lines.slice(0, 4)).toEqual(block.with(3, `${block[3]} [adopted, weight 30]`));
+    expect(lines.slice(0, 4)).toEqual(
+      block.map((line, index) => `${line} [adopted, weight ${index < 3 ? 10 : 30}]`),
+    );
   });
 });
 
@@ -215,9 +220,12 @@ describe("nginx", () => {
     ]);
   });
 
-  test("a line in the format of 0.1 keeps serving if it has no member", async () => {
-    const block = [line(1, first, ""), line(2, first, "")];
-    expect(await sync("nginx", block, members(1))).toEqual([line(1, first), block[1], firstRecord]);
+  test("a line in the format of 0.1 keeps serving, in its position, if it has no member", async () => {
+    const block = [1, 2, 3].map((number) => line(number, first, ""));
+    expect(await sync("nginx", block, members(1, 3))).toEqual([
+      ...[line(1, first), block[1], line(3, first)],
+      `${firstRecord} adopted=web1/100`,
+    ]);
   });
 
   test.for([
@@ -261,6 +269,11 @@ describe("command", () => {
     expect(servers(await sync("command", upgraded, members(1), { balancer }))).toEqual([
       "10.0.0.1:80",
     ]);
+  });
+
+  test("hand-written lines in the configured format keep their order", async () => {
+    const block = [line(1), line(2), line(3)];
+    expect(servers(await sync("command", block, members(1)))).toEqual(block);
   });
 
   test("an adopted line keeps its text, and is removed with its member", async () => {

@@ -77,9 +77,17 @@ export function adoptStaticServers(input: AdoptionInput): Adoption {
   const staying = selectStayingClaims(input, claims, progress);
   const removed = claims.filter((claim) => !staying.includes(claim));
   const claimedAddresses = removed.flatMap(({ claimants }) => claimants.map(getAddressKey));
+  // Generated lines follow all others, so a line that precedes a hand-written one must be adopted to
+  // keep its position, on which hashing may depend.
+  const lastHandWritten = claims.findLastIndex(
+    (claim) =>
+      staying.includes(claim) || (claim.claimants.length > 0 && claim.server.origin === undefined),
+  );
   const inherited = [
     ...all.filter(({ server }) => server.origin === "adopted"),
-    ...removed.filter(({ server }) => server.origin !== "generated"),
+    ...removed.filter(
+      (claim) => claim.server.origin !== "generated" || claims.indexOf(claim) < lastHandWritten,
+    ),
   ];
   const inheritances = mergeInheritedOptions(
     record.inheritances,
