@@ -3,6 +3,7 @@ import { join } from "node:path";
 import { expect } from "vitest";
 import { freshIp } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
+import { stripBlockRecords } from "../../src/lb/file/block-record.js";
 import { runCli } from "../support/agents.js";
 import { agentTest, runAgentToExit, waitForOutput } from "./agent-process.js";
 
@@ -38,7 +39,7 @@ const test = agentTest.extend<{ proxy: ProxyFixture }>({
         writeFileSync(file, JSON.stringify(value));
         return file;
       },
-      servers: () => readFileSync(config, "utf8").split("\n").slice(2, -3),
+      servers: () => stripBlockRecords(readFileSync(config, "utf8")).split("\n").slice(2, -3),
     });
   },
 }).concurrent;

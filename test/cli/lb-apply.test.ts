@@ -9,6 +9,7 @@ import { freshIp } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
 import { runCommandLine } from "../../src/cli/main.js";
 import { StateDir } from "../../src/lb/file/state-dir.js";
+import { computeShortHash } from "../../src/lb/text-hash.js";
 import { member } from "../rpc/scripted-api.js";
 import { TestRpcServer } from "../rpc/test-server.js";
 import { RecordedLog } from "../support/recorded-log.js";
@@ -24,7 +25,9 @@ const joinedStatus = { joined: true, isolated: false, health: 0 };
 const initialConfig = "# mine\nweb:\n    # gossipd begin web\n    # gossipd end web\n# mine too\n";
 
 function configWithServers(...lines: readonly string[]): string {
-  const managedLines = lines.map((line) => `    ${line}\n`).join("");
+  const owns = lines.map((line) => computeShortHash(line).slice(0, 8));
+  const record = lines.length === 0 ? [] : [`# gossipd format=2 owns=${owns}`];
+  const managedLines = [...lines, ...record].map((line) => `    ${line}\n`).join("");
   return initialConfig.replace("    # gossipd end", `${managedLines}    # gossipd end`);
 }
 

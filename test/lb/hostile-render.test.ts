@@ -4,6 +4,7 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { BalancerConfig } from "../../src/lb/config/config.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
+import { isRecordLine } from "../../src/lb/file/block-record.js";
 import { findManagedBlocks } from "../../src/lb/file/marker.js";
 import { parseServerLines } from "../../src/lb/haproxy/server-lines.js";
 import { openProxyDriver } from "../../src/lb/load-balancer.js";
@@ -194,7 +195,9 @@ describe("rendering with malicious member names and tags", () => {
           expect(parsed.sort()).toEqual(expectedServers(desired, false));
           for (const line of blockLines)
             expect(line).toMatch(
-              /^ {2}server [\w.:-]+ [\w.:[\]]+( id \d+)?( weight \d+)?( disabled)?( # [\w.:-]+)?$/,
+              isRecordLine(line)
+                ? /^ {2}# gossipd( [a-z]+=[\w.:,-]+)+$/
+                : /^ {2}server [\w.:-]+ [\w.:[\]]+( id \d+)?( weight \d+)?( disabled)?( # [\w.:-]+)?$/,
             );
           const [before = "", after = ""] = file.split("  # gossipd end web");
           expect(rendered).toBe(
@@ -219,8 +222,8 @@ describe("rendering with malicious member names and tags", () => {
           (server) => `${server.node} ${server.ip} ${server.port}`,
         );
         expect(parsed.sort()).toEqual(expectedServers(desired, true));
-        const blank = parsed.length === 0 ? 1 : 0;
-        expect(blockLines).toHaveLength(parsed.length + blank);
+        const extra = parsed.length === 0 ? "  server 127.0.0.1:1 down;" : "  # gossipd format=2";
+        expect(blockLines.slice(parsed.length)).toEqual([extra]);
         const [before = "", after = ""] = configWithMarkers.split("  # gossipd end web");
         expect(rendered).toBe(
           `${before}${blockLines.map((line) => `${line}\n`).join("")}  # gossipd end web${after}`,
