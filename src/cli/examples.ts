@@ -33,6 +33,7 @@ const examples: Readonly<Record<string, Readonly<Record<string, string>>>> = {
     "Show the effective settings and their sources": "config show -config-file agent.json",
   },
   keygen: { "Generate an encryption key": "keygen" },
+  path: { "Print the path of the sample HAProxy configuration": "path handlers/lb/haproxy.cfg" },
   members: {
     "List the web servers that are alive": "members -status alive -tag role=web",
     "Watch for membership changes": "members -watch",

@@ -38,6 +38,7 @@ const commandGroups = {
     "force-leave": "Force a failed member into the left state",
     simulate: "Simulate a cluster and report its performance",
     completion: "Generate a shell completion script",
+    path: "Print the path of a sample file that ships with gossipd",
     version: "Print the version",
   },
 };
@@ -64,6 +65,7 @@ const loaders: Readonly<Record<RegisteredName, CommandRegistryEntry["load"]>> = 
   join: async () => (await import("./commands/membership.js")).joinCommand,
   leave: async () => (await import("./commands/membership.js")).leaveCommand,
   tags: async () => (await import("./commands/membership.js")).tagsCommand,
+  path: async () => (await import("./commands/path.js")).pathCommand,
   query: async () => (await import("./commands/query.js")).queryCommand,
   reachability: async () => (await import("./commands/reachability.js")).reachabilityCommand,
   resolve: async () => (await import("./commands/resolve.js")).resolveCommand,
