@@ -11,7 +11,7 @@ import { recordResult } from "./support/results.js";
 
 const directory = fileURLToPath(new URL("run/", import.meta.url));
 const network = "gossipd-test-run";
-const kinds = ["balancer", "web", "s6"];
+const kinds = ["balancer", "web", "s6", "musl", "scratch"];
 const image = (kind: string): string => `gossipd-test-run-${kind}`;
 
 const containers: TestContainer[] = [];
@@ -271,6 +271,31 @@ describe("gossipd run behind HAProxy", () => {
       targetMillis: 10_000,
     });
   });
+
+  test.for(["musl", "scratch"])(
+    "serves requests from a %s image, runs handlers there and loses no requests on docker stop",
+    async (kind) => {
+      const { balancer, load } = await startStack(1);
+      const handler = "GOSSIPD_EVENT_HANDLERS=user:ping=cat >/dev/shm/payload";
+      const container = await start({
+        name: kind,
+        image: image(kind),
+        flags: [...join, "-e", handler],
+      });
+      await timeUntil(`${kind} serves`, () => load.responseCount(kind) > 20);
+      await timeUntil(
+        "Docker reports healthy",
+        async () => (await container.health()) === "healthy",
+      );
+      await balancer.exec("gossipd event ping hello");
+      const readPayload = ["/usr/local/lib/gossipd/libexec/cat", "/dev/shm/payload"];
+      await expect.poll(() => container.execProgram(...readPayload)).toBe("hello");
+      expect(await stopAndRecord(container, `Stopped; ${kind} image`, 10_000)).toBe(0);
+      await load.waitForRequests(50);
+      expect((await load.stop()).lost).toEqual([]);
+      expect(await balancer.statuses()).toMatchObject({ [kind]: "left" });
+    },
+  );
 
   test("drains and leaves gracefully under s6 as PID 1", async () => {
     const { balancer, load } = await startStack(1);

@@ -45,7 +45,17 @@ export class TestContainer {
 
   /** Runs a shell command in the container and returns its stdout. */
   async exec(command: string): Promise<string> {
-    return `${await docker("exec", this.#id, "sh", "-c", command)}\n`;
+    return `${await this.execProgram("sh", "-c", command)}\n`;
+  }
+
+  /** Runs a program in the container, which needs no shell, and returns its trimmed stdout. */
+  async execProgram(...argv: string[]): Promise<string> {
+    return await docker("exec", this.#id, ...argv);
+  }
+
+  /** Returns Docker's health status: `starting`, `healthy` or `unhealthy`. */
+  async health(): Promise<string> {
+    return await docker("inspect", "-f", "{{.State.Health.Status}}", this.#id);
   }
 
   /** Returns the number of zombie processes. */
