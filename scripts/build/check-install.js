@@ -7,7 +7,7 @@ const isGitInstall = Boolean(_PACOTE_NO_PREPARE_);
 if (isGitInstall && npm_config_global === "true" && npm_config_install_links !== "true") {
   process.stderr.write(
     "gossipd: a global install from a git URL needs --install-links:\n" +
-      "  npm install --global --install-links git+https://...\n",
+      "  npm install --global --install-links --allow-git=all git+https://...\n",
   );
   process.exit(1);
 }
