@@ -1,12 +1,11 @@
-import { accessSync, constants } from "node:fs";
 import { catchOperatorError, OperatorError } from "../base/errors.js";
-import { getErrnoCode } from "../base/system-errors.js";
 import { routesBlock, servicesBlock } from "./block-names.js";
 import type { BalancerConfig } from "./config/config.js";
 import { tryReadProxyFile } from "./config/proxy-file-warnings.js";
 import { servicePoolPrefix } from "./config/service-pools.js";
 import { findManagedBlocks } from "./file/marker.js";
 import { findNamedBlocks, requireNamedBlocks } from "./file/service-markers.js";
+import { findForbiddenTlsFile } from "./haproxy/tls-files.js";
 
 /**
  * Describes why the balancer cannot manage its file at present. This is not an error, because the
@@ -18,29 +17,12 @@ export function findProxyFileProblem(balancer: BalancerConfig): string | undefin
   const text = tryReadProxyFile(path);
   if (typeof text !== "string")
     return `balancer ${name}: cannot read ${path}: ${text.message}; check the file and the balancer's "${key}" key`;
-  if (template !== undefined) return undefined;
-  const error = catchOperatorError(() => requireBlocks(balancer, text));
+  const error =
+    template === undefined ? catchOperatorError(() => requireBlocks(balancer, text)) : undefined;
   if (error instanceof OperatorError) return `balancer ${name}: ${error.message}`;
-  const certificate =
-    balancer.proxy.kind === "haproxy" ? findForbiddenCertificate(text) : undefined;
+  const certificate = balancer.proxy.kind === "haproxy" ? findForbiddenTlsFile(text) : undefined;
   if (certificate === undefined) return undefined;
   return `balancer ${name}: cannot read ${certificate}, so every change will fail validation; give the agent's group access to the file and its directory, for example: chgrp haproxy ${certificate} && chmod g+r ${certificate}`;
-}
-
-/**
- * Returns a `crt` file that this process may not read. HAProxy reads its keys as root, but
- * `haproxy -c` runs as the agent's user, and only when there is a change to validate.
- */
-function findForbiddenCertificate(text: string): string | undefined {
-  const matches = text.replace(/#.*/g, "").matchAll(/\scrt\s+["']?(\/[^\s"']+)/g);
-  return Array.from(matches, ([, path = ""]) => path).find((path) => {
-    try {
-      accessSync(path, constants.R_OK);
-      return false;
-    } catch (error) {
-      return getErrnoCode(error) === "EACCES";
-    }
-  });
 }
 
 /** Checks only that the blocks exist. Whether they are well placed can depend on other files. */
