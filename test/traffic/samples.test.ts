@@ -8,6 +8,8 @@ import { findProgram, missingPrograms } from "../support/programs.js";
 const samples = ["handlers", "docker"].flatMap((directory) =>
   readdirSync(join(packageRoot, directory), { recursive: true, encoding: "utf8" })
     .filter((name) => /\.(cfg|conf)$/.test(name))
+    // The drop-ins for systemd are named after the proxies.
+    .filter((name) => !name.startsWith("systemd/"))
     .map((name) => join(directory, name)),
 );
 
