@@ -33,7 +33,8 @@ haproxy_command() {
 is_master_busy() {
   [ -w "$master" ] || return 1
   case $(socat -u /dev/null "UNIX-CONNECT:$master" 2>&1) in *'Connection refused'*) ;; *) return 0 ;; esac
-  haproxy_command "$socket" 'show env HAPROXY_MASTER_CLI' | grep -F -- "${master##*/}" | grep -q ^HAPROXY_MASTER_CLI=
+  haproxy_command "$socket" 'show env HAPROXY_MASTER_CLI' |
+    grep -F -- "${master##*/}" | grep -q ^HAPROXY_MASTER_CLI=
 }
 
 IFS= read -r node || [ -n "${node:-}" ] || exit 0
