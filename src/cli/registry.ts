@@ -38,7 +38,7 @@ const commandGroups = {
     "force-leave": "Force a failed member into the left state",
     simulate: "Simulate a cluster and report its performance",
     completion: "Generate a shell completion script",
-    path: "Print the path of a sample file that ships with gossipd",
+    path: "Print the path of a bundled sample file",
     version: "Print the version",
   },
 };

@@ -7,7 +7,7 @@ export const pathCommand: CliCommand = {
   name: "path",
   usage: "[FILE]",
   description:
-    "Prints the absolute path of a file or directory that ships with this program, such as a sample handler, proxy configuration or systemd unit. Without FILE, prints the directory that contains them all.",
+    "Prints the absolute path of a file or directory that ships with gossipd, such as a sample handler, proxy configuration or systemd unit. Without FILE, prints the directory that contains them all.",
   options: [],
   run: async ({ positionals }, terminal) => {
     // The output is meant for a command substitution, so errors must not go to stdout.
