@@ -9,11 +9,13 @@
 //   the managed file or one of the proxy's handles. The validator then runs as that user. If that is
 //   not possible, it is given only paths that no untrusted user can change.
 // - All remaining processes are ignored.
+
 import { constants } from "node:fs";
 import { lstat, open, stat } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
+import { type BackoffRange, computeBackoff } from "../base/backoff.js";
 import { OperatorError } from "../base/errors.js";
-import { type Instant, type Millis, minutes, seconds } from "../base/units.js";
+import { type Instant, minutes, seconds } from "../base/units.js";
 import {
   isSameFile,
   readInnerPid,
@@ -291,8 +293,7 @@ export async function readOwner(path: string): Promise<number | undefined> {
   return (await stat(path).catch(() => undefined))?.uid;
 }
 
-/** Bounds of the exponential backoff between unsuccessful searches. */
-const [minBackoff, maxBackoff]: readonly [Millis, Millis] = [seconds(1), minutes(1)];
+const searchBackoff: BackoffRange = [seconds(1), minutes(1)];
 
 /**
  * Finds a process and caches the result for as long as that process runs. Unsuccessful searches are
@@ -302,7 +303,7 @@ export class ProcessLocator<Result extends { readonly process: ProcessEntry | un
   readonly #search: () => Promise<Result>;
   readonly #now: () => Instant;
   #cached: Result | undefined;
-  #backoff = minBackoff;
+  #failures = 0;
   #nextSearchAt: Instant = Number.NEGATIVE_INFINITY;
 
   constructor(search: () => Promise<Result>, now: () => Instant) {
@@ -316,8 +317,8 @@ export class ProcessLocator<Result extends { readonly process: ProcessEntry | un
     const isValid = entry ? isStillRunning(entry) : this.#now() < this.#nextSearchAt;
     if (cached !== undefined && isValid) return cached;
     this.#cached = await this.#search();
-    this.#backoff = this.#cached.process ? minBackoff : Math.min(2 * this.#backoff, maxBackoff);
-    this.#nextSearchAt = this.#now() + this.#backoff;
+    this.#failures = this.#cached.process ? 0 : this.#failures + 1;
+    this.#nextSearchAt = this.#now() + computeBackoff(searchBackoff, this.#failures);
     return this.#cached;
   }
 
@@ -328,7 +329,7 @@ export class ProcessLocator<Result extends { readonly process: ProcessEntry | un
 
   /** Allows an immediate search. Call this when there is evidence that the process has started. */
   resetBackoff(): void {
-    this.#backoff = minBackoff;
+    this.#failures = 0;
     this.#nextSearchAt = Number.NEGATIVE_INFINITY;
   }
 }

@@ -1,4 +1,5 @@
 import { constants } from "node:os";
+import { type BackoffRange, computeBackoff } from "../base/backoff.js";
 import { OperatorError } from "../base/errors.js";
 import { type Millis, seconds } from "../base/units.js";
 
@@ -22,8 +23,7 @@ export function parseRestartPolicy(text: string): RestartPolicy {
   return { kind: "on-failure", limit: limit === undefined ? Number.POSITIVE_INFINITY : +limit };
 }
 
-const minBackoff: Millis = 100;
-const maxBackoff: Millis = seconds(30);
+const restartBackoff: BackoffRange = [100, seconds(30)];
 
 /** Uptime after which the application is considered stable and the backoff is reset. */
 const stableUptime: Millis = seconds(10);
@@ -49,7 +49,7 @@ export class RestartBackoff {
     if (policy.kind === "on-failure" && (status === 0 || this.#attempts >= policy.limit)) {
       return undefined;
     }
-    const delay = Math.min(maxBackoff, minBackoff * 2 ** Math.min(this.#attempts, 20));
+    const delay = computeBackoff(restartBackoff, this.#attempts);
     this.#attempts += 1;
     return delay;
   }

@@ -1,6 +1,7 @@
 import { createSocket } from "node:dgram";
 import { connect } from "node:net";
 import { formatHostPort, formatIp, parseIp } from "../../base/address.js";
+import { computeBackoff } from "../../base/backoff.js";
 import { OperatorError, withErrorPrefix } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { NonBlockingWriter } from "../../base/non-blocking-writer.js";
@@ -236,7 +237,7 @@ export function openStatsiteSink(
       if (sink.isClosed) return;
       const reason = socket.errored ? describeSystemError(socket.errored) : "connection closed";
       if (failures === 0) log.warn({ server, reason }, "statsite server is unreachable");
-      sink.redial(dial, Math.min(baseDelay * 2 ** failures, maxBackoff));
+      sink.redial(dial, computeBackoff([baseDelay, maxBackoff], failures));
       failures += 1;
     });
   };

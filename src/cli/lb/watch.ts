@@ -1,3 +1,4 @@
+import { type BackoffRange, computeBackoff } from "../../base/backoff.js";
 import { asOperatorErrorOrRethrow, ignoreOperatorError, OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { memberEventKinds } from "../../base/member.js";
@@ -80,8 +81,7 @@ function parseLogLevel(args: ParsedArgs): LbLogLevel {
  */
 const eventFilter = [...memberEventKinds, ...lbQueryNames.map((name) => `query:${name}`)].join(",");
 
-/** Initial and maximum delay of the exponential backoff between reconnect attempts. */
-const reconnectBackoff: readonly [Millis, Millis] = [250, 5_000];
+const reconnectBackoff: BackoffRange = [250, 5_000];
 
 /** Maximum time to wait at shutdown for the balancer tags to be removed. */
 const shutdownTimeout: Millis = 1_000;
@@ -126,11 +126,11 @@ export class LbSidecar implements FollowedAgent {
     const end = stopped.then(() => {
       this.#isStopped = true;
     });
-    const [initialDelay, maxDelay] = reconnectBackoff;
-    for (let wait = initialDelay; !this.#isStopped; wait = Math.min(wait * 2, maxDelay)) {
+    for (let failures = 0; !this.#isStopped; failures += 1) {
       const reason = await Promise.race([this.#runSession(host).catch(toOperatorMessage), end]);
       if (this.#isStopped) break;
-      if (this.#session !== undefined) wait = initialDelay;
+      if (this.#session !== undefined) failures = 0;
+      const wait = computeBackoff(reconnectBackoff, failures);
       log.warn({ reason, retryMillis: wait }, "agent unreachable; keeping current servers");
       this.#session = undefined;
       host.onAgentLost();

@@ -1,3 +1,4 @@
+import { type BackoffRange, computeBackoff } from "../../base/backoff.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { HandlerDeps, ScriptRunner } from "./script-runner.js";
 
@@ -8,13 +9,11 @@ export interface HandlerWorkerContext extends Pick<HandlerDeps, "log" | "now" | 
   readonly runner: Pick<ScriptRunner, "run" | "giveUp">;
 }
 
-/** Initial retry delay for a failed script. It doubles with each attempt, up to `maxBackoff`. */
-const minBackoff: Millis = seconds(1);
-const maxBackoff: Millis = seconds(60);
+const retryBackoff: BackoffRange = [seconds(1), seconds(60)];
 
 /** Returns the exponential backoff delay after the given number of failed attempts. */
 export function computeHandlerRetryDelay(attempts: number): Millis {
-  return Math.min(minBackoff * 2 ** Math.min(attempts - 1, 16), maxBackoff);
+  return computeBackoff(retryBackoff, attempts - 1);
 }
 
 /** The backoff state of a failed script that is waiting to be retried. */

@@ -1,3 +1,4 @@
+import { type BackoffRange, computeBackoff } from "../../base/backoff.js";
 import type { TimerScheduler } from "../../base/timers.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import {
@@ -7,16 +8,15 @@ import {
   type HealthCheckTarget,
 } from "../policy/decision.js";
 import type { TaskExecutor } from "./coroutine.js";
-import { computeRetryBackoff } from "./reload-throttle.js";
 
 /**
  * Backoff range for rechecking a healthy service. It starts short, because the service of a member
  * that has just become suspect often stops a moment after its agent.
  */
-const healthyBackoff: readonly [Millis, Millis] = [50, seconds(2)];
+const healthyBackoff: BackoffRange = [50, seconds(2)];
 
-/** Backoff range for rechecking an unhealthy service; see {@link computeRetryBackoff}. */
-const unhealthyBackoff: readonly [Millis, Millis] = [250, seconds(1)];
+/** Backoff range for rechecking an unhealthy service; see {@link computeBackoff}. */
+const unhealthyBackoff: BackoffRange = [250, seconds(1)];
 
 /** Maximum age of a cached result that is reused when a target is watched again. */
 const maxResultAge: Millis = 500;
@@ -161,8 +161,8 @@ export class HealthChecker implements HealthCheckResults {
     service.nextCheckAt =
       service.checkedAt +
       (isHealthy
-        ? computeRetryBackoff(healthyBackoff, service.successes)
-        : computeRetryBackoff(unhealthyBackoff, service.failures));
+        ? computeBackoff(healthyBackoff, service.successes)
+        : computeBackoff(unhealthyBackoff, service.failures));
     service.successes = isHealthy ? service.successes + 1 : 0;
     service.failures = isHealthy ? 0 : service.failures + 1;
     // Call `onChange` before setting the timer. Setting it resolves the scheduler's waiters, which

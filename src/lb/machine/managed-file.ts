@@ -1,3 +1,4 @@
+import { computeBackoff } from "../../base/backoff.js";
 import { setLruEntry } from "../../base/collections.js";
 import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
@@ -7,7 +8,6 @@ import type { ProxyDriver } from "../proxy.js";
 import { hashText } from "../text-hash.js";
 import { type Coroutine, runBalancerTask } from "./coroutine.js";
 import type { ReconcileRecorder, ReconcilerContext } from "./reconcile-run.js";
-import { computeRetryBackoff } from "./reload-throttle.js";
 import { StaticServerAdopter } from "./static-server-adopter.js";
 
 /** Maximum time to wait before retrying a config that the proxy rejected. */
@@ -138,7 +138,7 @@ export class ManagedConfigFile {
       this.#markRejected(
         text,
         getErrorMessage(error),
-        computeRetryBackoff(config.governor.retry, this.#validationFailures),
+        computeBackoff(config.governor.retry, this.#validationFailures),
       );
       this.#validationFailures += 1;
       yield* runBalancerTask("discard");

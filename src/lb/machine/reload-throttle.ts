@@ -1,3 +1,4 @@
+import { type BackoffRange, computeBackoff } from "../../base/backoff.js";
 import { pluralize } from "../../base/format-text.js";
 import { TokenBucket } from "../../base/token-bucket.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
@@ -25,7 +26,7 @@ const maxRemovalDelay: Millis = seconds(1);
  * Backoff range for retrying such a removal after the reload itself has failed. It is longer,
  * because a failed reload, unlike a failed validation, can disturb the running proxy.
  */
-const failedRemovalBackoff: readonly [Millis, Millis] = [maxRemovalDelay, seconds(5)];
+const failedRemovalBackoff: BackoffRange = [maxRemovalDelay, seconds(5)];
 
 /**
  * Number of reloads in a row that may skip the usual limits to bring a service online. The budget
@@ -184,10 +185,10 @@ export class ReloadThrottle {
   }
 
   #retryDelay(isRemovalPending: boolean): Millis {
-    const backoff = computeRetryBackoff(this.#config.retry, this.#failures);
+    const backoff = computeBackoff(this.#config.retry, this.#failures);
     if (!isRemovalPending) return backoff;
     const failedReloads = this.#hasReloadFailedInRun ? this.#failedReloadRuns : 0;
-    return Math.min(backoff, computeRetryBackoff(failedRemovalBackoff, failedReloads));
+    return Math.min(backoff, computeBackoff(failedRemovalBackoff, failedReloads));
   }
 
   #debounceDeadline(): Instant | undefined {
@@ -234,17 +235,6 @@ export class ReloadThrottle {
   #changesSince(start: Instant): number {
     return this.#changeBuckets.reduce((sum, { at, count }) => (at >= start ? sum + count : sum), 0);
   }
-}
-
-/**
- * Returns the exponential backoff delay: `initial`, doubled for each of the previous consecutive
- * `failures`, capped at `max`.
- */
-export function computeRetryBackoff(
-  [initial, max]: readonly [Millis, Millis],
-  failures: number,
-): Millis {
-  return Math.min(max, initial * 2 ** Math.min(failures, 30));
 }
 
 /** Returns a deterministic jitter from 0 to 0.2, based on the FNV-1a hash of `name`. */

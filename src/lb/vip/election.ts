@@ -1,3 +1,4 @@
+import { computeBackoff } from "../../base/backoff.js";
 import { getMemberServiceState, stateTagName } from "../../base/member.js";
 import { type Instant, type Millis, minutes, seconds } from "../../base/units.js";
 import { type LbConfig, stripPrefixLength, type VirtualIpConfig } from "../config/config.js";
@@ -244,7 +245,7 @@ export class VirtualIpElection {
     const last = this.#losses.at(-1);
     if (last === undefined) return Number.NEGATIVE_INFINITY;
     const { holdDown } = this.#config;
-    return last + Math.min(maxHoldDown, holdDown * 2 ** (this.#losses.length - 1));
+    return last + computeBackoff([holdDown, maxHoldDown], this.#losses.length - 1);
   }
 
   /**
