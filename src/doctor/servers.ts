@@ -1,5 +1,5 @@
 import { lookup } from "node:dns/promises";
-import { connect } from "node:net";
+import type { Socket } from "node:net";
 import { formatHostPort, formatIp, normalizeIp } from "../base/address.js";
 import type { Member } from "../base/member.js";
 import { classifySocketError } from "../observe/reachability.js";
@@ -9,7 +9,7 @@ import {
   type ListeningSocket,
   readListeningSockets,
 } from "../system/listening-sockets.js";
-import { raceTimeout } from "../system/timers.js";
+import { probeSocket } from "../system/probe.js";
 import type { Finding } from "./finding.js";
 import { createHostRemediationStep, FindingCollector, quotePositionalArgument } from "./finding.js";
 import type { ApplicationProblemCache, PeerDiagnosticsClient } from "./peer-client.js";
@@ -269,19 +269,14 @@ function formatNotListening(port: number): string {
 }
 
 /** Opens a TCP connection without sending data and classifies the result. */
-async function dial(host: string, port: number): Promise<DialResult> {
-  const socket = connect({ host, port });
-  const result = new Promise<DialResult>((resolve) => {
-    let connected = false;
-    socket.once("connect", () => {
-      connected = true;
+function dial(host: string, port: number): Promise<DialResult> {
+  const watch = (socket: Socket): Promise<DialResult> =>
+    new Promise((resolve) => {
       setTimeout(() => resolve("answers"), closeDetectionDelay);
+      socket.once("data", () => resolve("answers"));
+      socket.once("close", () => resolve("closed"));
     });
-    socket.once("data", () => resolve("answers"));
-    socket.once("end", () => resolve("closed"));
-    socket.once("error", (error) => resolve(connected ? "closed" : classifySocketError(error)));
-  });
-  return (await raceTimeout(dialTimeout, result).finally(() => socket.destroy())) ?? "silent";
+  return probeSocket({ host, port }, dialTimeout, watch).catch(classifySocketError);
 }
 
 function isLocalIp(ip: string): boolean {

@@ -1,4 +1,3 @@
-import { once } from "node:events";
 import { chmodSync, lstatSync, rmSync } from "node:fs";
 import {
   createServer,
@@ -7,14 +6,16 @@ import {
   type ServerResponse,
   STATUS_CODES,
 } from "node:http";
-import { connect, type Socket } from "node:net";
+import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { isMainThread } from "node:worker_threads";
 import { formatHostPort } from "../base/address.js";
 import { ConnectionLimiter } from "../base/connection-limiter.js";
 import { getErrorMessage, OperatorError } from "../base/errors.js";
 import { lazyImport } from "../base/lazy-import.js";
+import { getErrnoCode } from "../base/system-errors.js";
 import { bindServer } from "../rpc/listener.js";
+import { tryConnect } from "../system/probe.js";
 import type { createRequestHandler } from "./app.js";
 import { EventReplayBuffer } from "./event-replay-buffer.js";
 import { SseStreamRegistry } from "./event-streams.js";
@@ -273,11 +274,7 @@ function withPrivateUmask<T>(listen: () => T): T {
   }
 }
 
-function isSocketInUse(path: string): Promise<boolean> {
-  const socket = connect(path);
-  const mayBeInUse = ({ code }: NodeJS.ErrnoException) =>
-    code !== "ECONNREFUSED" && code !== "ENOENT";
-  return once(socket, "connect")
-    .then(() => true, mayBeInUse)
-    .finally(() => socket.destroy());
+async function isSocketInUse(path: string): Promise<boolean> {
+  const code = getErrnoCode(await tryConnect({ path }));
+  return code !== "ECONNREFUSED" && code !== "ENOENT";
 }

@@ -1,9 +1,9 @@
 import { once } from "node:events";
 import type { IncomingMessage } from "node:http";
-import { connect, type Socket } from "node:net";
+import type { Socket } from "node:net";
 import { getErrnoCode } from "../base/system-errors.js";
 import type { Millis } from "../base/units.js";
-import { raceTimeout } from "../system/timers.js";
+import { probeSocket } from "../system/probe.js";
 import type { HealthCheckTarget } from "./policy/decision.js";
 
 /** Delay between attempts of one health check. */
@@ -73,14 +73,11 @@ async function attemptCheck(
   { ip, port, probe }: HealthCheckTarget,
   transport: HealthCheckTransport,
 ): Promise<AttemptResult> {
-  const { timeout } = probe;
   // An operator who configures a path other than the default knows that the service speaks HTTP.
   const path = transport.protocol !== undefined && probe.path === "/" ? undefined : probe.path;
   // Import before the timeout starts, because loading the module is slow.
   const http = path === undefined ? undefined : await import("node:http");
-  const socket = connect({ host: ip, port }).on("error", ignoreLateError);
-  const exchange = async (): Promise<AttemptResult> => {
-    await once(socket, "connect");
+  const exchange = async (socket: Socket): Promise<AttemptResult> => {
     if (http === undefined) return { fingerprint: "" };
     const connection = await handshake(socket, transport);
     const headers = { host: "localhost", connection: "close" };
@@ -88,9 +85,7 @@ async function attemptCheck(
     const [response] = await once(request.on("error", ignoreLateError).end(), "response");
     return classifyResponse(response);
   };
-  const outcome = (await raceTimeout(timeout, exchange().catch(classifyError))) ?? "silent";
-  socket.destroy();
-  return outcome;
+  return probeSocket({ host: ip, port }, probe.timeout, exchange).catch(classifyError);
 }
 
 /** Swallows errors that arrive after the result is known, so that they do not crash the process. */

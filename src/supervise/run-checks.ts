@@ -2,9 +2,9 @@ import { redactUrl } from "../base/address.js";
 import { formatDuration } from "../base/duration.js";
 import { OutputTailBuffer } from "../base/output-tail.js";
 import { formatSystemError } from "../base/system-errors.js";
-import { type Millis, maxTimerDelay } from "../base/units.js";
-import { tryConnect } from "../system/listening-sockets.js";
+import type { Millis } from "../base/units.js";
 import { shellPath } from "../system/private-runtime.js";
+import { probeUrl, tryConnect } from "../system/probe.js";
 import type { Environment } from "../system/process-group.js";
 import { Subprocess, type SubprocessExit } from "../system/subprocess.js";
 import { raceTimeout } from "../system/timers.js";
@@ -25,10 +25,7 @@ export async function runReadinessChecks(
   timeout: Millis,
   environment: Environment,
 ): Promise<CheckFailure> {
-  const clampedTimeout = Math.min(timeout, maxTimerDelay);
-  const failures = await Promise.all(
-    checks.map((check) => runCheck(check, clampedTimeout, environment)),
-  );
+  const failures = await Promise.all(checks.map((check) => runCheck(check, timeout, environment)));
   return failures.find((failure) => failure !== undefined);
 }
 
@@ -56,28 +53,12 @@ async function checkTcp(host: string, port: number, timeout: Millis): Promise<Ch
   return failure === undefined ? undefined : `TCP ${host}:${port}: ${formatSystemError(failure)}`;
 }
 
-/**
- * Sends a GET request and passes on a 2xx or 3xx status. Redirects are not followed and TLS
- * certificates are not verified.
- */
+/** Sends a GET request and passes on a 2xx or 3xx status. */
 async function checkHttp(url: string, timeout: Millis): Promise<CheckFailure> {
-  const isSecure = url.startsWith("https:");
-  const { request } = isSecure ? await import("node:https") : await import("node:http");
-  return await new Promise((resolve) => {
-    const headers = { "user-agent": "gossipd", connection: "close" };
-    const req = request(url, { agent: false, headers, rejectUnauthorized: false });
-    const finish = (failure: CheckFailure): void => {
-      clearTimeout(timer);
-      req.destroy();
-      resolve(failure === undefined ? undefined : `GET ${redactUrl(url)}: ${failure}`);
-    };
-    const timer = setTimeout(() => finish(`timed out after ${formatDuration(timeout)}`), timeout);
-    req.once("response", ({ statusCode = 0 }) =>
-      finish(statusCode >= 200 && statusCode < 400 ? undefined : `status ${statusCode}`),
-    );
-    req.on("error", (error) => finish(formatSystemError(error)));
-    req.end();
-  });
+  const failure = await probeUrl(url, timeout, ({ statusCode = 0 }) =>
+    statusCode >= 200 && statusCode < 400 ? undefined : `status ${statusCode}`,
+  ).catch(formatSystemError);
+  return failure === undefined ? undefined : `GET ${redactUrl(url)}: ${failure}`;
 }
 
 /**

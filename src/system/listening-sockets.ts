@@ -1,10 +1,7 @@
 import { readdir } from "node:fs/promises";
-import { connect, createServer, type ListenOptions, type NetConnectOpts } from "node:net";
-import { formatDuration } from "../base/duration.js";
-import { maxTimerDelay } from "../base/units.js";
+import { createServer, type ListenOptions } from "node:net";
 import { listProcessTree, readProcFile } from "./processes.js";
 import { parseSocketTable, readSocketInodes, readSocketTable, tcpStates } from "./socket-table.js";
-import { scheduleTimeout } from "./timers.js";
 
 /** A TCP socket in the LISTEN state. */
 export interface ListeningSocket {
@@ -137,22 +134,4 @@ export function tryListen(address: ListenOptions): Promise<string | undefined> {
     server.once("error", ({ code }: NodeJS.ErrnoException) => resolve(code ?? "unknown"));
     server.listen({ ...address, exclusive: true }, () => server.close(() => resolve(undefined)));
   });
-}
-
-/**
- * Opens a connection and closes it without sending data. Returns the error if the attempt fails or
- * times out.
- */
-export async function tryConnect(
-  target: NetConnectOpts,
-  timeout = maxTimerDelay,
-): Promise<unknown> {
-  const socket = connect(target);
-  const cancel = scheduleTimeout(timeout, () =>
-    socket.destroy(new Error(`timed out after ${formatDuration(timeout)}`)),
-  );
-  const error = await new Promise((resolve) => socket.on("connect", resolve).on("error", resolve));
-  cancel();
-  socket.destroy();
-  return error;
 }

@@ -14,7 +14,7 @@ import {
 } from "../../src/lb/nginx/installation.js";
 import { findNginxProcesses } from "../../src/lb/nginx/processes.js";
 import { acceptPath, findProxy, inspectProcess } from "../../src/lb/process-locator.js";
-import { tryConnect } from "../../src/system/listening-sockets.js";
+import { tryConnect } from "../../src/system/probe.js";
 import { listChildProcesses, readProcessEntrySync } from "../../src/system/processes.js";
 import { Agent, runCli } from "../support/agents.js";
 import { findProgram, missingNamespaces, missingPrograms } from "../support/programs.js";

@@ -5,7 +5,7 @@ import { OperatorError, wrapOperatorError } from "../../base/errors.js";
 import { NonBlockingWriter } from "../../base/non-blocking-writer.js";
 import { getErrnoCode } from "../../base/system-errors.js";
 import { type Millis, seconds } from "../../base/units.js";
-import { tryConnect } from "../../system/listening-sockets.js";
+import { tryConnect } from "../../system/probe.js";
 import {
   formatSyslogPriority,
   type LogLevel,

@@ -1,7 +1,7 @@
 import { createSocket } from "node:dgram";
 import { type Address, formatIp, isSameIp, parseIp, unmapIpv4 } from "../../base/address.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
-import { tryConnect } from "../../system/listening-sockets.js";
+import { tryConnect } from "../../system/probe.js";
 import { raceTimeout } from "../../system/timers.js";
 import { defaultGossipPort } from "./addresses.js";
 import { getHostAddresses } from "./interfaces.js";

@@ -1,10 +1,10 @@
 import { constants, open, stat } from "node:fs/promises";
-import { get } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
 import { redactUrl } from "../../base/address.js";
 import { formatDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
+import { probeUrl } from "../../system/probe.js";
 import { isStillRunning } from "../../system/processes.js";
 import { toFileSystemError } from "../file/disk.js";
 import { ConfigRejectedError } from "../proxy.js";
@@ -151,20 +151,12 @@ function listGenerations(response: string): readonly string[] {
 }
 
 function fetchGeneration(url: string): Promise<string> {
-  return new Promise((resolve, reject) => {
-    const request = get(url, { agent: false, timeout: requestTimeout }, (response) => {
-      let text = "";
-      response.setEncoding("utf8").on("data", (chunk: string) => {
-        text += chunk;
-        if (text.length > maxResponseBytes) response.destroy();
-      });
-      response.once("end", () => resolve(text));
-      response.once("close", () => resolve(text));
-      response.once("error", reject);
-    });
-    request.once("timeout", () =>
-      request.destroy(new Error(`no response within ${formatDuration(requestTimeout)}`)),
-    );
-    request.once("error", reject);
+  return probeUrl(url, requestTimeout, async (response) => {
+    let text = "";
+    for await (const chunk of response.setEncoding("utf8")) {
+      text += chunk;
+      if (text.length > maxResponseBytes) break;
+    }
+    return text;
   });
 }

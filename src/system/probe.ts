@@ -1,0 +1,61 @@
+import { once } from "node:events";
+import type { IncomingMessage } from "node:http";
+import { connect, type NetConnectOpts, type Socket } from "node:net";
+import { formatDuration } from "../base/duration.js";
+import { type Millis, maxTimerDelay } from "../base/units.js";
+import { scheduleTimeout } from "./timers.js";
+
+/**
+ * Connects, runs `exchange` and closes the connection. Rejects with the socket's error, or if the
+ * whole probe takes longer than `timeout`.
+ */
+export function probeSocket<T>(
+  target: NetConnectOpts,
+  timeout: Millis,
+  exchange: (socket: Socket) => Promise<T>,
+): Promise<T> {
+  const socket = connect(target);
+  const result = once(socket, "connect").then(() => exchange(socket));
+  return settleAndDestroy(socket, timeout, result);
+}
+
+/** Connects without sending data. Returns the error if the attempt fails or times out. */
+export function tryConnect(target: NetConnectOpts, timeout = maxTimerDelay): Promise<unknown> {
+  return probeSocket(target, timeout, async () => undefined).catch((error: unknown) => error);
+}
+
+/**
+ * Sends a GET request over a new connection and passes the response to `read`. Redirects are not
+ * followed, and TLS certificates are not verified. Rejects like {@link probeSocket}.
+ */
+export async function probeUrl<T>(
+  url: string,
+  timeout: Millis,
+  read: (response: IncomingMessage) => T | Promise<T>,
+): Promise<T> {
+  const { get } = url.startsWith("https:") ? await import("node:https") : await import("node:http");
+  const headers = { "user-agent": "gossipd", connection: "close" };
+  const request = get(url, { agent: false, headers, rejectUnauthorized: false });
+  const result = once(request, "response").then(([response]) => read(response));
+  return settleAndDestroy(request, timeout, result);
+}
+
+interface Connection {
+  on(event: "error", listener: () => void): unknown;
+  destroy(): void;
+}
+
+function settleAndDestroy<T>(
+  connection: Connection,
+  timeout: Millis,
+  result: Promise<T>,
+): Promise<T> {
+  // An error that arrives after the result is known must not crash the process.
+  connection.on("error", () => {});
+  return new Promise<T>((resolve, reject) => {
+    const cancel = scheduleTimeout(timeout, () =>
+      reject(new Error(`timed out after ${formatDuration(timeout)}`)),
+    );
+    result.finally(cancel).then(resolve, reject);
+  }).finally(() => connection.destroy());
+}
