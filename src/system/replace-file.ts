@@ -35,15 +35,9 @@ export function replaceFile(path: string, text: string, permissions: FileModePol
   const target = resolveTarget(path);
   const existing = statSync(target, { throwIfNoEntry: false });
   const mode = permissions === "owner" || existing === undefined ? 0o600 : existing.mode & 0o777;
-  const tempPath = `${target}.${process.pid}.tmp`;
   try {
-    rmSync(tempPath, { force: true });
-    withFileDescriptor(openSync(tempPath, "wx", 0o600), (fd) =>
-      writeAndSync(fd, text, mode, existing),
-    );
-    renameSync(tempPath, target);
+    writeAndRename(target, text, 0o600, (fd) => setAttributesAndSync(fd, mode, existing));
   } catch (error) {
-    rmSync(tempPath, { force: true });
     if (existing === undefined || !requiresInPlaceWrite(getErrnoCode(error))) throw error;
     writeFileInPlace(target, Buffer.from(text));
     return;
@@ -51,6 +45,31 @@ export function replaceFile(path: string, text: string, permissions: FileModePol
   // Sync the directory to make the rename durable. This is best effort, because not all file
   // systems support it.
   trySyscall(() => withFileDescriptor(openSync(dirname(target), "r"), fsyncSync));
+}
+
+/**
+ * Writes a temporary file and renames it to `path`, so that readers never see partial content. The
+ * umask applies to `mode`, and a symlink at `path` is replaced. The result may not survive a power
+ * loss; use {@link replaceFile} for state. Throws system errors unchanged.
+ */
+export function writeAndRename(
+  path: string,
+  text: string,
+  mode: number,
+  beforeRename?: (fd: number) => void,
+): void {
+  const tempPath = `${path}.${process.pid}.tmp`;
+  try {
+    rmSync(tempPath, { force: true });
+    withFileDescriptor(openSync(tempPath, "wx", mode), (fd) => {
+      writeFileSync(fd, text);
+      beforeRename?.(fd);
+    });
+    renameSync(tempPath, path);
+  } catch (error) {
+    rmSync(tempPath, { force: true });
+    throw error;
+  }
 }
 
 /**
@@ -80,8 +99,7 @@ function resolveTarget(path: string): string {
   }
 }
 
-function writeAndSync(fd: number, text: string, mode: number, owner: Stats | undefined): void {
-  writeFileSync(fd, text);
+function setAttributesAndSync(fd: number, mode: number, owner: Stats | undefined): void {
   const current = fstatSync(fd);
   if (owner !== undefined && (owner.uid !== current.uid || owner.gid !== current.gid)) {
     fchownSync(fd, owner.uid, owner.gid);

@@ -1,8 +1,9 @@
-import { readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { readFileSync, rmSync } from "node:fs";
 import { uptime } from "node:os";
 import { type Millis, seconds } from "../../base/units.js";
 import { type AgentHealthInput, evaluateAgentHealth } from "../../observe/health.js";
 import { trySyscall } from "../../system/paths.js";
+import { writeAndRename } from "../../system/replace-file.js";
 import { scheduleTimeout } from "../../system/timers.js";
 import type { AgentComponent } from "../component.js";
 import { healthFileEnvVariable } from "../config/environment-layer.js";
@@ -43,8 +44,6 @@ export function createHealthFileWriter(
   // file.
   delete env[healthFileEnvVariable];
   if (path === undefined || path === "") return undefined;
-  /** Temporary path to which the file is written before it is atomically renamed. */
-  const tempPath = `${path}.${process.pid}`;
   const stat = readFileSync("/proc/self/stat", "utf8").split(" ");
   let writtenAt = Number.NEGATIVE_INFINITY;
   /** Cancels the next scheduled write. Undefined while the component is inactive. */
@@ -64,11 +63,7 @@ export function createHealthFileWriter(
     const lines = [header, ...results.map(({ code, text }) => `${code} ${text}`)];
     // Ignore write errors, such as a file owned by another user. Health checks then fall back to
     // querying the agent.
-    trySyscall(() => {
-      rmSync(tempPath, { force: true });
-      writeFileSync(tempPath, `${lines.join("\n")}\n`, { flag: "wx", mode: 0o600 });
-      renameSync(tempPath, path);
-    });
+    trySyscall(() => writeAndRename(path, `${lines.join("\n")}\n`, 0o600));
   };
 
   return {
@@ -85,10 +80,7 @@ export function createHealthFileWriter(
       if (cancel === undefined) return;
       cancel();
       cancel = undefined;
-      trySyscall(() => {
-        rmSync(tempPath, { force: true });
-        rmSync(path, { force: true });
-      });
+      trySyscall(() => rmSync(path, { force: true }));
     },
   } satisfies AgentComponent;
 }

@@ -1,14 +1,7 @@
-import {
-  accessSync,
-  constants,
-  readFileSync,
-  renameSync,
-  rmSync,
-  statSync,
-  writeFileSync,
-} from "node:fs";
+import { accessSync, constants, readFileSync, statSync } from "node:fs";
 import { dirname } from "node:path";
 import { getErrorMessage, OperatorError } from "../../base/errors.js";
+import { writeAndRename } from "../../system/replace-file.js";
 import type { DetectionSummary } from "../engine/scenario/summary.js";
 import type { ClusterSizeResult } from "./job.js";
 import { buildPlots, type Plot } from "./plots.js";
@@ -44,12 +37,9 @@ export function createReportWriter(path: string, assets: URL): (report: HtmlRepo
   }
   return (report) => {
     const page = renderPage(report, assets);
-    const temporary = `${path}.${process.pid}.tmp`;
     try {
-      writeFileSync(temporary, page, { flag: "wx" });
-      renameSync(temporary, path);
+      writeAndRename(path, page, 0o666);
     } catch (error) {
-      rmSync(temporary, { force: true });
       throw toWriteError(error);
     }
   };
