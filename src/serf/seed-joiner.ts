@@ -77,6 +77,9 @@ export interface SeedRetryState {
   readonly jitter: number;
 }
 
+/** A seed that is unreachable for less than this after start-up is probably starting too. */
+const seedStartupGrace: Millis = 5_000;
+
 /** Lower bound of the backoff, before jitter. */
 const minBackoff: Millis = 500;
 
@@ -134,7 +137,7 @@ export class SeedJoiner {
   #nextAt: Instant = Number.POSITIVE_INFINITY;
   /** Random number between 0 and 1 that jitters the next round. */
   #jitter = 0;
-  #lastLoggedAt: Instant = Number.NEGATIVE_INFINITY;
+  #nextLogAt: Instant = Number.NEGATIVE_INFINITY;
   /** Join attempts and their cost in the current round. */
   #attempts = 0;
   #cost = 0;
@@ -267,15 +270,18 @@ export class SeedJoiner {
 
   /**
    * Logs the failures at most once per interval, like Serf, even though early rounds are more
-   * frequent.
+   * frequent. Unlike in Serf, a failure within {@link seedStartupGrace} is not yet a warning, unless
+   * the number of attempts is limited.
    */
   #logFailures(now: Instant): void {
-    const { interval, log } = this.#options;
-    if (this.#failures.size === 0 || now < this.#lastLoggedAt + interval) return;
-    this.#lastLoggedAt = now;
+    const { interval, log, maxRetries } = this.#options;
+    if (this.#failures.size === 0 || now < this.#nextLogAt) return;
+    const graceEnd = this.#startedAt + seedStartupGrace;
+    const isEarly = maxRetries <= 0 && now < graceEnd;
+    this.#nextLogAt = isEarly ? graceEnd : now + interval;
     const reasons = [...this.#failures.values()].join("; ");
     const delay = formatDuration(Math.round(this.#nextAt - now));
-    log.warn({}, `Join failed: ${reasons}, retrying in ${delay}`);
+    log[isEarly ? "info" : "warn"]({}, `Join failed: ${reasons}, retrying in ${delay}`);
     this.#failures.clear();
   }
 

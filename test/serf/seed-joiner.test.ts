@@ -88,6 +88,8 @@ test("joins within a second of a late seed starting", () => {
   bench.world.run(seconds(1));
   expect(bench.aliveMembers(seed)).toEqual(["seed", "web"]);
   expect(bench.log.messagesAt("info").at(-1)).toBe("Join completed. Synced with 1 initial agents");
+  expect(bench.log.messagesAt("info")).toContainEqual(expect.stringMatching(/^Join failed: /));
+  expect(bench.log.messagesAt("warn")).toEqual([]);
 });
 
 test("reports failure once and stops retrying after maxRetries intervals", () => {
@@ -136,7 +138,7 @@ test("logs an error from a seed source and retries that source", () => {
     },
   };
   bench.start(bench.world.add("me"), { required: [failing] });
-  bench.world.run(seconds(2));
+  bench.world.run(seconds(6));
   expect(bench.log.messagesAt("warn")).toEqual([
     expect.stringMatching(/^Join failed: lookup x: no such host, retrying in \d+ms$/),
   ]);
