@@ -23,8 +23,10 @@ import {
   type AgentTerminal,
   createJsonStatusPrinter,
   createTextStatusPrinter,
+  omitProgress,
 } from "./log/agent-output.js";
 import { parseLogFormat } from "./log/log-format.js";
+import { getLogSeverity, parseLogLevel } from "./log/log-levels.js";
 import type { LogRouter } from "./log/log-router.js";
 import type { SyslogWriter } from "./log/syslog.js";
 import { formatErrorList } from "./net/join-targets.js";
@@ -159,6 +161,8 @@ class AgentRunner {
     const title = program.slice(0, 1).toUpperCase() + program.slice(1);
     const config = await this.#loadConfigAndSelectOutput();
     const logs = this.#output.createLogRouter(config.settings.logLevel);
+    if (createApp !== undefined && isQuiet(config.settings))
+      this.#output = omitProgress(this.#output);
     if (config.settings.enableSyslog) await this.#openSyslog(config.settings, logs);
     const app = createApp?.(config.settings);
     const plan = await resolveStartupConfig(config, this.#warn);
@@ -373,6 +377,16 @@ class AgentRunner {
   #printError(text: string): void {
     this.#output.status("error", text);
   }
+}
+
+/**
+ * Whether `gossipd run`, which shares its terminal with the application, omits progress messages.
+ * `gossipd agent` prints them at every level, as Serf does, because scripts wait for its banner. The
+ * JSON format keeps them for the same reason.
+ */
+function isQuiet({ logFormat, logLevel }: Settings): boolean {
+  const hidesInfo = getLogSeverity(parseLogLevel(logLevel)) > getLogSeverity("info");
+  return hidesInfo && parseLogFormat(logFormat) !== "json";
 }
 
 /**

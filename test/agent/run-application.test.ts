@@ -17,6 +17,15 @@ test("passes stdin and stdout to the application and exits with its status", asy
   expect(proc.stderr).toContain('application exited reason="exit status 7"');
 });
 
+test("prints warnings but no banner or progress with -log-level warn", async ({ script }) => {
+  const proc = script("echo done", { flags: ["-log-level=warn", "-tag=role=web,port=80"] });
+  expect(await proc.exited).toBe(0);
+  expect(proc.stderr.split("\n").filter((line) => line.startsWith("==>"))).toEqual([
+    expect.stringContaining('sets the single tag "role"'),
+  ]);
+  expect(proc.stderr).not.toContain("Node name");
+});
+
 test("sets SERF_RPC_ADDR for the application and hides the agent's secrets", async ({ script }) => {
   const proc = script('echo "$SERF_RPC_ADDR,$GOSSIPD_RPC_AUTH,$GOSSIPD_RESTART"', {
     env: { GOSSIPD_RPC_AUTH: "secret", GOSSIPD_RESTART: "no", SERF_RPC_ADDR: "" },

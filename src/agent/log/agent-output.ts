@@ -32,7 +32,7 @@ export interface BannerEntry {
 
 /**
  * Prints the agent's status messages in the format selected by `-log-format`. Unlike log records,
- * these messages are printed at every log level and do not go to syslog or `monitor`.
+ * these messages do not go to syslog or `monitor`, and the log level does not filter them.
  */
 export interface AgentStatusPrinter {
   /** Creates the router for the agent's log. Throws `OperatorError` if `level` is unknown. */
@@ -62,6 +62,18 @@ export function createTextStatusPrinter(terminal: AgentTerminal): AgentStatusPri
       }
     },
     metrics: (dump) => terminal.err(dump),
+  };
+}
+
+/** Returns a printer that omits the banner and progress messages, but not warnings and errors. */
+export function omitProgress(printer: AgentStatusPrinter): AgentStatusPrinter {
+  return {
+    ...printer,
+    status(level, message) {
+      if (level !== "info") printer.status(level, message);
+    },
+    detail() {},
+    banner() {},
   };
 }
 
