@@ -110,9 +110,8 @@ test("wait keeps retrying while the agent is not running or restarts", async () 
   await fakeAgent.server.close();
   const { result, terminal } = startCommand(fakeAgent, "wait", "-members=2");
   terminal.stderrColumns = 200;
-  await eventually("the first connection error", () =>
-    terminal.stderr.includes("connection refused"),
-  );
+  await eventually("the progress line", () => terminal.stderr.includes("not running yet"));
+  expect(terminal.stderr).not.toMatch(/error|refused/i);
   const first = new TestRpcServer({});
   first.api.memberList = [web("a")];
   await first.server.listen(host, port);

@@ -158,9 +158,9 @@ async function waitFor(conditions: readonly WaitCondition[], args: ParsedArgs, t
 
   function showProgress(): void {
     const elapsed = Math.floor((performance.now() - startTime) / 1_000) * 1_000;
-    progress.show(
-      `Waiting ${formatDuration(elapsed)}: ${escapeControlCharacters(last.description)}`,
-    );
+    // A refused connection is not an error until the timeout, because the agent may be starting.
+    const status = hint === "" ? last.description : "the agent is not running yet";
+    progress.show(`Waiting ${formatDuration(elapsed)}: ${escapeControlCharacters(status)}`);
   }
 
   function printResult(): number {
