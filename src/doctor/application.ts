@@ -143,7 +143,7 @@ function explainPortMismatch(
   remedy.push(
     state.restart === "always"
       ? `kill ${state.pid}   # the agent restarts the application`
-      : "restart the container",
+      : 'restart "gossipd run", or the service or container that runs it',
     `if ${actual} is the intended port, update the health check instead and run: gossipd tags -set port=${actual}`,
   );
   return { cause: causes.join("; ") || undefined, remedy };
