@@ -3,10 +3,10 @@ import type { StructuredLogger } from "../base/log.js";
 import type { StringRecord } from "./members.js";
 
 /**
- * Options for {@link Agent.start}. These are Serf's configuration keys in camel case, with the same
- * meaning as in `gossipd agent`. Durations are in milliseconds. Unless noted otherwise, each option
- * has the same default as in `gossipd agent`, and setting it to `undefined`, an empty string or 0
- * selects that default.
+ * Options for {@link Agent.start}. They correspond to the configuration keys of `gossipd agent`, but
+ * some have shorter names, such as `name` for `node_name` and `join` for `start_join`. Durations are
+ * in milliseconds. Unless noted otherwise, each option has the same default as in `gossipd agent`,
+ * and setting it to `undefined`, an empty string or 0 selects that default.
  */
 export interface AgentOptions {
   /** Node name, which must be unique in the cluster. Default: the host name. */
