@@ -128,6 +128,20 @@ export function hasHelpFlag(argv: readonly string[]): boolean {
   return searched.some((argument) => ["-h", "-help", "--help"].includes(argument));
 }
 
+/** An error whose message matches Serf's, so its fix is printed separately to stderr. */
+export class HintedError extends OperatorError {
+  readonly hint: string;
+
+  constructor(
+    message: string,
+    hint: string,
+    options?: ConstructorParameters<typeof OperatorError>[1],
+  ) {
+    super(message, options);
+    this.hint = hint;
+  }
+}
+
 /**
  * Parses `key=value` strings. The value may contain further `=` signs. Throws `OperatorError` if a
  * key is missing.
@@ -136,7 +150,11 @@ export function parseTagPairs(values: readonly string[]): Map<string, string> {
   const pairs = new Map<string, string>();
   for (const text of values) {
     const equals = text.indexOf("=");
-    if (equals < 1) throw new OperatorError(`Error: Invalid tag: '${text}'`);
+    if (equals < 1)
+      throw new HintedError(
+        `Error: Invalid tag: '${text}'`,
+        "Write the tag as KEY=VALUE, such as role=web.",
+      );
     pairs.set(text.slice(0, equals), text.slice(equals + 1));
   }
   return pairs;

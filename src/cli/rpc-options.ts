@@ -4,6 +4,7 @@ import { stripQuotes } from "../base/shell-words.js";
 import { RpcClient } from "../rpc/client.js";
 import type { RpcTimeouts } from "../rpc/connection.js";
 import { parsePortOrService } from "../system/port-number.js";
+import { HintedError } from "./argv.js";
 import { defineFlags, type FlagSpec, type ParsedArgs, type Terminal } from "./command.js";
 
 const defaultAddress = "127.0.0.1:7373";
@@ -25,24 +26,11 @@ export function defineFlagsWithRpc(table: Parameters<typeof defineFlags>[0]): re
 }
 
 /**
- * Thrown when the agent's RPC address refuses the connection. The message matches Serf's, and
- * {@link hint} is printed separately to stderr.
- */
-class NoAgentError extends OperatorError {
-  readonly hint: string;
-
-  constructor(message: string, address: string, program: string) {
-    super(message, { code: "GOSSIPD_ERR_CONNECTION_REFUSED" });
-    this.hint = `No agent is listening on ${address}. Start one with "${program} agent", or specify its address with -rpc-addr HOST:PORT.\n`;
-  }
-}
-
-/**
  * Returns the hint attached to `error` or to one of its causes, or an empty string if there is
  * none.
  */
 export function getErrorHint(error: unknown): string {
-  if (error instanceof NoAgentError) return error.hint;
+  if (error instanceof HintedError) return `${error.hint}\n`;
   return error instanceof Error && error.cause !== undefined ? getErrorHint(error.cause) : "";
 }
 
@@ -81,7 +69,8 @@ export async function connectAgentFromFlags(
   } catch (cause) {
     const error = wrapOperatorError(connectErrorPrefix, cause);
     if (error.code !== "GOSSIPD_ERR_CONNECTION_REFUSED") throw error;
-    throw new NoAgentError(error.message, formatHostPort(host, port), program);
+    const hint = `No agent is listening on ${formatHostPort(host, port)}. Start one with "${program} agent", or specify its address with -rpc-addr HOST:PORT.`;
+    throw new HintedError(error.message, hint, { code: error.code });
   }
 }
 

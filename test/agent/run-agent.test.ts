@@ -27,7 +27,7 @@ const setupPrefix = "==> Failed to setup the Gossipd agent: ";
 const levels = "[TRACE DEBUG INFO WARN ERR]";
 
 test.for([
-  { arg: "-tag=foo", line: "==> Error: Invalid tag: 'foo'" },
+  { arg: "-tag=foo", line: "==> Error: Invalid tag: 'foo' (expected KEY=VALUE, such as role=web)" },
   {
     arg: "-log-level=loud",
     line: `==> Invalid log level: LOUD. Valid log levels are: ${levels}`,
@@ -39,7 +39,7 @@ test.for([
   },
   {
     arg: "-encrypt=abc",
-    line: "==> Invalid encryption key: illegal base64 data at input byte 0",
+    line: '==> Invalid encryption key: illegal base64 data at input byte 0; generate a key with "gossipd keygen"',
   },
   {
     arg: "-config-file=/nonexistent",

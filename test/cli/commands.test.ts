@@ -141,18 +141,31 @@ test("members -role prints its deprecation warning to stdout for text and to std
   expect(JSON.parse(json.stdout)).toMatchObject({
     members: [{ name: "web-1" }, { name: "web-2" }],
   });
-  expect(await runCliCommand(fakeAgent, "members", "-role", "web", "-tag", "x")).toEqual(
-    failureResult(`${warning}Error: Invalid tag: 'x'\n`),
-  );
+  expect(await runCliCommand(fakeAgent, "members", "-role", "web", "-tag", "x")).toEqual({
+    ...failureResult(`${warning}Error: Invalid tag: 'x'\n`),
+    stderr: tagHint,
+  });
+});
+
+const tagHint = "Write the tag as KEY=VALUE, such as role=web.\n";
+
+test.for([
+  ["members", "-tag=role:web"],
+  ["query", "-tag=x", "load"],
+  ["tags", "-set=x"],
+  ["tags", "-set==x"],
+] as const)("%s %s prints Serf's error on stdout and the fix on stderr", async (args) => {
+  const tag = args[1].replace(/^-\w+=/, "");
+  expect(await runCliCommand(await TestRpcServer.start(), ...args)).toEqual({
+    ...failureResult(`Error: Invalid tag: '${tag}'\n`),
+    stderr: tagHint,
+  });
 });
 
 test.for([
   [["members", "-name", "("], "Error retrieving members: Failed to compile regex: (\n"],
   [["members", "-format=xml"], 'Encoding error: Invalid output format "xml"\n'],
   [["info", "-format=xml"], 'Encoding error: Invalid output format "xml"\n'],
-  [["members", "-tag", "x"], "Error: Invalid tag: 'x'\n"],
-  [["tags", "-set", "x"], "Error: Invalid tag: 'x'\n"],
-  [["tags", "-set", "=x"], "Error: Invalid tag: '=x'\n"],
   [["monitor", "-log-level=loud"], "Error starting monitor: Unknown log level: LOUD\n"],
   [["members", "-rpc-addr="], "Error connecting to Serf agent: dial tcp: missing address\n"],
   [

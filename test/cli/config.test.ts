@@ -139,7 +139,10 @@ describe("config check", () => {
   });
 
   test.for([
-    ["-encrypt=abc", "Invalid encryption key: illegal base64 data at input byte 0 (flag -encrypt)"],
+    [
+      "-encrypt=abc",
+      'Invalid encryption key: illegal base64 data at input byte 0; generate a key with "gossipd keygen" (flag -encrypt)',
+    ],
     [`-tag=a=${"x".repeat(600)}`, "Encoded length of tags exceeds limit of 512 bytes (flag -tag)"],
     [
       "-restart=often",

@@ -70,7 +70,6 @@ test.for([
   [["query", "-format=xml", "a"], "Invalid format: xml\n"],
   [["query", "-relay-factor=256", "a"], "Relay factor must be between 0 and 255\n"],
   [["query", "-relay-factor=-1", "a"], "Relay factor must be between 0 and 255\n"],
-  [["query", "-tag", "x", "a"], "Error: Invalid tag: 'x'\n"],
   [["keys", "-list", "-use=a"], "Only one of -install, -use, -remove, or -list allowed\n"],
   [["keys", "-use=a", "-remove=b"], "Only one of -install, -use, -remove, or -list allowed\n"],
   [["rtt", "a\u200b"], 'Could not find a coordinate for node "a\\u200b"\n'],

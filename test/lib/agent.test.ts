@@ -221,7 +221,8 @@ test.for<{ options: object; message: string }>([
   },
   {
     options: { encryptKey: "abc" },
-    message: "Invalid encryption key: illegal base64 data at input byte 0",
+    message:
+      'Invalid encryption key: illegal base64 data at input byte 0; generate a key with "gossipd keygen"',
   },
   {
     options: { logLevel: "loud" },

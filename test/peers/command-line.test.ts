@@ -133,18 +133,25 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
     [["members", "-format=json", "-name=gossipd"]],
     [["members", "-format", "json", "-status", "nothing"]],
     [["members", "-format=yaml"]],
-    [["members", "-tag", "nonsense"]],
     [["members", "-detailed=false"]],
     [["tags", "-set", "new=1"]],
     [["tags", "-set", "new=2=3", "-delete", "absent"]],
     [["tags", "-delete", "new"]],
-    [["tags", "-set", "noequals"]],
     [["force-leave", "nobody"]],
     [["force-leave", "-prune", "nobody"]],
     [["join", "-replay", ip(1), ip(2)]],
     [["join", `${ip(250)}:7946`]],
   ])("%j prints the same output for every client and agent", async (args) => {
     expectSameOutput(await runSequentially(args));
+  });
+
+  test.each([
+    [["members", "-tag", "nonsense"]],
+    [["tags", "-set", "nonsense"]],
+    [["query", "-tag=nonsense", "load"]],
+  ])("%j prints the same error on stdout for every client and agent", async (args) => {
+    for (const result of (await runSequentially(args)).values())
+      expect(result).toMatchObject({ code: 1, stdout: "Error: Invalid tag: 'nonsense'\n" });
   });
 
   const long = "x".repeat(1_100);
@@ -160,7 +167,6 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
     [["query", "load", long]],
     [["query", "-format=yaml", "load"]],
     [["query", "-relay-factor=256", "load"]],
-    [["query", "-tag=nonsense", "load"]],
     [["keys", "-install=MDEyMzQ1Njc4OWFiY2RlRg=="]],
     [["keys", "-list"]],
     [["keys", "-use=bad"]],

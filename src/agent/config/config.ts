@@ -248,7 +248,10 @@ function parseFlagValue(
       );
     case "tags": {
       const separator = value.indexOf("=");
-      if (separator < 1) throw new OperatorError(`Error: Invalid tag: '${value}'`);
+      if (separator < 1)
+        throw new OperatorError(
+          `Error: Invalid tag: '${value}' (expected KEY=VALUE, such as role=web)`,
+        );
       const tags = new Map(previous as ReadonlyMap<string, string> | undefined);
       return tags.set(value.slice(0, separator), value.slice(separator + 1));
     }

@@ -1,5 +1,5 @@
 import { encodeBase64 } from "../../base/base64.js";
-import { OperatorError, withErrorPrefix } from "../../base/errors.js";
+import { OperatorError, withErrorPrefix, wrapOperatorError } from "../../base/errors.js";
 import { warnAboutIgnoredJson } from "../../base/ignored-json.js";
 import { isStringArray } from "../../base/json-object.js";
 import { parseFirstJsonValue } from "../../base/json-value.js";
@@ -56,7 +56,15 @@ export function saveKeyring(path: string, keys: readonly Bytes[]): void {
  */
 export function createKeyringFromKey(text: string): Keyring | undefined {
   if (text === "") return undefined;
-  return withErrorPrefix("Invalid encryption key", () => new Keyring([decodeEncryptionKey(text)]));
+  try {
+    return new Keyring([decodeEncryptionKey(text)]);
+  } catch (error) {
+    const { message, code } = wrapOperatorError("Invalid encryption key", error);
+    throw new OperatorError(`${message}; generate a key with "gossipd keygen"`, {
+      code,
+      cause: error,
+    });
+  }
 }
 
 function readKeyringFile(path: string, warn?: WarningCallback): readonly string[] {

@@ -109,10 +109,14 @@ describe("loadKeyring", () => {
   });
 
   test.for([
-    { encryptKey: "abc", fault: /^Invalid encryption key: illegal base64 data at input byte 0$/ },
-    { encryptKey: "YWJjZGVmZ2hpamtsbW5v_w==", fault: /illegal base64 data at input byte 20$/ },
+    { encryptKey: "abc", fault: /^Invalid encryption key: illegal base64 data at input byte 0;/ },
+    { encryptKey: "YWJjZGVmZ2hpamtsbW5v_w==", fault: /illegal base64 data at input byte 20;/ },
     { encryptKey: `${key(16)}=`, fault: /illegal base64 data/ },
-    { encryptKey: "YWJj", fault: /^Invalid encryption key: key size must be 16, 24 or 32 bytes$/ },
+    {
+      encryptKey: "YWJj",
+      fault:
+        /^Invalid encryption key: key size must be 16, 24 or 32 bytes; generate a key with "gossipd keygen"$/,
+    },
   ])("rejects the encryption key $encryptKey", ({ encryptKey, fault }) => {
     expect(() => loadKeyring({ encryptKey, keyringFile: "" })).toThrow(fault);
   });
