@@ -13,6 +13,12 @@ const port = 8080;
 /** Each client has at most one request in flight. */
 const clientCount = 5;
 
+/**
+ * Upper bounds in ms, at least three times the figures in docs/benchmarks.md. The bound for a killed
+ * balancer is still below the five seconds that a failed probe and a suspicion timeout would take.
+ */
+const maxMillis = { webRestart: 5_000, balancerKilled: 4_000, proxyFailed: 8_000 };
+
 describe.for([
   { manager: "keepalived", file: "docker-compose.yml", network: "172.31.71" },
   { manager: "gossipd", file: "docker-compose.elected.yml", network: "172.31.72" },
@@ -218,6 +224,7 @@ describe.for([
       requests: countRequests(report),
     });
     expect(report.losses).toEqual({});
+    expect(millis).toBeLessThan(maxMillis.webRestart);
   });
 
   // Connections do not move with the virtual IP. A client that has connected but not yet sent its
@@ -260,6 +267,7 @@ describe.for([
       targetMillis: 3_000,
       requests: countRequests(report),
     });
+    expect(millis).toBeLessThan(maxMillis.balancerKilled);
     // The restarted balancer becomes a standby and does not preempt.
     await docker("start", container);
     await waitUntilReady(holder);
@@ -287,6 +295,7 @@ describe.for([
       targetMillis: 3_000,
       requests: countRequests(report),
     });
+    expect(millis).toBeLessThan(maxMillis.proxyFailed);
   });
 
   test("fails over when the active HAProxy hangs", async () => {
@@ -306,6 +315,7 @@ describe.for([
       targetMillis: 5_000,
       requests: countRequests(report),
     });
+    expect(millis).toBeLessThan(maxMillis.proxyFailed);
     await waitUntilReady(holder);
   });
 
