@@ -248,6 +248,11 @@ export interface LiveServer {
   readonly hasUncountedConnections?: boolean;
   /** True if only old workers still use the server, so that a reload does nothing to remove it. */
   readonly isOnlyInOldWorkers?: boolean;
+  /**
+   * True if an old worker can still take a new request that it cannot route to this server's pool,
+   * because it lacks the service, one of its hosts or all of its current servers.
+   */
+  readonly isMissingInOldWorkers?: boolean;
   /** True if the operator wrote the server's line inside the managed block. */
   readonly isStatic?: boolean;
   /** Number of idle keep-alive connections, or undefined if the proxy does not report it. */
@@ -267,7 +272,10 @@ export interface ProxyObservation {
    * older configuration.
    */
   readonly isOutdated?: boolean;
-  /** True if the proxy cannot list its servers, such as HAProxy without a runtime socket. */
+  /**
+   * True if the proxy's servers are unknown. A proxy that cannot be queried is assumed to have the
+   * servers of the file that it loaded, so this is set only while that file is unknown.
+   */
   readonly cannotListServers?: boolean;
   /**
    * Sorted by pool and name. A server that only old workers can still send requests to is listed

@@ -246,6 +246,7 @@ const statusFields = [
   "port",
   "weight",
   "hasUncountedConnections",
+  "isMissingInOldWorkers",
   "state",
   "up",
   "inUse",
