@@ -1,4 +1,3 @@
-import { OperatorError } from "../base/errors.js";
 import { stateTagName } from "../base/member.js";
 import { memberReportQueryName } from "../observe/why/member-report.js";
 import type { RpcApi } from "../rpc/api.js";
@@ -86,10 +85,7 @@ function registerTopics(
   const responseLimit = serf.responseSizeLimit;
   topics.on("members", (params) => ({ members: selfStatus.memberInfo.matching(params) }));
   topics.on("self", () => selfStatus.info());
-  topics.on("resolve", ({ name }) => {
-    if (typeof name !== "string") throw new OperatorError('"name" must be a string');
-    return dns.resolve(name, liveSettings.settings);
-  });
+  topics.on("resolve", ({ name }) => dns.resolve(name, liveSettings.settings));
   registerMembershipViewQueries(context, serf, responseLimit);
   registerDoctorQueries(context, {
     members: () => serf.members(),

@@ -1,18 +1,18 @@
 import { ignoreOperatorError } from "../base/errors.js";
-import { isObject, tryParseJsonObject } from "../base/json-object.js";
 import { type LbStatusResponse, parseStatusResponses } from "../lb/queries.js";
-import type { ApplicationProblem, ApplicationReport } from "../observe/agent-setup.js";
 import type {
   IntrospectionMethodName,
   IntrospectionMethods,
 } from "../observe/introspection-topics.js";
 import {
+  type ApplicationProblem,
   type HostPortStatus,
   type PathDiagnosis,
   type Reachability,
   type ReachabilityRequest,
   type ReachabilityResponse,
   reachabilityQueryName,
+  reachabilityResponseSchema,
   type SeedProbe,
 } from "../observe/reachability.js";
 import type { RpcClient } from "../rpc/client.js";
@@ -181,8 +181,8 @@ export class PeerDiagnosticsClient {
     };
     const sentAt = Date.now();
     await queryMembers(this.#agent, query, (reply) => {
-      const response =
-        reply.kind === "response" ? parseReachabilityResponse(reply.payload) : undefined;
+      if (reply.kind !== "response") return;
+      const response = reachabilityResponseSchema.parseText(Buffer.from(reply.payload).toString());
       if (response !== undefined)
         responses.set(reply.from, { response, sentAt, receivedAt: Date.now() });
     });
@@ -237,53 +237,4 @@ export function describePingOutcome(result: Reachability["tcp"]): string {
 
 function createQuery(nodes: readonly string[], name: string) {
   return { name, filterNodes: nodes, timeout: queryTimeout, awaited: nodes };
-}
-
-const pingOutcomes = ["answers", "refused", "unreachable", "silent", "mute"] as const;
-const listenStates = ["yes", "loopback", "no", "unknown"] as const;
-
-/**
- * Parses a reachability response. Every field is validated, because any query handler on the member
- * could have sent it.
- */
-function parseReachabilityResponse(payload: Uint8Array): ReachabilityResponse | undefined {
-  const { alive, now, ...rest } = tryParseJsonObject(Buffer.from(payload).toString()) ?? {};
-  if (typeof now !== "number" || typeof alive !== "number") return undefined;
-  const application = parseApplicationReport(rest.application);
-  return {
-    now,
-    alive,
-    reach: parseReachability(rest.reach),
-    port: parsePortState(rest.port),
-    application,
-  };
-}
-
-function parseApplicationReport(value: unknown): ApplicationReport | null {
-  if (!isObject(value) || !Array.isArray(value.faults)) return null;
-  const problems = value.faults.slice(0, 64).flatMap((item: unknown) => {
-    if (!isObject(item) || typeof item.about !== "string" || typeof item.found !== "string")
-      return [];
-    const cause = typeof item.cause === "string" ? item.cause : null;
-    const remedy = Array.isArray(item.remedy) ? item.remedy.slice(0, 8) : [];
-    const lines = remedy.filter((line): line is string => typeof line === "string");
-    return [{ about: item.about, found: item.found, cause, remedy: lines }];
-  });
-  return { count: Number(value.count) || 0, faults: problems };
-}
-
-function parseReachability(value: unknown): Reachability | null {
-  if (!isObject(value) || typeof value.address !== "string") return null;
-  const [tcp, udp] = [value.tcp, value.udp].map((raw) =>
-    pingOutcomes.find((result) => result === raw),
-  );
-  return tcp && udp ? { address: value.address, tcp, udp } : null;
-}
-
-function parsePortState(value: unknown): HostPortStatus | null {
-  if (!isObject(value)) return null;
-  const listens = listenStates.find((state) => state === value.listens);
-  const ports = Array.isArray(value.others) ? value.others.slice(0, 16) : [];
-  const others = ports.filter((port): port is number => Number.isInteger(port));
-  return listens ? { port: Number(value.port), listens, others } : null;
 }

@@ -5,6 +5,7 @@ import { bodyLimit } from "hono/body-limit";
 import { Hono } from "hono/tiny";
 import { groupBy } from "../base/collections.js";
 import { getErrorMessage, InvariantError, OperatorError } from "../base/errors.js";
+import * as json from "../base/json-schema.js";
 import { lazyImport } from "../base/lazy-import.js";
 import type { HttpServerDeps } from "./host.js";
 import { HttpError } from "./http-error.js";
@@ -25,7 +26,6 @@ import {
   notFoundResponse,
   sendJson,
 } from "./route.js";
-import { createOpenApiResponse, stringSchema } from "./schema.js";
 import { writeRoutes } from "./write-routes.js";
 
 /**
@@ -48,11 +48,11 @@ declare const INLINED_PAGE: string | undefined;
  */
 const pageRoute = defineGetRoute("/", "page", {
   summary: "Show the live dashboard",
-  successResponse: createOpenApiResponse(
-    "A self-contained HTML page that loads all of its data from the /v1 API.",
-    stringSchema,
-    "text/html",
-  ),
+  successResponse: {
+    description: "A self-contained HTML page that loads all of its data from the /v1 API.",
+    schema: json.string,
+    type: "text/html",
+  },
   otherResponses: notFoundResponse,
   handler(c) {
     const html = readPage(c.env.server.page);
@@ -69,7 +69,10 @@ export const httpRoutes: readonly HttpRoute[] = [
   ...writeRoutes,
   defineGetRoute("/v1/openapi.json", "openapi", {
     summary: "Get the OpenAPI document",
-    successResponse: createOpenApiResponse("An OpenAPI 3.1 document.", { type: "object" }),
+    successResponse: {
+      description: "An OpenAPI 3.1 document.",
+      schema: json.object({}).annotate({ additionalProperties: true }),
+    },
     async handler(c): Promise<Response> {
       const { buildOpenApiDocument } = await lazyImport(() => import("./openapi.js"));
       return sendJson(c, buildOpenApiDocument(httpRoutes));

@@ -1,8 +1,13 @@
 import { isUtf8 } from "node:buffer";
 import { randomBytes } from "node:crypto";
+import type { InferFields } from "../base/json-schema.js";
 import type { AgentEvent } from "../observe/agent-event.js";
 import type { EventHistoryEntry } from "../observe/event-history.js";
-import type { HistoryEntryJson, ServerSentEvents } from "../observe/introspection-topics.js";
+import type {
+  HistoryEntryJson,
+  payloadFields,
+  ServerSentEvents,
+} from "../observe/server-sent-events.js";
 import type { AgentStreamEvent } from "../rpc/api.js";
 import type { HttpServerDeps } from "./host.js";
 
@@ -163,10 +168,7 @@ export function toHistoryEntryJson({ at, deed: event, seq }: EventHistoryEntry):
 }
 
 /** Returns a payload's JSON fields: base64, plus text if it is valid UTF-8. */
-export function toPayloadJson(bytes: Uint8Array): {
-  payload: string | null;
-  payloadBase64: string;
-} {
+export function toPayloadJson(bytes: Uint8Array): InferFields<typeof payloadFields> {
   const buffer = Buffer.from(bytes);
   const payload = isUtf8(buffer) ? buffer.toString() : null;
   return { payload, payloadBase64: buffer.toString("base64") };

@@ -1,4 +1,6 @@
-export const httpErrorCodes = {
+import * as json from "../base/json-schema.js";
+
+const httpErrorCodes = {
   400: "bad_request",
   401: "unauthorized",
   403: "forbidden",
@@ -14,21 +16,19 @@ export const httpErrorCodes = {
 
 type HttpErrorStatus = keyof typeof httpErrorCodes;
 
-/** The body of every error response. */
-interface ErrorBody {
-  readonly error: {
-    readonly code: (typeof httpErrorCodes)[HttpErrorStatus];
-    readonly message: string;
-    readonly hint: string | undefined;
-  };
-}
+export const errorBodySchema = json.component("Error", "The body of every error response.", {
+  error: json.object({
+    code: json.oneOf(...Object.values(httpErrorCodes)).describe("Machine-readable error code."),
+    message: json.string.describe("Human-readable error message."),
+    hint: json.string.optional.describe("Suggested fix."),
+  }),
+});
 
 /** An error that is sent to the client as a JSON error response. */
 export class HttpError extends Error {
   override readonly name = "HttpError";
   readonly status: HttpErrorStatus;
-  /** The JSON response body. */
-  readonly body: ErrorBody;
+  readonly body: json.Infer<typeof errorBodySchema>;
 
   /** `message` describes the problem and `hint` suggests a fix. */
   constructor(status: HttpErrorStatus, message: string, hint?: string) {

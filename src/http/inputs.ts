@@ -1,88 +1,27 @@
 import { isUtf8 } from "node:buffer";
-import {
-  getJsonField,
-  isNonNegativeInteger,
-  isObject,
-  isStringArray,
-  tryParseJson,
-} from "../base/json-object.js";
+import { isNonNegativeInteger, isObject, tryParseJson } from "../base/json-object.js";
+import * as json from "../base/json-schema.js";
 import { HttpError } from "./http-error.js";
-import type { RouteContext } from "./route.js";
-import {
-  arraySchema,
-  type BodyFieldSpecs,
-  booleanSchema,
-  integerSchema,
-  type JsonSchema,
-  type QueryParameterSpecs,
-  type RequestInputSpec,
-  stringMapSchema,
-  stringSchema,
-  withDescription,
-} from "./schema.js";
-
-type Parameter<Value> = RequestInputSpec<readonly string[], Value>;
-type BodyField<Value> = RequestInputSpec<unknown, Value>;
+import type { QueryParameter, QueryParameterSpecs, RouteContext } from "./route.js";
 
 export const queryParamParsers = {
-  text: (description: string): Parameter<string> => ({
-    schema: withDescription(description, stringSchema),
+  text: (description: string): QueryParameter<string> => ({
+    schema: json.string.describe(description),
     read: ([raw = ""]) => raw,
   }),
-  count: (description: string): Parameter<number> => ({
-    schema: withDescription(description, { ...integerSchema, minimum: 0 }),
+  count: (description: string): QueryParameter<number> => ({
+    schema: json.integerInRange(0).describe(description),
     read([raw = ""], key) {
       if (/^\d{1,16}$/.test(raw) && isNonNegativeInteger(Number(raw))) return Number(raw);
       throw invalidValueError(key, `an integer from 0 to ${Number.MAX_SAFE_INTEGER}`);
     },
   }),
-  pairs: (description: string): Parameter<Readonly<Record<string, string>>> => ({
-    schema: withDescription(description, arraySchema(stringSchema)),
+  pairs: (description: string): QueryParameter<Readonly<Record<string, string>>> => ({
+    schema: json.strings.describe(description),
+    isRepeatable: true,
     read: (raw, key) => Object.fromEntries(raw.map((pair) => splitPair(pair, key))),
   }),
 };
-
-export const bodyFieldParsers = {
-  name: (description: string): BodyField<string> => ({
-    schema: withDescription(description, stringSchema),
-    isRequired: true,
-    read(raw = "", key) {
-      if (isString(raw) && raw !== "") return raw;
-      throw invalidValueError(key, raw === "" ? "a non-empty string" : "a string");
-    },
-  }),
-  text: (description?: string) =>
-    optionalField(withDescription(description, stringSchema), "a string", isString),
-  boolean: (description?: string) =>
-    optionalField(withDescription(description, booleanSchema), "true or false", isBoolean),
-  stringList: (description: string) =>
-    optionalField(
-      withDescription(description, arraySchema(stringSchema)),
-      "an array of strings",
-      isStringArray,
-    ),
-  pairs: (description: string) =>
-    optionalField(
-      withDescription(description, stringMapSchema),
-      "an object with string values",
-      isStringRecord,
-    ),
-  count(bounds: { readonly minimum: number; readonly maximum?: number }, description?: string) {
-    const { minimum, maximum = Number.MAX_SAFE_INTEGER } = bounds;
-    return optionalField(
-      withDescription(description, { ...integerSchema, ...bounds }),
-      `an integer from ${minimum} to ${maximum}`,
-      (raw): raw is number => isNonNegativeInteger(raw) && raw >= minimum && raw <= maximum,
-    );
-  },
-};
-
-export function withFieldDefault<Value>(
-  value: Value,
-  { read, schema }: BodyField<Value | undefined>,
-): BodyField<Value> {
-  return { schema: { ...schema, default: value }, read: (raw, key) => read(raw, key) ?? value };
-}
 
 /**
  * Parses the query parameters. Rejects unknown parameters, and repeated ones unless they are lists.
@@ -97,7 +36,7 @@ export function readQueryParameters<Values>(
     const key = known.find((candidate) => candidate === name);
     if (key === undefined)
       throw new HttpError(400, "unknown query parameter", formatKnownKeysHint(known));
-    if (raw.length > 1 && table[key].schema.type !== "array") {
+    if (raw.length > 1 && !table[key].isRepeatable) {
       throw new HttpError(400, `${key} must not be repeated`);
     }
   }
@@ -109,14 +48,11 @@ export function readQueryParameters<Values>(
   return values;
 }
 
-/**
- * Parses the JSON body and rejects unknown fields. Returns a function that reads and validates one
- * field.
- */
-export async function readBodyFields<Values>(
+/** Parses the JSON body and rejects unknown fields. A null value counts as absent. */
+export async function readBodyFields<F extends json.Fields>(
   c: RouteContext,
-  table: BodyFieldSpecs<Values>,
-): Promise<<Key extends keyof Values & string>(key: Key) => Values[Key]> {
+  table: F,
+): Promise<json.InferFields<F>> {
   const body = tryParseJson(await readJsonBodyText(c));
   if (body === undefined) throw new HttpError(400, "the request body is not valid JSON");
   if (!isObject(body)) throw invalidValueError("the request body", "a JSON object");
@@ -127,7 +63,8 @@ export async function readBodyFields<Values>(
       formatKnownKeysHint(Object.keys(table)),
     );
   }
-  return (key) => table[key].read(getJsonField(body, key), key);
+  const present = Object.entries(body).filter(([, value]) => value !== null);
+  return json.parseFields(table, Object.fromEntries(present), invalidValueError);
 }
 
 export async function readJsonBodyText(c: RouteContext): Promise<string> {
@@ -143,23 +80,6 @@ export async function readJsonBodyText(c: RouteContext): Promise<string> {
   if (!isUtf8(bytes)) throw new HttpError(400, "the request body is not valid UTF-8");
   return bytes.toString();
 }
-
-function optionalField<Value>(
-  schema: JsonSchema,
-  expectedType: string,
-  isValid: (raw: unknown) => raw is Value,
-): BodyField<Value | undefined> {
-  const read = (raw: unknown, key: string): Value | undefined => {
-    if (raw === undefined || isValid(raw)) return raw;
-    throw invalidValueError(key, expectedType);
-  };
-  return { schema, read };
-}
-
-const isString = (raw: unknown) => typeof raw === "string";
-const isBoolean = (raw: unknown) => typeof raw === "boolean";
-const isStringRecord = (raw: unknown): raw is Record<string, string> =>
-  isObject(raw) && isStringArray(Object.values(raw));
 
 function splitPair(pair: string, key: string): [string, string] {
   const split = pair.indexOf("=");

@@ -1,6 +1,6 @@
-import { componentSchemas } from "./component-schemas.js";
-import { type HttpRoute, healthCheckPaths } from "./route.js";
-import { createOpenApiResponse, type JsonSchema, schemaRef, stringSchema } from "./schema.js";
+import type { Components, JsonSchema } from "../base/json-schema.js";
+import { errorBodySchema } from "./http-error.js";
+import { type HttpRoute, healthCheckPaths, type ResponseSpec } from "./route.js";
 
 const info = {
   title: "gossipd",
@@ -23,53 +23,59 @@ const token = {
 /** Builds the OpenAPI document for `routes`. */
 export function buildOpenApiDocument(routes: readonly HttpRoute[]) {
   const paths: Record<string, JsonSchema> = {};
+  const schemas: Components = {};
   for (const route of routes) {
     paths[route.path] = {
       ...paths[route.path],
-      [route.method.toLowerCase()]: buildOperation(route),
+      [route.method.toLowerCase()]: buildOperation(route, schemas),
     };
   }
-  const components = { securitySchemes: { token }, schemas: componentSchemas };
+  const components = { securitySchemes: { token }, schemas };
   return { openapi: "3.1.0", info, paths, components };
 }
 
-function buildOperation(route: HttpRoute): JsonSchema {
+function buildOperation(route: HttpRoute, schemas: Components): JsonSchema {
   const { operationId, summary, requestSchema } = route;
   const parameters = buildParameters(route);
   const requestBody = {
     required: true,
-    content: { "application/json": { schema: requestSchema } },
+    content: { "application/json": { schema: requestSchema?.toJsonSchema(schemas) } },
   };
   return {
     summary,
     operationId,
     ...(parameters.length > 0 && { parameters }),
     ...(requestSchema && { security: [{ token: [] }], requestBody }),
-    responses: {
-      200: route.successResponse,
-      ...buildErrorResponses(route),
-      ...route.otherResponses,
-    },
+    responses: Object.fromEntries(
+      Object.entries(listResponses(route)).map(([status, response]) => {
+        const { description, schema, type = "application/json" } = response;
+        return [
+          status,
+          { description, content: { [type]: { schema: schema.toJsonSchema(schemas) } } },
+        ];
+      }),
+    ),
   };
 }
 
 function buildParameters({ headers = {}, parameters = {} }: HttpRoute): JsonSchema[] {
   const result: JsonSchema[] = [];
   for (const [name, parameter] of Object.entries(parameters)) {
-    const { description, ...schema } = parameter.schema;
-    const repeated = schema.type === "array" && { style: "form", explode: true };
+    const { description, ...schema } = parameter.schema.toJsonSchema({});
+    const repeated = parameter.isRepeatable && { style: "form", explode: true };
     result.push({ name, in: "query", description, schema, ...repeated });
   }
   for (const [name, description] of Object.entries(headers)) {
-    result.push({ name, in: "header", description, schema: stringSchema });
+    result.push({ name, in: "header", description, schema: { type: "string" } });
   }
   return result;
 }
 
-function buildErrorResponses({ parameters, path, requestSchema }: HttpRoute): JsonSchema {
-  const responses: Record<number, JsonSchema> = {};
+function listResponses(route: HttpRoute): Record<number, ResponseSpec> {
+  const { parameters, path, requestSchema } = route;
+  const responses: Record<number, ResponseSpec> = { 200: route.successResponse };
   const add = (status: number, description: string): void => {
-    responses[status] = createOpenApiResponse(description, schemaRef("Error"));
+    responses[status] = { description, schema: errorBodySchema };
   };
   add(
     403,
@@ -82,5 +88,5 @@ function buildErrorResponses({ parameters, path, requestSchema }: HttpRoute): Js
     add(415, "The Content-Type is not application/json.");
   }
   if (!healthCheckPaths.includes(path)) add(503, "The agent is busy. Try again later.");
-  return responses;
+  return { ...responses, ...route.otherResponses };
 }

@@ -1,11 +1,15 @@
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
+import * as json from "../base/json-schema.js";
 import type { LbStatus } from "../lb/report/status.js";
 import { createHandlerNamer } from "../observe/handler-names.js";
-import type { HandlerStatus } from "../observe/handler-run.js";
+import { type HandlerStatus, handlerListSchema, handlerLogSchema } from "../observe/handler-run.js";
 import type {
   IntrospectionMethodName,
   IntrospectionMethods,
 } from "../observe/introspection-topics.js";
+import { localAgentInfoSchema, memberInfoSchema } from "../observe/member-info.js";
+import { historyEntrySchema, serverSentEventSchema } from "../observe/server-sent-events.js";
+import { lbStatusSchema, resolutionSchema } from "./component-schemas.js";
 import { type EventStreamResumePoint, toHistoryEntryJson } from "./event-replay-buffer.js";
 import { sseHeaders } from "./event-streams.js";
 import { HttpError } from "./http-error.js";
@@ -18,16 +22,15 @@ import {
   sendJson,
   sendText,
 } from "./route.js";
-import {
-  arraySchema,
-  booleanSchema,
-  createOpenApiResponse,
-  objectSchema,
-  schemaRef,
-  stringSchema,
-} from "./schema.js";
 
 const within = queryParamParsers.count("How far back to search, in milliseconds.");
+
+const readinessSchema = json.component("Readiness", "The readiness of the agent.", {
+  ready: json.boolean,
+  joined: json.boolean,
+  settled: json.boolean,
+  leaving: json.boolean,
+});
 
 /** Read-only routes, which require no token. */
 export const readOnlyRoutes: readonly HttpRoute[] = [
@@ -42,10 +45,10 @@ export const readOnlyRoutes: readonly HttpRoute[] = [
         "Filter by tag, in the form KEY=REGEX. Can be specified multiple times.",
       ),
     },
-    successResponse: createOpenApiResponse(
-      "The members that match the filters.",
-      arraySchema(schemaRef("MemberInfo")),
-    ),
+    successResponse: {
+      description: "The members that match the filters.",
+      schema: json.array(memberInfoSchema),
+    },
     async handler(c, { tag: tags = {}, ...filter }) {
       const { members } = await callIntrospectionMethod(c, "members", { ...filter, tags });
       return sendJson(c, members);
@@ -54,10 +57,10 @@ export const readOnlyRoutes: readonly HttpRoute[] = [
   defineGetRoute("/v1/self", "self", {
     summary: "Get the local agent's state",
     parameters: {},
-    successResponse: createOpenApiResponse(
-      "The agent's configuration and health.",
-      schemaRef("SelfInfo"),
-    ),
+    successResponse: {
+      description: "The agent's configuration and health.",
+      schema: localAgentInfoSchema,
+    },
     handler: async (c) => sendJson(c, await callIntrospectionMethod(c, "self", {})),
   }),
   defineGetRoute("/v1/resolve", "resolve", {
@@ -67,10 +70,11 @@ export const readOnlyRoutes: readonly HttpRoute[] = [
         "Name to resolve, such as `web`, `_web._tcp` or `db1.node`. The domain is optional.",
       ),
     },
-    successResponse: createOpenApiResponse(
-      "The result of the lookup. This endpoint is available even if the DNS server is disabled.",
-      schemaRef("Resolution"),
-    ),
+    successResponse: {
+      description:
+        "The result of the lookup. This endpoint is available even if the DNS server is disabled.",
+      schema: resolutionSchema,
+    },
     handler: async (c, { name = "" }) =>
       sendJson(c, await callIntrospectionMethod(c, "resolve", { name })),
   }),
@@ -85,14 +89,15 @@ export const readOnlyRoutes: readonly HttpRoute[] = [
     headers: {
       "Last-Event-ID": "ID of the last event received. Browsers send this header automatically.",
     },
-    successResponse: createOpenApiResponse(
-      "A stream of `member`, `user`, `query`, `suspicion`, `handler`, `balancer`, " +
+    successResponse: {
+      description:
+        "A stream of `member`, `user`, `query`, `suspicion`, `handler`, `balancer`, " +
         "`deed` (any other event history entry) and `reset` events. The data of each event is a JSON " +
         "object. The server sends SSE comment lines to keep the connection alive. A client that reconnects with Last-Event-ID " +
         "receives the events that it missed, if they are still buffered.",
-      schemaRef("Event"),
-      "text/event-stream",
-    ),
+      schema: serverSentEventSchema,
+      type: "text/event-stream",
+    },
     handler(c, { since }) {
       const resumePoint = getResumePoint(c, since);
       if (c.req.method === "HEAD") return c.body(null, 200, sseHeaders);
@@ -109,10 +114,10 @@ export const readOnlyRoutes: readonly HttpRoute[] = [
       within,
       after: queryParamParsers.count("Return only entries whose `seq` is greater than this value."),
     },
-    successResponse: createOpenApiResponse(
-      "The matching entries in the event history.",
-      objectSchema({ entries: arraySchema(schemaRef("Entry")) }),
-    ),
+    successResponse: {
+      description: "The matching entries in the event history.",
+      schema: json.object({ entries: json.array(historyEntrySchema) }),
+    },
     async handler(c, { after = 0, ...filter }) {
       const { entries } = await callIntrospectionMethod(c, "chronicle", filter);
       return sendJson(c, {
@@ -122,10 +127,11 @@ export const readOnlyRoutes: readonly HttpRoute[] = [
   }),
   defineGetRoute("/v1/lb", "lb", {
     summary: "Get the desired and live state of the load balancers",
-    successResponse: createOpenApiResponse(
-      "The status of each load balancer, in the same format as the `status.json` file.",
-      schemaRef("LbStatus"),
-    ),
+    successResponse: {
+      description:
+        "The status of each load balancer, in the same format as the `status.json` file.",
+      schema: lbStatusSchema,
+    },
     parameters: {},
     otherResponses: notFoundResponse,
     handler(c) {
@@ -135,10 +141,10 @@ export const readOnlyRoutes: readonly HttpRoute[] = [
   defineGetRoute("/v1/handlers", "handlers", {
     summary: "List event handlers and their status",
     parameters: {},
-    successResponse: createOpenApiResponse(
-      "The event handlers, in the order in which they are configured.",
-      schemaRef("Handlers"),
-    ),
+    successResponse: {
+      description: "The event handlers, in the order in which they are configured.",
+      schema: handlerListSchema,
+    },
     async handler(c) {
       const { handlers, journal } = await callIntrospectionMethod(c, "handlers", {});
       const redact = createScriptRedactor(handlers);
@@ -160,10 +166,7 @@ export const readOnlyRoutes: readonly HttpRoute[] = [
         "Maximum number of runs to return. If more runs match, the most recent ones are returned.",
       ),
     },
-    successResponse: createOpenApiResponse(
-      "The matching runs.",
-      objectSchema({ runs: arraySchema(schemaRef("HandlerRun")) }),
-    ),
+    successResponse: { description: "The matching runs.", schema: handlerLogSchema },
     async handler(c, filter) {
       const { runs } = await callIntrospectionMethod(c, "handlers-log", filter);
       return sendJson(c, { runs: runs.map(await loadScriptRedactor(c)) });
@@ -171,18 +174,18 @@ export const readOnlyRoutes: readonly HttpRoute[] = [
   }),
   defineGetRoute("/healthz", "healthz", {
     summary: "Check that the agent is running",
-    successResponse: createOpenApiResponse(
-      "The agent is running.",
-      objectSchema({ ok: { ...booleanSchema, const: true } }),
-    ),
+    successResponse: {
+      description: "The agent is running.",
+      schema: json.object({ ok: json.onlyTrue.annotate({ const: true }) }),
+    },
     handler: (c) => sendJson(c, { ok: true }),
   }),
   defineGetRoute("/readyz", "readyz", {
     summary:
       "Check that the agent has joined the cluster, is not leaving and has a stable member list",
-    successResponse: createOpenApiResponse("The agent is ready.", schemaRef("Readiness")),
+    successResponse: { description: "The agent is ready.", schema: readinessSchema },
     otherResponses: {
-      503: createOpenApiResponse("The agent is not ready.", schemaRef("Readiness")),
+      503: { description: "The agent is not ready.", schema: readinessSchema },
     },
     handler(c) {
       const { joined, leaving, settled } = c.env.server.host.readiness();
@@ -192,11 +195,11 @@ export const readOnlyRoutes: readonly HttpRoute[] = [
   }),
   defineGetRoute("/metrics", "metrics", {
     summary: "Get Prometheus metrics",
-    successResponse: createOpenApiResponse(
-      "Metrics in the Prometheus text format.",
-      stringSchema,
-      "text/plain",
-    ),
+    successResponse: {
+      description: "Metrics in the Prometheus text format.",
+      schema: json.string,
+      type: "text/plain",
+    },
     async handler(c) {
       const metrics = await c.env.server.host.metrics();
       return sendText(c, metrics.text, metrics.contentType, 200);

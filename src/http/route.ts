@@ -1,15 +1,11 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import type { Context } from "hono";
+import type { Schema } from "../base/json-schema.js";
 import type { EventReplayBuffer } from "./event-replay-buffer.js";
 import type { SseStreamRegistry } from "./event-streams.js";
 import type { HttpLimits, HttpServerDeps } from "./host.js";
-import {
-  createOpenApiResponse,
-  type JsonSchema,
-  type QueryParameterSpecs,
-  schemaRef,
-} from "./schema.js";
+import { errorBodySchema } from "./http-error.js";
 
 /** Per-connection state. */
 interface HttpConnection {
@@ -49,6 +45,25 @@ export interface HttpExchange {
 export type HttpEnv = { readonly Bindings: HttpExchange };
 export type RouteContext = Context<HttpEnv>;
 
+/** A query parameter, with its OpenAPI schema and its parser. */
+export interface QueryParameter<Value> {
+  readonly schema: Schema<unknown>;
+  readonly isRepeatable?: boolean;
+  /** Parses all values that were given for `key`. Throws `HttpError` if they are invalid. */
+  read(raw: readonly string[], key: string): Value;
+}
+
+export type QueryParameterSpecs<Values> = {
+  readonly [Key in keyof Values]: QueryParameter<Values[Key]>;
+};
+
+export interface ResponseSpec {
+  readonly description: string;
+  readonly schema: Schema<unknown>;
+  /** The media type, if it is not JSON. */
+  readonly type?: string;
+}
+
 /** An API route. The server dispatches on it and openapi.ts generates its documentation. */
 export interface HttpRoute<Params = Record<string, unknown>> {
   readonly method: "GET" | "POST";
@@ -62,10 +77,10 @@ export interface HttpRoute<Params = Record<string, unknown>> {
   readonly parameters?: QueryParameterSpecs<Params>;
   /** Descriptions of the request headers that the route reads, by name. */
   readonly headers?: Readonly<Record<string, string>>;
-  readonly requestSchema?: JsonSchema;
-  readonly successResponse: JsonSchema;
+  readonly requestSchema?: Schema<unknown>;
+  readonly successResponse: ResponseSpec;
   /** Additional responses by status code, beyond those implied by the other fields. */
-  readonly otherResponses?: Readonly<Record<number, JsonSchema>>;
+  readonly otherResponses?: Readonly<Record<number, ResponseSpec>>;
   /** Handles a request. Throws `HttpError` or `OperatorError` to send an error response. */
   handler(c: RouteContext, params: Partial<Params>): Response | Promise<Response>;
 }
@@ -95,7 +110,7 @@ export function definePostRoute(
 export const healthCheckPaths = ["/healthz", "/readyz"];
 
 export const notFoundResponse = {
-  404: createOpenApiResponse("The resource was not found.", schemaRef("Error")),
+  404: { description: "The resource was not found.", schema: errorBodySchema },
 };
 
 /** Responses up to this size do not count towards the unsent-bytes limit. */

@@ -1,8 +1,12 @@
+import * as json from "../base/json-schema.js";
+import { handlerRerunSchema } from "../observe/handler-run.js";
+import { payloadFields } from "../observe/server-sent-events.js";
 import type { RpcQueryParams } from "../rpc/api.js";
 import { queryInProcess } from "../rpc/query-members.js";
+import { lbCommandSchema } from "./component-schemas.js";
 import { toPayloadJson } from "./event-replay-buffer.js";
 import { HttpError } from "./http-error.js";
-import { bodyFieldParsers, readBodyFields, readJsonBodyText, withFieldDefault } from "./inputs.js";
+import { readBodyFields, readJsonBodyText } from "./inputs.js";
 import { callIntrospectionMethod, loadScriptRedactor, requireLbStatus } from "./read-routes.js";
 import {
   definePostRoute,
@@ -11,26 +15,6 @@ import {
   type RouteContext,
   sendJson,
 } from "./route.js";
-import {
-  booleanSchema,
-  createOpenApiResponse,
-  objectSchema,
-  schemaRef,
-  stringSchema,
-} from "./schema.js";
-
-interface QueryResponse {
-  readonly from: string;
-  readonly payload: string | null;
-  readonly payloadBase64: string;
-}
-
-/** The response body of `POST /v1/query`. */
-interface QueryResult {
-  readonly acks: readonly string[];
-  readonly responses: readonly QueryResponse[];
-  readonly truncated: boolean;
-}
 
 /** Maximum query timeout or wait over HTTP. Longer queries require an RPC client. */
 const maxWaitMillis = 60_000;
@@ -39,60 +23,65 @@ const maxWaitMillis = 60_000;
 const maxResponseBytes = 4 * 1_048_576;
 
 const messageFields = {
-  name: bodyFieldParsers.name("Name of the user event or query."),
-  payload: bodyFieldParsers.text(
+  name: json.nonEmptyString.describe("Name of the user event or query."),
+  payload: json.string.optional.describe(
     "Payload as a UTF-8 string. Cannot be combined with `payloadBase64`.",
   ),
-  payloadBase64: bodyFieldParsers.text(
+  payloadBase64: json.string.optional.describe(
     "Binary payload, encoded as base64 with padding. Cannot be combined with `payload`.",
   ),
 };
 
-const coalesceDescription =
-  "Whether the event can be coalesced. If several events with the same name arrive within a " +
-  "short period, handlers may receive only the latest.";
-
-export const eventRequestFields = {
+const eventRequestFields = {
   ...messageFields,
-  coalesce: withFieldDefault(true, bodyFieldParsers.boolean(coalesceDescription)),
+  coalesce: json.boolean
+    .withDefault(true)
+    .describe(
+      "Whether the event can be coalesced. If several events with the same name arrive within a short period, handlers may receive only the latest.",
+    ),
 };
 
-export const queryRequestFields = {
+const queryRequestFields = {
   ...messageFields,
-  nodes: bodyFieldParsers.stringList("Send the query only to these members."),
-  tags: bodyFieldParsers.pairs(
+  nodes: json.strings.optional.describe("Send the query only to these members."),
+  tags: json.stringRecord.optional.describe(
     "Send the query only to members whose tags match these regular expressions.",
   ),
-  acks: withFieldDefault(
-    false,
-    bodyFieldParsers.boolean(
+  acks: json.boolean
+    .withDefault(false)
+    .describe(
       "Whether to request an acknowledgement from each recipient, including those that do not send a response.",
     ),
-  ),
-  relayFactor: withFieldDefault(
-    0,
-    bodyFieldParsers.count(
-      { minimum: 0, maximum: 255 },
+  relayFactor: json
+    .integerInRange(0, 255)
+    .withDefault(0)
+    .describe(
       "Number of additional members through which each response is relayed, for redundancy.",
     ),
-  ),
-  timeoutMillis: bodyFieldParsers.count(
-    { minimum: 1, maximum: maxWaitMillis },
-    "Time to wait for responses, in milliseconds. The default depends on the cluster size.",
-  ),
+  timeoutMillis: json
+    .integerInRange(1, maxWaitMillis)
+    .optional.describe(
+      "Time to wait for responses, in milliseconds. The default depends on the cluster size.",
+    ),
 };
 
-const waitDescription = "Maximum time to wait for the run to finish, in milliseconds.";
+const queryResponse = json.object({ from: json.string, ...payloadFields });
 
-export const rerunRequestFields = {
-  id: bodyFieldParsers.count({ minimum: 1 }, "ID of the run to repeat."),
-  script: bodyFieldParsers.text(
+const queryResultSchema = json.component("QueryAnswers", "The results of a query.", {
+  acks: json.strings.describe("Members that acknowledged the query."),
+  responses: json.array(queryResponse),
+  truncated: json.boolean.describe("True if responses were dropped because of the size limit."),
+});
+
+const rerunRequestFields = {
+  id: json.integerInRange(1).optional.describe("ID of the run to repeat."),
+  script: json.string.optional.describe(
     "Handler to rerun. The agent repeats the handler's last failed run, or its last run if none has failed.",
   ),
-  waitMillis: withFieldDefault(
-    0,
-    bodyFieldParsers.count({ minimum: 0, maximum: maxWaitMillis }, waitDescription),
-  ),
+  waitMillis: json
+    .integerInRange(0, maxWaitMillis)
+    .withDefault(0)
+    .describe("Maximum time to wait for the run to finish, in milliseconds."),
 };
 
 /**
@@ -101,24 +90,21 @@ export const rerunRequestFields = {
 export const writeRoutes: readonly HttpRoute[] = [
   definePostRoute("/v1/event", "sendEvent", {
     summary: "Broadcast a user event",
-    requestSchema: schemaRef("UserEventRequest"),
-    successResponse: createOpenApiResponse(
-      "The event was queued for broadcast.",
-      objectSchema({ sent: { ...booleanSchema, const: true } }),
-    ),
+    requestSchema: json.named("UserEventRequest", json.object(eventRequestFields)),
+    successResponse: {
+      description: "The event was queued for broadcast.",
+      schema: json.object({ sent: json.onlyTrue.annotate({ const: true }) }),
+    },
     async handler(c) {
-      const read = await readBodyFields(c, eventRequestFields);
-      c.env.server.host.api.userEvent(read("name"), decodePayload(read), read("coalesce"));
+      const body = await readBodyFields(c, eventRequestFields);
+      c.env.server.host.api.userEvent(body.name, decodePayload(body), body.coalesce);
       return sendJson(c, { sent: true });
     },
   }),
   definePostRoute("/v1/query", "query", {
     summary: "Send a query and collect responses until it times out",
-    requestSchema: schemaRef("QueryRequest"),
-    successResponse: createOpenApiResponse(
-      "The acks and responses received.",
-      schemaRef("QueryAnswers"),
-    ),
+    requestSchema: json.named("QueryRequest", json.object(queryRequestFields)),
+    successResponse: { description: "The acks and responses received.", schema: queryResultSchema },
     async handler(c) {
       const { server } = c.env;
       const isBusy = server.queries >= server.limits.queries;
@@ -133,11 +119,11 @@ export const writeRoutes: readonly HttpRoute[] = [
   }),
   definePostRoute("/v1/lb", "orderLb", {
     summary: "Send a command to the agent's load balancers",
-    requestSchema: schemaRef("LbOrder"),
-    successResponse: createOpenApiResponse(
-      "A one-line summary of the result.",
-      objectSchema({ done: stringSchema }),
-    ),
+    requestSchema: lbCommandSchema,
+    successResponse: {
+      description: "A one-line summary of the result.",
+      schema: json.object({ done: json.string }),
+    },
     otherResponses: notFoundResponse,
     async handler(c) {
       const command = await readJsonBodyText(c);
@@ -147,15 +133,14 @@ export const writeRoutes: readonly HttpRoute[] = [
   }),
   definePostRoute("/v1/handlers/rerun", "rerunHandler", {
     summary: "Repeat an event handler run with the current member data",
-    requestSchema: schemaRef("RerunRequest"),
-    successResponse: createOpenApiResponse(
-      "The event that was queued for the handler. The `run` field contains the result of the new run, or null if the run did not finish within `waitMillis`.",
-      schemaRef("Rerun"),
-    ),
+    requestSchema: json.named("RerunRequest", json.object(rerunRequestFields)),
+    successResponse: {
+      description:
+        "The event that was queued for the handler. The `run` field contains the result of the new run, or null if the run did not finish within `waitMillis`.",
+      schema: handlerRerunSchema,
+    },
     async handler(c) {
-      const read = await readBodyFields(c, rerunRequestFields);
-      const [id, script, wait] = [read("id"), read("script"), read("waitMillis")];
-      const selector = { ...(id !== undefined && { id }), ...(script !== undefined && { script }) };
+      const { waitMillis: wait, ...selector } = await readBodyFields(c, rerunRequestFields);
       extendIdleTimeout(c, wait);
       const { run, ...rerun } = await callIntrospectionMethod(c, "handlers-rerun", {
         ...selector,
@@ -167,8 +152,8 @@ export const writeRoutes: readonly HttpRoute[] = [
   }),
 ];
 
-function decodePayload(read: (key: "payload" | "payloadBase64") => string | undefined): Uint8Array {
-  const [plain, base64] = [read("payload"), read("payloadBase64")];
+function decodePayload(body: json.InferFields<typeof messageFields>): Uint8Array {
+  const { payload: plain, payloadBase64: base64 } = body;
   if (base64 === undefined) return Buffer.from(plain ?? "");
   if (plain !== undefined) {
     throw new HttpError(400, "payload and payloadBase64 are mutually exclusive");
@@ -179,20 +164,20 @@ function decodePayload(read: (key: "payload" | "payloadBase64") => string | unde
 }
 
 /** Runs a query and collects replies until it ends or the client disconnects. */
-async function runQuery(c: RouteContext): Promise<QueryResult> {
-  const read = await readBodyFields(c, queryRequestFields);
+async function runQuery(c: RouteContext): Promise<json.Infer<typeof queryResultSchema>> {
+  const body = await readBodyFields(c, queryRequestFields);
   const params: RpcQueryParams = {
-    timeout: read("timeoutMillis"),
-    name: read("name"),
-    payload: decodePayload(read),
-    filterNodes: read("nodes") ?? [],
-    filterTags: new Map(Object.entries(read("tags") ?? {})),
-    requestAck: read("acks"),
-    relayFactor: read("relayFactor"),
+    timeout: body.timeoutMillis,
+    name: body.name,
+    payload: decodePayload(body),
+    filterNodes: body.nodes ?? [],
+    filterTags: new Map(Object.entries(body.tags ?? {})),
+    requestAck: body.acks,
+    relayFactor: body.relayFactor,
   };
   extendIdleTimeout(c, params.timeout ?? maxWaitMillis);
   const acks: string[] = [];
-  const responses: QueryResponse[] = [];
+  const responses: json.Infer<typeof queryResponse>[] = [];
   let remainingBytes = maxResponseBytes;
   const { done, stop } = queryInProcess(c.env.server.host.api, params, (reply) => {
     remainingBytes -= reply.from.length + (reply.kind === "response" ? reply.payload.length : 0);

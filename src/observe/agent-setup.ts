@@ -98,26 +98,3 @@ export interface ApplicationStatus {
   /** One-line error from the latest checks, or null if they passed or have not run yet. */
   readonly complaint: string | null;
 }
-
-/**
- * Describes a problem with a supervised application, including its cause and the commands that fix
- * it. Agents report these to other members.
- */
-export interface ApplicationProblem {
-  readonly about: string;
-  readonly found: string;
-  readonly cause: string | null;
-  /** Shell commands to run on the affected host, one per entry. */
-  readonly remedy: readonly string[];
-}
-
-/**
- * The problems of the supervised application that an agent reports to other members. The command
- * line is not included.
- */
-export interface ApplicationReport {
-  /** Total number of problems. */
-  readonly count: number;
-  /** As many problems as fit in one response, starting at the requested offset. */
-  readonly faults: readonly ApplicationProblem[];
-}

@@ -1,94 +1,91 @@
-import type { MemberStatus, VersionRange } from "../base/member.js";
-import type { Millis } from "../base/units.js";
+import * as json from "../base/json-schema.js";
+import { memberStatuses } from "../base/member.js";
 
-/**
- * The JSON representation of a member, including the local agent's measurements and suspicion
- * state.
- */
-export interface MemberInfo {
-  readonly name: string;
-  /** Gossip address, as `ip:port`. */
-  readonly address: string;
-  readonly ip: string;
-  readonly port: number;
-  readonly status: MemberStatus;
-  readonly tags: Readonly<Record<string, string>>;
-  readonly protocol: VersionRange;
-  readonly delegate: VersionRange;
-  /**
-   * RTT to the member estimated from network coordinates, or null if either coordinate is unknown.
-   */
-  readonly rttMillis: Millis | null;
-  /** RTT of the last ping that was acked in time, or null if there was none recently. */
-  readonly lastRttMillis: Millis | null;
-  readonly lastAckedAt: string | null;
-  /** Number of unanswered probes of this member in the event history. */
-  readonly lostProbes: number;
-  /**
-   * Members that suspect this member, in the order in which they raised the suspicion. At most 16.
-   */
-  readonly suspectedBy: readonly string[];
-  /** Start of the suspicion, as ISO 8601. */
-  readonly suspectedSince: string | null;
-}
+export type MemberInfo = json.Infer<typeof memberInfoSchema>;
+export type LocalAgentInfo = json.Infer<typeof localAgentInfoSchema>;
+export type EventLoopDelays = LocalAgentInfo["loopDelayMillis"];
+export type MemberCounts = LocalAgentInfo["members"];
 
-/** Event loop delay percentiles over the last minute. */
-export interface EventLoopDelays {
-  readonly p50: Millis;
-  readonly p99: Millis;
-  readonly max: Millis;
-}
+const versionRange = json.component("VersionRange", "Protocol versions.", {
+  min: json.integer,
+  max: json.integer,
+  current: json.integer,
+});
 
-/** The JSON representation of an agent's own status. */
-export interface LocalAgentInfo {
-  readonly name: string;
-  /** Advertised address, as `ip:port`. */
-  readonly address: string;
-  readonly version: string;
-  /** Start time, as ISO 8601. */
-  readonly startedAt: string;
-  /**
-   * False while the agent has seeds to join and has not yet received the member list from any of
-   * them.
-   */
-  readonly joined: boolean;
-  /**
-   * Whether the agent has joined, no member is suspected, and membership has not changed for two
-   * seconds.
-   */
-  readonly settled: boolean;
-  readonly encrypted: boolean;
-  /** Lifeguard awareness score; 0 is healthy. */
-  readonly health: number;
-  /** Whether the agent expects peers but receives nothing from any of them. */
-  readonly isolated: boolean;
-  /**
-   * Names of up to eight other alive members whose advertised address leads to this agent. Undefined
-   * for older agents.
-   */
-  readonly addressConflicts?: readonly string[];
-  readonly loopDelayMillis: EventLoopDelays;
-  readonly rssBytes: number;
-  readonly members: MemberCounts;
+export const memberInfoSchema = json.component(
+  "MemberInfo",
+  "A cluster member, as seen by this agent.",
+  {
+    name: json.string,
+    address: json.string.describe("The member's gossip address, as ip:port."),
+    ip: json.string,
+    port: json.integer,
+    status: json.oneOf(...memberStatuses),
+    tags: json.stringRecord,
+    protocol: versionRange,
+    delegate: versionRange,
+    rttMillis: json.number.nullable.describe(
+      "Round-trip time estimated from network coordinates. Null if either coordinate is unknown.",
+    ),
+    lastRttMillis: json.number.nullable.describe(
+      "Round-trip time of the most recent probe that was acknowledged before the timeout.",
+    ),
+    lastAckedAt: json.dateTime.nullable,
+    lostProbes: json.integer.describe("Number of unanswered probes in the event history."),
+    /** At most 16 names. */
+    suspectedBy: json.strings.describe(
+      "Names of the members that suspect this member, in the order in which they reported it. Empty if the member is not suspected.",
+    ),
+    suspectedSince: json.dateTime.nullable,
+  },
+);
+
+const loopDelays = json.component(
+  "LoopDelays",
+  "Event loop delay over the last minute, in milliseconds.",
+  { p50: json.number, p99: json.number, max: json.number },
+);
+
+/** The optional fields are absent in the responses of older agents. */
+export const localAgentInfoSchema = json.component("SelfInfo", "The state of the local agent.", {
+  name: json.string,
+  address: json.string.describe("The advertised address, as ip:port."),
+  version: json.string,
+  startedAt: json.dateTime,
+  joined: json.boolean.describe(
+    "Whether the agent has joined the cluster. False if seeds are configured but the agent has not yet received a member list.",
+  ),
+  settled: json.boolean.describe(
+    "True if the agent has joined, no member is suspected, and membership has not changed for two seconds.",
+  ),
+  encrypted: json.boolean,
+  health: json.integer.describe(
+    "Lifeguard local health score. A score of 0 means that the agent is healthy.",
+  ),
+  isolated: json.boolean.describe(
+    "True if the agent expects other members to be alive but is not receiving packets from any of them.",
+  ),
+  addressConflicts: json.strings.optional.describe(
+    "Names of up to eight other alive members whose advertised address leads to this agent.",
+  ),
+  loopDelayMillis: loopDelays,
+  rssBytes: json.integer,
+  members: json.object({
+    alive: json.integer,
+    leaving: json.integer,
+    left: json.integer,
+    failed: json.integer,
+    /** Suspected members also count as alive. */
+    suspected: json.integer,
+  }),
   /** Names of the balancers that this agent runs. */
-  readonly balancers: readonly string[];
-  /** Number of configured event handlers. */
-  readonly handlers: number;
+  balancers: json.strings,
+  handlers: json.integer.describe("Number of configured event handlers."),
   /** Timing profile: `lan`, `wan` or `local`. */
-  readonly profile: string;
-  /** RPC address for local clients, as `host:port`, or an empty string if RPC is disabled. */
-  readonly rpc: string;
-  /** DNS listen addresses. Undefined for older agents, which do not report them. */
-  readonly dns?: readonly string[];
-  /** Whether RPC commands require the `rpc_auth` token. */
-  readonly rpcAuth: boolean;
-}
-
-export interface MemberCounts {
-  readonly alive: number;
-  readonly leaving: number;
-  readonly left: number;
-  readonly failed: number;
-  /** Number of alive members that are currently suspected. */
-  readonly suspected: number;
-}
+  profile: json.string,
+  rpc: json.string.describe(
+    "RPC address for local clients, as host:port. Empty if RPC is disabled.",
+  ),
+  dns: json.strings.optional.describe("Addresses of the agent's DNS server."),
+  rpcAuth: json.boolean.describe("True if RPC requires the `rpc_auth` token."),
+});

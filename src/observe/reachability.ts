@@ -1,12 +1,12 @@
+import * as json from "../base/json-schema.js";
 import { getErrnoCode } from "../base/system-errors.js";
-import type { ApplicationReport } from "./agent-setup.js";
 
-/**
- * Outcome of a reachability check with a SWIM ping: `answers` (acked), `refused` (no process
- * listens on the port), `unreachable` (no route), `silent` (timed out) or `mute` (connected but no
- * reply, because the peer has different keys or is not an agent).
- */
-export type PingOutcome = "answers" | "refused" | "unreachable" | "silent" | "mute";
+export type PingOutcome = json.Infer<typeof pingOutcome>;
+export type Reachability = json.Infer<typeof reachability>;
+export type HostPortStatus = json.Infer<typeof hostPortStatus>;
+export type ApplicationProblem = json.Infer<typeof applicationProblem>;
+export type ReachabilityRequest = json.Infer<typeof reachabilityRequestSchema>;
+export type ReachabilityResponse = json.Infer<typeof reachabilityResponseSchema>;
 
 /**
  * System error codes that mean there is no route to an address, or that using it is not permitted.
@@ -18,14 +18,6 @@ export function classifySocketError(error: unknown): "refused" | "unreachable" |
   const code = getErrnoCode(error) ?? "";
   if (code === "ECONNREFUSED") return "refused";
   return unreachableCodes.includes(code) ? "unreachable" : "silent";
-}
-
-/** The TCP and UDP reachability of a member's gossip address from one node. */
-export interface Reachability {
-  /** The address that the checking node has on record, as `ip:port`. */
-  readonly address: string;
-  readonly tcp: PingOutcome;
-  readonly udp: PingOutcome;
 }
 
 /** Whether an agent's advertised address is right for the path to one peer. */
@@ -76,52 +68,84 @@ export interface SeedTarget extends PathDiagnosis {
   readonly isPlaintext: boolean;
 }
 
-/** The listening state of a TCP port, as reported by the host itself. */
-export interface HostPortStatus {
-  readonly port: number;
-  /**
-   * `loopback` means that only local clients can connect; `unknown` means that the host cannot
-   * determine the state.
-   */
-  readonly listens: "yes" | "loopback" | "no" | "unknown";
-  /** The host's other listening ports that accept remote connections. At most 16. */
-  readonly others: readonly number[];
-}
-
 /** Name of the query that members use to check each other's reachability. */
 export const reachabilityQueryName = "gossipd-reach";
 
 /**
- * JSON payload of the reachability query. It names a member instead of an address, so that a
+ * Maximum number of problems in an application report. The requester pages through them, because
+ * only a few fit into one response.
+ */
+export const maxReportedProblems = 64;
+
+/**
+ * The payload of the reachability query. It names a member instead of an address, so that a
  * responder cannot be made to connect to an arbitrary host.
  */
-export interface ReachabilityRequest {
+export const reachabilityRequestSchema = json.object({
   /** Name of the member whose gossip address should be checked. */
-  readonly node?: string;
+  node: json.string.optional,
   /** TCP port to check on the responder's host. */
-  readonly port?: number;
-  /**
-   * If set, the responder returns the diagnostic findings for its supervised application, starting
-   * at this index.
-   */
-  readonly application?: number;
-}
+  port: json.integerInRange(1, 65_535).optional,
+  /** If set, the responder returns its application's problems, starting at this index. */
+  application: json.integerInRange(0, maxReportedProblems).optional,
+});
 
-/** JSON response to a {@link ReachabilityRequest}. */
-export interface ReachabilityResponse {
+/**
+ * Outcome of a reachability check with a SWIM ping: `answers` (acked), `refused` (no process
+ * listens on the port), `unreachable` (no route), `silent` (timed out) or `mute` (connected but no
+ * reply, because the peer has different keys or is not an agent).
+ */
+const pingOutcome = json.oneOf("answers", "refused", "unreachable", "silent", "mute");
+
+/** The TCP and UDP reachability of a member's gossip address from one node. */
+const reachability = json.object({
+  /** The address that the checking node has on record, as `ip:port`. */
+  address: json.string,
+  tcp: pingOutcome,
+  udp: pingOutcome,
+});
+
+/** The listening state of a TCP port, as reported by the host itself. */
+const hostPortStatus = json.object({
+  port: json.integer,
+  /**
+   * `loopback` means that only local clients can connect; `unknown` means that the host cannot
+   * determine the state.
+   */
+  listens: json.oneOf("yes", "loopback", "no", "unknown"),
+  /** The host's other listening ports that accept remote connections. */
+  others: json.lenientArray(json.integer, 16).orElse([]),
+});
+
+/** A problem with a supervised application, including its cause and the commands that fix it. */
+const applicationProblem = json.object({
+  about: json.string,
+  found: json.string,
+  cause: json.string.orNull,
+  /** Shell commands to run on the affected host, one per entry. */
+  remedy: json.lenientArray(json.string, 8).orElse([]),
+});
+
+/** The problems of a supervised application. Its command line is not included. */
+const applicationReport = json.object({
+  /** Total number of problems. */
+  count: json.number.orElse(0),
+  /** As many problems as fit in one response, starting at the requested offset. */
+  faults: json.lenientArray(applicationProblem, maxReportedProblems),
+});
+
+/** The response to the reachability query. Any query handler on the member could have sent it. */
+export const reachabilityResponseSchema = json.object({
   /** The responder's wall-clock time, in milliseconds since the Unix epoch. */
-  readonly now: number;
+  now: json.number,
   /** Number of members that the responder considers alive, including itself. */
-  readonly alive: number;
+  alive: json.number,
+  /** Null if no member was requested or the responder does not know it. */
+  reach: reachability.orNull,
+  port: hostPortStatus.orNull,
   /**
-   * The reachability of the requested member, or null if none was requested or the responder does
-   * not know it.
+   * Null if the responder supervises no application, and undefined if the report was not requested
+   * or the responder is an older version.
    */
-  readonly reach: Reachability | null;
-  readonly port: HostPortStatus | null;
-  /**
-   * The problems of the responder's application. Null if it supervises none, and undefined if they
-   * were not requested or the responder is an older version.
-   */
-  readonly application?: ApplicationReport | null;
-}
+  application: applicationReport.orNull.optional,
+});

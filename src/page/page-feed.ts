@@ -1,7 +1,7 @@
 import { getErrorMessage } from "../base/errors.js";
 import type { LbStatus } from "../lb/report/status.js";
-import type { HistoryEntryJson } from "../observe/introspection-topics.js";
 import type { LocalAgentInfo, MemberInfo } from "../observe/member-info.js";
+import type { HistoryEntryJson } from "../observe/server-sent-events.js";
 import {
   applyHistoryEntries,
   applyMemberUpdates,

@@ -1,7 +1,7 @@
 import type { LbStatus } from "../lb/report/status.js";
 import type { EventHistoryEntry } from "../observe/event-history.js";
-import type { HistoryEntryJson, ServerSentEvents } from "../observe/introspection-topics.js";
 import type { LocalAgentInfo, MemberInfo } from "../observe/member-info.js";
+import type { HistoryEntryJson, ServerSentEvents } from "../observe/server-sent-events.js";
 import { getMemberTag } from "./members.js";
 
 export type ConnectionState =

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { AgentEvent } from "../../src/observe/agent-event.js";
-import type { HistoryEntryJson } from "../../src/observe/introspection-topics.js";
 import type { MemberInfo } from "../../src/observe/member-info.js";
+import type { HistoryEntryJson } from "../../src/observe/server-sent-events.js";
 import {
   applyHistoryEntries,
   applyMemberUpdates,

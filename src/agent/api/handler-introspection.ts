@@ -12,19 +12,15 @@ import {
 } from "../../handlers/journal/run-record.js";
 import { maxMemberNamesPerEvent } from "../../observe/agent-event.js";
 import { formatIsoTime } from "../../observe/event-history.js";
-import type {
-  HandlerRerunResult,
-  HandlerRunResult,
-  HandlerStatus,
-} from "../../observe/handler-run.js";
+import type { HandlerRerunResult, HandlerStatus } from "../../observe/handler-run.js";
 import type { IntrospectionMethods } from "../../observe/introspection-topics.js";
 import { raceTimeout } from "../../system/timers.js";
 import { monotonicNow } from "../net/driver.js";
 import type { IntrospectionRouter } from "../queries/introspection.js";
 
 type HandlerTopicDeps = { readonly hub: ClusterEventDispatcher } & Pick<HandlerDeps, "members">;
-type LogParams = Partial<IntrospectionMethods["handlers-log"]["ask"]>;
-type RerunParams = Partial<IntrospectionMethods["handlers-rerun"]["ask"]>;
+type LogParams = IntrospectionMethods["handlers-log"]["ask"];
+type RerunParams = IntrospectionMethods["handlers-rerun"]["ask"];
 
 /** Maximum time for which a rerun request waits for the run to finish. */
 const maxRerunWait: Millis = 60_000;
@@ -85,19 +81,12 @@ function getHandlerState(
 function selectRuns(journal: HandlerJournal, params: LogParams): readonly RunRecord[] {
   const { id, limit = Number.POSITIVE_INFINITY, node, results, script } = params;
   const { within: age = Number.POSITIVE_INFINITY } = params;
-  ensure(id === undefined || typeof id === "number", '"id" must be a number');
-  ensure(typeof limit === "number" && limit >= 0, '"limit" must be a non-negative number');
-  ensure(typeof age === "number", '"within" must be a number of milliseconds');
-  ensure(node === undefined || typeof node === "string", '"node" must be a string');
-  ensure(script === undefined || typeof script === "string", '"script" must be a string');
-  ensure(results === undefined || Array.isArray(results), '"results" must be an array');
   const since = Date.now() - age;
-  const requestedResults = results === undefined ? undefined : new Set<HandlerRunResult>(results);
   const matching = findRunsByScript(journal, script).filter(
     (run) =>
       (id === undefined || run.id === id) &&
       (node === undefined || run.names.includes(node)) &&
-      (requestedResults === undefined || requestedResults.has(run.end?.result ?? "running")) &&
+      (results === undefined || results.includes(run.end?.result ?? "running")) &&
       run.startedAt >= since,
   );
   return matching.slice(Math.max(0, matching.length - limit));
@@ -108,10 +97,6 @@ async function rerun(
   params: RerunParams,
 ): Promise<HandlerRerunResult> {
   const { wait = 0 } = params;
-  ensure(
-    typeof wait === "number" && wait >= 0,
-    '"wait" must be a non-negative number of milliseconds',
-  );
   const record = findRunToRepeat(hub, params);
   const handler = hub
     .scripts()
@@ -152,12 +137,10 @@ async function rerun(
 function findRunToRepeat(hub: ClusterEventDispatcher, { id, script }: RerunParams): RunRecord {
   const { journal } = hub;
   if (id !== undefined) {
-    ensure(typeof id === "number", '"id" must be a number');
     const run = journal.getRun(id);
     ensure(run !== undefined, `run ${id} not found in the handler journal`);
     return run;
   }
-  ensure(script === undefined || typeof script === "string", '"script" must be a string');
   const configuredRuns = new Set(
     hub.scripts().flatMap((handler) => journal.getHandlerRuns(handler)),
   );

@@ -1,8 +1,8 @@
 import type { Bytes } from "../../base/units.js";
 import { checkApplication } from "../../doctor/application.js";
 import type { Finding } from "../../doctor/finding.js";
-import type { ApplicationProblem, ApplicationStatus } from "../../observe/agent-setup.js";
-import type { ReachabilityResponse } from "../../observe/reachability.js";
+import type { ApplicationStatus } from "../../observe/agent-setup.js";
+import type { ApplicationProblem, ReachabilityResponse } from "../../observe/reachability.js";
 import { defaultSearchPath } from "../../system/paths.js";
 import { encodeText } from "../../wire/text.js";
 

@@ -1,5 +1,3 @@
-import { OperatorError } from "../../base/errors.js";
-import { asNumberInRange, tryParseJsonObject } from "../../base/json-object.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import type { Member } from "../../base/member.js";
 import type { Bytes } from "../../base/units.js";
@@ -7,9 +5,11 @@ import type { Finding } from "../../doctor/finding.js";
 import type { AgentDiagnosticInfo, ApplicationStatus } from "../../observe/agent-setup.js";
 import {
   type HostPortStatus,
+  maxReportedProblems,
   type PathDiagnosis,
   type ReachabilityResponse,
   reachabilityQueryName,
+  reachabilityRequestSchema,
 } from "../../observe/reachability.js";
 import { decodeText, encodeText } from "../../wire/text.js";
 import type { PathProber } from "../net/path-check.js";
@@ -30,12 +30,6 @@ export interface DoctorQueryDeps extends QueryResponseSizeParams {
 
 /** Maximum number of queries handled concurrently. Any cluster member can send them. */
 const maxConcurrentQueries = 4;
-
-/**
- * Maximum number of findings in a report. The requester pages through them, because only a few fit
- * into one response.
- */
-const maxFindings = 64;
 
 /** How long a report is cached, so that a requester paging through it sees consistent results. */
 const reportTtl = 2_000;
@@ -59,17 +53,15 @@ export function registerDoctorQueries(
 
   topics.on("setup", setup);
   topics.on("application", () => ({ application: application() ?? null }));
-  topics.on("reach", async ({ node }) => {
-    if (typeof node !== "string") throw new OperatorError('"node" must be a string');
-    return (await probeMember(node)) ?? { reach: null };
-  });
+  topics.on("reach", async ({ node }) => (await probeMember(node)) ?? { reach: null });
   topics.on("seeds", async () => ({ seeds: await prober.probeSeeds() }));
   peerQueries.set(reachabilityQueryName, async (payload, from) => {
-    const request = parseReachabilityRequest(payload);
+    if (payload.length > maxRequestBytes) return undefined;
+    const request = reachabilityRequestSchema.parseText(decodeText(payload));
     if (request === undefined || inFlight >= maxConcurrentQueries) return undefined;
     inFlight += 1;
     try {
-      const { node, port, skip } = request;
+      const { node, port, application: skip } = request;
       const [path, state] = await Promise.all([
         node === undefined ? null : probeMember(node),
         port === undefined ? null : checkPort(port),
@@ -110,7 +102,7 @@ export function registerDoctorQueries(
         findings: diagnoseApplication(state, localMember?.tags.get("port")),
       };
     }
-    const findings = (await cachedReport.findings).slice(0, maxFindings);
+    const findings = (await cachedReport.findings).slice(0, maxReportedProblems);
     return encodeApplicationReport(response, findings, skip, maxBytes);
   }
 }
@@ -120,23 +112,4 @@ async function checkPort(port: number): Promise<HostPortStatus> {
     () => import("../../system/listening-sockets.js"),
   );
   return getPortListenStatus(await readListeningSockets(), port);
-}
-
-/**
- * Parses a reachability request, or returns undefined if the payload is invalid. `skip` is the
- * number of application findings that the requester already has.
- */
-function parseReachabilityRequest(payload: Bytes) {
-  if (payload.length > maxRequestBytes) return undefined;
-  const value = tryParseJsonObject(decodeText(payload));
-  if (value === undefined) return undefined;
-  const { application: skip, node, port } = value;
-  if (node !== undefined && typeof node !== "string") return undefined;
-  if (port !== undefined && !isIntegerIn(port, 1, 65_535)) return undefined;
-  if (skip !== undefined && !isIntegerIn(skip, 0, maxFindings)) return undefined;
-  return { node, port, skip };
-}
-
-function isIntegerIn(value: unknown, min: number, max: number): value is number {
-  return Number.isInteger(asNumberInRange(value, min, max));
 }

@@ -1,9 +1,11 @@
 import { OperatorError } from "../../base/errors.js";
+import { type Fields, parseFields } from "../../base/json-schema.js";
 import type { Bytes } from "../../base/units.js";
 import { EventHistory, filterHistoryByNode } from "../../observe/event-history.js";
-import type {
-  IntrospectionMethodName,
-  IntrospectionMethods,
+import {
+  type IntrospectionMethodName,
+  type IntrospectionMethods,
+  introspectionParameters,
 } from "../../observe/introspection-topics.js";
 import { createUnsupportedMethodError } from "../../rpc/errors.js";
 import { encodeText } from "../../wire/text.js";
@@ -32,7 +34,7 @@ export type PeerQueryHandler = (
 ) => Bytes | undefined | Promise<Bytes | undefined>;
 
 type TopicHandler<Name extends IntrospectionMethodName> = (
-  params: Partial<IntrospectionMethods[Name]["ask"]>,
+  params: IntrospectionMethods[Name]["ask"],
 ) => IntrospectionMethods[Name]["answer"] | Promise<IntrospectionMethods[Name]["answer"]>;
 
 /**
@@ -42,12 +44,14 @@ type TopicHandler<Name extends IntrospectionMethodName> = (
 export class IntrospectionRouter {
   readonly #handlers = new Map<string, (params: object) => unknown>();
 
-  /**
-   * Registers the handler for a topic. Its parameters come from a client, so it must validate them
-   * and throw {@link OperatorError} if they are invalid.
-   */
+  /** Registers the handler for a topic. It is called only with valid parameters. */
   on<Name extends IntrospectionMethodName>(topic: Name, handler: TopicHandler<Name>): void {
-    this.#handlers.set(topic, handler);
+    const declared: Partial<Record<IntrospectionMethodName, Fields>> = introspectionParameters;
+    const reject = (key: string, expected: string) =>
+      new OperatorError(`"${key}" must be ${expected}`);
+    this.#handlers.set(topic, (params) =>
+      handler(parseFields(declared[topic] ?? {}, params, reject)),
+    );
   }
 
   /**
@@ -65,10 +69,6 @@ export function createIntrospectionServices(): IntrospectionServices {
   const history = new EventHistory(() => Date.now());
   const topics = new IntrospectionRouter();
   topics.on("chronicle", ({ node, within = Number.POSITIVE_INFINITY }) => {
-    if (node !== undefined && typeof node !== "string")
-      throw new OperatorError('"node" must be a string');
-    if (typeof within !== "number")
-      throw new OperatorError('"within" must be a number of milliseconds');
     const entries = history.since(Date.now() - within);
     return { entries: node === undefined ? entries : filterHistoryByNode(entries, node) };
   });

@@ -1,11 +1,10 @@
 import { binarySearch } from "../../base/collections.js";
-import { tryParseJson } from "../../base/json-object.js";
 import type { Bytes } from "../../base/units.js";
 import type { EventHistory, WallTime } from "../../observe/event-history.js";
 import {
   encodeWhyResponse,
-  parseWhyRequest,
   whyCompressionDictionary,
+  whyRequestSchema,
 } from "../../observe/why/response.js";
 import { selectWhyReportItems, type WhyReportItem } from "../../observe/why/select-report-items.js";
 import { compressJson } from "../../rpc/compressed-json.js";
@@ -34,7 +33,7 @@ export function handleMemberHistoryQuery(
   payload: Bytes,
   from: string,
 ): Bytes | undefined {
-  const request = parseWhyRequest(tryParseJson(decodeText(payload)));
+  const request = whyRequestSchema.parseText(decodeText(payload));
   if (request === undefined) return undefined;
   const { history, self, wallClock } = deps;
   const { node, page, within } = request;

@@ -1,7 +1,5 @@
 import { formatAddress, formatIp } from "../../base/address.js";
 import { countOccurrences } from "../../base/collections.js";
-import { OperatorError } from "../../base/errors.js";
-import { isObject } from "../../base/json-object.js";
 import type { Member } from "../../base/member.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { EventHistory, WallTime } from "../../observe/event-history.js";
@@ -34,16 +32,15 @@ export function createMemberInfoProvider({
   return { matching, describe, counts };
 
   /**
-   * Returns the members that match the filter, sorted by name. Throws {@link OperatorError} if the
+   * Returns the members that match the filter, sorted by name. Throws `OperatorError` if the
    * filter is invalid.
    */
-  function matching(
-    filter: Partial<IntrospectionMethods["members"]["ask"]>,
-  ): readonly MemberInfo[] {
+  function matching(filter: IntrospectionMethods["members"]["ask"]): readonly MemberInfo[] {
+    const { name = "", status = "", tags = {} } = filter;
     const matchesFilter = compileMemberFilter({
-      name: parsePattern("name", filter.name),
-      status: parsePattern("status", filter.status),
-      tags: parseTagPatterns(filter.tags),
+      name,
+      status,
+      tags: new Map(Object.entries(tags)),
     });
     return describe(serf.members().filter(matchesFilter));
   }
@@ -113,18 +110,4 @@ export function toBasicMemberInfo(member: Member): MemberInfo {
 /** Rounds an RTT to microseconds, because finer precision is measurement noise. */
 function roundRtt(rtt: Millis | undefined): Millis | null {
   return rtt === undefined ? null : Math.round(rtt * 1_000) / 1_000;
-}
-
-function parsePattern(field: string, value: unknown = ""): string {
-  if (typeof value !== "string")
-    throw new OperatorError(`the ${field} filter must be a regular expression string`);
-  return value;
-}
-
-function parseTagPatterns(value: unknown = {}): ReadonlyMap<string, string> {
-  if (!isObject(value))
-    throw new OperatorError('"tags" must be an object that maps tag names to regular expressions');
-  return new Map(
-    Object.entries(value).map(([tag, text]) => [tag, parsePattern(`tag ${tag}`, text)]),
-  );
 }

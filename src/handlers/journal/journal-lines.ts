@@ -1,13 +1,9 @@
 import { formatIp, parseIp } from "../../base/address.js";
-import {
-  isNonNegativeInteger,
-  isObject,
-  isStringArray,
-  tryParseJsonObject,
-} from "../../base/json-object.js";
+import { isNonNegativeInteger, tryParseJsonObject } from "../../base/json-object.js";
+import * as json from "../../base/json-schema.js";
 import type { LogFields } from "../../base/log.js";
 import type { Member } from "../../base/member.js";
-import type { HandlerRunTrigger } from "../../observe/handler-run.js";
+import { finishedRunResults, runCauseSchema } from "../../observe/handler-run.js";
 import { type HandlerRunOutcome, maxDepartedMembersPerRun, type RunRecord } from "./run-record.js";
 
 /** A parsed line of the journal file. */
@@ -29,14 +25,65 @@ export type JournalLine =
  */
 const formatVersion = 1;
 
-const runCauses: readonly HandlerRunTrigger[] = ["event", "retry", "rerun", "recovery"];
-const runResults: readonly HandlerRunOutcome["result"][] = [
-  "ok",
-  "failed",
-  "timed out",
-  "stopped",
-  "interrupted",
-];
+const headerLine = json.object({
+  gossipdHandlerJournal: json.integerInRange(formatVersion, formatVersion),
+  nextId: json.count,
+});
+
+const seenLine = json.object({ script: json.string, present: json.strings });
+
+/**
+ * Placeholder Serf and memberlist protocol versions for members read from the journal. The real
+ * ones are not stored, because scripts never receive them.
+ */
+const zeroVersions = {
+  protocol: { min: 0, max: 0, current: 0 },
+  delegate: { min: 0, max: 0, current: 0 },
+};
+
+const departedMember = json
+  .object({
+    name: json.string,
+    ip: json.string.transform(parseIp),
+    port: json.count,
+    status: json.oneOf("left", "failed"),
+    tags: json.lenientStringMap,
+  })
+  .transform(
+    ({ ip, port, ...rest }): Member => ({ ...rest, address: { ip, port }, ...zeroVersions }),
+  );
+
+const startLine = json.object({
+  run: json.count,
+  script: json.string,
+  filters: json.strings,
+  event: json.string,
+  names: json.strings,
+  count: json.count,
+  startedAt: json.dateTime.transform(Date.parse).refine(Number.isFinite),
+  attempt: json.count,
+  cause: runCauseSchema,
+  again: json.boolean.orElse(false),
+  lost: json.lenientArray(departedMember, maxDepartedMembersPerRun).withDefault([]),
+});
+
+const endLine = json.object({
+  ended: json.count,
+  tookMillis: json.number.orNull,
+  result: json.oneOf(...finishedRunResults),
+  failure: json.string.orNull,
+  exitStatus: json.number.orNull,
+  output: json.string,
+});
+
+const journalLine = json.anyOf(
+  headerLine.transform(({ nextId }): JournalLine => ({ kind: "head", nextId })),
+  startLine.transform(
+    ({ run: id, ...run }): JournalLine => ({ kind: "begun", run: { id, ...run } }),
+  ),
+  endLine.transform(({ ended: id, ...end }): JournalLine => ({ kind: "ended", id, end })),
+  seenLine.transform((line): JournalLine => ({ kind: "seen", ...line })),
+);
 
 /**
  * Serializes the whole journal. `present` maps each script to the members whose join it has
@@ -75,82 +122,17 @@ function formatJsonLine(fields: LogFields): string {
 }
 
 /** Whether the header line declares a newer format version than this release can read. */
-export function isNewerJournalFormat(headerLine: string): boolean {
-  const version = tryParseJsonObject(headerLine)?.gossipdHandlerJournal;
+export function isNewerJournalFormat(firstLine: string): boolean {
+  const version = tryParseJsonObject(firstLine)?.gossipdHandlerJournal;
   return isNonNegativeInteger(version) && version > formatVersion;
 }
 
 /** Parses a journal line, or returns undefined if it is invalid. */
 export function parseJournalLine(text: string): JournalLine | undefined {
-  const fields = tryParseJsonObject(text);
-  if (fields === undefined) return undefined;
-  const { gossipdHandlerJournal: version, nextId, present, script } = fields;
-  if (version === formatVersion && isNonNegativeInteger(nextId)) return { kind: "head", nextId };
-  if (version !== undefined) return undefined;
-  if ("run" in fields) return parseStartLine(fields);
-  if ("ended" in fields) return parseEndLine(fields);
-  if (typeof script !== "string" || !isStringArray(present)) return undefined;
-  return { kind: "seen", script, present };
-}
-
-function parseStartLine(fields: LogFields): JournalLine | undefined {
-  const { again, attempt, count, event, filters, lost = [], names, run, script } = fields;
-  const cause = runCauses.find((candidate) => candidate === fields.cause);
-  const startedAt = Date.parse(String(fields.startedAt));
-  if (
-    !isNonNegativeInteger(run) ||
-    !isNonNegativeInteger(attempt) ||
-    !isNonNegativeInteger(count) ||
-    Number.isNaN(startedAt)
-  )
-    return;
-  if (typeof script !== "string" || typeof event !== "string" || cause === undefined) return;
-  if (!isStringArray(names) || !isStringArray(filters) || !Array.isArray(lost)) return;
-  const members = lost
-    .slice(0, maxDepartedMembersPerRun)
-    .flatMap((value) => parseDepartedMember(value) ?? []);
-  const base = { id: run, script, filters, event, names, count, startedAt };
-  return { kind: "begun", run: { ...base, attempt, cause, again: again === true, lost: members } };
-}
-
-function parseEndLine(fields: LogFields): JournalLine | undefined {
-  const { ended, exitStatus, failure, output, tookMillis } = fields;
-  const result = runResults.find((candidate) => candidate === fields.result);
-  if (!isNonNegativeInteger(ended) || result === undefined || typeof output !== "string") return;
-  const end = {
-    tookMillis: typeof tookMillis === "number" ? tookMillis : null,
-    result,
-    failure: typeof failure === "string" ? failure : null,
-    exitStatus: typeof exitStatus === "number" ? exitStatus : null,
-    output,
-  };
-  return { kind: "ended", id: ended, end };
+  return journalLine.parseText(text);
 }
 
 function serializeMember({ address, name, status, tags }: Member) {
   const { ip, port } = address;
   return { name, ip: formatIp(ip), port, status, tags: Object.fromEntries(tags) };
 }
-
-function parseDepartedMember(value: unknown): Member | undefined {
-  if (!isObject(value)) return undefined;
-  const { ip, name, port, status, tags } = value;
-  if (typeof name !== "string" || typeof ip !== "string" || !isNonNegativeInteger(port))
-    return undefined;
-  if (status !== "left" && status !== "failed") return undefined;
-  const bytes = parseIp(ip);
-  if (bytes === undefined || typeof tags !== "object" || tags === null) return undefined;
-  const pairs = Object.entries(tags).filter(
-    (pair): pair is [string, string] => typeof pair[1] === "string",
-  );
-  return { name, address: { ip: bytes, port }, tags: new Map(pairs), status, ...zeroVersions };
-}
-
-/**
- * Placeholder Serf and memberlist protocol versions for members read from the journal. The real
- * ones are not stored, because scripts never receive them.
- */
-const zeroVersions = {
-  protocol: { min: 0, max: 0, current: 0 },
-  delegate: { min: 0, max: 0, current: 0 },
-};

@@ -1,5 +1,6 @@
 import { compareStrings, sortEntriesByKey } from "../../base/compare-strings.js";
 import { tryParseJsonObject } from "../../base/json-object.js";
+import * as json from "../../base/json-schema.js";
 import {
   computeTagsDigest,
   isAliveOrLeaving,
@@ -15,34 +16,43 @@ import {
  */
 export const memberListQueryName = "gossipd-view";
 
+export type MemberListQueryRequest = json.Infer<typeof requestSchema>;
+export type MemberListDigestResponse = json.Infer<typeof digestResponse>;
+export type MemberListPageEntry = json.Infer<typeof pageEntry>;
+export type MemberListPageResponse = json.Infer<typeof pageResponse>;
+
 /**
  * The payload of a `gossipd-view` query. The client first requests the digest from all members.
  * From a member that differs it then requests the bucket digests, and finally pages through the
  * members of the differing buckets.
  */
-export type MemberListQueryRequest =
-  | { readonly ask: "digest" }
-  | { readonly ask: "buckets" }
-  | {
-      readonly ask: "list";
-      readonly buckets: readonly number[];
-      /** Pagination cursor: the last name of the previous page, or undefined for the first page. */
-      readonly after?: string | undefined;
-    };
+const requestSchema = json.anyOf(
+  json.object({ ask: json.oneOf("digest", "buckets") }),
+  json.object({
+    ask: json.oneOf("list"),
+    buckets: json.lenientArray(json.integer),
+    /** Pagination cursor: the last name of the previous page, or undefined for the first page. */
+    after: json.string.orUndefined,
+  }),
+);
 
-export type MemberListDigestResponse = Pick<MemberListDigest, "digest" | "present" | "members">;
+const digest = json.string.refine((text) => /^[0-9a-f]{16}$/.test(text));
+const digestResponse = json.object({ digest, present: digest, members: json.integer.orElse(0) });
 
 /** A member in a list response. Its tags are omitted if they do not fit. */
-export interface MemberListPageEntry extends Omit<MemberDigestEntry, "tags"> {
-  readonly tags: ReadonlyMap<string, string> | undefined;
-  readonly tagsDigest: string;
-}
+const pageEntry = json.tuple({
+  name: json.string,
+  address: json.string,
+  status: json.string,
+  tagsDigest: json.string,
+  tags: json.lenientStringMap.orUndefined,
+});
 
-export interface MemberListPageResponse {
-  readonly entries: readonly MemberListPageEntry[];
+const pageResponse = json.object({
+  entries: json.lenientArray(pageEntry),
   /** Whether another page follows. */
-  readonly more: boolean;
-}
+  more: json.boolean.orElse(false),
+});
 
 export function encodeMemberListRequest(request: MemberListQueryRequest): string {
   return JSON.stringify(request);
@@ -57,12 +67,12 @@ export function handleMemberListRequest(
   view: MemberListDigest,
   maxBytes: number,
 ): string | undefined {
-  const { after, ask: requestType, buckets } = tryParseJsonObject(text) ?? {};
-  if (requestType === "digest") return JSON.stringify(toMemberListDigestResponse(view));
-  if (requestType === "buckets") return JSON.stringify({ buckets: view.buckets.join("") });
-  if (requestType !== "list" || !Array.isArray(buckets)) return undefined;
-  const entries = view.entriesIn(buckets.filter(Number.isSafeInteger));
-  const rest = entries.filter(({ name }) => typeof after !== "string" || name > after);
+  const request = requestSchema.parseText(text);
+  if (request?.ask === "digest") return JSON.stringify(toMemberListDigestResponse(view));
+  if (request?.ask === "buckets") return JSON.stringify({ buckets: view.buckets.join("") });
+  if (request?.ask !== "list") return undefined;
+  const { after, buckets } = request;
+  const rest = view.entriesIn(buckets).filter(({ name }) => after === undefined || name > after);
   return encodeListPage(rest, maxBytes);
 }
 
@@ -75,13 +85,7 @@ export function toMemberListDigestResponse({
 }
 
 export function parseMemberListDigestResponse(text: string): MemberListDigestResponse | undefined {
-  const { digest, members, present } = parseResponse(text) ?? {};
-  if (!isDigest(digest) || !isDigest(present)) return undefined;
-  return { digest, present, members: Number.isSafeInteger(members) ? Number(members) : 0 };
-}
-
-function isDigest(value: unknown): value is string {
-  return typeof value === "string" && /^[0-9a-f]{16}$/.test(value);
+  return digestResponse.parse(parseResponse(text));
 }
 
 /** Returns the digest of each bucket, or undefined if the response is malformed. */
@@ -94,22 +98,7 @@ export function parseBucketDigestsResponse(text: string): readonly string[] | un
 
 /** Parses a list response, skipping malformed entries. */
 export function parseMemberListPageResponse(text: string): MemberListPageResponse | undefined {
-  const { entries, more } = parseResponse(text) ?? {};
-  if (!Array.isArray(entries)) return undefined;
-  return { entries: entries.flatMap(parseEntry), more: more === true };
-}
-
-function parseEntry(entry: unknown): MemberListPageEntry[] {
-  if (!Array.isArray(entry)) return [];
-  const [name, address, status, digest, tags] = entry as readonly unknown[];
-  if (typeof name !== "string" || typeof address !== "string") return [];
-  if (typeof status !== "string" || typeof digest !== "string") return [];
-  return [{ name, address, status, tagsDigest: digest, tags: parseTags(tags) }];
-}
-
-function parseTags(tags: unknown): ReadonlyMap<string, string> | undefined {
-  if (typeof tags !== "object" || tags === null) return undefined;
-  return new Map(Object.entries(tags).filter(([, value]) => typeof value === "string"));
+  return pageResponse.parse(parseResponse(text));
 }
 
 /** Encodes as many members as fit in `maxBytes`, but at least one. */

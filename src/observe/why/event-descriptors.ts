@@ -1,22 +1,19 @@
 import { pluralize } from "../../base/format-text.js";
-import { isNonNegativeInteger as count } from "../../base/json-object.js";
+import * as json from "../../base/json-schema.js";
 import { memberEventKinds } from "../../base/member.js";
 import { type AgentEvent, type AgentEventOfKind, maxMemberNamesPerEvent } from "../agent-event.js";
 import type { ExplanationFormatter } from "./diagnosis.js";
-import { isValidEventAge as time } from "./member-report.js";
+import { eventAgeSchema as time } from "./member-report.js";
 
 /** Maximum length of a string field. An event with a longer one is rejected. */
 const maxStringLength = 256;
 
-/** Type guard for a field of an event received from another member. */
-type FieldCheck<T> = (value: unknown) => value is T;
-
-type FieldChecks<D> = { readonly [K in Exclude<keyof D, "kind">]-?: FieldCheck<D[K]> };
+type FieldSchemas<D> = { readonly [K in Exclude<keyof D, "kind">]-?: json.Schema<D[K]> };
 
 /** Describes how `why` validates, formats, ranks and merges one kind of agent event. */
 interface EventDescriptor<D> {
-  /** Field validators. An event from another member is accepted only if all of them pass. */
-  readonly fields: FieldChecks<D>;
+  /** An event from another member is accepted only if all of its fields are valid. */
+  readonly fields: FieldSchemas<D>;
   describe(event: D, fmt: ExplanationFormatter): string;
   /**
    * Relevance rank: 0 (the default) helps to identify a cause, 1 is a consequence, and 2 is
@@ -35,36 +32,22 @@ interface EventDescriptor<D> {
   repeatKey?(event: D): string;
 }
 
-const isShortString = (value: unknown): value is string =>
-  typeof value === "string" && value.length <= maxStringLength;
-
-const isBoolean = (value: unknown): value is boolean => typeof value === "boolean";
-
-const isTrue = (value: unknown): value is true => value === true;
-
-const isNameList = (value: unknown): value is readonly string[] =>
-  Array.isArray(value) && value.length <= maxMemberNamesPerEvent && value.every(isShortString);
-
-function oneOf<const T extends string>(...allowed: readonly T[]): FieldCheck<T> {
-  return (value): value is T => allowed.some((candidate) => candidate === value);
-}
-
-function optional<T>(check: FieldCheck<T>): FieldCheck<T | undefined> {
-  return (value): value is T | undefined => value === undefined || check(value);
-}
+const { count, oneOf } = json;
+const text = json.string.refine(({ length }) => length <= maxStringLength);
+const names = json.array(text).refine(({ length }) => length <= maxMemberNamesPerEvent);
 
 const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEventOfKind<K>> } = {
   probe: {
     fields: {
-      node: isShortString,
+      node: text,
       outcome: oneOf("late", "helped", "tcp", "lost"),
       took: time,
-      helpers: isNameList,
+      helpers: names,
       nacks: count,
       tcp: oneOf("acked", "silent", "closed", "refused", "unreachable", "untried"),
-      unheard: isBoolean,
-      heard: optional(isTrue),
-      delay: optional(time),
+      unheard: json.boolean,
+      heard: json.onlyTrue.optional,
+      delay: time.optional,
     },
     describe: describeProbe,
     weight: ({ outcome }) => (outcome === "late" ? 2 : 0),
@@ -73,11 +56,11 @@ const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEv
   },
   suspected: {
     fields: {
-      node: isShortString,
-      by: isShortString,
-      exchanged: optional(isTrue),
+      node: text,
+      by: text,
+      exchanged: json.onlyTrue.optional,
       incarnation: count,
-      unheard: isBoolean,
+      unheard: json.boolean,
     },
     describe({ by, exchanged: viaPushPull, node, unheard: wasIsolated }, fmt) {
       const name = fmt.name(node);
@@ -91,14 +74,14 @@ const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEv
       wasIsolated ? undefined : `${incarnation} ${by}`,
   },
   confirmed: {
-    fields: { node: isShortString, by: isShortString, confirmations: count },
+    fields: { node: text, by: text, confirmations: count },
     describe: ({ by, node }, fmt) => `${fmt.name(by)} confirms the suspicion of ${fmt.name(node)}`,
     weight: () => 1,
     groupKey: ({ by }) => by,
   },
   cleared: {
     fields: {
-      node: isShortString,
+      node: text,
       why: oneOf("refuted", "we were cut off"),
       incarnation: count,
       after: time,
@@ -111,9 +94,9 @@ const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEv
   },
   gone: {
     fields: {
-      node: isShortString,
+      node: text,
       state: oneOf("failed", "left"),
-      by: isShortString,
+      by: text,
       why: oneOf("timeout", "closed", "refused", "told"),
       incarnation: count,
       confirmations: count,
@@ -123,10 +106,10 @@ const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEv
   },
   appeared: {
     fields: {
-      node: isShortString,
-      address: isShortString,
-      before: optional(oneOf("failed", "left")),
-      from: optional(isShortString),
+      node: text,
+      address: text,
+      before: oneOf("failed", "left").optional,
+      from: text.optional,
       incarnation: count,
     },
     describe({ address, before, from, node }, fmt) {
@@ -137,19 +120,19 @@ const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEv
     groupKey: ({ address, incarnation }) => `${incarnation} ${address}`,
   },
   moved: {
-    fields: { node: isShortString, from: isShortString, to: isShortString, incarnation: count },
+    fields: { node: text, from: text, to: text, incarnation: count },
     describe: ({ from, node, to }, fmt) => `${fmt.name(node)} moved from ${from} to ${to}`,
     groupKey: ({ incarnation, to }) => `${incarnation} ${to}`,
   },
   strayed: {
-    fields: { node: isShortString, held: isShortString, seen: isShortString },
+    fields: { node: text, held: text, seen: text },
     describe: ({ held: knownAddress, node, seen: observedAddress }, fmt) =>
       `${fmt.name(node)} is at ${observedAddress} but advertises ${knownAddress}`,
     groupKey: ({ held: knownAddress, seen: observedAddress }) =>
       `${knownAddress} ${observedAddress}`,
   },
   contested: {
-    fields: { node: isShortString, held: isShortString, claimed: isShortString },
+    fields: { node: text, held: text, claimed: text },
     describe: ({ claimed: claimedAddress, held: knownAddress, node }, fmt) =>
       `name conflict: ${knownAddress} and ${claimedAddress} both respond as ${fmt.name(node)}`,
     groupKey: ({ claimed: claimedAddress, held: knownAddress }) =>
@@ -157,9 +140,9 @@ const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEv
   },
   accused: {
     fields: {
-      node: isShortString,
-      by: isShortString,
-      exchanged: optional(isTrue),
+      node: text,
+      by: text,
+      exchanged: json.onlyTrue.optional,
       of: oneOf("suspect", "dead"),
       incarnation: count,
     },
@@ -167,7 +150,7 @@ const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEv
       `${fmt.name(node)} refutes a ${of} message from ${fmt.name(by)}`,
   },
   health: {
-    fields: { node: isShortString, score: count },
+    fields: { node: text, score: count },
     describe({ node, score }, fmt) {
       const health = score === 0 ? "recovered" : `degraded (score ${score})`;
       return `local health of ${fmt.name(node)} ${health}`;
@@ -176,7 +159,7 @@ const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEv
     repeatKey: ({ node, score }) => `${score} ${node}`,
   },
   told: {
-    fields: { event: oneOf(...memberEventKinds), nodes: isNameList, count },
+    fields: { event: oneOf(...memberEventKinds), nodes: names, count },
     describe: (event) => `emitted ${event.event}${formatCountSuffix(event.count)}`,
     weight: () => 1,
     groupKey: ({ event }) => event,
@@ -184,12 +167,12 @@ const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEv
   handler: {
     fields: {
       run: count,
-      script: isShortString,
-      event: isShortString,
-      nodes: isNameList,
+      script: text,
+      event: text,
+      nodes: names,
       count,
       took: time,
-      failure: optional(isShortString),
+      failure: text.optional,
     },
     describe: (event, fmt) =>
       `ran handler ${fmt.name(event.script)} for ${event.event}${formatCountSuffix(event.count)} ` +
@@ -198,14 +181,14 @@ const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEv
   },
   applied: {
     fields: {
-      balancer: isShortString,
+      balancer: text,
       way: oneOf("none", "runtime", "reload"),
       took: time,
-      cause: isShortString,
-      nodes: isNameList,
+      cause: text,
+      nodes: names,
       count,
-      version: optional(isShortString),
-      failure: optional(isShortString),
+      version: text.optional,
+      failure: text.optional,
     },
     describe: (event, fmt) =>
       `balancer ${fmt.name(event.balancer)} ${applyMethodLabels[event.way]}${formatCountSuffix(event.count)} ` +
@@ -213,16 +196,16 @@ const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEv
     weight: ({ failure }) => (failure === undefined ? 2 : 1),
   },
   stalled: {
-    fields: { node: isShortString, how: oneOf("paused", "busy", "clock"), took: time },
+    fields: { node: text, how: oneOf("paused", "busy", "clock"), took: time },
     describe: ({ how: stallKind, node, took: duration }, fmt) =>
       `${fmt.name(node)} resumed after ${stallLabels[stallKind]} ${fmt.duration(duration)}`,
   },
   started: {
-    fields: { node: isShortString, address: isShortString },
+    fields: { node: text, address: text },
     describe: ({ address, node }, fmt) => `agent ${fmt.name(node)} started at ${address}`,
   },
   leaving: {
-    fields: { node: isShortString },
+    fields: { node: text },
     describe: ({ node }, fmt) => `${fmt.name(node)} started a graceful leave`,
   },
 };
@@ -242,15 +225,9 @@ export function getEventDescriptor({
 export function parseAgentEvent(value: Readonly<Record<string, unknown>>): AgentEvent | undefined {
   const kind = agentEventKinds.find((candidate) => candidate === value.kind);
   if (kind === undefined) return undefined;
-  const shape: Readonly<Record<string, (field: unknown) => boolean>> = descriptors[kind].fields;
-  const event: Record<string, unknown> = { kind };
-  for (const [name, check] of Object.entries(shape)) {
-    const field = Object.hasOwn(value, name) ? value[name] : undefined;
-    if (!check(field)) return undefined;
-    if (field !== undefined) event[name] = field;
-  }
+  const fields = json.object(descriptors[kind].fields).parse(value);
   // The cast is safe because every field of this kind has been validated.
-  return event as unknown as AgentEvent;
+  return fields && ({ kind, ...fields } as AgentEvent);
 }
 
 const applyMethodLabels = {

@@ -1,3 +1,4 @@
+import * as json from "../../base/json-schema.js";
 import type { Millis } from "../../base/units.js";
 import type { AgentEvent, AgentEventOfKind } from "../agent-event.js";
 import type { EventHistoryEntry, RttSample, WallTime } from "../event-history.js";
@@ -14,9 +15,7 @@ export const memberReportQueryName = "gossipd-why";
  */
 const maxAge: Millis = 10 * 366 * 24 * 3_600_000;
 
-export function isValidEventAge(value: unknown): value is Millis {
-  return typeof value === "number" && value >= 0 && value <= maxAge;
-}
+export const eventAgeSchema = json.number.refine((age) => age >= 0 && age <= maxAge);
 
 /**
  * Maximum number of response pages per member. If the events do not fit, the least relevant and

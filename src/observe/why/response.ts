@@ -1,9 +1,10 @@
-import { isNonNegativeInteger, isObject } from "../../base/json-object.js";
+import { isObject } from "../../base/json-object.js";
+import * as json from "../../base/json-schema.js";
 import type { Millis } from "../../base/units.js";
 import type { RttSample, WallTime } from "../event-history.js";
 import { parseAgentEvent } from "./event-descriptors.js";
 import {
-  isValidEventAge,
+  eventAgeSchema,
   type MemberReport,
   type MergedHistoryEntry,
   maxMemberReportPages,
@@ -31,6 +32,41 @@ const maxLookback: Millis = 366 * 24 * 3_600_000;
 
 /** Maximum length of a member name, in characters. */
 const maxNameLength = 128;
+
+const memberName = json.nonEmptyString.refine(({ length }) => length <= maxNameLength);
+
+/** A `gossipd-why` request. */
+export const whyRequestSchema = json.object({
+  node: memberName,
+  /** The maximum event age. */
+  within: eventAgeSchema.refine((age) => age <= maxLookback),
+  /** Page 0 holds the most relevant items. */
+  page: json.integerInRange(0, maxMemberReportPages - 1),
+});
+
+const responsePage = json.object({
+  v: json.integerInRange(1, 1),
+  reach: eventAgeSchema,
+  more: json.boolean.orElse(false),
+  items: json.lenientArray(json.array(json.unknown), maxItems),
+});
+
+// Items are sent as arrays to save space. These schemas name the elements after the first, which is
+// the item's type.
+const roundTripItem = json.tuple({ age: eventAgeSchema, rtt: eventAgeSchema });
+const peerFailureItem = json.tuple({
+  node: memberName,
+  age: eventAgeSchema,
+  outcome: json.oneOf("lost", "tcp", "helped", "told"),
+  isolated: json.number.orElse(0),
+});
+const eventItem = json.tuple({
+  seq: json.count,
+  age: eventAgeSchema,
+  fields: json.unknown,
+  times: json.count.orElse(1),
+  lastAge: eventAgeSchema.orUndefined,
+});
 
 /** Encodes a response page as JSON. `now` and the item times must come from the same clock. */
 export function encodeWhyResponse(response: WhyResponsePage, node: string, now: WallTime): string {
@@ -75,61 +111,36 @@ export function parseWhyResponse(
   node: string,
   now: WallTime,
 ): WhyResponsePage | undefined {
-  if (
-    !isObject(value) ||
-    value.v !== 1 ||
-    !isValidEventAge(value.reach) ||
-    !Array.isArray(value.items)
-  ) {
-    return undefined;
-  }
-  const lists = value.items.slice(0, maxItems).filter(Array.isArray);
-  const items = lists.flatMap((list) => parseItem(list, node, now) ?? []);
-  return { reach: value.reach, more: value.more === true, items };
+  const page = responsePage.parse(value);
+  if (page === undefined) return undefined;
+  const items = page.items.flatMap((item) => parseItem(item, node, now) ?? []);
+  return { reach: page.reach, more: page.more, items };
 }
 
 function parseItem(
-  item: readonly unknown[],
+  [kind, ...rest]: readonly unknown[],
   node: string,
   now: WallTime,
 ): WhyReportItem | undefined {
-  const [kind, first, second, third, fourth, fifth] = item;
   if (kind === "+") {
-    if (!isValidEventAge(first) || !isValidEventAge(second)) return undefined;
-    return { kind: "rtt", roundTrip: { at: now - first, rtt: second } };
+    const item = roundTripItem.parse(rest);
+    return item && { kind: "rtt", roundTrip: { at: now - item.age, rtt: item.rtt } };
   }
   if (kind === "-") {
-    if (!isName(first) || !isValidEventAge(second) || !isPeerFailureOutcome(third))
-      return undefined;
-    const failure: PeerFailure = {
-      node: first,
-      at: now - second,
-      outcome: third,
-      wasIsolated: fourth === 1,
-    };
-    return { kind: "loss", loss: failure };
+    const item = peerFailureItem.parse(rest);
+    if (item === undefined) return undefined;
+    const { age, isolated, ...failure } = item;
+    return { kind: "loss", loss: { ...failure, at: now - age, wasIsolated: isolated === 1 } };
   }
-  if (!isNonNegativeInteger(first) || !isValidEventAge(second) || !isObject(third))
-    return undefined;
-  const event = parseAgentEvent({ node, ...third, kind });
+  const item = eventItem.parse(rest);
+  if (item === undefined || !isObject(item.fields)) return undefined;
+  const event = parseAgentEvent({ node, ...item.fields, kind });
   if (event === undefined) return undefined;
-  const at = now - second;
-  const isRepeated = isNonNegativeInteger(fourth) && fourth > 1 && isValidEventAge(fifth);
-  const [times, until] = isRepeated ? [fourth, Math.max(at, now - fifth)] : [1, at];
-  return { kind: "fact", fact: { seq: first, at, deed: event, times, until } };
-}
-
-/**
- * Parses a `gossipd-why` request, or returns undefined if it is invalid. `within` is the maximum
- * event age in milliseconds. `page` is 0-based, and page 0 holds the most relevant items.
- */
-export function parseWhyRequest(value: unknown) {
-  if (!isObject(value)) return undefined;
-  const { node, page, within } = value;
-  if (!isName(node) || !isNonNegativeInteger(page) || page >= maxMemberReportPages)
-    return undefined;
-  if (!isValidEventAge(within) || within > maxLookback) return undefined;
-  return { node, within, page };
+  const { age, lastAge, seq } = item;
+  const at = now - age;
+  const isRepeated = item.times > 1 && lastAge !== undefined;
+  const [times, until] = isRepeated ? [item.times, Math.max(at, now - lastAge)] : [1, at];
+  return { kind: "fact", fact: { seq, at, deed: event, times, until } };
 }
 
 /**
@@ -158,14 +169,6 @@ export function buildMemberReport(
     peerFailures: [...peerFailures.values()],
     isComplete,
   };
-}
-
-function isName(value: unknown): value is string {
-  return typeof value === "string" && value !== "" && value.length <= maxNameLength;
-}
-
-function isPeerFailureOutcome(value: unknown): value is PeerFailure["outcome"] {
-  return value === "lost" || value === "tcp" || value === "helped" || value === "told";
 }
 
 /**

@@ -106,22 +106,8 @@ describe("member info filter", () => {
     expect(found.map(({ name }) => name).join(" ")).toBe(names);
   });
 
-  test.for([
-    { ask: { name: 1 }, why: "the name filter must be a regular expression string" },
-    { ask: { status: null }, why: "the status filter must be a regular expression string" },
-    {
-      ask: { tags: "role" },
-      why: '"tags" must be an object that maps tag names to regular expressions',
-    },
-    {
-      ask: { tags: ["role"] },
-      why: '"tags" must be an object that maps tag names to regular expressions',
-    },
-    { ask: { tags: { role: 2 } }, why: "the tag role filter must be a regular expression string" },
-    { ask: { name: "(" }, why: "Failed to compile regex for name" },
-  ])("rejects an invalid filter with: $why", ({ ask, why }) => {
-    const filter = ask as Parameters<typeof infos.matching>[0];
-    expect(() => infos.matching(filter)).toThrow(OperatorError);
-    expect(() => infos.matching(filter)).toThrow(why);
+  test("rejects a filter that is not a valid regular expression", () => {
+    expect(() => infos.matching({ name: "(" })).toThrow(OperatorError);
+    expect(() => infos.matching({ name: "(" })).toThrow("Failed to compile regex for name");
   });
 });
