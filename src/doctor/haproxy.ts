@@ -3,11 +3,16 @@ import { normalizeIp } from "../base/address.js";
 import { asOperatorErrorOrRethrow } from "../base/errors.js";
 import { parseBindAddresses } from "../lb/haproxy/binds.js";
 import { parseHaproxyArgs } from "../lb/haproxy/command-line.js";
-import { type DeclaredServer, listDeclaredServers } from "../lb/haproxy/config-servers.js";
+import {
+  type DeclaredServer,
+  listDeclaredServers,
+  listSectionServers,
+} from "../lb/haproxy/config-servers.js";
 import { validateHaproxyConfig } from "../lb/haproxy/config-validation.js";
 import { HaproxyLaunchWatcher } from "../lb/haproxy/launch-info.js";
 import { type ConfigSection, ParsedHaproxyConfig } from "../lb/haproxy/parsed-config.js";
 import { isHaproxyProcess } from "../lb/haproxy/process-table.js";
+import { listReloadLosses } from "../lb/haproxy/reload-losses.js";
 import { parseStatRows } from "../lb/haproxy/responses.js";
 import { requireServiceBlocks } from "../lb/haproxy/service-blocks.js";
 import { MasterSocket, RuntimeSocket } from "../lb/haproxy/sockets.js";
@@ -44,20 +49,32 @@ export async function createHaproxyInspector(
     validateConfig: (binary) => validateHaproxyConfig(launchWatcher, binary, file, timeout),
     validateMarkers: () => void parsed.locatePools(pools, file),
     validateServiceBlocks: () => requireServiceBlocks(parsed, file),
-    checkProcess: () =>
-      checkHaproxyProcess({ ...context, proxy: { ...proxy, masterSocket } }, parsed),
+    checkProcess: async () => {
+      const findings = new FindingCollector("reload", `reloads of ${file}`);
+      findings.addAll(
+        await checkHaproxyProcess({ ...context, proxy: { ...proxy, masterSocket } }, parsed),
+      );
+      if (context.isInSync === undefined) return findings.all;
+      const stateFile =
+        proxy.stateFile ?? (launch.untrustedUid === undefined ? parsed.stateFile : undefined);
+      for (const { summary, remedy } of listReloadLosses(parsed, {
+        stateFile,
+        flags: launch.flags,
+      }))
+        findings.warn(summary, { remedy });
+      return findings.all;
+    },
     groups: listServerGroups(parsed),
   };
 }
 
 /** Returns the servers of each backend, omitting backends that are expected to have no servers. */
 function listServerGroups(parsed: ParsedHaproxyConfig): readonly ConfiguredPool[] {
-  const allServers = listDeclaredServers(parsed);
   return parsed.backends
     .filter(({ isInManagedFile }) => isInManagedFile)
     .flatMap((section) => {
       const { keyword, name } = section;
-      const backendServers = allServers.filter(({ backend }) => backend === name);
+      const backendServers = listSectionServers(section);
       const servers = backendServers.filter(({ disabled }) => !disabled);
       const needsNoServers =
         keyword === "listen" || (backendServers.length === 0 && respondsWithoutServers(section));

@@ -308,6 +308,13 @@ export interface ProxyPlan {
   /** One-line reason why a reload is required, or undefined if none is. */
   readonly reload: string | undefined;
   /**
+   * What a reload should wait for, because the proxy would lose state now that it keeps a little
+   * later. The driver bounds the wait. A reload that takes a server out of rotation does not wait.
+   */
+  readonly reloadWaitsFor?: string;
+  /** One line for each kind of state that every reload loses, with the fix. */
+  readonly warnings?: readonly string[];
+  /**
    * One-line descriptions of the operations that are still in progress, such as `web/s04: 3
    * requests in flight`.
    */

@@ -5,7 +5,10 @@ import { createMemoryStore } from "./support/samples.js";
 
 /** Creates a tracker for which a config's structure is its first line. */
 function createTracker(): LoadedConfigTracker {
-  return new LoadedConfigTracker(createMemoryStore(), ({ text }) => text.split("\n")[0] ?? "");
+  return new LoadedConfigTracker(createMemoryStore(), ({ text }) => {
+    const [shape = ""] = text.split("\n");
+    return { shape, adoptedShape: shape, statics: [] };
+  });
 }
 
 test.for([

@@ -59,7 +59,7 @@ function renderAll(text: string, servers: readonly DesiredServer[], scenario: Sc
   const sample = sampleBalancer();
   const pools = sample.pools.map((pool) => ({ ...pool, weight: undefined, serverOptions }));
   const request = {
-    ...{ config: { ...sample, pools }, locations: [location], kind, served },
+    ...{ config: { ...sample, pools }, location, kind, served },
     ...{ slots: 1, canShrink: false, stateStore: createMemoryStore() },
   };
   return renderPoolBlock({ name: "web", servers, staticServers }, request).lines;
@@ -176,7 +176,7 @@ describe.for(modes)("a block in %s mode", (kind) => {
   test("needs a reload to add, edit or remove a static server", () => {
     const shape = (...lines: string[]): string => {
       const text = buildConfig(lines);
-      return stripRuntimeSettingsFromConfig(text, [locate(text)], kind);
+      return stripRuntimeSettingsFromConfig(text, [[locate(text), kind]]);
     };
     const shapes = [shape(), shape("server a 10.0.0.1:80"), shape("server a 10.0.0.2:80")];
     expect(new Set(shapes).size).toBe(3);

@@ -1,24 +1,8 @@
 import { expect, test } from "vitest";
 import { ParsedHaproxyConfig } from "../../src/lb/haproxy/parsed-config.js";
 import { renderPoolBlock } from "../../src/lb/haproxy/pool-block.js";
-import { rejectSharedBackends, type ServerLineMode } from "../../src/lb/haproxy/pool-lines.js";
+import type { ServerLineMode } from "../../src/lb/haproxy/pool-lines.js";
 import { createMemoryStore, sampleBalancer, sampleDesiredState } from "./support/samples.js";
-
-const markers = (pool: string): string => `# gossipd begin ${pool}\n# gossipd end ${pool}\n`;
-
-function checkBackends(text: string): void {
-  rejectSharedBackends(
-    new ParsedHaproxyConfig(text).locatePools(["web", "api"], "proxy.cfg"),
-    "proxy.cfg",
-  );
-}
-
-test("rejects two slot pools in one backend and suggests a fix", () => {
-  expect(() => checkBackends(`backend all\n${markers("web")}${markers("api")}`)).toThrow(
-    'proxy.cfg: pools web and api are both in "backend all"; use a separate backend for each, or set "mode" to "dynamic"',
-  );
-  checkBackends(`backend one\n${markers("web")}backend two\n${markers("api")}`);
-});
 
 /**
  * Returns the options and comment of the first server line that is rendered for a backend with
@@ -33,11 +17,11 @@ function renderFirstLine(
   const text = ["backend web", ...lines].join("\n");
   const sample = sampleBalancer();
   const pools = sample.pools.map((pool) => ({ ...pool, serverOptions }));
-  const locations = new ParsedHaproxyConfig(text).locatePools(["web"], "proxy.cfg");
+  const [location] = new ParsedHaproxyConfig(text).locatePools(["web"], "proxy.cfg");
   const config = { ...sample, pools };
   const request = {
     config,
-    locations,
+    location,
     kind,
     served: undefined,
     slots: 1,

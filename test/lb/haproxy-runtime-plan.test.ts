@@ -372,7 +372,7 @@ class ModelReconciler {
     const desired = { name: "web", servers };
     const before = this.model.observed("web", this.lines);
     const assigned = this.#dynamic
-      ? buildNamedServerLines(servers, "check", true, this.lines)
+      ? buildNamedServerLines(servers, { options: "check", withIds: true, existing: this.lines })
       : assignSlots({
           ...{ pool: desired, lines: this.lines, served: before, slots: 2, options: "" },
           ...{ canShrink: false, cooldown: 0 },

@@ -107,8 +107,7 @@ describe("buildNamedServerLines", () => {
   test("names a server after its node and gives each address its own name and ID", () => {
     const [first, second] = buildNamedServerLines(
       [server("web1", "10.0.0.1"), server("web1", "10.0.0.2")],
-      "",
-      true,
+      { withIds: true },
     );
     expect(first?.name).toMatch(/^web1-[0-9a-f]{4}$/);
     expect(second?.name).not.toBe(first?.name);
@@ -117,11 +116,14 @@ describe("buildNamedServerLines", () => {
 
   test("derives the same names and IDs on every balancer", () => {
     const servers = ["web1", "web2", "web3"].map((node, index) => server(node, `10.0.0.${index}`));
-    expect(buildNamedServerLines(servers, "", true)).toEqual(
-      buildNamedServerLines(servers, "check", true).map((line) => ({ ...line, options: "" })),
+    expect(buildNamedServerLines(servers, { withIds: true })).toEqual(
+      buildNamedServerLines(servers, { options: "check", withIds: true }).map((line) => ({
+        ...line,
+        options: "",
+      })),
     );
-    const [alone] = buildNamedServerLines(servers.slice(1, 2), "", true);
-    expect(buildNamedServerLines(servers, "", true)[1]).toEqual(alone);
+    const [alone] = buildNamedServerLines(servers.slice(1, 2), { withIds: true });
+    expect(buildNamedServerLines(servers, { withIds: true })[1]).toEqual(alone);
   });
 
   test("never duplicates a name or ID, or reuses the ID of an existing server", () => {
@@ -134,8 +136,8 @@ describe("buildNamedServerLines", () => {
     );
     fc.assert(
       fc.property(servers, servers, (before, after) => {
-        const taken = buildNamedServerLines(before, "", true);
-        const lines = buildNamedServerLines(after, "", true, taken);
+        const taken = buildNamedServerLines(before, { withIds: true });
+        const lines = buildNamedServerLines(after, { withIds: true, existing: taken });
         const used = new Map(taken.map((line) => [line.id, getServerKey(line)]));
         expect(new Set(lines.map(({ name }) => name)).size).toBe(after.length);
         expect(new Set(lines.map(({ id }) => id)).size).toBe(after.length);

@@ -170,6 +170,7 @@ async function formatPreview(preview: ReconcilePreview): Promise<string> {
         `step: ${description}${urgent ? " (before writing the config file)" : ""}`,
     ),
     ...(plan.reload === undefined ? [] : [`reload: ${plan.reload}`]),
+    ...(hasChanges(preview) ? (plan.warnings ?? []) : []).map((warning) => `warning: ${warning}`),
   ];
   const details = formatWithUnresolved(balancer, lines, { ...desired, waits: plan.waits });
   return `${await formatFileDiff(preview)}${details}`;

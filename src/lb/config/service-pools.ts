@@ -1,3 +1,4 @@
+import { weakMemoize } from "../../base/collections.js";
 import type { BalancerConfig, PoolConfig, ServicesConfig } from "./config.js";
 
 /**
@@ -52,6 +53,10 @@ export function findPoolConfig(
 ): PoolConfig | undefined {
   const service = getServiceName(config, pool);
   if (config.services === undefined || service === undefined)
-    return config.pools.find(({ name }) => name === pool);
+    return indexPools(config.pools).get(pool);
   return createServicePoolConfig(config.services, service);
 }
+
+const indexPools = weakMemoize(
+  (pools: readonly PoolConfig[]) => new Map(pools.map((pool) => [pool.name, pool])),
+);

@@ -59,8 +59,8 @@ export function replaceManagedBlocks(
   blocks: ReadonlyMap<string, readonly string[]>,
   options: MarkerOptions = {},
 ): string {
-  const optional = options.optional ?? [];
-  const pools = [...blocks.keys()].filter((name) => !optional.includes(name));
+  const optional = new Set(options.optional);
+  const pools = [...blocks.keys()].filter((name) => !optional.has(name));
   const parts: string[] = [];
   let offset = 0;
   for (const { name, begin, end } of locateBlocks(text, pools, options)) {
@@ -147,14 +147,17 @@ function pairMarkers(
   file: string,
   repeatable: string | undefined,
 ): ReadonlyMap<string, readonly MarkerPair[]> {
-  const pairsByName = new Map<string, readonly MarkerPair[]>();
+  const pairsByName = new Map<string, MarkerPair[]>();
   let open: Marker | undefined;
   for (const marker of scanMarkers(text)) {
     const { name, line } = marker;
     const earlier = pairsByName.get(name) ?? [];
     const problem = checkMarkerPosition(marker, open, name === repeatable ? undefined : earlier[0]);
     if (problem !== undefined) throw new OperatorError(`${file}, line ${line}: ${problem}`);
-    if (open !== undefined) pairsByName.set(name, [...earlier, { name, begin: open, end: marker }]);
+    if (open !== undefined) {
+      earlier.push({ name, begin: open, end: marker });
+      pairsByName.set(name, earlier);
+    }
     open = marker.isBegin ? marker : undefined;
   }
   if (open === undefined) return pairsByName;
@@ -220,9 +223,11 @@ function locateBlocks(
       `${file} has no managed block for ${missing.join(", ")}; add the lines ${pairs.join(", then ")} where the server list should be inserted`,
     );
   }
-  const optionalNames = optional.filter((name) => !pools.includes(name));
-  picked.push(...optionalNames.flatMap((name) => pairsByName.get(name) ?? []));
-  return picked.sort((a, b) => a.begin.start - b.begin.start);
+  const required = new Set(pools);
+  const others = optional.flatMap((name) =>
+    required.has(name) ? [] : (pairsByName.get(name) ?? []),
+  );
+  return [...picked, ...others].sort((a, b) => a.begin.start - b.begin.start);
 }
 
 /**

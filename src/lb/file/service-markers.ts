@@ -44,7 +44,8 @@ export function requireServicePools(
   template: string,
   group: "backend" | "upstream",
 ): void {
-  const missing = listServicesInRotation(desired).find(({ pool }) => !found.includes(pool));
+  const pools = new Set(found);
+  const missing = listServicesInRotation(desired).find(({ pool }) => !pools.has(pool));
   if (missing === undefined) return;
   throw new OperatorError(
     `the output of ${template} has no ${group} for service ${missing.name}; for each entry of "services", write "${group} {{ service.pool }}" or use {% servers service.pool %}`,

@@ -1,7 +1,8 @@
+import { groupBy, weakMemoize } from "../../base/collections.js";
 import { type DesiredPool, type DesiredServer, getServerKey } from "../model.js";
 import { computeShortHash } from "../text-hash.js";
-import type { BlockEntry, StaticEntry } from "./block-entries.js";
-import { findEffectiveDirective, type PoolLocation } from "./parsed-config.js";
+import { type BlockEntry, isHandWritten, type StaticEntry } from "./block-entries.js";
+import { type ConfigSection, findEffectiveDirective, type PoolLocation } from "./parsed-config.js";
 import {
   appendCookieOption,
   buildNamedServerLines,
@@ -59,28 +60,48 @@ function assignOwners(
   kept: ReadonlySet<string>,
 ): ReadonlyMap<BlockEntry, DesiredServer> {
   const owners = new Map<BlockEntry, DesiredServer>();
+  if (!entries.some(isHandWritten)) return owners;
   const unassigned = new Set(servers);
-  const assign = (entry: BlockEntry, matches: (server: DesiredServer) => boolean): void => {
-    for (const server of unassigned) {
-      if (owners.has(entry)) return;
-      if (!matches(server)) continue;
-      owners.set(entry, server);
-      unassigned.delete(server);
-    }
+  const positions = new Map(servers.map((server, index) => [server, index]));
+  /** Gives `entry` to the first member of the pool that is among `candidates` and has no line. */
+  const assign = (entry: BlockEntry, candidates: readonly DesiredServer[]): void => {
+    const [owner] = candidates
+      .filter((server) => unassigned.has(server))
+      .sort((a, b) => (positions.get(a) ?? 0) - (positions.get(b) ?? 0));
+    if (owner === undefined || owners.has(entry)) return;
+    owners.set(entry, owner);
+    unassigned.delete(owner);
   };
+  const indexBy = (getKey: (server: DesiredServer) => string | undefined) => {
+    const groups = groupBy(servers, getKey);
+    return (key: string | undefined): readonly DesiredServer[] =>
+      (key === undefined ? undefined : groups.get(key)) ?? [];
+  };
+  const withKey = indexBy(getServerKey);
+  const withNode = indexBy(({ node }) => node);
+  const withIp = indexBy(({ ip }) => ip);
+  const withLine = indexBy(({ inheritedLine }) => inheritedLine);
+  const withLineName = indexBy(({ inheritedLine }) => inheritedLine?.split(/\s+/)[1]);
   const withOwnLine = new Set(
     entries.flatMap((entry) => (entry.kind === "generated" ? getServerKey(entry.line) : [])),
   );
   for (const entry of entries) {
-    if (entry.kind === "adopted") assign(entry, (server) => isSameServer(server, entry.line));
+    if (entry.kind === "adopted") assign(entry, withKey(getServerKey(entry.line)));
   }
   for (const entry of entries) {
-    if (entry.kind === "static" && !kept.has(entry.server.line))
-      assign(entry, (server) => hasClaimed(server, entry));
+    if (entry.kind === "static" && !kept.has(entry.server.line)) {
+      const candidates = [...withLine(entry.server.line), ...withIp(entry.server.host)];
+      assign(
+        entry,
+        candidates.filter((server) => hasClaimed(server, entry)),
+      );
+    }
     if (entry.kind !== "adopted") continue;
+    const { name, node, previousOwner } = entry.line;
+    const formerOwners = [...withNode(node ?? previousOwner), ...withLineName(name)];
     assign(
       entry,
-      (server) => wasOwner(server, entry.line) && !withOwnLine.has(getServerKey(server)),
+      formerOwners.filter((server) => !withOwnLine.has(getServerKey(server))),
     );
   }
   return owners;
@@ -95,19 +116,19 @@ function appendMissingLines(
   const inheritors = pool.servers.filter(
     (server) => server.inheritedOptions !== undefined && !owned.has(server),
   );
+  const ownedOptions = new Set([...owned].map(({ inheritedOptions }) => inheritedOptions));
   const cookies = new Set(
     entries.map(
       (entry) => entry.kind === "adopted" && getOptionValue(entry.line.options, "cookie"),
     ),
   );
-  const added = buildNamedServerLines(inheritors, "", false, [], "adopted").map((line, index) => {
+  const added = buildNamedServerLines(inheritors, { salt: "adopted" }).map((line, index) => {
     const inherited = inheritors[index]?.inheritedOptions ?? "";
     // Several members inherit from a line whose host name has several addresses. Each of them needs
     // its own ID and cookie.
     const shared = removeOptions(inherited, ["weight", "id", "guid", "cookie"], stateFlags);
     const cookie = getOptionValue(inherited, "cookie");
-    const isTaken =
-      cookies.has(cookie) || [...owned].some((other) => other.inheritedOptions === inherited);
+    const isTaken = cookies.has(cookie) || ownedOptions.has(inherited);
     cookies.add(cookie);
     const options =
       cookie === undefined
@@ -119,18 +140,10 @@ function appendMissingLines(
   return [...entries, ...added];
 }
 
-function isSameServer({ ip, node, port }: DesiredServer, line: ServerLine): boolean {
-  return node === line.node && ip === line.ip && port === line.port;
-}
-
 function hasClaimed(member: DesiredServer, { server }: StaticEntry): boolean {
   if (member.inheritedLine !== undefined) return member.inheritedLine === server.line;
   const hasAddress = member.ip === server.host && member.port === (server.port ?? member.port);
   return hasAddress && member.inheritedOptions !== undefined;
-}
-
-function wasOwner({ inheritedLine, node }: DesiredServer, line: ServerLine): boolean {
-  return node === (line.node ?? line.previousOwner) || inheritedLine?.split(/\s+/)[1] === line.name;
 }
 
 /** The options that gossipd sets according to the member's state. */
@@ -175,14 +188,18 @@ function isLineNeeded(name: string, { location }: AdoptionRequest, precedesOwned
   const { section, allSections } = location;
   if (precedesOwned && findEffectiveDirective(section, "hash-type")?.words[1] === "consistent")
     return true;
-  return allSections.some((other) =>
-    other.directives
-      .flatMap(({ words }) => listServerReferences(words))
-      .some(
-        (target) => target === `${section.name}/${name}` || (other === section && target === name),
-      ),
-  );
+  return listReferencedServers(allSections).has(`${section.name}/${name}`);
 }
+
+/** Returns the `BACKEND/SERVER` of each server that a directive refers to. */
+const listReferencedServers = weakMemoize((sections: readonly ConfigSection[]) => {
+  const targets = sections.flatMap(({ name, directives }) =>
+    directives
+      .flatMap(({ words }) => listServerReferences(words))
+      .map((target) => (target.includes("/") ? target : `${name}/${target}`)),
+  );
+  return new Set(targets);
+});
 
 /**
  * Returns the `[BACKEND/]SERVER` arguments of `track`, `use-server` and sample fetches such as

@@ -1,6 +1,7 @@
 import { weakMemoize } from "../../base/collections.js";
 import { getPoolServerDefaults } from "./config-servers.js";
 import {
+  type ConfigSection,
   findDirectives,
   findEffectiveDirective,
   type ParsedHaproxyConfig,
@@ -66,11 +67,17 @@ export function canRouteTo(
     ({ keyword, name }) => name === frontend && (keyword === "frontend" || keyword === "listen"),
   );
   if (section === undefined || frontend === backend) return true;
+  return listRouteTargets(section).some((target) => target === backend || target.includes("%"));
+}
+
+/** Returns the names of the backends to which a section sends its clients, as they are written. */
+export function listRouteTargets(section: ConfigSection): readonly string[] {
   const rules = [
     ...findDirectives(section, "use_backend"),
     findEffectiveDirective(section, "default_backend"),
   ];
-  return rules.some((rule) => rule?.words[1] === backend || rule?.words[1]?.includes("%"));
+  const targets = rules.flatMap((rule) => rule?.words[1] ?? []);
+  return section.keyword === "listen" ? [section.name, ...targets] : targets;
 }
 
 function hasPersistOption({ section }: PoolLocation): boolean {

@@ -1,4 +1,5 @@
 import { formatHostPort, normalizeIp } from "../../base/address.js";
+import { countOccurrences } from "../../base/collections.js";
 import { OperatorError } from "../../base/errors.js";
 import { tryListen } from "../../system/listening-sockets.js";
 import type { ConfigDirective } from "./parsed-config.js";
@@ -67,11 +68,12 @@ export function excludeBindDirectives(
   lines: BindDirectives,
   excluded: BindDirectives,
 ): BindDirectives {
-  const remaining = excluded.map(formatBindKey);
+  const remaining = countOccurrences(excluded.map(formatBindKey));
   return lines.filter((line) => {
-    const index = remaining.indexOf(formatBindKey(line));
-    if (index >= 0) remaining.splice(index, 1);
-    return index < 0;
+    const key = formatBindKey(line);
+    const count = remaining.get(key) ?? 0;
+    remaining.set(key, count - 1);
+    return count <= 0;
   });
 }
 

@@ -1,13 +1,9 @@
 import { groupBy, weakMemoize } from "../../base/collections.js";
 import type { StaticServer } from "../model.js";
+import { listRouteTargets } from "./backend-behavior.js";
 import { parseBindAddresses } from "./binds.js";
 import { type DeclaredServer, listSectionServers } from "./config-servers.js";
-import {
-  type ConfigSection,
-  findDirectives,
-  findEffectiveDirective,
-  type PoolLocation,
-} from "./parsed-config.js";
+import { type ConfigSection, findDirectives, type PoolLocation } from "./parsed-config.js";
 import { parseServerLine, type ServerLine } from "./server-lines.js";
 import { splitWords, stripComment } from "./server-options.js";
 
@@ -48,6 +44,10 @@ export const listBlockEntries = weakMemoize((location: PoolLocation): readonly B
   });
 });
 
+export function isHandWritten({ kind }: BlockEntry): boolean {
+  return kind === "static" || kind === "adopted";
+}
+
 /** Returns the enabled servers in a pool's managed block that gossipd does not own. */
 export function listStaticServers(location: PoolLocation): readonly StaticServer[] {
   return listBlockEntries(location).flatMap((entry) =>
@@ -81,27 +81,32 @@ function toStaticEntry(
     ...(count > 1 && { count }),
     ...(hasHost &&
       declared.port === 0 &&
-      listClientPorts(location).size > 1 && { hasSeveralPorts: true }),
+      listMultiPortBackends(location.allSections).has(location.section.name) && {
+        hasSeveralPorts: true,
+      }),
   };
   return { kind: "static", text, server, declared, isTemplate };
 }
 
-/** Returns the ports of the frontends that route to a pool's backend by its name. */
-const listClientPorts = weakMemoize(
-  ({ allSections, section }: PoolLocation): ReadonlySet<number> => {
-    const routesToBackend = (frontend: ConfigSection): boolean =>
-      frontend === section ||
-      [
-        ...findDirectives(frontend, "use_backend"),
-        findEffectiveDirective(frontend, "default_backend"),
-      ].some((directive) => directive?.words[1] === section.name);
-    const binds = allSections
-      .filter(routesToBackend)
-      .flatMap((frontend) => findDirectives(frontend, "bind"));
-    // Without their options, transparent binds are parsed too.
-    const addresses = binds.flatMap(({ line, words }) =>
-      parseBindAddresses({ line, words: words.slice(0, 2) }),
-    );
-    return new Set(addresses.map(({ port }) => port));
+/** Returns the names of the backends that clients reach through more than one port. */
+const listMultiPortBackends = weakMemoize(
+  (sections: readonly ConfigSection[]): ReadonlySet<string> => {
+    const firstPorts = new Map<string, number>();
+    const names = new Set<string>();
+    for (const section of sections) {
+      // Without their options, transparent binds are parsed too.
+      const addresses = findDirectives(section, "bind").flatMap(({ line, words }) =>
+        parseBindAddresses({ line, words: words.slice(0, 2) }),
+      );
+      // Two different ports are enough to decide.
+      const ports = [...new Set(addresses.map(({ port }) => port))].slice(0, 2);
+      for (const backend of listRouteTargets(section)) {
+        for (const port of ports) {
+          if ((firstPorts.get(backend) ?? port) !== port) names.add(backend);
+          else firstPorts.set(backend, port);
+        }
+      }
+    }
+    return names;
   },
 );

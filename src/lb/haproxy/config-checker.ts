@@ -22,7 +22,7 @@ interface CheckerDeps {
   readonly configs: HaproxyConfigCache;
   readonly endpoints: Pick<HaproxyEndpoints, "findProcess">;
   readonly launchWatcher: HaproxyLaunchWatcher;
-  readonly renderer: Pick<HaproxyConfigRenderer, "shapeHash">;
+  readonly renderer: Pick<HaproxyConfigRenderer, "hashShape">;
   readonly running: Pick<HaproxyInspector, "checkDescriptors">;
 }
 
@@ -74,7 +74,7 @@ export class HaproxyConfigChecker {
     loadedBinds: readonly string[] | undefined,
   ): Promise<void> {
     const { file } = this.#config;
-    if (!this.#validatedShapes.includes(this.#deps.renderer.shapeHash(next)))
+    if (!this.#validatedShapes.includes(this.#deps.renderer.hashShape(next).shape))
       await this.#validateSyntax(file, next);
     if (loadedBinds !== undefined)
       await this.#verifyNewBinds(next.binds, loadedBinds.map(parseBindKey));
@@ -96,7 +96,7 @@ export class HaproxyConfigChecker {
     const { launchWatcher, renderer } = this.#deps;
     const binary = this.#settings.binary ?? launchWatcher.launch.program ?? "haproxy";
     await validateHaproxyConfig(launchWatcher, binary, staged, this.#config.checkTimeout);
-    this.#validatedShapes = [...this.#validatedShapes, renderer.shapeHash(next)].slice(
+    this.#validatedShapes = [...this.#validatedShapes, renderer.hashShape(next).shape].slice(
       -maxCachedTexts,
     );
   }

@@ -1,10 +1,9 @@
-import { weakMemoize } from "../../base/collections.js";
+import { groupBy, weakMemoize } from "../../base/collections.js";
 import { OperatorError } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import { routesBlock, servicesBlock } from "../block-names.js";
 import type { BalancerConfig, HaproxyConfig } from "../config/config.js";
 import { findPoolConfig, getServiceName } from "../config/service-pools.js";
-import { stripBlockRecords } from "../file/block-record.js";
 import { copyManagedBlocks, formatMarkers, replaceManagedBlocks } from "../file/marker.js";
 import { requireServicePools } from "../file/service-markers.js";
 import type { HealthCheckTransport } from "../health-check.js";
@@ -17,22 +16,17 @@ import type {
   StaticServer,
 } from "../model.js";
 import type { ProxyDriverDeps } from "../proxy.js";
-import { hashText } from "../text-hash.js";
-import { listStaticServers } from "./block-entries.js";
-import type { HaproxyConfigCache } from "./config-cache.js";
-import { getPoolServerDefaults, parseCheckTransport } from "./config-servers.js";
+import { computeShortHash, hashText } from "../text-hash.js";
+import { isHandWritten, listBlockEntries, listStaticServers } from "./block-entries.js";
+import { findPoolLocation, type HaproxyConfigCache } from "./config-cache.js";
+import { parseCheckTransport } from "./config-servers.js";
 import type { LineModeSelector } from "./line-mode.js";
 import { parseUnrecordedSlot } from "./line-origin.js";
 import type { ParsedHaproxyConfig, PoolLocation } from "./parsed-config.js";
 import { type PoolBlock, renderPoolBlock } from "./pool-block.js";
-import {
-  matchServerLinesToMembers,
-  rejectSharedBackends,
-  stripRuntimeSettingsFromConfig,
-} from "./pool-lines.js";
+import { type PoolWithMode, stripRuntimeSettingsFromConfig } from "./pool-lines.js";
 import { detectPoolTransport } from "./pool-transport.js";
-import type { PoolPlanInput } from "./runtime-slot.js";
-import { hasGeneratedName, parseServerLines } from "./server-lines.js";
+import { hasGeneratedName, parseServerLines, type ServerLine } from "./server-lines.js";
 import { requireServiceBlocks } from "./service-blocks.js";
 import { replaceServiceBlocks } from "./service-renderer.js";
 import { resolveServerOptions } from "./shared-options.js";
@@ -48,6 +42,18 @@ interface RunningState {
   /** The live servers, or undefined if HAProxy is unreachable. */
   readonly served: readonly LiveServer[] | undefined;
   readonly isReloadPending: boolean;
+  /** Whether adopting hand-written lines must not cause a reload for the sake of spare slots. */
+  readonly defersSlots: boolean;
+}
+
+/** Identifies what HAProxy can only get from a config by loading it. */
+export interface ConfigShape {
+  /** Hash of {@link HaproxyConfigRenderer.shape}. */
+  readonly shape: string;
+  /** Like `shape`, but the same before and after a static line is adopted. */
+  readonly adoptedShape: string;
+  /** Hashes of the static lines. */
+  readonly statics: readonly string[];
 }
 
 /** Writes the pools' server lines into an HAProxy config, and reads them back. */
@@ -55,8 +61,8 @@ export class HaproxyConfigRenderer {
   readonly #config: BalancerConfig;
   readonly #settings: HaproxyConfig;
   readonly #deps: RendererDeps;
-  /** Cached hash of each config's structure, which every poll needs. It depends on the modes. */
-  readonly #shapes = new WeakMap<ParsedHaproxyConfig, { modes: string; hash: string }>();
+  /** Cached hashes of each config's structure, which every poll needs. They depend on the modes. */
+  readonly #shapes = new WeakMap<ParsedHaproxyConfig, { modes: string; hashes: ConfigShape }>();
   /**
    * Returns a pool's health check transport. Memoised, because it is needed for every health check
    * of every member.
@@ -93,14 +99,20 @@ export class HaproxyConfigRenderer {
     running: RunningState,
   ): Promise<string> {
     const { file, pools, template } = this.#config;
-    const { configs, modes } = this.#deps;
+    const { configs } = this.#deps;
     const { services } = desired;
     if (template !== undefined) {
-      const lines = this.#renderPools(config, desired, running);
       const { renderTemplate } = await lazyImport(() => import("../file/template.js"));
-      const text = await renderTemplate({ template, desired, lines });
-      // A template that writes its own server lines uses nominal weights.
+      const renderFor = (layout: readonly PoolLocation[]): Promise<string> => {
+        const lines = this.#renderPools(config, desired, running, layout);
+        return renderTemplate({ template, desired, lines });
+      };
+      let text = await renderFor(configs.locatePools(config));
+      // Only the output shows which pools the template has put into the same backend.
       const locations = configs.locatePools(configs.parse(text));
+      if (new Set(locations.map(({ section }) => section)).size < locations.length)
+        text = await renderFor(locations);
+      // A template that writes its own server lines uses nominal weights.
       for (const { pool, record } of locations) if (!record) this.#weightScales.delete(pool);
       if (services === undefined) return text;
       const found = configs.requirePools(configs.parse(text)).map(({ pool }) => pool);
@@ -115,15 +127,11 @@ export class HaproxyConfigRenderer {
       );
     }
     const prepared = services === undefined ? config : this.#declareServices(config, services);
-    const blocks = this.#renderPools(prepared, desired, running);
-    const configured = [...blocks].filter(([pool]) => pools.some(({ name }) => name === pool));
+    const blocks = this.#renderPools(prepared, desired, running, configs.locatePools(prepared));
+    const configured = [...blocks].filter(([pool]) => !this.#isService(pool));
     const text = replaceManagedBlocks(config.text, new Map(configured), { file });
     // This call also validates the file: it throws if the markers are outside a backend.
-    const locations = configs.requirePools(config);
-    rejectSharedBackends(
-      locations.filter(({ pool }) => modes.select(config, pool) === "slots"),
-      file,
-    );
+    configs.requirePools(config);
     if (services === undefined) return text;
     return replaceServiceBlocks(text, services, (pool) => blocks.get(pool) ?? []);
   }
@@ -140,44 +148,60 @@ export class HaproxyConfigRenderer {
     const { configs } = this.#deps;
     requireServiceBlocks(config, this.#config.file);
     const locations = configs.requirePools(config);
-    const textLines = config.text.split("\n");
     const isGenerated = (text: string): boolean =>
       parseUnrecordedSlot(text) !== undefined ||
       parseServerLines([text]).some((line) => hasGeneratedName(line));
     const listOwnLines = (pool: string): readonly string[] =>
-      [...(locations.find((location) => location.pool === pool)?.lineNumbers ?? [])]
-        .map((number) => textLines[number - 1]?.trim() ?? "")
+      [...(findPoolLocation(locations, pool)?.lineNumbers ?? [])]
+        .map((number) => config.getLine(number).trim())
         .filter(isGenerated);
     return configs.parse(replaceServiceBlocks(config.text, services, listOwnLines));
   }
 
-  /** Returns the server lines of each pool. */
+  /** Returns the server lines of each pool. `layout` determines which pools share a backend. */
   #renderPools(
     config: ParsedHaproxyConfig | undefined,
     desired: DesiredState,
     running: RunningState,
+    layout: readonly PoolLocation[],
   ): ReadonlyMap<string, readonly string[]> {
     const { configs, modes, log, stateStore } = this.#deps;
-    const request = {
-      config: this.#config,
-      locations: configs.locatePools(config),
-      served: running.served,
-      slots: this.#settings.slots,
-      canShrink: running.isReloadPending,
-      stateStore,
+    const served = groupBy(running.served ?? [], ({ pool }) => pool);
+    const backends = groupBy(layout, ({ section }) => section);
+    const generated = new Map<string, readonly ServerLine[]>();
+    const listSiblings = (pool: string) => {
+      const own = findPoolLocation(layout, pool);
+      const others = (own && backends.get(own.section)?.filter((other) => other !== own)) ?? [];
+      return others.length === 0
+        ? undefined
+        : others.flatMap((other) => [
+            ...(served.get(other.pool) ?? []),
+            ...(generated.get(other.pool) ?? []),
+          ]);
     };
     const blocks = new Map<string, readonly string[]>();
     for (const pool of this.#weightScales.keys()) {
-      if (getServiceName(this.#config, pool) !== undefined) this.#weightScales.delete(pool);
+      if (this.#isService(pool)) this.#weightScales.delete(pool);
     }
     for (const pool of desired.pools) {
-      const location = request.locations.find((candidate) => candidate.pool === pool.name);
-      const kind = modes.select(config, pool.name);
-      const keptMode = config && location && modes.findKeptMode(config, location);
-      const block = renderPoolBlock(pool, { ...request, kind, keptMode });
+      const location = findPoolLocation(configs.locatePools(config), pool.name);
+      const block = renderPoolBlock(pool, {
+        config: this.#config,
+        location,
+        served: running.served && (served.get(pool.name) ?? []),
+        siblings: listSiblings(pool.name),
+        kind: modes.select(config, pool.name),
+        keptMode: config && location && modes.findKeptMode(config, location),
+        slots: this.#settings.slots,
+        canShrink: running.isReloadPending,
+        // The failover of an exclusive pool must not have to wait for a reload.
+        defersSlots: running.defersSlots && !findPoolConfig(this.#config, pool.name)?.exclusive,
+        stateStore,
+      });
+      generated.set(pool.name, block.generated);
       const { kept, lines, nodesWithoutSlot: nodes, record } = block;
       if (nodes.length > 0) log.warn({ pool: pool.name, nodes }, "no free server slots");
-      const isService = getServiceName(this.#config, pool.name) !== undefined;
+      const isService = this.#isService(pool.name);
       if (!isService) rememberKeptDefaults(stateStore, pool.name, kept);
       // The block of the services is gossipd's as a whole, so they need no record in it.
       const hasOwnBlock = !isService || this.#config.template !== undefined;
@@ -185,6 +209,10 @@ export class HaproxyConfigRenderer {
       this.#weightScales.set(pool.name, block.toNominalWeight);
     }
     return blocks;
+  }
+
+  #isService(pool: string): boolean {
+    return getServiceName(this.#config, pool) !== undefined;
   }
 
   /** Returns `text` with its managed blocks copied from `source`. */
@@ -214,9 +242,10 @@ export class HaproxyConfigRenderer {
   ): ReadonlyMap<string, readonly StaticServer[]> {
     if (this.#config.template !== undefined) return new Map();
     const { configs, modes } = this.#deps;
+    const desired = new Map(pools.map((pool) => [pool.name, pool]));
     const list = (location: PoolLocation): readonly StaticServer[] => {
       const servers = listStaticServers(location);
-      const pool = pools.find(({ name }) => name === location.pool);
+      const pool = desired.get(location.pool);
       const settings = findPoolConfig(this.#config, location.pool);
       if (!pool || !settings || modes.select(config, pool.name) !== "slots") return servers;
       const slots = recognizeSlots(location, pool, settings);
@@ -229,48 +258,33 @@ export class HaproxyConfigRenderer {
 
   /** Returns the config's text without the values that the runtime API can change. */
   shape(config: ParsedHaproxyConfig): string {
-    const { configs, modes } = this.#deps;
-    const locations = configs.locatePools(config);
-    // The "mode" setting applies to the whole balancer, so all pools that are not updated by
-    // reloads have the same mode.
-    const runtimePools = locations.filter(({ pool }) => modes.select(config, pool) !== "named");
-    const [first] = runtimePools;
-    if (first === undefined) return stripBlockRecords(config.text);
-    const mode = modes.select(config, first.pool);
-    return stripBlockRecords(stripRuntimeSettingsFromConfig(config.text, runtimePools, mode));
+    return stripRuntimeSettingsFromConfig(config.text, this.#listModes(config));
   }
 
-  shapeHash(config: ParsedHaproxyConfig): string {
-    const modes = this.#deps.configs
-      .locatePools(config)
-      .map(({ pool }) => this.#deps.modes.select(config, pool))
-      .join();
+  hashShape(config: ParsedHaproxyConfig): ConfigShape {
+    const pools = this.#listModes(config);
+    const modes = pools.map(([, mode]) => mode).join();
     const cached = this.#shapes.get(config);
-    if (cached?.modes === modes) return cached.hash;
-    const hash = hashText(this.shape(config));
-    this.#shapes.set(config, { modes, hash });
-    return hash;
+    if (cached?.modes === modes) return cached.hashes;
+    const entries = pools.flatMap(([location]) => listBlockEntries(location));
+    const shape = hashText(this.shape(config));
+    const hashes = {
+      shape,
+      adoptedShape: entries.some(isHandWritten)
+        ? hashText(stripRuntimeSettingsFromConfig(config.text, pools, true))
+        : shape,
+      statics: pools.flatMap(([location]) =>
+        listBlockEntries(location).flatMap((entry) =>
+          entry.kind === "static" ? computeShortHash(`${location.pool} ${entry.server.line}`) : [],
+        ),
+      ),
+    };
+    this.#shapes.set(config, { modes, hashes });
+    return hashes;
   }
 
-  /** Pairs the pools' server lines in `config` with their desired state. */
-  planPools(
-    config: ParsedHaproxyConfig,
-    locations: readonly PoolLocation[],
-    desired: DesiredState,
-  ): PoolPlanInput[] {
-    return locations.flatMap((location) => {
-      const pool = desired.pools.find(({ name }) => name === location.pool);
-      const settings = findPoolConfig(this.#config, location.pool);
-      if (pool === undefined || settings === undefined) return [];
-      const isDynamic = this.#deps.modes.select(config, location.pool) === "dynamic";
-      return {
-        pool: location.pool,
-        backend: location.section.name,
-        lines: matchServerLinesToMembers(location, pool),
-        desired: pool,
-        exclusive: settings.exclusive !== undefined,
-        ...(isDynamic ? { dynamic: { defaults: getPoolServerDefaults(location) } } : {}),
-      };
-    });
+  #listModes(config: ParsedHaproxyConfig): readonly PoolWithMode[] {
+    const { configs, modes } = this.#deps;
+    return configs.locatePools(config).map((found) => [found, modes.select(config, found.pool)]);
   }
 }

@@ -22,6 +22,7 @@ export interface DeclaredServer {
   readonly ip: string | undefined;
   /** The port, or 0 if omitted or relative, in which case HAProxy uses the client's destination port. */
   readonly port: number;
+  readonly id: number | undefined;
   readonly weight: number | undefined;
   /**
    * Whether HAProxy's health check is enabled for the server. Each check needs a file descriptor.
@@ -78,11 +79,13 @@ function parseServerDirective(
   const isTemplate = keyword === "server-template";
   if (keyword !== "server" && !isTemplate) return [];
   const options = [...defaults, ...words.slice(isTemplate ? 4 : 3)];
-  const weight = options.lastIndexOf("weight");
+  const getNumber = (option: string): number | undefined =>
+    options.includes(option) ? Number(options[options.lastIndexOf(option) + 1]) : undefined;
   const server = {
     ...{ line, backend: section.name, name: first },
     ...parseAddress(isTemplate ? third : second),
-    weight: weight < 0 ? undefined : Number(options[weight + 1]),
+    id: getNumber("id"),
+    weight: getNumber("weight"),
     checked: isOptionEnabled(options, "check"),
     agentChecked: isOptionEnabled(options, "agent-check"),
     disabled: isOptionEnabled(options, "disabled", "enabled"),

@@ -29,11 +29,12 @@ export class HaproxyPlanner {
   #oldWorkerWaitStart: Instant | undefined;
 
   plan(now: Instant, pools: PoolsByUpdateMethod, observed: HaproxyObservation): ProxyPlan {
-    const { missingBackends = [], servers } = observed;
-    const current = listManagedServers(servers);
+    const { servers } = observed;
+    const current = listManagedServers(servers, [...pools.runtime, ...pools.reload]);
     // The runtime API cannot create a backend, so commands for a missing one would only be refused.
-    const missing = pools.runtime.filter(({ backend }) => missingBackends.includes(backend));
-    const present = pools.runtime.filter((pool) => !missing.includes(pool));
+    const missingBackends = new Set(observed.missingBackends);
+    const missing = pools.runtime.filter(({ backend }) => missingBackends.has(backend));
+    const present = pools.runtime.filter(({ backend }) => !missingBackends.has(backend));
     const [creation] = missing.map(
       ({ pool, backend }) => `${pool}: the running HAProxy has no backend ${backend}`,
     );

@@ -1,12 +1,15 @@
 import { asOperatorErrorOrRethrow, getErrorMessage } from "../../base/errors.js";
 import type { BalancerConfig } from "../config/config.js";
 import type { ProxyDriverDeps } from "../proxy.js";
+import { listSectionServers } from "./config-servers.js";
 import type { HaproxyEndpoints } from "./haproxy-endpoints.js";
 import type { ParsedHaproxyConfig } from "./parsed-config.js";
 import { reloadHaproxy } from "./reload.js";
+import { listBackendsWithoutSavedHealth } from "./reload-losses.js";
 import type { ReloadHandover } from "./reload-plan.js";
 import type { PoolPlanInput } from "./runtime-slot.js";
 import {
+  buildMarkDownCommands,
   filterServerStates,
   listServersWithDesiredAdminState,
   removeServerStateFile,
@@ -37,13 +40,17 @@ export class HaproxyReloader {
     const { file, reloadTimeout: timeout } = this.#config;
     const master = endpoints.master ?? (await endpoints.findMasterPid(next));
     const stateFile = endpoints.findStateFile(next);
+    const unsaved = listBackendsWithoutSavedHealth(next, stateFile).flatMap(listSectionServers);
     try {
-      if (stateFile !== undefined) await this.#saveServerStates(stateFile, next, pools);
+      const states = stateFile === undefined && unsaved.length === 0 ? "" : await this.#dump(next);
+      if (stateFile !== undefined) await this.#saveServerStates(stateFile, states, next, pools);
       await this.#trySend(
         next,
         handovers.flatMap(({ commands }) => commands),
       );
       await reloadHaproxy({ file, master, stats: endpoints.querySocket(next), timeout, now });
+      // The first check of a server can be a whole interval away, and until then it gets traffic.
+      await this.#trySend(next, buildMarkDownCommands(states, unsaved));
     } catch (error) {
       await this.#trySend(
         next,
@@ -64,29 +71,34 @@ export class HaproxyReloader {
       await (await this.#deps.endpoints.findAdminSocket(config)).send(commands);
     } catch (error) {
       const fields = { error: asOperatorErrorOrRethrow(error).message };
-      this.#deps.log.debug(fields, "failed to update server states in the previous HAProxy worker");
+      this.#deps.log.debug(fields, "failed to update server states around a reload");
     }
   }
 
-  /**
-   * Writes the server state file for the new process. A failure does not block the reload; the new
-   * process then assumes that all servers are up.
-   */
+  /** Returns the output of `show servers state`. A failure does not block the reload. */
+  async #dump(config: ParsedHaproxyConfig): Promise<string> {
+    const responses = await this.#deps.endpoints
+      .querySocket(config)
+      ?.send(["show servers state"])
+      .catch((error: unknown) => this.#warnOfLostStates(error));
+    return responses?.[0] ?? "";
+  }
+
   async #saveServerStates(
     path: string,
+    states: string,
     next: ParsedHaproxyConfig,
     pools: readonly PoolPlanInput[],
   ): Promise<void> {
-    try {
-      const responses = await this.#deps.endpoints.querySocket(next)?.send(["show servers state"]);
-      const targets = listServersWithDesiredAdminState(next, pools);
-      await writeServerStateFile(path, filterServerStates(responses?.[0] ?? "", targets));
-    } catch (error) {
-      this.#deps.log.warn(
-        { error: asOperatorErrorOrRethrow(error).message },
-        "failed to save server state before reload",
-      );
+    const targets = listServersWithDesiredAdminState(next, pools);
+    await writeServerStateFile(path, filterServerStates(states, targets)).catch(async (error) => {
+      this.#warnOfLostStates(error);
       await removeServerStateFile(path);
-    }
+    });
+  }
+
+  #warnOfLostStates(error: unknown): undefined {
+    const fields = { error: asOperatorErrorOrRethrow(error).message };
+    this.#deps.log.warn(fields, "failed to save server state before reload");
   }
 }

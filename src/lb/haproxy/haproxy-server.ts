@@ -1,8 +1,10 @@
 import type { Millis } from "../../base/units.js";
 import type { LiveServer, ProxyObservation, RuntimeStep } from "../model.js";
+import type { ServerLine } from "./server-lines.js";
 
 /** A live server, with the details that only the HAProxy driver uses. */
 export interface HaproxyServer extends LiveServer {
+  readonly id?: number;
   /** Time since the server last received a request, or undefined if that is unknown. */
   readonly unusedFor?: Millis;
   /** Set if the server has HAProxy's `agent-check` option. */
@@ -35,6 +37,8 @@ export interface HaproxyObservation extends ProxyObservation {
   readonly version?: string | undefined;
   /** The pools' backends that the process does not have, such as that of a new service. */
   readonly missingBackends?: readonly string[];
+  /** True while the process has stick table entries that it would not hand to its successor. */
+  readonly isResyncing?: boolean;
 }
 
 /** A runtime step, with the details that only the HAProxy driver uses. */
@@ -46,9 +50,22 @@ export interface HaproxyStep extends RuntimeStep {
   readonly formerPrimary?: HaproxyServer;
 }
 
-/** Returns the servers that commands may change, as the current worker reports them. */
-export function listManagedServers(servers: readonly HaproxyServer[]): readonly HaproxyServer[] {
-  return servers.flatMap(toCurrentWorkerServer).filter(({ isStatic }) => !isStatic);
+/**
+ * Returns the servers that commands may change, as the current worker reports them. They
+ * include the static servers that are adopted in `pools`, which may not have been written yet.
+ */
+export function listManagedServers(
+  servers: readonly HaproxyServer[],
+  pools: readonly { readonly pool: string; readonly lines: readonly ServerLine[] }[],
+): readonly HaproxyServer[] {
+  const adopted = new Set(
+    pools.flatMap(({ pool, lines }) =>
+      lines.flatMap((line) => (line.adopted ? `${pool}/${line.name}` : [])),
+    ),
+  );
+  return servers
+    .flatMap(toCurrentWorkerServer)
+    .filter(({ isStatic, pool, name }) => !isStatic || adopted.has(`${pool}/${name}`));
 }
 
 /** Returns the servers for slot assignment. A slot whose load is unknown counts as occupied. */

@@ -1,3 +1,4 @@
+import { groupBy, weakMemoize } from "../../base/collections.js";
 import { asOperatorErrorOrRethrow, runIgnoringOperatorError } from "../../base/errors.js";
 import type { Instant } from "../../base/units.js";
 import type { BalancerConfig, HaproxyConfig } from "../config/config.js";
@@ -9,6 +10,7 @@ import {
   type DesiredPool,
   type DesiredState,
   type LiveServer,
+  listServingPools,
   type ProxyObservation,
   type ProxyPlan,
   type RuntimeStep,
@@ -16,21 +18,24 @@ import {
 } from "../model.js";
 import { type ProxyDriver, type ProxyDriverDeps, RuntimeFallbackError } from "../proxy.js";
 import { getBackendBehavior } from "./backend-behavior.js";
-import { HaproxyConfigCache } from "./config-cache.js";
+import { isHandWritten, listBlockEntries } from "./block-entries.js";
+import { findPoolLocation, HaproxyConfigCache } from "./config-cache.js";
 import { HaproxyConfigChecker } from "./config-checker.js";
 import { HaproxyConfigRenderer } from "./config-renderer.js";
 import { getPoolServerDefaults } from "./config-servers.js";
 import { HaproxyEndpoints } from "./haproxy-endpoints.js";
 import { HaproxyPlanner, type PoolsByUpdateMethod } from "./haproxy-planner.js";
 import { HaproxyReloader } from "./haproxy-reloader.js";
-import { listManagedServers, listSlotUsers } from "./haproxy-server.js";
+import { type HaproxyObservation, listManagedServers, listSlotUsers } from "./haproxy-server.js";
 import { HaproxyLaunchWatcher } from "./launch-info.js";
 import { LineModeSelector } from "./line-mode.js";
 import { LoadedConfigTracker } from "./loaded-config.js";
 import type { HaproxyPoolLayout } from "./observe.js";
 import type { ParsedHaproxyConfig, PoolLocation } from "./parsed-config.js";
 import { buildPoolLayouts, listRetiredLayouts } from "./pool-layout.js";
+import { matchServerLinesToMembers } from "./pool-lines.js";
 import { ReloadFallbacks } from "./reload-fallbacks.js";
+import { listReloadLosses, type ReloadLoss } from "./reload-losses.js";
 import { planReloadHandover } from "./reload-plan.js";
 import { HaproxyInspector } from "./running-haproxy.js";
 import { RuntimeExecutor } from "./runtime-executor.js";
@@ -51,6 +56,7 @@ export class HaproxyDriver implements ProxyDriver {
   readonly #planner = new HaproxyPlanner();
   readonly #executor: RuntimeExecutor;
   readonly #reloader: HaproxyReloader;
+  readonly #listReloadLosses: (config: ParsedHaproxyConfig) => readonly ReloadLoss[];
   /** The config file as last read from disk. */
   #diskConfig: ParsedHaproxyConfig | undefined;
   /** The last known locations of the pools, and their layouts. */
@@ -70,10 +76,10 @@ export class HaproxyDriver implements ProxyDriver {
     const fallbacks = new ReloadFallbacks(config, stateStore);
     const modes = new LineModeSelector(settings, {
       configs,
-      endpoints,
       fallbacks,
-      launchWatcher,
       stateStore,
+      hasRuntimeApi: (parsed) => endpoints.querySocket(parsed) !== undefined,
+      isRunning: () => launchWatcher.launch.process !== undefined,
     });
     const renderer = new HaproxyConfigRenderer(config, settings, {
       log,
@@ -81,7 +87,7 @@ export class HaproxyDriver implements ProxyDriver {
       configs,
       modes,
     });
-    const loaded = new LoadedConfigTracker(stateStore, (parsed) => renderer.shapeHash(parsed));
+    const loaded = new LoadedConfigTracker(stateStore, (parsed) => renderer.hashShape(parsed));
     const running = new HaproxyInspector({
       file: config.file,
       log,
@@ -112,6 +118,12 @@ export class HaproxyDriver implements ProxyDriver {
       findAdminSocket: () => endpoints.findAdminSocket(this.#diskConfig),
     });
     this.#reloader = new HaproxyReloader(config, { log, now, endpoints });
+    this.#listReloadLosses = weakMemoize((parsed: ParsedHaproxyConfig) =>
+      listReloadLosses(parsed, {
+        stateFile: endpoints.findStateFile(parsed),
+        flags: launchWatcher.launch.flags,
+      }),
+    );
   }
 
   async observe(only?: "process"): Promise<ProxyObservation> {
@@ -127,6 +139,11 @@ export class HaproxyDriver implements ProxyDriver {
       const isOutdated =
         this.#loaded.get(process) === undefined &&
         this.#loaded.adoptProcess(process, await this.#running.readLoadTime(process, config));
+      // Adding the markers has changed the file, but that is no reason for a harmful reload.
+      const isFirstContact = this.#loaded.isEmpty && this.#poolLocations.every(isUntouched);
+      if (isFirstContact && !observed.cannotListServers && this.#avoidsAdoptionReload(config))
+        this.#loaded.record(process, config);
+      this.#loaded.noteAdoptions(process, config);
       if (this.#retiredLayouts.length > 0 && this.#isOnlyConfig(config, observed))
         this.#retiredLayouts = [];
       const reloadFallbacks = this.#modes.listFallbacks(config);
@@ -143,8 +160,7 @@ export class HaproxyDriver implements ProxyDriver {
   }
 
   checkTransport(pool: string): HealthCheckTransport {
-    const location = this.#poolLocations.find((candidate) => candidate.pool === pool);
-    return this.#renderer.checkTransport(pool, location);
+    return this.#renderer.checkTransport(pool, findPoolLocation(this.#poolLocations, pool));
   }
 
   async render(
@@ -153,11 +169,15 @@ export class HaproxyDriver implements ProxyDriver {
     observed: ProxyObservation,
   ): Promise<string> {
     const config = current === undefined ? undefined : this.#configs.parse(current);
-    const text = await this.#renderer.render(config, desired, {
-      served: observed.error === undefined ? listSlotUsers(observed.servers) : undefined,
-      isReloadPending:
-        config !== undefined && this.#reloadReason(config, observed.process) !== undefined,
-    });
+    const served = observed.error === undefined ? listSlotUsers(observed.servers) : undefined;
+    const needsReload = (parsed: ParsedHaproxyConfig): boolean =>
+      this.#reloadReason(parsed, observed.process) !== undefined;
+    const running = { served, isReloadPending: config !== undefined && needsReload(config) };
+    const defersSlots = config !== undefined && this.#avoidsAdoptionReload(config);
+    let text = await this.#renderer.render(config, desired, { ...running, defersSlots });
+    // Spare slots are added with the first reload that is needed for another reason.
+    if (defersSlots && served !== undefined && needsReload(this.#configs.parse(text)))
+      text = await this.#renderer.render(config, desired, { ...running, defersSlots: false });
     this.#loaded.renderedText = text;
     return text;
   }
@@ -181,7 +201,7 @@ export class HaproxyDriver implements ProxyDriver {
     await this.#checker.check(staged, text, live, Number.parseInt(this.#process, 10));
   }
 
-  plan(now: Instant, desired: DesiredState, text: string, observed: ProxyObservation): ProxyPlan {
+  plan(now: Instant, desired: DesiredState, text: string, observed: HaproxyObservation): ProxyPlan {
     if (observed.error !== undefined) {
       return { steps: [], reload: undefined, waits: [observed.error], recheckAfter: undefined };
     }
@@ -189,7 +209,16 @@ export class HaproxyDriver implements ProxyDriver {
     this.#running.owners.desired = desired;
     const plan = this.#planner.plan(now, this.#planPools(config, desired), observed);
     this.#executor.notePlan(observed.process, plan.steps);
-    return { ...plan, reload: this.#reloadReason(config, observed.process) ?? plan.reload };
+    const keepsStickTables = observed.isResyncing === true && !hasOfflinePool(desired, observed);
+    const warnings = this.#listReloadLosses(config).map(
+      (loss) => `${loss.summary}; ${loss.remedy}`,
+    );
+    return {
+      ...plan,
+      reload: this.#reloadReason(config, observed.process) ?? plan.reload,
+      ...(keepsStickTables && { reloadWaitsFor: "HAProxy to synchronise its stick tables" }),
+      ...(warnings.length > 0 && { warnings }),
+    };
   }
 
   async perform(steps: readonly RuntimeStep[]): Promise<void> {
@@ -225,8 +254,11 @@ export class HaproxyDriver implements ProxyDriver {
     const pools = this.#planPools(next, desired, this.#configs.locatePools(next));
     // This also records the outgoing worker's final servers, which cannot be queried later without
     // a master socket.
-    const servers = listManagedServers((await this.observe()).servers);
-    const handovers = pools.reload.map((pool) => planReloadHandover(pool, servers));
+    const managed = listManagedServers((await this.observe()).servers, pools.reload);
+    const servers = groupBy(managed, ({ pool }) => pool);
+    const handovers = pools.reload.map((pool) =>
+      planReloadHandover(pool, servers.get(pool.pool) ?? []),
+    );
     await this.#reloader.reload(next, [...pools.runtime, ...pools.reload], handovers);
     const { process } = await this.#running.observe(next, []);
     this.#loaded.record(process, next);
@@ -245,7 +277,7 @@ export class HaproxyDriver implements ProxyDriver {
     if (locations !== undefined && locations !== this.#poolLocations) {
       const previous = [...this.#layouts, ...this.#retiredLayouts];
       this.#poolLocations = locations;
-      this.#layouts = buildPoolLayouts(config, locations, this.#config.template !== undefined);
+      this.#layouts = buildPoolLayouts(locations, this.#config.template !== undefined);
       this.#retiredLayouts = listRetiredLayouts(this.#config, previous, this.#layouts);
     }
     return config;
@@ -256,19 +288,37 @@ export class HaproxyDriver implements ProxyDriver {
     desired: DesiredState,
     locations = this.#configs.requirePools(config),
   ): PoolsByUpdateMethod {
-    const pools = locations.flatMap((location) =>
-      this.#renderer.planPools(config, [location], desired).map((pool) => ({
-        ...pool,
+    const desiredPools = new Map(desired.pools.map((pool) => [pool.name, pool]));
+    const pools = { runtime: [] as PoolPlanInput[], reload: [] as PoolPlanInput[] };
+    for (const location of locations) {
+      const pool = desiredPools.get(location.pool);
+      if (pool === undefined) continue;
+      const mode = this.#modes.select(config, pool.name);
+      const serverDefaults = getPoolServerDefaults(location);
+      pools[mode === "named" ? "reload" : "runtime"].push({
+        pool: pool.name,
+        backend: location.section.name,
+        lines: matchServerLinesToMembers(location, pool),
+        desired: pool,
+        exclusive: this.#isExclusive(pool.name),
         behavior: getBackendBehavior(location),
-        serverDefaults: getPoolServerDefaults(location),
-      })),
+        serverDefaults,
+        ...(mode === "dynamic" && { dynamic: { defaults: serverDefaults } }),
+      });
+    }
+    return pools;
+  }
+
+  /** Returns true if a block has only hand-written servers, and a reload would lose state. */
+  #avoidsAdoptionReload(config: ParsedHaproxyConfig): boolean {
+    const isHandWrittenBlock = (location: PoolLocation): boolean =>
+      listBlockEntries(location).some(isHandWritten) &&
+      location.lines.every(({ adopted }) => adopted);
+    return (
+      this.#config.template === undefined &&
+      this.#configs.locatePools(config).some(isHandWrittenBlock) &&
+      this.#listReloadLosses(config).length > 0
     );
-    const needsReloads = ({ pool }: PoolPlanInput): boolean =>
-      this.#modes.select(config, pool) === "named";
-    return {
-      runtime: pools.filter((pool) => !needsReloads(pool)),
-      reload: pools.filter(needsReloads),
-    };
   }
 
   /** Returns why `process` needs a reload, or undefined if it has already loaded `config`. */
@@ -291,4 +341,16 @@ export class HaproxyDriver implements ProxyDriver {
   #isExclusive(pool: string): boolean {
     return findPoolConfig(this.#config, pool)?.exclusive !== undefined;
   }
+}
+
+/** Returns true if gossipd has written nothing to a pool's block. */
+function isUntouched({ lines, record }: PoolLocation): boolean {
+  return record === undefined && lines.length === 0;
+}
+
+/** Returns true if a pool that should serve traffic has no live server that can. */
+function hasOfflinePool({ pools }: DesiredState, { servers }: ProxyObservation): boolean {
+  const usable = servers.filter(({ state, up }) => state === "ready" && up);
+  const online = new Set(usable.map(({ pool }) => pool));
+  return [...listServingPools(pools)].some((pool) => !online.has(pool));
 }

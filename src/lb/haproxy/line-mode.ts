@@ -3,9 +3,7 @@ import { recallKeptDefaults } from "../kept-defaults.js";
 import type { ProxyObservation } from "../model.js";
 import type { StateStore } from "../state-store.js";
 import { getBackendBehavior } from "./backend-behavior.js";
-import type { HaproxyConfigCache } from "./config-cache.js";
-import type { HaproxyEndpoints } from "./haproxy-endpoints.js";
-import type { HaproxyLaunchWatcher } from "./launch-info.js";
+import { findPoolLocation, type HaproxyConfigCache } from "./config-cache.js";
 import type { ParsedHaproxyConfig, PoolLocation } from "./parsed-config.js";
 import type { ServerLineMode } from "./pool-lines.js";
 import type { ReloadFallbacks } from "./reload-fallbacks.js";
@@ -14,16 +12,19 @@ import { parseSlotNumber } from "./slots.js";
 
 interface LineModeDeps {
   readonly configs: Pick<HaproxyConfigCache, "locatePools">;
-  readonly endpoints: Pick<HaproxyEndpoints, "querySocket">;
   readonly fallbacks: Pick<ReloadFallbacks, "getReason">;
-  readonly launchWatcher: Pick<HaproxyLaunchWatcher, "launch">;
   readonly stateStore: StateStore;
+  hasRuntimeApi(config: ParsedHaproxyConfig): boolean;
+  /** Returns true if HAProxy's process is visible. */
+  isRunning(): boolean;
 }
 
 /** Decides how each pool is updated: in slots, dynamically, or ("named") only by reloads. */
 export class LineModeSelector {
   readonly #settings: HaproxyConfig;
   readonly #deps: LineModeDeps;
+  /** Inferring a kept mode hashes every line of the pool, and each poll asks for it several times. */
+  readonly #keptModes = new WeakMap<PoolLocation, HaproxyConfig["mode"] | undefined>();
 
   constructor(settings: HaproxyConfig, deps: LineModeDeps) {
     this.#settings = settings;
@@ -31,9 +32,7 @@ export class LineModeSelector {
   }
 
   select(config: ParsedHaproxyConfig | undefined, pool: string): ServerLineMode {
-    const location = this.#deps.configs
-      .locatePools(config)
-      .find((candidate) => candidate.pool === pool);
+    const location = findPoolLocation(this.#deps.configs.locatePools(config), pool);
     if (config === undefined || location === undefined)
       return this.#selectPreferred(config, location);
     const { mode, reason } = this.#resolve(config, location);
@@ -48,6 +47,7 @@ export class LineModeSelector {
     config: ParsedHaproxyConfig,
     location: PoolLocation,
   ): HaproxyConfig["mode"] | undefined {
+    if (this.#keptModes.has(location)) return this.#keptModes.get(location);
     const { blockLines, pool, record } = location;
     const isGenerated = ({ adopted }: ServerLine): boolean => adopted === undefined;
     // Services, and templates that format their own lines, have no block of their own.
@@ -57,7 +57,9 @@ export class LineModeSelector {
       : (record?.kept ?? recallKeptDefaults(this.#deps.stateStore, pool, {})).mode;
     const { mode } = this.#settings;
     const allowed = mode === "auto" ? (["slots", "reload"] as const) : [mode];
-    return allowed.find((candidate) => candidate === name);
+    const kept = allowed.find((candidate) => candidate === name);
+    this.#keptModes.set(location, kept);
+    return kept;
   }
 
   /** Returns the pools that are updated by reloads although the settings prefer the runtime API. */
@@ -104,21 +106,20 @@ export class LineModeSelector {
     location: PoolLocation | undefined,
   ): ServerLineMode {
     const { mode } = this.#settings;
-    const { endpoints, launchWatcher } = this.#deps;
+    const { hasRuntimeApi, isRunning } = this.#deps;
     if (mode !== "auto") return mode === "reload" ? "named" : mode;
-    if (config === undefined || endpoints.querySocket(config) !== undefined) return "slots";
+    if (config === undefined || hasRuntimeApi(config)) return "slots";
     // A master socket is detected only while HAProxy runs, and a restart must not rename servers.
     const keepsSlots =
-      launchWatcher.launch.process === undefined &&
+      !isRunning() &&
       this.#settings.pidFile === undefined &&
       location?.lines.some(({ name }) => parseSlotNumber(name) !== undefined);
     return keepsSlots ? "slots" : "named";
   }
 
   #findFailure(config: ParsedHaproxyConfig, location: PoolLocation): string | undefined {
-    const { endpoints, fallbacks, launchWatcher } = this.#deps;
-    const isRunning = launchWatcher.launch.process !== undefined;
-    if (isRunning && endpoints.querySocket(config) === undefined)
+    const { fallbacks, hasRuntimeApi, isRunning } = this.#deps;
+    if (isRunning() && !hasRuntimeApi(config))
       return "HAProxy has neither a stats socket nor a master socket";
     return fallbacks.getReason(config, location);
   }

@@ -1,15 +1,14 @@
-import { isObject } from "../../base/json-object.js";
+import { isObject, isStringArray } from "../../base/json-object.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { StateStore } from "../state-store.js";
 import { formatBindKey } from "./binds.js";
+import type { ConfigShape } from "./config-renderer.js";
 import type { ParsedHaproxyConfig } from "./parsed-config.js";
 
 /** State store key of the record. */
 const loadedKey = "haproxy loaded";
 
-/** The structure hash and the `bind` directives of a config. */
-interface LoadedConfig {
-  readonly shape: string;
+interface LoadedConfig extends ConfigShape {
   readonly binds: readonly string[];
 }
 
@@ -26,13 +25,13 @@ export interface LoadTime {
  */
 export class LoadedConfigTracker {
   readonly #store: StateStore;
-  readonly #hashShape: (config: ParsedHaproxyConfig) => string;
+  readonly #hashShape: (config: ParsedHaproxyConfig) => ConfigShape;
   /** The text that was last rendered, which is used to recognise our own writes. */
   renderedText: string | undefined;
   /** The file as last seen, and the time since which it has had that structure. */
   #file: { config: ParsedHaproxyConfig; modified: Millis; shapeSince: Millis } | undefined;
 
-  constructor(store: StateStore, hashShape: (config: ParsedHaproxyConfig) => string) {
+  constructor(store: StateStore, hashShape: (config: ParsedHaproxyConfig) => ConfigShape) {
     this.#store = store;
     this.#hashShape = hashShape;
   }
@@ -40,18 +39,45 @@ export class LoadedConfigTracker {
   /** Returns what `process` has loaded, or undefined if that was not recorded. */
   get(process: string): LoadedConfig | undefined {
     const record = this.#store.read(loadedKey);
-    const { shape, binds } = isObject(record) && record.process === process ? record : {};
-    if (typeof shape !== "string" || !Array.isArray(binds)) return undefined;
-    return { shape, binds: binds.map(String) };
+    const { shape, adoptedShape, statics, binds } =
+      isObject(record) && record.process === process ? record : {};
+    if (typeof shape !== "string" || !isStringArray(binds)) return undefined;
+    // Earlier releases did not record the static lines.
+    return typeof adoptedShape === "string" && isStringArray(statics)
+      ? { shape, adoptedShape, statics, binds }
+      : { shape, adoptedShape: shape, statics: [], binds };
   }
 
+  /** Whether no process has been recorded yet. */
+  get isEmpty(): boolean {
+    return this.#store.read(loadedKey) === undefined;
+  }
+
+  /**
+   * Returns true if `process` has loaded `config`, or a version of it in which some of the adopted
+   * lines were still static.
+   */
   has(process: string, config: ParsedHaproxyConfig): boolean {
-    return this.get(process)?.shape === this.#hashShape(config);
+    const loaded = this.get(process);
+    if (loaded === undefined) return false;
+    const { shape, adoptedShape, statics } = this.#hashShape(config);
+    if (loaded.shape === shape) return true;
+    const loadedStatics = new Set(loaded.statics);
+    return loaded.adoptedShape === adoptedShape && statics.every((line) => loadedStatics.has(line));
   }
 
   record(process: string, config: ParsedHaproxyConfig): void {
     const binds = config.binds.map(formatBindKey);
-    this.#store.write(loadedKey, { process, shape: this.#hashShape(config), binds });
+    this.#store.write(loadedKey, { process, ...this.#hashShape(config), binds });
+  }
+
+  /**
+   * Records the lines that have been adopted since `process` loaded the file. Runtime commands may
+   * now change their servers, so making such a line static again needs a reload.
+   */
+  noteAdoptions(process: string, config: ParsedHaproxyConfig): void {
+    if (this.get(process)?.shape !== this.#hashShape(config).shape && this.has(process, config))
+      this.record(process, config);
   }
 
   /** Records the state of the file. `modified` is the wall-clock time of its last change. */
@@ -63,7 +89,7 @@ export class LoadedConfigTracker {
       previous !== undefined &&
       config.text === this.renderedText &&
       config.text !== previous.config.text &&
-      this.#hashShape(config) === this.#hashShape(previous.config);
+      this.#hashShape(config).shape === this.#hashShape(previous.config).shape;
     this.#file = { config, modified, shapeSince: keepsShape ? previous.shapeSince : modified };
   }
 

@@ -1,4 +1,5 @@
 import { normalizeIp } from "../../base/address.js";
+import { groupBy } from "../../base/collections.js";
 import { asOperatorErrorOrRethrow } from "../../base/errors.js";
 import { seconds } from "../../base/units.js";
 import { compareByPoolAndName, createFailedObservation } from "../model.js";
@@ -71,11 +72,13 @@ async function readObservation(
   const byBackend = new Map(
     backends.map(({ name, rows }, index) => [name, parseServers(name, rows, stats[index] ?? "")]),
   );
+  const poolsByBackend = groupBy(pools, ({ backend }) => backend);
   const servers = pools.flatMap((pool) => {
     const lines = new Map(pool.lines.map((line) => [line.name, line]));
     const otherPoolServers = new Set(
-      pools
-        .filter((sibling) => sibling !== pool && sibling.backend === pool.backend)
+      poolsByBackend
+        .get(pool.backend)
+        ?.filter((sibling) => sibling !== pool)
         .flatMap((sibling) => sibling.lines.map((line) => line.name)),
     );
     return (byBackend.get(pool.backend) ?? [])
@@ -112,6 +115,7 @@ function cachedIp(text: string): string | undefined {
 const stateColumns = [
   "be_id",
   "be_name",
+  "srv_id",
   "srv_name",
   "srv_addr",
   "srv_op_state",
@@ -158,6 +162,7 @@ function parseServers(
     return {
       pool: backend,
       name,
+      id: Number(row.srv_id),
       node: undefined,
       ip,
       port: Number(row.srv_port),

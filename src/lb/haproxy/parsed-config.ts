@@ -1,4 +1,5 @@
 import { resolve } from "node:path";
+import { binarySearch, groupBy } from "../../base/collections.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Environment } from "../../system/process-group.js";
 import { servicePoolPrefix } from "../config/service-pools.js";
@@ -83,12 +84,13 @@ export class ParsedHaproxyConfig {
   readonly text: string;
   readonly context: Partial<HaproxyConfigContext>;
   readonly sections: readonly ConfigSection[];
+  /** The `backend` and `listen` sections. */
+  readonly backends: readonly ConfigSection[];
   /** 1-based numbers of the managed file's lines that are in branches that HAProxy skips. */
   readonly #skippedLines = new Set<number>();
-  /** Memoises the last call to `locatePools`. */
-  #poolCache:
-    | { readonly pools: readonly string[]; readonly locations: readonly PoolLocation[] }
-    | undefined;
+  readonly #sectionsByKeyword: ReadonlyMap<string, readonly ConfigSection[]>;
+  readonly #managedSections: readonly ConfigSection[];
+  #textLines: readonly string[] | undefined;
 
   /**
    * By default, assumes that HAProxy loads only this text, with the environment of this process.
@@ -97,6 +99,9 @@ export class ParsedHaproxyConfig {
     this.text = text;
     this.context = context;
     this.sections = parseSections(text, context, this.#skippedLines);
+    this.backends = this.sections.filter(isBackend);
+    this.#sectionsByKeyword = groupBy(this.sections, ({ keyword }) => keyword);
+    this.#managedSections = this.sections.filter(({ isInManagedFile }) => isInManagedFile);
   }
 
   /** Path of the first admin-level runtime socket, or else of the first runtime socket. */
@@ -133,17 +138,20 @@ export class ParsedHaproxyConfig {
 
   /** The `bind` directives of the managed file, in order. */
   get binds(): readonly ConfigDirective[] {
-    return this.sections
-      .filter(
-        ({ isInManagedFile, keyword }) =>
-          isInManagedFile && (keyword === "frontend" || keyword === "listen"),
-      )
+    return this.#managedSections
+      .filter(({ keyword }) => keyword === "frontend" || keyword === "listen")
       .flatMap((section) => findDirectives(section, "bind"));
   }
 
-  /** The `backend` and `listen` sections. */
-  get backends(): readonly ConfigSection[] {
-    return this.sections.filter(({ keyword }) => keyword === "backend" || keyword === "listen");
+  /** Returns the sections of one type, such as `global`. */
+  listSections(keyword: string): readonly ConfigSection[] {
+    return this.#sectionsByKeyword.get(keyword) ?? [];
+  }
+
+  /** Returns a line of the managed file by its 1-based number. */
+  getLine(number: number): string {
+    this.#textLines ??= this.text.split(/\r?\n/);
+    return this.#textLines[number - 1] ?? "";
   }
 
   /**
@@ -159,14 +167,13 @@ export class ParsedHaproxyConfig {
     isFromTemplate = false,
     hasServices = false,
   ): readonly PoolLocation[] {
-    if (this.#poolCache?.pools === pools) return this.#poolCache.locations;
     const services = hasServices ? this.#findServicePools(file, isFromTemplate) : [];
-    const hasMarkers = listBlockNames(this.text).some(
-      (name) => !services.some(({ pool }) => pool === name),
-    );
-    const locations = [...this.#findPools(pools, file, isFromTemplate, hasMarkers), ...services];
-    this.#poolCache = { pools, locations };
-    return locations;
+    const serviceNames = new Set(services.map(({ pool }) => pool));
+    const hasMarkers = listBlockNames(this.text).some((name) => !serviceNames.has(name));
+    const configured = hasMarkers
+      ? this.#locateBlocks(pools, file, isFromTemplate)
+      : this.#locateByBackendNames(pools, file);
+    return [...configured, ...services];
   }
 
   /** Returns true if a line of the managed file is in a conditional branch that HAProxy skips. */
@@ -176,7 +183,9 @@ export class ParsedHaproxyConfig {
 
   /** Returns the last section that starts before a line of the managed file. */
   findSectionAt(line: number): ConfigSection | undefined {
-    return this.sections.findLast((section) => section.isInManagedFile && section.line < line);
+    const sections = this.#managedSections;
+    const next = binarySearch(0, sections.length, (index) => (sections[index]?.line ?? 0) >= line);
+    return sections[next - 1];
   }
 
   /** A service's pool is the backend with its name, unless a template has output markers for it. */
@@ -185,25 +194,28 @@ export class ParsedHaproxyConfig {
     const optional = isFromTemplate ? listBlockNames(this.text).filter(isService) : [];
     const blocks = findManagedBlocks(this.text, [], { file, optional });
     const marked = blocks.map((block) => this.#locateBlock(block, file, true));
-    const backends = this.backends
-      .filter(({ isInManagedFile, name }) => isInManagedFile && isService(name))
-      .filter(({ name }) => !optional.includes(name))
-      .map(({ name }) => ({ ...this.#locateByBackendName(name, file), marked: !isFromTemplate }));
+    const markedNames = new Set(optional);
+    const backends = this.#managedSections
+      .filter((section) => isBackend(section) && isService(section.name))
+      .filter(({ name }) => !markedNames.has(name))
+      .map((section) => ({ ...this.#locateBackend(section), marked: !isFromTemplate }));
     return [...marked, ...backends];
   }
 
-  #findPools(pools: readonly string[], file: string, isFromTemplate: boolean, hasMarkers: boolean) {
-    if (!hasMarkers) return pools.map((pool) => this.#locateByBackendName(pool, file));
-    const locations = findManagedBlocks(this.text, pools, { file }).map((block) =>
-      this.#locateBlock(block, file, isFromTemplate),
+  /** Returns the locations in the order of `pools`. */
+  #locateBlocks(pools: readonly string[], file: string, isFromTemplate: boolean): PoolLocation[] {
+    const locations = new Map(
+      findManagedBlocks(this.text, pools, { file }).map((block) => [
+        block.name,
+        this.#locateBlock(block, file, isFromTemplate),
+      ]),
     );
-    return locations.sort((a, b) => pools.indexOf(a.pool) - pools.indexOf(b.pool));
+    return pools.flatMap((pool) => locations.get(pool) ?? []);
   }
 
   /** Returns the directives in the `global` sections that start with `keyword`. */
   global(keyword: string): readonly ConfigDirective[] {
-    const globals = this.sections.filter((section) => section.keyword === "global");
-    return globals.flatMap((section) => findDirectives(section, keyword));
+    return this.listSections("global").flatMap((section) => findDirectives(section, keyword));
   }
 
   #resolve(path: string | undefined): string | undefined {
@@ -240,7 +252,7 @@ export class ParsedHaproxyConfig {
       );
     }
     const section = this.findSectionAt(line);
-    if (section !== undefined && this.backends.includes(section)) return section;
+    if (section !== undefined && isBackend(section)) return section;
     const position =
       section === undefined ? "before the first section" : `in "${formatSectionHeader(section)}"`;
     throw new OperatorError(
@@ -248,26 +260,31 @@ export class ParsedHaproxyConfig {
     );
   }
 
-  #locateByBackendName(pool: string, file: string): PoolLocation {
-    const section = this.backends.find(
-      ({ isInManagedFile, name }) => isInManagedFile && name === pool,
-    );
-    if (section === undefined) {
+  #locateByBackendNames(pools: readonly string[], file: string): PoolLocation[] {
+    const backends = groupBy(this.#managedSections.filter(isBackend), ({ name }) => name);
+    return pools.map((pool) => {
+      const [section] = backends.get(pool) ?? [];
+      if (section !== undefined) return this.#locateBackend(section);
       throw new OperatorError(
         `${file} has no markers or backend for pool ${pool}; add the lines "# gossipd begin ${pool}" and "# gossipd end ${pool}" around its servers`,
       );
-    }
-    const textLines = this.text.split("\n");
+    });
+  }
+
+  #locateBackend(section: ConfigSection): PoolLocation {
+    const pool = section.name;
     const numbers = findDirectives(section, "server").map(({ line }) => line);
-    const lines = parseServerLines(
-      numbers.map((line) => (textLines[line - 1] ?? "").replace(/\r$/, "")),
-    );
+    const lines = parseServerLines(numbers.map((line) => this.getLine(line)));
     return {
       ...{ pool, section, allSections: this.sections, lines, blockLines: new Map(), marked: false },
       insertionLine: numbers.at(-1) ?? Number.POSITIVE_INFINITY,
       lineNumbers: new Set(numbers),
     };
   }
+}
+
+function isBackend({ keyword }: ConfigSection): boolean {
+  return keyword === "backend" || keyword === "listen";
 }
 
 /** Returns the directives in a section that start with `keyword`. */
@@ -311,6 +328,8 @@ function parseSections(
 ): ConfigSection[] {
   const { before = [], after = [], variables = process.env } = context;
   const sections: ConfigSection[] = [];
+  const namedDefaults = new Map<string, ConfigSection>();
+  let lastDefaults: ConfigSection | undefined;
   const env = { ...variables };
   const texts = [...before, managedText, ...after];
   const branches = new BranchTracker(texts, context.branches);
@@ -324,9 +343,15 @@ function parseSections(
       const [keyword, name = ""] = words;
       if (keyword === undefined || keyword.startsWith(".")) continue;
       if (sectionKeywords.has(keyword)) {
-        const defaults = findDefaultsSection(sections, words);
+        // Without `from`, a proxy uses the most recent `defaults` section, which starts afresh.
+        const implicit = keyword === "defaults" ? undefined : lastDefaults;
+        const defaults = words.at(-2) === "from" ? namedDefaults.get(words.at(-1) ?? "") : implicit;
         directives = [];
-        sections.push({ keyword, name, isInManagedFile, line: index + 1, directives, defaults });
+        const section = { keyword, name, isInManagedFile, line: index + 1, directives, defaults };
+        sections.push(section);
+        if (keyword !== "defaults") continue;
+        lastDefaults = section;
+        namedDefaults.set(name, section);
       } else if (directives !== undefined) {
         directives.push({ line: index + 1, words });
         if (sections.at(-1)?.keyword === "global") setVariable(words, env);
@@ -334,19 +359,6 @@ function parseSections(
     }
   }
   return sections;
-}
-
-/**
- * Returns the `defaults` section that a section `header` names with `from`. Without `from`, a proxy
- * uses the most recent one, and a `defaults` section starts afresh.
- */
-function findDefaultsSection(
-  sections: readonly ConfigSection[],
-  header: readonly string[],
-): ConfigSection | undefined {
-  const all = sections.filter(({ keyword }) => keyword === "defaults");
-  if (header.at(-2) === "from") return all.findLast(({ name }) => name === header.at(-1));
-  return header[0] === "defaults" ? undefined : all.at(-1);
 }
 
 function setVariable(words: readonly string[], env: Record<string, string | undefined>): void {

@@ -13,13 +13,18 @@ import {
 } from "../weights.js";
 import { adoptLines, vacateLine } from "./adopted-lines.js";
 import { honoursDisabled } from "./backend-behavior.js";
-import { type BlockEntry, listBlockEntries } from "./block-entries.js";
+import { type BlockEntry, isHandWritten, listBlockEntries } from "./block-entries.js";
 import { getPoolServerDefaults, listSectionServers } from "./config-servers.js";
 import { formatOwnedNames } from "./line-origin.js";
 import { findEffectiveDirective, type PoolLocation } from "./parsed-config.js";
 import type { ServerLineMode } from "./pool-lines.js";
 import { applyAdoptedWeights, getImplicitWeight, getWeightContext } from "./pool-weights.js";
-import { buildNamedServerLines, renderServerLine, type ServerLine } from "./server-lines.js";
+import {
+  buildNamedServerLines,
+  renderServerLine,
+  type ServerLine,
+  type TakenIdentifiers,
+} from "./server-lines.js";
 import {
   getOptionValue,
   joinOptions,
@@ -31,18 +36,27 @@ import { resolveServerOptions } from "./shared-options.js";
 import { assignSlots, findNodesWithoutSlot } from "./slots.js";
 import { takeOverSlots } from "./unrecorded-block.js";
 
+interface BackendServer {
+  readonly name: string;
+  readonly id?: number | undefined;
+}
+
 export interface PoolBlockRequest {
   readonly config: BalancerConfig;
-  /** Current locations of the pools. Pools that are not in the file yet are omitted. */
-  readonly locations: readonly PoolLocation[];
-  /** The live servers, or undefined if HAProxy is unreachable. */
-  readonly served: readonly LiveServer[] | undefined;
+  /** Undefined if the pool is not in the file yet. */
+  readonly location: PoolLocation | undefined;
+  /** The pool's live servers, or undefined if HAProxy is unreachable. */
+  readonly served: readonly (LiveServer & BackendServer)[] | undefined;
+  /** Set if other pools are in the same backend: their live servers and newly rendered lines. */
+  readonly siblings?: readonly BackendServer[] | undefined;
   readonly kind: ServerLineMode;
   /** The mode to record, if the pool keeps it from an earlier release. */
   readonly keptMode?: string | undefined;
   readonly slots: number;
   /** Whether surplus slots may be removed. True only if a reload is already pending. */
   readonly canShrink: boolean;
+  /** Whether a block of hand-written lines gets no slots until a member needs one. */
+  readonly defersSlots?: boolean;
   readonly stateStore: StateStore;
 }
 
@@ -50,14 +64,10 @@ export interface PoolBlock extends Pick<ScaledPool, "toNominalWeight"> {
   /** The lines of the managed block, without its record. */
   readonly lines: readonly string[];
   readonly record: readonly string[];
+  readonly generated: readonly ServerLine[];
   readonly kept: KeptDefaults;
   /** The members that got no line because the pool exceeds the slot limit. */
   readonly nodesWithoutSlot: readonly string[];
-}
-
-/** A request that has been narrowed to one pool. */
-interface PoolRequest extends PoolBlockRequest {
-  readonly location: PoolLocation | undefined;
 }
 
 /**
@@ -72,11 +82,8 @@ const defaultSettings = { weight: defaultWeight, weightTag: "", serverOptions: u
  * Renders a pool's managed block. Static servers, adopted lines, comments and other directives stay
  * where they are. The lines of all other members are generated according to the mode.
  */
-export function renderPoolBlock(nominal: DesiredPool, all: PoolBlockRequest): PoolBlock {
-  const { config, locations } = all;
-  const location = locations.find((candidate) => candidate.pool === nominal.name);
-  const served = all.served?.filter((server) => server.pool === nominal.name);
-  const request = { ...all, location, served };
+export function renderPoolBlock(nominal: DesiredPool, request: PoolBlockRequest): PoolBlock {
+  const { config, location, siblings } = request;
   const settings = findPoolConfig(config, nominal.name) ?? defaultSettings;
   const entries = updateEntries(nominal, request, settings.serverOptions);
   // The blocks of templates and services have no entries, because all their lines are generated.
@@ -84,13 +91,12 @@ export function renderPoolBlock(nominal: DesiredPool, all: PoolBlockRequest): Po
     config.template === undefined && getServiceName(config, nominal.name) === undefined
       ? entries.flatMap((entry) => (entry.kind === "generated" ? entry.line : []))
       : (location?.lines ?? []);
-  const sharesBackend = locations.filter(({ section }) => section === location?.section).length > 1;
-  const context = getWeightContext({ location, settings, sharesBackend });
+  const context = getWeightContext({ location, settings, sharesBackend: siblings !== undefined });
   const pool = applyAdoptedWeights(nominal, entries);
   const found = location?.record?.kept ?? inferKeptDefaults(pool, existing, request, context);
   const kept = {
     weight: settings.weight === undefined ? found.weight : undefined,
-    mode: all.keptMode,
+    mode: request.keptMode,
     cookies: needsCookies(location) ? found.cookies : undefined,
   };
   const scaled = scalePoolWeights(pool, { ...context, keptWeight: kept.weight });
@@ -109,6 +115,7 @@ export function renderPoolBlock(nominal: DesiredPool, all: PoolBlockRequest): Po
   return {
     lines: mergeLines(weighted, generated).flatMap(createLineFormatter(request)),
     record: formatBlockRecord({ kept, owns: formatOwnedNames(generated), adopted: [] }),
+    generated,
     kept,
     nodesWithoutSlot: findNodesWithoutSlot(others, generated),
     toNominalWeight: scaled.toNominalWeight,
@@ -119,7 +126,7 @@ export function renderPoolBlock(nominal: DesiredPool, all: PoolBlockRequest): Po
 function inferKeptDefaults(
   pool: DesiredPool,
   existing: readonly ServerLine[],
-  { config, location, stateStore }: PoolRequest,
+  { config, location, stateStore }: PoolBlockRequest,
   context: WeightContext,
 ): KeptDefaults {
   // Services came with today's defaults.
@@ -150,15 +157,13 @@ function needsCookies(location: PoolLocation | undefined): boolean {
 
 function updateEntries(
   pool: DesiredPool,
-  { config, kind, location, served }: PoolRequest,
+  { config, kind, location, served }: PoolBlockRequest,
   serverOptions: string | undefined,
 ): readonly BlockEntry[] {
   if (location === undefined || config.template !== undefined) return [];
-  const isBusy = (name: string): boolean => {
-    if (kind === "named") return false;
-    const isActive = (server: LiveServer): boolean => server.state !== "maint" || server.inUse > 0;
-    return served?.some((server) => server.name === name && isActive(server)) ?? true;
-  };
+  const active = served?.filter(({ state, inUse }) => state !== "maint" || inUse > 0);
+  const busy = active && new Set(active.map(({ name }) => name));
+  const isBusy = (name: string): boolean => kind !== "named" && (busy?.has(name) ?? true);
   const implicitWeight = getImplicitWeight(location, serverOptions);
   return adoptLines({
     pool,
@@ -170,7 +175,7 @@ function updateEntries(
 }
 
 /** Returns a function that renders a line so that HAProxy starts its server in the right state. */
-function createLineFormatter({ kind, location }: PoolRequest) {
+function createLineFormatter({ kind, location }: PoolBlockRequest) {
   const defaults = location === undefined ? [] : splitWords(getPoolServerDefaults(location));
   const enabled = defaults.includes("disabled") ? "enabled" : "";
   return (line: ServerLine | string): string | [] => {
@@ -201,7 +206,7 @@ function generateLines(
   entries: readonly BlockEntry[],
   lines: readonly ServerLine[],
   kept: KeptDefaults,
-  request: PoolRequest,
+  request: PoolBlockRequest,
 ): readonly ServerLine[] {
   const { canShrink, config, kind, location, served, slots, stateStore } = request;
   const setting = (keyword: string) =>
@@ -212,10 +217,12 @@ function generateLines(
     needsCookies(location) &&
     kept.cookies !== "off" &&
     getOptionValue(options, "cookie") === undefined;
+  const taken = listTakenIdentifiers(entries, request);
   if (kind === "slots") {
+    const needsNoSlots = lines.length + pool.servers.length === 0 && entries.some(isHandWritten);
+    if (request.defersSlots && needsNoSlots) return [];
     const cooldown = setting("http-reuse")?.[0] === "never" ? slotCooldown : 0;
-    const reserved = listReservedNames(entries, location);
-    const layout = { slots, canShrink, cooldown, sticky, reserved };
+    const layout = { slots, canShrink, cooldown, sticky, reserved: taken.names };
     return assignSlots({ pool, lines, served, options, ...layout });
   }
   // Consistent hashing uses server IDs, so stable IDs give every balancer the same ring.
@@ -225,28 +232,40 @@ function generateLines(
   const withIds = kind === "dynamic" || isHashed;
   // The options of a dynamic server cannot be changed, so new options must give it a new name.
   const salt = kind === "dynamic" ? joinOptions(options, sticky ? "cookie" : "") : "";
-  return buildNamedServerLines(pool.servers, options, withIds, lines, salt, sticky);
+  return buildNamedServerLines(pool.servers, {
+    options,
+    withIds,
+    existing: lines,
+    salt,
+    sticky,
+    taken,
+  });
 }
 
 /**
- * Returns the names that no slot may have, because another server uses them as its name or its
- * cookie. The name of a slot is also its cookie.
+ * Returns the names and IDs that are in use in a pool's backend. A server whose line is gone keeps
+ * both until it has drained. The name of a slot is also its cookie, so cookies count as names.
  */
-function listReservedNames(
+function listTakenIdentifiers(
   entries: readonly BlockEntry[],
-  location: PoolLocation | undefined,
-): ReadonlySet<string> {
-  const outside = location ? listSectionServers(location.section) : [];
-  const neighbours = outside.filter(({ line }) => !location?.lineNumbers.has(line));
+  { kind, location, served = [], siblings = [] }: PoolBlockRequest,
+): TakenIdentifiers {
+  const declared = location ? listSectionServers(location.section) : [];
+  const neighbours = declared.filter(({ line }) => !location?.lineNumbers.has(line));
   const inside = entries.flatMap((entry) => {
     if (entry.kind === "static")
       return { name: entry.declared.name, options: entry.server.options };
     return entry.kind === "adopted" ? entry.line : [];
   });
-  return new Set([
-    ...neighbours.map(({ name }) => name),
+  const names = new Set([
+    ...[...neighbours, ...siblings].map(({ name }) => name),
     ...inside.flatMap(({ name, options }) => [name, getOptionValue(options, "cookie") ?? name]),
   ]);
+  // A reload discards the pool's live servers, so their IDs matter only to `add server`.
+  const ids = [...(kind === "dynamic" ? served : []), ...siblings, ...declared].flatMap(
+    ({ id, name }) => (id === undefined ? [] : [[id, name] as const]),
+  );
+  return { names, ids: new Map(ids) };
 }
 
 /**

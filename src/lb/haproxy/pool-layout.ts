@@ -1,8 +1,8 @@
 import type { BalancerConfig } from "../config/config.js";
 import { getServiceName } from "../config/service-pools.js";
-import { listDeclaredServers } from "./config-servers.js";
+import { listSectionServers } from "./config-servers.js";
 import type { HaproxyPoolLayout } from "./observe.js";
-import type { ParsedHaproxyConfig, PoolLocation } from "./parsed-config.js";
+import type { PoolLocation } from "./parsed-config.js";
 
 /** Maximum number of retired services whose servers are still observed, most recent first. */
 const maxRetiredPools = 256;
@@ -28,17 +28,15 @@ export function listRetiredLayouts(
  * generated from a template has no static servers.
  */
 export function buildPoolLayouts(
-  config: ParsedHaproxyConfig,
   locations: readonly PoolLocation[],
   isFromTemplate: boolean,
 ): readonly HaproxyPoolLayout[] {
-  const declared = listDeclaredServers(config);
   return locations.map(({ pool, section, lines, lineNumbers }) => {
     const managed = new Set(lines.map(({ name }) => name));
     const unmanaged = new Set<string>();
     const statics = new Set<string>();
-    for (const { backend, name, line, disabled } of declared) {
-      if (backend !== section.name || managed.has(name)) continue;
+    for (const { name, line, disabled } of listSectionServers(section)) {
+      if (managed.has(name)) continue;
       const isStatic = !isFromTemplate && !disabled && lineNumbers.has(line);
       (isStatic ? statics : unmanaged).add(name);
     }

@@ -1,6 +1,8 @@
-import { OperatorError } from "../../base/errors.js";
+import { groupBy } from "../../base/collections.js";
+import { stripBlockRecords } from "../file/block-record.js";
 import type { DesiredPool } from "../model.js";
-import { formatSectionHeader, type PoolLocation } from "./parsed-config.js";
+import { listSectionServers } from "./config-servers.js";
+import type { PoolLocation } from "./parsed-config.js";
 import {
   parseServerLine,
   type ServerLine,
@@ -15,46 +17,39 @@ import {
  */
 export type ServerLineMode = "slots" | "dynamic" | "named";
 
-/**
- * Rejects pools that share a backend in slot mode. All pools use the same slot names, and HAProxy
- * requires unique names within a backend.
- */
-export function rejectSharedBackends(locations: readonly PoolLocation[], file: string): void {
-  for (const [index, { pool, section }] of locations.entries()) {
-    const earlier = locations.slice(0, index).find((candidate) => candidate.section === section);
-    if (earlier === undefined) continue;
-    throw new OperatorError(
-      `${file}: pools ${earlier.pool} and ${pool} are both in "${formatSectionHeader(section)}"; use a separate backend for each, or set "mode" to "dynamic"`,
-    );
-  }
-}
+/** A pool's location, and how its servers are updated. */
+export type PoolWithMode = readonly [location: PoolLocation, mode: ServerLineMode];
 
 /**
  * Returns the structure of a config file: `text` without the values that the runtime API can
  * change. Switching between two texts with the same structure needs no reload.
+ *
+ * With `ignoresAdoption`, a static line has the structure that it will have once it is adopted.
  */
 export function stripRuntimeSettingsFromConfig(
   text: string,
-  locations: readonly PoolLocation[],
-  kind: ServerLineMode,
+  pools: readonly PoolWithMode[],
+  ignoresAdoption = false,
 ): string {
-  const managed = new Map(
-    locations.flatMap(({ lineNumbers, lines }) => {
-      const names = new Set(lines.map(({ name }) => name));
-      return Array.from(lineNumbers, (number) => [number, names] as const);
-    }),
-  );
-  return text
-    .split("\n")
-    .flatMap((line, index) => {
-      const names = managed.get(index + 1);
-      const server = names && parseServerLine(line);
-      if (server === undefined || !names?.has(server.name)) return [line];
-      // Dynamic servers can be added and deleted at run time, so they are not part of the shape.
-      const isDynamic = kind === "dynamic" && server.adopted === undefined;
-      return isDynamic ? [] : [stripRuntimeSettingsFromServerLine(server)];
-    })
-    .join("\n");
+  const lines: (string | undefined)[] = text.split("\n");
+  for (const [location, mode] of pools) {
+    const names = new Set(location.lines.map(({ name }) => name));
+    for (const { line: number, weight = 1 } of listSectionServers(location.section)) {
+      const line = location.lineNumbers.has(number) && parseServerLine(lines[number - 1] ?? "");
+      if (!line) continue;
+      const isOwn = names.has(line.name);
+      const structure = stripRuntimeSettingsFromServerLine(line);
+      if (ignoresAdoption && (!isOwn || line.adopted !== undefined)) {
+        const settings = mode === "named" ? [line.ip, line.port, weight, line.disabled] : [];
+        lines[number - 1] = [structure, ...settings].join(" ");
+      } else if (isOwn && mode !== "named") {
+        // Dynamic servers can be added and deleted at run time, so they are not part of the shape.
+        const isDynamic = mode === "dynamic" && line.adopted === undefined;
+        lines[number - 1] = isDynamic ? undefined : structure;
+      }
+    }
+  }
+  return stripBlockRecords(lines.filter((line) => line !== undefined).join("\n"));
 }
 
 /**
@@ -67,9 +62,10 @@ export function matchServerLinesToMembers(
   pool: DesiredPool,
 ): readonly ServerLine[] {
   if (location.marked) return location.lines;
+  const members = groupBy(pool.servers, ({ ip, port }) => `${ip} ${port}`);
   return location.lines.flatMap((line) => {
     if (line.node !== undefined) return [line];
-    const owner = pool.servers.find(({ ip, port }) => ip === line.ip && port === line.port);
+    const [owner] = members.get(`${line.ip} ${line.port}`) ?? [];
     return owner === undefined ? [] : [{ ...line, node: owner.node }];
   });
 }

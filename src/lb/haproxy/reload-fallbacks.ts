@@ -73,7 +73,7 @@ export class ReloadFallbacks {
     const hashes = this.#getHashes(config);
     const cached = hashes.get(pool);
     if (cached !== undefined) return cached;
-    const sections = config.sections.filter(({ keyword }) => keyword === "global");
+    const sections = [...config.listSections("global")];
     for (let scope: ConfigSection | undefined = section; scope; scope = scope.defaults)
       sections.push(scope);
     const directives = sections

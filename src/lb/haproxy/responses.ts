@@ -21,6 +21,22 @@ export function parseHaproxyProcessId(info: string): string {
   return `${pid}@${getShowInfoField(info, "Start_time_sec") ?? ""}`;
 }
 
+/** The flags of a `peers` section that mark the end of its resync from the local and remote peers. */
+const resyncFinishedMask = 0x01 | 0x02;
+
+/** Returns true if `show peers` lists an enabled section that has not finished its resync. */
+export function hasUnfinishedResync(response: string): boolean {
+  const sections = response.matchAll(/^0x.* id=\S+ (?:disabled|state)=0 flags=(0x[\da-f]+)/gm);
+  return [...sections].some(
+    ([, flags]) => (Number(flags) & resyncFinishedMask) !== resyncFinishedMask,
+  );
+}
+
+/** Returns true if `show table` lists a table that is not empty. */
+export function hasStickTableEntries(response: string): boolean {
+  return /^# table: .*\bused:[1-9]/m.test(response);
+}
+
 /** The `srv_admin_state` bits that a command, an agent check or the config file sets. */
 export const adminStateBits = {
   forcedMaintenance: 0x01,

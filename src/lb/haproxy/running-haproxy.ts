@@ -29,6 +29,7 @@ import { findProcessTree } from "./process-table.js";
 import { getShowInfoField, parseHaproxyProcessId } from "./responses.js";
 import { ServerOwners } from "./server-owners.js";
 import type { HaproxyMasterState } from "./sockets.js";
+import { StickTableMonitor } from "./stick-table-monitor.js";
 
 interface InspectorDeps {
   readonly file: string;
@@ -49,6 +50,7 @@ export class HaproxyInspector {
   readonly owners = new ServerOwners();
   readonly #deps: InspectorDeps;
   readonly #agents = new AgentCheckTracker();
+  readonly #stickTables = new StickTableMonitor();
   #masterState: HaproxyMasterState | undefined;
   /** Number of consecutive failed requests to the master. */
   #masterFailures = 0;
@@ -91,7 +93,16 @@ export class HaproxyInspector {
       this.#lastOldWorkers = workers;
       const servers =
         pools.length === 0 ? [] : await this.#listServers(observation, workers, config, pools);
-      return { ...observation, servers, oldWorkers: workers.length };
+      const hasPeers = pools.length > 0 && config?.listSections("peers")[0] !== undefined;
+      const socket = hasPeers ? this.#deps.endpoints.querySocket(config) : undefined;
+      const isResyncing =
+        socket !== undefined && (await this.#stickTables.isResyncing(socket, observation.process));
+      return {
+        ...observation,
+        servers,
+        oldWorkers: workers.length,
+        ...(isResyncing && { isResyncing }),
+      };
     } catch (error) {
       return createFailedObservation(asOperatorErrorOrRethrow(error).message);
     }
@@ -153,7 +164,9 @@ export class HaproxyInspector {
     const { cannotListServers, process } = observation;
     const current = cannotListServers
       ? this.#assumeServers(process, config, pools)
-      : this.owners.attribute(this.#agents.apply(observation).servers);
+      : this.owners.attribute(
+          this.owners.removeDuplicates(this.#agents.apply(observation).servers, pools),
+        );
     if (current === undefined) return [];
     const merged = await this.oldWorkers.inspect(
       Number.parseInt(process, 10),

@@ -1,3 +1,4 @@
+import { groupBy } from "../../base/collections.js";
 import { pluralize } from "../../base/format-text.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { type ProxyPlan, receivesTraffic } from "../model.js";
@@ -35,7 +36,8 @@ export function planRuntimeUpdates(
   servers: readonly HaproxyServer[],
   drains: DrainStartTimes,
 ): RuntimePlan {
-  const plans = pools.map((pool) => planPool(now, pool, servers, drains));
+  const served = groupBy(servers, ({ pool }) => pool);
+  const plans = pools.map((pool) => planPool(now, pool, served.get(pool.pool) ?? [], drains));
   const steps = plans.flatMap((plan) => plan.steps);
   const recheckAfter = Math.min(...plans.map((plan) => plan.recheckAfter));
   const reasons = plans.flatMap(({ reload }) => reload ?? []);
@@ -52,10 +54,9 @@ export function planRuntimeUpdates(
 function planPool(
   now: Instant,
   pool: PoolPlanInput,
-  servers: readonly HaproxyServer[],
+  served: readonly HaproxyServer[],
   drains: DrainStartTimes,
 ) {
-  const served = servers.filter((server) => server.pool === pool.pool);
   const slots = buildServerSlots(pool, served);
   const actions: SlotAction[] = [];
   const waits: string[] = [];
@@ -76,11 +77,11 @@ function planPool(
       reloadReasons.push(`${pool.pool}/${slot.live.name}: ${decision.reason}`);
     } else if (decision.kind !== "done") actions.push(decision);
   }
-  const deferred = pool.exclusive ? [] : findDeferredDrains(pool, slots, actions);
+  const deferred = new Set(pool.exclusive ? [] : findDeferredDrains(pool, slots, actions));
   for (const { slot } of deferred) {
     waits.push(`${pool.pool}/${slot.live.name}: will drain once another server is ready`);
   }
-  const runnable = actions.filter((action) => !deferred.includes(action));
+  const runnable = actions.filter((action) => !deferred.has(action));
   for (const { slot } of runnable.filter(isRemoval)) drainStarts.set(drainKey(slot.live), now);
   const steps = addRequeueCommands(pool, slots, orderActions(pool, slots, runnable)).map(
     ({ kind, slot, description, urgent, commands }): HaproxyStep => ({
@@ -102,7 +103,7 @@ function planPool(
           pool,
           missing.find(({ name }) => !added.has(name)),
         );
-  const deadlock = deferred.length > 0 ? describeDeadlock(pool, slots) : undefined;
+  const deadlock = deferred.size > 0 ? describeDeadlock(pool, slots) : undefined;
   const reload = missingReason ?? deadlock ?? reloadReasons[0];
   return { steps, reload, waits, recheckAfter, drains: [...drainStarts] };
 }

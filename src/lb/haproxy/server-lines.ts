@@ -141,42 +141,58 @@ export function toServerLine(
   return { ...slot, ip, port, weight, disabled: adminState !== "ready", node };
 }
 
+/** The server names and IDs of a backend, which HAProxy requires to be unique across its pools. */
+export interface TakenIdentifiers {
+  /** The names of the servers that do not belong to the pool. */
+  readonly names: ReadonlySet<string>;
+  /** The name of the server that has each ID, including the pool's own servers. */
+  readonly ids: ReadonlyMap<number, string>;
+}
+
+interface NamedLineSettings {
+  readonly options?: string;
+  /** Derives IDs from the node names, so that every balancer builds the same hash ring. */
+  readonly withIds?: boolean;
+  /**
+   * The pool's current lines. A server keeps its name, its ID and its cookie, the last of which keeps
+   * its clients with it when the pool switches from slots to named lines.
+   */
+  readonly existing?: readonly ServerLine[];
+  /** Changing the salt renames all servers, which makes HAProxy replace them. */
+  readonly salt?: string;
+  /** Gives each line a cookie that is stable for its member. */
+  readonly sticky?: boolean;
+  readonly taken?: TakenIdentifiers | undefined;
+}
+
 /**
  * Builds one line per server, for pools without slots. Each name is the node name plus a hash of
- * the server's identity, so a new address yields a new server. Changing `salt` renames all servers,
- * which makes HAProxy replace them.
- *
- * With `withIds`, IDs are derived from the node name so that every balancer builds the same hash
- * ring, and servers in `existing` keep theirs. With `sticky`, each line gets a cookie that is
- * stable for its member. A server in `existing` keeps its cookie, so that its clients stay with it
- * when the pool switches from slots to named lines.
+ * the server's identity, so a new address yields a new server.
  */
 export function buildNamedServerLines(
   servers: readonly DesiredServer[],
-  options: string,
-  withIds: boolean,
-  existing: readonly ServerLine[] = [],
-  salt = "",
-  sticky = false,
+  { options = "", withIds, existing = [], salt = "", sticky, taken }: NamedLineSettings = {},
 ): readonly ServerLine[] {
-  const names = new Set<string>();
-  const ids = new Set(existing.flatMap(({ id }) => id ?? []));
-  const assigned = new Set<number>();
   const before = new Map(existing.map((line) => [getServerKey(line), line]));
+  const names = new Set([...(taken?.names ?? []), ...existing.map(({ name }) => name)]);
+  const ids = new Map(taken?.ids);
+  for (const { id, name } of existing) if (id !== undefined) ids.set(id, name);
+  const assignedIds = new Set<number>();
   return servers.map((server) => {
-    const name = uniqueServerName(server, salt, names);
+    const previous = before.get(getServerKey(server));
+    const name = chooseServerName(formatFullName(server, salt), previous?.name, names);
     names.add(name);
     let id: number | undefined;
     if (withIds) {
-      id = before.get(getServerKey(server))?.id;
-      if (id === undefined || assigned.has(id)) id = uniqueServerId(server.node, ids);
-      ids.add(id);
-      assigned.add(id);
+      id = previous?.id;
+      if (id === undefined || assignedIds.has(id)) id = chooseServerId(server.node, name, ids);
+      ids.set(id, name);
+      assignedIds.add(id);
     }
     // The cookie value is a hash, so that it is the same on every balancer and does not reveal the
     // node name to clients.
-    const previous = before.get(getServerKey(server))?.options ?? "";
-    const cookie = getOptionValue(previous, "cookie") ?? computeShortHash(server.node);
+    const cookie =
+      getOptionValue(previous?.options ?? "", "cookie") ?? computeShortHash(server.node);
     const lineOptions = sticky ? appendCookieOption(options, cookie) : options;
     return toServerLine(server, { name, id, options: lineOptions });
   });
@@ -200,9 +216,16 @@ export function listDynamicSalts({ options }: ServerLine): string[] {
   return [options, options.replace(/(?<=\bcookie) \S+$/, "")];
 }
 
-function uniqueServerName(server: DesiredServer, salt: string, names: ReadonlySet<string>): string {
-  const fullName = formatFullName(server, salt);
-  for (let length = fullName.lastIndexOf("-") + 5; ; length += 4) {
+/** Returns the `previous` name if it abbreviates `fullName`, or else the shortest unused one. */
+function chooseServerName(
+  fullName: string,
+  previous: string | undefined,
+  names: ReadonlySet<string>,
+): string {
+  const minLength = fullName.lastIndexOf("-") + 5;
+  if (previous !== undefined && previous.length >= minLength && fullName.startsWith(previous))
+    return previous;
+  for (let length = minLength; ; length += 4) {
     const name = fullName.slice(0, length);
     if (!names.has(name) || length >= fullName.length) return name;
   }
@@ -213,10 +236,10 @@ function formatFullName(server: Pick<DesiredServer, "node" | "ip" | "port">, sal
   return `${safeName}-${hash("sha256", getServerKey(server) + salt)}`;
 }
 
-/** Returns an unused ID. HAProxy requires a positive 31-bit integer. */
-function uniqueServerId(node: string, ids: ReadonlySet<number>): number {
+/** Returns an ID that no other server has. HAProxy requires a positive 31-bit integer. */
+function chooseServerId(node: string, name: string, ids: ReadonlyMap<number, string>): number {
   let id = Math.max(1, hash("sha256", node, "buffer").readUInt32BE(0) & 0x7fff_ffff);
-  while (ids.has(id)) id = id >= 0x7fff_ffff ? 1 : id + 1;
+  while ((ids.get(id) ?? name) !== name) id = id >= 0x7fff_ffff ? 1 : id + 1;
   return id;
 }
 

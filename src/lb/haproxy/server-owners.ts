@@ -1,5 +1,6 @@
 import type { DesiredState } from "../model.js";
 import { getAddressKey, type HaproxyServer, isIdle } from "./haproxy-server.js";
+import type { HaproxyPoolLayout } from "./observe.js";
 
 /**
  * Attributes servers to members when the config file no longer does. A server's line can be removed
@@ -9,6 +10,23 @@ export class ServerOwners {
   /** The latest desired state, which still lists the members that are draining. */
   desired: DesiredState | undefined;
   #previous: readonly HaproxyServer[] = [];
+
+  /**
+   * A server without a line is observed in every pool of its backend. Returns `servers` with such a
+   * server only in the pool that it was last seen in.
+   */
+  removeDuplicates(
+    servers: readonly HaproxyServer[],
+    pools: readonly HaproxyPoolLayout[],
+  ): readonly HaproxyServer[] {
+    const backends = new Map(pools.map(({ pool, backend }) => [pool, backend]));
+    if (new Set(backends.values()).size === backends.size) return servers;
+    const getPath = ({ pool, name }: HaproxyServer): string => `${backends.get(pool)}/${name}`;
+    const previous = new Set(this.#previous.map(({ pool, name }) => `${pool}/${name}`));
+    const wasInPool = ({ pool, name }: HaproxyServer): boolean => previous.has(`${pool}/${name}`);
+    const placed = new Set(servers.filter(wasInPool).map(getPath));
+    return servers.filter((server) => wasInPool(server) || !placed.has(getPath(server)));
+  }
 
   /** Returns `servers` with the member of each one that is in use and has none. */
   attribute(servers: readonly HaproxyServer[]): readonly HaproxyServer[] {

@@ -35,26 +35,48 @@ export function filterServerStates(
   dump: string,
   targets: readonly ServerWithDesiredAdminState[],
 ): string | undefined {
-  const [version, header = "", ...rows] = dump.split("\n");
-  if (version?.trim() !== "1" || !header.startsWith("# ")) return undefined;
-  const names = header.slice(2).trim().split(" ");
-  const known = new Map(targets.map((target) => [`${target.backend}/${target.name}`, target]));
-  const keptRows = rows.flatMap((row) => {
-    const cells = row.trim().split(" ");
-    if (cells.length !== names.length) return [];
-    const cell = (name: string): string => cells[names.indexOf(name)] ?? "";
-    const target = known.get(`${cell("be_name")}/${cell("srv_name")}`);
-    if (target === undefined || !isSameServer(cell, target)) return [];
+  const rows = matchRows(dump, targets).flatMap(({ cell, columns, target }) => {
     const changes = computeOverrides(cell, target);
-    if (changes === undefined) return [];
-    return [cells.map((value, index) => changes[names[index] ?? ""] ?? value).join(" ")];
+    return changes === undefined
+      ? []
+      : columns.map((name) => changes[name] ?? cell(name)).join(" ");
   });
-  return keptRows.length === 0 ? undefined : `${[version, header, ...keptRows].join("\n")}\n`;
+  return rows.length === 0 ? undefined : `${[...dump.split("\n", 2), ...rows].join("\n")}\n`;
+}
+
+/**
+ * Returns the commands that tell a new worker which of `targets` were failing their health checks
+ * according to the previous worker's `dump`. The checks bring them back up as usual.
+ */
+export function buildMarkDownCommands(
+  dump: string,
+  targets: readonly DeclaredServer[],
+): readonly string[] {
+  return matchRows(dump, targets).flatMap(({ cell, target }) => {
+    const isInMaintenance = (Number(cell("srv_admin_state")) & maintenanceStateMask) !== 0;
+    const isFailing = cell("srv_op_state") === "0" && !isInMaintenance && target.checked;
+    return isFailing ? `set server ${target.backend}/${target.name} health down` : [];
+  });
+}
+
+/** Returns the rows of a dump whose server is among `targets` with the same name and address. */
+function matchRows<Target extends DeclaredServer>(dump: string, targets: readonly Target[]) {
+  const [version, header = "", ...rows] = dump.split("\n");
+  if (version?.trim() !== "1" || !header.startsWith("# ")) return [];
+  const columns = header.slice(2).trim().split(" ");
+  const known = new Map(targets.map((target) => [`${target.backend}/${target.name}`, target]));
+  return rows.flatMap((row) => {
+    const cells = row.trim().split(" ");
+    if (cells.length !== columns.length) return [];
+    const cell: CellReader = (name) => cells[columns.indexOf(name)] ?? "";
+    const target = known.get(`${cell("be_name")}/${cell("srv_name")}`);
+    return target !== undefined && isSameServer(cell, target) ? { cell, columns, target } : [];
+  });
 }
 
 type CellReader = (name: string) => string;
 
-function isSameServer(cell: CellReader, { host, ip, port }: ServerWithDesiredAdminState): boolean {
+function isSameServer(cell: CellReader, { host, ip, port }: DeclaredServer): boolean {
   if (Number(cell("srv_port")) !== port) return false;
   if (ip === undefined) return cell("srv_fqdn") === host;
   return normalizeIp(cell("srv_addr")) === ip;

@@ -1,3 +1,4 @@
+import { groupBy } from "../../base/collections.js";
 import type { Millis } from "../../base/units.js";
 import { type DesiredPool, type DesiredServer, getServerKey, type LiveServer } from "../model.js";
 import {
@@ -79,17 +80,19 @@ export function assignSlots(request: SlotAssignmentRequest): readonly ServerLine
   }
   const before = new Map(slots.map((slot) => [slot.number, slot]));
   const added = [...numbers].filter((number) => !before.has(number));
-  const available = [...free.map((slot) => slot.number), ...added.sort(ascending)];
+  const reclaimable = groupBy(sticky ? free : [], ({ lastOwner }) => lastOwner);
+  const reclaimed = new Set<number>();
   const newcomers: DesiredServer[] = [];
   for (const server of unassigned) {
-    const previousSlot = sticky
-      ? free.find(({ lastOwner }) => lastOwner === server.node)?.number
-      : undefined;
-    if (previousSlot !== undefined && available.includes(previousSlot)) {
-      available.splice(available.indexOf(previousSlot), 1);
+    const previousSlot = reclaimable.get(server.node)?.[0].number;
+    if (previousSlot !== undefined && !reclaimed.has(previousSlot)) {
+      reclaimed.add(previousSlot);
       assignments.set(getServerKey(server), previousSlot);
     } else newcomers.push(server);
   }
+  const available = [...free.map((slot) => slot.number), ...added.sort(ascending)].filter(
+    (number) => !reclaimed.has(number),
+  );
   for (const [index, server] of newcomers.entries()) {
     const slotToUse = available[index];
     if (slotToUse !== undefined) assignments.set(getServerKey(server), slotToUse);
@@ -172,13 +175,12 @@ function collectSlots({
     const lastOwner = node ?? line.previousOwner;
     slots.set(number, { number, ip, port, weight, node, lastOwner, free, unchangedFor });
   }
+  const members = groupBy(pool.servers, ({ ip, port }) => `${ip} ${port}`);
   for (const server of served ?? []) {
     const number = parseSlotNumber(server.name);
     if (number === undefined || slots.has(number)) continue;
     const { ip, port, weight, unchangedFor = Number.POSITIVE_INFINITY } = server;
-    const node = pool.servers.find(
-      (candidate) => candidate.ip === ip && candidate.port === port,
-    )?.node;
+    const node = members.get(`${ip} ${port}`)?.[0].node;
     // Skip idle slots without an owner, which may have been removed from the file on purpose.
     if (node === undefined && isUnused(server, 0)) continue;
     slots.set(number, {

@@ -12,6 +12,9 @@ import type { RuntimeUpdateResult, RuntimeUpdater } from "./runtime-updater.js";
 /** Delay before retrying when another reload is in progress. */
 const busyRetryDelay: Millis = seconds(1);
 
+/** Polling interval while the driver asks for a reload to wait. */
+const driverWaitPollInterval: Millis = 250;
+
 /** Reloads the proxy when the throttle allows it, and rolls back a file that the proxy rejects. */
 export class Reloader {
   isReloading = false;
@@ -71,13 +74,15 @@ export class Reloader {
   }
 
   #findDelay(
-    { observed, steps }: RuntimeUpdateResult,
+    { observed, plan, steps }: RuntimeUpdateResult,
     desired: DesiredState,
   ): ReloadDelay | undefined {
     const { throttle, host } = this.#ctx;
     // Runtime steps that were just applied may have made the removal already.
     const removeBy = steps.length > 0 ? undefined : this.#updater.findRemovalDeadline(desired);
     if (removeBy !== undefined) return throttle.removalDelay(host.now(), removeBy);
+    if (plan.reloadWaitsFor !== undefined)
+      return { at: host.now() + driverWaitPollInterval, reason: plan.reloadWaitsFor };
     return hasOfflineService(desired, observed)
       ? throttle.serviceDelay(host.now(), observed.oldWorkers)
       : throttle.reloadDelay(host.now(), observed.oldWorkers);
