@@ -18,7 +18,7 @@ const examples: Readonly<Record<string, Readonly<Record<string, string>>>> = {
     "Keep HAProxy or nginx in sync with the cluster": "agent -join 10.0.0.1 -lb lb.json",
   },
   run: {
-    "Run a web server that receives traffic once its health check passes":
+    "Run a web server that receives traffic once its readiness check passes":
       "run -join seed -tag role=web -check-http 8080/health -- ./server",
     "Run nginx, which shuts down gracefully on SIGQUIT":
       "run -check-tcp 80 -stop-signal QUIT -- nginx -g 'daemon off;'",

@@ -13,7 +13,7 @@ const checkLogsRemedy = "check the application's output with docker logs or kube
 
 /**
  * Checks why a supervised application is not receiving requests: missing prerequisites, an exit, or
- * a mismatch between its listening ports and those that health checks and balancers use. `path` is
+ * a mismatch between its listening ports and those that readiness checks and balancers use. `path` is
  * the application's PATH, and `portTag` is the member's `port` tag.
  */
 export async function checkApplication(state: ApplicationStatus, path: string, portTag?: string) {
@@ -83,7 +83,7 @@ async function checkListeningPorts(
   for (const check of state.checks) {
     const port = getLocalCheckPort(check);
     if (port !== undefined && !state.isReady)
-      expectPort(port, `the health check ${formatCheck(check)}`);
+      expectPort(port, `the readiness check ${formatCheck(check)}`);
   }
   if (tag !== undefined) expectPort(tag, `the member's tag port=${tag}`);
   const openPorts = [...new Set(sockets.map(({ port }) => port))].sort((a, b) => a - b);
@@ -144,7 +144,7 @@ function explainPortMismatch(
     state.restart === "always"
       ? `kill ${state.pid}   # the agent restarts the application`
       : 'restart "gossipd run", or the service or container that runs it',
-    `if ${actual} is the intended port, update the health check instead and run: gossipd tags -set port=${actual}`,
+    `if ${actual} is the intended port, update the readiness check instead and run: gossipd tags -set port=${actual}`,
   );
   return { cause: causes.join("; ") || undefined, remedy };
 }
@@ -153,13 +153,15 @@ function explainPortMismatch(
 function checkReadiness(state: ApplicationStatus, findings: FindingCollector): readonly Finding[] {
   const { checks, complaint: checkError, isReady } = state;
   if (isReady)
-    return findings.ok(checks.length === 0 ? "running" : "running and passing its health checks");
+    return findings.ok(
+      checks.length === 0 ? "running" : "running and passing its readiness checks",
+    );
   const checkList = checks.map(formatCheck).join(", ");
   if (checkError === null)
     return findings.skip(`running; ${checkList || "readiness"} has not been checked yet`);
   return findings.fail(`running but not ready: ${checkError}`, {
-    cause: `the application receives no traffic until its health checks pass: ${checkList}`,
-    remedy: "check the application's logs, or correct the health check",
+    cause: `the application receives no traffic until its readiness checks pass: ${checkList}`,
+    remedy: "check the application's logs, or correct the readiness check",
   });
 }
 

@@ -27,7 +27,7 @@ const expectedFindings: Readonly<Record<string, readonly string[]>> = {
     "mkdir -p /var/lib/cache/node3/wal",
   ],
   cache4: [
-    "listening on port 9084, but the health check -check-tcp 127.0.0.1:8084 and the member's tag port=8084",
+    "listening on port 9084, but the readiness check -check-tcp 127.0.0.1:8084 and the member's tag port=8084",
     'line 3 of /opt/cache/config/node4.yaml contains "listen_port: 9084"',
     "sed -i '3s/9084/8084/' /opt/cache/config/node4.yaml",
   ],

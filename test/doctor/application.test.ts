@@ -81,7 +81,7 @@ test("reports a port mismatch with the config line or argument that causes it", 
   };
   const report = formatProblems(await runCheck(state, expectedPort));
   expect(report).toContain(
-    `listening on port ${port}, but the health check -check-tcp 127.0.0.1:${expectedPort} and the member's tag port=${expectedPort} expect port ${expectedPort}`,
+    `listening on port ${port}, but the readiness check -check-tcp 127.0.0.1:${expectedPort} and the member's tag port=${expectedPort} expect port ${expectedPort}`,
   );
   expect(report).toContain(`line 2 of ${config} contains "listen_port: ${port}"`);
   expect(report).toContain(`sed -i '2s/${port}/${expectedPort}/' ${config}`);
@@ -106,7 +106,7 @@ test("reports an application that listens only on 127.0.0.1 or on no port", asyn
   );
 });
 
-test("reports a failing health check with its error, and a check that has not run yet as skipped", async () => {
+test("reports a failing readiness check with its error, and a check that has not run yet as skipped", async () => {
   const { child, port } = await spawnListener();
   const running = { phase: "running" as const, pid: child.pid ?? null };
   const http = { kind: "http" as const, target: `http://127.0.0.1:${port}/health` };

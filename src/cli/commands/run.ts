@@ -15,7 +15,7 @@ export const runApplicationCommand: CliCommand = {
   usage: "[options] [agent options] -- APP [ARGS...]",
   description:
     "Runs an application with a sidecar agent, typically as the main process of a container. The " +
-    "member is marked as ready once the application passes its health checks, and is drained " +
+    "member is marked as ready once the application passes its readiness checks, and is drained " +
     `from the load balancers before the application is stopped.\n\n${inheritedAgentFlagsHelp}`,
   options: [...supervisedAppFlags, ...markFlagsInherited(agentFlags)],
   tail: "application",
@@ -37,8 +37,8 @@ Exit code:
 
 Readiness:
 
-  The member's state tag is "starting" until all health checks pass, and again
-  during a restart. It then changes to "ready". Without health checks, the
+  The member's state tag is "starting" until all readiness checks pass, and
+  again during a restart. It then changes to "ready". Without checks, the
   member is ready as soon as the application starts. Load balancers send
   requests only to ready members. "gossipd drain" and "gossipd maint" override
   the state until you run "gossipd ready".
