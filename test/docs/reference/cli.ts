@@ -1,3 +1,4 @@
+import { settingDefinitions } from "../../../src/agent/config/settings.js";
 import { type FlagSpec, getNonInheritedFlags, type Subcommand } from "../../../src/cli/command.js";
 import { flattenCommandTree, loadCommandTree } from "../../../src/cli/completion/command-tree.js";
 import { getCommandExamples } from "../../../src/cli/examples.js";
@@ -30,6 +31,8 @@ function renderCommand({ command }: Subcommand, rpcFlags: readonly FlagSpec[]): 
   const { description, epilogue, name, subcommands = [], usage } = command;
   const flags = getNonInheritedFlags(command);
   const specific = flags.filter(({ help }) => !rpcFlags.some((shared) => shared.help === help));
+  // The configuration reference describes the agent's settings, so their flags only link to it.
+  const links = new Map(["agent", "run"].includes(name) ? specific.flatMap(linkToSetting) : []);
   const examples = getCommandExamples(name).map(
     ({ title, args }) => `- ${prose(title)}: ${code(`gossipd ${args}`)}`,
   );
@@ -38,12 +41,23 @@ function renderCommand({ command }: Subcommand, rpcFlags: readonly FlagSpec[]): 
     codeBlock("text", `gossipd ${name} ${usage}`),
     prose(description),
     renderIndex(subcommands),
-    renderFlags(specific),
+    renderFlags(specific.filter(({ flag }) => !links.has(flag))),
+    links.size === 0
+      ? undefined
+      : `Flags that set a [configuration key](configuration.md): ${[...links.values()].join(", ")}.`,
     specific.length < flags.length ? "Also accepts the [RPC flags](#rpc-flags)." : undefined,
     examples.length === 1 ? "Example:" : "Examples:",
     examples.join("\n"),
     epilogue && codeBlock("text", epilogue),
   );
+}
+
+/** Returns the flag's name and a link to its configuration key, or nothing if it has no key. */
+function linkToSetting({ flag }: FlagSpec): [string, string][] {
+  const setting = settingDefinitions.find((one) => one.flag === flag && one.key !== undefined);
+  if (setting === undefined) return [];
+  const anchor = setting.name.toLowerCase().replaceAll(".", "");
+  return [[flag, `[${code(`-${flag}`)}](configuration.md#${anchor})`]];
 }
 
 function renderFlags(flags: readonly FlagSpec[]): string {
