@@ -1,4 +1,4 @@
-# Example deployment whose pods form a gossipd cluster. See README.md.
+# Example deployment whose pods form a gossipd cluster. See docs/guides/kubernetes.md.
 
 # Headless service for seed discovery. It must also resolve to pods that are not ready, or the first
 # pods would wait for each other forever.

@@ -14,6 +14,6 @@ scrape_configs:
       - targets:
           - 127.0.0.1:7380
     # To discover targets from the cluster, use the file written by targets.sh instead (see
-    # README.md):
+    # docs/guides/monitoring.md):
     # file_sd_configs:
     #   - files: [/etc/prometheus/gossipd/*.json]
