@@ -1,0 +1,40 @@
+import { expect, test } from "vitest";
+import { readCodeBlocks } from "../support/doc-pages.js";
+import { Cluster } from "./cluster.js";
+
+/** Boots a machine with the files from the tutorial's earlier steps, and configures its agent. */
+async function createTutorialCluster(): Promise<Cluster> {
+  const cluster = await Cluster.create();
+  const { machine } = cluster;
+  const createServer = readCodeBlocks("docs/tutorial.md", "sh")
+    .join("")
+    .match(/^cat >server\.cjs.*?^EOF$/ms);
+  await machine.run(`
+    . /etc/gossipd/gossipd.env
+    echo "[\\"$GOSSIPD_ENCRYPT_KEY\\"]" >keyring.json
+    rm -r /etc/gossipd
+    ln -s /usr/lib/gossipd/node /usr/local/bin/node
+    ${createServer}`);
+  await machine.follow("../tutorial", "Configure every host");
+  return cluster;
+}
+
+test("the tutorial's app service joins, rotates its key and stops cleanly", async () => {
+  const cluster = await createTutorialCluster();
+  const { machine } = cluster;
+  await machine.follow("../tutorial", "Create the app service");
+  await cluster.waitForMachine("alive", "ready");
+  await machine.run(`
+    key=$(gossipd keygen)
+    gossipd keys -install "$key"
+    grep -F "$key" /var/lib/gossipd/keyring.json
+    systemctl stop app`);
+  await cluster.waitForMachine("left");
+  expect(await machine.show("app", "Result")).toBe("success");
+});
+
+test("the tutorial's load balancer routes to a member", async () => {
+  const { machine } = await createTutorialCluster();
+  await machine.follow("../tutorial", "Start the load balancer");
+  expect(await machine.run("curl -fsS http://127.0.0.1/")).toBe("web1");
+});
