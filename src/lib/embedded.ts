@@ -21,25 +21,11 @@ import { callWithRpcCode, toClusterEvent } from "./conversions.js";
 import type { ClusterEvent } from "./events.js";
 import type { AgentLifecycle } from "./lifecycle.js";
 
-/**
- * Settings that apply only to a standalone agent process and so are not library options. Those
- * specific to `gossipd run` are not listed here.
- */
-const standaloneOnlySettings: ReadonlySet<keyof Settings> = new Set([
-  ...(["configPaths", "role", "msgpackTimeFormat", "enableSyslog", "syslogFacility"] as const),
-  ...(["logFormat", "leaveOnTerminate", "skipLeaveOnInterrupt"] as const),
-]);
-
-const optionAliases: Partial<Record<keyof Settings, string>> = {
-  nodeName: "name",
-  startJoin: "join",
-};
-
 /** Maps each library option name to its setting. */
 const optionsByName: ReadonlyMap<string, SettingDefinition> = new Map(
   settingDefinitions
-    .filter(({ field, runOnly }) => runOnly !== true && !standaloneOnlySettings.has(field))
-    .map((option) => [optionAliases[option.field] ?? option.field, option]),
+    .filter(({ library, runOnly }) => !runOnly && library !== false)
+    .map((option) => [option.library || option.field, option]),
 );
 
 const isDuration = (value: unknown): boolean => Number.isFinite(value) && Number(value) >= 0;

@@ -21,11 +21,10 @@ import {
   type MergedSettings,
   mergeConfigLayers,
 } from "./merge.js";
-import { normalizeSettings } from "./normalize-settings.js";
 import { findSettingMistakes } from "./setting-mistakes.js";
 import {
   formatOptionName,
-  isShellCommandSetting,
+  getFlagSetting,
   type PartialSettings,
   type SettingDefinition,
   type Settings,
@@ -106,9 +105,16 @@ export function createConfigFromSettings(values: PartialSettings): AgentConfig {
   return { ...validateConfig(merged, throwConfigError), mistakes };
 }
 
+/** Merges the layers, and corrects the spelling of values that have only one possible meaning. */
 function mergeAndNormalize(layers: readonly ConfigLayer[]): MergedSettings {
   const { origins, settings } = mergeConfigLayers(layers);
-  return { origins, settings: normalizeSettings(settings) };
+  for (const { field, lowerCase, trim } of settingDefinitions) {
+    if (!trim) continue;
+    // A blank value stays invalid, because an empty value would select a default.
+    const text = String(settings[field]).trim() || String(settings[field]);
+    Object.assign(settings, { [field]: lowerCase ? text.toLowerCase() : text });
+  }
+  return { origins, settings };
 }
 
 /** Validates and normalizes the merged settings, in the same order as Serf. */
@@ -138,7 +144,7 @@ function validateConfig(
   settings.broadcastTimeout = clampInterval("BroadcastTimeout", settings.broadcastTimeout);
   for (const option of settingDefinitions.filter(({ field }) => Number(settings[field]) < 0)) {
     const { field, kind } = option;
-    if (kind === "limit" || option.runOnly === true) {
+    if (kind === "limit" || option.runOnly) {
       const error = new OperatorError(`${formatOptionName(option)}: must not be negative`);
       onError(error, listConfigSources(origins[field]));
       continue;
@@ -167,7 +173,7 @@ function formatTooLowWarning(name: string, value: string): string {
  */
 function findQuotedValues({ settings, origins }: MergedSettings): string[] {
   return settingDefinitions.flatMap((option) => {
-    if (isShellCommandSetting(option)) return [];
+    if (option.shellCommand) return [];
     const value = settings[option.field];
     const items = value instanceof Map ? [...value.values()] : [value].flat();
     if (!items.some((item) => typeof item === "string" && stripQuotes(item) !== item)) return [];
@@ -209,9 +215,7 @@ export function readFlagLayer(
   const values: Partial<Record<keyof Settings, unknown>> = {};
   for (const { flag, value } of flags) {
     tryOrReportError(onError, () => {
-      const option = settingDefinitions.find(
-        (candidate) => candidate.flag === flag || candidate.alias?.flag === flag,
-      );
+      const option = getFlagSetting(flag);
       if (option === undefined) throw new OperatorError(`flag provided but not defined: -${flag}`);
       values[option.field] = parseFlagValue(option, flag, value, values[option.field]);
     });

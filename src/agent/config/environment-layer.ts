@@ -12,7 +12,6 @@ import { type ConfigErrorHandler, tryOrReportError } from "./config-errors.js";
 import type { ConfigLayer } from "./merge.js";
 import {
   findSettingByFlag,
-  isShellCommandSetting,
   type PartialSettings,
   type SettingDefinition,
   type Settings,
@@ -100,7 +99,7 @@ function hasWrongCase(name: string): boolean {
  */
 function shouldKeepQuotes(option: SettingDefinition, text: string): boolean {
   if (option.secret === true) return true;
-  return isShellCommandSetting(option) && !/^\s*["'][^\s/]*=/.test(text);
+  return option.shellCommand === true && !/^\s*["'][^\s/]*=/.test(text);
 }
 
 /**
