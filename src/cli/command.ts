@@ -145,6 +145,11 @@ export interface CliCommand {
   readonly usage: string;
   /** The command's description, which is word-wrapped on the help page. */
   readonly description: string;
+  /**
+   * Sample invocations for the help and the man page. Each key is an imperative phrase, and its
+   * value is the command line after the program name, in shell syntax.
+   */
+  readonly examples: Readonly<Record<string, string>>;
   readonly options: readonly FlagSpec[];
   /** Shell completion hint for the positional arguments. */
   readonly positionals?: CompletionHint;

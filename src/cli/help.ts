@@ -1,14 +1,16 @@
 import { Command as HelpPage, Option } from "commander";
 import { type CliCommand, type FlagSpec, getNonInheritedFlags } from "./command.js";
-import { formatCommandExamples } from "./examples.js";
 import { formatColumns } from "./output.js";
 
 const width = 80;
 
 /** Renders the `-h` page of a command. */
 export function formatCommandHelp(program: string, command: CliCommand): string {
+  const examples = Object.entries(command.examples).map(
+    ([title, args]) => `  ${title}:\n    ${program} ${args}`,
+  );
   return formatPage(program, { ...command, options: getNonInheritedFlags(command) }, [
-    formatCommandExamples(program, command.name),
+    `Examples:\n${examples.join("\n")}`,
     command.epilogue,
   ]);
 }

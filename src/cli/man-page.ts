@@ -1,6 +1,10 @@
-import { type FlagSpec, getNonInheritedFlags, type Subcommand } from "./command.js";
+import {
+  type CliCommand,
+  type FlagSpec,
+  getNonInheritedFlags,
+  type Subcommand,
+} from "./command.js";
 import { flattenCommandTree, loadCommandTree } from "./completion/command-tree.js";
-import { getCommandExamples } from "./examples.js";
 import { commandRegistry } from "./registry.js";
 
 /** Renders the gossipd(1) manual page in man(7) format from the help of every command. */
@@ -32,12 +36,12 @@ function renderCommandSection({ command, summary }: Subcommand): string {
 ${escapeRoff(`${summary}.`)}
 .PP
 ${escapeRoff(description)}
-${getNonInheritedFlags(command).map(renderOption).join("")}${renderExamples(name)}${epilogueSection}`;
+${getNonInheritedFlags(command).map(renderOption).join("")}${renderExamples(command)}${epilogueSection}`;
 }
 
-function renderExamples(commandName: string): string {
-  const entries = getCommandExamples(commandName).map(
-    ({ title, args }) => `.TP\n${escapeRoff(title)}:\n\\fBgossipd ${escapeRoff(args)}\\fR\n`,
+function renderExamples({ examples }: CliCommand): string {
+  const entries = Object.entries(examples).map(
+    ([title, args]) => `.TP\n${escapeRoff(title)}:\n\\fBgossipd ${escapeRoff(args)}\\fR\n`,
   );
   return `.PP\nExamples:\n${entries.join("")}`;
 }

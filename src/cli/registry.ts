@@ -1,96 +1,109 @@
-import type { CommandRegistryEntry } from "./command.js";
+import { InvariantError } from "../base/errors.js";
+import type { CliCommand } from "./command.js";
 
-/** Command summaries, grouped by task, with the most commonly used first. */
-const commandGroups = {
+/** A command's summary, and the module that exports its definition. */
+type CommandEntry = readonly [summary: string, importModule: () => Promise<object>];
+
+/** All commands, grouped by task, with the most commonly used first. */
+const commandGroups: Readonly<Record<string, Readonly<Record<string, CommandEntry>>>> = {
   "Agent commands": {
-    agent: "Run an agent",
-    run: "Run an application with a sidecar agent",
-    join: "Join a cluster",
-    leave: "Leave the cluster gracefully and stop the agent",
-    config: "Validate or show the agent's configuration",
-    keygen: "Generate an encryption key",
+    agent: ["Run an agent", () => import("./commands/agent.js")],
+    run: ["Run an application with a sidecar agent", () => import("./commands/run.js")],
+    join: ["Join a cluster", () => import("./commands/membership.js")],
+    leave: [
+      "Leave the cluster gracefully and stop the agent",
+      () => import("./commands/membership.js"),
+    ],
+    config: ["Validate or show the agent's configuration", () => import("./commands/config.js")],
+    keygen: ["Generate an encryption key", () => import("./commands/keygen.js")],
   },
   "Cluster commands": {
-    members: "List the members of the cluster",
-    top: "Show a live dashboard of members, handlers and load balancers",
-    why: "Explain why a member failed, left or was suspected",
-    event: "Broadcast a user event to the cluster",
-    query: "Send a query to the cluster and print the responses",
-    wait: "Wait for members to join or load balancers to sync",
-    info: "Show the agent's statistics",
-    monitor: "Stream the agent's log and events",
-    resolve: "Look up a DNS name and explain which members it resolves to",
-    rtt: "Estimate the round-trip time between two members",
-    reachability: "Test network connectivity to all members",
+    members: ["List the members of the cluster", () => import("./commands/members.js")],
+    top: [
+      "Show a live dashboard of members, handlers and load balancers",
+      () => import("./commands/top.js"),
+    ],
+    why: ["Explain why a member failed, left or was suspected", () => import("./commands/why.js")],
+    event: ["Broadcast a user event to the cluster", () => import("./commands/event.js")],
+    query: [
+      "Send a query to the cluster and print the responses",
+      () => import("./commands/query.js"),
+    ],
+    wait: [
+      "Wait for members to join or load balancers to sync",
+      () => import("./commands/wait.js"),
+    ],
+    info: ["Show the agent's statistics", () => import("./commands/info-monitor.js")],
+    monitor: ["Stream the agent's log and events", () => import("./commands/info-monitor.js")],
+    resolve: [
+      "Look up a DNS name and explain which members it resolves to",
+      () => import("./commands/resolve.js"),
+    ],
+    rtt: ["Estimate the round-trip time between two members", () => import("./commands/rtt.js")],
+    reachability: [
+      "Test network connectivity to all members",
+      () => import("./commands/reachability.js"),
+    ],
   },
   "Load balancer commands": {
-    lb: "Inspect, sync and control load balancers",
-    drain: "Drain a member and wait for in-flight requests to finish",
-    maint: "Take a member out of rotation for maintenance",
-    ready: "Put a member back into rotation after draining or maintenance",
+    lb: ["Inspect, sync and control load balancers", () => import("./commands/lb.js")],
+    drain: [
+      "Drain a member and wait for in-flight requests to finish",
+      () => import("./commands/member-state.js"),
+    ],
+    maint: [
+      "Take a member out of rotation for maintenance",
+      () => import("./commands/member-state.js"),
+    ],
+    ready: [
+      "Put a member back into rotation after draining or maintenance",
+      () => import("./commands/member-state.js"),
+    ],
   },
   "Other commands": {
-    doctor: "Diagnose problems and suggest fixes",
-    health: "Check the agent's liveness or readiness",
-    handlers: "Inspect, rerun or test event handlers",
-    tags: "Set or delete the agent's tags",
-    keys: "Manage the cluster's encryption keys",
-    "force-leave": "Force a failed member into the left state",
-    simulate: "Simulate a cluster and report its performance",
-    completion: "Generate a shell completion script",
-    path: "Print the path of a bundled sample file",
-    version: "Print the version",
+    doctor: ["Diagnose problems and suggest fixes", () => import("./commands/doctor.js")],
+    health: ["Check the agent's liveness or readiness", () => import("./commands/health.js")],
+    handlers: ["Inspect, rerun or test event handlers", () => import("./commands/handlers.js")],
+    tags: ["Set or delete the agent's tags", () => import("./commands/membership.js")],
+    keys: ["Manage the cluster's encryption keys", () => import("./commands/keys.js")],
+    "force-leave": [
+      "Force a failed member into the left state",
+      () => import("./commands/membership.js"),
+    ],
+    simulate: [
+      "Simulate a cluster and report its performance",
+      () => import("./commands/simulate.js"),
+    ],
+    completion: ["Generate a shell completion script", importCompletionCommand],
+    path: ["Print the path of a bundled sample file", () => import("./commands/path.js")],
+    version: ["Print the version", () => import("./commands/version.js")],
   },
 };
 
-type KeysOfEach<Group> = Group extends object ? keyof Group : never;
-type RegisteredName = KeysOfEach<(typeof commandGroups)[keyof typeof commandGroups]>;
-
-const loaders: Readonly<Record<RegisteredName, CommandRegistryEntry["load"]>> = {
-  agent: async () => (await import("./commands/agent.js")).agentCommand,
-  completion: async () =>
-    (await import("./commands/completion.js")).createCompletionCommand(commandRegistry),
-  config: async () => (await import("./commands/config.js")).configCommand,
-  doctor: async () => (await import("./commands/doctor.js")).doctorCommand,
-  event: async () => (await import("./commands/event.js")).eventCommand,
-  handlers: async () => (await import("./commands/handlers.js")).handlersCommand,
-  health: async () => (await import("./commands/health.js")).healthCommand,
-  info: async () => (await import("./commands/info-monitor.js")).infoCommand,
-  monitor: async () => (await import("./commands/info-monitor.js")).monitorCommand,
-  keygen: async () => (await import("./commands/keygen.js")).keygenCommand,
-  keys: async () => (await import("./commands/keys.js")).keysCommand,
-  lb: async () => (await import("./commands/lb.js")).lbCommand,
-  members: async () => (await import("./commands/members.js")).membersCommand,
-  "force-leave": async () => (await import("./commands/membership.js")).forceLeaveCommand,
-  join: async () => (await import("./commands/membership.js")).joinCommand,
-  leave: async () => (await import("./commands/membership.js")).leaveCommand,
-  tags: async () => (await import("./commands/membership.js")).tagsCommand,
-  path: async () => (await import("./commands/path.js")).pathCommand,
-  query: async () => (await import("./commands/query.js")).queryCommand,
-  reachability: async () => (await import("./commands/reachability.js")).reachabilityCommand,
-  resolve: async () => (await import("./commands/resolve.js")).resolveCommand,
-  rtt: async () => (await import("./commands/rtt.js")).rttCommand,
-  run: async () => (await import("./commands/run.js")).runApplicationCommand,
-  simulate: async () => (await import("./commands/simulate.js")).simulateCommand,
-  drain: async () => (await import("./commands/member-state.js")).drainCommand,
-  maint: async () => (await import("./commands/member-state.js")).maintCommand,
-  ready: async () => (await import("./commands/member-state.js")).readyCommand,
-  top: async () => (await import("./commands/top.js")).topCommand,
-  version: async () => (await import("./commands/version.js")).versionCommand,
-  wait: async () => (await import("./commands/wait.js")).waitCommand,
-  why: async () => (await import("./commands/why.js")).whyCommand,
-};
-
-export const commandRegistry: readonly CommandRegistryEntry[] = Object.values(commandGroups)
+export const commandRegistry = Object.values(commandGroups)
   .flatMap((group) => Object.entries(group))
-  .map(([name, summary]) => ({ name, summary, load: loaders[name as RegisteredName] }));
+  .map(([name, [summary, importModule]]) => {
+    const load = async () => findExportedCommand(await importModule(), name);
+    return { name, summary, importModule, load };
+  });
+
+function findExportedCommand(module: object, name: string): CliCommand {
+  const command = Object.values(module).find((exported) => exported.name === name);
+  if (command === undefined) throw new InvariantError(`no module exports the command ${name}`);
+  return command;
+}
+
+async function importCompletionCommand(): Promise<object> {
+  const { createCompletionCommand } = await import("./commands/completion.js");
+  return { command: createCompletionCommand(commandRegistry) };
+}
 
 /** Renders the top-level usage text, which lists all commands. */
 export function formatProgramUsage(program: string): string {
   const width = Math.max(...commandRegistry.map(({ name }) => name.length));
   const sections = Object.entries(commandGroups).map(([title, group]) => {
     const rows = Object.entries(group).map(
-      ([name, summary]) => `    ${name.padEnd(width)}  ${summary}\n`,
+      ([name, [summary]]) => `    ${name.padEnd(width)}  ${summary}\n`,
     );
     return `${title}:\n${rows.join("")}\n`;
   });

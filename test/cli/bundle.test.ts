@@ -26,7 +26,7 @@ function listStaticImports(source: string): string[] {
 
 /** Returns the file that the registry imports for a command. */
 function findCommandSource(command: string): string {
-  const load = commandRegistry.find(({ name }) => name === command)?.load;
+  const load = commandRegistry.find(({ name }) => name === command)?.importModule;
   return `src/cli/${/commands\/[\w-]+/.exec(String(load))?.[0]}.ts`;
 }
 

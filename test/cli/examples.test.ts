@@ -1,7 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { parseArguments } from "../../src/cli/argv.js";
 import { flattenCommandTree, loadCommandTree } from "../../src/cli/completion/command-tree.js";
-import { getCommandExamples } from "../../src/cli/examples.js";
 import { runCommandLine } from "../../src/cli/main.js";
 import { commandRegistry } from "../../src/cli/registry.js";
 import { FakeTerminal } from "./fake-terminal.js";
@@ -15,7 +14,7 @@ function splitArguments(line: string): string[] {
   return Array.from(line.matchAll(/(['"])(.*?)\1|\S+/g), ([word, , quoted]) => quoted ?? word);
 }
 
-describe.for(commands.map(({ name }) => name))("%s", (name) => {
+describe.for(commands)("$name", ({ examples, name }) => {
   test("-h shows at least one example that fits in 80 columns", async () => {
     const terminal = new FakeTerminal({});
     await runCommandLine([...name.split(" "), "-h"], terminal);
@@ -24,7 +23,7 @@ describe.for(commands.map(({ name }) => name))("%s", (name) => {
     expect(section.split("\n").filter((line) => line.length > 80)).toEqual([]);
   });
 
-  test.for(getCommandExamples(name).map(({ args }) => args))("the example '%s' parses", (args) => {
+  test.for(Object.values(examples))("the example '%s' parses", (args) => {
     expect(`${args} `.startsWith(`${name} `)).toBe(true);
     // A subcommand follows its parent in the list, so the last match is the most specific.
     const command = commands.findLast((candidate) => `${args} `.startsWith(`${candidate.name} `));

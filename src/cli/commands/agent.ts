@@ -1,17 +1,21 @@
 import type { ConfigInputs } from "../../agent/config/config.js";
-import { type SettingDefinition, settingDefinitions } from "../../agent/config/settings.js";
+import {
+  getFlagSetting,
+  type SettingDefinition,
+  settingDefinitions,
+} from "../../agent/config/settings.js";
 import { runAgent } from "../../agent/run-agent.js";
 import type { CliCommand, FlagKind, FlagSpec, ParsedArgs, Terminal } from "../command.js";
 import { warnIfPidOne } from "../pid-one.js";
 
 /** Flags of `gossipd agent`. */
 export const agentFlags: readonly FlagSpec[] = settingDefinitions
-  .filter(({ runOnly }) => runOnly !== true)
+  .filter(({ runOnly }) => !runOnly)
   .flatMap(toFlagSpecs);
 
 /** Flags that apply only to an agent with a supervised application (`gossipd run`). */
 export const supervisedAppFlags: readonly FlagSpec[] = settingDefinitions
-  .filter(({ runOnly }) => runOnly === true)
+  .filter(({ runOnly }) => runOnly)
   .flatMap(toFlagSpecs);
 
 /** The sentence that ends the help text of commands that inherit the agent's flags. */
@@ -23,6 +27,12 @@ export const agentCommand: CliCommand = {
   description:
     "Runs an agent in the foreground until it is stopped. The agent is a member of the cluster: " +
     "it detects when other members join, leave or fail, and runs event handlers.",
+  examples: {
+    "Start the first member of a cluster": "agent -node web1 -bind 10.0.0.1",
+    "Start a second member and join the cluster": "agent -node web2 -tag role=web -join 10.0.0.1",
+    "Run a script whenever a member joins": "agent -event-handler member-join=./on-join.sh",
+    "Keep HAProxy or nginx in sync with the cluster": "agent -join 10.0.0.1 -lb lb.json",
+  },
   options: agentFlags,
   epilogue: `Event handlers:
 
@@ -96,9 +106,7 @@ Environment variables:
 /** Extracts the agent's configuration inputs (flags and environment) from a command line. */
 export function toConfigInputs(args: ParsedArgs, { env }: Terminal): ConfigInputs {
   const flags = args.flags.flatMap(({ flag, value }) => {
-    const option = settingDefinitions.find(
-      (candidate) => candidate.flag === flag || candidate.alias?.flag === flag,
-    );
+    const option = getFlagSetting(flag);
     if (option === undefined) return [];
     return { flag, value: option.kind === "integer" ? String(args.integer(flag)) : value };
   });
@@ -125,7 +133,7 @@ function toFlagKind({ kind }: SettingDefinition): FlagKind {
 
 function formatKeysWithFlags(): string {
   const pairs = settingDefinitions.flatMap(({ flag, key, runOnly }) =>
-    flag === undefined || key === undefined || runOnly === true ? [] : [`${key} (-${flag})`],
+    flag === undefined || key === undefined || runOnly ? [] : [`${key} (-${flag})`],
   );
   return pairs.join(", ");
 }

@@ -38,6 +38,7 @@ export function createCompletionCommand(entries: readonly CommandRegistryEntry[]
     usage: "bash|zsh|fish",
     description:
       "Prints a shell script that completes commands, flags, flag values, file names and member names.",
+    examples: { "Print the completion script for bash": "completion bash" },
     options: [],
     positionals: [...scripts.keys()],
     epilogue,

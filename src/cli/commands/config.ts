@@ -35,6 +35,9 @@ const checkCommand: CliCommand = {
     `Validates the agent's configuration. ${sharedDescription} Each error is printed on its own ` +
     "line with the file, variable or flag that caused it. The exit code is 1 if there are errors. " +
     "Warnings, such as a missing handler script, do not affect the exit code.",
+  examples: {
+    "Validate a configuration directory": "config check -config-dir /etc/gossipd",
+  },
   options: allFlags,
   run: async (args, terminal) => {
     const { config, errorLines: errors, hasMistakes } = await checkArguments(args, terminal);
@@ -84,6 +87,9 @@ const showCommand: CliCommand = {
     `environment variable or a flag. ${sharedDescription} Each list item and tag is printed on a ` +
     "separate line, and secrets are redacted. Invalid values are omitted and reported on " +
     "standard error.",
+  examples: {
+    "Show the effective settings and their sources": "config show -config-file agent.json",
+  },
   options: [...allFlags, outputFormatFlag],
   run: async (args, terminal) => {
     const print = createResultPrinter(args, terminal);
@@ -103,6 +109,7 @@ export const configCommand: CliCommand = {
   name: "config",
   usage: "check|show [agent options]",
   description: `Validates or displays the agent's configuration. ${sharedDescription}`,
+  examples: { "Validate a configuration file": "config check -config-file agent.json" },
   options: [],
   subcommands: [
     { name: "check", summary: "Validate a configuration", command: checkCommand },

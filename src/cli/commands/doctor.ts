@@ -81,6 +81,13 @@ export const doctorCommand: CliCommand = {
   name: "doctor",
   usage: "[options] [agent options]",
   description: `Diagnoses problems with the cluster and its load balancers. Each problem is reported with its cause and a suggested fix, and the most likely root cause is listed first. The command queries the running agent and checks the ports, join addresses, keys, handlers and load balancers specified in flags and configuration files. It does not make any changes. The exit code is 0 if no problems are found, 1 if there are problems, and 2 if the result is inconclusive.\n\n${inheritedAgentFlagsHelp}`,
+  examples: {
+    "Check the running agent": "doctor",
+    "Check a configuration before starting the agent": "doctor -config-file agent.json",
+    "Find out why HAProxy returns 503": "doctor -proxy-config /etc/haproxy/haproxy.cfg",
+    "Find out why a service does not start":
+      "doctor -service '/opt/app/bin/server --config /etc/app.yaml'",
+  },
   options: [
     ...doctorFlags,
     ...markFlagsInherited(

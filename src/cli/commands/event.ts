@@ -8,6 +8,7 @@ export const eventCommand: CliCommand = {
   usage: "[options] NAME [PAYLOAD]",
   description:
     'Broadcasts a user event to all members. Handlers that match user:NAME receive the payload on standard input. Members do not respond to events. If you need a response, use "gossipd query" instead.',
+  examples: { "Broadcast a deploy event with a version as its payload": "event deploy v1.4.2" },
   options: defineFlagsWithRpc({
     "-coalesce":
       "Whether the event can be coalesced (default true). If several events with the same name arrive within a short period, handlers may receive only the latest. Use -coalesce=false to deliver every event.",

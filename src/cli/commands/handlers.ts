@@ -28,6 +28,10 @@ const logCommand: CliCommand = {
   usage: "[options]",
   description:
     "Lists recent handler runs, oldest first. Each row shows the run ID, start time, result and duration, whether the run was a retry or a rerun, and the event and script. Failed runs do not affect the exit code.",
+  examples: {
+    "Show failed runs from the last hour, including their output":
+      "handlers log -failed -since 1h -output",
+  },
   options: defineFlagsWithRpc({
     "-script COMMAND":
       "Show only runs of this script. The command must be specified exactly as it appears in the configuration.",
@@ -75,6 +79,10 @@ const rerunCommand: CliCommand = {
   usage: "[options] [RUN|SCRIPT]",
   description:
     "Repeats a handler run. RUN is a run ID from \"gossipd handlers log\". If you specify a SCRIPT instead, the command repeats that script's last failed run, or its most recent run if none have failed. If you specify neither, it repeats the last failed run of any handler. If a member's status has changed since the original event, that member is omitted from the rerun. Queries cannot be rerun, and user event payloads are lost when the agent restarts. The exit code is 0 if the run succeeds, 1 if it fails or there is nothing to rerun, and 2 if it is still running when the -wait time expires.",
+  examples: {
+    "Repeat the most recent failed run": "handlers rerun",
+    "Repeat run 42": "handlers rerun 42",
+  },
   options: defineFlagsWithRpc({
     "-wait DURATION": "Time to wait for the run to finish (default 30s, maximum 60s).",
     "-format FORMAT": outputFormatFlag,
@@ -109,6 +117,7 @@ export const handlersCommand: CliCommand = {
   usage: "[options] | COMMAND [options]",
   description:
     "Shows the status of each event handler, including its current activity, its last run, its failure counts and any membership changes that it has missed. The exit code is 1 if any handler's last run failed, and 0 otherwise.",
+  examples: { "Show the status of each handler": "handlers" },
   options: [outputFormatFlag, ...rpcFlags],
   subcommands: [
     { name: "log", summary: "List recent handler runs", command: logCommand },

@@ -18,6 +18,10 @@ export const healthCommand: CliCommand = {
   usage: "[options]",
   description:
     "Checks the health of the local agent, for use in a Docker HEALTHCHECK or a Kubernetes probe. The agent is healthy if it responds to requests, it has joined the cluster (if join addresses are configured), and its application has finished starting. Network partitions and failures of other members do not affect the result. The exit code is 0 if the agent is healthy and 1 otherwise.",
+  examples: {
+    "Check liveness": "health",
+    "Check readiness to receive traffic": "health -ready",
+  },
   options: defineFlagsWithRpc({
     "-ready":
       "Also report the agent as unhealthy while it is draining or in maintenance. Use this flag for readiness probes.",

@@ -23,6 +23,7 @@ export const infoCommand: CliCommand = {
   usage: "[options]",
   description:
     "Prints the agent's statistics: member counts, Lamport clocks, queue lengths, tags and event handlers.",
+  examples: { "Print the agent's statistics as JSON": "info -format json" },
   options: [outputFormatFlag, ...rpcFlags],
   run: async (args, terminal) => {
     const stats = await callAgent(args, terminal, "Error querying agent", (agent) => agent.stats());
@@ -54,6 +55,7 @@ export const monitorCommand: CliCommand = {
   usage: "[options]",
   description:
     "Prints the agent's recent log lines, then streams its log and events until interrupted. You can request a more verbose log level than the one that the agent is configured with.",
+  examples: { "Stream the agent's log, including debug messages": "monitor -log-level debug" },
   options: defineFlagsWithRpc({
     "-log-level LEVEL": {
       value: ["trace", "debug", "info", "warn", "err"],

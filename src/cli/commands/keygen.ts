@@ -9,6 +9,7 @@ export const keygenCommand: CliCommand = {
   usage: "",
   description:
     "Generates a random 32-byte encryption key and prints it in base64, for use with the agent's -encrypt flag. All members of a cluster must use the same key.",
+  examples: { "Generate an encryption key": "keygen" },
   options: [],
   run: async (_args, terminal) => {
     terminal.out(`${randomBytes(keyBytes).toString("base64")}\n`);

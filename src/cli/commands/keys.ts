@@ -36,6 +36,12 @@ export const keysCommand: CliCommand = {
   usage: "[options]",
   description:
     "Lists or changes the encryption keys on all members. To rotate a key, add the new key with -install, make it the primary key with -use, and then remove the old key with -remove. Each step is safe to repeat. The exit code is 1 if any member reports an error or does not respond.",
+  examples: {
+    "List the installed keys": "keys -list",
+    "Install a new key on all members": 'keys -install "$NEW_KEY"',
+    "Make the new key the primary key": 'keys -use "$NEW_KEY"',
+    "Remove the old key": 'keys -remove "$OLD_KEY"',
+  },
   options: defineFlagsWithRpc({
     "-install KEY":
       "Add a base64-encoded key to every member's keyring. The key is used only for decryption until you make it the primary key with -use.",

@@ -37,28 +37,40 @@ export const drainCommand = createStateCommand(
   "drain",
   "draining",
   'Stops all load balancers from sending new requests to NODE (default: the local member) and waits for in-flight requests to finish. Connections that are still open when the timeout expires are closed, and the command reports the number of closed connections. The member remains in the cluster with the tag state=draining until you run "gossipd ready". Any alive member that has the "balancer" tag is treated as a load balancer. The exit code is 1 if any load balancer does not confirm the change in time or cannot reach its proxy.',
+  {
+    "Drain the local member": "drain",
+    "Drain web2, allowing a minute for in-flight requests": "drain -timeout 1m web2",
+  },
 );
 
 export const maintCommand = createStateCommand(
   "maint",
   "maint",
   'Takes NODE (default: the local member) out of rotation in the same way as "gossipd drain". The member remains in the cluster with the tag state=maint until you run "gossipd ready". The maintenance state persists across restarts if the agent has a tags file, a snapshot or a load balancer state directory; otherwise the command prints a warning. The exit code is 1 if any load balancer does not confirm the change in time or cannot reach its proxy.',
+  { "Take web2 out of rotation for maintenance": "maint web2" },
 );
 
 export const readyCommand = createStateCommand(
   "ready",
   "ready",
   'Puts NODE (default: the local member) back into rotation after "gossipd drain" or "gossipd maint". The command deletes the member\'s state tag. If the member was started with "gossipd run", control of the tag returns to the application\'s readiness checks instead. The exit code is 1 if any load balancer does not confirm the change in time or cannot reach its proxy.',
+  { "Put web2 back into rotation": "ready web2" },
 );
 
 /**
  * Creates a command that sets a member's `state` tag and waits for the balancers to acknowledge it.
  */
-function createStateCommand(name: string, state: MemberState, description: string): CliCommand {
+function createStateCommand(
+  name: string,
+  state: MemberState,
+  description: string,
+  examples: CliCommand["examples"],
+): CliCommand {
   return {
     name,
     usage: "[options] [NODE]",
     description,
+    examples,
     positionals: "member",
     options: defineFlagsWithRpc({
       "-timeout DURATION":

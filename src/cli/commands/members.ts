@@ -47,6 +47,11 @@ export const membersCommand: CliCommand = {
   usage: "[options]",
   description:
     "Lists the members of the cluster, sorted by name. In text output, control characters are escaped so that each member occupies one row. Spaces in member names are also escaped. JSON output preserves the original values. Members that the agent's load balancers have excluded because of flapping are marked as flap-damped.",
+  examples: {
+    "List the web servers that are alive": "members -status alive -tag role=web",
+    "Watch for membership changes": "members -watch",
+    "Check that all members have the same member list": "members -agree",
+  },
   options: [
     ...defineFlags({
       "-detailed": "Include protocol versions in text output.",

@@ -9,6 +9,7 @@ export const joinCommand: CliCommand = {
   usage: "[options] ADDRESS...",
   description:
     "Joins the agent to a cluster through one or more existing members. The command succeeds if at least one of them responds.",
+  examples: { "Join a cluster through either of two members": "join 10.0.0.1 10.0.0.2:7946" },
   options: defineFlagsWithRpc({
     "-replay": "Replay user events that were sent before the join.",
   }),
@@ -30,6 +31,7 @@ export const leaveCommand: CliCommand = {
   usage: "[options]",
   description:
     "Leaves the cluster gracefully and stops the agent. The other members then report the agent's status as left instead of failed.",
+  examples: { "Leave the cluster and stop the local agent": "leave" },
   options: rpcFlags,
   run: async (args, terminal) => {
     await callAgent(args, terminal, "Error leaving", (agent) => agent.leave());
@@ -43,6 +45,9 @@ export const forceLeaveCommand: CliCommand = {
   usage: "[options] NAME",
   description:
     "Marks a failed member as left, so that the cluster stops trying to reconnect to it. If the member is actually still running, it rejoins the cluster automatically. The command succeeds even if the member is unknown.",
+  examples: {
+    "Remove the failed member web3 from the member list": "force-leave -prune web3",
+  },
   options: defineFlagsWithRpc({
     "-prune": "Remove the member from the member list immediately.",
   }),
@@ -65,6 +70,7 @@ export const tagsCommand: CliCommand = {
   usage: "[options]",
   description:
     "Changes the running agent's tags and triggers a member-update event on every member. Tags specified with -delete are removed before those specified with -set are applied.",
+  examples: { "Set one tag and delete another": "tags -set version=1.4.2 -delete canary" },
   options: defineFlagsWithRpc({
     "-set KEY=VALUE...": "Add a tag or replace its value.",
     "-delete KEY...": "Delete a tag if it exists.",

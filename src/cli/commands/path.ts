@@ -8,6 +8,9 @@ export const pathCommand: CliCommand = {
   usage: "[FILE]",
   description:
     "Prints the absolute path of a file or directory that ships with gossipd, such as a sample handler, proxy configuration or systemd unit. Without FILE, prints the directory that contains them all.",
+  examples: {
+    "Print the path of the sample HAProxy configuration": "path handlers/lb/haproxy.cfg",
+  },
   options: [],
   run: async ({ positionals }, terminal) => {
     // The output is meant for a command substitution, so errors must not go to stdout.

@@ -22,6 +22,10 @@ export const queryCommand: CliCommand = {
   usage: "[options] NAME [PAYLOAD]",
   description:
     "Sends a query to the cluster and prints the responses from the members' query:NAME handlers until the timeout expires. The exit code is 0 even if no member responds.",
+  examples: {
+    "Send the uptime query to all web servers": "query -tag role=web uptime",
+    "Query one member and exit as soon as it responds": "query -node web1 -early uptime",
+  },
   options: defineFlagsWithRpc({
     "-format FORMAT": outputFormatFlag,
     "-node NAME...": { value: "member", help: "Send the query only to this member." },

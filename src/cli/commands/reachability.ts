@@ -21,6 +21,7 @@ export const reachabilityCommand: CliCommand = {
   usage: "[options]",
   description:
     "Broadcasts a ping and compares the members that acknowledge it with the list of alive members. The exit code is 1 if they differ.",
+  examples: { "Ping all members and print each ack": "reachability -verbose" },
   options: defineFlagsWithRpc({
     "-verbose": "Print each ack and the response time.",
     "-early":

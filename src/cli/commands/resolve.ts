@@ -16,6 +16,10 @@ export const resolveCommand: CliCommand = {
   usage: "[options] NAME",
   description:
     'Shows the DNS records that the agent returns for NAME, and explains why each member is included or excluded. The domain suffix can be omitted. For example, "web" returns the members that have the tag role=web, "_web._tcp" also returns their ports, and "db1.node" returns a single member. The exit code is 1 if the name has no addresses.',
+  examples: {
+    "Show the addresses of members tagged role=web": "resolve web",
+    "Show the SRV records of members tagged role=web": "resolve _web._tcp",
+  },
   options: [outputFormatFlag, ...rpcFlags],
   run: async (args, terminal) => {
     const print = createResultPrinter(args, terminal);

@@ -14,6 +14,7 @@ export const rttCommand: CliCommand = {
   usage: "[options] NAME1 [NAME2]",
   description:
     "Estimates the round-trip time between two members from their network coordinates, without contacting them. NAME2 defaults to the local member.",
+  examples: { "Estimate the round-trip time between web1 and db1": "rtt web1 db1" },
   options: rpcFlags,
   positionals: "member",
   run: async (args, terminal) =>

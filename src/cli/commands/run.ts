@@ -17,6 +17,12 @@ export const runApplicationCommand: CliCommand = {
     "Runs an application with a sidecar agent, typically as the main process of a container. The " +
     "member is marked as ready once the application passes its readiness checks, and is drained " +
     `from the load balancers before the application is stopped.\n\n${inheritedAgentFlagsHelp}`,
+  examples: {
+    "Run a web server that receives traffic once its readiness check passes":
+      "run -join seed -tag role=web -check-http 8080/health -- ./server",
+    "Run nginx, which shuts down gracefully on SIGQUIT":
+      "run -check-tcp 80 -stop-signal QUIT -- nginx -g 'daemon off;'",
+  },
   options: [...supervisedAppFlags, ...markFlagsInherited(agentFlags)],
   tail: "application",
   epilogue: `Application process:

@@ -30,6 +30,15 @@ export const simulateCommand: CliCommand = {
     "in failure detection. Members run the agent's protocol code on a virtual clock and network, " +
     "so the results are reproducible for a given seed. Each run has four phases: a user event, a " +
     "tag change, graceful leaves and crashes.",
+  examples: {
+    "Kill 5% of 1,000 members on a lossy network": "simulate -nodes 1000 -loss 2% -kill 5%",
+    "Compare cluster sizes in an HTML report":
+      "simulate -nodes 10,100,1000 -repeat 5 -html report.html",
+    "Simulate three host failures in a multi-region cluster":
+      "simulate -nodes 50 -profile wan -network regions -kill-hosts 3",
+    "Stall 16% of the members for 20 seconds":
+      "simulate -nodes 100 -stall 16% -stall-for 20s -format json",
+  },
   options: simulateFlags,
   run: async (args, terminal) => {
     if (args.positionals.length > 0)

@@ -30,6 +30,10 @@ export const topCommand: CliCommand = {
     "and load balancers. If the output is not a terminal, the command prints a single snapshot. " +
     "Serf agents report fewer details. Load balancers are shown only if you run the command on " +
     "the agent's host.",
+  examples: {
+    "Open the dashboard": "top",
+    "Print one snapshot of the web servers": "top -once -tag role=web",
+  },
   options: [
     ...memberFilterFlags,
     ...defineFlags({

@@ -5,6 +5,7 @@ export const versionCommand: CliCommand = {
   name: "version",
   usage: "",
   description: "Prints the gossipd version and the supported Serf protocol versions.",
+  examples: { "Print the version": "version" },
   options: [],
   run: async (_args, terminal) => {
     // Upgrade scripts grep for the second line, so it must not change.

@@ -43,6 +43,10 @@ export const waitCommand: CliCommand = {
   usage: "[options]",
   description:
     "Blocks until all the specified conditions are met at the same time. If the agent is not running yet, the command waits for it to start. The exit code is 0 on success, 1 on error, and 2 on timeout. If the command times out, it prints the condition that was not met.",
+  examples: {
+    "Wait up to two minutes for three web servers": "wait -members 3 -tag role=web -timeout 2m",
+    "Wait until all load balancers are in sync": "wait -lb-applied",
+  },
   options: defineFlagsWithRpc({
     "-members COUNT":
       "Wait until at least COUNT members match -name, -status and -tag (default 1 if any of these filters is set).",

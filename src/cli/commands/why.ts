@@ -23,6 +23,10 @@ export const whyCommand: CliCommand = {
     "to the local clock. Serf agents do not record a history and are listed separately. The exit " +
     "code is 0 if a cause was found or there was no incident, 1 if NODE is unknown or the agent " +
     "cannot be queried, and 2 if the cause is unknown or no member returned a history.",
+  examples: {
+    "Explain what happened to web2": "why web2",
+    "Show the full timeline for web2 over the last 24 hours": "why -since 24h -all web2",
+  },
   options: [
     ...defineFlags({
       "-since DURATION":

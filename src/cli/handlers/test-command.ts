@@ -29,6 +29,10 @@ export const handlerTestCommand: CliCommand = {
     "files are never reverted, because another program may have made them. Instead, the changes " +
     "are reported, and the previous content of each watched file is saved. The exit code is 0 if " +
     "the script succeeded without warnings, and 1 otherwise.",
+  examples: {
+    "Test a script with a member-join event": "handlers test ./on-join.sh",
+    "Test a script with a user event": "handlers test -event user:deploy -payload v2 ./deploy.sh",
+  },
   options: defineFlags({
     "-members FILE":
       'JSON file that lists the members to include in the event, in the same format as the output of "members -format json". Defaults to two sample web servers.',

@@ -22,7 +22,7 @@ import { balancerSelectionFlags, withErrorExitCode } from "./options.js";
 import { balancerQueryFlags, noBalancerResponseError, queryBalancers } from "./query-balancers.js";
 
 /** Declaration of an `lb` subcommand that sends a control command to the balancers. */
-interface ControlCommandSpec extends Pick<CliCommand, "name" | "description"> {
+interface ControlCommandSpec extends Pick<CliCommand, "name" | "description" | "examples"> {
   readonly summary: string;
   /** Positional arguments for the usage line. The first one is always a member name. */
   readonly operands?: string;
@@ -40,6 +40,7 @@ const controlCommands: readonly ControlCommandSpec[] = [
     summary: "Confirm the removal of failed or static servers",
     description:
       "Confirms that a mass failure is real. When too many members fail at the same time, balancers keep the failed servers in their pools as a precaution. This command tells them to remove those servers. It also removes the hand-written server lines in a managed block that do not match any member.",
+    examples: { "Confirm a mass failure in the web pool": "lb accept -pool web" },
     options: defineFlags({
       "-pool NAME":
         "Remove servers from this pool only. If the pool belongs to a service that has no members, the service is retired and its hosts are released. Otherwise, only the hosts that no alive member claims are released.",
@@ -52,6 +53,7 @@ const controlCommands: readonly ControlCommandSpec[] = [
     operands: "MEMBER",
     description:
       "Clears the flap penalty of a member that was taken out of rotation for failing repeatedly.",
+    examples: { "Clear the flap penalty for web2": "lb forgive web2" },
     parse: (args) => ({ kind: "forgive", node: parseSingleMember(args) }),
   },
   {
@@ -60,6 +62,10 @@ const controlCommands: readonly ControlCommandSpec[] = [
     operands: "MEMBER ready|drain|out|none",
     description:
       'Sets the state of a member\'s servers to "ready", "drain" (no new requests) or "out", regardless of the member\'s status in the cluster. Use "none" to remove the override. An override is stored by the balancers and does not change the member\'s state tag. To change the tag, use "gossipd drain" or "gossipd maint" instead.',
+    examples: {
+      "Take web2 out of rotation for ten minutes": "lb override -for 10m web2 out",
+      "Remove the override": "lb override web2 none",
+    },
     options: defineFlags({
       "-for DURATION": "Remove the override after this time (default: never).",
     }),
@@ -84,6 +90,7 @@ const controlCommands: readonly ControlCommandSpec[] = [
     operands: "MEMBER|none",
     description:
       'Moves the virtual IP to MEMBER immediately. The address can be managed by gossipd (virtual_ip) or by keepalived (track_file). With virtual_ip, MEMBER adds the address before the previous holder releases it. Use "none" to clear the preference without moving the address.',
+    examples: { "Move the virtual IP to lb2": "lb prefer lb2" },
     parse: (args) => {
       const node = parseSingleMember(args);
       return { kind: "prefer", node: node === "none" ? undefined : node };
@@ -94,12 +101,14 @@ const controlCommands: readonly ControlCommandSpec[] = [
     summary: "Stop balancers from applying changes",
     description:
       'Prevents balancers from modifying configuration files or updating proxies until you run "gossipd lb resume".',
+    examples: { "Pause the load balancers on lb1": "lb pause -node lb1" },
     parse: () => ({ kind: "pause" }),
   },
   {
     name: "resume",
     summary: "Resume paused balancers",
     description: "Resumes paused balancers. Any pending changes are applied immediately.",
+    examples: { "Resume all paused load balancers": "lb resume" },
     parse: () => ({ kind: "resume" }),
   },
 ];
@@ -109,12 +118,13 @@ const controlCommands: readonly ControlCommandSpec[] = [
  * balancers need no control port of their own.
  */
 export const lbControlSubcommands: readonly Subcommand[] = controlCommands.map((spec) => {
-  const { name, summary, description, operands, options = [], parse } = spec;
+  const { name, summary, description, examples, operands, options = [], parse } = spec;
   const command: CliCommand = {
     name: `lb ${name}`,
     usage: operands === undefined ? "[options]" : `[options] ${operands}`,
     ...(operands !== undefined && { positionals: "member" }),
     description: `${description} The command is sent to every balancer in the cluster unless you specify -node or -balancer. The exit code is 1 if a balancer does not respond or returns an error.`,
+    examples,
     options: [...options, ...balancerSelectionFlags, ...balancerQueryFlags, ...rpcFlags],
     run: async (args, terminal) => {
       const request = { ...parse(args), balancer: args.string("balancer") };

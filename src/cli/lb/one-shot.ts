@@ -40,6 +40,7 @@ export const lbApplyCommand: CliCommand = {
   usage: "[options]",
   description:
     "Syncs the proxies with the agent's member list once and prints the result. This command is safe to use as an event handler: it always reads the full member list, so lost or duplicate events are harmless, and concurrent runs are serialised. The exit code is 0 if every proxy is confirmed to be in sync. If the agent has not joined a cluster, nothing is changed and the exit code is 1.",
+  examples: { "Sync the proxy with the current members once": "lb apply -lb lb.json" },
   options: [
     ...lbConfigFlags,
     ...defineFlagsWithRpc({
@@ -97,6 +98,7 @@ export const lbRenderCommand: CliCommand = {
   usage: "[options]",
   description:
     "Generates the proxy configuration from the current member list and prints it without writing it to disk. If several balancers are configured, select one with -balancer.",
+  examples: { "Print the generated proxy configuration": "lb render -lb lb.json" },
   options: [...lbConfigFlags, ...balancerSelectionFlags, ...rpcFlags],
   run: withErrorExitCode(1, async (args, terminal) => {
     const [preview, ...extra] = await loadPreviews(args, terminal);
@@ -112,6 +114,7 @@ export const lbDiffCommand: CliCommand = {
   usage: "[options]",
   description:
     "Shows the changes that a sync would make, without applying them. The output is a unified diff of the proxy configuration file, followed by any runtime API calls, reloads, held servers and rejected members. The exit code is 0 if there are no changes, 1 if there are changes, and 2 on error.",
+  examples: { "Preview the changes that a configuration would make": "lb diff -lb lb.json" },
   options: [...lbConfigFlags, ...balancerSelectionFlags, ...rpcFlags],
   run: withErrorExitCode(2, async (args, terminal) => {
     const previews = await loadPreviews(args, terminal);

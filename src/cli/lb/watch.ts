@@ -30,6 +30,7 @@ export const lbWatchCommand: CliCommand = {
   usage: "[options]",
   description:
     'Keeps the proxies in sync with the member list of a running gossipd or Serf agent. Only the agent\'s RPC interface is required. The proxies keep running when this command is stopped. If the agent becomes unreachable, the current servers remain in place while the command reconnects. The command sets the "balancer" tag on the agent so that draining members wait for this balancer.',
+  examples: { "Keep a proxy in sync alongside a Serf agent": "lb watch -lb lb.json" },
   options: [
     ...lbConfigFlags,
     ...defineFlagsWithRpc({

@@ -1,7 +1,6 @@
 import { settingDefinitions } from "../../../src/agent/config/settings.js";
 import { type FlagSpec, getNonInheritedFlags, type Subcommand } from "../../../src/cli/command.js";
 import { flattenCommandTree, loadCommandTree } from "../../../src/cli/completion/command-tree.js";
-import { getCommandExamples } from "../../../src/cli/examples.js";
 import { commandRegistry } from "../../../src/cli/registry.js";
 import { blocks, code, codeBlock, prose, type Sections, table } from "./markdown.js";
 
@@ -33,8 +32,8 @@ function renderCommand({ command }: Subcommand, rpcFlags: readonly FlagSpec[]): 
   const specific = flags.filter(({ help }) => !rpcFlags.some((shared) => shared.help === help));
   // The configuration reference describes the agent's settings, so their flags only link to it.
   const links = new Map(["agent", "run"].includes(name) ? specific.flatMap(linkToSetting) : []);
-  const examples = getCommandExamples(name).map(
-    ({ title, args }) => `- ${prose(title)}: ${code(`gossipd ${args}`)}`,
+  const examples = Object.entries(command.examples).map(
+    ([title, args]) => `- ${prose(title)}: ${code(`gossipd ${args}`)}`,
   );
   return blocks(
     `${name.includes(" ") ? "###" : "##"} gossipd ${name}`,
