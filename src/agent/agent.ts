@@ -1,6 +1,5 @@
 import { hostname } from "node:os";
 import { stateTagName } from "../base/member.js";
-import type { WarningCallback } from "../base/trailing-data.js";
 import { type Millis, seconds } from "../base/units.js";
 import type { RpcApi } from "../rpc/api.js";
 import type { LeaveKind } from "../serf/snapshot-recorder.js";
@@ -8,8 +7,6 @@ import { resolvesWithin } from "../system/timers.js";
 import { createRpcApi } from "./api/rpc-api.js";
 import type { AgentComponent } from "./component.js";
 import { createAgentComponents } from "./components.js";
-import type { AgentConfig } from "./config/config.js";
-import { loadAndCheckLbConfig } from "./config/lb-config.js";
 import {
   type AgentContext,
   type AgentEmbeddingOptions,
@@ -156,30 +153,6 @@ export class Agent {
 
   #notifyMembersChanged(): void {
     for (const component of this.#components) component.onMembersChanged?.();
-  }
-
-  /**
-   * Applies a reloaded configuration. If the new log level is invalid, calls `onError` and still
-   * applies the other settings. Resolves with false if the load balancer kept its previous
-   * configuration. Rejects with `OperatorError` only before changing anything.
-   */
-  async reload(
-    config: AgentConfig,
-    warn: WarningCallback,
-    onError: (message: string) => void,
-  ): Promise<boolean> {
-    const { lbComponent, liveSettings, dns, log } = this.context;
-    const settingsDiffer = liveSettings.differsFrom(config.settings);
-    const levelError = liveSettings.reload(config);
-    if (levelError !== undefined) onError(levelError);
-    // Always reload the load balancer configuration, because its file may have changed even if no
-    // setting did.
-    const [result] = await Promise.all([
-      lbComponent.reload(() => loadAndCheckLbConfig(config, warn)),
-      dns.reload(config.settings),
-    ]);
-    if (result === "unchanged" && !settingsDiffer) log.info({}, "configuration is unchanged");
-    return result !== "rejected";
   }
 
   /**

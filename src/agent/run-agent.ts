@@ -2,11 +2,10 @@ import { createDeferred } from "../base/deferred.js";
 import {
   asOperatorErrorOrRethrow,
   catchOperatorError,
-  OperatorError,
+  type OperatorError,
   withErrorPrefix,
   withErrorPrefixAsync,
 } from "../base/errors.js";
-import { lazyImport } from "../base/lazy-import.js";
 import type { WarningCallback } from "../base/trailing-data.js";
 import { type Millis, seconds } from "../base/units.js";
 import type { LeaveKind } from "../serf/snapshot-recorder.js";
@@ -14,7 +13,6 @@ import { Agent } from "./agent.js";
 import { getBanner } from "./banner.js";
 import type { SupervisedApp } from "./component.js";
 import { type AgentConfig, type ConfigInputs, loadConfig } from "./config/config.js";
-import { throwConfigError } from "./config/config-errors.js";
 import type { Settings } from "./config/settings.js";
 import { loadInitialTagsAndKeyring } from "./disk/agent-files.js";
 import { KeyringConflictError } from "./disk/keyring-file.js";
@@ -31,6 +29,7 @@ import type { LogRouter } from "./log/log-router.js";
 import type { SyslogWriter } from "./log/syslog.js";
 import { formatErrorList } from "./net/join-targets.js";
 import { resolveStartupConfig } from "./preflight/startup-config.js";
+import { reloadAgent } from "./reload.js";
 import { createResultWriter } from "./result-file.js";
 import type { SupervisedAppFactory } from "./services/supervised-app.js";
 
@@ -235,12 +234,6 @@ class AgentRunner {
     return config;
   }
 
-  #reloadConfig(): AgentConfig {
-    const config = loadConfig(this.#inputs, throwConfigError, this.#warn);
-    for (const warning of config.warnings) this.#warn(warning);
-    return config;
-  }
-
   async #openSyslog({ syslogFacility }: Settings, logs: LogRouter): Promise<void> {
     const { SyslogWriter } = await import("./log/syslog.js");
     const syslog = await SyslogWriter.open(syslogFacility);
@@ -269,33 +262,11 @@ class AgentRunner {
   }
 
   async #reload(agent: Agent): Promise<void> {
-    this.#printStatus("Reloading configuration...");
-    const errors: string[] = [];
-    const onError = (message: string): void => {
-      errors.push(message);
-      this.#printError(message);
-    };
-    try {
-      if (this.#writeResult !== undefined) await this.#requireValidConfig();
-      const isApplied = await agent.reload(this.#reloadConfig(), this.#warn, onError);
-      if (!isApplied) errors.push("The load balancer configuration was rejected; see the log");
-    } catch (error) {
-      onError(asOperatorErrorOrRethrow(error).message);
-      this.#printError("Failed to reload configs");
-    }
+    const isAllOrNothing = this.#writeResult !== undefined;
+    const errors = await reloadAgent(agent.context, this.#inputs, this.#output, { isAllOrNothing });
     if (!this.#isUp) return;
     const error = catchOperatorError(() => this.#writeResult?.(errors));
     if (error !== undefined) this.#printError(error.message);
-  }
-
-  /**
-   * Throws `OperatorError` unless the configuration would also pass a restart. A service manager
-   * reports a reload as one success or failure, so it must not be applied in part, as Serf does.
-   */
-  async #requireValidConfig(): Promise<void> {
-    const { checkConfig } = await lazyImport(() => import("./preflight/config-check.js"));
-    const { errorLines } = await checkConfig(this.#inputs);
-    if (errorLines.length > 0) throw new OperatorError(errorLines.join("\n"));
   }
 
   /**
