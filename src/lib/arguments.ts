@@ -45,9 +45,11 @@ export function isStringRecord(value: unknown): value is Record<string, string> 
  * be a secret key.
  */
 function createInvalidTypeError(name: string, expected: string): OperatorError {
-  return new OperatorError(`${JSON.stringify(name)} must be ${expected}`, {
-    code: "GOSSIPD_ERR_INVALID_ARGUMENT",
-  });
+  return createInvalidArgumentError(`${JSON.stringify(name)} must be ${expected}`);
+}
+
+export function createInvalidArgumentError(message: string): OperatorError {
+  return new OperatorError(message, { code: "GOSSIPD_ERR_INVALID_ARGUMENT" });
 }
 
 /**

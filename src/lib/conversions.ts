@@ -10,6 +10,7 @@ import type { RemoteQuery } from "../rpc/client.js";
 import { getRpcErrorCode, parseJoinFailures } from "../rpc/errors.js";
 import { maxQueryTimeout, maxRelayFactor } from "../rpc/messages.js";
 import {
+  createInvalidArgumentError,
   encodePayload,
   type Payload,
   validateBoolean,
@@ -94,19 +95,13 @@ export function toRpcQuery(
   const { filterNodes = [], filterTags = {}, requestAck = false, timeout = 0 } = options;
   const { relayFactor = 0 } = options;
   if (!Number.isInteger(relayFactor) || relayFactor < 0 || relayFactor > maxRelayFactor) {
-    throw new OperatorError(
+    throw createInvalidArgumentError(
       `"relayFactor" must be between 0 and ${maxRelayFactor}, got ${relayFactor}`,
-      {
-        code: "GOSSIPD_ERR_INVALID_ARGUMENT",
-      },
     );
   }
   if (!Number.isFinite(timeout) || timeout < 0) {
-    throw new OperatorError(
+    throw createInvalidArgumentError(
       `"timeout" must be a non-negative number of milliseconds, got ${timeout}`,
-      {
-        code: "GOSSIPD_ERR_INVALID_ARGUMENT",
-      },
     );
   }
   return {

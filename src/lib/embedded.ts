@@ -16,7 +16,7 @@ import { isNonNegativeInteger, isObject, isStringArray } from "../base/json-obje
 import { findClosestMatch } from "../base/suggest.js";
 import type { WarningCallback } from "../base/trailing-data.js";
 import type { AgentOptions } from "./agent-options.js";
-import { isStringRecord } from "./arguments.js";
+import { createInvalidArgumentError, isStringRecord } from "./arguments.js";
 import { callWithRpcCode, toClusterEvent } from "./conversions.js";
 import type { ClusterEvent } from "./events.js";
 import type { AgentLifecycle } from "./lifecycle.js";
@@ -132,9 +132,7 @@ function toConfigLayer({ log, logger, ...rest }: AgentOptions): PartialSettings 
     if (option === undefined) {
       const suggestion = suggestOptionName(name);
       const hint = suggestion === undefined ? "" : `, did you mean ${suggestion}?`;
-      throw new OperatorError(`unknown option ${JSON.stringify(name)}${hint}`, {
-        code: "GOSSIPD_ERR_INVALID_ARGUMENT",
-      });
+      throw createInvalidArgumentError(`unknown option ${JSON.stringify(name)}${hint}`);
     }
     if (value === undefined) continue;
     const [expected, isValid] = typeChecks[option.kind];
@@ -160,7 +158,5 @@ function suggestOptionName(name: string): string | undefined {
  */
 function createInvalidOptionError(name: string, expected: string, value: unknown): OperatorError {
   const actual = typeof value === "number" ? `, got ${value}` : "";
-  return new OperatorError(`option ${JSON.stringify(name)} must be ${expected}${actual}`, {
-    code: "GOSSIPD_ERR_INVALID_ARGUMENT",
-  });
+  return createInvalidArgumentError(`option ${JSON.stringify(name)} must be ${expected}${actual}`);
 }

@@ -1,6 +1,11 @@
 import { OperatorError } from "../base/errors.js";
 import { memberEventKinds } from "../base/member.js";
-import { type Payload, validateFunction, validateString } from "./arguments.js";
+import {
+  createInvalidArgumentError,
+  type Payload,
+  validateFunction,
+  validateString,
+} from "./arguments.js";
 import type { Member } from "./members.js";
 
 /**
@@ -100,9 +105,7 @@ export function validateSubscription(name: string, listener: unknown): void {
     !isMemberEventType(name) &&
     !/^(?:\*|(?:user|query)(?::.+)?)$/s.test(validateString("name", name))
   ) {
-    throw new OperatorError(`unknown event ${JSON.stringify(name)}`, {
-      code: "GOSSIPD_ERR_INVALID_ARGUMENT",
-    });
+    throw createInvalidArgumentError(`unknown event ${JSON.stringify(name)}`);
   }
   validateFunction("listener", listener);
 }

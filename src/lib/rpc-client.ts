@@ -4,6 +4,7 @@ import type { Resolution } from "../observe/resolution.js";
 import type { RpcClient as WireClient } from "../rpc/client.js";
 import type { RpcConnectOptions } from "../rpc/connection.js";
 import {
+  createInvalidArgumentError,
   type Payload,
   validateBoolean,
   validateFunction,
@@ -309,15 +310,13 @@ function parseRpcTarget({
   address = "127.0.0.1:7373",
   authKey = "",
 }: RpcAddress): RpcConnectOptions {
-  if (typeof authKey !== "string")
-    throw new OperatorError('"authKey" must be a string', { code: "GOSSIPD_ERR_INVALID_ARGUMENT" });
+  validateString("authKey", authKey);
   const [, bracketed, plain, digits] =
     /^(?:\[([^\]]+)\]|([^:[\]]+)):(\d{1,5})$/.exec(String(address)) ?? [];
   const host = bracketed ?? plain;
   const port = Number(digits);
   if (host !== undefined && port <= 65_535) return { host, port, authKey };
-  throw new OperatorError(
+  throw createInvalidArgumentError(
     `"address" must be HOST:PORT or [IPV6]:PORT, got ${JSON.stringify(address)}`,
-    { code: "GOSSIPD_ERR_INVALID_ARGUMENT" },
   );
 }

@@ -2,6 +2,7 @@ import { createServer, type Server, type Socket } from "node:net";
 import { formatHostPort } from "../base/address.js";
 import { ConnectionLimiter } from "../base/connection-limiter.js";
 import { getErrorMessage } from "../base/errors.js";
+import { TokenBucket } from "../base/token-bucket.js";
 import type { Millis } from "../base/units.js";
 import type { RpcApi } from "./api.js";
 import { type RpcCounters, type RpcLimits, type RpcServerContext, rpcLimits } from "./host.js";
@@ -35,8 +36,7 @@ export class RpcServer {
    */
   readonly #limiter: ConnectionLimiter<Socket>;
   /** Remaining tokens for info-level logging, at most {@link logBurst}. */
-  #logTokens = logBurst;
-  #lastRefillAt = 0;
+  readonly #logBudget = new TokenBucket(1, logRefillInterval, logBurst);
 
   constructor(api: RpcApi, options: RpcServerOptions) {
     const { authKey, log, onLeft } = options;
@@ -105,12 +105,7 @@ export class RpcServer {
 
   /** Logs an accepted client, rate-limited because health checks connect every few seconds. */
   #logClient(client: string): void {
-    const now = performance.now();
-    const refill = (now - this.#lastRefillAt) / logRefillInterval;
-    this.#logTokens = Math.min(this.#logTokens + refill, logBurst);
-    this.#lastRefillAt = now;
-    const hasToken = this.#logTokens >= 1;
-    if (hasToken) this.#logTokens -= 1;
+    const hasToken = this.#logBudget.tryConsume(performance.now(), 1);
     this.#host.log[hasToken ? "info" : "debug"]({}, `Accepted client: ${client}`);
   }
 }

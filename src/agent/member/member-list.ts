@@ -74,15 +74,9 @@ export function compileMemberFilter(filter: MemberFilter): (member: Member) => b
 
 function compileAnchored(field: string, text: string): (value: string) => boolean {
   if (text === "") return () => true;
-  if (text.length > maxPatternLength) {
-    throw new OperatorError(
-      `Failed to compile regex for ${field}: pattern is longer than ${maxPatternLength} characters`,
-      {
-        code: "GOSSIPD_ERR_INVALID_FILTER",
-      },
-    );
-  }
   try {
+    if (text.length > maxPatternLength)
+      throw new RangeError(`pattern is longer than ${maxPatternLength} characters`);
     const pattern = compileRe2Pattern(`^${text}$`);
     return (value) => pattern.test(value);
   } catch (error) {

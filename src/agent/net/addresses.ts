@@ -28,23 +28,21 @@ export function splitHostPort(text: string): { host: string; port: number | unde
   const colons = text.split(":").length - 1;
   if (colons > 1 || /[[\]]/.test(text)) {
     const reason = colons > 1 ? "too many colons in address" : "mismatched brackets in address";
-    throw new OperatorError(`address ${text}: ${reason}`, { code: "GOSSIPD_ERR_INVALID_CONFIG" });
+    throw createAddressError(text, reason);
   }
   const [host, port] = text.split(":") as [string, string | undefined];
   return { host, port: parsePort(port) };
 }
 
+function createAddressError(address: string, reason: string): OperatorError {
+  return new OperatorError(`address ${address}: ${reason}`, { code: "GOSSIPD_ERR_INVALID_CONFIG" });
+}
+
 function parsePort(text: string | undefined): number | undefined {
   if (text === undefined) return undefined;
   const port = parsePortOrService(text);
-  if (port === undefined)
-    throw new OperatorError(`address tcp/${text}: unknown port`, {
-      code: "GOSSIPD_ERR_INVALID_CONFIG",
-    });
-  if (port > 65_535)
-    throw new OperatorError(`address ${text}: invalid port`, {
-      code: "GOSSIPD_ERR_INVALID_CONFIG",
-    });
+  if (port === undefined) throw createAddressError(`tcp/${text}`, "unknown port");
+  if (port > 65_535) throw createAddressError(text, "invalid port");
   return port;
 }
 
@@ -54,10 +52,7 @@ function parsePort(text: string | undefined): number | undefined {
  */
 export function splitHostAndRequiredPort(text: string): { host: string; port: number } {
   const { host, port } = splitHostPort(text);
-  if (port === undefined)
-    throw new OperatorError(`address ${text}: missing port in address`, {
-      code: "GOSSIPD_ERR_INVALID_CONFIG",
-    });
+  if (port === undefined) throw createAddressError(text, "missing port in address");
   return { host, port };
 }
 

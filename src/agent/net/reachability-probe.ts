@@ -49,13 +49,6 @@ interface NetworkPathProbeResult {
  * Pings a gossip address over TCP and UDP from fresh sockets, to test whether it is reachable from
  * this host. Serf agents also respond to these pings.
  */
-export async function probeReachability(probe: ReachabilityProbeOptions): Promise<Reachability> {
-  return (await probeNetworkPath(probe)).reach;
-}
-
-/**
- * Like {@link probeReachability}, but also returns this host's IP address as seen by the member.
- */
 export async function probeNetworkPath(
   probe: ReachabilityProbeOptions,
 ): Promise<NetworkPathProbeResult> {

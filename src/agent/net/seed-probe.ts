@@ -5,7 +5,7 @@ import { raceTimeout } from "../../system/timers.js";
 import type { Keyring } from "../../wire/keyring.js";
 import type { LocalAddresses } from "./address-diagnosis.js";
 import { parseSeedCommand, resolveJoinTargets } from "./join-targets.js";
-import { diagnosePath, probeReachability, reachabilityProbeTimeout } from "./reachability-probe.js";
+import { diagnosePath, probeNetworkPath, reachabilityProbeTimeout } from "./reachability-probe.js";
 
 /** Maximum number of seeds to probe, and of addresses for each of them. */
 const [maxSeeds, maxAddresses] = [16, 4];
@@ -36,13 +36,13 @@ async function probeSeed(
     const path = await diagnosePath(address, local, keyring);
     const plaintext =
       keyring !== undefined && path.reach.tcp === "mute"
-        ? await probeReachability({
+        ? await probeNetworkPath({
             address,
             keyring: undefined,
             timeout: reachabilityProbeTimeout,
           })
         : undefined;
-    const isPlaintext = plaintext?.tcp === "answers";
+    const isPlaintext = plaintext?.reach.tcp === "answers";
     return { ...path, ip: formatIp(address.ip), port: address.port, isPlaintext };
   });
   return { seed, error: failures[0] ?? null, targets: await Promise.all(probes) };

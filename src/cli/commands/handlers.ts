@@ -1,5 +1,5 @@
 import { type Millis, seconds } from "../../base/units.js";
-import type { HandlerRunResult } from "../../observe/handler-run.js";
+import { finishedRunResults } from "../../observe/handler-run.js";
 import type { IntrospectionMethods } from "../../observe/introspection-topics.js";
 import { createUnknownSubcommandError, UsageError } from "../argv.js";
 import type { CliCommand, ParsedArgs } from "../command.js";
@@ -15,13 +15,6 @@ import { callAgent, defineFlagsWithRpc, rpcFlags } from "../rpc-options.js";
 
 /** Default number of runs that `handlers log` shows. */
 const defaultLimit = 50;
-
-const unsuccessfulResults: readonly HandlerRunResult[] = [
-  "failed",
-  "timed out",
-  "stopped",
-  "interrupted",
-];
 
 const logCommand: CliCommand = {
   name: "handlers log",
@@ -55,19 +48,16 @@ const logCommand: CliCommand = {
 };
 
 function parseLogFilter(args: ParsedArgs): IntrospectionMethods["handlers-log"]["ask"] {
-  const [script, node, maxAge] = [
-    args.string("script"),
-    args.string("node"),
-    args.duration("since"),
-  ];
   const limit = args.integer("limit") ?? defaultLimit;
   if (limit < 0) throw new UsageError("-limit must not be negative.");
   return {
-    ...(script === undefined ? {} : { script }),
-    ...(node === undefined ? {} : { node }),
-    ...(maxAge === undefined ? {} : { within: maxAge }),
-    ...(limit === 0 ? {} : { limit }),
-    ...(args.isEnabled("failed") ? { results: unsuccessfulResults } : {}),
+    script: args.string("script"),
+    node: args.string("node"),
+    within: args.duration("since"),
+    limit: limit === 0 ? undefined : limit,
+    results: args.isEnabled("failed")
+      ? finishedRunResults.filter((result) => result !== "ok")
+      : undefined,
   };
 }
 
@@ -100,10 +90,7 @@ const rerunCommand: CliCommand = {
   },
 };
 
-function parseRerunTarget({ positionals: [target, ...extra] }: ParsedArgs): {
-  id?: number;
-  script?: string;
-} {
+function parseRerunTarget({ positionals: [target, ...extra] }: ParsedArgs) {
   if (extra.length > 0)
     throw new UsageError(
       "Too many arguments. Specify a single run ID or script. If the script contains spaces, enclose it in quotes.",

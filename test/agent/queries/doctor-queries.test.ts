@@ -4,7 +4,7 @@ import { createServer, type Server } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { freshIp } from "#harness/loopback.js";
 import { createPathProber } from "../../../src/agent/net/path-check.js";
-import { probeNetworkPath, probeReachability } from "../../../src/agent/net/reachability-probe.js";
+import { probeNetworkPath } from "../../../src/agent/net/reachability-probe.js";
 import { registerDoctorQueries } from "../../../src/agent/queries/doctor-queries.js";
 import { createIntrospectionServices } from "../../../src/agent/queries/introspection.js";
 import type { Address } from "../../../src/base/address.js";
@@ -39,7 +39,7 @@ const key = (fill: number): Keyring => new Keyring([new Uint8Array(16).fill(fill
 const timeout = 2_000;
 
 function probe(address: Address, keyring?: Keyring): Promise<Reachability> {
-  return probeReachability({ address, keyring, timeout });
+  return probeNetworkPath({ address, keyring, timeout }).then(({ reach }) => reach);
 }
 
 async function listen(server: Server, ip = "127.0.0.1", port = 0): Promise<number> {
