@@ -9,13 +9,15 @@ import {
   listSectionServers,
 } from "../lb/haproxy/config-servers.js";
 import { validateHaproxyConfig } from "../lb/haproxy/config-validation.js";
+import { HaproxyEndpoints } from "../lb/haproxy/haproxy-endpoints.js";
+import type { HaproxyLaunchInfo } from "../lb/haproxy/launch-discovery.js";
 import { HaproxyLaunchWatcher } from "../lb/haproxy/launch-info.js";
 import { type ConfigSection, ParsedHaproxyConfig } from "../lb/haproxy/parsed-config.js";
 import { isHaproxyProcess } from "../lb/haproxy/process-table.js";
 import { listReloadLosses } from "../lb/haproxy/reload-losses.js";
 import { parseStatRows } from "../lb/haproxy/responses.js";
 import { requireServiceBlocks } from "../lb/haproxy/service-blocks.js";
-import { MasterSocket, RuntimeSocket } from "../lb/haproxy/sockets.js";
+import type { MasterSocket, RuntimeApi } from "../lb/haproxy/sockets.js";
 import {
   findSocketOwner,
   readListeningSockets,
@@ -43,27 +45,13 @@ export async function createHaproxyInspector(
   await launchWatcher.refresh();
   const { launch } = launchWatcher;
   const parsed = new ParsedHaproxyConfig(text, launchWatcher.context);
-  const masterSocket = proxy.masterSocket ?? (launch.process && launch.masterSocket);
+  const endpoints = new HaproxyEndpoints({ ...proxy, socketTimeout }, launchWatcher);
   return {
     program: launch.program,
     validateConfig: (binary) => validateHaproxyConfig(launchWatcher, binary, file, timeout),
     validateMarkers: () => void parsed.locatePools(pools, file),
     validateServiceBlocks: () => requireServiceBlocks(parsed, file),
-    checkProcess: async () => {
-      const findings = new FindingCollector("reload", `reloads of ${file}`);
-      findings.addAll(
-        await checkHaproxyProcess({ ...context, proxy: { ...proxy, masterSocket } }, parsed),
-      );
-      if (context.isInSync === undefined) return findings.all;
-      const stateFile =
-        proxy.stateFile ?? (launch.untrustedUid === undefined ? parsed.stateFile : undefined);
-      for (const { summary, remedy } of listReloadLosses(parsed, {
-        stateFile,
-        flags: launch.flags,
-      }))
-        findings.warn(summary, { remedy });
-      return findings.all;
-    },
+    checkProcess: () => checkHaproxyProcess(context, parsed, endpoints, launch),
     groups: listServerGroups(parsed),
   };
 }
@@ -94,19 +82,26 @@ function respondsWithoutServers({ directives }: ConfigSection): boolean {
   );
 }
 
-/** Checks that HAProxy is running and has loaded the current config file. */
+/** Checks that HAProxy is running and has loaded the file, through the sockets that the driver uses. */
 async function checkHaproxyProcess(
   context: ProxyCheckContext,
   parsed: ParsedHaproxyConfig,
+  endpoints: HaproxyEndpoints,
+  { flags, process }: HaproxyLaunchInfo,
 ): Promise<readonly Finding[]> {
-  const { masterSocket, socket = parsed.statsSocket } = context.proxy;
   const running = new FindingCollector("proxy-process", "HAProxy process");
   const loaded = running.forSubject(`live HAProxy configuration (${context.file})`, "reload");
   const processContext = { ...context, parsed, running, loaded };
-  await (socket === undefined
-    ? checkWithoutSocket(processContext)
-    : checkRuntimeSocket(processContext, socket));
-  if (masterSocket !== undefined) await checkMasterSocket(processContext, masterSocket);
+  const socket = endpoints.querySocket(parsed);
+  await (socket ? checkRuntimeSocket(processContext, socket) : checkWithoutSocket(processContext));
+  // The default master socket of a stopped HAProxy may be a leftover.
+  const master = (process ?? context.proxy.masterSocket) && endpoints.master;
+  if (master) await checkMasterSocket(processContext, master);
+  // Only the file of a built-in balancer has a sync state.
+  if (context.isInSync === undefined) return running.all;
+  const stateFile = endpoints.findStateFile(parsed);
+  for (const { summary, remedy } of listReloadLosses(parsed, { stateFile, flags }))
+    loaded.warn(summary, { remedy });
   return running.all;
 }
 
@@ -128,12 +123,11 @@ const statColumns = [
 
 async function checkRuntimeSocket(
   context: ProcessCheckContext,
-  path: string,
+  socket: RuntimeApi,
 ): Promise<readonly Finding[]> {
   const { parsed, running } = context;
-  const replies = await new RuntimeSocket(path, socketTimeout)
-    .send(["show stat"])
-    .catch(asOperatorErrorOrRethrow);
+  const { path } = socket;
+  const replies = await socket.send(["show stat"]).catch(asOperatorErrorOrRethrow);
   if (replies instanceof Error) {
     const { code, message } = replies;
     if (code === "GOSSIPD_ERR_PERMISSION_DENIED") {
@@ -143,11 +137,13 @@ async function checkRuntimeSocket(
       cause: await describeListener(parsed),
       remedy: [
         formatStartRemedy(context),
-        ...(parsed.statsSocket === path ? [] : [formatSocketRemedy(path)]),
+        ...(context.proxy.socket === path && parsed.statsSocket !== path
+          ? [formatSocketRemedy(path)]
+          : []),
       ],
     });
   }
-  running.ok(`running and responding on ${path}`);
+  running.ok("running and responding to runtime API commands");
   const rows = parseStatRows(replies[0] ?? "", statColumns).filter(({ type }) => type === "2");
   checkServerDrift(context, new Map(rows.map((row) => [`${row.pxname}/${row.svname}`, row.addr])));
   return running.addAll(rows.flatMap(checkServerHealth));
@@ -187,11 +183,11 @@ function checkServerDrift(
 
 async function checkMasterSocket(
   { file, loaded, reloadRemedy }: ProcessCheckContext,
-  path: string,
+  master: MasterSocket,
 ): Promise<void> {
-  const state = await new MasterSocket(path, socketTimeout).state().catch(asOperatorErrorOrRethrow);
+  const state = await master.state().catch(asOperatorErrorOrRethrow);
   if (state instanceof Error) {
-    const remedy = `start HAProxy with: -W -S ${path},mode,600`;
+    const remedy = `start HAProxy with: -W -S ${master.path},mode,600`;
     loaded.fail(`cannot query the master process: ${state.message}`, { remedy });
   } else if (state.failed > 0) {
     const failedReloads = state.failed === 1 ? "reload" : `${state.failed} reloads`;

@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { networkInterfaces, tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
@@ -181,6 +181,22 @@ describe.skipIf(missing.length > 0)("doctor with a managed HAProxy", () => {
       '"# gossipd begin other"',
     );
     expect(listFailures(await diagnoseBeforeStart(balancer()))).toEqual([]);
+  });
+
+  test("doctor and lb diff warn if a reload would lose the health of the servers", async () => {
+    const file = join(directory, "stateless.cfg");
+    const text = readFileSync(haproxy.layout.config, "utf8");
+    const warning = "a reload briefly sends traffic to the servers of web";
+    writeFileSync(file, text.replace(/^.*server-state-file.*$/m, ""));
+    expect(formatFindings(await diagnoseBeforeStart(balancer()))).not.toContain(warning);
+    expect(formatFindings(await diagnoseBeforeStart(balancer({ config: file })))).toContain(
+      warning,
+    );
+    const lbFile = join(directory, "stateless.json");
+    const settings = { ...balancer({ config: file }), state_dir: join(directory, "other") };
+    writeFileSync(lbFile, JSON.stringify(settings));
+    const diff = await runCli("gossipd", ["lb", "diff", `-lb=${lbFile}`, `-rpc-addr=${lb.rpc}`]);
+    expect(diff.stdout).toContain(`edge: warning: ${warning}`);
   });
 
   test("suggests running 'gossipd ready' when the last member of a pool is drained", async () => {

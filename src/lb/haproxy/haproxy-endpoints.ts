@@ -5,10 +5,14 @@ import { findByInnerPid } from "../../system/namespaces.js";
 import { trySyscall } from "../../system/paths.js";
 import type { ProcessEntry } from "../../system/processes.js";
 import type { HaproxyConfig } from "../config/config.js";
+import type { HaproxyHandleSettings } from "./handles.js";
 import type { HaproxyLaunchWatcher } from "./launch-info.js";
 import type { ParsedHaproxyConfig } from "./parsed-config.js";
 import { readMasterPid, requireHaproxyMaster } from "./process-table.js";
 import { MasterSocket, type RuntimeApi, RuntimeSocket } from "./sockets.js";
+
+type EndpointSettings = HaproxyHandleSettings &
+  Pick<HaproxyConfig, "socketTimeout"> & { readonly stateFile?: string | undefined };
 
 /** Socket errors that guarantee that HAProxy did not receive the command. */
 const connectErrors: readonly unknown[] = ["ENOENT", "ECONNREFUSED", "EACCES", "EPERM"];
@@ -18,10 +22,10 @@ const connectErrors: readonly unknown[] = ["ENOENT", "ECONNREFUSED", "EACCES", "
  * stats socket is missing, inaccessible or not at the `admin` level.
  */
 export class HaproxyEndpoints {
-  readonly #settings: HaproxyConfig;
+  readonly #settings: EndpointSettings;
   readonly #launchWatcher: HaproxyLaunchWatcher;
 
-  constructor(settings: HaproxyConfig, launchWatcher: HaproxyLaunchWatcher) {
+  constructor(settings: EndpointSettings, launchWatcher: HaproxyLaunchWatcher) {
     this.#settings = settings;
     this.#launchWatcher = launchWatcher;
   }
