@@ -341,6 +341,15 @@ export function getServerKey({ node, ip, port }: Pick<LiveServer, "node" | "ip" 
   return `${node} ${ip} ${port}`;
 }
 
+/** Returns a key for the address of a pool's server. Names can differ between workers. */
+export function getAddressKey({
+  pool,
+  ip,
+  port,
+}: Pick<LiveServer, "pool" | "ip" | "port">): string {
+  return `${pool} ${ip} ${port}`;
+}
+
 export function receivesTraffic({ admission: adminState, weight }: DesiredServer): boolean {
   return adminState === "ready" && weight > 0;
 }

@@ -1,7 +1,7 @@
 import type { Millis } from "../base/units.js";
 import type { BalancerConfig } from "./config/config.js";
 import { findPoolConfig } from "./config/service-pools.js";
-import type { DesiredState, LiveServer } from "./model.js";
+import { type DesiredState, getAddressKey, type LiveServer } from "./model.js";
 
 /** Interval at which a removed server's connections are counted. */
 export const drainPollInterval: Millis = 200;
@@ -16,19 +16,20 @@ export const drainPollInterval: Millis = 200;
  * because no drain depends on it. The old primary of an exclusive pool is the exception, because it
  * must receive no more writes.
  */
-export function selectCountedServers<Removed extends { readonly server: LiveServer }>(
-  removed: readonly Removed[],
+export function selectCountedServers(
+  candidates: readonly LiveServer[],
   served: readonly LiveServer[],
   config: BalancerConfig,
-): readonly Removed[] {
-  if (removed.length === 0) return [];
+): readonly LiveServer[] {
+  const servedKeys = new Set(served.map(getAddressKey));
   const servedAddresses = new Set(served.map(({ name }) => name));
-  const byAddress = new Map<string, Removed>();
-  for (const item of removed) {
-    const { name, node, pool } = item.server;
+  const byAddress = new Map<string, LiveServer>();
+  for (const server of candidates) {
+    if (servedKeys.has(getAddressKey(server))) continue;
+    const { name, node, pool } = server;
     const isAwaited = node !== undefined && !servedAddresses.has(name);
     if (isExclusivePool(config, pool) || (isAwaited && !byAddress.has(name)))
-      byAddress.set(name, item);
+      byAddress.set(name, server);
   }
   return [...byAddress.values()];
 }

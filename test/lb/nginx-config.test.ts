@@ -1,10 +1,9 @@
 import { expect, test } from "vitest";
 import { connectOnlyTransport, plainTcpTransport } from "../../src/lb/health-check.js";
-import { detectNginxCheckTransport } from "../../src/lb/nginx/check-transport.js";
 import { assembleConfig } from "../../src/lb/nginx/config-dump.js";
 import { flattenDirectives, parseNginxConfig } from "../../src/lb/nginx/config-parser.js";
 import { parseMasterTitle } from "../../src/lb/nginx/launch-info.js";
-import { hasUnforwardedRequest } from "../../src/lb/nginx/old-workers.js";
+import { detectNginxCheckTransport, findPoolListeners } from "../../src/lb/nginx/routes.js";
 import { findNeighbours } from "../../src/lb/nginx/upstreams.js";
 
 test.for([
@@ -92,16 +91,27 @@ test("finds the upstream, its other servers and the directives that use it in th
   expect(findNeighbours(config, "web")).toEqual({ weights: [3], hasOtherPools: false });
 });
 
-const client = { local: { ip: "10.0.0.1", port: 80 }, unsentBytes: 0 };
-const download = { ...client, unsentBytes: 1 };
-const forwarded = { local: { ip: "10.0.0.1", port: 40_000 }, unsentBytes: 0 };
-
 test.for([
-  ["no connections", [], false],
-  ["a client without an upstream connection", [client], true],
-  ["a proxied request", [client, forwarded], false],
-  ["a download from its own files", [download], false],
-  ["a proxied download and another client", [download, forwarded, client], true],
-] as const)("tells whether an old worker with %s may forward a request", ([, held, expected]) => {
-  expect(hasUnforwardedRequest(held, new Set([80]))).toBe(expected);
+  ["listen 443 ssl http2;", "", { http2Ports: new Set([443]) }],
+  ["listen [::]:81; http2 on;", "", { http2Ports: new Set([81]) }],
+  ["listen 81;", "server { listen 10.0.0.1:81 http2; }", { http2Ports: new Set([81]) }],
+  ["listen 81;", "server { listen 82 http2; }", { ports: new Set([81]), http2Ports: new Set() }],
+  ["listen 81-82; listen localhost;", "", { ports: new Set([81, 82, 80]), isPersistent: false }],
+  ["", "keepalive_min_timeout 5s;", { ports: new Set([80, 8000]), isPersistent: true }],
+  ["keepalive_min_timeout 0s;", "", { isPersistent: false, hasOtherTransports: false }],
+  ["listen 443 quic;", "", { hasOtherTransports: true }],
+  ["listen unix:/run/web;", "", { hasOtherTransports: true }],
+] as const)("finds a pool's listeners in a server with %j beside %j", ([own, other, expected]) => {
+  const server = `server { ${own} location / { proxy_pass http://web; } }`;
+  const config = parseNginxConfig(`http { upstream web { server a; } ${server} ${other} }`);
+  expect(findPoolListeners(config, "web")).toMatchObject(expected);
+});
+
+test("does not count an HTTP/2 listener for a stream upstream of the same name", () => {
+  const http = "http { server { listen 443 http2; location / { proxy_pass http://db; } } }";
+  const stream = "stream { upstream db { server a:1; } server { listen 5432; proxy_pass db; } }";
+  expect(findPoolListeners(parseNginxConfig(`${http} ${stream}`), "db")).toMatchObject({
+    ports: new Set([5432]),
+    http2Ports: new Set(),
+  });
 });

@@ -40,44 +40,30 @@ test("identifies the config that nginx has loaded after a gossipd restart if a p
   expect(restarted.find([{ ...worker(1), id: "1-99" }])).toBeUndefined();
 });
 
-/** Returns each removed server's member and the PIDs of the workers that have it. */
-function listRemoved(tracker: WorkerConfigTracker, ...pids: number[]): string[] {
-  const workers = pids.map((pid) => worker(pid, true));
+/** Returns the members and the workers of each old config that one of the workers `pids` runs. */
+function listPrevious(tracker: WorkerConfigTracker, ...pids: number[]): string[] {
   return tracker
-    .listRemovedServers(workers, tracker.last?.servers ?? [])
-    .map((item) => `${item.server.node} ${item.workers.map(({ pid }) => pid)}`);
+    .listPrevious((id) => pids.some((pid) => worker(pid).id === id))
+    .map(({ servers, workers }) => `${servers.map(({ node }) => node)} ${workers}`);
 }
 
-test("lists the servers that only old workers have until those workers exit", async () => {
+test("lists the configs of old workers until those workers exit", () => {
   const stateStore = createJsonStore();
   const tracker = new WorkerConfigTracker(stateStore);
   tracker.record(loadedConfig("one", [worker(1), worker(2)], "web1", "web2"));
   tracker.record(loadedConfig("two", [worker(3)], "web2", "web3"));
   tracker.record(loadedConfig("three", [worker(4)], "web3"));
   const restarted = new WorkerConfigTracker(stateStore);
-  expect(listRemoved(restarted, 1, 2, 3)).toEqual(["web1 1,2", "web2 1,2,3"]);
-  expect(listRemoved(restarted, 3)).toEqual(["web2 3"]);
-  await restarted.prune(async (id) => id === worker(3).id);
+  expect(listPrevious(restarted, 2, 3)).toEqual(["web1,web2 1-1,2-1", "web2,web3 3-1"]);
+  expect(listPrevious(restarted, 3)).toEqual(["web2,web3 3-1"]);
   expect(JSON.stringify(stateStore.read("nginx"))).not.toContain("web1");
-  expect(listRemoved(restarted, 3)).toEqual(["web2 3"]);
 });
 
 test("assumes that an untracked old worker has the previously active servers", () => {
   const tracker = new WorkerConfigTracker(createJsonStore());
   const workers = [worker(1, true), worker(2)];
   tracker.record(loadedConfig("two", [worker(2)], "web2"), workers, [liveServer("web1")]);
-  expect(listRemoved(tracker, 1)).toEqual(["web1 1"]);
-});
-
-test("lists a server that is no longer tracked only if a later worker generation has it", () => {
-  const tracker = new WorkerConfigTracker(createJsonStore());
-  tracker.record(loadedConfig("one", [worker(1)], "web1"));
-  tracker.record(loadedConfig("two", [worker(2)]));
-  tracker.forget(tracker.listRemovedServers([worker(1, true)], []));
-  expect(listRemoved(tracker, 1)).toEqual([]);
-  tracker.record(loadedConfig("three", [worker(3)], "web1"));
-  tracker.record(loadedConfig("four", [worker(4)]));
-  expect(listRemoved(tracker, 1, 2, 3)).toEqual(["web1 3"]);
+  expect(listPrevious(tracker, 1)).toEqual(["web1 1-1"]);
 });
 
 test("merges the oldest worker generations beyond 32 without losing their servers", () => {
@@ -87,7 +73,7 @@ test("merges the oldest worker generations beyond 32 without losing their server
     tracker.record(loadedConfig("one", [worker(pid)], pid === 1 ? "web1" : "web2"));
   const { earlier } = stateStore.read("nginx") as { earlier: unknown[] };
   expect(earlier).toHaveLength(32);
-  expect(listRemoved(tracker, 1)).toEqual(["web1 1"]);
+  expect(listPrevious(tracker, 1)).toEqual([expect.stringMatching(/^web1,web2 1-1,/)]);
 });
 
 test.for([
@@ -99,5 +85,5 @@ test.for([
 ])("ignores the corrupt stored state %j", (stored) => {
   const tracker = new WorkerConfigTracker({ read: () => stored, write: () => {} });
   expect(tracker.find([worker(1)])?.servers ?? []).toEqual([]);
-  expect(tracker.listRemovedServers([worker(1, true)], [])).toEqual([]);
+  expect(listPrevious(tracker, 1)).toEqual([]);
 });

@@ -1,6 +1,7 @@
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { createServer, type ServerResponse } from "node:http";
+import { connect as connectHttp2 } from "node:http2";
 import { type AddressInfo, connect } from "node:net";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
@@ -26,7 +27,7 @@ async function startBackend(node: string) {
 }
 
 /** Starts an nginx with one worker, so that all connections are in the same process. */
-async function startNginx(pool: Readonly<Record<string, unknown>> = {}) {
+async function startNginx(pool: Readonly<Record<string, unknown>> = {}, isHttp2 = false) {
   const [web1, other] = [await startBackend("web1"), await startBackend("other")];
   const location = `location /other { proxy_pass http://${ip}:${other.server.port}; }`;
   const harness = await NginxDriverHarness.start({
@@ -37,6 +38,7 @@ async function startNginx(pool: Readonly<Record<string, unknown>> = {}) {
       recommendedNginxConfig(layout)
         .replace("worker_processes 2", "worker_processes 1")
         .replace("worker_shutdown_timeout 30s;", "")
+        .replace(/listen [^;]+/, isHttp2 ? "$& http2" : "$&")
         .replace("location / {", `${location}\nlocation / {`),
   });
   await harness.apply([web1.server]);
@@ -61,7 +63,28 @@ async function startNginx(pool: Readonly<Record<string, unknown>> = {}) {
     harness.proxy.closeConnections?.((await listServers())[0] as LiveServer);
   const waitForRequests = (backend: typeof web1, count: number) =>
     timeUntil("the requests have arrived", () => backend.requests.length === count);
-  return { harness, web1, other, send, startUpload, listServers, close, waitForRequests };
+  /** Starts an upload and a request to the other server on one HTTP/2 connection. */
+  const startHttp2Upload = async () => {
+    const { host, port } = harness.nginx.target;
+    const session = connectHttp2(`http://${host}:${port}`).on("error", () => {});
+    onTestFinished(() => session.destroy());
+    const upload = session.request({ ":method": "POST", ":path": "/" }).on("error", () => {});
+    upload.resume().write("x");
+    session.request({ ":path": "/other" }).on("error", () => {});
+    await waitForRequests(other, 1);
+    return upload;
+  };
+  return {
+    harness,
+    web1,
+    other,
+    send,
+    startUpload,
+    startHttp2Upload,
+    listServers,
+    close,
+    waitForRequests,
+  };
 }
 
 /** Replaces `ss` with a program that closes nothing, as on a system that does not allow it. */
@@ -159,5 +182,37 @@ describe.skipIf(missingPrograms("nginx", "ss").length > 0)("draining an nginx se
     await close();
     await timeUntil("the upload is cut off", () => upload.closed);
     expect(web1.requests).toEqual([]);
+  });
+
+  test("does not let an upload beside another HTTP/2 stream reach an old primary", async () => {
+    const { harness, web1, startHttp2Upload, close } = await startNginx({ exclusive: true }, true);
+    const upload = await startHttp2Upload();
+    await harness.apply([]);
+    await close();
+    await timeUntil("the upload is cut off", () => upload.closed);
+    expect(web1.requests).toEqual([]);
+  });
+
+  test("waits for an HTTP/2 client until the deadline, and then leaves it connected", async () => {
+    const { harness, startHttp2Upload, listServers, close } = await startNginx({}, true);
+    await startHttp2Upload();
+    expect((await harness.apply([])).servers).toMatchObject([{ state: "drain", inUse: 0 }]);
+    expect(await close()).toBe(0);
+    expect(await listServers()).toEqual([]);
+    expect((await harness.proxy.observe()).oldWorkers).toBe(1);
+  });
+
+  test("marks a server as missing while an old worker without any server has a client", async () => {
+    const { harness, web1, startUpload, listServers } = await startNginx();
+    await harness.apply([]);
+    const client = await startUpload();
+    expect((await harness.apply([web1.server])).servers).toMatchObject([
+      { state: "ready", isMissingInOldWorkers: true },
+    ]);
+    client.destroy();
+    await timeUntil(
+      "the mark is gone",
+      async () => !(await listServers())[0]?.isMissingInOldWorkers,
+    );
   });
 });

@@ -4,15 +4,12 @@ import type { Instant, Millis } from "../../base/units.js";
 import { hasListeningSocket } from "../../system/listening-sockets.js";
 import { listProcesses, type ProcessEntry, readProcessArgs } from "../../system/processes.js";
 import { readSocketInodes, type SocketTableRow } from "../../system/socket-table.js";
-import {
-  filterConnectionsTo,
-  listNamespaceConnections,
-  listTcpConnections,
-} from "../../system/tcp-connections.js";
+import { filterConnectionsTo, listNamespaceConnections } from "../../system/tcp-connections.js";
 import type { BalancerConfig, GenericProxyConfig } from "../config/config.js";
-import { destroyTcpConnections } from "../destroy-connections.js";
 import type { LiveServer } from "../model.js";
+import { closeWorkerConnections } from "../old-worker.js";
 import { isExclusivePool, selectCountedServers } from "../removed-servers.js";
+import { type ClientRules, openSocketWorkers } from "../socket-workers.js";
 
 /**
  * How long a proxy may still open connections to a removed server after its reload command has
@@ -23,17 +20,12 @@ const reloadDelay: Millis = 500;
 /** Maximum number of removed servers to track. The oldest are dropped first. */
 const maxRemovedServers = 10_000;
 
-const unidentifiedProblem =
-  "cannot determine whether the connections belong to the proxy; run the agent as a user with permission to inspect the proxy's processes, or shorten the proxy's timeouts";
-
-const notResetProblem =
-  "failed to reset the connections; grant the agent CAP_NET_ADMIN and install ss (iproute2), or shorten the proxy's timeouts";
-
-interface ResetResult {
-  readonly closed: number;
-  /** Why the proxy may still have connections to the server, and how to fix that. */
-  readonly problem?: string;
-}
+/** A generic proxy's clients are unknown, so only its connections to servers are considered. */
+const rules: ClientRules = {
+  isMultiplexed: () => false,
+  isPersistent: () => false,
+  canCloseClients: false,
+};
 
 interface RemovedServer {
   readonly server: LiveServer;
@@ -68,11 +60,10 @@ export class CommandDrainMonitor {
 
   /** Records that the proxy has switched from the servers `before` to the servers `after`. */
   recordReload(before: readonly LiveServer[], after: readonly LiveServer[]): void {
-    const getKey = ({ pool, name }: LiveServer): string => `${pool} ${name}`;
-    const served = new Set(after.map(getKey));
-    const added = before.map((server) => ({ server, removedAt: this.#now(), wasSeen: false }));
-    const removed = [...added, ...this.#removed].filter((item) => !served.has(getKey(item.server)));
-    this.#removed = selectCountedServers(removed, after, this.#config).slice(0, maxRemovedServers);
+    const tracked = new Map(this.#removed.map((item) => [item.server, item]));
+    this.#removed = selectCountedServers([...before, ...tracked.keys()], after, this.#config)
+      .slice(0, maxRemovedServers)
+      .map((server) => tracked.get(server) ?? { server, removedAt: this.#now(), wasSeen: false });
   }
 
   /** Returns the removed servers that may still be in use. Reads nothing if there are none. */
@@ -106,28 +97,28 @@ export class CommandDrainMonitor {
    * anyway.
    */
   async closeConnections(server: LiveServer, isDown: boolean): Promise<number> {
-    const { closed, problem } = await this.#resetConnections(server);
-    if (problem !== undefined && (!isDown || isExclusivePool(this.#config, server.pool)))
-      throw new OperatorError(`connections to ${server.name} are still open: ${problem}`);
+    const { closed, failure } = await this.#resetConnections(server);
+    if (failure !== undefined && (!isDown || isExclusivePool(this.#config, server.pool)))
+      throw new OperatorError(
+        `connections to ${server.name} are still open: ${failure}; run the agent with CAP_NET_ADMIN and permission to inspect the proxy's processes and install ss (iproute2), or shorten the proxy's timeouts`,
+      );
     this.#removed = this.#removed.filter((item) => item.server.name !== server.name);
     return closed;
   }
 
-  async #resetConnections(server: LiveServer): Promise<ResetResult> {
+  async #resetConnections(server: LiveServer): ReturnType<typeof closeWorkerConnections> {
     if (filterConnectionsTo(await listForeignConnections(), server).length === 0)
-      return { closed: 0 };
-    const pids = await this.#findProxyProcesses();
-    const list = async () => {
-      const connections = pids.length === 0 ? undefined : await listTcpConnections(pids);
-      return connections && filterConnectionsTo(connections, server);
-    };
-    const targets = await list();
-    if (targets === undefined || targets.some(({ pid }) => pid === undefined))
-      return { closed: 0, problem: unidentifiedProblem };
-    await destroyTcpConnections(targets);
-    const remaining = new Set(((await list()) ?? targets).map(({ inode }) => inode));
-    const closed = targets.filter(({ inode }) => !remaining.has(inode)).length;
-    return remaining.size === 0 ? { closed } : { closed, problem: notResetProblem };
+      return { closed: 0, failure: undefined };
+    const workers = openSocketWorkers(
+      (await this.#findProxyProcesses()).map((process) => {
+        const label = `process ${process.pid}`;
+        // Such a proxy may reload in place, so any of its processes counts as an old worker.
+        return { id: process.id, label, process, rules, isServing: async () => false };
+      }),
+    );
+    if (workers.length === 0) return { closed: 0, failure: "cannot find the proxy's process" };
+    const targets = workers.map((worker) => ({ worker, server }));
+    return closeWorkerConnections(targets, "connections");
   }
 
   /**
@@ -135,7 +126,7 @@ export class CommandDrainMonitor {
    * have the config file on their command line or are named in the balancer's commands, and their
    * workers.
    */
-  async #findProxyProcesses(): Promise<readonly number[]> {
+  async #findProxyProcesses(): Promise<readonly ProcessEntry[]> {
     const { check = [], reload } = this.#command;
     const names = [...check, ...reload].map((word) => basename(word));
     const isProxy = async ({ name, pid }: ProcessEntry): Promise<boolean> => {
@@ -149,7 +140,7 @@ export class CommandDrainMonitor {
     const workers = processes.filter(({ name, ppid }) =>
       proxies.some((proxy) => proxy.pid === ppid && proxy.name === name),
     );
-    return [...proxies, ...workers].map(({ pid }) => pid).filter((pid) => pid !== process.pid);
+    return [...proxies, ...workers].filter(({ pid }) => pid !== process.pid);
   }
 }
 

@@ -1,5 +1,6 @@
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { ProxyPlan } from "../model.js";
+import { describeMissingPools } from "../old-worker-tracker.js";
 import {
   type HaproxyObservation,
   type HaproxyServer,
@@ -41,7 +42,10 @@ export class HaproxyPlanner {
     const runtime = planRuntimeUpdates(now, present, current, this.#drains);
     this.#drains = runtime.drains;
     const reloads = planReloadOnlyUpdate(pools.reload, current);
-    const oldWorkerWaits = servers.flatMap(describeOldWorkerWait);
+    const oldWorkerWaits = [
+      ...servers.flatMap(describeOldWorkerWait),
+      ...describeMissingPools(servers),
+    ];
     const delays = [runtime, reloads].flatMap(({ recheckAfter }) => recheckAfter ?? []);
     this.#oldWorkerWaitStart =
       oldWorkerWaits.length > 0 ? (this.#oldWorkerWaitStart ?? now) : undefined;

@@ -11,6 +11,8 @@ export interface HaproxyServer extends LiveServer {
   readonly agent?: AgentCheckState;
   /** Set if old workers still use the server. The other fields then describe all workers. */
   readonly oldWorkers?: OldWorkerUsage;
+  /** True if the worker has no runtime API, so the server is known only from the file it loaded. */
+  readonly isAssumed?: boolean;
 }
 
 interface AgentCheckState {
@@ -71,12 +73,13 @@ export function listManagedServers(
 /** Returns the servers for slot assignment. A slot whose load is unknown counts as occupied. */
 export function listSlotUsers(servers: readonly HaproxyServer[]): readonly LiveServer[] {
   return servers
-    .filter(({ isStatic }) => !isStatic)
+    .filter(({ isStatic, isAssumed, oldWorkers }) => !isStatic && (!isAssumed || oldWorkers))
     .map((server) => (isIdle(server) ? server : { ...server, inUse: Math.max(server.inUse, 1) }));
 }
 
-/** Returns the server as the current worker reports it, or nothing if only old workers have it. */
+/** Returns the server as the current worker reports it, or nothing if it does not. */
 export function toCurrentWorkerServer(server: HaproxyServer): readonly HaproxyServer[] {
+  if (server.isAssumed) return [];
   if (server.oldWorkers === undefined) return [server];
   return server.oldWorkers.current === undefined ? [] : [server.oldWorkers.current];
 }
@@ -84,13 +87,4 @@ export function toCurrentWorkerServer(server: HaproxyServer): readonly HaproxySe
 /** Returns true if the server is known to have no requests in flight. */
 export function isIdle({ inUse, hasUncountedConnections }: LiveServer): boolean {
   return inUse === 0 && hasUncountedConnections !== true;
-}
-
-/** Returns a key for the address of a pool's server. Names can differ between workers. */
-export function getAddressKey({
-  pool,
-  ip,
-  port,
-}: Pick<LiveServer, "pool" | "ip" | "port">): string {
-  return `${pool} ${ip} ${port}`;
 }

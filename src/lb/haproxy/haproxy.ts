@@ -114,7 +114,7 @@ export class HaproxyDriver implements ProxyDriver {
     });
     this.#executor = new RuntimeExecutor({
       log,
-      oldWorkers: running.oldWorkers,
+      oldWorkers: running.oldWorkers.tracker,
       findAdminSocket: () => endpoints.findAdminSocket(this.#diskConfig),
     });
     this.#reloader = new HaproxyReloader(config, { log, now, endpoints });
@@ -242,7 +242,7 @@ export class HaproxyDriver implements ProxyDriver {
     const backend = this.#layouts.find(({ pool }) => pool === server.pool)?.backend ?? server.pool;
     // Requests to a failed server are refused anyway, so old workers can keep their client
     // connections.
-    const sharedScope = this.#running.owners.isOut(server) ? "sessions" : "clients";
+    const sharedScope = this.#running.owners.isOut(server) ? "connections" : "clients";
     const scope = this.#isExclusive(server.pool) ? "worker" : sharedScope;
     await this.#executor.closeConnections(this.#process, backend, server, scope);
   }
@@ -259,6 +259,7 @@ export class HaproxyDriver implements ProxyDriver {
     const handovers = pools.reload.map((pool) =>
       planReloadHandover(pool, servers.get(pool.pool) ?? []),
     );
+    this.#running.recordReload(desired);
     await this.#reloader.reload(next, [...pools.runtime, ...pools.reload], handovers);
     const { process } = await this.#running.observe(next, []);
     this.#loaded.record(process, next);

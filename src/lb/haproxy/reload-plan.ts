@@ -1,6 +1,6 @@
 import type { Millis } from "../../base/units.js";
-import { getServerKey, type ProxyPlan } from "../model.js";
-import { getAddressKey, type HaproxyServer, isIdle } from "./haproxy-server.js";
+import { getAddressKey, getServerKey, type ProxyPlan } from "../model.js";
+import { type HaproxyServer, isIdle } from "./haproxy-server.js";
 import type { PoolPlanInput } from "./runtime-slot.js";
 import type { ServerLine } from "./server-lines.js";
 import { describeInFlight } from "./slot-action.js";

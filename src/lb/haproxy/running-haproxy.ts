@@ -7,9 +7,9 @@ import {
   readProcessEntrySync,
   readProcessStartTime,
 } from "../../system/processes.js";
-import { createFailedObservation } from "../model.js";
+import { createFailedObservation, type DesiredState } from "../model.js";
+import type { OldWorker } from "../old-worker.js";
 import { AgentCheckTracker } from "./agent-check.js";
-import { canRouteTo } from "./backend-behavior.js";
 import {
   checkFileDescriptorLimit,
   estimateFileDescriptors,
@@ -20,10 +20,8 @@ import type { HaproxyObservation, HaproxyServer } from "./haproxy-server.js";
 import type { HaproxyLaunchWatcher } from "./launch-info.js";
 import { estimateLoadTime, type LoadTime, parseLoadTime } from "./loaded-config.js";
 import { type HaproxyPoolLayout, observeHaproxy } from "./observe.js";
-import type { OldWorker } from "./old-worker.js";
 import { CliOldWorker } from "./old-worker-cli.js";
-import { SocketOldWorker } from "./old-worker-sockets.js";
-import { OldWorkerTracker } from "./old-worker-tracker.js";
+import { HaproxyOldWorkers } from "./old-workers.js";
 import type { ParsedHaproxyConfig } from "./parsed-config.js";
 import { findProcessTree } from "./process-table.js";
 import { getShowInfoField, parseHaproxyProcessId } from "./responses.js";
@@ -46,7 +44,7 @@ interface InspectorDeps {
  * no connection open.
  */
 export class HaproxyInspector {
-  readonly oldWorkers = new OldWorkerTracker((pool) => this.#deps.isExclusive(pool));
+  readonly oldWorkers = new HaproxyOldWorkers((pool) => this.#deps.isExclusive(pool));
   readonly owners = new ServerOwners();
   readonly #deps: InspectorDeps;
   readonly #agents = new AgentCheckTracker();
@@ -88,8 +86,8 @@ export class HaproxyInspector {
       const pid = Number.parseInt(observation.process, 10);
       if (observation.process !== this.#lastProcess)
         await this.#deps.launchWatcher.noteServingProcess(pid);
-      this.#lastProcess = observation.process;
       const workers = await this.#findOldWorkers(pid, config);
+      this.#lastProcess = observation.process;
       this.#lastOldWorkers = workers;
       const servers =
         pools.length === 0 ? [] : await this.#listServers(observation, workers, config, pools);
@@ -99,13 +97,19 @@ export class HaproxyInspector {
         socket !== undefined && (await this.#stickTables.isResyncing(socket, observation.process));
       return {
         ...observation,
-        servers,
+        servers: servers ?? [],
+        ...(observation.cannotListServers && { cannotListServers: !servers || pools.length === 0 }),
         oldWorkers: workers.length,
         ...(isResyncing && { isResyncing }),
       };
     } catch (error) {
       return createFailedObservation(asOperatorErrorOrRethrow(error).message);
     }
+  }
+
+  /** Records that the last observed workers are about to be replaced by one that has `desired`. */
+  recordReload(desired: DesiredState): void {
+    this.oldWorkers.tracker.recordReload(desired, this.#listKnownPids().map(String));
   }
 
   /** Returns when `process` read its config, or undefined if that is unknown. */
@@ -154,30 +158,34 @@ export class HaproxyInspector {
     return { error: undefined, process, cannotListServers: true, servers: [], oldWorkers: 0 };
   }
 
-  /** Returns the servers of the current worker, merged with the connections of old workers. */
+  /**
+   * Returns the servers of the current worker, merged with the connections of old workers, or
+   * undefined if they are unknown.
+   */
   async #listServers(
     observation: HaproxyObservation,
     workers: readonly OldWorker[],
     config: ParsedHaproxyConfig | undefined,
     pools: readonly HaproxyPoolLayout[],
-  ): Promise<readonly HaproxyServer[]> {
+  ): Promise<readonly HaproxyServer[] | undefined> {
     const { cannotListServers, process } = observation;
     const current = cannotListServers
       ? this.#assumeServers(process, config, pools)
       : this.owners.attribute(
           this.owners.removeDuplicates(this.#agents.apply(observation).servers, pools),
         );
-    if (current === undefined) return [];
+    if (current === undefined) return undefined;
     const merged = await this.oldWorkers.inspect(
-      Number.parseInt(process, 10),
+      String(Number.parseInt(process, 10)),
       current,
       workers,
+      config,
       pools,
     );
     const all = merged === current ? current : this.owners.attribute(merged);
     this.owners.remember(all);
     return all.filter(({ pool, node, oldWorkers }) => {
-      if (oldWorkers === undefined) return !cannotListServers;
+      if (oldWorkers === undefined) return true;
       // A server without a member was static. Its requests finish normally, as after any reload.
       return oldWorkers.current !== undefined || node !== undefined || this.#deps.isExclusive(pool);
     });
@@ -192,7 +200,7 @@ export class HaproxyInspector {
       const servers = pools.flatMap(({ pool, lines }) =>
         lines.map(({ name, node, ip, port, weight = 1, disabled }): HaproxyServer => {
           const state = disabled ? "maint" : "ready";
-          return { pool, name, node, ip, port, weight, state, up: true, inUse: 0 };
+          return { pool, name, node, ip, port, weight, state, up: true, inUse: 0, isAssumed: true };
         }),
       );
       this.#assumed = { process, servers };
@@ -236,19 +244,28 @@ export class HaproxyInspector {
       const serving = await endpoints.findProcess(current, config);
       // While the master is unreachable, do not assume that workers in another container have exited.
       if (serving === undefined) return known[0] instanceof CliOldWorker ? known : [];
-      return (await this.#listOtherProcesses(serving)).map((entry) => new SocketOldWorker(entry));
+      return this.oldWorkers.openProcesses(await this.#listOtherProcesses(serving), config);
     }
     const open = (pid: number): OldWorker =>
-      known.find((worker) => worker instanceof CliOldWorker && worker.pid === pid) ??
-      new CliOldWorker(
-        pid,
-        master,
-        (frontend, backend) => canRouteTo(config, frontend, backend),
-        () => endpoints.findProcess(pid, config),
+      known.find((worker) => worker instanceof CliOldWorker && worker.id === String(pid)) ??
+      new CliOldWorker(pid, master, this.oldWorkers.getRoutes(config), () =>
+        endpoints.findProcess(pid, config),
       );
     // During a reload, the master may still name the previous worker as the current one.
     const pids = [state.worker ?? [], ...state.oldWorkers].flat();
+    // The master's list may be incomplete, so a worker is dropped only once it no longer responds.
+    for (const pid of this.#listKnownPids()) {
+      if (pid === current || pids.includes(pid)) continue;
+      const [info] =
+        (await master.worker(pid).send(["show info"]).catch(ignoreOperatorError)) ?? [];
+      if (getShowInfoField(info ?? "", "Pid") === String(pid)) pids.push(pid);
+    }
     return pids.filter((pid) => pid !== current).map(open);
+  }
+
+  #listKnownPids(): readonly number[] {
+    const ids = [this.#lastProcess, ...this.#lastOldWorkers.map(({ id }) => id)];
+    return ids.filter((id) => id !== "").map((id) => Number.parseInt(id, 10));
   }
 
   /** Lists the workers other than `serving` without the master CLI. */

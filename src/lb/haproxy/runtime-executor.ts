@@ -1,13 +1,13 @@
 import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
+import type { CloseScope } from "../old-worker.js";
+import type { OldWorkerTracker } from "../old-worker-tracker.js";
 import {
   type HaproxyServer,
   type HaproxyStep,
   isIdle,
   toCurrentWorkerServer,
 } from "./haproxy-server.js";
-import type { CloseScope } from "./old-worker.js";
-import type { OldWorkerTracker } from "./old-worker-tracker.js";
 import { isNotFoundReply } from "./replies.js";
 import { applyRuntimeSteps, type Refusal } from "./runtime-steps.js";
 import type { RuntimeApi } from "./sockets.js";

@@ -1,8 +1,8 @@
 import { groupBy } from "../../base/collections.js";
 import { pluralize } from "../../base/format-text.js";
 import type { Instant, Millis } from "../../base/units.js";
-import { type ProxyPlan, receivesTraffic } from "../model.js";
-import { getAddressKey, type HaproxyServer, type HaproxyStep } from "./haproxy-server.js";
+import { getAddressKey, type ProxyPlan, receivesTraffic } from "../model.js";
+import type { HaproxyServer, HaproxyStep } from "./haproxy-server.js";
 import { addRequeueCommands } from "./round-robin.js";
 import { buildServerSlots, type PoolPlanInput, type ServerSlot } from "./runtime-slot.js";
 import type { ServerLine } from "./server-lines.js";

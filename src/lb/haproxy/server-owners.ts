@@ -1,5 +1,5 @@
-import type { DesiredState } from "../model.js";
-import { getAddressKey, type HaproxyServer, isIdle } from "./haproxy-server.js";
+import { type DesiredState, getAddressKey } from "../model.js";
+import { type HaproxyServer, isIdle } from "./haproxy-server.js";
 import type { HaproxyPoolLayout } from "./observe.js";
 
 /**

@@ -264,7 +264,9 @@ export function parseShowProc(response: string): HaproxyMasterState | undefined 
       const cells = line.replace(failedMarker, "").trim().split(/\s+/);
       master = { master: pid, reloads: Number(cells.at(-3)), failed: Number(failed) };
     } else if (type === "worker" && section === "workers") worker = pid;
-    else if (type === "worker" && section === "old workers") oldWorkers.push(pid);
+    else if (type === "worker") oldWorkers.push(pid);
+    // A line that is not understood may be a worker.
+    else if (section.endsWith("workers") && /^[^#]/.test(line.trim())) return undefined;
   }
   if (master === undefined || !Number.isSafeInteger(master.reloads)) return undefined;
   return { ...master, worker, oldWorkers };

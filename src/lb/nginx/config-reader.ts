@@ -3,7 +3,6 @@ import { type Millis, seconds } from "../../base/units.js";
 import { raceTimeout } from "../../system/timers.js";
 import type { BalancerConfig } from "../config/config.js";
 import { type HealthCheckTransport, plainTcpTransport } from "../health-check.js";
-import { detectNginxCheckTransport } from "./check-transport.js";
 import {
   assembleConfig,
   type ConfigDump,
@@ -12,6 +11,7 @@ import {
 } from "./config-dump.js";
 import { type Directive, parseNginxConfig } from "./config-parser.js";
 import type { NginxCommand } from "./installation.js";
+import { detectNginxCheckTransport } from "./routes.js";
 import { findNeighbours, type UpstreamNeighbours } from "./upstreams.js";
 
 /** How long an observation waits for `nginx -T`. A slower dump completes in the background. */
@@ -84,6 +84,11 @@ export class NginxConfigReader {
     const managed = parseNginxConfig(this.#text ?? "");
     this.#tree = this.#dump === undefined ? managed : assembleConfig(this.#dump.content, managed);
     return this.#tree;
+  }
+
+  /** Like {@link getTree}, but returns undefined if only the managed file is known. */
+  getCompleteTree(): readonly Directive[] | undefined {
+    return this.#dump && this.getTree();
   }
 
   async #readDump(command: NginxCommand): Promise<void> {

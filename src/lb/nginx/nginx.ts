@@ -16,15 +16,16 @@ import {
   type ProxyPlan,
   type StaticServer,
 } from "../model.js";
+import { describeMissingPools } from "../old-worker-tracker.js";
 import type { ProxyDriver, ProxyDriverDeps } from "../proxy.js";
-import { describeDrainingServers, drainPollInterval, isServerDown } from "../removed-servers.js";
+import { describeDrainingServers, drainPollInterval } from "../removed-servers.js";
 import { computeShortHash } from "../text-hash.js";
 import { BlockChangeTracker } from "./block-change-tracker.js";
 import { NginxConfigReader } from "./config-reader.js";
 import { validateNginxConfig } from "./config-validation.js";
-import { NginxDrainMonitor } from "./drain-monitor.js";
 import { NginxInstanceLocator } from "./instance-locator.js";
 import { NginxManagedBlocks } from "./managed-blocks.js";
+import { NginxOldWorkers } from "./old-workers.js";
 import { isActiveWorker, type NginxProcesses } from "./processes.js";
 import { reloadNginx, reportsOtherGeneration, waitForConfigGeneration } from "./reload.js";
 import { createMemberAssigner } from "./server-lines.js";
@@ -58,7 +59,7 @@ export class NginxDriver implements ProxyDriver {
   readonly #reader: NginxConfigReader;
   readonly #locator: NginxInstanceLocator;
   readonly #workerConfigs: WorkerConfigTracker;
-  readonly #drains: NginxDrainMonitor;
+  readonly #oldWorkers: NginxOldWorkers;
   /**
    * The config that nginx had loaded at the time of each observation. It is stored here because
    * `ProxyObservation` is shared by all drivers and has no field for it.
@@ -84,7 +85,7 @@ export class NginxDriver implements ProxyDriver {
     this.#reader = new NginxConfigReader(config, deps.log);
     this.#locator = new NginxInstanceLocator(config, nginx, deps.now);
     this.#workerConfigs = new WorkerConfigTracker(deps.stateStore);
-    this.#drains = new NginxDrainMonitor(this.#workerConfigs, config);
+    this.#oldWorkers = new NginxOldWorkers(config, () => this.#reader.getCompleteTree());
   }
 
   async observe(): Promise<ProxyObservation> {
@@ -96,14 +97,22 @@ export class NginxDriver implements ProxyDriver {
       const loaded = this.#workerConfigs.find(workers) ?? (await this.#infer(processes, text));
       this.#served = loaded.servers;
       const process = computeProcessId(processes, loaded);
-      const removed = await this.#drains.observe(workers, loaded.servers, this.#desired);
       // The workers of gossipd's own reload are unknown until that reload has been recorded.
       if (!this.#isReloading) await this.#reader.refreshFor(process, installation);
+      // This follows the dump, so that no transport is derived from one file while the first runs.
+      this.#reader.setManagedText(text);
+      const previous = this.#workerConfigs.listPrevious();
+      const servers = await this.#oldWorkers.observe(
+        workers,
+        previous,
+        loaded.servers,
+        this.#desired,
+      );
       const observation: ProxyObservation = {
         error: undefined,
         process,
         isOutdated: loaded.isOutdated === true,
-        servers: [...loaded.servers, ...removed]
+        servers: servers
           .map((server) => this.#blocks.withNominalWeight(server))
           .sort(compareByPoolAndName),
         oldWorkers: workers.filter((worker) => !isActiveWorker(worker)).length,
@@ -111,10 +120,8 @@ export class NginxDriver implements ProxyDriver {
       this.#loadedAtObservation.set(observation, loaded);
       return observation;
     } catch (error) {
-      return createFailedObservation(asOperatorErrorOrRethrow(error).message);
-    } finally {
-      // This comes last, so that no transport is derived from one file while the first dump runs.
       if (text !== undefined) this.#reader.setManagedText(text);
+      return createFailedObservation(asOperatorErrorOrRethrow(error).message);
     }
   }
 
@@ -156,16 +163,18 @@ export class NginxDriver implements ProxyDriver {
   plan(_now: Instant, desired: DesiredState, text: string, observed: ProxyObservation): ProxyPlan {
     this.#desired = desired;
     this.#blockChanges.record(text);
-    const waits = [...describeDrainingServers(observed.servers), ...this.#listOverlap(observed)];
+    const waits = [
+      ...describeDrainingServers(observed.servers),
+      ...describeMissingPools(observed.servers),
+      ...this.#listOverlap(observed),
+    ];
     const reload = this.#reloadReason(text, observed);
     const recheckAfter = waits.length === 0 ? undefined : drainPollInterval;
     return { steps: [], reload, waits, recheckAfter };
   }
 
   async closeConnections(server: LiveServer): Promise<number> {
-    const { processes } = await this.#locator.findInstance(await this.#readFile());
-    const isDown = isServerDown(this.#desired, server);
-    return this.#drains.closeConnections(server, isDown, processes.workers, this.#served);
+    return this.#oldWorkers.closeConnections(server, this.#desired);
   }
 
   async reload(desired: DesiredState, text: string): Promise<void> {
@@ -190,6 +199,8 @@ export class NginxDriver implements ProxyDriver {
     desired: DesiredState,
     text: string,
   ): Promise<void> {
+    const ids = before.workers.map(({ id }) => id);
+    this.#oldWorkers.tracker.recordReload(desired, ids);
     this.#isReloading = true;
     try {
       const after = await reloadNginx(before, errorLog, this.#config.reloadTimeout);

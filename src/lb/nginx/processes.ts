@@ -26,6 +26,8 @@ export interface NginxProcesses {
 
 export const masterTitlePrefix = "nginx: master process ";
 
+const shutdownTitle = "shutting down";
+
 /** Whether the worker runs the master's current configuration. */
 export function isActiveWorker({ isShuttingDown, hasOtherMaster }: NginxWorker): boolean {
   return !isShuttingDown && hasOtherMaster !== true;
@@ -53,6 +55,11 @@ export async function findNginxProcesses(pid: number): Promise<NginxProcesses | 
   return { master: current.master, workers: [...current.workers, ...otherWorkers] };
 }
 
+/** Whether a worker has stopped accepting connections, or has exited. */
+export async function isShuttingDown(pid: number): Promise<boolean> {
+  return (await readProcessTitle(pid))?.includes(shutdownTitle) ?? true;
+}
+
 /** Returns `master` and any newer master that it has started, oldest first. */
 async function listMasters(master: ProcessEntry): Promise<readonly NginxProcesses[]> {
   const workers: NginxWorker[] = [];
@@ -60,8 +67,7 @@ async function listMasters(master: ProcessEntry): Promise<readonly NginxProcesse
   for (const child of await listChildProcesses(master.pid)) {
     const title = (await readProcessTitle(child.pid)) ?? "";
     if (title.startsWith("nginx: worker process")) {
-      const isShuttingDown = title.includes("shutting down");
-      workers.push({ pid: child.pid, id: child.id, isShuttingDown });
+      workers.push({ pid: child.pid, id: child.id, isShuttingDown: title.includes(shutdownTitle) });
     } else if (title.startsWith(masterTitlePrefix)) {
       // A worker has its master's title right after the fork, but it never has workers of its own.
       newer.push(...(await listMasters(child)).filter((found) => found.workers.length > 0));

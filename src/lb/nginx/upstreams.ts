@@ -1,3 +1,4 @@
+import { weakMemoize } from "../../base/collections.js";
 import { servicePoolPrefix } from "../config/service-pools.js";
 import {
   type Directive,
@@ -38,23 +39,26 @@ export function findPoolUpstream(
   config: readonly Directive[],
   pool: string,
 ): PoolUpstream | undefined {
-  const upstreams = [config, ...config.map(({ children }) => children)].flatMap((siblings) =>
-    siblings.filter(({ name }) => name === "upstream").map((upstream) => ({ upstream, siblings })),
-  );
-  const findMarked = (block: string) =>
-    upstreams.find(({ upstream }) =>
-      upstream.children.some(
-        ({ name, args }) => name === markerDirectives.begin && args[0] === block,
-      ),
-    );
-  const named = upstreams.find(({ upstream }) => upstream.args[0] === pool);
+  const { byMarker, byName, hasServices } = indexUpstreams(config);
   // Unnamed markers belong to the only configured pool, never to a service.
-  const isService =
-    pool.startsWith(servicePoolPrefix) &&
-    upstreams.some(({ siblings }) => siblings.some(isServicesMarker));
-  const unnamed = isService ? undefined : findMarked("");
-  return findMarked(pool) ?? unnamed ?? named;
+  const isService = hasServices && pool.startsWith(servicePoolPrefix);
+  return byMarker.get(pool) ?? (isService ? undefined : byMarker.get("")) ?? byName.get(pool);
 }
+
+/** Indexes the upstreams of a config. Where a name occurs twice, the first upstream counts. */
+const indexUpstreams = weakMemoize((config: readonly Directive[]) => {
+  const byMarker = new Map<string | undefined, PoolUpstream>();
+  const byName = new Map<string | undefined, PoolUpstream>();
+  const blocks = [config, ...config.map(({ children }) => children)];
+  for (const siblings of blocks.toReversed()) {
+    for (const upstream of siblings.filter(({ name }) => name === "upstream").reverse()) {
+      byName.set(upstream.args[0], { upstream, siblings });
+      for (const { name, args } of upstream.children)
+        if (name === markerDirectives.begin) byMarker.set(args[0], { upstream, siblings });
+    }
+  }
+  return { byMarker, byName, hasServices: blocks.some((block) => block.some(isServicesMarker)) };
+});
 
 /** Describes the other servers and pools in a pool's upstream. */
 export function findNeighbours(config: readonly Directive[], pool: string): UpstreamNeighbours {

@@ -1,5 +1,6 @@
 import { isObject } from "../../base/json-object.js";
-import type { LiveServer } from "../model.js";
+import { isStillRunning } from "../../system/processes.js";
+import { getAddressKey, type LiveServer } from "../model.js";
 import type { StateStore } from "../state-store.js";
 import { isActiveWorker, type NginxWorker } from "./processes.js";
 import { toLiveServer } from "./server-lines.js";
@@ -15,12 +16,6 @@ export interface NginxLoadedConfig {
   readonly isUnverified?: boolean;
   /** True if the file is known to have changed after the workers started. Never persisted. */
   readonly isOutdated?: boolean;
-}
-
-/** A server that only old workers have in their configuration. */
-export interface RemovedServer {
-  readonly server: LiveServer;
-  readonly workers: readonly NginxWorker[];
 }
 
 /** Maximum number of old worker generations to track. Beyond it, the oldest ones are merged. */
@@ -99,47 +94,14 @@ export class WorkerConfigTracker {
     this.#save();
   }
 
-  /** Returns the servers that the old workers among `workers` have and that are not `served`. */
-  listRemovedServers(
-    workers: readonly NginxWorker[],
-    served: readonly LiveServer[],
-  ): readonly RemovedServer[] {
-    if (this.#previous.length === 0) return [];
-    const servedKeys = new Set(served.map(getAddressKey));
-    const removed = new Map<string, RemovedServer>();
-    for (const { servers, workers: ids } of this.#previous) {
-      const running = workers.filter(({ id }) => ids.includes(id));
-      if (running.length === 0) continue;
-      for (const server of servers.filter((item) => !servedKeys.has(getAddressKey(item)))) {
-        const others = removed.get(getAddressKey(server))?.workers ?? [];
-        removed.set(getAddressKey(server), { server, workers: [...others, ...running] });
-      }
+  /** Returns the configurations that old workers still run, and forgets the others. */
+  listPrevious(isRunning = isWorkerRunning): readonly NginxLoadedConfig[] {
+    const running = this.#previous.filter(({ workers }) => workers.some(isRunning));
+    if (running.length < this.#previous.length) {
+      this.#previous = running;
+      this.#save();
     }
-    return [...removed.values()];
-  }
-
-  /** Drops the generations whose workers have all exited, according to `isRunning`. */
-  async prune(isRunning: (workerId: string) => Promise<boolean>): Promise<void> {
-    const exited = new Set<NginxLoadedConfig>();
-    for (const generation of this.#previous) {
-      const running = await Promise.all(generation.workers.map(isRunning));
-      if (!running.includes(true)) exited.add(generation);
-    }
-    if (exited.size === 0) return;
-    this.#previous = this.#previous.filter((generation) => !exited.has(generation));
-    this.#save();
-  }
-
-  /** Records that the given workers will not use their removed servers again. */
-  forget(removed: readonly RemovedServer[]): void {
-    if (removed.length === 0) return;
-    const workersByKey = new Map(removed.map((item) => [getAddressKey(item.server), item.workers]));
-    this.#previous = this.#previous.map((generation) => {
-      const isForgotten = (server: LiveServer): boolean | undefined =>
-        workersByKey.get(getAddressKey(server))?.some(({ id }) => generation.workers.includes(id));
-      return { ...generation, servers: generation.servers.filter((item) => !isForgotten(item)) };
-    });
-    this.#save();
+    return running;
   }
 
   #save(): void {
@@ -147,9 +109,8 @@ export class WorkerConfigTracker {
   }
 }
 
-/** Identifies a server by pool and address, because nginx knows nothing else about it. */
-function getAddressKey({ pool, name }: LiveServer): string {
-  return `${pool} ${name}`;
+function isWorkerRunning(id: string): boolean {
+  return isStillRunning({ id, pid: Number.parseInt(id, 10) });
 }
 
 function mergeGenerations(generations: readonly NginxLoadedConfig[]): NginxLoadedConfig {
