@@ -38,7 +38,7 @@ const script = json.string.describe(
 );
 
 /** A run contains no payloads and none of the agent's keys or tokens. */
-export const handlerRunSchema = json.component("HandlerRun", "One run of a handler.", {
+const handlerRunSchema = json.component("HandlerRun", "One run of a handler.", {
   /** Run ID, starting at 1. With a journal file, IDs continue across agent restarts. */
   id: json.integer,
   script,

@@ -1,18 +1,20 @@
 import { weakMemoize } from "../../base/collections.js";
-import { isObject } from "../../base/json-object.js";
+import * as json from "../../base/json-schema.js";
 import type { BalancerConfig } from "../config/config.js";
 import { findPoolConfig } from "../config/service-pools.js";
 import type { StateStore } from "../state-store.js";
 import { hashText } from "../text-hash.js";
 import type { ConfigSection, ParsedHaproxyConfig, PoolLocation } from "./parsed-config.js";
 
+type Fallback = json.Infer<typeof fallbackSchema>;
+
 /** Why a pool is updated by reloads, and the circumstances in which the runtime API failed. */
-interface Fallback {
-  readonly reason: string;
+const fallbackSchema = json.object({
+  reason: json.string,
   /** Hash of the settings that can make HAProxy refuse a command. */
-  readonly settings: string;
-  readonly version: string;
-}
+  settings: json.string,
+  version: json.string,
+});
 
 /**
  * Remembers the pools that the runtime API has failed to update, also across restarts. A pool tries
@@ -56,7 +58,7 @@ export class ReloadFallbacks {
 
   #read(pool: string): Fallback | undefined {
     if (!this.#records.has(pool))
-      this.#records.set(pool, parseFallback(this.#store.read(getKey(pool))));
+      this.#records.set(pool, fallbackSchema.parse(this.#store.read(getKey(pool))));
     return this.#records.get(pool);
   }
 
@@ -88,11 +90,4 @@ export class ReloadFallbacks {
 
 function getKey(pool: string): string {
   return `reload fallback of ${pool}`;
-}
-
-function parseFallback(value: unknown): Fallback | undefined {
-  const { reason, settings, version } = isObject(value) ? value : {};
-  if (typeof reason !== "string" || typeof settings !== "string" || typeof version !== "string")
-    return undefined;
-  return { reason, settings, version };
 }
