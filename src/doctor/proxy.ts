@@ -5,12 +5,11 @@ import {
 } from "../base/errors.js";
 import { pluralize } from "../base/format-text.js";
 import { servicePoolPrefix } from "../lb/config/service-pools.js";
-import { parseHaproxyErrorLine } from "../lb/haproxy/replies.js";
+import { parseHaproxyErrorLine } from "../lb/haproxy/responses.js";
 import { parseNginxErrorLine } from "../lb/nginx/error-messages.js";
 import { readTextAnyEncoding } from "../system/read-text.js";
 import { isProtectedPath } from "../system/trust.js";
-import type { Finding } from "./finding.js";
-import { FindingCollector } from "./finding.js";
+import { type Finding, FindingCollector } from "./finding.js";
 import { createHaproxyInspector } from "./haproxy.js";
 import { createNginxInspector } from "./nginx.js";
 import { checkReadableFile } from "./paths.js";

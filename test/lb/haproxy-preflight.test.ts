@@ -14,7 +14,7 @@ import {
   estimateFileDescriptors,
 } from "../../src/lb/haproxy/config-validation.js";
 import { ParsedHaproxyConfig } from "../../src/lb/haproxy/parsed-config.js";
-import { summarizeHaproxyAlerts } from "../../src/lb/haproxy/replies.js";
+import { summarizeHaproxyAlerts } from "../../src/lb/haproxy/responses.js";
 
 const file = "/etc/haproxy/haproxy.cfg";
 const withBinds = (...binds: string[]): ParsedHaproxyConfig =>

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { applyRuntimeSteps } from "../../src/lb/haproxy/runtime-steps.js";
+import { applyRuntimeSteps } from "../../src/lb/haproxy/runtime-executor.js";
 import type { RuntimeStep } from "../../src/lb/model.js";
 
 const step = (name: string, ...commands: string[]): RuntimeStep => ({

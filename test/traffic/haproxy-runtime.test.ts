@@ -3,7 +3,7 @@ import { connect } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { freshNet } from "#harness/loopback.js";
 import { timeUntil } from "#harness/waiting.js";
-import { isRuntimeSuccessReply } from "../../src/lb/haproxy/runtime-steps.js";
+import { isRuntimeSuccessReply } from "../../src/lb/haproxy/runtime-executor.js";
 import { RuntimeSocket } from "../../src/lb/haproxy/sockets.js";
 import type { DesiredServer } from "../../src/lb/model.js";
 import { missingPrograms } from "../support/programs.js";

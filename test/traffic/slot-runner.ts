@@ -3,13 +3,13 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { timeUntil } from "#harness/waiting.js";
 import { findManagedBlocks, replaceManagedBlocks } from "../../src/lb/file/marker.js";
 import { type HaproxyPoolLayout, observeHaproxy } from "../../src/lb/haproxy/observe.js";
+import { applyRuntimeSteps } from "../../src/lb/haproxy/runtime-executor.js";
 import {
   type DrainStartTimes,
   planRuntimeUpdates,
   type RuntimePlan,
 } from "../../src/lb/haproxy/runtime-plan.js";
 import type { PoolPlanInput } from "../../src/lb/haproxy/runtime-slot.js";
-import { applyRuntimeSteps } from "../../src/lb/haproxy/runtime-steps.js";
 import {
   parseServerLines,
   renderServerLine,

@@ -3,7 +3,9 @@
 // controls a server at a time. A server in rotation has its agent check enabled, and the agent
 // determines its state. A server out of rotation has its agent check disabled, so that the agent
 // cannot bring it back.
+
 import type { HaproxyObservation, HaproxyServer } from "./haproxy-server.js";
+import { getOptionValue } from "./server-options.js";
 
 /** Reports the servers that are under the control of their agent as ready. */
 export class AgentCheckTracker {
@@ -46,7 +48,7 @@ export class AgentCheckTracker {
  * of the slot's previous owner has set. `options` are the server's options in the config file.
  */
 export function buildAgentHandoverCommands(name: string, options: string): readonly string[] {
-  const maxconn = [...options.matchAll(/(?:^|\s)maxconn\s+(\d+)/g)].at(-1)?.[1] ?? "0";
+  const maxconn = getOptionValue(options, "maxconn") ?? "0";
   return [
     `set maxconn server ${name} ${maxconn}`,
     `enable agent ${name}`,

@@ -8,6 +8,7 @@ import {
   type PoolLocation,
 } from "./parsed-config.js";
 import type { ServerLine } from "./server-lines.js";
+import { isOptionEnabled } from "./server-options.js";
 
 /** The settings of a backend that affect runtime updates, and that the runtime API does not report. */
 export interface BackendBehavior {
@@ -53,7 +54,7 @@ export function honoursDisabled(location: PoolLocation, { options }: ServerLine)
   const words = `${getPoolServerDefaults(location)} ${options}`.split(/\s+/);
   return (
     getBackendBehavior(location).forcedPersistence === undefined &&
-    words.lastIndexOf("agent-check") <= words.lastIndexOf("no-agent-check")
+    !isOptionEnabled(words, "agent-check")
   );
 }
 

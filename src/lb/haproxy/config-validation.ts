@@ -11,8 +11,7 @@ import { withScratchDirectory, writeScratchFile } from "../scratch-directory.js"
 import { listDeclaredServers } from "./config-servers.js";
 import type { HaproxyLaunchWatcher } from "./launch-info.js";
 import type { ParsedHaproxyConfig } from "./parsed-config.js";
-import { getValidationErrorCode, summarizeHaproxyAlerts } from "./replies.js";
-import { getShowInfoField } from "./responses.js";
+import { getShowInfoField, getValidationErrorCode, summarizeHaproxyAlerts } from "./responses.js";
 
 /**
  * Validates the `staged` file with `haproxy -c`, using the other files, flags, directory and

@@ -5,7 +5,7 @@ import { findByInnerPid } from "../../system/namespaces.js";
 import { trySyscall } from "../../system/paths.js";
 import type { ProcessEntry } from "../../system/processes.js";
 import type { HaproxyConfig } from "../config/config.js";
-import type { HaproxyHandleSettings } from "./handles.js";
+import type { HaproxyHandleSettings } from "./launch-discovery.js";
 import type { HaproxyLaunchWatcher } from "./launch-info.js";
 import type { ParsedHaproxyConfig } from "./parsed-config.js";
 import { readMasterPid, requireHaproxyMaster } from "./process-table.js";

@@ -1,10 +1,12 @@
 import { readdir, stat } from "node:fs/promises";
-import { resolve } from "node:path";
+import { isAbsolute, resolve } from "node:path";
 import { ignoreOperatorError } from "../../base/errors.js";
+import type { Millis } from "../../base/units.js";
 import { isSameFile, seesSameFile, toProcPath } from "../../system/namespaces.js";
 import type { Environment } from "../../system/process-group.js";
 import { type ProcessEntry, readProcessEnvironment } from "../../system/processes.js";
 import { readTextAnyEncoding } from "../../system/read-text.js";
+import { parseSocketTable, readSocketTable, tcpStates } from "../../system/socket-table.js";
 import { type Credentials, isProtectedPath, isTrustedUser } from "../../system/trust.js";
 import { CachedFile } from "../file/disk.js";
 import {
@@ -12,12 +14,17 @@ import {
   acceptProgram,
   findLocalPath,
   findProxy,
+  type ProxyHandle,
   type ProxyProcess,
+  readOwner,
+  readPidFile,
 } from "../process-locator.js";
+import { parseBindAddresses } from "./binds.js";
 import { buildDebianCommandLine, parseEnvironmentFile, parseHaproxyArgs } from "./command-line.js";
-import { type HaproxyHandleSettings, listConfiguredUsers, readHaproxyHandles } from "./handles.js";
 import { ParsedHaproxyConfig } from "./parsed-config.js";
 import { isHaproxyProcess } from "./process-table.js";
+import { getShowInfoField } from "./responses.js";
+import { MasterSocket, RuntimeSocket } from "./sockets.js";
 
 /**
  * How HAProxy was launched, which determines how its config is interpreted and how it can be
@@ -54,6 +61,14 @@ export interface HaproxyLaunchInfo {
   /** Whether `variables` must pass through {@link selectVariables} before HAProxy is run with them. */
   readonly hasUntrustedVariables?: boolean;
 }
+
+/** The handles that `lb.json` can name. */
+export type HaproxyHandleSettings = Readonly<
+  Partial<Record<"masterSocket" | "pidFile" | "socket", string | undefined>>
+>;
+
+/** A socket that takes longer to report its PID only costs a scan of /proc. */
+const handleTimeout: Millis = 500;
 
 /**
  * Environment variables that a master passes to itself on re-exec. They would make `haproxy -c`
@@ -246,4 +261,50 @@ async function expandConfigPath(path: string): Promise<readonly string[]> {
   if (names === undefined) return [path];
   const loaded = names.filter((name) => name.endsWith(".cfg") && !name.startsWith("."));
   return loaded.sort().map((name) => resolve(path, name));
+}
+
+/** Returns the sockets and the PID file that exist, each with the PID that it reports. */
+async function readHaproxyHandles(
+  settings: HaproxyHandleSettings,
+  config: ParsedHaproxyConfig,
+  defaultPidFile: string | undefined,
+): Promise<readonly ProxyHandle[]> {
+  const pidFile = settings.pidFile ?? config.pidFile ?? defaultPidFile;
+  const handles = await Promise.all([
+    pidFile === undefined ? undefined : readPidFile(pidFile).catch(() => undefined),
+    readSocketHandle(
+      settings.masterSocket,
+      async (path) => (await new MasterSocket(path, handleTimeout).state()).master,
+    ),
+    readSocketHandle(settings.socket ?? config.statsSocket, async (path) => {
+      const [info = ""] = await new RuntimeSocket(path, handleTimeout).send(["show info"]);
+      return Number(getShowInfoField(info, "Pid"));
+    }),
+  ]);
+  return handles.filter((handle) => handle !== undefined);
+}
+
+/**
+ * Returns the owner of the config's runtime socket. If there is no such socket, returns the users
+ * who listen on the addresses of its `bind` lines.
+ */
+async function listConfiguredUsers(config: ParsedHaproxyConfig): Promise<readonly number[]> {
+  const { statsSocket = "" } = config;
+  const owner = isAbsolute(statsSocket) ? await readOwner(statsSocket) : undefined;
+  if (owner !== undefined) return [owner];
+  const addresses = config.binds.flatMap(parseBindAddresses);
+  return parseSocketTable((await readSocketTable("self")) ?? "", [tcpStates.listen])
+    .filter(({ local }) =>
+      addresses.some(({ host, port }) => host === local.ip && port === local.port),
+    )
+    .map(({ uid }) => uid);
+}
+
+async function readSocketHandle(
+  path: string | undefined,
+  queryPid: (path: string) => Promise<number>,
+): Promise<ProxyHandle | undefined> {
+  const uid = path === undefined ? undefined : await readOwner(path);
+  if (path === undefined || uid === undefined) return undefined;
+  return { uid, pid: await queryPid(path).catch(ignoreOperatorError) };
 }

@@ -10,10 +10,10 @@ import {
   findTakenBranches,
   type TakenBranches,
 } from "./conditional-blocks.js";
-import type { HaproxyHandleSettings } from "./handles.js";
 import {
   createDefaultLaunchInfo,
   findHaproxyLaunchInfo,
+  type HaproxyHandleSettings,
   type HaproxyLaunchInfo,
   listConfigFiles,
   selectVariables,

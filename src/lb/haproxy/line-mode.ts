@@ -7,8 +7,12 @@ import { findPoolLocation, type HaproxyConfigCache } from "./config-cache.js";
 import type { ParsedHaproxyConfig, PoolLocation } from "./parsed-config.js";
 import type { ServerLineMode } from "./pool-lines.js";
 import type { ReloadFallbacks } from "./reload-fallbacks.js";
-import { hasGeneratedName, listDynamicSalts, type ServerLine } from "./server-lines.js";
-import { parseSlotNumber } from "./slots.js";
+import {
+  hasGeneratedName,
+  listDynamicSalts,
+  parseSlotNumber,
+  type ServerLine,
+} from "./server-lines.js";
 
 interface LineModeDeps {
   readonly configs: Pick<HaproxyConfigCache, "locatePools">;

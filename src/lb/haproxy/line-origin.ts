@@ -1,13 +1,15 @@
 import type { BlockRecord } from "../file/block-record.js";
 import {
+  formatSlotName,
   freeSlotAddress,
   hasGeneratedName,
+  minSlots,
   parseServerLine,
   parseServerLines,
+  parseSlotNumber,
   type ServerLine,
 } from "./server-lines.js";
 import { removeOptions } from "./server-options.js";
-import { formatSlotName, minSlots, parseSlotNumber } from "./slots.js";
 
 // gossipd owns the lines that the block's record lists, and the lines whose comment says that they
 // were adopted or whose name ends with gossipd's hash. The shape of a line proves nothing, because operators also name their servers `s01`

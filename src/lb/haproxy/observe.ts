@@ -4,10 +4,10 @@ import { asOperatorErrorOrRethrow } from "../../base/errors.js";
 import { seconds } from "../../base/units.js";
 import { compareByPoolAndName, createFailedObservation } from "../model.js";
 import type { HaproxyObservation, HaproxyServer } from "./haproxy-server.js";
-import { classifyHaproxyReply } from "./replies.js";
 import {
   adminStateBits,
   agentStateBits,
+  classifyHaproxyReply,
   drainStateMask,
   getShowInfoField,
   maintenanceStateMask,

@@ -35,6 +35,12 @@ export interface ServerLine {
  */
 export const freeSlotAddress = { ip: "127.0.0.1", port: 1 } as const;
 
+/** Maximum number of slots per pool. Slots cost memory: 5,000 free ones take 37 MB. */
+export const maxSlots = 5_000;
+
+/** Minimum number of slots in a new pool, and of spare slots after it has grown. */
+export const minSlots = 4;
+
 /**
  * Maximum length of a `server` line. Longer lines are treated as unmanaged to bound the parsing
  * cost.
@@ -125,6 +131,16 @@ export function parseServerLines(lines: readonly string[]): readonly ServerLine[
 export function stripRuntimeSettingsFromServerLine(line: ServerLine): string {
   const id = line.id === undefined ? "" : `id ${line.id}`;
   return joinOptions(`server ${line.name}`, id, line.options);
+}
+
+export function formatSlotName(number: number): string {
+  return `s${String(number).padStart(2, "0")}`;
+}
+
+/** Parses a slot name such as `s01`. Returns undefined for any other name. */
+export function parseSlotNumber(name: string): number | undefined {
+  const number = Number(/^s(\d{2,4})$/.exec(name)?.[1]);
+  return number >= 1 && number <= maxSlots && formatSlotName(number) === name ? number : undefined;
 }
 
 /** Appends a persistence cookie with `value` to server options. */

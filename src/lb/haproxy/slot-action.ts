@@ -3,8 +3,8 @@ import { type Millis, seconds } from "../../base/units.js";
 import type { LiveServer } from "../model.js";
 import { buildAgentHandoverCommands } from "./agent-check.js";
 import { isIdle } from "./haproxy-server.js";
+import { formatSetAddressCommand } from "./runtime-executor.js";
 import type { PoolPlanInput, ServerSlot } from "./runtime-slot.js";
-import { formatSetAddressCommand } from "./runtime-steps.js";
 
 /**
  * The next action for a slot. `admit` starts sending it traffic, `stop-traffic` stops new requests,

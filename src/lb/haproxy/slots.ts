@@ -3,16 +3,14 @@ import type { Millis } from "../../base/units.js";
 import { type DesiredPool, type DesiredServer, getServerKey, type LiveServer } from "../model.js";
 import {
   appendCookieOption,
+  formatSlotName,
   freeSlotAddress,
+  maxSlots,
+  minSlots,
+  parseSlotNumber,
   type ServerLine,
   toServerLine,
 } from "./server-lines.js";
-
-/** Maximum number of slots per pool. Slots cost memory: 5,000 free ones take 37 MB. */
-const maxSlots = 5_000;
-
-/** Minimum number of slots in a new pool, and of spare slots after it has grown. */
-export const minSlots = 4;
 
 export interface SlotAssignmentRequest {
   readonly pool: DesiredPool;
@@ -134,16 +132,6 @@ export function findNodesWithoutSlot(
   return pool.servers
     .filter((server) => !assignments.has(getServerKey(server)))
     .map(({ node }) => node);
-}
-
-export function formatSlotName(number: number): string {
-  return `s${String(number).padStart(2, "0")}`;
-}
-
-/** Parses a slot name such as `s01`. Returns undefined for any other name. */
-export function parseSlotNumber(name: string): number | undefined {
-  const number = Number(/^s(\d{2,4})$/.exec(name)?.[1]);
-  return number >= 1 && number <= maxSlots && formatSlotName(number) === name ? number : undefined;
 }
 
 interface KnownSlot extends Pick<ServerLine, "ip" | "port" | "weight" | "node"> {

@@ -6,7 +6,7 @@ import { pluralize } from "../../base/format-text.js";
 import { getErrnoCode } from "../../base/system-errors.js";
 import type { Millis } from "../../base/units.js";
 import { scheduleTimeout } from "../../system/timers.js";
-import { classifyHaproxyReply } from "./replies.js";
+import { classifyHaproxyReply } from "./responses.js";
 
 /** Thrown when the master has no such worker, which is the case once an old worker has exited. */
 export class WorkerNotFoundError extends OperatorError {}

@@ -4,8 +4,8 @@ import { matchLinesToMembers } from "../unrecorded-lines.js";
 import { type BlockEntry, listBlockEntries } from "./block-entries.js";
 import { getSlotOptions, parseUnrecordedSlot } from "./line-origin.js";
 import type { PoolLocation } from "./parsed-config.js";
+import { minSlots, parseSlotNumber } from "./server-lines.js";
 import { getOptionValue } from "./server-options.js";
-import { minSlots, parseSlotNumber } from "./slots.js";
 
 // A block of slots from a release before 0.3 has no record. If it also has no free slot, it cannot be
 // told from a hand-written block, so its lines are static until the members that they name claim them.

@@ -1,4 +1,4 @@
-import { isRuntimeSuccessReply } from "../../../src/lb/haproxy/runtime-steps.js";
+import { isRuntimeSuccessReply } from "../../../src/lb/haproxy/runtime-executor.js";
 import { freeSlotAddress, type ServerLine } from "../../../src/lb/haproxy/server-lines.js";
 import type { LiveServer } from "../../../src/lb/model.js";
 
