@@ -158,8 +158,7 @@ function createWriteHandlers(
           copyManagedBlocks(current, lastGood, names, { file })
         );
       });
-      if (text === undefined)
-        throw new OperatorError("no backup of the config file is available to restore");
+      if (text === undefined) return undefined;
       return { text, isWhole: good === undefined || text === good };
     },
     keep: async (text) => {

@@ -331,10 +331,11 @@ describe("Reconciler: failed reloads", () => {
     expect(harness.counters).toMatchObject({ reloadFailures: 1, rollbacks: 1, reloads: 0 });
   });
 
-  test("does not retry a rejected config for a minute, but loads a different config in the meantime", async () => {
+  test("does not retry a rejected server for a minute, but loads a different config in the meantime", async () => {
     const harness = await afterFailedReload();
     await harness.host.advance(30_000);
-    expect(await harness.reconcile()).toEqual({ kind: "failed", reason });
+    expect(await harness.reconcile()).toMatchObject({ kind: "confirmed" });
+    expect(harness.file.text).toBe(initialConfig);
     expect(countReloads(harness)).toBe(2);
     await harness.host.advance(1_000);
     expect(await harness.reconcile(twoServers)).toMatchObject({ kind: "confirmed" });
@@ -365,8 +366,12 @@ describe("Reconciler: failed reloads", () => {
     const editReason = "the new process failed: trap";
     expect(await harness.reconcile(twoServers)).toEqual({ kind: "failed", reason: editReason });
     expect(harness.file.text).toBe("global one\ntrap\nserver web web1 10.0.0.1 80 100 ready\n");
-    expect(await harness.reconcile()).toEqual({ kind: "failed", reason: editReason });
-    expect(countReloads(harness)).toBe(1);
+    // A second reload, without the new server, shows that the edit is at fault.
+    for (let attempt = 0; attempt < 4; attempt += 1) {
+      await harness.host.advance(10_000);
+      expect(await harness.reconcile()).toEqual({ kind: "failed", reason: editReason });
+    }
+    expect(countReloads(harness)).toBe(2);
     harness.file.text = edited.replace("trap", "right");
     await harness.host.advance(10_000);
     expect(await harness.reconcile()).toMatchObject({ kind: "confirmed" });

@@ -71,10 +71,17 @@ describe("HAProxy", () => {
     [lines(routes, config), /line 1: the routes block is before the first section/],
     [lines(config, "backend web", routes), /routes block is in "backend web"; put it in the HTTP/],
     [lines(config, "listen db", "mode tcp", routes), /"listen db".*add "mode http"/],
-    [lines(config, "backend gossipd_ui"), /line 9: "backend gossipd_ui" .* reserved/],
-  ])("rejects a misplaced block or a reserved name (%#)", async (text, message) => {
+  ])("rejects a misplaced block (%#)", async (text, message) => {
     const { render } = await openDriver("haproxy");
     await expect(render(text, createDesired())).rejects.toThrow(message);
+  });
+
+  test("treats a hand-written backend with a service's prefix as the operator's", async () => {
+    const { driver, render } = await openDriver("haproxy");
+    const own = "backend gossipd_ui\nserver ui 10.0.0.9:80";
+    const text = await render(lines(config, own));
+    expect(text).toContain(own);
+    expect([...(driver.listStaticServers?.(text).keys() ?? [])]).toEqual(["gossipd_api"]);
   });
 
   test("renders a new service for the defaults that precede the block", async () => {
@@ -126,8 +133,7 @@ describe("nginx", () => {
     [lines("stream {", services, "}"), /is inside "stream"/],
     [http(block("services", "server {"), "}"), /ends in another block/],
     [http(block("services", "upstream web {}")), /contains "upstream web", which would be/],
-    [http(services, "upstream Gossipd_ui { server a; }"), /"upstream Gossipd_ui" .* reserved/],
-  ])("rejects a misplaced block or a reserved name (%#)", async (text, message) => {
+  ])("rejects a misplaced block (%#)", async (text, message) => {
     const { render } = await openDriver("nginx");
     await expect(render(text, createDesired())).rejects.toThrow(message);
   });

@@ -2,9 +2,11 @@ import { resolve } from "node:path";
 import { binarySearch, groupBy } from "../../base/collections.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Environment } from "../../system/process-group.js";
+import { servicesBlock } from "../block-names.js";
 import { servicePoolPrefix } from "../config/service-pools.js";
 import { type BlockRecord, isRecordLine, parseBlockRecord } from "../file/block-record.js";
 import { findManagedBlocks, listBlockNames, type ManagedBlock } from "../file/marker.js";
+import { findNamedBlocks } from "../file/service-markers.js";
 import { BranchTracker, type TakenBranches } from "./conditional-blocks.js";
 import { listOwnLines } from "./line-origin.js";
 import { parseServerLines, type ServerLine } from "./server-lines.js";
@@ -188,15 +190,20 @@ export class ParsedHaproxyConfig {
     return sections[next - 1];
   }
 
-  /** A service's pool is the backend with its name, unless a template has output markers for it. */
+  /**
+   * A service's pool is the backend with its name, unless a template has output markers for it. A
+   * backend outside the services block is the operator's, whatever its name.
+   */
   #findServicePools(file: string, isFromTemplate: boolean): readonly PoolLocation[] {
     const isService = (name: string): boolean => name.startsWith(servicePoolPrefix);
     const optional = isFromTemplate ? listBlockNames(this.text).filter(isService) : [];
     const blocks = findManagedBlocks(this.text, [], { file, optional });
     const marked = blocks.map((block) => this.#locateBlock(block, file, true));
     const markedNames = new Set(optional);
+    const [own] = isFromTemplate ? [] : findNamedBlocks(this.text, servicesBlock, file);
     const backends = this.#managedSections
       .filter((section) => isBackend(section) && isService(section.name))
+      .filter(({ line }) => !own || (line > own.line && line <= own.line + own.lines.length))
       .filter(({ name }) => !markedNames.has(name))
       .map((section) => ({ ...this.#locateBackend(section), marked: !isFromTemplate }));
     return [...marked, ...backends];

@@ -25,14 +25,6 @@ export function requireServiceBlocks(config: ParsedHaproxyConfig, file: string):
     if (problem !== undefined)
       throw new OperatorError(`${file}, line ${block.line}: the ${block.name} block ${problem}`);
   }
-  const reserved = config.backends.find(
-    (section) => section.name.startsWith(servicePoolPrefix) && !startsIn(services, section),
-  );
-  if (reserved === undefined) return;
-  const where = reserved.isInManagedFile ? `${file}, line ${reserved.line}` : "another config file";
-  throw new OperatorError(
-    `${where}: "${formatSectionHeader(reserved)}" is outside the services block, but names that start with "${servicePoolPrefix}" are reserved for services; rename or remove it`,
-  );
 }
 
 function findPositionProblem(config: ParsedHaproxyConfig, block: ManagedBlock): string | undefined {

@@ -166,7 +166,10 @@ export class Balancer {
     await this.#scheduler.waitUntil(deadline, () => {
       const { result, running, reconciler } = this.#loop;
       if (result === undefined || result === before || running.has("reconcile")) return false;
-      if (result.kind !== "confirmed") return result.kind === "failed" || result.kind === "dry run";
+      const { isSearching, nextTrialAt } = reconciler.file.isolator;
+      if (result.kind === "failed") return !isSearching;
+      if (result.kind !== "confirmed") return result.kind === "dry run";
+      if (nextTrialAt <= this.#shared.host.now()) return false;
       return result.waits.length === 0 && this.#isDecided && reconciler.isApplied;
     });
   }

@@ -29,9 +29,10 @@ export interface BalancerTasks {
   confirm(): void;
   /**
    * Restores the managed blocks from the last known good file. `isWhole` is true if the entire
-   * restored file, including its unmanaged lines, equals that file.
+   * restored file, including its unmanaged lines, equals that file. Returns undefined if there is no
+   * backup.
    */
-  restore(): { readonly text: string; readonly isWhole: boolean };
+  restore(): { readonly text: string; readonly isWhole: boolean } | undefined;
   /** Backs up a manually edited file and returns the backup's path. */
   keep(text: string): string;
   /**

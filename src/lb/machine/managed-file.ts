@@ -1,23 +1,12 @@
-import { computeBackoff } from "../../base/backoff.js";
-import { setLruEntry } from "../../base/collections.js";
-import { getErrorMessage, OperatorError } from "../../base/errors.js";
-import { type Instant, type Millis, seconds } from "../../base/units.js";
+import { getErrorMessage } from "../../base/errors.js";
 import { joinBlockLines } from "../block-contents.js";
 import type { DesiredState, ProxyObservation } from "../model.js";
-import type { ProxyDriver } from "../proxy.js";
 import { hashText } from "../text-hash.js";
+import { ChangeIsolator, type SelectedConfig } from "./change-isolator.js";
+import { ConfigValidator } from "./config-validator.js";
 import { type Coroutine, runBalancerTask } from "./coroutine.js";
 import type { ReconcileRecorder, ReconcilerContext } from "./reconcile-run.js";
 import { StaticServerAdopter } from "./static-server-adopter.js";
-
-/** Maximum time to wait before retrying a config that the proxy rejected. */
-const rejectionTtl: Millis = seconds(60);
-
-/**
- * Size of the LRU cache of config structures (see {@link ProxyDriver.shape}) that passed
- * validation.
- */
-const maxShapes = 20;
 
 /** State store key for the hash of the managed blocks that were last written. */
 const blocksKey = "blocks";
@@ -28,18 +17,16 @@ const blocksKey = "blocks";
  */
 export class ManagedConfigFile {
   readonly adopter: StaticServerAdopter;
+  readonly isolator: ChangeIsolator;
+  readonly validator: ConfigValidator;
   /** The desired state version that the file was written for. */
   version: string | undefined;
-  isValidating = false;
   readonly #ctx: ReconcilerContext;
   #text: string | undefined;
-  readonly #validatedShapes = new Map<string, true>();
   /** Hash of the contents that we last wrote or accepted unchanged. */
   #managedHash: string | undefined;
   /** Hash of the contents that the proxy was last confirmed to serve. */
   #confirmedHash: string | undefined;
-  #rejected: Readonly<{ hash: string; until: Instant; reason: string }> | undefined;
-  #validationFailures = 0;
   /** Whether the operator has changed the static servers since the last known good version. */
   #hasStaticEdits = false;
   /** Whether another program has changed any line of a managed block since the last confirmation. */
@@ -48,6 +35,8 @@ export class ManagedConfigFile {
   constructor(ctx: ReconcilerContext) {
     this.#ctx = ctx;
     this.adopter = new StaticServerAdopter(ctx);
+    this.isolator = new ChangeIsolator(ctx);
+    this.validator = new ConfigValidator(ctx);
     this.#managedHash = asString(ctx.stateStore.read("own"));
     this.version = asString(ctx.stateStore.read("written"));
   }
@@ -62,20 +51,28 @@ export class ManagedConfigFile {
     return this.#managedHash === this.#confirmedHash;
   }
 
-  /** Returns `desired` (by default the latest) combined with the file's static servers. */
+  /**
+   * Returns `desired` (by default the latest) without the changes that the proxy rejects, and
+   * combined with the file's static servers.
+   */
   effectiveDesired(desired = this.#ctx.desired): DesiredState {
-    return this.adopter.apply(desired);
+    return this.adopter.apply(this.isolator.apply(desired));
   }
 
-  clearFailures(): void {
-    this.#rejected = undefined;
-    this.#validatedShapes.clear();
+  /**
+   * Whether adoption or isolation has changed the server list since the last write. The version of
+   * the desired state does not show this, because it depends only on the members.
+   */
+  get hasPendingChanges(): boolean {
+    return !this.adopter.isWritten(this.effectiveDesired());
   }
 
   *read(): Coroutine<void> {
     const text = yield* runBalancerTask("read");
-    if (text !== undefined && text !== this.#text && this.#changesBlocks(text))
-      this.#hasBlockEdits = true;
+    if (text !== undefined && text !== this.#text) {
+      if (this.#changesBlocks(text)) this.#hasBlockEdits = true;
+      if (hashText(text) !== this.#managedHash) this.isolator.retryAll();
+    }
     const before = this.adopter.staticLines;
     this.#setText(text);
     if (this.adopter.staticLines !== before) this.#hasStaticEdits = true;
@@ -97,13 +94,41 @@ export class ManagedConfigFile {
   }
 
   /**
-   * Validates and writes `text`, unless the file already contains it. Throws if it cannot be
-   * written.
+   * Renders and validates the config for as much of `desired` as the proxy accepts. Throws
+   * OperatorError if the error does not depend on the servers and services that have changed.
+   */
+  *select(desired: DesiredState, observed: ProxyObservation): Coroutine<SelectedConfig> {
+    const selected = yield* this.isolator.select(desired, this.text ?? "", (state, isRepeat) =>
+      this.#tryState(state, observed, isRepeat),
+    );
+    // Only a change to the template gives another text for the same state.
+    const isSameState = this.isConfirmed && this.isolator.hasAccepted(selected.state);
+    if (this.#ctx.config.template !== undefined && isSameState && selected.text !== this.text)
+      this.isolator.retryAll();
+    return selected;
+  }
+
+  *#tryState(
+    state: DesiredState,
+    observed: ProxyObservation,
+    isRepeat: boolean,
+  ): Coroutine<string> {
+    const text = yield* runBalancerTask("render", this.text, this.adopter.apply(state), observed);
+    if (isRepeat) this.validator.invalidate(text);
+    if (isRepeat || text !== this.text || this.validator.state === "failed")
+      yield* this.validator.validate(text, this.text);
+    return text;
+  }
+
+  /**
+   * Writes `text`, a result of {@link select}, unless the file already contains it. Throws if it
+   * cannot be written.
    */
   *write(run: ReconcileRecorder, desired: DesiredState, text: string): Coroutine<void> {
     this.adopter.prepareWrite(desired);
     if (text !== this.text) {
-      yield* this.#stageAndValidate(text);
+      this.validator.throwIfRejected(text);
+      yield* runBalancerTask("stage", text);
       yield* this.#backUpManualEdits();
       yield* runBalancerTask("write");
       run.recordWrite(this.#ctx.config.file);
@@ -111,59 +136,6 @@ export class ManagedConfigFile {
     }
     this.#recordWritten(text, desired.version);
     this.adopter.finishWrite(desired);
-  }
-
-  /**
-   * Ensures that `text` is valid before a reload, even if another program wrote it. Throws if the
-   * proxy recently rejected it.
-   */
-  *ensureValidated(text: string): Coroutine<void> {
-    this.#throwIfRejected(text);
-    if (this.#validatedShapes.has(this.#hashShape(text))) return;
-    yield* this.#stageAndValidate(text);
-    yield* runBalancerTask("discard");
-  }
-
-  *#stageAndValidate(text: string): Coroutine<void> {
-    const { config, counters } = this.#ctx;
-    this.#throwIfRejected(text);
-    const staged = yield* runBalancerTask("stage", text);
-    const shape = this.#hashShape(text);
-    if (this.#validatedShapes.has(shape)) return;
-    this.isValidating = true;
-    try {
-      yield* runBalancerTask("check", staged, text, this.text);
-    } catch (error) {
-      counters.refusals += 1;
-      this.#markRejected(
-        text,
-        getErrorMessage(error),
-        computeBackoff(config.governor.retry, this.#validationFailures),
-      );
-      this.#validationFailures += 1;
-      yield* runBalancerTask("discard");
-      throw error;
-    } finally {
-      this.isValidating = false;
-    }
-    this.#validationFailures = 0;
-    setLruEntry(this.#validatedShapes, shape, true, maxShapes);
-  }
-
-  #hashShape(text: string): string {
-    return hashText(this.#ctx.proxy.shape(text));
-  }
-
-  #throwIfRejected(text: string): void {
-    const rejected = this.#rejected;
-    if (rejected === undefined || this.#ctx.host.now() >= rejected.until) return;
-    if (rejected.hash === hashText(text)) throw new OperatorError(rejected.reason);
-  }
-
-  /** Prevents `text` from being retried for `backoff` ms, capped at {@link rejectionTtl}. */
-  #markRejected(text: string, reason: string, backoff: Millis): void {
-    const until = this.#ctx.host.now() + Math.min(backoff, rejectionTtl);
-    this.#rejected = { hash: hashText(text), until, reason };
   }
 
   /** Backs up manual edits in template mode, where rendering overwrites the whole file. */
@@ -184,8 +156,11 @@ export class ManagedConfigFile {
     }
   }
 
-  /** Records that `process` serves the current contents. */
-  *confirm(process: string): Coroutine<void> {
+  /** Records that `process` serves the current contents, which were rendered from `state`. */
+  *confirm(process: string, state: DesiredState): Coroutine<void> {
+    // From now on, the isolator keeps the rejected changes out of the file.
+    if (this.isolator.isSearching) this.validator.forgetRejections();
+    this.isolator.accept(state);
     this.#ctx.stateStore.write("process", process);
     this.adopter.confirm();
     if (this.isConfirmed) this.#hasBlockEdits = false;
@@ -200,9 +175,8 @@ export class ManagedConfigFile {
     const { stateStore } = this.#ctx;
     if (this.text === undefined || stateStore.read("process") === process) return;
     stateStore.write("process", process);
-    const hash = hashText(this.text);
-    if (this.#rejected?.hash === hash) this.#rejected = undefined;
-    yield* this.#saveLastGood(hash);
+    this.validator.forgetRejections(this.text);
+    yield* this.#saveLastGood(hashText(this.text));
   }
 
   /**
@@ -221,24 +195,19 @@ export class ManagedConfigFile {
     }
   }
 
-  /** Records that the proxy rejected `text` on reload. */
-  reject(text: string, reason: string): void {
-    this.#markRejected(text, reason, rejectionTtl);
-    this.#validatedShapes.delete(this.#hashShape(text));
-  }
-
   /**
    * Rolls the managed blocks back to the last known good version and keeps unmanaged edits. Returns
-   * true if the whole file now equals that version. Does nothing if the operator has edited a block
-   * since. Throws on I/O errors.
+   * true if the whole file now equals that version. Does nothing if there is none, or if the operator has
+   * edited a block since. Throws on I/O errors.
    */
   *restore(): Coroutine<boolean> {
     // The backup is older than the operator's edit, and restoring it would revert that edit.
     if (this.#hasStaticEdits || this.#hasBlockEdits) return false;
-    const { isWhole, text } = yield* runBalancerTask("restore");
-    this.#setText(text);
-    this.#recordWritten(text, undefined);
-    return isWhole;
+    const restored = yield* runBalancerTask("restore");
+    if (restored === undefined) return false;
+    this.#setText(restored.text);
+    this.#recordWritten(restored.text, undefined);
+    return restored.isWhole;
   }
 
   /**

@@ -196,7 +196,14 @@ export class ReconcileLoop {
     if (this.running.has("reconcile")) return this.#recheckAt;
     if (this.isPaused) return this.#driftCheckAt;
     const nextRun = this.#ctx.throttle.nextRunAt(now) ?? noDeadline;
-    return Math.min(nextRun, this.#recheckAt, this.#resyncAt, this.#driftCheckAt);
+    return Math.min(nextRun, this.#recheckAt, this.#trialAt, this.#resyncAt, this.#driftCheckAt);
+  }
+
+  /** When to try a change that was left out. Any other result than "confirmed" has its own timer. */
+  get #trialAt(): Instant {
+    return this.result?.kind === "confirmed"
+      ? this.reconciler.file.isolator.nextTrialAt
+      : noDeadline;
   }
 
   /** Starts the most urgent job that is due. */
@@ -214,7 +221,8 @@ export class ReconcileLoop {
       this.#evictDeadServers();
     } else if (isDue(this.#recheckAt)) {
       this.reconcile(last === "waiting" ? this.#cause : "recheck of pending changes");
-    } else if (isDue(this.#resyncAt)) {
+    } else if (isDue(this.#trialAt)) this.reconcile("retry of rejected changes");
+    else if (isDue(this.#resyncAt)) {
       this.reconcile(this.#ctx.desired.version === "" ? "start" : "periodic sync");
     } else this.#checkDrift(now);
   }

@@ -1,13 +1,14 @@
 import { OperatorError } from "../../base/errors.js";
 import type { ReconcilePreview } from "../host.js";
-import type { DesiredState, ProxyObservation } from "../model.js";
-import { RuntimeFallbackError } from "../proxy.js";
+import type { DesiredState, ProxyObservation, ProxyPlan } from "../model.js";
+import { ConfigRejectedError, RuntimeFallbackError } from "../proxy.js";
 import { formatErrorLine } from "../validation.js";
+import type { SelectedConfig } from "./change-isolator.js";
 import { type Coroutine, runBalancerTask } from "./coroutine.js";
 import { ManagedConfigFile } from "./managed-file.js";
 import type { ReconcileRecorder, ReconcileResult, ReconcilerContext } from "./reconcile-run.js";
 import { Reloader } from "./reloader.js";
-import { type RuntimeUpdateResult, RuntimeUpdater } from "./runtime-updater.js";
+import { RuntimeUpdater } from "./runtime-updater.js";
 
 /**
  * Maximum number of update cycles per reconciliation. Adding thousands of servers takes several.
@@ -16,6 +17,24 @@ const maxIterations = 40;
 
 /** Maximum number of times that the same plan is tried before the reconciliation fails. */
 const maxIdenticalPlans = 2;
+
+/** A valid config on its way to the proxy. */
+interface Candidate extends SelectedConfig {
+  /** {@link state} with the file's static servers, from which {@link text} was rendered. */
+  readonly rendered: DesiredState;
+  /** The state that runtime updates aim for. It can remove servers that the file has to keep. */
+  readonly planned: DesiredState;
+}
+
+/** Thrown when a reload rejects the config that was rendered from `state`. */
+class StateRejectedError extends OperatorError {
+  readonly state: DesiredState;
+
+  constructor(state: DesiredState, cause: ConfigRejectedError) {
+    super(cause.message, { cause });
+    this.state = state;
+  }
+}
 
 /**
  * Reconciles one proxy with the desired state as a transaction: it writes the file, updates the
@@ -53,7 +72,7 @@ export class Reconciler {
    * slow, and the reconciliation makes no runtime updates during them.
    */
   get isBusy(): boolean {
-    return this.#reloader.isReloading || this.file.isValidating;
+    return this.#reloader.isReloading || this.file.validator.state === "running";
   }
 
   /**
@@ -83,7 +102,8 @@ export class Reconciler {
   clearFailures(): void {
     this.#ctx.throttle.resetBackoff();
     this.#lastNoOpInputs = [];
-    this.file.clearFailures();
+    this.file.validator.forgetAll();
+    this.file.isolator.retryAll();
   }
 
   /** Runs one reconciliation. Never throws. */
@@ -96,7 +116,7 @@ export class Reconciler {
     this.updater.drainTracker.planned = desired;
     // A cached rejection must not delay a removal, so validate the config again.
     if (this.updater.hasFailed && this.updater.findRemovalDeadline() !== undefined)
-      this.file.clearFailures();
+      this.file.validator.forgetAll();
     this.updater.hasFailed = false;
     this.updater.recheckAfter = undefined;
     try {
@@ -110,6 +130,13 @@ export class Reconciler {
       // Apply the runtime changes that need no new file, so that an error in the new file does not
       // block server removals.
       yield* this.updater.evictDeadServers(run);
+      if (error instanceof StateRejectedError)
+        this.file.isolator.reject(
+          desired,
+          error.state,
+          error,
+          this.updater.observed?.servers ?? [],
+        );
       return { kind: "failed", reason: formatErrorLine(error) };
     } finally {
       this.#isReconciling = false;
@@ -181,7 +208,10 @@ export class Reconciler {
     if (observed.error === undefined && observed.isOutdated !== true) {
       yield* file.acceptNewProcess(observed.process);
     }
-    const hasWork = updater.closer.hasDrains || updater.drainTracker.hasUnobservedChanges;
+    const hasWork =
+      updater.closer.hasDrains ||
+      updater.drainTracker.hasUnobservedChanges ||
+      file.isolator.nextTrialAt <= this.#ctx.host.now();
     const isIdle = this.#isUnchanged(desired) && !hasWork;
     if (isIdle && this.#ctx.config.template === undefined) {
       this.#hasDrifted = false;
@@ -193,14 +223,24 @@ export class Reconciler {
       version: desired.version,
       process: observed.process,
     });
-    const text = yield* runBalancerTask("render", file.text, desired, observed);
-    if (this.#ctx.config.dryRun) return this.#planDryRun(desired, text, observed);
-    yield* file.write(run, desired, text);
-    updater.drainTracker.recordWrite(desired);
-    return yield* this.#apply(run, desired, text);
+    if (this.#ctx.config.dryRun) return yield* this.#planDryRun(desired, observed);
+    const { state, text } = yield* file.select(requested, observed);
+    const rendered = file.adopter.apply(state);
+    const planned = file.effectiveDesired(requested);
+    try {
+      yield* file.write(run, rendered, text);
+      updater.drainTracker.recordWrite(rendered);
+      return yield* this.#apply(run, { state, text, rendered, planned });
+    } catch (error) {
+      // A rejection from the cache is no reason to start another search.
+      const isEvidence = run.updateMethod === "reload" || file.isolator.isSearching;
+      if (!(error instanceof ConfigRejectedError && isEvidence)) throw error;
+      throw new StateRejectedError(state, error);
+    }
   }
 
-  #planDryRun(desired: DesiredState, text: string, observed: ProxyObservation): ReconcileResult {
+  *#planDryRun(desired: DesiredState, observed: ProxyObservation): Coroutine<ReconcileResult> {
+    const text = yield* runBalancerTask("render", this.file.text, desired, observed);
     const plan = this.updater.plan(desired, text, observed);
     const changes = text === this.file.text ? [] : ["write the config file"];
     changes.push(...plan.steps.map(({ description }) => description));
@@ -209,15 +249,17 @@ export class Reconciler {
   }
 
   /** Updates the proxy repeatedly until an observation shows that it is in sync. */
-  *#apply(run: ReconcileRecorder, desired: DesiredState, text: string): Coroutine<ReconcileResult> {
+  *#apply(run: ReconcileRecorder, candidate: Candidate): Coroutine<ReconcileResult> {
+    const { planned, rendered, state, text } = candidate;
     const attemptsByPlan = new Map<string, number>();
     for (let iteration = 0; iteration < maxIterations; iteration += 1) {
-      const update = yield* this.updater.step(run, desired);
+      const update = yield* this.updater.step(run, planned);
       const { goal, observed, plan } = update;
       this.updater.process = observed.process;
       if (plan.steps.length === 0 && plan.reload === undefined) {
-        this.updater.drainTracker.confirm(desired, observed);
-        return yield* this.#confirm(run, update, goal === desired);
+        this.updater.drainTracker.confirm(rendered, observed);
+        yield* this.file.confirm(observed.process, state);
+        return this.#confirm(run, plan, goal === planned && !this.file.isolator.isSearching);
       }
       this.#isVerified = false;
       const planSummary = [...plan.steps.map((step) => step.description), plan.reload ?? []]
@@ -228,7 +270,7 @@ export class Reconciler {
         throw new OperatorError(`the proxy did not apply these changes: ${planSummary}`);
       attemptsByPlan.set(planSummary, attempts);
       if (plan.reload === undefined) continue;
-      const delay = yield* this.#reloader.reload(run, update, plan.reload, desired, text);
+      const delay = yield* this.#reloader.reload(run, update, plan.reload, rendered, text);
       if (delay === undefined) continue;
       this.#isWaiting = true;
       const error = this.#reloader.lastError;
@@ -239,15 +281,10 @@ export class Reconciler {
     );
   }
 
-  *#confirm(
-    run: ReconcileRecorder,
-    { observed, plan }: RuntimeUpdateResult,
-    isComplete: boolean,
-  ): Coroutine<ReconcileResult> {
+  #confirm(run: ReconcileRecorder, plan: ProxyPlan, isComplete: boolean): ReconcileResult {
     const { throttle, counters, host, config } = this.#ctx;
     throttle.cancelReload();
     this.#reloader.lastError = undefined;
-    yield* this.file.confirm(observed.process);
     if (run.hasChanges) counters.changes += 1;
     this.#hasDrifted = false;
     this.#isWaiting = plan.waits.length > 0;
@@ -273,6 +310,7 @@ export class Reconciler {
     const expectedProcess = this.updater.process ?? observed.process;
     if (observed.process !== expectedProcess) {
       this.#isVerified = false;
+      this.file.isolator.retryAll();
       drift ??= "the proxy was restarted or reloaded externally";
     }
     if (drift === undefined && isSettled) {
@@ -293,7 +331,7 @@ export class Reconciler {
   #isSettled({ version }: DesiredState): boolean {
     // Reverting a change restores the applied version, but the file may already contain the change.
     if (this.#applied !== version || this.file.version !== version) return false;
-    return !this.#isWaiting && !this.file.adopter.hasPendingChanges;
+    return !this.#isWaiting && !this.file.hasPendingChanges;
   }
 
   #findLiveDrift(desired: DesiredState, observed: ProxyObservation): string | undefined {

@@ -1,4 +1,4 @@
-import { getErrorMessage } from "../../base/errors.js";
+import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { type DesiredState, listServingPools, type ProxyObservation } from "../model.js";
 import { ConfigRejectedError, ProxyBusyError } from "../proxy.js";
@@ -50,7 +50,9 @@ export class Reloader {
       this.#updater.scheduleRecheck(plan);
       return delay;
     }
-    yield* this.#file.ensureValidated(text);
+    // Another program may have written the file, in which case it has not been validated yet.
+    this.#file.validator.throwIfRejected(text);
+    yield* this.#file.validator.validate(text, this.#file.text);
     run.recordReload(reason);
     host.log.info({ balancer: config.name, reason }, "reloading proxy");
     try {
@@ -67,9 +69,10 @@ export class Reloader {
       this.lastError = formatErrorLine(error);
       // Roll back only if the proxy explicitly rejected the file. If the proxy was unreachable or
       // the reload could not be verified, the file may still be valid.
-      if (error instanceof ConfigRejectedError)
-        yield* this.#rollBack(run, goal, text, getErrorMessage(error));
-      throw error;
+      if (!(error instanceof ConfigRejectedError)) throw error;
+      if (yield* this.#rollBack(run, goal, text, getErrorMessage(error))) throw error;
+      // The previous file cannot be loaded either, so nothing shows that the new one is at fault.
+      throw new OperatorError(error.message, { cause: error });
     }
   }
 
@@ -109,29 +112,31 @@ export class Reloader {
 
   /**
    * Restores the managed blocks immediately, because a proxy whose reload failed may exit at any
-   * time. Errors in unmanaged lines are left for the operator to fix.
+   * time. Errors in unmanaged lines are left for the operator to fix. Returns false if it fails.
    */
   *#rollBack(
     run: ReconcileRecorder,
     goal: DesiredState,
     text: string,
     reason: string,
-  ): Coroutine<void> {
+  ): Coroutine<boolean> {
     const { counters, host, config } = this.#ctx;
-    this.#file.reject(text, reason);
+    this.#file.validator.reject(text, reason);
     this.#pendingRollbackStep = "restore";
     try {
       yield* this.finishRollback(goal);
-      if (this.#file.text === text) return;
+      if (this.#file.text === text) return true;
       counters.rollbacks += 1;
       run.rollback = "restored and loaded";
       host.log.error(
         { balancer: config.name, reason },
         "reload failed; rolled back managed blocks",
       );
+      return true;
     } catch (error) {
       run.rollback = formatErrorLine(error);
       host.log.error({ balancer: config.name, error: run.rollback }, "rollback failed");
+      return false;
     }
   }
 
@@ -149,7 +154,7 @@ export class Reloader {
         // The proxy also rejects the last good file, so the fault is elsewhere, for example in an
         // included file. The newer file must be loaded as soon as the validator accepts it again.
         this.#pendingRollbackStep = undefined;
-        this.#file.clearFailures();
+        this.#file.validator.forgetAll();
       }
       throw error;
     }

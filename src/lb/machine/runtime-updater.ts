@@ -96,7 +96,7 @@ export class RuntimeUpdater {
     if (isDone()) return;
     const { config, host } = this.#ctx;
     const shouldApply = ({ urgent }: RuntimeStep): boolean =>
-      urgent || this.#file.isValidating || this.hasFailed;
+      urgent || this.#file.validator.state === "running" || this.hasFailed;
     try {
       const { goal, plan, steps } = yield* this.#stepLocked(shouldApply, run);
       this.scheduleRecheck({ ...plan, steps });

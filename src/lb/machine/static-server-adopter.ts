@@ -62,12 +62,9 @@ export class StaticServerAdopter {
     }
   }
 
-  /**
-   * Whether adoption has changed the server list since the last write. The version of the
-   * desired state does not show this, because it depends only on the members.
-   */
-  get hasPendingChanges(): boolean {
-    return hashListedServers(this.apply(this.#ctx.desired)).hash !== this.#writtenHash;
+  /** Returns true if the last write had the servers of `desired`, a result of {@link apply}. */
+  isWritten(desired: DesiredState): boolean {
+    return hashListedServers(desired).hash === this.#writtenHash;
   }
 
   /** Sets the current contents of the file. */

@@ -29,11 +29,7 @@ import { NginxOldWorkers } from "./old-workers.js";
 import { isActiveWorker, type NginxProcesses } from "./processes.js";
 import { reloadNginx, reportsOtherGeneration, waitForConfigGeneration } from "./reload.js";
 import { createMemberAssigner } from "./server-lines.js";
-import {
-  emptyServiceRule,
-  lacksEmptyServiceRule,
-  rejectReservedUpstreams,
-} from "./service-block.js";
+import { emptyServiceRule, lacksEmptyServiceRule } from "./service-block.js";
 import { type NginxLoadedConfig, WorkerConfigTracker } from "./worker-config-tracker.js";
 
 /** Tolerance when comparing file timestamps with process start times. */
@@ -214,9 +210,7 @@ export class NginxDriver implements ProxyDriver {
 
   /** Checks the operator's part of the config, which may be in any file. */
   #checkServiceSetup(): void {
-    const config = this.#reader.getTree();
-    rejectReservedUpstreams(config);
-    const lacksRule = lacksEmptyServiceRule(config);
+    const lacksRule = lacksEmptyServiceRule(this.#reader.getTree());
     if (lacksRule && !this.#lacksEmptyServiceRule) {
       this.#log.warn(
         { balancer: this.#config.name, rule: emptyServiceRule },

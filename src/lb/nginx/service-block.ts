@@ -29,18 +29,6 @@ export function requireServicesBlock(text: string, file: string): void {
 }
 
 /**
- * Throws OperatorError if one of the operator's upstreams has a name that a service could get.
- * `config` is the whole configuration, with its included files.
- */
-export function rejectReservedUpstreams(config: readonly Directive[]): void {
-  const reserved = listUnmanagedDirectives(config).find(isServiceUpstream);
-  if (reserved === undefined) return;
-  throw new OperatorError(
-    `"upstream ${reserved.args[0]}" is outside the services block, but names that start with "${servicePoolPrefix}" are reserved for services; rename or remove it, and reload nginx`,
-  );
-}
-
-/**
  * Returns true if the operator's part of `config` uses the map without handling
  * {@link emptyUpstream}, so that a service without servers answers 502.
  */

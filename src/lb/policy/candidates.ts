@@ -320,6 +320,10 @@ export function getAddressKey({ ip, port }: Pick<ServiceEndpoint, "ip" | "port">
   return `${ip} ${port}`;
 }
 
+export function compareServers(a: DesiredServer, b: DesiredServer): number {
+  return compareStrings(a.node, b.node) || compareStrings(a.ip, b.ip) || a.port - b.port;
+}
+
 function validateEpoch(text: string): ValidationResult<number> {
   if (/^\d{1,15}$/.test(text)) return { error: undefined, value: Number(text) };
   return { error: `${quoteUntrusted(text)} must be a whole number of up to 15 digits` };

@@ -19,6 +19,7 @@ import { sanitizeLine } from "../validation.js";
 import { AddressOwnerTracker } from "./address-owner-tracker.js";
 import { AdminOverrides } from "./admin-overrides.js";
 import {
+  compareServers,
   getAddressKey,
   indexMembersByName,
   type MembersByName,
@@ -317,10 +318,6 @@ function dedupeByAddress(servers: Iterable<DesiredServer>): readonly DesiredServ
 
 function isAliveAndReady({ admission, cause }: DesiredServer): boolean {
   return admission === "ready" && (cause === "alive" || cause === "suspected");
-}
-
-function compareServers(a: DesiredServer, b: DesiredServer): number {
-  return compareStrings(a.node, b.node) || compareStrings(a.ip, b.ip) || a.port - b.port;
 }
 
 /**

@@ -18,7 +18,7 @@ export function parseSavedDuration(saved: unknown): Millis | undefined {
   return asNumberInRange(saved, 0, Number.MAX_SAFE_INTEGER);
 }
 
-export function serializeEndpoint({ node, ip, port, weight, tags }: ServiceEndpoint) {
+export function serializeEndpoint({ node, ip, port, weight, tags }: Omit<ServiceEndpoint, "key">) {
   return { node, ip, port, weight, tags: Object.fromEntries(tags) };
 }
 
