@@ -39,6 +39,11 @@ const lockRetryInterval: Millis = 50;
  */
 const maxStaggerSlots = 4;
 
+/** The state of one balancer after {@link LoadBalancer.reconcileOnce}. */
+export interface OneShotResult extends Pick<Balancer, "isInSync" | "nextDeadline"> {
+  readonly status: BalancerStatus;
+}
+
 /** Keeps the proxies of one configuration in sync with cluster membership. */
 export class LoadBalancer {
   readonly #config: LbConfig;
@@ -154,23 +159,18 @@ export class LoadBalancer {
 
   /**
    * Reconciles every balancer with `view` once, skipping the warm-up. Resolves when all are in sync
-   * or have failed, or after `timeout`. `ok` is true if every balancer is in sync.
+   * or have failed, or after `timeout`.
    */
-  async reconcileOnce(
-    view: MembershipView,
-    timeout: Millis,
-  ): Promise<{ ok: boolean } & Pick<LbStatus, "balancers">> {
+  async reconcileOnce(view: MembershipView, timeout: Millis): Promise<readonly OneShotResult[]> {
     this.#view = view;
     const deadline = this.#host.now() + timeout;
     await Promise.all(this.#balancers.map((balancer) => balancer.reconcileOnce(view, deadline)));
     await this.#statusFile?.write();
-    const { balancers } = this.status();
-    const ok = balancers.every(
-      (balancer) =>
-        balancer.ok &&
-        (balancer.dryRun || (balancer.applied !== null && balancer.applied === balancer.version)),
-    );
-    return { ok, balancers };
+    return this.#balancers.map((balancer) => ({
+      status: balancer.status(),
+      isInSync: balancer.isInSync,
+      nextDeadline: balancer.nextDeadline,
+    }));
   }
 
   /**

@@ -10,6 +10,7 @@ import { eventually } from "#harness/waiting.js";
 import { runCommandLine } from "../../src/cli/main.js";
 import { StateDir } from "../../src/lb/file/state-dir.js";
 import { computeShortHash } from "../../src/lb/text-hash.js";
+import { readProcessIdentity } from "../../src/system/processes.js";
 import { member } from "../rpc/scripted-api.js";
 import { TestRpcServer } from "../rpc/test-server.js";
 import { RecordedLog } from "../support/recorded-log.js";
@@ -220,15 +221,19 @@ describe("lb apply", () => {
     expect(await fixture.runLb("apply", "-q")).toEqual({ code: 0, stdout: "", stderr: "" });
     fixture.fakeAgent.api.memberList = [
       lb,
-      member("web1", { ip: [10, 6, 6, 6], tags: { role: "web", port: "80" } }),
+      web1,
+      web2,
+      member("web3", { ip: [10, 6, 6, 6], tags: { role: "web", port: "80" } }),
     ];
     const rejected = await fixture.runLb("apply", "-q");
     expect(rejected).toMatchObject({
       code: 1,
       stdout: "",
-      stderr: expect.stringMatching(/^edge: failed: .*check\.sh/m),
+      stderr: expect.stringMatching(/^edge: rejected: web: web3: .*check\.sh/m),
     });
-    expect(fixture.text).toBe(configWithServers("server web1 10.0.0.1:80"));
+    expect(fixture.text).toBe(
+      configWithServers("server web1 10.0.0.1:80", "server web2 10.0.0.2:80"),
+    );
   });
 
   test("writes a status that lb status can read", async () => {
@@ -287,6 +292,11 @@ describe("lb apply", () => {
   });
 });
 
+async function waitForRetryExit({ directory }: LbFixture): Promise<void> {
+  const pid = Number(readFileSync(join(directory, "state/retry.pid"), "utf8"));
+  await eventually("the background process exits", async () => !(await readProcessIdentity(pid)));
+}
+
 test("as an event handler, lb apply adds a member whose service starts after the event", async () => {
   const [early, late] = [freshIp(), freshIp()];
   const startService = (ip: string) => {
@@ -303,10 +313,29 @@ test("as an event handler, lb apply adds a member whose service starts after the
   expect(fixture.text).toBe(configWithServers(`server early ${early}:8080`));
   startService(late);
   await eventually("the late member is added", () => fixture.text.includes(late));
-  const openRetryLock = () =>
-    StateDir.open(join(fixture.directory, "state/retry"), new RecordedLog());
-  const lock = await eventually("the background process releases its lock", openRetryLock);
-  await lock.close();
+  await waitForRetryExit(fixture);
+});
+
+test("as an event handler, lb apply removes a failed member whose service dies after the event", async () => {
+  const ips = [freshIp(), freshIp()];
+  const [, doomed] = ips.map((ip) => {
+    const server = createServer((_, response) => response.end()).listen(8080, ip);
+    onTestFinished(() => void server.close());
+    return server;
+  });
+  const [kept, failing] = ips.map((ip, index) =>
+    member(`web${index}`, { ip: ip.split(".").map(Number), tags: { role: "web", port: "8080" } }),
+  );
+  const fixture = await LbFixture.create(kept, failing);
+  fixture.configure({ pools: [{ members: "role=web", probe: { timeout: "30s" } }] });
+  await fixture.runLb("apply");
+  fixture.fakeAgent.api.memberList = [lb, kept, { ...failing, status: "failed" }];
+  fixture.handlerEnv = { SERF_EVENT: "member-failed" };
+  expect(await fixture.spawnLb("apply", "-q")).toMatchObject({ code: 0 });
+  expect(fixture.text).toContain(ips[1]);
+  doomed.close();
+  await eventually("the dead server is removed", () => !fixture.text.includes(ips[1]));
+  rmSync(join(fixture.directory, "state/retry.pid"));
 });
 
 describe("an incomplete member list", () => {
@@ -356,9 +385,6 @@ describe("an incomplete member list", () => {
     expect(await fixture.spawnLb("apply", "-q")).toMatchObject({ code: 1 });
     fixture.fakeAgent.api.topics = new Map([["self", joinedStatus]]);
     await eventually("the member is added", () => fixture.text.includes("web1"));
-    const lock = await eventually("the background process releases its lock", () =>
-      StateDir.open(join(fixture.directory, "state/retry"), new RecordedLog()),
-    );
-    await lock.close();
+    await waitForRetryExit(fixture);
   });
 });

@@ -1,35 +1,34 @@
 import { spawn } from "node:child_process";
+import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { type BackoffRange, computeBackoff } from "../../base/backoff.js";
 import type { StructuredLogger } from "../../base/log.js";
-import { type Millis, minutes, seconds } from "../../base/units.js";
+import { type Instant, type Millis, minutes, seconds } from "../../base/units.js";
 import { UntrustedMemberListError } from "../../lb/member-list-trust.js";
-import type { BalancerStatus } from "../../lb/report/status.js";
 import type { Environment } from "../../system/process-group.js";
+import { writeAndRename } from "../../system/replace-file.js";
 import { hideNodeOptions } from "../launcher-environment.js";
 
-// An agent usually joins before its service listens, and no event is fired when the service starts.
-// As an event handler, `lb apply` therefore repeats the sync until the service responds. It does so
-// in a background process, because waiting in the handler would delay the next event.
+// No event is fired when a service starts or dies, or when a safeguard expires. As an event handler,
+// `lb apply` therefore repeats the sync whenever the balancer is next due. It does so in a background
+// process, because waiting in the handler would delay the next event. Each handler's process replaces
+// the previous one, which may be waiting for a later deadline.
 
 /** Set in the environment of the background process. */
 const retryVariable = "GOSSIPD_LB_APPLY_RETRY";
 
-const retryInterval: Millis = seconds(2);
+/** The bounds of the time between two syncs. Only a sync shows that the agent has stopped. */
+const retryInterval: BackoffRange = [seconds(2), seconds(30)];
 
-/** How long to keep retrying after the last member started to wait for its service. */
-const retryLimit: Millis = minutes(15);
+/** The shortest interval doubles each time that this long passes without an event. */
+const slowdownPeriod: Millis = minutes(15);
 
-/** Returns the servers whose service has not passed its first health check, as `POOL/MEMBER`. */
-export function listPendingServers(balancers: readonly BalancerStatus[]): string[] {
-  return balancers
-    .filter(({ dryRun, condition }) => !dryRun && condition !== "paused")
-    .flatMap(({ pools }) => pools)
-    .flatMap(({ name, servers }) =>
-      servers
-        .filter(({ desired }) => desired?.cause === "pending")
-        .map(({ node }) => `${name}/${node}`),
-    );
+/** What the background process needs to know about a sync. */
+export interface SyncOutcome {
+  /** When the next sync is due on the clock of `performance.now()`. Infinite if none is. */
+  readonly dueAt: Instant;
+  readonly hasFailed: boolean;
 }
 
 /**
@@ -45,45 +44,56 @@ export function isRetryProcess(env: Environment): boolean {
 }
 
 /** Runs the current command again in the background. */
-export function spawnRetryProcess(env: Environment, log: StructuredLogger): void {
-  spawn(process.execPath, [...process.execArgv, ...process.argv.slice(1)], {
+export function spawnRetryProcess(stateDir: string, env: Environment, log: StructuredLogger): void {
+  const warn = (error: unknown) => log.warn({ error }, "failed to start the background sync");
+  const child = spawn(process.execPath, [...process.execArgv, ...process.argv.slice(1)], {
     env: { ...hideNodeOptions(env), [retryVariable]: "1" },
     detached: true,
     stdio: "ignore",
-  })
-    .on("error", (error) => log.warn({ error }, "failed to start the background sync"))
-    .unref();
+  });
+  child.on("error", warn).unref();
+  try {
+    if (child.pid !== undefined) writeAndRename(getPidFile(stateDir), `${child.pid}\n`, 0o600);
+  } catch (error) {
+    warn(error);
+  }
 }
 
 /**
- * Calls `sync` periodically until the agent has joined and no server is pending, or `retryLimit`
- * expires. Throws OperatorError if another process is already retrying. Other errors from `sync`,
- * such as when the agent has stopped, are propagated.
+ * Calls `sync` whenever it is due, until nothing is due or a newer process takes over. Errors from
+ * `sync`, such as when the agent has stopped, are propagated.
  */
-export async function retryWhilePending(
+export async function retryWhileDue(
   stateDir: string,
-  log: StructuredLogger,
-  sync: () => Promise<readonly BalancerStatus[]>,
+  sync: () => Promise<SyncOutcome>,
 ): Promise<void> {
-  // Waiting first gives a previous background process that has just finished time to exit.
-  await sleep(retryInterval);
-  const { StateDir } = await import("../../lb/file/state-dir.js");
-  const lock = await StateDir.open(join(stateDir, "retry"), log);
-  try {
-    let previous: readonly string[] = [];
-    let deadline = 0;
-    for (;;) {
-      const pending = await sync().then(listPendingServers, (error: unknown) => {
-        if (isAwaitingJoin(error)) return ["join"];
-        throw error;
-      });
-      if (pending.some((name) => !previous.includes(name)))
-        deadline = performance.now() + retryLimit;
-      if (pending.length === 0 || performance.now() >= deadline) return;
-      previous = pending;
-      await sleep(retryInterval);
-    }
-  } finally {
-    await lock.close();
+  const startedAt = performance.now();
+  let failures = 0;
+  for (let wakeAt = startedAt + retryInterval[0]; await waitAsOwner(stateDir, wakeAt); ) {
+    const { dueAt, hasFailed } = await sync().catch((error: unknown) => {
+      if (isAwaitingJoin(error)) return { dueAt: 0, hasFailed: false };
+      throw error;
+    });
+    if (!Number.isFinite(dueAt)) return;
+    // Every sync starts a new balancer, which does not know how often the earlier ones have failed.
+    failures = hasFailed ? failures + 1 : 0;
+    const now = performance.now();
+    const slowdown = Math.floor((now - startedAt) / slowdownPeriod);
+    const interval = computeBackoff(retryInterval, failures + slowdown);
+    wakeAt = now + Math.min(Math.max(dueAt - now, interval), retryInterval[1]);
   }
+}
+
+/** Waits until `wakeAt`. Returns false as soon as another process takes over. */
+async function waitAsOwner(stateDir: string, wakeAt: Instant): Promise<boolean> {
+  do {
+    await sleep(Math.max(0, Math.min(retryInterval[0], wakeAt - performance.now())));
+    const owner = await readFile(getPidFile(stateDir), "utf8").catch(() => "");
+    if (Number(owner) !== process.pid) return false;
+  } while (performance.now() < wakeAt);
+  return true;
+}
+
+function getPidFile(stateDir: string): string {
+  return join(stateDir, "retry.pid");
 }

@@ -4,7 +4,7 @@ import {
   escapeControlCharacters,
   escapeControlsAndWhitespace,
 } from "../../base/escape-controls.js";
-import { seconds } from "../../base/units.js";
+import { type Millis, seconds } from "../../base/units.js";
 import type { ReconcilePreview } from "../../lb/host.js";
 import type { ActiveSafeguard } from "../../lb/model.js";
 import { formatBalancerCondition, readAgentLbStatus } from "../../lb/report/read-status.js";
@@ -13,13 +13,7 @@ import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
 import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
 import { defineFlagsWithRpc, rpcFlags, withAgentConnection } from "../rpc-options.js";
-import {
-  isAwaitingJoin,
-  isRetryProcess,
-  listPendingServers,
-  retryWhilePending,
-  spawnRetryProcess,
-} from "./apply-retry.js";
+import { isAwaitingJoin, isRetryProcess, retryWhileDue, spawnRetryProcess } from "./apply-retry.js";
 import { createLbTextLogger, fetchAgentReport, openBalancerHost } from "./host.js";
 import {
   balancerSelectionFlags,
@@ -35,11 +29,14 @@ import {
 
 const defaultTimeout = seconds(30);
 
+/** Maximum time for which the background process waits for a sync, because it blocks the handler. */
+const backgroundSyncLimit: Millis = seconds(3);
+
 export const lbApplyCommand: CliCommand = {
   name: "lb apply",
   usage: "[options]",
   description:
-    "Syncs the proxies with the agent's member list once and prints the result. This command is safe to use as an event handler: it always reads the full member list, so lost or duplicate events are harmless, and concurrent runs are serialised. The exit code is 0 if every proxy is confirmed to be in sync. If the agent has not joined a cluster, nothing is changed and the exit code is 1.",
+    "Syncs the proxies with the agent's member list once and prints the result. This command is safe to use as an event handler: it always reads the full member list, so lost or duplicate events are harmless, and concurrent runs are serialised. The exit code is 0 if every proxy is confirmed to be in sync and has rejected no change. If the agent has not joined a cluster, nothing is changed and the exit code is 1.",
   examples: { "Sync the proxy with the current members once": "lb apply -lb lb.json" },
   options: [
     ...lbConfigFlags,
@@ -52,44 +49,48 @@ export const lbApplyCommand: CliCommand = {
 
   -event-handler 'member-join,member-leave,member-failed,member-update,member-reap=gossipd lb apply -q -lb /etc/gossipd/lb/lb.json'
 
-If a member's service is not responding yet, the handler leaves a background process that adds the member once it responds. That process gives up after 15 minutes, or when the agent stops.`,
+Some changes cause no event, for example a service that starts late or dies after its agent, or a safeguard that expires. While such a change is possible, the handler leaves a background process that repeats the sync. That process exits when nothing is left to wait for, or when the agent stops.`,
   run: withErrorExitCode(1, async (args, terminal) => {
     let config = await loadLbConfigFromFlags(args, terminal);
     const timeout = args.duration("timeout") ?? defaultTimeout;
     const log = createLbTextLogger("warn", (line) => terminal.err(line));
-    const sync = async () => {
+    const isHandler = terminal.env.SERF_EVENT !== undefined;
+    const sync = async (limit: Millis) => {
       const deadline = performance.now() + timeout;
       const host = await openBalancerHost(config, { log, lockTimeout: timeout });
       try {
         // Read the members only after acquiring the lock. A list read earlier could be older than
         // one that a concurrent run applied while we were waiting.
         const report = await withAgentConnection(args, terminal, fetchAgentReport);
-        return await host.reconcileOnce(report, Math.max(0, deadline - performance.now()));
+        // An operator who runs the command may have fixed something, so skip any backoff.
+        if (!isHandler) host.runCommand(JSON.stringify({ kind: "apply" }));
+        const remaining = Math.max(0, deadline - performance.now());
+        const results = await host.reconcileOnce(report, Math.min(remaining, limit));
+        const dueAt = Math.min(...results.map(({ nextDeadline }) => nextDeadline));
+        return { results, dueAt, hasFailed: results.some(({ status }) => !status.ok) };
       } finally {
         await host.stop();
       }
     };
     if (isRetryProcess(terminal.env)) {
-      await retryWhilePending(config.stateDir, log, async () => {
+      await retryWhileDue(config.stateDir, async () => {
         // The operator may have edited the file since this process started.
         config = await loadLbConfigFromFlags(args, terminal);
-        return (await sync()).balancers;
+        return await sync(backgroundSyncLimit);
       });
       return 0;
     }
-    const isHandler = terminal.env.SERF_EVENT !== undefined;
-    const { ok, balancers } = await sync().catch((error: unknown) => {
-      if (isHandler && isAwaitingJoin(error)) spawnRetryProcess(terminal.env, log);
+    const retry = () => isHandler && spawnRetryProcess(config.stateDir, terminal.env, log);
+    const { results, dueAt } = await sync(timeout).catch((error: unknown) => {
+      if (isAwaitingJoin(error)) retry();
       throw error;
     });
-    for (const status of balancers) {
-      const isApplied =
-        status.dryRun || (status.applied !== null && status.applied === status.version);
-      if (!status.ok || !isApplied) terminal.err(formatApplyResult(status));
+    for (const { isInSync, status } of results) {
+      if (!isInSync) terminal.err(formatApplyResult(status));
       else if (!args.isEnabled("q")) terminal.out(formatApplyResult(status));
     }
-    if (isHandler && listPendingServers(balancers).length > 0) spawnRetryProcess(terminal.env, log);
-    return ok ? 0 : 1;
+    if (Number.isFinite(dueAt)) retry();
+    return results.every(({ isInSync }) => isInSync) ? 0 : 1;
   }),
 };
 

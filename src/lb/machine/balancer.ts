@@ -201,6 +201,23 @@ export class Balancer {
     return this.#loop.status(this.#isDecided);
   }
 
+  /** Whether the proxy serves all that the policy wants, or would in a dry run. */
+  get isInSync(): boolean {
+    const { reconciler } = this.#loop;
+    const isComplete = reconciler.isApplied && reconciler.file.isolator.nextTrialAt === noDeadline;
+    return this.status().ok && (this.config.dryRun || isComplete);
+  }
+
+  /**
+   * When the balancer next has something to do if the cluster does not change, not counting its
+   * periodic checks. Infinite if it has nothing to do.
+   */
+  get nextDeadline(): Instant {
+    if (this.#loop.isPaused || this.config.dryRun) return noDeadline;
+    const workAt = this.#loop.nextWorkAt(this.#shared.host.now());
+    return Math.min(this.#decideAt, this.#healthChecker.nextCheckAt, workAt);
+  }
+
   /**
    * Whether every health check has a result and the last policy decision took those results into
    * account.

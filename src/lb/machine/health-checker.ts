@@ -94,6 +94,14 @@ export class HealthChecker implements HealthCheckResults {
     );
   }
 
+  /** When the next check is due. Infinite if no service is watched. */
+  get nextCheckAt(): Instant {
+    return [...this.#services.values()].reduce(
+      (at, { isWatched, nextCheckAt }) => (isWatched ? Math.min(at, nextCheckAt) : at),
+      Number.POSITIVE_INFINITY,
+    );
+  }
+
   /**
    * Replaces the set of watched services. Services that are not in `targets` are no longer checked.
    */

@@ -192,11 +192,20 @@ export class ReconcileLoop {
     });
   }
 
+  /** Returns when unfinished work continues, as opposed to the periodic checks. */
+  nextWorkAt(now: Instant): Instant {
+    if (this.running.has("reconcile")) return now;
+    return Math.min(
+      this.#ctx.throttle.nextRunAt(now) ?? noDeadline,
+      this.#recheckAt,
+      this.#trialAt,
+    );
+  }
+
   #nextDueAt(now: Instant): Instant {
     if (this.running.has("reconcile")) return this.#recheckAt;
     if (this.isPaused) return this.#driftCheckAt;
-    const nextRun = this.#ctx.throttle.nextRunAt(now) ?? noDeadline;
-    return Math.min(nextRun, this.#recheckAt, this.#trialAt, this.#resyncAt, this.#driftCheckAt);
+    return Math.min(this.nextWorkAt(now), this.#resyncAt, this.#driftCheckAt);
   }
 
   /** When to try a change that was left out. Any other result than "confirmed" has its own timer. */
