@@ -167,8 +167,8 @@ export class BalancerReporter {
     const reason = getResultError(result) ?? proxyError ?? null;
     const pools = this.#table.pools(host.wallClock(), desired, file.text, observed);
     const unserved = findMembersWithoutTraffic(pools);
-    const { holds } = file.effectiveDesired();
-    const isFullyServed = unserved.length + holds.length + desired.refused.length === 0;
+    const { holds, refused } = file.effectiveDesired();
+    const isFullyServed = unserved.length + holds.length + refused.length === 0;
     const isApplied = config.dryRun || (this.#reconciler.isApplied && loopState.isDecided);
     let condition = toCondition(result);
     if (loopState.isRunning && condition !== "warming up") condition = "working";
@@ -197,7 +197,7 @@ export class BalancerReporter {
       ],
       pools,
       holds: holds.map((hold) => ({ ...hold, until: this.#toWallClock(hold.until) })),
-      refused: desired.refused,
+      refused,
       reloadFallbacks: observed?.reloadFallbacks ?? [],
       damped: this.#damped.map((member) => ({ ...member, until: this.#toWallClock(member.until) })),
       process: observed === undefined || proxyError !== undefined ? null : observed.process,
