@@ -1,4 +1,4 @@
-import { networkInterfaces } from "node:os";
+import { readFile } from "node:fs/promises";
 import { parseFirstShellCommand, shellQuoteIfNeeded } from "../base/shell-words.js";
 import { type LbConfig, stripPrefixLength } from "../lb/config/config.js";
 import type { MembershipView } from "../lb/model.js";
@@ -94,9 +94,12 @@ export async function checkKeepalived(file: string, path: string): Promise<reado
   if (!checkReadableFile(file, findings, "handlers/lb/keepalived.conf")) return findings.all;
   const text = await readTextAnyEncoding(file);
   await validateKeepalivedConfig(file, path, findings);
+  // Unlike `os.networkInterfaces()`, this includes interfaces without a carrier or an address.
+  const devices = await readFile("/proc/net/dev", "utf8").catch(() => "");
+  const interfaces = devices.match(/[^\s:]+(?=:)/g) ?? undefined;
   for (const block of parseKeepalivedBlocks(text)) {
     if (/^vrrp_script\b/.test(block.title)) checkVrrpScript(block, file, path, findings);
-    if (/^vrrp_instance\b/.test(block.title)) checkVrrpInstance(block, file, findings);
+    if (/^vrrp_instance\b/.test(block.title)) checkVrrpInstance(block, file, interfaces, findings);
     if (/^(vrrp_)?track_file\b/.test(block.title)) checkTrackFile(block, findings);
   }
   return findings.okIfNoProblems("no failover problems found");
@@ -203,11 +206,11 @@ function checkVrrpScript(
 function checkVrrpInstance(
   { body, title }: KeepalivedBlock,
   file: string,
+  known: readonly string[] | undefined,
   findings: FindingCollector,
 ): void {
   const name = /^\s*interface\s+(\S+)/m.exec(body)?.[1];
-  const known = Object.keys(networkInterfaces());
-  if (name !== undefined && !known.includes(name)) {
+  if (name !== undefined && known?.includes(name) === false) {
     findings.fail(`${title} uses the interface ${name}, which does not exist`, {
       remedy: `change "interface ${name}" in ${file} to one of: ${known.join(", ")}`,
     });

@@ -23,14 +23,3 @@ export function parseIpv4Network(text: string): Ipv4Network | undefined {
 export function isInNetwork(ip: string, { base, prefix }: Ipv4Network): boolean {
   return parseIpv4Network(`${ip}/${prefix}`)?.base === base;
 }
-
-/**
- * Returns the host address at `fraction` (from 0 up to but excluding 1) of the network's host
- * range.
- */
-export function pickHostAddress({ base, prefix }: Ipv4Network, fraction: number): string {
-  const size = 2 ** (32 - prefix);
-  const hosts = Math.max(1, size - 2);
-  const number = base + (size > 2 ? 1 : 0) + Math.floor(hosts * fraction);
-  return [24, 16, 8, 0].map((shift) => Math.floor(number / 2 ** shift) % 256).join(".");
-}

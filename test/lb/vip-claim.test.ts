@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { isInNetwork, parseIpv4Network, pickHostAddress } from "../../src/lb/ipv4-network.js";
+import { isInNetwork, parseIpv4Network } from "../../src/lb/ipv4-network.js";
 import { formatVipClaim, getNextElectionTerm, parseVipClaim } from "../../src/lb/vip-claim.js";
 
 test("parses a formatted virtual IP claim back into the same claim", () => {
@@ -39,16 +39,12 @@ test("computes a valid next virtual IP election term even if a peer's claim tag 
   expect(getNextElectionTerm([2 ** 40])).toBe(2 ** 40);
 });
 
-test("parses a CIDR network and picks hosts between its network and broadcast addresses", () => {
+test("parses a CIDR network and tests whether it contains an address", () => {
   const network = parseIpv4Network("172.31.72.100/24");
   expect(network).toEqual({ base: 0xac_1f_48_00, prefix: 24 });
   if (network === undefined) return;
   expect(isInNetwork("172.31.72.1", network)).toBe(true);
   expect(isInNetwork("172.31.73.1", network)).toBe(false);
-  expect([pickHostAddress(network, 0), pickHostAddress(network, 0.999_99)]).toEqual([
-    "172.31.72.1",
-    "172.31.72.254",
-  ]);
   for (const text of [
     "172.31.72.100",
     "172.31.72/24",

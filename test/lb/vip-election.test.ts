@@ -53,6 +53,16 @@ test("hands over the virtual IP without downtime when the holder cannot query it
   expect(cluster.history).toEqual(["lb1", "lb1 lb2", "lb2"]);
 });
 
+test("a holder whose link is down releases the virtual IP without waiting for a standby", async () => {
+  const cluster = await createStableCluster(1, 0);
+  cluster.machine("lb1").isLinkDown = true;
+  await cluster.until("the address is released", () => cluster.holders === "", 500);
+  await cluster.advance(30_000);
+  expect(cluster.history).toEqual(["lb1", ""]);
+  cluster.machine("lb1").isLinkDown = false;
+  await cluster.until("the address is taken again", () => cluster.isServing, 1_500);
+});
+
 test("a planned handover briefly assigns the virtual IP to both balancers and causes no downtime", async () => {
   const cluster = await createStableCluster();
   for (const [from, to] of [

@@ -44,6 +44,7 @@ const preferenceTtl: Millis = seconds(30);
 const failureBackoff: Millis = seconds(10);
 
 const noQuorumReason = "no quorum: fewer than half of the members are reachable";
+const linkDownReason = "the network interface is down or has no carrier";
 
 /** The inputs to one election decision. */
 export interface ElectionInput {
@@ -52,6 +53,7 @@ export interface ElectionInput {
   readonly isProxyReachable: boolean;
   /** Whether the virtual IP is on a local interface. */
   readonly hasAddress: boolean;
+  readonly isLinkDown: boolean;
   /** Number of consecutive failed checks of the virtual IP, or undefined before the first check. */
   readonly failedChecks: number | undefined;
   /** Number of consecutive failed checks of the holder's own address, on the same port. */
@@ -153,6 +155,8 @@ export class VirtualIpElection {
     const { self } = input.view;
     this.#vacantSince = undefined;
     this.#adoptExistingAddress(input.view, peers);
+    // The standbys may be unreachable over that link, so do not wait for one of them to take over.
+    if (input.isLinkDown) return this.#recordLoss(now, linkDownReason);
     if (this.quorum.isLost) return this.#recordLoss(now, noQuorumReason);
     const rival = this.holder;
     const isNewer =
@@ -236,6 +240,7 @@ export class VirtualIpElection {
   }
 
   #getIneligibilityReason(now: Instant, input: ElectionInput): string | undefined {
+    if (input.isLinkDown) return linkDownReason;
     if (this.quorum.isLost) return noQuorumReason;
     if (now < this.#failedUntil) return "failed to add the virtual IP to the interface";
     return getYieldReason(input);

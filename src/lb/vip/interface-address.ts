@@ -1,16 +1,15 @@
-import { createSocket } from "node:dgram";
-import { networkInterfaces } from "node:os";
+import { setTimeout as sleep } from "node:timers/promises";
 import { OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
-import { type Millis, seconds } from "../../base/units.js";
+import { type Bytes, type Millis, seconds } from "../../base/units.js";
 import { stripPrefixLength, type VirtualIpConfig } from "../config/config.js";
+import { isInNetwork, parseIpv4Network } from "../ipv4-network.js";
+import { type ProgramResult, runProgram } from "../run-program.js";
 import {
-  type Ipv4Network,
-  isInNetwork,
-  parseIpv4Network,
-  pickHostAddress,
-} from "../ipv4-network.js";
-import { runProgram } from "../run-program.js";
+  type LocalInterface,
+  listRunningInterfaces,
+  parseIpAddrOutput,
+} from "./local-interfaces.js";
 
 /** The public interface of {@link InterfaceAddressManager}, so that tests can replace it. */
 export type VirtualIpAddressManager = Pick<InterfaceAddressManager, keyof InterfaceAddressManager>;
@@ -18,54 +17,49 @@ export type VirtualIpAddressManager = Pick<InterfaceAddressManager, keyof Interf
 /** Timeout for the `ip` and `arping` commands. */
 const commandTimeout: Millis = seconds(3);
 
-/**
- * Number of random addresses that each announcement sends a packet to. Only an address without an
- * ARP cache entry triggers a request, and most addresses in a subnet are unused.
- */
-const announcePackets = 3;
-
-/** The `discard` port, on which normally nothing listens. */
-const discardPort = 9;
-
-let cachedInterfaces: ReturnType<typeof networkInterfaces> = {};
-
-/**
- * Returns the addresses of all interfaces. Uses the previous result if the lookup fails, such as
- * when file descriptors are exhausted.
- */
-function listAssignedAddresses() {
-  try {
-    cachedInterfaces = networkInterfaces();
-  } catch {
-    // Keep the previous result, because the address is probably still assigned.
-  }
-  return Object.entries(cachedInterfaces).flatMap(([name, all = []]) =>
-    all.map((info) => ({ ...info, name })),
-  );
-}
+/** The kernel sends a neighbour probe from a timer, within two ticks of at most 10 ms each. */
+const probeDelay: Millis = 50;
 
 /** Adds an IP address to a local interface and removes it, using `ip`. Requires CAP_NET_ADMIN. */
 export class InterfaceAddressManager {
   readonly #ip: string;
-  readonly #network: Ipv4Network;
+  readonly #cidr: string;
   readonly #configuredInterface: string | undefined;
   readonly #log: StructuredLogger;
+  /** The interfaces according to `ip`, if the last {@link refresh} had to run it. */
+  #reported: readonly LocalInterface[] = [];
+  /** The interface that was in use at the last {@link refresh}. */
+  #lastInterface: string | undefined;
+  /** Set while the kernel is made to send an announcement. Resolves to the failure, if any. */
+  #probing: Promise<string | undefined> | undefined;
   #hasArping = true;
 
   constructor({ address, interface: configuredInterface }: VirtualIpConfig, log: StructuredLogger) {
     this.#ip = stripPrefixLength({ address });
-    this.#network = parseIpv4Network(address) ?? { base: 0, prefix: 32 };
+    this.#cidr = address;
     this.#configuredInterface = configuredInterface;
     this.#log = log;
   }
 
   /** The interface to use, or undefined if no interface is in the address's subnet. */
   get interface(): string | undefined {
-    return this.#configuredInterface ?? this.#findAssigned()?.name ?? this.#findMatchingInterface();
+    return this.#configuredInterface ?? this.#findInterface()?.name;
   }
 
   isAssigned(): boolean {
-    return this.#findAssigned() !== undefined;
+    return this.#listAssignments().length > 0;
+  }
+
+  /** Returns true if the interface exists, but is down or has no carrier. */
+  isLinkDown(): boolean {
+    return this.#findInterface()?.isLinkUp === false;
+  }
+
+  /** Looks up the interface with `ip` if Node.js does not list it. Never rejects. */
+  async refresh(): Promise<void> {
+    const isListed = listRunningInterfaces().some(({ name }) => name === this.#lastInterface);
+    this.#reported = isListed ? [] : ((await queryInterfaces()) ?? this.#reported);
+    this.#lastInterface = this.interface;
   }
 
   /** Adds the address to the interface. Rejects with OperatorError. */
@@ -76,30 +70,33 @@ export class InterfaceAddressManager {
         `no interface is on the same subnet as ${this.#ip}; set "interface" in virtual_ip`,
       );
     }
-    const cidr = `${this.#ip}/${this.#network.prefix}`;
-    await this.#run(["ip", "addr", "add", cidr, "dev", name], "added");
+    await this.#verify(await runIp("addr", "add", this.#cidr, "dev", name), "added");
   }
 
   /** Removes the address if it is assigned. Rejects with OperatorError. */
   async remove(): Promise<void> {
-    const present = this.#findAssigned();
-    if (present === undefined) return;
-    const cidr = present.cidr ?? `${this.#ip}/${this.#network.prefix}`;
-    await this.#run(["ip", "addr", "del", cidr, "dev", present.name], "removed");
+    await this.#probing;
+    let result: ProgramResult | undefined;
+    for (const { cidr, name } of this.#listAssignments())
+      result = await runIp("addr", "del", cidr, "dev", name);
+    if (result !== undefined) await this.#verify(result, "removed");
   }
 
-  /** Updates the neighbours' ARP caches. Never rejects. */
+  /** Updates the neighbours' ARP caches with a gratuitous ARP request. Never rejects. */
   async announce(): Promise<void> {
     const { interface: name } = this;
     if (name === undefined) return;
-    await Promise.all([
-      this.#triggerArpRequests(),
-      this.#hasArping ? this.#arping(name) : undefined,
-    ]);
+    this.#probing ??= this.#probeOwnAddress(name).finally(() => {
+      this.#probing = undefined;
+    });
+    const [reason, hasArpingSent] = await Promise.all([this.#probing, this.#arping(name)]);
+    if (reason === undefined || hasArpingSent) return;
+    const remedy = "install iproute2 or arping";
+    this.#log.warn({ address: this.#ip, reason, remedy }, "failed to announce virtual IP");
   }
 
-  async #run(argv: readonly string[], action: "added" | "removed"): Promise<void> {
-    const result = await runProgram(argv, { timeout: commandTimeout });
+  async #verify(result: ProgramResult, action: "added" | "removed"): Promise<void> {
+    await this.refresh();
     if (this.isAssigned() === (action === "added")) return;
     const failure =
       result.failure ?? "the ip command succeeded, but the interface's addresses did not change";
@@ -111,63 +108,76 @@ export class InterfaceAddressManager {
   }
 
   /**
-   * Sends a gratuitous ARP with `arping`. Failures are ignored, because two programs with
-   * incompatible options are distributed under that name.
+   * Makes the kernel send a gratuitous ARP request, because Node.js has no raw sockets. Returns the
+   * reason if that fails.
+   *
+   * A neighbour entry for the virtual IP in the "probe" state makes the kernel send a request for it
+   * to the entry's link-layer address, here the broadcast address. Whatever `arp_announce` is set
+   * to, the sender of a probe is the interface's first primary address whose subnet contains the
+   * target. A temporary copy of the virtual IP is that address: its own prefix length makes it
+   * primary, and its link scope sorts it first. The copy expires if the agent is killed meanwhile.
    */
-  async #arping(name: string): Promise<void> {
-    const argv = ["arping", "-q", "-U", "-c", "1", "-w", "1", "-I", name, this.#ip];
-    const result = await runProgram(argv, { timeout: commandTimeout });
-    if (result.missing) this.#hasArping = false;
-    else if (result.code !== 0) {
-      this.#log.debug({ reason: result.output.slice(0, 200) }, "arping failed");
-    }
+  async #probeOwnAddress(name: string): Promise<string | undefined> {
+    const copy = [`${this.#ip}/${this.#cidr.endsWith("/32") ? 31 : 32}`, "dev", name];
+    const options = ["scope", "link", "noprefixroute", "valid_lft", "2", "preferred_lft", "2"];
+    const added = await runIp("addr", "add", ...copy, ...options);
+    if (added.failure !== undefined) return added.failure;
+    const entry = [this.#ip, "dev", name];
+    const probe = ["lladdr", "ff:ff:ff:ff:ff:ff", "nud", "probe"];
+    const { failure } = await runIp("neigh", "replace", ...entry, ...probe);
+    await sleep(probeDelay);
+    await runIp("neigh", "del", ...entry);
+    await runIp("addr", "del", ...copy);
+    return failure;
   }
 
   /**
-   * Sends UDP packets from the virtual IP to random, probably unused addresses, which makes the
-   * kernel broadcast ARP requests. Neighbours that have our address cached update it from those
-   * requests. A gratuitous ARP would need a raw socket, which Node.js lacks.
+   * Returns true if `arping` sent the announcement. It covers an `ip` command that cannot, such as
+   * that of BusyBox. Two programs with incompatible options are distributed under that name.
    */
-  #triggerArpRequests(): Promise<void> {
-    return new Promise((resolve) => {
-      const socket = createSocket("udp4");
-      const finish = (): void => {
-        socket.close();
-        resolve();
-      };
-      socket.once("error", (error) => {
-        this.#log.debug({ reason: error.message }, "failed to announce virtual IP");
-        finish();
-      });
-      socket.bind({ address: this.#ip, port: 0, exclusive: true }, () => {
-        let pending = announcePackets;
-        for (let count = 0; count < announcePackets; count += 1) {
-          socket.send("", discardPort, pickHostAddress(this.#localNetwork(), Math.random()), () => {
-            pending -= 1;
-            if (pending === 0) finish();
-          });
-        }
-      });
-    });
+  async #arping(name: string): Promise<boolean> {
+    if (!this.#hasArping) return false;
+    const argv = ["arping", "-q", "-U", "-c", "1", "-w", "1", "-I", name, this.#ip];
+    const { failure, missing } = await runProgram(argv, { timeout: commandTimeout });
+    if (missing) this.#hasArping = false;
+    else if (failure !== undefined) this.#log.debug({ reason: failure }, "arping failed");
+    return failure === undefined;
   }
 
-  /** Returns the address's subnet. For a /31 or /32, uses the subnet of the interface instead. */
-  #localNetwork(): Ipv4Network {
-    if (this.#network.prefix < 31) return this.#network;
-    const { interface: name } = this;
-    const all = listAssignedAddresses().filter((info) => info.name === name);
-    const networks = all.flatMap(({ cidr }) => parseIpv4Network(cidr ?? "") ?? []);
-    return networks.find(({ prefix }) => prefix < 31) ?? this.#network;
+  #listInterfaces(): readonly LocalInterface[] {
+    const running = listRunningInterfaces();
+    const names = new Set(running.map(({ name }) => name));
+    return [...running, ...this.#reported.filter(({ name }) => !names.has(name))];
   }
 
-  #findAssigned() {
-    return listAssignedAddresses().find(({ address }) => address === this.#ip);
+  #listAssignments(): readonly { readonly name: string; readonly cidr: string }[] {
+    return this.#listInterfaces().flatMap(({ name, addresses }) =>
+      addresses.filter((cidr) => cidr.startsWith(`${this.#ip}/`)).map((cidr) => ({ name, cidr })),
+    );
   }
 
-  #findMatchingInterface(): string | undefined {
-    return listAssignedAddresses().find(({ cidr, internal }) => {
-      const network = internal ? undefined : parseIpv4Network(cidr ?? "");
+  #findInterface(): LocalInterface | undefined {
+    const all = this.#listInterfaces();
+    const wanted = this.#configuredInterface ?? this.#listAssignments()[0]?.name;
+    if (wanted !== undefined) return all.find(({ name }) => name === wanted);
+    const containsAddress = (cidr: string): boolean => {
+      const network = parseIpv4Network(cidr);
       return network !== undefined && isInNetwork(this.#ip, network);
-    })?.name;
+    };
+    return all.find(({ name, addresses }) => name !== "lo" && addresses.some(containsAddress));
   }
+}
+
+/** Returns all interfaces, or undefined if `ip` fails. */
+async function queryInterfaces(): Promise<readonly LocalInterface[] | undefined> {
+  const chunks: Bytes[] = [];
+  const { failure } = await runProgram(["ip", "addr", "show"], {
+    timeout: commandTimeout,
+    onStdout: (chunk) => chunks.push(chunk),
+  });
+  return failure === undefined ? parseIpAddrOutput(Buffer.concat(chunks).toString()) : undefined;
+}
+
+function runIp(...args: string[]): Promise<ProgramResult> {
+  return runProgram(["ip", ...args], { timeout: commandTimeout });
 }

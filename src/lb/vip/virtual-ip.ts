@@ -77,6 +77,7 @@ export class VirtualIpController {
       view: this.#view,
       isProxyReachable: this.#deps.isProxyReachable(),
       hasAddress: this.#deps.address.isAssigned(),
+      isLinkDown: this.#deps.address.isLinkDown(),
       failedChecks: this.#failedChecks,
       holderFailedChecks: this.#holderFailedChecks,
     });
@@ -167,10 +168,15 @@ export class VirtualIpController {
 
   async #check(): Promise<void> {
     if (this.#isChecking || this.#view === undefined) return;
-    if (this.#deps.address.isAssigned()) {
+    const { address } = this.#deps;
+    this.#isChecking = true;
+    await address.refresh();
+    // Checks that fail because our own link is down must not cause a takeover when it comes back.
+    if (address.isAssigned() || address.isLinkDown()) {
       this.#failedChecks = undefined;
       this.#holderFailedChecks = 0;
     } else await this.#runChecks();
+    this.#isChecking = false;
     this.evaluate();
   }
 
@@ -182,12 +188,10 @@ export class VirtualIpController {
     const holder = this.#election.holder?.ip;
     if (holder !== this.#checkedHolderIp) this.#holderFailedChecks = 0;
     this.#checkedHolderIp = holder;
-    this.#isChecking = true;
     const [addressResult, holderResult] = await Promise.all([
       check(this.#ip),
       holder === undefined ? "" : check(holder),
     ]);
-    this.#isChecking = false;
     this.#failedChecks = addressResult === undefined ? (this.#failedChecks ?? 0) + 1 : 0;
     this.#holderFailedChecks = holderResult === undefined ? this.#holderFailedChecks + 1 : 0;
   }
@@ -227,7 +231,8 @@ export class VirtualIpController {
    */
   #announceAgain(): void {
     const { address } = this.#deps;
-    if (address.isAssigned() && this.#election.holder === undefined) void address.announce();
+    const isHeld = this.#moving === undefined && address.isAssigned();
+    if (isHeld && this.#election.holder === undefined) void address.announce();
   }
 
   async #release({ reason }: ElectionDecision, to: string | undefined): Promise<void> {

@@ -32,6 +32,7 @@ class Machine {
   isAlive = true;
   proxyServes = true;
   isProxyReachable = true;
+  isLinkDown = false;
   hasAddress = false;
   /** If set, `ip addr add` fails with this message. */
   addError: string | undefined;
@@ -226,6 +227,8 @@ export class VipCluster {
     return {
       interface: "eth0",
       isAssigned: () => machine.hasAddress,
+      isLinkDown: () => machine.isLinkDown,
+      refresh: async () => {},
       add: async () => {
         await this.host.sleep(5);
         if (machine.addError !== undefined) throw new Error(machine.addError);
