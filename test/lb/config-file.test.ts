@@ -479,6 +479,7 @@ describe("proxy kind detection", () => {
     { text: "worker_processes auto;\nevents {}\nhttp {\n}\n", kind: "nginx" },
     { text: "server {\n  listen 8080;\n}\nupstream app\n{\n  # gossipd begin a\n", kind: "nginx" },
     { text: "listen web\n  bind :80\n  # gossipd begin a\n  # server {\n", kind: "haproxy" },
+    { text: '# gossipd begin services\nmap $host $up { default ""; }\n', kind: "nginx" },
     { text: "vrrp_instance x {\n}\n", kind: undefined },
     { text: "", kind: undefined },
   ])("detects the kind of $text as $kind", ({ text, kind }) => {

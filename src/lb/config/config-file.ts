@@ -316,18 +316,16 @@ export function detectProxyKind(file: string): ProxyKind | undefined {
  * Matches an HAProxy section header (captured in group 1) or the opening line of an nginx block.
  */
 const sectionHeaderPattern =
-  /^[ \t]*(?:(global|defaults|(?:frontend|backend|listen)[ \t]+[^\s{;]+)[^{;\n]*$|(?:events|http|stream|server|upstream[ \t]+[^\s{;]+)\s*\{)/gm;
+  /^[ \t]*(?:(global|defaults|(?:frontend|backend|listen)[ \t]+[^\s{;]+)[^{;\n]*$|(?:events|http|stream|server|(?:upstream|map)[ \t]+[^\n{;]+)\s*\{)/gm;
 
 /**
- * Detects the proxy kind from the section that contains the first marker or, without markers, from
- * the first section.
+ * Detects the proxy kind from the section that contains the first marker, or else from the first
+ * section.
  */
 export function detectProxyKindFromContent(text: string): ProxyKind | undefined {
   const marker = text.search(/^[ \t]*# gossipd begin\b/m);
-  const headers = [
-    ...text.slice(0, marker < 0 ? undefined : marker).matchAll(sectionHeaderPattern),
-  ];
-  const header = marker < 0 ? headers[0] : headers.at(-1);
+  const headers = [...text.matchAll(sectionHeaderPattern)];
+  const header = headers.findLast(({ index }) => index < marker) ?? headers[0];
   if (header === undefined) return undefined;
   return header[1] === undefined ? "nginx" : "haproxy";
 }
