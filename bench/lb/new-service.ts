@@ -8,14 +8,15 @@ import { getServiceHost, ServicesTestbed } from "#traffic/services-testbed.js";
  * `gossipd run`. Another service has just been added, so the reload throttle applies.
  */
 export async function measureNewService(proxy: ProxyName): Promise<number> {
-  const testbed = await ServicesTestbed.start(proxy);
+  const testbed = new ServicesTestbed();
   try {
+    const { target } = await testbed.addEdge(proxy);
     await testbed.add("shop", "shop1");
-    await waitForResponse(testbed.target, getServiceHost("shop"), "shop1");
+    await waitForResponse(target, getServiceHost("shop"), "shop1");
     const { agent } = await testbed.add("api", "api1", { state: "starting" });
     const startedAt = performance.now();
     await agent.setTags({ state: "ready" });
-    await waitForResponse(testbed.target, getServiceHost("api"), "api1");
+    await waitForResponse(target, getServiceHost("api"), "api1");
     return performance.now() - startedAt;
   } finally {
     await testbed.stop();

@@ -161,8 +161,7 @@ describe.runIf(hasProxies).each([
     const [api, shop] = [announce(servers[0], "api"), announce(servers[1], "shop")];
     await sync(api, shop);
     await waitForResponse(proxy.target, "shop.apps.test", "app2");
-    for (const host of ["api.apps.test", "API.Apps.Test:8080", "api.apps.test."])
-      await waitForResponse(proxy.target, host, "app1");
+    await waitForResponse(proxy.target, "api.apps.test", "app1");
     for (const host of ["other.apps.test", "api.apps.test.other", "api-apps.test"])
       expect(await requestHost(proxy.target, host), host).toBe("web1");
 

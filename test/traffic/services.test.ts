@@ -1,20 +1,23 @@
-import { execFile, execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { get, type IncomingMessage } from "node:http";
 import { get as getOverTls } from "node:https";
-import type { Socket } from "node:net";
 import { text } from "node:stream/consumers";
-import { promisify } from "node:util";
 import { describe, expect, onTestFailed, onTestFinished, test } from "vitest";
-import { gossipdBin } from "#harness/agent-process.js";
 import { defaultWaitTimeout, eventually, withDeadline } from "#harness/waiting.js";
-import { findProgram, missingNamespaces, missingPrograms } from "../support/programs.js";
+import {
+  canRunSample,
+  echo,
+  openWebSocket,
+  printEdgeLogs,
+  readGuideSection,
+  runCli,
+} from "./services-helpers.js";
 import { startLoad } from "./start-load.js";
 import type { LoadGenerator, LoadOptions } from "./support/load-client.js";
 import type { LostRequest } from "./support/load-recorder.js";
-import { requestHost, waitForResponse } from "./support/request-host.js";
-import type { ProxyName } from "./support/sample-proxy.js";
-import { getServiceHost, ServicesTestbed } from "./support/services-testbed.js";
+import { openRequest, requestHost, waitForResponse } from "./support/request-host.js";
+import { type ProxyName, proxyNames, type SampleOptions } from "./support/sample-proxy.js";
+import { type Edge, getServiceHost, ServicesTestbed } from "./support/services-testbed.js";
 import type { WebNode } from "./support/testbed.js";
 
 interface Service {
@@ -43,27 +46,12 @@ function isCaddyReloadLoss({ failure, detail }: LostRequest): boolean {
   return failure !== "cut" && /(closed|ECONNRESET|EPIPE)$/.test(detail);
 }
 
-function canRun(proxy: ProxyName): boolean {
-  if (missingPrograms(proxy, "curl").length > 0 || missingNamespaces() !== undefined) return false;
-  return proxy !== "caddy" || isCaddySupported();
-}
-
-/** The sample uses `stream_close_delay`, which needs Caddy 2.7. Prints a warning if Caddy is older. */
-function isCaddySupported(): boolean {
-  const version = execFileSync(findProgram("caddy") ?? "caddy", ["version"], { encoding: "utf8" });
-  if (!/^v?2\.[0-6]\./.test(version)) return true;
-  process.stderr.write(`SKIPPED: Caddy 2.7 or later is required, found ${version}`);
-  return false;
-}
-
-async function startTestbed(proxy: ProxyName, window = "10m"): Promise<ServicesTestbed> {
-  const testbed = await ServicesTestbed.start(proxy, { guard: { window } });
+async function startTestbed(proxy: ProxyName, options?: SampleOptions) {
+  const testbed = new ServicesTestbed();
   onTestFinished(() => testbed.stop());
-  onTestFailed(() => {
-    const log = testbed.agent.combinedOutput.split("\n").filter((line) => !line.includes("DEBUG"));
-    process.stderr.write(`${log.join("\n")}\n${testbed.proxy.child.combinedOutput.slice(-4_000)}`);
-  });
-  return testbed;
+  const edge = await testbed.addEdge(proxy, options);
+  onTestFailed(() => printEdgeLogs(edge));
+  return { testbed, edge };
 }
 
 /** Drains a member and kills its server, so that a request that is still in flight is lost. */
@@ -73,20 +61,22 @@ async function stopMember({ agent, name, web }: WebNode): Promise<void> {
   await web.child.kill();
 }
 
-for (const proxy of ["haproxy", "nginx", "caddy", "traefik"] as const) {
-  test.runIf(canRun(proxy))(
+for (const proxy of proxyNames) {
+  test.runIf(canRunSample(proxy))(
     `${proxy} keeps serving while three services appear, scale, are redeployed and disappear`,
     async () => {
-      const testbed = await startTestbed(proxy, "1s");
+      const { testbed, edge } = await startTestbed(proxy, {
+        balancer: { guard: { window: "1s" } },
+      });
       const addService = async (name: string): Promise<Service> => {
         const virtualHost = getServiceHost(name);
-        const earlierReloads = countReloads(testbed);
+        const earlierReloads = countReloads(edge);
         const first = await testbed.add(name, `${name}1`);
         // A response is not enough, because an outgoing worker may still answer with 404.
-        await runCli(testbed, "wait", "-members=1", `-tag=role=${name}`, "-lb-applied");
-        await waitForResponse(testbed.target, virtualHost, first.name);
+        await runCli(edge, "wait", "-members=1", `-tag=role=${name}`, "-lb-applied");
+        await waitForResponse(edge.target, virtualHost, first.name);
         const load = startLoad({
-          target: testbed.target,
+          target: edge.target,
           virtualHost,
           clients: selectClients(proxy),
           rate: 20,
@@ -108,18 +98,18 @@ for (const proxy of ["haproxy", "nginx", "caddy", "traefik"] as const) {
         );
         expect(unexpected, name).toEqual([]);
         // A reload of Caddy can close one connection of each client.
-        const reloads = countReloads(testbed) - earlierReloads;
+        const reloads = countReloads(edge) - earlierReloads;
         const clients = Object.values(selectClients(proxy)).reduce((sum, count) => sum + count);
         expect(lost.length, name).toBeLessThanOrEqual(reloads * clients);
         expect(Object.keys(servers).sort()).toEqual([`${name}1`, `${name}2`, `${name}3`]);
         await Promise.all(members.map(stopMember));
-        await waitForResponse(testbed.target, getServiceHost(name), "status 404");
+        await waitForResponse(edge.target, getServiceHost(name), "status 404");
       };
 
       const api = await addService("api");
       const others = await Promise.all(["shop", "blog"].map(addService));
 
-      const worker = proxy === "haproxy" ? await testbed.proxy.readWorkerPid() : undefined;
+      const worker = proxy === "haproxy" ? await edge.proxy.readWorkerPid() : undefined;
       await Promise.all(
         [api, ...others].map(async (service) => {
           await Promise.all([addMember(service, 2), addMember(service, 3)]);
@@ -127,7 +117,7 @@ for (const proxy of ["haproxy", "nginx", "caddy", "traefik"] as const) {
           await Promise.all(replaced.map(stopMember));
         }),
       );
-      if (worker !== undefined) expect(await testbed.proxy.readWorkerPid()).toBe(worker);
+      if (worker !== undefined) expect(await edge.proxy.readWorkerPid()).toBe(worker);
 
       await Promise.all(others.map(removeService));
       await removeService(api);
@@ -135,16 +125,85 @@ for (const proxy of ["haproxy", "nginx", "caddy", "traefik"] as const) {
   );
 }
 
+/** For each proxy, a file of the operator's, a site to add to it, and the command that loads it. */
+const operatorFiles = {
+  haproxy: {
+    file: "/etc/haproxy/haproxy.cfg",
+    site: "frontend own\n  bind :81\n  http-request return status 200",
+    reload: (pid: number) => `kill -USR2 ${pid}`,
+  },
+  nginx: {
+    file: "/etc/nginx/nginx.conf",
+    site: "server { listen 81; return 200; }",
+    reload: (pid: number) => `kill -HUP ${pid}`,
+  },
+  caddy: {
+    file: "/etc/caddy/Caddyfile",
+    site: ":81 {\n  respond 200\n}",
+    reload: () => "caddy reload --config /etc/caddy/Caddyfile",
+  },
+  traefik: {
+    file: "/etc/traefik/dynamic/own.yml",
+    site: 'http: { routers: { own: { rule: "Host(`own`)", service: ping@internal } } }',
+    reload: () => "",
+  },
+} as const;
+
+for (const proxy of proxyNames) {
+  test.runIf(canRunSample(proxy))(
+    `${proxy} keeps its routes when the operator's file is reinstalled, if gossipd has its own file`,
+    async () => {
+      const { file, reload, site } = operatorFiles[proxy];
+      const blocks = readGuideSection("Give gossipd its own file").split(/^```(?:sh)?\n/m);
+      const split = blocks.find((block) => block.startsWith(`cd /etc/${proxy}\n`)) ?? "";
+      // The copy stands for the file in the configuration management tool.
+      const setUp = `(\n${split}:\n)\ntouch ${file}\ncp ${file} source`;
+      const { testbed, edge } = await startTestbed(proxy, { setUp });
+      const virtualHost = getServiceHost("api");
+      const api = await testbed.add("api", "api1");
+      await runCli(edge, "wait", "-members=1", "-tag=role=api", "-lb-applied");
+      await waitForResponse(edge.target, virtualHost, "api1");
+      const options = { clients: oneShotClients, rate: 20, requestTimeout: defaultWaitTimeout };
+      const load = startLoad({ target: edge.target, virtualHost, ...options });
+
+      const source = edge.proxy.runScript("cat source");
+      // In nginx.conf, the site belongs inside the http block.
+      const next =
+        proxy === "nginx" ? source.replace(/\}\n$/, `${site}\n}\n`) : `${source}${site}\n`;
+      edge.proxy.runScript(`cat >next <<'END'\n${next}END\nmv next ${file}`);
+      edge.proxy.runScript(reload(edge.proxy.child.pid));
+      const port = proxy === "traefik" ? 80 : 81;
+      const fetchOwnSite = () => openRequest({ ...edge.target, port }, "own", "/");
+      await expect.poll(async () => (await fetchOwnSite()).resume().statusCode).toBe(200);
+      await load.waitForRequests(20);
+
+      await Promise.all([testbed.add("api", "api2"), testbed.add("shop", "shop1")]);
+      await waitForResponse(edge.target, getServiceHost("shop"), "shop1");
+      await eventually("api2 is in use", () => load.responseCount("api2") > 0);
+      await stopMember(api);
+      await load.waitForRequests(20);
+      const { lost } = await load.stop();
+      expect(lost.filter((request) => proxy !== "caddy" || !isCaddyReloadLoss(request))).toEqual(
+        [],
+      );
+      expect((await fetchOwnSite()).resume().statusCode).toBe(200);
+      expect(edge.proxy.runScript(`cat ${file}`)).toBe(next);
+      await runCli(edge, "wait", "-members=1", "-tag=role=shop", "-lb-applied");
+    },
+  );
+}
+
 for (const proxy of ["caddy", "traefik"] as const) {
-  describe.runIf(canRun(proxy))(proxy, () => {
+  describe.runIf(canRunSample(proxy))(proxy, () => {
     test("keeps a WebSocket and a slow request open through another service's change and a drain", async () => {
-      const testbed = await startTestbed(proxy);
+      const { testbed, edge } = await startTestbed(proxy);
       const host = getServiceHost("chat");
       const chat = await testbed.add("chat", "chat1", { host: getServiceHost("talk") });
-      await waitForResponse(testbed.target, host, "chat1");
-      expect(await requestHost(testbed.target, "Talk.Apps.Example.com:80")).toBe("chat1");
-      const webSocket = await openWebSocket(testbed, host);
-      const held = get({ ...testbed.target, path: "/held", headers: { host }, agent: false });
+      await waitForResponse(edge.target, host, "chat1");
+      expect(await requestHost(edge.target, getServiceHost("talk"))).toBe("chat1");
+      const webSocket = await openWebSocket(edge.target, host);
+      onTestFinished(() => void webSocket.destroy());
+      const held = get({ ...edge.target, path: "/held", headers: { host }, agent: false });
       const heldBody = once(held, "response").then(([response]) => text(response));
       await eventually("the slow request arrives", async () => {
         const { arrived, answered } = await chat.web.fetchRequestCounts();
@@ -152,15 +211,15 @@ for (const proxy of ["caddy", "traefik"] as const) {
       });
 
       await testbed.add("shop", "shop1");
-      await waitForResponse(testbed.target, getServiceHost("shop"), "shop1");
+      await waitForResponse(edge.target, getServiceHost("shop"), "shop1");
       expect(await echo(webSocket, "after the change")).toBe("after the change");
 
       const stopped = stopMember(chat);
-      await waitForResponse(testbed.target, host, "status 503");
-      await waitForConnections(testbed, "chat1", 2);
+      await waitForResponse(edge.target, host, "status 503");
+      await waitForConnections(edge, "chat1", 2);
       await chat.web.release();
       expect(await heldBody).toBe("..");
-      await waitForConnections(testbed, "chat1", 1);
+      await waitForConnections(edge, "chat1", 1);
       expect(await echo(webSocket, "during the drain")).toBe("during the drain");
       webSocket.end();
       await stopped;
@@ -168,15 +227,15 @@ for (const proxy of ["caddy", "traefik"] as const) {
   });
 }
 
-test.runIf(canRun("caddy"))(
+test.runIf(canRunSample("caddy"))(
   "caddy issues certificates only for the hosts of services",
   async () => {
-    const testbed = await startTestbed("caddy");
+    const { testbed, edge } = await startTestbed("caddy");
     await testbed.add("api", "api1");
-    await waitForResponse(testbed.target, getServiceHost("api"), "api1");
+    await waitForResponse(edge.target, getServiceHost("api"), "api1");
     const request = async (host: string): Promise<string> => {
       // The certificate comes from the test's own authority.
-      const options = { host: testbed.target.host, headers: { host }, rejectUnauthorized: false };
+      const options = { host: edge.target.host, headers: { host }, rejectUnauthorized: false };
       const [response] = await once(getOverTls({ ...options, agent: false }), "response");
       return await text(response as IncomingMessage);
     };
@@ -185,42 +244,14 @@ test.runIf(canRun("caddy"))(
   },
 );
 
-async function openWebSocket({ target }: ServicesTestbed, host: string): Promise<Socket> {
-  const headers = { host, connection: "Upgrade", upgrade: "websocket" };
-  const [, socket] = await once(get({ ...target, headers, agent: false }), "upgrade");
-  onTestFinished(() => void socket.destroy());
-  return socket.setEncoding("utf8");
-}
-
-/** Returns what the server sends back, or undefined if the connection is closed. */
-async function echo(socket: Socket, message: string): Promise<string | undefined> {
-  if (!socket.writable) return undefined;
-  socket.write(message);
-  const [reply] = await Promise.race([once(socket, "data"), once(socket, "end")]);
-  return reply;
-}
-
 /** Waits until the balancer reports that `member` is draining and has `count` connections. */
-async function waitForConnections(
-  testbed: ServicesTestbed,
-  member: string,
-  count: number,
-): Promise<void> {
-  const readState = () => runCli(testbed, "query", "-early", "-node=edge", "lb-drained", member);
+async function waitForConnections(edge: Edge, member: string, count: number): Promise<void> {
+  const readState = () =>
+    runCli(edge, "query", "-early", `-node=${edge.agent.name}`, "lb-drained", member);
   await expect.poll(readState, { interval: 250 }).toContain(`"state":"draining","inUse":${count}`);
 }
 
 /** Returns the number of reloads that the balancer has started. */
-function countReloads({ agent }: ServicesTestbed): number {
+function countReloads({ agent }: Edge): number {
   return agent.combinedOutput.match(/reloading proxy/g)?.length ?? 0;
-}
-
-/** Runs a command against the balancer's agent, and returns its output. */
-async function runCli(
-  { agent }: ServicesTestbed,
-  command: string,
-  ...args: string[]
-): Promise<string> {
-  const argv = [gossipdBin, command, `-rpc-addr=${agent.rpc}`, ...args];
-  return (await promisify(execFile)(process.execPath, argv)).stdout;
 }

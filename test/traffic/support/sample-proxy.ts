@@ -1,3 +1,4 @@
+import { execFileSync } from "node:child_process";
 import {
   mkdirSync,
   mkdtempSync,
@@ -14,7 +15,16 @@ import { ManagedProcess } from "#harness/managed-process.js";
 import { sendSocketCommand } from "./haproxy.js";
 import type { Host } from "./network.js";
 
-export type ProxyName = "haproxy" | "nginx" | "caddy" | "traefik";
+export const proxyNames = ["haproxy", "nginx", "caddy", "traefik"] as const;
+
+export type ProxyName = (typeof proxyNames)[number];
+
+export interface SampleOptions {
+  /** Overrides keys of the balancer in the sample's lb.json. */
+  readonly balancer?: Readonly<Record<string, unknown>>;
+  /** Shell commands that change the installed samples before the proxy starts. */
+  readonly setUp?: string;
+}
 
 interface ProxySetup {
   /** The proxy's main config file. The other sample files are installed in /etc/gossipd/lb. */
@@ -24,7 +34,7 @@ interface ProxySetup {
 }
 
 const setups: Readonly<Record<ProxyName, ProxySetup>> = {
-  haproxy: { mainFile: "haproxy.cfg", command: "haproxy -W -S /run/haproxy/master.sock -f %f" },
+  haproxy: { mainFile: "haproxy.cfg", command: "haproxy -W -f %f" },
   nginx: { mainFile: "nginx.conf", command: "nginx -e /var/log/nginx/error.log -c %f" },
   caddy: { mainFile: "Caddyfile", command: "caddy run --config %f" },
   traefik: { mainFile: "traefik.yml", command: "traefik --configFile %f" },
@@ -45,24 +55,34 @@ export class SampleProxy {
   readonly lbFile: string;
   readonly #name: ProxyName;
   readonly #root = mkdtempSync(join(tmpdir(), "gossipd-sample-"));
+  readonly #env = {
+    PATH: `${process.env.PATH}:/usr/sbin:/sbin`,
+    XDG_CONFIG_HOME: this.#root,
+    XDG_DATA_HOME: this.#root,
+  };
+  readonly #within: readonly string[];
   readonly #child: ManagedProcess;
 
-  /** `balancer` overrides keys of the balancer in the sample's lb.json. */
-  constructor(name: ProxyName, { within }: Host, balancer: Readonly<Record<string, unknown>>) {
+  constructor(name: ProxyName, { within }: Host, { balancer, setUp = "" }: SampleOptions) {
     const { command, mainFile } = setups[name];
     this.#name = name;
+    this.#within = within;
     this.lbFile = join(this.#root, "etc/gossipd/lb/lb.json");
     this.#installSamples();
+    this.runScript(setUp);
     const [sample] = JSON.parse(readFileSync(this.lbFile, "utf8")).balancers;
     const config = { state_dir: "state", balancers: [{ ...sample, ...balancer }] };
     writeFileSync(this.lbFile, JSON.stringify(config));
     const argv = this.#relocate(command.replace("%f", `/etc/${name}/${mainFile}`)).split(" ");
-    const env = {
-      PATH: `${process.env.PATH}:/usr/sbin:/sbin`,
-      XDG_CONFIG_HOME: this.#root,
-      XDG_DATA_HOME: this.#root,
-    };
-    this.#child = new ManagedProcess(name, argv, { within, env });
+    if (name === "haproxy") argv.push(...this.#readHaproxyOptions());
+    this.#child = new ManagedProcess(name, argv, { within, env: this.#env });
+  }
+
+  /** Runs shell commands on the proxy's host, with their paths moved, and returns their output. */
+  runScript(script: string): string {
+    const [program = "", ...args] = [...this.#within, "sh", "-ec", this.#relocate(script)];
+    const options = { cwd: this.#root, env: this.#env, stdio: "pipe", encoding: "utf8" } as const;
+    return execFileSync(program, args, options);
   }
 
   get child(): ManagedProcess {
@@ -82,11 +102,19 @@ export class SampleProxy {
     rmSync(this.#root, { recursive: true, force: true, maxRetries: 3 });
   }
 
+  /** Returns the options that Debian's systemd unit adds to HAProxy's command line. */
+  #readHaproxyOptions(): readonly string[] {
+    const script = `EXTRAOPTS="-S /run/haproxy-master.sock"
+      [ ! -e /etc/default/haproxy ] || . /etc/default/haproxy
+      printf %s "$EXTRAOPTS"`;
+    return this.runScript(script).split(" ");
+  }
+
   #installSamples(): void {
     const name = this.#name;
     const { mainFile } = setups[name];
     const directories = [`etc/${name}/dynamic`, "etc/gossipd/lb", `run/${name}`, `var/log/${name}`];
-    for (const directory of directories)
+    for (const directory of [...directories, "etc/default"])
       mkdirSync(join(this.#root, directory), { recursive: true });
     // Caddy has no sample for its main file, which gossipd generates. It starts with an empty site.
     writeFileSync(join(this.#root, "etc", name, mainFile), ":80\n");

@@ -1,3 +1,4 @@
+import { createHash } from "node:crypto";
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
 
@@ -10,6 +11,10 @@ import { setTimeout as sleep } from "node:timers/promises";
  * - `/slow?ms=300`: responds after a delay.
  * - `/download?ms=2000&bytes=1000000`: streams `bytes` over `ms`.
  * - `/held`: sends the first byte immediately and the rest after `/release`.
+ *   With `?chunked`, the response has no Content-Length.
+ * - `/inspect`: returns the request's headers and the size of its body as JSON.
+ * - `/reset`: closes the connection without a response.
+ * - `/root-status?code=404`: sets the status of later responses to `/` (not counted).
  * - `/release`: completes all held responses (not counted).
  * - `/health`: target of the proxy's health checks (not counted).
  * - `/count`: returns {@link RequestCounts} (not counted).
@@ -31,6 +36,8 @@ export interface RequestCounts {
 
 const counts = { arrived: 0, answered: 0, last: 0 };
 
+let rootStatus = 200;
+
 /** Each function completes one held response. */
 const held: (() => void)[] = [];
 
@@ -38,21 +45,32 @@ const held: (() => void)[] = [];
 const chunksPerSecond = 20;
 
 const server = createServer({ keepAliveTimeout: 75_000 }, (request, response) => {
-  request.resume();
+  let bodyBytes = 0;
+  request.on("data", (chunk: Buffer) => {
+    bodyBytes += chunk.length;
+  });
   request.once("end", () => {
-    handleRequest(request, response).catch(() => response.destroy());
+    handleRequest(request, response, bodyBytes).catch(() => response.destroy());
   });
 });
 
-server.on("upgrade", (_request, socket) => {
+server.on("upgrade", ({ headers }, socket) => {
   socket.on("error", () => socket.destroy());
+  // HAProxy verifies this header (RFC 6455, section 4.2.2).
+  const accept = createHash("sha1")
+    .update(`${headers["sec-websocket-key"]}258EAFA5-E914-47DA-95CA-C5AB0DC85B11`)
+    .digest("base64");
   socket.write(
-    "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n",
+    `HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Accept: ${accept}\r\n\r\n`,
   );
   socket.pipe(socket);
 });
 
-async function handleRequest(request: IncomingMessage, response: ServerResponse): Promise<void> {
+async function handleRequest(
+  request: IncomingMessage,
+  response: ServerResponse,
+  bodyBytes: number,
+): Promise<void> {
   const { pathname, searchParams } = new URL(request.url ?? "/", "http://host");
   response.setHeader("x-served-by", name);
   if (!server.listening) response.setHeader("connection", "close");
@@ -69,13 +87,23 @@ async function handleRequest(request: IncomingMessage, response: ServerResponse)
     response.end();
     return;
   }
+  if (pathname === "/root-status") {
+    rootStatus = Number(searchParams.get("code"));
+    response.end();
+    return;
+  }
+  if (pathname === "/") response.statusCode = rootStatus;
   counts.arrived += 1;
   counts.last = Date.now();
   const millis = Number(searchParams.get("ms") ?? 0);
   if (pathname === "/download") {
     await download(response, millis, Number(searchParams.get("bytes") ?? 0));
+  } else if (pathname === "/inspect") {
+    response.end(JSON.stringify({ headers: request.headers, bodyBytes }));
+  } else if (pathname === "/reset") {
+    request.socket.destroy();
   } else if (pathname === "/held") {
-    response.setHeader("content-length", 2);
+    if (!searchParams.has("chunked")) response.setHeader("content-length", 2);
     response.write(".");
     await new Promise<void>((resolve) => held.push(resolve));
     response.end(".");

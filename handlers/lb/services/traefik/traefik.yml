@@ -5,10 +5,13 @@ entryPoints:
     address: ":80"
     # The services are routed on every default entry point.
     asDefault: true
+    # By default, Traefik aborts an upload after 60 seconds.
+    transport: { respondingTimeouts: { readTimeout: 1h } }
   # To serve HTTPS, define a certificate resolver and uncomment this entry point:
   # websecure:
   #   address: ":443"
   #   asDefault: true
+  #   transport: { respondingTimeouts: { readTimeout: 1h } }
   #   http:
   #     tls:
   #       certResolver: letsencrypt
