@@ -129,6 +129,25 @@ test("flushSync writes the values before it returns", async () => {
   expect(JSON.parse(readFileSync(join(path, "edge.json"), "utf8")).value).toEqual({ paused: true });
 });
 
+test("a background write that started earlier never undoes flushSync", async () => {
+  const path = tempDir();
+  const dir = await open(path);
+  const store = await dir.openStore("edge");
+  store.write("paused", false);
+  store.write("paused", true);
+  store.flushSync?.();
+  let isClosed = false;
+  const closed = dir.close().then(() => {
+    isClosed = true;
+  });
+  while (!isClosed) {
+    await new Promise((resolve) => setImmediate(resolve));
+    expect(readFileSync(join(path, "edge.json"), "utf8")).toContain('"paused":true');
+  }
+  await closed;
+  expect(readdirSync(path).filter((name) => name.endsWith(".tmp"))).toEqual([]);
+});
+
 test("flushSync throws if the state cannot be written", async () => {
   const path = tempDir();
   const store = await (await open(path)).openStore("edge");

@@ -6,17 +6,11 @@ import { parseFirstJsonValue } from "../../base/json-value.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { formatSystemError } from "../../base/system-errors.js";
 import { readProcessIdentity } from "../../system/processes.js";
-import { replaceFile } from "../../system/replace-file.js";
 import { isPidRunning } from "../report/read-status.js";
 import type { StateStore } from "../state-store.js";
 import { computeShortHash } from "../text-hash.js";
-import {
-  ignoreErrorCode,
-  nodeFileSystem,
-  readFileIfExists,
-  toFileSystemError,
-  writePrivateFile,
-} from "./disk.js";
+import { ignoreErrorCode, nodeFileSystem, readFileIfExists, toFileSystemError } from "./disk.js";
+import { StateFileWriter } from "./state-file-writer.js";
 
 /** Format version of the state files. Files in any other format are discarded and rebuilt. */
 const format = 1;
@@ -30,8 +24,7 @@ export class StateDir {
   /** Releases the lock. Undefined in read-only mode. */
   readonly #unlock: (() => Promise<void>) | undefined;
   readonly #log: StructuredLogger;
-  /** The write in progress for each state store, if any. */
-  readonly #writing = new Map<StateStore, Promise<void>>();
+  readonly #writers: StateFileWriter[] = [];
 
   private constructor(path: string, log: StructuredLogger, unlock?: () => Promise<void>) {
     this.path = path;
@@ -98,62 +91,46 @@ export class StateDir {
     return undefined;
   }
 
-  /** Saves a JSON value for the next run. Failures are only logged. */
-  async #save(path: string, value: unknown): Promise<void> {
-    const bytes = Buffer.from(serializeState(value));
-    await writePrivateFile(nodeFileSystem, path, bytes).catch((cause: unknown) => {
-      const error = `cannot write ${path}: ${formatSystemError(cause)}`;
-      this.#log.warn({ error }, "failed to save balancer state");
-    });
-  }
-
-  /**
-   * Opens a write-behind state store. One write is in flight at a time, and changes made during it
-   * are coalesced into the next write.
-   */
+  /** Opens a write-behind state store. Failures of its background writes are only logged. */
   async openStore(name: string): Promise<StateStore> {
     const path = join(this.path, `${name}.json`);
     const stored = await this.#load(path);
     const values = new Map(
       typeof stored === "object" && stored !== null ? Object.entries(stored) : [],
     );
-    let isDirty = false;
-    const flush = async (): Promise<void> => {
-      while (isDirty) {
-        isDirty = false;
-        await this.#save(path, Object.fromEntries(values));
-      }
-      this.#writing.delete(store);
-    };
-    const store: StateStore = {
+    const writer =
+      this.#unlock &&
+      new StateFileWriter(
+        path,
+        () => `${JSON.stringify({ format, value: Object.fromEntries(values) })}\n`,
+        (cause) => {
+          const error = `cannot write ${path}: ${formatSystemError(cause)}`;
+          this.#log.warn({ error }, "failed to save balancer state");
+        },
+      );
+    if (writer !== undefined) this.#writers.push(writer);
+    return {
       read: (key) => values.get(key),
       write: (key, value) => {
         if (JSON.stringify(values.get(key)) === JSON.stringify(value)) return;
         values.set(key, value);
-        isDirty = true;
-        if (this.#unlock && !this.#writing.has(store)) this.#writing.set(store, flush());
+        writer?.markChanged();
       },
       flushSync: () => {
-        if (this.#unlock === undefined) return;
         try {
-          replaceFile(path, serializeState(Object.fromEntries(values)), "owner");
+          writer?.flushSync();
         } catch (error) {
           throw toFileSystemError(`cannot write ${path}`, error);
         }
       },
     };
-    return store;
   }
 
   /** Flushes pending writes and releases the lock. */
   async close(): Promise<void> {
-    for (const writing of this.#writing.values()) await writing;
+    for (const writer of this.#writers) await writer.waitForWrites();
     await this.#unlock?.();
   }
-}
-
-function serializeState(value: unknown): string {
-  return `${JSON.stringify({ format, value })}\n`;
 }
 
 /** Thrown when another process holds the lock on the state directory. */
