@@ -4,6 +4,7 @@ import { ConfigRejectedError, type ProxyDriver } from "../proxy.js";
 import { hashText } from "../text-hash.js";
 import { type Coroutine, runBalancerTask } from "./coroutine.js";
 import type { ReconcilerContext } from "./reconcile-run.js";
+import type { ReconcilerState } from "./reconciler-state.js";
 
 /** Time for which a config that a reload rejected is not tried again. */
 const rejectionTtl: Millis = seconds(60);
@@ -18,15 +19,17 @@ export class ConfigValidator {
   readonly #validShapes = new Map<string, true>();
   /** The configs that a reload rejected, by hash. */
   readonly #rejections = new Map<string, { readonly until: Instant; readonly reason: string }>();
-  #state: "passed" | "running" | "failed" = "passed";
+  readonly #state: ReconcilerState;
+  #hasFailed = false;
 
-  constructor(ctx: ReconcilerContext) {
+  constructor(ctx: ReconcilerContext, state: ReconcilerState) {
     this.#ctx = ctx;
+    this.#state = state;
   }
 
-  /** The state of the latest validation. */
-  get state(): "passed" | "running" | "failed" {
-    return this.#state;
+  /** Whether the latest validation failed. */
+  get hasFailed(): boolean {
+    return this.#hasFailed;
   }
 
   /**
@@ -37,13 +40,12 @@ export class ConfigValidator {
     const shape = this.#hashShape(text);
     if (this.#validShapes.has(shape)) return;
     const staged = yield* runBalancerTask("stage", text);
-    this.#state = "running";
     try {
-      yield* runBalancerTask("check", staged, text, current);
-      this.#state = "passed";
+      yield* this.#state.during("validate", runBalancerTask("check", staged, text, current));
+      this.#hasFailed = false;
       setLruEntry(this.#validShapes, shape, true, maxCached);
     } catch (error) {
-      this.#state = "failed";
+      this.#hasFailed = true;
       this.#ctx.counters.refusals += 1;
       throw error;
     } finally {

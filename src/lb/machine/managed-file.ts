@@ -6,6 +6,7 @@ import { ChangeIsolator, type SelectedConfig } from "./change-isolator.js";
 import { ConfigValidator } from "./config-validator.js";
 import { type Coroutine, runBalancerTask } from "./coroutine.js";
 import type { ReconcileRecorder, ReconcilerContext } from "./reconcile-run.js";
+import type { ReconcilerState } from "./reconciler-state.js";
 import { StaticServerAdopter } from "./static-server-adopter.js";
 
 /** State store key for the hash of the managed blocks that were last written. */
@@ -32,11 +33,11 @@ export class ManagedConfigFile {
   /** Whether another program has changed any line of a managed block since the last confirmation. */
   #hasBlockEdits = false;
 
-  constructor(ctx: ReconcilerContext) {
+  constructor(ctx: ReconcilerContext, state: ReconcilerState) {
     this.#ctx = ctx;
     this.adopter = new StaticServerAdopter(ctx);
     this.isolator = new ChangeIsolator(ctx);
-    this.validator = new ConfigValidator(ctx);
+    this.validator = new ConfigValidator(ctx, state);
     this.#managedHash = asString(ctx.stateStore.read("own"));
     this.version = asString(ctx.stateStore.read("written"));
   }
@@ -115,7 +116,7 @@ export class ManagedConfigFile {
   ): Coroutine<string> {
     const text = yield* runBalancerTask("render", this.text, this.adopter.apply(state), observed);
     if (isRepeat) this.validator.invalidate(text);
-    if (isRepeat || text !== this.text || this.validator.state === "failed")
+    if (isRepeat || text !== this.text || this.validator.hasFailed)
       yield* this.validator.validate(text, this.text);
     return text;
   }

@@ -244,12 +244,11 @@ export class ReconcileLoop {
     if (this.isPaused || this.#scheduler.isStopped) return;
     this.#isEvictionPending = this.running.has("evict");
     if (this.#isEvictionPending) return;
-    this.#start("evict", this.reconciler.updater.evictDeadServers(), () => {
+    this.#start("evict", this.reconciler.updater.evictDeadServers(), (delay) => {
+      const recheckAt = this.#toRecheckTime(delay);
       if (this.#isEvictionPending) this.#evictDeadServers();
-      else if (this.running.has("reconcile"))
-        this.#recheckAt = this.#nextDrainCheck() ?? this.#recheckAt;
-      else if (this.result?.kind === "failed")
-        this.#recheckAt = this.#nextDrainCheck() ?? noDeadline;
+      else if (this.running.has("reconcile")) this.#recheckAt = recheckAt ?? this.#recheckAt;
+      else if (this.result?.kind === "failed") this.#recheckAt = recheckAt ?? noDeadline;
     });
   }
 
@@ -291,18 +290,16 @@ export class ReconcileLoop {
     });
   }
 
-  /** Returns when to recheck the drains that continue outside a reconciliation. */
-  #nextDrainCheck(): Instant | undefined {
-    const { recheckAfter } = this.reconciler.updater;
-    if (recheckAfter === undefined) return undefined;
-    return this.#shared.host.now() + Math.max(minRecheckDelay, recheckAfter);
+  #toRecheckTime(delay: Millis | undefined): Instant | undefined {
+    if (delay === undefined) return undefined;
+    return this.#shared.host.now() + Math.max(minRecheckDelay, delay);
   }
 
   #nextRecheck(now: Instant, result: ReconcileResult): Instant {
-    const soon = this.#nextDrainCheck() ?? noDeadline;
+    if (result.kind === "frozen" || result.kind === "dry run") return noDeadline;
+    const soon = this.#toRecheckTime(result.recheckAfter) ?? noDeadline;
     if (result.kind === "waiting") return Math.min(result.at, soon);
     if (result.kind === "failed") return soon;
-    if (result.kind !== "confirmed") return noDeadline;
     if (result.recheckAfter === undefined && result.waits.length === 0) return noDeadline;
     return now + Math.max(minRecheckDelay, result.recheckAfter ?? defaultRecheckDelay);
   }

@@ -26,6 +26,16 @@ export interface ReconcilerContext {
   desired: DesiredState;
 }
 
+interface PendingDrains {
+  /** Delay after which to recheck the drains, which continue while the file cannot be loaded. */
+  readonly recheckAfter?: Millis | undefined;
+}
+
+export interface PostponedReload extends ReloadDelay, PendingDrains {
+  /** The error of the previous attempt, if it failed. */
+  readonly error: string | undefined;
+}
+
 /** The outcome of one reconciliation. */
 export type ReconcileResult =
   /** The warm-up has not finished, so nothing was changed. */
@@ -35,15 +45,11 @@ export type ReconcileResult =
    * progress.
    */
   | ({ readonly kind: "confirmed" } & Pick<ProxyPlan, "waits" | "recheckAfter">)
-  /** A reload is required but throttled. `error` is set if the previous attempt failed. */
-  | ({
-      readonly kind: "waiting";
-      readonly action: string;
-      readonly error: string | undefined;
-    } & ReloadDelay)
+  /** A reload is required but throttled. */
+  | ({ readonly kind: "waiting"; readonly action: string } & PostponedReload)
   /** The balancer is in dry-run mode. `action` lists the changes that would be made. */
   | { readonly kind: "dry run"; readonly action: readonly string[] }
-  | { readonly kind: "failed"; readonly reason: string };
+  | ({ readonly kind: "failed"; readonly reason: string } & PendingDrains);
 
 /** Returns the error that keeps the proxy from serving the desired state, or null if none does. */
 export function getResultError(result: ReconcileResult | undefined): string | null {

@@ -7,6 +7,7 @@ import type { SelectedConfig } from "./change-isolator.js";
 import { type Coroutine, runBalancerTask } from "./coroutine.js";
 import { ManagedConfigFile } from "./managed-file.js";
 import type { ReconcileRecorder, ReconcileResult, ReconcilerContext } from "./reconcile-run.js";
+import { ReconcilerState } from "./reconciler-state.js";
 import { Reloader } from "./reloader.js";
 import { RuntimeUpdater } from "./runtime-updater.js";
 
@@ -45,16 +46,9 @@ export class Reconciler {
   readonly updater: RuntimeUpdater;
   readonly #ctx: ReconcilerContext;
   readonly #reloader: Reloader;
+  readonly #state = new ReconcilerState();
   /** The desired state version that the proxy was last confirmed to serve in full. */
   #applied: string | undefined;
-  /**
-   * Whether the applied version still describes the proxy. It becomes false when the desired state
-   * changes or the proxy is found to differ from it.
-   */
-  #isVerified = false;
-  /** Whether the desired state has changed since the last reconciliation started. */
-  #isSuperseded = false;
-  #isReconciling = false;
   #isWaiting = false;
   /** The desired, on-disk and live state at the last check that found nothing to do. */
   #lastNoOpInputs: readonly unknown[] = [];
@@ -62,8 +56,8 @@ export class Reconciler {
 
   constructor(ctx: ReconcilerContext) {
     this.#ctx = ctx;
-    this.file = new ManagedConfigFile(ctx);
-    this.updater = new RuntimeUpdater(ctx, this.file);
+    this.file = new ManagedConfigFile(ctx, this.#state);
+    this.updater = new RuntimeUpdater(ctx, this.file, this.#state);
     this.#reloader = new Reloader(ctx, this.file, this.updater);
   }
 
@@ -72,7 +66,7 @@ export class Reconciler {
    * slow, and the reconciliation makes no runtime updates during them.
    */
   get isBusy(): boolean {
-    return this.#reloader.isReloading || this.file.validator.state === "running";
+    return this.#state.isIn("validating", "reloading");
   }
 
   /**
@@ -80,7 +74,8 @@ export class Reconciler {
    * version as success, so that version is returned only while it is verified.
    */
   get applied(): string | undefined {
-    const isStale = this.#applied === this.#ctx.desired.version && !this.#isVerified;
+    const isStale =
+      this.#applied === this.#ctx.desired.version && this.#state.verification !== "verified";
     return isStale ? undefined : this.#applied;
   }
 
@@ -89,13 +84,8 @@ export class Reconciler {
     return this.applied === this.#ctx.desired.version;
   }
 
-  /**
-   * Records that the desired state has changed. Comparing versions is not enough, because a change
-   * can be reverted after part of it has reached the proxy.
-   */
   onDesiredChange(): void {
-    this.#isVerified = false;
-    this.#isSuperseded = true;
+    this.#state.dispatch("change");
   }
 
   /** Clears cached failures and their backoff, because their cause may have been fixed. */
@@ -111,25 +101,22 @@ export class Reconciler {
     const { config, counters, desired, host } = this.#ctx;
     counters.passes += 1;
     run.version = desired.version;
-    this.#isReconciling = true;
-    this.#isSuperseded = false;
-    this.updater.drainTracker.planned = desired;
     // A cached rejection must not delay a removal, so validate the config again.
-    if (this.updater.hasFailed && this.updater.findRemovalDeadline() !== undefined)
+    if (this.#state.isIn("failed") && this.updater.findRemovalDeadline() !== undefined)
       this.file.validator.forgetAll();
-    this.updater.hasFailed = false;
-    this.updater.recheckAfter = undefined;
+    this.#state.dispatch("start");
+    this.updater.drainTracker.planned = desired;
     try {
       return yield* this.#transactWithFallback(run, desired);
     } catch (error) {
       counters.failures += 1;
-      this.updater.hasFailed = true;
+      this.#state.dispatch("fail");
       if (!(error instanceof OperatorError)) {
         host.log.error({ balancer: config.name, error }, "unexpected error during sync");
       }
       // Apply the runtime changes that need no new file, so that an error in the new file does not
       // block server removals.
-      yield* this.updater.evictDeadServers(run);
+      const recheckAfter = yield* this.updater.evictDeadServers(run);
       if (error instanceof StateRejectedError)
         this.file.isolator.reject(
           desired,
@@ -137,9 +124,9 @@ export class Reconciler {
           error,
           this.updater.observed?.servers ?? [],
         );
-      return { kind: "failed", reason: formatErrorLine(error) };
+      return { kind: "failed", reason: formatErrorLine(error), recheckAfter };
     } finally {
-      this.#isReconciling = false;
+      this.#state.dispatch("finish");
       this.updater.drainTracker.planned = undefined;
     }
   }
@@ -152,7 +139,7 @@ export class Reconciler {
   *detectDrift(): Coroutine<string | undefined> {
     try {
       const observed = yield* this.updater.poll();
-      if (this.#isReconciling) return undefined;
+      if (!this.#state.isIn("idle", "failed")) return undefined;
       yield* this.file.read();
       return yield* this.#findDrift(observed);
     } catch (error) {
@@ -215,7 +202,7 @@ export class Reconciler {
     const isIdle = this.#isUnchanged(desired) && !hasWork;
     if (isIdle && this.#ctx.config.template === undefined) {
       this.#hasDrifted = false;
-      this.#isVerified = !this.#isSuperseded;
+      this.#state.dispatch("confirm");
       updater.drainTracker.confirm(desired, observed);
       return { kind: "confirmed", waits: [], recheckAfter: undefined };
     }
@@ -255,13 +242,12 @@ export class Reconciler {
     for (let iteration = 0; iteration < maxIterations; iteration += 1) {
       const update = yield* this.updater.step(run, planned);
       const { goal, observed, plan } = update;
-      this.updater.process = observed.process;
       if (plan.steps.length === 0 && plan.reload === undefined) {
         this.updater.drainTracker.confirm(rendered, observed);
         yield* this.file.confirm(observed.process, state);
         return this.#confirm(run, plan, goal === planned && !this.file.isolator.isSearching);
       }
-      this.#isVerified = false;
+      this.#state.dispatch("diverge");
       const planSummary = [...plan.steps.map((step) => step.description), plan.reload ?? []]
         .flat()
         .join("; ");
@@ -273,8 +259,7 @@ export class Reconciler {
       const delay = yield* this.#reloader.reload(run, update, plan.reload, rendered, text);
       if (delay === undefined) continue;
       this.#isWaiting = true;
-      const error = this.#reloader.lastError;
-      return { kind: "waiting", action: `reload: ${plan.reload}`, error, ...delay };
+      return { kind: "waiting", action: `reload: ${plan.reload}`, ...delay };
     }
     throw new OperatorError(
       `the proxy did not reach the desired state after ${maxIterations} attempts`,
@@ -282,14 +267,13 @@ export class Reconciler {
   }
 
   #confirm(run: ReconcileRecorder, plan: ProxyPlan, isComplete: boolean): ReconcileResult {
-    const { throttle, counters, host, config } = this.#ctx;
-    throttle.cancelReload();
-    this.#reloader.lastError = undefined;
+    const { counters, host, config } = this.#ctx;
+    this.#reloader.cancel();
     if (run.hasChanges) counters.changes += 1;
     this.#hasDrifted = false;
     this.#isWaiting = plan.waits.length > 0;
     if (isComplete) this.#applied = run.version;
-    this.#isVerified = isComplete && !this.#isSuperseded;
+    this.#state.dispatch(isComplete ? "confirm" : "diverge");
     host.log.debug({ balancer: config.name, version: run.version }, "balancer in sync");
     return { kind: "confirmed", waits: plan.waits, recheckAfter: plan.recheckAfter };
   }
@@ -300,7 +284,7 @@ export class Reconciler {
    */
   *#findDrift(observed: ProxyObservation): Coroutine<string | undefined> {
     if (observed.error !== undefined) {
-      this.#isVerified = false;
+      this.#state.dispatch("diverge");
       return observed.error;
     }
     const { config, counters, host } = this.#ctx;
@@ -309,13 +293,13 @@ export class Reconciler {
     let drift = yield* this.file.detectDrift(desired, observed, isSettled);
     const expectedProcess = this.updater.process ?? observed.process;
     if (observed.process !== expectedProcess) {
-      this.#isVerified = false;
+      this.#state.dispatch("diverge");
       this.file.isolator.retryAll();
       drift ??= "the proxy was restarted or reloaded externally";
     }
     if (drift === undefined && isSettled) {
       drift = this.#findLiveDrift(desired, observed);
-      if (drift !== undefined) this.#isVerified = false;
+      if (drift !== undefined) this.#state.dispatch("diverge");
       // Edits outside the managed blocks that the proxy has not loaded yet need a reconciliation,
       // but are not counted as drift.
       if (!this.file.isConfirmed) return drift;

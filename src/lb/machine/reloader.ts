@@ -3,9 +3,9 @@ import { type Millis, seconds } from "../../base/units.js";
 import { type DesiredState, listServingPools, type ProxyObservation } from "../model.js";
 import { ConfigRejectedError, ProxyBusyError } from "../proxy.js";
 import { formatErrorLine } from "../validation.js";
-import { type Coroutine, runBalancerTask } from "./coroutine.js";
+import type { Coroutine } from "./coroutine.js";
 import type { ManagedConfigFile } from "./managed-file.js";
-import type { ReconcileRecorder, ReconcilerContext } from "./reconcile-run.js";
+import type { PostponedReload, ReconcileRecorder, ReconcilerContext } from "./reconcile-run.js";
 import type { ReloadDelay } from "./reload-throttle.js";
 import type { RuntimeUpdateResult, RuntimeUpdater } from "./runtime-updater.js";
 
@@ -17,12 +17,11 @@ const driverWaitPollInterval: Millis = 250;
 
 /** Reloads the proxy when the throttle allows it, and rolls back a file that the proxy rejects. */
 export class Reloader {
-  isReloading = false;
-  /** The error of the last reload, until a reload succeeds or is no longer needed. */
-  lastError: string | undefined;
   readonly #ctx: ReconcilerContext;
   readonly #file: ManagedConfigFile;
   readonly #updater: RuntimeUpdater;
+  /** The error of the last reload, until a reload succeeds or is no longer needed. */
+  #lastError: string | undefined;
   /** The next step of an unfinished rollback. */
   #pendingRollbackStep: "restore" | "reload" | undefined;
 
@@ -42,14 +41,12 @@ export class Reloader {
     reason: string,
     desired: DesiredState,
     text: string,
-  ): Coroutine<ReloadDelay | undefined> {
-    const { goal, plan } = update;
+  ): Coroutine<PostponedReload | undefined> {
+    const { goal } = update;
     const { config, counters, proxy, host } = this.#ctx;
     const delay = this.#findDelay(update, desired);
-    if (delay !== undefined) {
-      this.#updater.scheduleRecheck(plan);
-      return delay;
-    }
+    const recheckAfter = this.#updater.getRecheckDelay(update);
+    if (delay !== undefined) return { ...delay, error: this.#lastError, recheckAfter };
     // Another program may have written the file, in which case it has not been validated yet.
     this.#file.validator.throwIfRejected(text);
     yield* this.#file.validator.validate(text, this.#file.text);
@@ -60,13 +57,13 @@ export class Reloader {
       // other proxy serves exactly what the file says.
       yield* this.#load(proxy.perform === undefined ? desired : goal, text);
       counters.reloads += 1;
-      this.lastError = undefined;
+      this.#lastError = undefined;
       return undefined;
     } catch (error) {
       if (error instanceof ProxyBusyError)
-        return { at: host.now() + busyRetryDelay, reason: error.message };
+        return { at: host.now() + busyRetryDelay, reason: error.message, error: this.#lastError };
       counters.reloadFailures += 1;
-      this.lastError = formatErrorLine(error);
+      this.#lastError = formatErrorLine(error);
       // Roll back only if the proxy explicitly rejected the file. If the proxy was unreachable or
       // the reload could not be verified, the file may still be valid.
       if (!(error instanceof ConfigRejectedError)) throw error;
@@ -74,6 +71,12 @@ export class Reloader {
       // The previous file cannot be loaded either, so nothing shows that the new one is at fault.
       throw new OperatorError(error.message, { cause: error });
     }
+  }
+
+  /** Records that the proxy is in sync, so that no reload is needed any more. */
+  cancel(): void {
+    this.#ctx.throttle.cancelReload();
+    this.#lastError = undefined;
   }
 
   #findDelay(
@@ -93,20 +96,13 @@ export class Reloader {
 
   *#load(desired: DesiredState, text: string): Coroutine<void> {
     const { throttle, host } = this.#ctx;
-    this.isReloading = true;
     throttle.onReloadStart(host.now());
     try {
-      yield* this.#updater.drainTracker.trackChange(
-        desired,
-        runBalancerTask("reload", desired, text),
-      );
+      yield* this.#updater.reload(desired, text);
       throttle.onReloadEnd(true);
     } catch (error) {
       throttle.onReloadEnd(error instanceof ProxyBusyError);
       throw error;
-    } finally {
-      this.#updater.process = undefined;
-      this.isReloading = false;
     }
   }
 

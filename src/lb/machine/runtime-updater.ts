@@ -16,6 +16,7 @@ import { type Coroutine, Mutex, runBalancerTask } from "./coroutine.js";
 import { DrainTracker } from "./drain-tracker.js";
 import type { ManagedConfigFile } from "./managed-file.js";
 import type { ReconcileRecorder, ReconcilerContext } from "./reconcile-run.js";
+import type { ReconcilerState } from "./reconciler-state.js";
 
 /**
  * Average number of servers per second that drift checks may fetch from the proxy. For example, a
@@ -46,73 +47,76 @@ export class RuntimeUpdater {
    * state changes.
    */
   observed: ProxyObservation | undefined;
-  /**
-   * The process that the last reconciliation observed. Undefined after startup and after our own
-   * reloads.
-   */
-  process: string | undefined;
-  /** Whether the last reconciliation failed and no new one has started. */
-  hasFailed = false;
-  /**
-   * Delay after which to recheck pending drains outside a reconciliation. Drains continue while
-   * validation hangs, a file is rejected or a reload is throttled.
-   */
-  recheckAfter: Millis | undefined;
   readonly drainTracker = new DrainTracker();
   readonly closer: ConnectionCloser;
   readonly #ctx: ReconcilerContext;
   readonly #file: ManagedConfigFile;
+  readonly #state: ReconcilerState;
   readonly #mutex = new Mutex();
+  #process: string | undefined;
   #observedAt: Instant = 0;
   /** Version of the desired state for which {@link evictDeadServers} last ran. */
   #evictedVersion: string | undefined;
 
-  constructor(ctx: ReconcilerContext, file: ManagedConfigFile) {
+  constructor(ctx: ReconcilerContext, file: ManagedConfigFile, state: ReconcilerState) {
     this.#ctx = ctx;
     this.#file = file;
+    this.#state = state;
     this.closer = new ConnectionCloser(ctx, this.drainTracker);
+  }
+
+  /**
+   * The process that the last reconciliation observed. Undefined after startup and after our own
+   * reloads.
+   */
+  get process(): string | undefined {
+    return this.#process;
   }
 
   /**
    * Applies the urgent runtime steps immediately, even while a reconciliation is running. During
    * validation or after a failed reconciliation, applies every step that needs no file change. Does
-   * nothing if an eviction has already handled the version and process in `handled`. Never throws.
+   * nothing if an eviction has already handled the version and process in `handled`. Returns the
+   * delay after which to recheck the pending drains, if there are any. Never throws.
    */
   *evictDeadServers(
     run?: ReconcileRecorder,
     handled?: { version: string; process: string },
-  ): Coroutine<void> {
+  ): Coroutine<Millis | undefined> {
     const isDone = (): boolean =>
       handled !== undefined &&
       handled.version === this.#evictedVersion &&
-      handled.process === this.process;
-    if (isDone() || this.#ctx.config.dryRun) return;
-    if (this.#file.text === undefined || this.#file.effectiveDesired().frozen) return;
-    this.recheckAfter = undefined;
-    yield* this.#mutex.runExclusive(this.#evictLocked(run, isDone));
+      handled.process === this.#process;
+    if (isDone() || this.#ctx.config.dryRun) return undefined;
+    if (this.#file.text === undefined || this.#file.effectiveDesired().frozen) return undefined;
+    return yield* this.#mutex.runExclusive(this.#evictLocked(run, isDone));
   }
 
-  *#evictLocked(run: ReconcileRecorder | undefined, isDone: () => boolean): Coroutine<void> {
-    if (isDone()) return;
+  *#evictLocked(
+    run: ReconcileRecorder | undefined,
+    isDone: () => boolean,
+  ): Coroutine<Millis | undefined> {
+    if (isDone()) return undefined;
     const { config, host } = this.#ctx;
     const shouldApply = ({ urgent }: RuntimeStep): boolean =>
-      urgent || this.#file.validator.state === "running" || this.hasFailed;
+      urgent || this.#state.isIn("validating", "recovering", "failed");
     try {
-      const { goal, plan, steps } = yield* this.#stepLocked(shouldApply, run);
-      this.scheduleRecheck({ ...plan, steps });
-      this.#evictedVersion = goal.version;
+      const update = yield* this.#stepLocked(shouldApply, run);
+      this.#evictedVersion = update.goal.version;
+      return this.getRecheckDelay(update);
     } catch (error) {
       const fields = { balancer: config.name, error: getErrorMessage(error) };
       // A failed reconciliation or an unreachable proxy has already been logged, and the
       // reconciliation that follows handles a fallback to reloads.
       const isAlreadyLogged =
-        this.hasFailed ||
+        this.#state.isIn("recovering", "failed") ||
         this.observed?.error !== undefined ||
         error instanceof RuntimeFallbackError;
       host.log[isAlreadyLogged ? "debug" : "warn"](
         fields,
         "failed to remove server through the runtime API",
       );
+      return undefined;
     }
   }
 
@@ -121,7 +125,9 @@ export class RuntimeUpdater {
    * with.
    */
   *step(run: ReconcileRecorder, planned: DesiredState): Coroutine<RuntimeUpdateResult> {
-    return yield* this.#mutex.runExclusive(this.#stepLocked(() => true, run, planned));
+    const update = yield* this.#mutex.runExclusive(this.#stepLocked(() => true, run, planned));
+    this.#process = update.observed.process;
+    return update;
   }
 
   /**
@@ -173,9 +179,19 @@ export class RuntimeUpdater {
     return this.#ctx.proxy.plan(this.#ctx.host.now(), desired, text, observed);
   }
 
-  /** Sets the recheck delay. Steps that were just applied still have to be verified. */
-  scheduleRecheck({ steps, recheckAfter }: Pick<ProxyPlan, "steps" | "recheckAfter">): void {
-    this.recheckAfter = steps.length > 0 ? this.#ctx.config.governor.quiet : recheckAfter;
+  /** Returns the delay until the next check. Steps that were just applied have to be verified. */
+  getRecheckDelay({ steps, plan }: RuntimeUpdateResult): Millis | undefined {
+    return steps.length > 0 ? this.#ctx.config.governor.quiet : plan.recheckAfter;
+  }
+
+  /** Reloads the proxy with `text`, after which any process is expected. */
+  *reload(desired: DesiredState, text: string): Coroutine<void> {
+    const reload = this.drainTracker.trackChange(desired, runBalancerTask("reload", desired, text));
+    try {
+      yield* this.#state.during("reload", reload);
+    } finally {
+      this.#process = undefined;
+    }
   }
 
   /**
