@@ -878,6 +878,17 @@ describe("Policy: flap damping", () => {
     expect(harness.decide().damped[0]?.penalty).toBeLessThanOrEqual(1.001);
   });
 
+  test("gives no penalty to a member that is removed because its tags are rejected", () => {
+    const harness = new PolicyHarness(edgeConfig, members);
+    const tags = new Map([...members[0].tags, ["port", "http"]]);
+    harness.setMembers([{ ...members[0], tags }, ...members.slice(1)]);
+    harness.advance(500);
+    const decision = harness.decide();
+    expect(decision.desired.refused).toMatchObject([{ node: "web1" }]);
+    expect(readyNodes(decision)).not.toContain("web1");
+    expect(decision.damped).toEqual([]);
+  });
+
   test("keeps a flap-damped member drained when it fails again, even if its health checks pass", () => {
     const harness = new PolicyHarness(withPool({ probe: tcpCheck }), members);
     const setAllResults = (result: "yes" | "no"): void => {

@@ -1,4 +1,4 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import type { BalancerConfig } from "../../src/lb/config/config.js";
 import { createBalancerTaskExecutor, ReloadQueue } from "../../src/lb/executor.js";
 import { type Coroutine, startCoroutine } from "../../src/lb/machine/coroutine.js";
@@ -82,6 +82,7 @@ class ReconcilerHarness {
       applied,
       holds: file.effectiveDesired().holds,
       evictDeadServers: () => this.#run(updater.evictDeadServers()),
+      onDesiredChange: () => this.#reconciler.onDesiredChange(),
       detectDrift: () => this.#run(this.#reconciler.detectDrift()),
     };
   }
@@ -211,6 +212,43 @@ describe("Reconciler", () => {
   });
 });
 
+describe("Reconciler: changes during a reconciliation", () => {
+  test("does not verify a version that changed and was reverted since the reconciliation started", async () => {
+    const harness = await createSyncedHarness();
+    harness.proxy.delays.set("render", 100);
+    const pending = harness.start(twoServers);
+    await harness.host.advance(50);
+    harness.reconciler.onDesiredChange();
+    await harness.host.advance(100);
+    expect(await pending).toMatchObject({ kind: "confirmed" });
+    expect(harness.reconciler.applied).toBeUndefined();
+    await harness.reconcile();
+    expect(harness.reconciler.applied).toBe(twoServers.version);
+  });
+
+  test.for([
+    { runtime: true, admission: "out" },
+    { runtime: false, admission: "ready" },
+  ])(
+    "passes a removal that is newer than the file to a reload only with a runtime API ($runtime)",
+    async ({ runtime, admission }) => {
+      const harness = await createSyncedHarness({}, runtime);
+      const { host, file, proxy } = harness;
+      if (!runtime) Object.assign(proxy, { perform: undefined });
+      const reload = vi.spyOn(proxy, "reload");
+      file.text = `${file.text}foreign two\n`;
+      proxy.delays.set("render", 100);
+      void harness.start(twoServers);
+      await host.advance(50);
+      harness.desiredState = sampleDesiredState({ web1: "ready", web2: "out" });
+      await host.advance(100);
+      const [desired, text] = reload.mock.calls[0];
+      expect(text).toContain("web2 10.0.0.2 80 100 ready");
+      expect(desired.pools[0].servers[1]).toMatchObject({ node: "web2", admission });
+    },
+  );
+});
+
 describe("Reconciler: failure recovery", () => {
   test.for([
     { step: "render", reason: "template: unknown filter" },
@@ -271,7 +309,11 @@ describe("Reconciler: failure recovery", () => {
     const harness = await createSyncedHarness();
     harness.proxy.perform = async () => {};
     const reason = "the proxy did not apply these changes: web web2 10.0.0.2 80: add 100";
-    expect(await harness.reconcile(twoServers)).toEqual({ kind: "failed", reason });
+    expect(await harness.reconcile(twoServers)).toEqual({
+      kind: "failed",
+      reason,
+      recheckAfter: 50,
+    });
   });
 
   test.for(["observe", "perform"] as const)(
@@ -340,6 +382,13 @@ describe("Reconciler: failed reloads", () => {
     await harness.host.advance(1_000);
     expect(await harness.reconcile(twoServers)).toMatchObject({ kind: "confirmed" });
     expect(harness.proxy.ready).toEqual(["web1", "web2"]);
+  });
+
+  test("validates a config again after a reload has rejected its structure", async () => {
+    const harness = await afterFailedReload();
+    harness.proxy.calls.length = 0;
+    await harness.reconcile(twoServers);
+    expect(harness.proxy.calls).toContain("check");
   });
 
   test("finishes a failed rollback in a later reconciliation", async () => {
