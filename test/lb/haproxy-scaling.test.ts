@@ -89,6 +89,13 @@ const scenarios: Record<string, (size: number) => Scenario> = {
     text: `backend db\ncookie SRV insert\n${formatBlock("db")}`,
     desired: createDesired([{ name: "db", servers: repeat(size, createMember) }]),
   }),
+  "draining members that replace static lines": (size) => ({
+    balancer: { pools: [toPoolConfig("db")] },
+    text: `backend db\n${formatBlock("db", ...repeat(size, (n) => `server a${n} 10.9.9.9:${n}`))}`,
+    desired: createDesired([
+      { name: "db", servers: repeat(size, (n) => createMember(n, { admission: "drain" })) },
+    ]),
+  }),
   "adopted lines": (size) => {
     const formatLine = (n: number): string => `server a${n} ${createMember(n).ip}:80`;
     const servers = repeat(size, (n) =>
@@ -103,7 +110,9 @@ const scenarios: Record<string, (size: number) => Scenario> = {
 };
 
 test.for(
-  Object.keys(scenarios).flatMap((what) => ["slots", "dynamic"].map((mode) => [what, mode])),
+  Object.keys(scenarios).flatMap((what) =>
+    ["slots", "dynamic", "reload"].map((mode) => [what, mode]),
+  ),
 )("renders and plans %s in linear time in %s mode", async ([what, mode]) => {
   await expectLinear(async (size) => {
     const { balancer, text, desired } = scenarios[what](size);

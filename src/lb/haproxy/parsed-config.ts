@@ -1,5 +1,5 @@
 import { resolve } from "node:path";
-import { binarySearch, groupBy } from "../../base/collections.js";
+import { binarySearch, groupBy, weakMemoize } from "../../base/collections.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Environment } from "../../system/process-group.js";
 import { servicesBlock } from "../block-names.js";
@@ -299,8 +299,12 @@ export function findDirectives(
   section: ConfigSection | undefined,
   keyword: string,
 ): readonly ConfigDirective[] {
-  return section?.directives.filter(({ words }) => words[0] === keyword) ?? [];
+  return (section && indexDirectives(section).get(keyword)) ?? [];
 }
+
+const indexDirectives = weakMemoize(({ directives }: ConfigSection) =>
+  groupBy(directives, ({ words }) => words[0]),
+);
 
 /**
  * Returns the last directive with `keyword` in a section, or else in the `defaults` sections
