@@ -22,12 +22,11 @@ interface Batch {
   readonly file: string;
   readonly testIds: string[];
   cost: number;
+  steps: number;
 }
 
-interface CoveringTest {
+interface CoveringTest extends Omit<TestCoverage, "mutants"> {
   readonly file: string;
-  readonly id: string;
-  readonly cost: number;
 }
 
 /** The time limit, in milliseconds, for imports and for a whole test file without a mutant. */
@@ -93,8 +92,8 @@ export class MutantTester {
     this.#worker = undefined;
   }
 
-  #addTest(file: string, { id, cost, mutants }: TestCoverage, shared: readonly number[]): void {
-    const test = { file, id, cost };
+  #addTest(file: string, { mutants, ...rest }: TestCoverage, shared: readonly number[]): void {
+    const test = { file, ...rest };
     this.#tests.push(test);
     for (const mutant of new Set([...mutants, ...shared])) {
       if (!this.#coveringTests.has(mutant)) this.#coveringTests.set(mutant, []);
@@ -116,7 +115,7 @@ export class MutantTester {
     return result === "timed out" ? result : "killed";
   }
 
-  async #run({ file, testIds, cost }: Batch, mutant: number | undefined): Promise<Result> {
+  async #run({ file, testIds, cost, steps }: Batch, mutant: number | undefined): Promise<Result> {
     const limit = 3_000 + 3 * cost;
     const staticMutant =
       mutant !== undefined && this.#staticMutants.has(mutant) ? mutant : undefined;
@@ -127,7 +126,9 @@ export class MutantTester {
         return loaded;
       }
     }
-    return await this.#send({ kind: "test", file, testIds, mutant }, limit);
+    const maxSteps = 1_000_000 + 30 * steps;
+    const result = await this.#send({ kind: "test", file, testIds, maxSteps, mutant }, limit);
+    return typeof result !== "string" && result.exceededSteps ? "timed out" : result;
   }
 
   async #startWorker(staticMutant: number | undefined, limit: number): Promise<Result> {
@@ -167,10 +168,11 @@ function selectCheapest(tests: readonly CoveringTest[], budget: number): Coverin
 
 function groupByFile(tests: readonly CoveringTest[]): Batch[] {
   const batches = new Map<string, Batch>();
-  for (const { file, id, cost } of tests) {
-    const batch = batches.get(file) ?? { file, testIds: [], cost: 0 };
+  for (const { file, id, cost, steps } of tests) {
+    const batch = batches.get(file) ?? { file, testIds: [], cost: 0, steps: 0 };
     batch.testIds.push(id);
     batch.cost += cost;
+    batch.steps += steps;
     batches.set(file, batch);
   }
   return [...batches.values()];

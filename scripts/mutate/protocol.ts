@@ -24,6 +24,8 @@ export type Request =
       readonly kind: "test";
       readonly file: string;
       readonly testIds?: readonly string[];
+      /** The number of steps after which the tests are aborted, because they seem to loop forever. */
+      readonly maxSteps?: number;
       readonly mutant?: number | undefined;
     };
 
@@ -31,12 +33,15 @@ export interface TestCoverage {
   readonly id: string;
   /** The test's duration in milliseconds, without the time spent waiting for a CPU. */
   readonly cost: number;
+  /** The number of times that the test reached any mutant. */
+  readonly steps: number;
   readonly mutants: readonly number[];
 }
 
 export interface Reply {
   /** The first failure. `testId` is missing if it happened outside a test. */
   readonly failure?: { readonly message: string; readonly testId?: string };
+  readonly exceededSteps: boolean;
   /** The mutants that were reached outside a test, such as during an import. */
   readonly sharedMutants: readonly number[];
   readonly tests: readonly TestCoverage[];

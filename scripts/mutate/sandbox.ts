@@ -20,9 +20,11 @@ const unshareArguments = [
 
 /** Copies the checkout into `sandbox`, and compiles the plan's mutants into the copy. */
 export function fillSandbox(sandbox: string, plan: Plan): void {
+  // Declarations and source maps are two thirds of the compiler's output.
+  const filter = (path: string): boolean => !/^dist\/(?!bundle).*\.(d\.ts|map)$/.test(path);
   for (const name of readdirSync(".")) {
     if (name === "node_modules") symlinkSync(resolve(name), join(sandbox, name));
-    else if (name !== ".git") cpSync(name, join(sandbox, name), { recursive: true });
+    else if (name !== ".git") cpSync(name, join(sandbox, name), { recursive: true, filter });
   }
   for (const file of new Set(plan.mutants.map((mutant) => mutant.file))) {
     const mutants = new Map([...plan.mutants.entries()].filter(([, each]) => each.file === file));

@@ -12,6 +12,8 @@ import { type Reply, type Request, socketFile, type TestCoverage } from "./proto
 
 let activeMutant: number | undefined;
 let reached = new Set<number>();
+let steps = 0;
+let maxSteps = Infinity;
 let uncaught: string | undefined;
 
 // biome-ignore lint/style/noDefaultExport: Vitest loads a runner from its default export.
@@ -29,6 +31,8 @@ export default class ServingRunner extends TestRunner {
   async #serve(request: Request): Promise<Reply> {
     activeMutant = request.mutant;
     reached = new Set();
+    steps = 0;
+    maxSteps = (request.kind === "test" && request.maxSteps) || Infinity;
     uncaught = undefined;
     const tests: TestCoverage[] = [];
     let failure: Reply["failure"];
@@ -42,7 +46,9 @@ export default class ServingRunner extends TestRunner {
       vi.useRealTimers().restoreAllMocks();
     }
     if (uncaught !== undefined) failure ??= { message: uncaught };
-    return { ...(failure && { failure }), sharedMutants: [...reached], tests };
+    const exceededSteps = steps > maxSteps;
+    maxSteps = Infinity;
+    return { ...(failure && { failure }), exceededSteps, sharedMutants: [...reached], tests };
   }
 
   /** Returns the private fields that Vitest sets on the runners that it creates. */
@@ -57,6 +63,7 @@ class RecordingRunner extends TestRunner {
   readonly #tests: TestCoverage[];
   readonly #shared = reached;
   #startedAt = 0;
+  #stepsBefore = 0;
 
   constructor(config: TestRunner["config"], tests: TestCoverage[]) {
     super(config);
@@ -71,6 +78,7 @@ class RecordingRunner extends TestRunner {
   override onBeforeTryTask(test: Test): void {
     super.onBeforeTryTask(test);
     reached = new Set();
+    this.#stepsBefore = steps;
     this.#startedAt = readUnloadedClock();
   }
 
@@ -80,6 +88,7 @@ class RecordingRunner extends TestRunner {
     this.#tests.push({
       id: test.id,
       cost,
+      steps: steps - this.#stepsBefore,
       mutants: activeMutant === undefined ? [...reached] : [],
     });
     reached = this.#shared;
@@ -91,6 +100,9 @@ class RecordingRunner extends TestRunner {
 }
 
 function isMutantActive(id: number): boolean {
+  steps += 1;
+  // Throwing is much cheaper than waiting for the time limit and replacing the worker.
+  if (steps > maxSteps) throw new Error("endless loop");
   if (activeMutant === undefined) reached.add(id);
   return id === activeMutant;
 }
