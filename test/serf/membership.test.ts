@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { MemberStatus } from "../../src/base/member.js";
 import { TimerQueue } from "../../src/base/timers.js";
-import { hours, seconds } from "../../src/base/units.js";
+import { hours, minutes, seconds } from "../../src/base/units.js";
 import { SerfCounters } from "../../src/serf/counters.js";
 import { LamportClock } from "../../src/serf/lamport-clock.js";
 import { Membership } from "../../src/serf/membership.js";
@@ -361,4 +361,17 @@ test("evicts the oldest departed member when the member list is full, and never 
   expect(fixture.status("b")).toBeUndefined();
   expect(fixture.status("a")).toBe("failed");
   expect(fixture.status("c")).toBe("alive");
+});
+
+test("keeps every member of a mass failure for five minutes, then only the newest 4,096", () => {
+  const fixture = new Fixture();
+  for (let index = 0; index < 4_098; index += 1) {
+    fixture.join(0, `m${index}`);
+    fixture.markDead(seconds(1), `m${index}`);
+  }
+  fixture.membership.reap(seconds(1) + minutes(5));
+  expect(fixture.membership.failed.size).toBe(4_098);
+  fixture.membership.reap(seconds(1) + minutes(5) + 1);
+  expect(fixture.membership.failed.size).toBe(4_096);
+  expect(["m1", "m2"].map((name) => fixture.status(name))).toEqual([undefined, "failed"]);
 });

@@ -159,3 +159,27 @@ test("reports an update whose broadcast times out", async () => {
   await expect(update({ state: "maint" })).rejects.toThrow("timeout");
   expect(onUpdate.mock.lastCall?.[0].get("state")).toBe("maint");
 });
+
+describe("reloading the configured tags", () => {
+  const toTags = (pairs: Pairs) => new Map(Object.entries(pairs));
+
+  test("applies the valid part of a rejected reload at the next reload", async () => {
+    const { snapshot, tags } = await setUpTags({}, { rack: "1" });
+    const oversized = toTags({ role: "db", note: "x".repeat(600) });
+    await expect(tags.reconfigure(oversized)).rejects.toThrow(OperatorError);
+    expect(snapshot().told).toEqual({ role: "web", rack: "1" });
+    await tags.reconfigure(toTags({ role: "db" }));
+    expect(snapshot().told).toEqual({ role: "db" });
+  });
+
+  test("does not roll back a newer reload when an older one fails", async () => {
+    const { driver, snapshot, tags } = await setUpTags();
+    vi.spyOn(driver, "runCommand").mockRejectedValueOnce(new OperatorError("timeout"));
+    const older = tags.reconfigure(toTags({ role: "db" }));
+    const newer = tags.reconfigure(toTags({ role: "cache" }));
+    await expect(older).rejects.toThrow("timeout");
+    await newer;
+    await tags.reconfigure(toTags({ role: "web" }));
+    expect(snapshot().told).toEqual({ role: "web" });
+  });
+});
