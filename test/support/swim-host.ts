@@ -63,6 +63,7 @@ export class TestHost implements SwimHost {
   readonly log: StructuredLogger;
   readonly meter = new RecordedMeter();
   readonly observations: SwimObservation[] = [];
+  suspicionChanges = 0;
   #nonces = 0;
 
   constructor(seed = 1) {
@@ -87,6 +88,10 @@ export class TestHost implements SwimHost {
 
   observe(observation: SwimObservation): void {
     this.observations.push(observation);
+  }
+
+  onSuspicionChange(): void {
+    this.suspicionChanges += 1;
   }
 
   nonce(): Bytes {

@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 import type { StreamId } from "../../src/swim/host.js";
 import type { AliveMessage, NodeState } from "../../src/wire/swim-messages.js";
+import { deliver, listPeers, makeDeadMessage, startQuietNode } from "../support/swim-fixtures.js";
 import {
   makeAliveMessage,
   memberState,
@@ -348,4 +349,62 @@ test("logs a persistent name conflict once per minute", () => {
   expect(countConflictLogs()).toBe(2);
   expect(bench.swim.counters.conflicts).toBe(13);
   expect(bench.delegate.events.filter((event) => event.startsWith("conflict"))).toHaveLength(2);
+});
+
+describe("the result of a verification", () => {
+  test("records a conflict if both addresses respond", () => {
+    const bench = setup();
+    bench.receive(from, movedAlive(6));
+    ackPings(bench, oldAddress, newAddress);
+    expect(bench.host.observations.at(-1)).toEqual({
+      kind: "contested",
+      node: "m2",
+      held: oldAddress,
+      claimed: newAddress,
+    });
+    expect(bench.swim.counters.conflicts).toBe(1);
+    expect(bench.swim.resourceCounts().pendingAcks).toBe(0);
+  });
+
+  test.for([
+    { delay: 1_999, incarnation: 6, octet: 9 },
+    { delay: 2_000, incarnation: 6, octet: 2 },
+    { delay: 0, incarnation: 5, octet: 2 },
+  ])(
+    "puts the member at .$octet for incarnation $incarnation, $delay ms after neither address responded",
+    ({ delay, incarnation, octet }) => {
+      const bench = setup();
+      bench.receive(from, movedAlive(5));
+      bench.run(verifyTimeout + delay);
+      bench.receive(from, movedAlive(incarnation));
+      expect(lastOctet(bench)).toBe(octet);
+    },
+  );
+
+  test("does not apply to a third address that was claimed in the meantime", () => {
+    const bench = setup();
+    bench.receive(from, movedAlive(3), movedAlive(4, { ip: Uint8Array.of(10, 0, 0, 8) }));
+    ackPings(bench, newAddress);
+    bench.run(verifyTimeout);
+    expect(lastOctet(bench)).toBe(2);
+  });
+
+  test("does not apply to a member that has moved in the meantime", () => {
+    const bench = setup();
+    bench.receive(from, movedAlive(6));
+    bench.receive(
+      from,
+      makeDeadMessage("m2", "m2", 5),
+      movedAlive(7, { ip: Uint8Array.of(10, 0, 0, 8) }),
+    );
+    ackPings(bench, newAddress);
+    bench.run(verifyTimeout);
+    expect(lastOctet(bench)).toBe(8);
+  });
+
+  test("is awaited for at most 64 members at once", () => {
+    const node = startQuietNode(65);
+    for (const name of listPeers(65)) deliver(node, makeAliveMessage(name, { port: 7_000 }));
+    expect(node.swim.resourceCounts().inquiries).toBe(64);
+  });
 });

@@ -1,5 +1,6 @@
 import fc from "fast-check";
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
+import { SeededRandom } from "../../src/base/random.js";
 import { BroadcastQueue } from "../../src/swim/broadcast-queue.js";
 import { text } from "../support/swim-host.js";
 
@@ -172,4 +173,41 @@ test("matches the reference model for any sequence of adds and takes", () => {
     }),
     { seed: 7, numRuns: 200 },
   );
+});
+
+test("deletes a named broadcast once, and tracks the queued bytes", () => {
+  const queue = createQueue(5);
+  const onFinished = vi.fn();
+  queue.add(text("first"), { name: "a", onFinished });
+  queue.add(text("two"));
+  queue.take(0, 100);
+  expect(queue.bytes).toBe(8);
+  queue.delete("a");
+  queue.delete("a");
+  expect(onFinished).toHaveBeenCalledOnce();
+  expect(queue.bytes).toBe(3);
+  expect(takeStrings(queue, 0, 100)).toEqual(["two"]);
+});
+
+test("forgets the name of a pruned broadcast", () => {
+  const queue = createQueue(5);
+  const onFinished = vi.fn();
+  queue.add(text("old"), { name: "a", onFinished });
+  queue.prune(0);
+  queue.add(text("new"), { name: "a" });
+  expect(onFinished).toHaveBeenCalledOnce();
+  expect(queue.length).toBe(1);
+});
+
+test("matches the reference model when all messages have the same length", () => {
+  const random = new SeededRandom(1);
+  const queue = createQueue(5);
+  const model = new ReferenceQueue();
+  for (let step = 100; step < 500; step += 1) {
+    const name = `n${Math.floor(random.next() * 12)}`;
+    queue.add(text(`${step}`), { name });
+    model.add(`${step}`, name);
+    const budget = Math.floor(random.next() * 15);
+    expect(takeStrings(queue, 0, budget)).toEqual(model.take(0, budget, 4));
+  }
 });

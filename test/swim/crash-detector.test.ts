@@ -1,10 +1,16 @@
 import { describe, expect, test } from "vitest";
 import { type Millis, seconds } from "../../src/base/units.js";
+import { handleAlive } from "../../src/swim/alive.js";
 import { noGossipExtensions, type SwimConfig, timingProfiles } from "../../src/swim/config.js";
+import { createSwimContext, type SwimContext } from "../../src/swim/context.js";
+import { CrashDetector } from "../../src/swim/crash-detector.js";
 import type { StreamId } from "../../src/swim/host.js";
+import type { SwimMember } from "../../src/swim/member.js";
+import { handleDeadMessage } from "../../src/swim/suspect-dead.js";
 import { createWatchPing, portRequestSeq } from "../../src/swim/watch-messages.js";
 import type { PacketMessage } from "../../src/wire/swim-messages.js";
-import { makeAliveMessage, SwimHarness } from "../support/swim-host.js";
+import { listPeers, makeDeadMessage, readLog, takeMessages } from "../support/swim-fixtures.js";
+import { makeAliveMessage, noBytes, SwimHarness } from "../support/swim-host.js";
 
 const localPort = 40_000;
 
@@ -204,4 +210,100 @@ test.for([
   expect(node.host.observations.at(-1)).toMatchObject({ kind: "gone", by: row.by, why: "told" });
   node.run(200);
   expect(node.takePackets().flatMap(({ messages }) => messages)).toContainEqual(message);
+});
+
+describe("a crash check", () => {
+  function createDetector(peerCount: number) {
+    const node = new SwimHarness({ gossipExtensions: noGossipExtensions });
+    const ctx = createSwimContext(node.config, node.host, node.delegate, () => {});
+    ctx.self.setAlive(0, noBytes);
+    for (const name of listPeers(peerCount)) handleAlive(ctx, 0, makeAliveMessage(name));
+    node.run(1_000);
+    const detector = new CrashDetector(ctx);
+    const check = (name: string): void =>
+      detector.check(node.now, ctx.members.get(name) as SwimMember);
+    const nackAll = (): void => {
+      for (const { seq } of takeRelayRequests(node)) ctx.acks.handleNack(node.now, seq);
+    };
+    return { check, ctx, nackAll, node };
+  }
+
+  test("runs once per member, for at most 16 members at a time", () => {
+    const { check, node } = createDetector(20);
+    for (const name of ["m2", ...listPeers(17)]) check(name);
+    expect(takeMessages(node, "ping").map((ping) => ping.node)).toEqual(listPeers(16));
+    node.run(seconds(5));
+    node.takeOutputs();
+    check("m2");
+    expect(takeMessages(node, "ping")).toHaveLength(1);
+  });
+
+  test("asks only other active members that can nack", () => {
+    const { check, ctx, node } = createDetector(4);
+    handleDeadMessage(ctx, 0, makeDeadMessage("m3"));
+    handleAlive(
+      ctx,
+      0,
+      makeAliveMessage("m4", { incarnation: 2, versions: Uint8Array.of(1, 3, 2, 2, 5, 5) }),
+    );
+    check("m2");
+    expect(takeMessages(node, "indirect-ping")).toMatchObject([
+      { to: addressOf("m5"), nack: true },
+    ]);
+  });
+
+  test("asks four relays per round and dials on every other tick", () => {
+    const { check, ctx, node } = createDetector(9);
+    check("m2");
+    node.run(624);
+    expect(takeRelayRequests(node)).toHaveLength(4);
+    expect(ctx.counters.streamsDialled).toBe(2);
+  });
+
+  test("reports its evidence, and tells eight peers directly", () => {
+    const { check, ctx, nackAll, node } = createDetector(12);
+    check("m2");
+    nackAll();
+    node.run(125);
+    ctx.streams.handleClose(node.now, node.takeDial()?.stream as StreamId, "refused", true);
+    node.run(500);
+    const helpers = new Array(4).fill(expect.any(String));
+    expect(node.host.observations.at(-3)).toMatchObject({ took: 625, tcp: "refused", helpers });
+    expect(ctx.counters.refusalsSeen).toBe(1);
+    expect(readLog(node)).toEqual([
+      "info Marking m2 as failed, connection refused (4 peer confirmations)",
+    ]);
+    expect(takeMessages(node, "dead")).toHaveLength(8);
+  });
+
+  test.for([
+    { peerCount: 3, state: "dead" },
+    { peerCount: 4, state: "alive" },
+  ])(
+    "leaves a member $state without nacks if all $peerCount peers are being checked",
+    ({ peerCount, state }) => {
+      const { check, ctx, node } = createDetector(peerCount);
+      for (const name of listPeers(peerCount)) check(name);
+      node.run(1_625);
+      expect(ctx.members.get("m2")?.state).toBe(state);
+      expect(takeMessages(node, "dead")).toEqual([]);
+    },
+  );
+
+  test.for<[string, (ctx: SwimContext) => unknown]>([
+    ["the member is declared dead", (ctx) => handleDeadMessage(ctx, 0, makeDeadMessage("m2"))],
+    [
+      "the member refutes",
+      (ctx) => handleAlive(ctx, 0, makeAliveMessage("m2", { incarnation: 2 })),
+    ],
+    ["the local node leaves", (ctx) => Object.assign(ctx.self, { leaving: true })],
+  ])("ends when %s", ([, interrupt]) => {
+    const { check, ctx, nackAll, node } = createDetector(4);
+    check("m2");
+    nackAll();
+    interrupt(ctx);
+    node.run(125);
+    expect(node.takeOutputs()).toEqual([]);
+    expect(ctx.acks.size).toBe(0);
+  });
 });

@@ -1,5 +1,7 @@
 import { describe, expect, test } from "vitest";
-import { allGossipExtensions, timingProfiles } from "../../src/swim/config.js";
+import { seconds } from "../../src/base/units.js";
+import { allGossipExtensions, noGossipExtensions, timingProfiles } from "../../src/swim/config.js";
+import { deliver, startIdleNode, startQuietNode } from "../support/swim-fixtures.js";
 import {
   makeAliveMessage,
   memberState,
@@ -218,4 +220,77 @@ test("sends a member that timed out its dead message five times in the following
     .takePackets()
     .filter(({ messages: [first], to }) => to === "10.0.0.2:7946" && first?.kind === "dead");
   expect(notices).toHaveLength(5);
+});
+
+describe("gossip scheduling", () => {
+  const eager = { gossipExtensions: { ...noGossipExtensions, eagerGossip: true } };
+  const update = (node: SwimHarness, incarnation: number): void =>
+    deliver(node, makeAliveMessage("m2", { incarnation }));
+
+  test("sends a burst of three ticks eagerly, then waits for the tick", () => {
+    const node = startIdleNode(20, eager);
+    node.run(seconds(1));
+    const packets = [2, 3, 4, 5].map((incarnation) => {
+      update(node, incarnation);
+      return collectGossip(node, 0).length;
+    });
+    expect(packets).toEqual([3, 3, 3, 0]);
+  });
+
+  test("spreads the first tick of nodes that start together over the gossip interval", () => {
+    const times = [1, 2, 3, 4, 5, 6].map((seed) => {
+      const node = startQuietNode(1, {}, seed);
+      node.runUntilSent("alive");
+      return node.now;
+    });
+    expect(Math.max(...times)).toBeLessThan(200);
+    expect(Math.max(...times) - Math.min(...times)).toBeGreaterThan(50);
+  });
+
+  test("keeps the phase of its ticks after a late tick and after an idle period", () => {
+    const node = startQuietNode(20);
+    node.runUntilSent("alive");
+    const phase = node.now;
+    node.now += 650;
+    node.run(0);
+    node.takeOutputs();
+    node.runUntilSent("alive");
+    expect(node.now).toBeCloseTo(phase + 800);
+    node.run(10_050);
+    node.takeOutputs();
+    update(node, 2);
+    node.runUntilSent("alive");
+    expect(node.now).toBeCloseTo(phase + 11_000);
+  });
+
+  test("sets no timer while there is nothing to gossip", () => {
+    const node = startIdleNode(3);
+    node.run(400);
+    expect(node.host.timers.deadline()).toBe(30_000);
+  });
+
+  test("repeats its choice of ring neighbours every three ticks", () => {
+    const node = startQuietNode(250, {
+      gossipExtensions: { ...noGossipExtensions, neighbours: true },
+    });
+    const ticks = Array.from({ length: 6 }, () =>
+      collectGossip(node, 200)
+        .slice(0, 2)
+        .map(({ to }) => to)
+        .join(),
+    );
+    expect(ticks.slice(3, 5)).toEqual(ticks.slice(0, 2));
+    expect(new Set(ticks).size).toBe(4);
+  });
+
+  test.for([
+    { backlog: 3, packets: 3 },
+    { backlog: 6, packets: 5 },
+    { backlog: 40, packets: 12 },
+  ])("sends $packets packets per tick for a backlog of $backlog kB", ({ backlog, packets }) => {
+    const node = startIdleNode(20);
+    node.delegate.queued = Array.from({ length: backlog }, () => new Uint8Array(1_000));
+    node.swim.notifyBroadcast();
+    expect(collectGossip(node, 200)).toHaveLength(packets);
+  });
 });

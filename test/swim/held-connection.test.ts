@@ -1,8 +1,9 @@
-import { expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { type Millis, minutes, seconds } from "../../src/base/units.js";
 import { type SwimConfig, timingProfiles } from "../../src/swim/config.js";
 import type { StreamId } from "../../src/swim/host.js";
 import { createWatchPing } from "../../src/swim/watch-messages.js";
+import { deliver, makeDeadMessage, takeDials } from "../support/swim-fixtures.js";
 import { makeAliveMessage, SwimHarness } from "../support/swim-host.js";
 
 /** Disables probes and push/pull, so that every connection is a held one. */
@@ -192,4 +193,124 @@ test("keeps watching an established member when new ones take its place on the r
   node.run(seconds(10));
   expect(node.swim.resourceCounts().openStreams).toBe(3);
   expect(node.takeOutputs()).toContainEqual({ kind: "close", stream: established });
+});
+
+const holdAck = { kind: "ack", seq: 1, payload: Uint8Array.of(1) } as const;
+
+/** Returns the time until the node dials again, and the new stream. */
+function awaitDial(node: SwimHarness): { delay: Millis; stream: StreamId } {
+  const start = node.now;
+  for (;;) {
+    const dial = node.takeDial();
+    if (dial !== undefined) return { delay: node.now - start, stream: dial.stream };
+    node.run((node.host.timers.deadline() as number) - node.now);
+  }
+}
+
+test.for([
+  { isRefused: false, delays: [0, 5, 25, 250, 500, 1_000, 4_000, 15_000, 60_000, 60_000] },
+  { isRefused: true, delays: [250, 500, 1_000] },
+])("redials after $delays ms (refused: $isRefused)", ({ delays, isRefused }) => {
+  const node = watchMembers(1);
+  let stream = takeStream(node);
+  for (const expected of delays) {
+    node.swim.streams.handleClose(node.now, stream, "failed", isRefused);
+    const next = awaitDial(node);
+    expect(next.delay).toBeCloseTo(expected);
+    stream = next.stream;
+  }
+  expect(node.swim.watcher.isSuspected("m2")).toBe(false);
+});
+
+test.for([
+  { isConnected: true, lifetime: 1_000, delay: 0 },
+  { isConnected: true, lifetime: 999, delay: 500 },
+  { isConnected: false, lifetime: 1_000, delay: 500 },
+])(
+  "redials after $delay ms if the attempt after a refusal lasts $lifetime ms (connected: $isConnected)",
+  ({ delay, isConnected, lifetime }) => {
+    const node = watchMembers(1);
+    node.swim.streams.handleClose(node.now, takeStream(node), "refused", true);
+    const { stream } = awaitDial(node);
+    if (isConnected) node.swim.streams.handleConnect(stream);
+    node.run(lifetime);
+    node.swim.streams.handleClose(node.now, stream, "reset");
+    expect(awaitDial(node).delay).toBeCloseTo(delay);
+  },
+);
+
+test("replaces an acked connection shortly before a minute has passed", () => {
+  const node = watchMembers(1);
+  node.reply(takeStream(node), holdAck);
+  const { delay } = awaitDial(node);
+  expect(delay).toBeGreaterThanOrEqual(53_500);
+  expect(delay).toBeLessThan(59_500);
+});
+
+test.for([
+  { ends: ["close", "close"], canIdle: false },
+  { ends: ["close"], canIdle: true },
+  { ends: ["close", "restart"], canIdle: true },
+  { ends: ["close", "expire", "close"], canIdle: true },
+])(
+  "opens idle connections to a Serf agent: $canIdle, after they ended with $ends",
+  ({ canIdle, ends }) => {
+    const node = watchMembers(1);
+    const { streams } = node.swim;
+    const ack = (stream: StreamId) => {
+      node.reply(stream, { kind: "ack", seq: 1, payload: undefined });
+      return node.takeDial()?.stream as StreamId;
+    };
+    let idle = ack(takeStream(node));
+    for (const end of ends) {
+      streams.handleConnect(idle);
+      if (end === "expire") {
+        idle = awaitDial(node).stream;
+        node.run(500);
+        continue;
+      }
+      streams.handleClose(node.now, idle, "reset");
+      if (end === "restart") streams.handleClose(node.now, awaitDial(node).stream, "refused", true);
+      idle = ack(awaitDial(node).stream);
+    }
+    expect(idle !== undefined).toBe(canIdle);
+  },
+);
+
+describe("a refusal by a member that was reachable", () => {
+  function refuse() {
+    const node = watchMembers(1);
+    const onChange = vi.fn();
+    node.swim.watcher.watch(node.now, ["m2", "me"], onChange);
+    const stream = takeStream(node);
+    node.reply(stream, holdAck);
+    node.swim.streams.handleClose(node.now, stream, "reset");
+    node.swim.streams.handleClose(node.now, awaitDial(node).stream, "refused", true);
+    return { node, onChange, isSuspected: () => node.swim.watcher.isSuspected("m2") };
+  }
+
+  test("raises a local suspicion for two probe intervals, which further refusals do not extend", () => {
+    const { isSuspected, node, onChange } = refuse();
+    expect([isSuspected(), onChange.mock.calls.length]).toEqual([true, 1]);
+    const expiresAt = node.now + 2 * quiet.probeInterval;
+    node.swim.streams.handleClose(node.now, awaitDial(node).stream, "refused", true);
+    node.host.timers.runDue(expiresAt - 1);
+    expect(isSuspected()).toBe(true);
+    node.host.timers.runDue(expiresAt);
+    expect([isSuspected(), onChange.mock.calls.length]).toEqual([false, 2]);
+  });
+
+  test.for<[string, (node: SwimHarness) => void]>([
+    ["is declared dead", (node) => deliver(node, makeDeadMessage("m2"))],
+    ["is no longer watched", (node) => node.swim.watcher.watch(node.now, [], () => {})],
+  ])("is disregarded, and the member is not dialled again, once it %s", ([, change]) => {
+    const { isSuspected, node } = refuse();
+    node.run(1_000);
+    change(node);
+    expect(isSuspected()).toBe(false);
+    node.run(1_000);
+    node.takeOutputs();
+    node.run(minutes(2));
+    expect(takeDials(node)).toEqual([]);
+  });
 });

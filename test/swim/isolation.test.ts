@@ -1,6 +1,20 @@
 import { describe, expect, test } from "vitest";
+import { handleAlive } from "../../src/swim/alive.js";
+import { createSwimContext } from "../../src/swim/context.js";
+import { IsolationTracker } from "../../src/swim/isolation.js";
+import { createMemberRecord, type MemberRecord } from "../../src/swim/member.js";
+import { handlePeerContact, handleSuspectMessage } from "../../src/swim/suspect-dead.js";
 import type { SuspectMessage } from "../../src/wire/swim-messages.js";
-import { makeAliveMessage, SwimHarness } from "../support/swim-host.js";
+import {
+  address,
+  makeAliveMessage,
+  noBytes,
+  SwimHarness,
+  stockVersions,
+  swimConfig,
+  TestDelegate,
+  TestHost,
+} from "../support/swim-host.js";
 
 /** Starts a node that knows `peerCount` members. */
 function setup(peerCount: number, isolation = true): SwimHarness {
@@ -113,5 +127,59 @@ describe("a node that receives packets", () => {
       node.run(500);
       node.receive("10.0.0.9:7946", makeAliveMessage("m9"));
     }
+  });
+});
+
+test("keeps a peer's suspicion of a member that was suspected and refuted during the isolation", () => {
+  const ctx = createSwimContext(swimConfig(), new TestHost(), new TestDelegate(), () => {});
+  handleAlive(ctx, 0, makeAliveMessage("m2"));
+  handleSuspectMessage(ctx, 0, suspect("m2", "me"), "isolation");
+  handleAlive(ctx, 1, makeAliveMessage("m2", { incarnation: 2 }));
+  handleSuspectMessage(ctx, 2, suspect("m2", "m3", 2));
+  handlePeerContact(ctx, 3);
+  expect(ctx.members.get("m2")?.state).toBe("suspect");
+});
+
+describe("IsolationTracker", () => {
+  function declarePrivately() {
+    const member = createMemberRecord(5, {
+      name: "m2",
+      address: address("10.0.0.2:1"),
+      meta: noBytes,
+      versions: stockVersions,
+    });
+    const tracker = new IsolationTracker();
+    tracker.addPrivateVerdict(5, member);
+    return { member, tracker };
+  }
+
+  test("returns each private suspect at the first contact only", () => {
+    const tracker = new IsolationTracker();
+    expect(tracker.hasPrivateState).toBe(false);
+    tracker.addPrivateSuspect("m2");
+    expect(tracker.hasPrivateState).toBe(true);
+    expect(tracker.recordContact(7)).toEqual(["m2"]);
+    expect(tracker.recordContact(8)).toEqual([]);
+    expect([8, 9].map((instant) => tracker.isSilentSince(instant))).toEqual([false, true]);
+  });
+
+  test("keeps a verdict private until it is confirmed", () => {
+    const { member, tracker } = declarePrivately();
+    const verdicts = tracker.getPrivateVerdicts(() => member);
+    expect(verdicts).toEqual([{ member, declaredAt: 5, attempts: 0 }]);
+    expect([tracker.hasPrivateState, tracker.isPrivate(member)]).toEqual([true, true]);
+    for (const verdict of verdicts) tracker.confirmVerdict(verdict);
+    expect([tracker.hasPrivateState, tracker.isPrivate(member)]).toEqual([false, false]);
+  });
+
+  test.for<[string, (member: MemberRecord) => MemberRecord]>([
+    ["has returned", (member) => Object.assign(member, { state: "alive" })],
+    ["has died again", (member) => Object.assign(member, { changedAt: 9 })],
+    ["was reaped and added again", (member) => ({ ...member })],
+  ])("drops the verdict on a member that %s", ([, change]) => {
+    const { member, tracker } = declarePrivately();
+    const changed = change(member);
+    expect(tracker.isPrivate(changed)).toBe(false);
+    expect(tracker.getPrivateVerdicts(() => changed)).toEqual([]);
   });
 });

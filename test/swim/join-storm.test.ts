@@ -93,3 +93,19 @@ describe("without a join storm", () => {
     expect(countDials(bench)).toBe(0);
   });
 });
+
+test.for([
+  { peers: 4, joins: 2, dials: 0 },
+  { peers: 4, joins: 3, dials: 1 },
+  { peers: 69, joins: 9, dials: 0 },
+  { peers: 69, joins: 10, dials: 1 },
+])(
+  "runs $dials extra push/pulls when $joins members join $peers peers",
+  ({ dials, joins, peers }) => {
+    const bench = startConverged(peers);
+    const before = countDials(bench);
+    addMembers(bench, 100, joins);
+    bench.run(1_500);
+    expect(countDials(bench) - before).toBe(dials);
+  },
+);

@@ -137,3 +137,27 @@ test.for([1, 2, 10])(
     expect(members.totalCount).toBe(members.activeCount + 11 * joinsPerProbe);
   },
 );
+
+test("reports the common protocol versions until one member differs", () => {
+  const { local, members } = createTable(3);
+  expect(members.commonVersions).toBe(stockVersions);
+  members.setVersions(local, Uint8Array.of(1, 4, 2, 2, 5, 5));
+  expect(members.commonVersions).toBeUndefined();
+});
+
+test("returns the names of the members that it reaps, each at its own time", () => {
+  const { local, members } = createTable(1);
+  for (const time of [1, 2, 3]) {
+    const record = createRecord(`m${time}`);
+    members.add(record);
+    members.setState(record, "dead", time);
+  }
+  const reaped = [101, 102, 103, 104].map((now) => members.reap(now, local, 10));
+  expect(reaped).toEqual([[], ["m1"], ["m2"], ["m3"]]);
+});
+
+test("samples every member exactly once if all are wanted", () => {
+  const { members } = createTable(30);
+  const names = members.sample(99, () => true).map(({ name }) => name);
+  expect(names.sort()).toEqual([...members.all()].map(({ name }) => name).sort());
+});

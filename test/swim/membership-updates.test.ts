@@ -1,11 +1,13 @@
 import { describe, expect, test } from "vitest";
 import { toIpv4MappedIp } from "../../src/base/address.js";
-import { handleAlive } from "../../src/swim/alive.js";
+import { seconds } from "../../src/base/units.js";
+import { handleAlive, isValidAliveMessage } from "../../src/swim/alive.js";
 import { createSwimContext } from "../../src/swim/context.js";
 import { MemberTable } from "../../src/swim/member-table.js";
 import { handleDeadMessage, handleSuspectMessage } from "../../src/swim/suspect-dead.js";
 import { decodePacket } from "../../src/wire/packet.js";
 import type { DeadMessage, PacketMessage, SuspectMessage } from "../../src/wire/swim-messages.js";
+import { deliver, readLog, startQuietNode } from "../support/swim-fixtures.js";
 import {
   makeAliveMessage,
   noBytes,
@@ -339,4 +341,86 @@ test("marks a member that declares itself dead as left, and ignores later dead m
   bench.receive(from, dead("m2", "m3", 2), dead("m3", "m3", 2), suspect("m3", "m2", 3));
   expect(bench.view()).toMatchObject({ m2: "left 1", m3: "dead 1" });
   expect(bench.delegate.events).toEqual(["left m2", "dead m3"]);
+});
+
+describe("alive message validation", () => {
+  test.for([
+    {
+      title: "a single protocol version",
+      changes: { versions: Uint8Array.of(2, 2, 2, 2, 5, 5) },
+      isValid: true,
+    },
+    { title: "a one-character name", changes: { node: "a" }, isValid: true },
+    {
+      title: "1,280 bytes of name and metadata",
+      changes: { meta: new Uint8Array(1_278) },
+      isValid: true,
+    },
+    {
+      title: "1,281 bytes of name and metadata",
+      changes: { meta: new Uint8Array(1_279) },
+      isValid: false,
+    },
+    {
+      title: "the longest name and no metadata",
+      changes: { node: "a".repeat(1_280), meta: undefined },
+      isValid: true,
+    },
+  ])("returns $isValid for $title", ({ changes, isValid }) => {
+    expect(isValidAliveMessage(makeAliveMessage("m2", changes))).toBe(isValid);
+  });
+
+  test.for([
+    { validateNames: true, names: ["m2", "me"] },
+    { validateNames: false, names: ["m2", "m_3", "me"] },
+  ])("knows $names if validateNames is $validateNames", ({ names, validateNames }) => {
+    const node = startQuietNode(1, { validateNames });
+    deliver(node, makeAliveMessage("m_3"));
+    expect(Object.keys(node.view())).toEqual(names);
+    expect(node.swim.counters).toMatchObject({
+      claimsRefused: 3 - names.length,
+      aliveClaims: names.length - 1,
+    });
+  });
+});
+
+test("keeps the port of an alive message, and follows a change of port after a leave", () => {
+  const node = startQuietNode(1);
+  deliver(node, dead("m2", "m2"), makeAliveMessage("m2", { port: 7_000 }));
+  expect(node.swim.members.get("m2")?.address.port).toBe(7_000);
+  expect(readLog(node)).toEqual(["info Member m2 moved from 10.0.0.2:7946 to 10.0.0.2:7000"]);
+});
+
+test("accepts new members while it is leaving", () => {
+  const node = startQuietNode(1);
+  node.swim.leave(0, 1_000, () => {});
+  deliver(node, makeAliveMessage("m3"));
+  expect(node.view().m3).toBe("alive 1");
+});
+
+test("reserves a failed member's name for 30 s after the failure", () => {
+  const node = startQuietNode(1, { verifyAddressChanges: false });
+  node.run(seconds(40));
+  deliver(node, dead("m2", "m3"));
+  const states = [seconds(30), 1].map((delay) => {
+    node.run(delay);
+    deliver(node, makeAliveMessage("m2", { port: 7_000, incarnation: 2 }));
+    return node.view().m2;
+  });
+  expect(states).toEqual(["dead 1", "alive 2"]);
+  expect(node.swim.counters.inquiries).toBe(0);
+});
+
+test("reports a suspicion and its refutation to the host, but no other update", () => {
+  const node = startQuietNode(1);
+  node.run(500);
+  deliver(node, suspect("m2", "m3"));
+  expect([node.host.suspicionChanges, node.swim.isSuspected("m2")]).toEqual([1, true]);
+  node.run(300);
+  deliver(node, makeAliveMessage("m2", { incarnation: 2 }));
+  expect([node.host.suspicionChanges, node.swim.isSuspected("m2")]).toEqual([2, false]);
+  expect(node.host.observations.at(-1)).toMatchObject({ kind: "cleared", after: 300 });
+  deliver(node, makeAliveMessage("m2", { incarnation: 3 }));
+  expect(node.host.suspicionChanges).toBe(2);
+  expect(readLog(node)).toEqual([]);
 });

@@ -1,7 +1,15 @@
 import { describe, expect, test } from "vitest";
 import { bytesEqual } from "../../src/base/address.js";
-import { timingProfiles } from "../../src/swim/config.js";
+import { type SwimConfig, timingProfiles } from "../../src/swim/config.js";
+import type { StreamId } from "../../src/swim/host.js";
 import type { AckMessage, IndirectPingMessage, PingMessage } from "../../src/wire/swim-messages.js";
+import {
+  deliver,
+  makeSuspectMessage,
+  quietTiming,
+  startQuietNode,
+  takeMessages,
+} from "../support/swim-fixtures.js";
 import { makeAliveMessage, type SentPacket, SwimHarness } from "../support/swim-host.js";
 
 /** Starts a node with peers m2, m3, ... and runs until it has sent its first ping. */
@@ -243,3 +251,137 @@ test.for(Object.entries(timingProfiles))(
     expect(bench.view()).toMatchObject({ m2: "suspect 1" });
   },
 );
+
+describe("a probe that was sent during an isolation", () => {
+  /** Runs until 900 ms into the first probe, and then delivers a packet. */
+  function resumeContact(isolation = true) {
+    const node = startQuietNode(4, { isolation, timing: { ...quietTiming, probeInterval: 1_000 } });
+    const { seq, node: target } = node.runUntilSent("ping").messages[0] as PingMessage;
+    node.run(900);
+    node.takeOutputs();
+    deliver(node, makeAliveMessage("m2"));
+    node.run(0);
+    return { node, seq, getState: () => node.swim.members.get(target)?.state };
+  }
+
+  test("is repeated, directly and then through relays and TCP, before the member is suspected", () => {
+    const { getState, node, seq } = resumeContact();
+    expect(takeMessages(node, "ping")).toMatchObject([{ seq }]);
+    node.run(499);
+    expect(takeMessages(node, "indirect-ping")).toEqual([]);
+    node.run(1);
+    expect(takeMessages(node, "indirect-ping")).toHaveLength(3);
+    node.run(499);
+    expect(node.swim.resourceCounts().openStreams).toBe(1);
+    expect(getState()).toBe("alive");
+    node.run(1);
+    expect(getState()).toBe("suspect");
+    expect(node.swim.counters.probesFailed).toBe(1);
+    expect(node.swim.healthScore).toBe(3);
+  });
+
+  test("is not repeated if the isolation check is disabled", () => {
+    const { getState, node } = resumeContact(false);
+    expect(takeMessages(node, "ping")).toEqual([]);
+    node.run(101);
+    expect(getState()).toBe("suspect");
+  });
+
+  test.for([
+    { delay: 50, stateAfterNack: "alive" },
+    { delay: 200, stateAfterNack: "suspect" },
+  ])(
+    "ends at its deadline, or at once if that has passed, after a nack at $delay ms",
+    ({ delay, stateAfterNack }) => {
+      const { getState, node, seq } = resumeContact();
+      node.run(delay);
+      deliver(node, { kind: "nack", seq });
+      expect(getState()).toBe(stateAfterNack);
+      node.run(51);
+      expect(getState()).toBe("suspect");
+      node.run(250);
+      expect(takeMessages(node, "indirect-ping")).toEqual([]);
+      node.run(500);
+      expect(node.swim.counters.probesFailed).toBe(1);
+    },
+  );
+
+  test("succeeds if the repeated ping is acked", () => {
+    const { getState, node, seq } = resumeContact();
+    deliver(node, { kind: "ack", seq, payload: undefined });
+    node.run(550);
+    expect(takeMessages(node, "indirect-ping")).toEqual([]);
+    expect(getState()).toBe("alive");
+  });
+});
+
+describe("probe accounting", () => {
+  function start(overrides: Partial<SwimConfig> = {}) {
+    const node = startQuietNode(4, {
+      timing: { ...quietTiming, probeInterval: 1_000 },
+      ...overrides,
+    });
+    const { seq } = node.runUntilSent("ping").messages[0] as PingMessage;
+    return { node, seq };
+  }
+
+  test("does not repeat a probe for a packet that arrives before the probe timeout", () => {
+    const { node } = start({ isolation: true });
+    for (const delay of [100, 600]) {
+      node.run(delay);
+      deliver(node, makeAliveMessage("m2"));
+    }
+    node.run(301);
+    expect(node.swim.counters.probesFailed).toBe(1);
+    expect(node.host.observations.find(({ kind }) => kind === "probe")).not.toHaveProperty("heard");
+  });
+
+  test("records the duration of a probe, and lowers the health score by one after a TCP ack", () => {
+    const { node, seq } = start();
+    for (const incarnation of [1, 2, 3]) deliver(node, makeSuspectMessage("me", "m2", incarnation));
+    node.run(501);
+    node.reply(node.takeDial()?.stream as StreamId, { kind: "ack", seq, payload: undefined });
+    node.run(500);
+    expect(node.swim.healthScore).toBe(2);
+    expect(node.host.meter.take("memberlist.probeNode")).toEqual([expect.closeTo(1_000)]);
+    expect(node.swim.resourceCounts().pendingAcks).toBe(1);
+    expect(node.swim.counters).toMatchObject({ probes: 2, probesDegraded: 1 });
+  });
+
+  test("counts a refused TCP ping", () => {
+    const { node } = start();
+    node.run(501);
+    node.swim.streams.handleClose(node.now, node.takeDial()?.stream as StreamId, "refused", true);
+    expect(node.swim.counters.refusalsSeen).toBe(1);
+  });
+
+  test("probes once per interval at a fixed phase, also after a slow probe and a late tick", () => {
+    const { node, seq } = start();
+    const phase = node.now;
+    const ackNext = (): number => {
+      const ping = node.runUntilSent("ping").messages[0] as PingMessage;
+      deliver(node, { kind: "ack", seq: ping.seq, payload: undefined });
+      return Math.round(node.now - phase);
+    };
+    deliver(node, { kind: "ack", seq, payload: undefined });
+    node.now += 3_300;
+    expect([ackNext(), ackNext(), ackNext()]).toEqual([3_300, 4_000, 5_000]);
+    node.runUntilSent("ping");
+    node.run(600);
+    node.takeOutputs();
+    expect([ackNext(), ackNext(), ackNext()]).toEqual([7_000, 8_000, 9_000]);
+  });
+
+  test("asks for no nacks and keeps its interval without Lifeguard's local health", () => {
+    const { node } = start({ lifeguard: { probe: false, suspicion: true, buddy: true } });
+    node.run(501);
+    expect(takeMessages(node, "indirect-ping").map(({ nack }) => nack)).toEqual([
+      false,
+      false,
+      false,
+    ]);
+    node.run(500);
+    expect(node.swim.healthScore).toBe(1);
+    expect(node.swim.counters).toMatchObject({ probes: 2, probesDegraded: 0 });
+  });
+});

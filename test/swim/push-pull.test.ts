@@ -1,8 +1,11 @@
 import { describe, expect, test } from "vitest";
+import { toIpv4MappedIp } from "../../src/base/address.js";
 import { allGossipExtensions, timingProfiles } from "../../src/swim/config.js";
+import type { StreamId } from "../../src/swim/host.js";
 import type { JoinResult } from "../../src/swim/join.js";
 import { DecodeError } from "../../src/wire/errors.js";
 import type { PushNodeState, PushPullMessage } from "../../src/wire/swim-messages.js";
+import { deliver, quietTiming, readLog, startQuietNode } from "../support/swim-fixtures.js";
 import {
   address,
   makeAliveMessage,
@@ -250,4 +253,108 @@ describe("periodic push/pull", () => {
 test("advertises the protocol versions of a default Serf agent", () => {
   const { members } = SwimHarness.started().request(pushPull([])).reply as PushPullMessage;
   expect(members.map(({ versions }) => versions)).toEqual([stockVersions]);
+});
+
+describe("the state in a push/pull", () => {
+  test("omits the local node, and none is started, while the node is hidden", () => {
+    const node = startQuietNode(1, { timing: { ...quietTiming, pushPullInterval: 1_000 } });
+    node.swim.self.hiddenUntil = 5_000;
+    node.run(4_999);
+    expect(node.swim.counters.pushPulls).toBe(0);
+    expect(memberNames(node.request(pushPull([])).reply)).toEqual(["m2"]);
+    node.run(1);
+    expect(memberNames(node.takeDial()?.message)).toEqual(["m2", "me"]);
+  });
+
+  test.for([
+    { title: "another member", suspect: "m2", sent: ["m3", "m4"], names: ["me"] },
+    {
+      title: "the member's IP",
+      suspect: "m2",
+      sent: ["m3", "m4"],
+      ip: Uint8Array.of(10, 9, 9, 9),
+      names: ["m2", "me"],
+    },
+    { title: "a node that knows only itself", suspect: "m2", sent: ["m3"], names: ["m2", "me"] },
+  ])(
+    "lists $names to $title if m2 was declared dead during an isolation",
+    ({ ip, names, sent }) => {
+      const node = startQuietNode(0, {
+        isolation: true,
+        timing: { ...quietTiming, probeInterval: 1_000 },
+      });
+      deliver(node, makeAliveMessage("m2", ip && { ip }));
+      node.run(9_000);
+      expect(
+        memberNames(node.request(pushPull(sent.map((name) => memberState(name)))).reply),
+      ).toEqual(names);
+    },
+  );
+
+  test.for([
+    {
+      state: "alive",
+      isLeaving: false,
+      events: ["rival 10.0.0.99:7946 alive 5 by exchange"],
+      incarnation: 1,
+    },
+    {
+      state: "dead",
+      isLeaving: false,
+      events: ["rival 10.0.0.99:7946 dead 5 by exchange"],
+      incarnation: 1,
+    },
+    {
+      state: "left",
+      isLeaving: false,
+      events: ["rival 10.0.0.99:7946 left 5 by exchange"],
+      incarnation: 7,
+    },
+    { state: "alive", isLeaving: true, events: [], incarnation: 1 },
+  ] as const)(
+    "reports $events for its own name as $state at another address (leaving: $isLeaving)",
+    ({ events, incarnation, isLeaving, state }) => {
+      const node = startQuietNode(0);
+      node.swim.self.leaving = isLeaving;
+      node.request(pushPull([memberState("me", { state, incarnation: 5 })]));
+      expect(node.delegate.events).toEqual(events);
+      expect(node.swim.local.incarnation).toBe(incarnation);
+    },
+  );
+
+  test("adopts the IP encoding from an old record of itself only when it joins", () => {
+    const node = startQuietNode(0);
+    const ip = toIpv4MappedIp(node.swim.local.address.ip);
+    const state = pushPull([memberState("me", { ip, incarnation: 0, state: "dead" })]);
+    node.request(state);
+    expect(node.swim.local.address.ip).toHaveLength(4);
+    node.swim.join(0, [address("10.0.0.2:7946")], () => {});
+    node.reply(node.takeDial()?.stream as StreamId, state);
+    expect(node.swim.local.address.ip).toEqual(ip);
+    expect(node.host.meter.take("memberlist.pushPullNode")).toEqual([]);
+  });
+});
+
+describe("push/pull accounting", () => {
+  test.for([
+    { versions: stockVersions, failed: 0 },
+    { versions: Uint8Array.of(6, 7, 6, 2, 5, 5), failed: 1 },
+  ])("counts and logs $failed failures for an inbound push/pull", ({ failed, versions }) => {
+    const node = startQuietNode(0);
+    node.request(pushPull([memberState("m2", { versions })]));
+    expect(node.swim.counters).toMatchObject({ pushPulls: 1, pushPullsFailed: failed });
+    expect(readLog(node)).toHaveLength(failed);
+  });
+
+  test("records the duration of a periodic push/pull, which starts in the second interval by default", () => {
+    const node = startQuietNode(1, { timing: { ...quietTiming, pushPullInterval: 1_000 } });
+    node.run(1_000);
+    expect(node.swim.counters.pushPulls).toBe(0);
+    while (node.swim.counters.pushPulls === 0) node.run(1);
+    node.run(30);
+    node.reply(node.takeDial()?.stream as StreamId, pushPull([memberState("m2")]));
+    expect(node.host.meter.take("memberlist.pushPullNode").map(Math.floor)).toEqual([30]);
+    expect(node.swim.counters.pushPullsFailed).toBe(0);
+    expect(readLog(node)).toEqual([]);
+  });
 });

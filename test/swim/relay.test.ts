@@ -1,10 +1,23 @@
 import { describe, expect, test } from "vitest";
+import type { StreamId } from "../../src/swim/host.js";
 import type {
   IndirectPingMessage,
   PacketMessage,
   PingMessage,
 } from "../../src/wire/swim-messages.js";
-import { noBytes, type SentPacket, SwimHarness, text } from "../support/swim-host.js";
+import {
+  deliver,
+  makeDeadMessage,
+  makeSuspectMessage,
+  startQuietNode,
+} from "../support/swim-fixtures.js";
+import {
+  makeAliveMessage,
+  noBytes,
+  type SentPacket,
+  SwimHarness,
+  text,
+} from "../support/swim-host.js";
 
 const request: IndirectPingMessage = {
   kind: "indirect-ping",
@@ -148,4 +161,80 @@ describe("acking a ping", () => {
       "warn Got ping for unexpected node 'you' from=10.0.0.77:5555",
     );
   });
+});
+
+describe("the sender of a ping", () => {
+  test.for([
+    {
+      title: "a suspect at another IP",
+      update: makeSuspectMessage("m3"),
+      from: "10.0.0.9:1",
+      count: 1,
+    },
+    {
+      title: "a failed member at another IP",
+      update: makeDeadMessage("m3"),
+      from: "10.0.0.9:1",
+      count: 1,
+    },
+    {
+      title: "a suspect at its own IP",
+      update: makeSuspectMessage("m3"),
+      from: "10.0.0.3:1",
+      count: 0,
+    },
+    { title: "a left member", update: makeDeadMessage("m3", "m3"), from: "10.0.0.9:1", count: 0 },
+    { title: "an alive member", update: makeAliveMessage("m3"), from: "10.0.0.9:1", count: 0 },
+  ])(
+    "is reported $count times for an address mismatch if it is $title",
+    ({ count, from, update }) => {
+      const node = startQuietNode(2);
+      deliver(node, update);
+      node.receive("10.0.0.8:1", { ...ping, sourcePort: 0 });
+      node.receive(from, ping, ping);
+      expect(node.host.observations.filter(({ kind }) => kind === "strayed")).toEqual(
+        new Array(count).fill({
+          kind: "strayed",
+          node: "m3",
+          held: "10.0.0.3:7946",
+          seen: "10.0.0.9:7946",
+        }),
+      );
+    },
+  );
+
+  test.for(["", "me"])("causes no push/pull if its name is %j", (sourceNode) => {
+    const node = startQuietNode(0);
+    deliver(node, { ...ping, sourceNode });
+    node.run(1_000);
+    expect(node.takeDial()).toBeUndefined();
+  });
+
+  test("causes a push/pull if it is still unknown after a second, one at a time", () => {
+    const node = startQuietNode(0);
+    const pingFrom = (sourceNode: string) => {
+      deliver(node, { ...ping, sourceNode }, makeAliveMessage("m3"));
+      node.run(1_000);
+      return node.takeDial();
+    };
+    expect(pingFrom("m3")).toBeUndefined();
+    const dial = pingFrom("m4");
+    expect(dial?.message).toMatchObject({ kind: "push-pull", join: false });
+    expect(pingFrom("m5")).toBeUndefined();
+    node.swim.streams.handleClose(node.now, dial?.stream as StreamId, "reset");
+    expect(pingFrom("m5")).toBeDefined();
+  });
+
+  test.for([
+    { changes: {}, isTold: true },
+    { changes: { node: "me" }, isTold: false },
+    { changes: { sourcePort: 1 }, isTold: false },
+    { changes: { sourcePort: 1, sourceNode: "m3" }, isTold: false },
+  ])(
+    "is told its IP over TCP: $isTold, for an anonymous ping with $changes",
+    ({ changes, isTold }) => {
+      const { reply } = startQuietNode(0).request({ ...ping, ...anonymous, node: "", ...changes });
+      expect(reply).toMatchObject({ payload: isTold ? Uint8Array.of(10, 9, 9, 9) : undefined });
+    },
+  );
 });

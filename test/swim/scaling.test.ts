@@ -1,8 +1,10 @@
 import { describe, expect, test } from "vitest";
+import { allGossipExtensions, timingProfiles } from "../../src/swim/config.js";
 import {
   computeMinSuspicionTimeout,
   computeQueryTimeout,
   computeRetransmitLimit,
+  getRetransmitClusterSize,
   scalePushPullInterval,
 } from "../../src/swim/scaling.js";
 import { computeSuspicionTimeout } from "../../src/swim/suspicion.js";
@@ -52,5 +54,21 @@ test.for([100, 1_000, 10_000, 100_000, 1_000_000])(
     expect(computeRetransmitLimit(1, members - 1)).toBe(digits);
     expect(computeRetransmitLimit(1, members)).toBe(digits + 1);
     expect(computeMinSuspicionTimeout(1, members, 1_000)).toBe(digits * 1_000);
+  },
+);
+
+test.for([
+  { active: 4, total: 4, neighbours: true, size: 4 },
+  { active: 5, total: 5, neighbours: true, size: 10 },
+  { active: 5, total: 5, neighbours: false, size: 5 },
+  { active: 2, total: 500, neighbours: true, size: 10 },
+  { active: 40, total: 60, neighbours: true, size: 60 },
+  { active: 40, total: 4_000, neighbours: true, size: 80 },
+])(
+  "bases the retransmit limit on $size members if $active of $total are active (ring neighbours: $neighbours)",
+  ({ active, total, neighbours, size }) => {
+    const gossipExtensions = { ...allGossipExtensions, neighbours };
+    const config = { gossipExtensions, timing: timingProfiles.lan };
+    expect(getRetransmitClusterSize({ activeCount: active, totalCount: total }, config)).toBe(size);
   },
 );

@@ -1,7 +1,10 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { timingProfiles } from "../../src/swim/config.js";
+import { createSwimContext } from "../../src/swim/context.js";
 import { Keyring } from "../../src/wire/keyring.js";
+import { encodePacketMessage } from "../../src/wire/packet.js";
 import type { PacketMessage, PingMessage } from "../../src/wire/swim-messages.js";
+import { readLog, startQuietNode } from "../support/swim-fixtures.js";
 import { address, makeAliveMessage, noBytes, SwimHarness, text } from "../support/swim-host.js";
 
 const key = text("0123456789abcdef");
@@ -145,3 +148,54 @@ test("applies but does not queue an update that is too large for a packet", () =
   expect(bench.view()).toMatchObject({ m2: "suspect 1" });
   expect(bench.swim.queuedBroadcasts).toBe(queuedBefore);
 });
+
+test.for([
+  { sizes: [696, 696], forwarded: [2] },
+  { sizes: [696, 697, 10], forwarded: [2] },
+  { sizes: [696, 697], forwarded: [1] },
+  { sizes: [1_396], forwarded: [] },
+])("forwards broadcasts of $sizes bytes in packets of $forwarded", ({ forwarded, sizes }) => {
+  const node = new SwimHarness();
+  const { local, sender } = createSwimContext(node.config, node.host, node.delegate, () => {});
+  sender.forward(
+    local,
+    sizes.map((size) => ({ kind: "user", payload: new Uint8Array(size) })),
+  );
+  expect(node.takePackets().map(({ messages }) => messages.length)).toEqual(forwarded);
+});
+
+test("compresses a direct user message, but not a direct ping", () => {
+  const node = new SwimHarness({ compression: true });
+  const { local, sender } = createSwimContext(node.config, node.host, node.delegate, () => {});
+  sender.sendBare(local.address, { kind: "user", payload: new Uint8Array(500) });
+  sender.sendBare(local.address, sender.ping(1, "a".repeat(500)));
+  expect(node.takePackets().map(({ bytes }) => bytes < 500)).toEqual([true, false]);
+});
+
+test.for([
+  { size: 600, sent: 1 },
+  { size: 601, sent: 0 },
+])("sends $sent packets for $size bytes if the maximum packet size is 600", ({ sent, size }) => {
+  const node = startQuietNode(0, { maxPacketBytes: 600 });
+  node.swim.sendUser(address("10.0.0.2:7946"), new Uint8Array(size - 1));
+  expect(node.takeOutputs()).toHaveLength(sent);
+  expect(readLog(node)).toHaveLength(1 - sent);
+});
+
+test.for([
+  { excess: 0, queued: 1 },
+  { excess: 1, queued: 0 },
+])(
+  "queues $queued broadcasts for an update that exceeds the packet by $excess bytes",
+  ({ excess, queued }) => {
+    const update = makeAliveMessage("m2");
+    const node = new SwimHarness({
+      maxPacketBytes: encodePacketMessage(update).length + 9 - excess,
+    });
+    const { queue, sender } = createSwimContext(node.config, node.host, node.delegate, () => {});
+    const onFinished = vi.fn();
+    sender.broadcast(update, "m2", onFinished);
+    expect(queue.length).toBe(queued);
+    expect(onFinished).toHaveBeenCalledTimes(1 - queued);
+  },
+);

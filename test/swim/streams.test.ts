@@ -5,6 +5,7 @@ import type { StreamId, SwimOutput } from "../../src/swim/host.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import { encodeStreamMessage, StreamReader } from "../../src/wire/stream.js";
 import type { PingMessage, StreamMessage } from "../../src/wire/swim-messages.js";
+import { startIdleNode, startQuietNode } from "../support/swim-fixtures.js";
 import { address, noBytes, SwimHarness, text } from "../support/swim-host.js";
 
 const from = address("10.9.9.9:40000");
@@ -232,5 +233,61 @@ describe("inbound stream limits", () => {
     await new Promise(setImmediate);
     (runInNewContext("gc") as () => void)();
     expect(bufferRefs.map((buffer) => buffer.deref())).toEqual([undefined, undefined]);
+  });
+});
+
+describe("stream accounting and limits", () => {
+  test("counts the bytes of a push/pull that arrives in two chunks", () => {
+    const node = startQuietNode(0);
+    const bytes = encodePlaintext({
+      kind: "push-pull",
+      join: false,
+      members: [],
+      userState: noBytes,
+    });
+    const stream = accept(node);
+    for (const chunk of [bytes.subarray(0, 3), bytes.subarray(3)])
+      node.swim.receiveStream(0, stream, chunk);
+    const { counters } = node.swim;
+    expect(counters).toMatchObject({ streamsAccepted: 1, streamBytesReceived: bytes.length });
+    expect(counters.traffic.streamed.received["push-pull"]).toEqual({
+      count: 1,
+      bytes: bytes.length,
+    });
+    node.request(ping);
+    expect(node.host.meter.take("memberlist.size.remote")).toEqual([bytes.length]);
+  });
+
+  test("accepts 2,048 streams, and another when one closes", () => {
+    const node = startQuietNode(0);
+    const tryAccept = () => node.swim.streams.accept(0, from);
+    const streams = Array.from({ length: 2_049 }, tryAccept);
+    expect(streams.indexOf(undefined)).toBe(2_048);
+    node.swim.streams.handleClose(0, streams[0] as StreamId, "reset");
+    expect([tryAccept(), tryAccept()]).toEqual([expect.any(Number), undefined]);
+  });
+
+  test("ignores the connect event of a stream that has ended", () => {
+    expect(() => startQuietNode(0).swim.streams.handleConnect(7)).not.toThrow();
+  });
+
+  test("keeps a held connection open until the peer sends more data", () => {
+    const node = startIdleNode(1, { refusals: true, watchConnections: true });
+    node.swim.watcher.watch(node.now, ["m2"], () => {});
+    node.run(500);
+    const outputs = node.takeOutputs();
+    expect(outputs).toMatchObject([{ kind: "dial", isHeld: true }, { kind: "write" }]);
+    const { stream } = outputs[0] as { stream: StreamId };
+    node.reply(stream, { kind: "ack", seq: 1, payload: Uint8Array.of(1) });
+    expect(node.takeOutputs()).toEqual([]);
+    node.swim.receiveStream(node.now, stream, Uint8Array.of(2));
+    expect(node.takeOutputs()).toEqual([{ kind: "close", stream }]);
+  });
+
+  test("closes an outbound stream without an error message if the reply is unreadable", () => {
+    const node = startQuietNode(0, { keyring: new Keyring([key]) });
+    node.swim.pushPull(0, from);
+    node.swim.receiveStream(0, node.takeDial()?.stream as StreamId, encodePlaintext(ping));
+    expect(kinds(node.takeOutputs())).toEqual(["close"]);
   });
 });

@@ -32,3 +32,23 @@ test("counts each new accuser once, up to the expected number of confirmations",
   expect(suspicion.confirm("d")).toBe(false);
   expect(suspicion.confirmations).toBe(2);
 });
+
+test("reaches the minimum timeout after one confirmation if one is expected", () => {
+  const bounds = { min: 4_000, max: 24_000, expected: 1 };
+  expect([0, 1].map((count) => computeSuspicionTimeout(count, bounds))).toEqual([24_000, 4_000]);
+});
+
+test("postpones the deadline only the first time", () => {
+  const suspicion = new Suspicion(1_000, "a", { min: 4_000, max: 4_000, expected: 0 });
+  suspicion.postponeOnce(7_000);
+  expect(suspicion.deadline).toBe(7_000);
+  suspicion.postponeOnce(9_000);
+  expect(suspicion.deadline).toBe(7_000);
+});
+
+test("records at most 16 accusers", () => {
+  const suspicion = new Suspicion(0, "a", { min: 4_000, max: 24_000, expected: 2 });
+  for (let index = 0; index < 20; index += 1) suspicion.confirm(`m${index}`);
+  expect(suspicion.totalConfirmations).toBe(15);
+  expect(suspicion.whileIsolated).toBe(false);
+});

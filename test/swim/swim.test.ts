@@ -1,8 +1,10 @@
 import { describe, expect, test } from "vitest";
+import { seconds } from "../../src/base/units.js";
 import { timingProfiles } from "../../src/swim/config.js";
 import { DecodeError } from "../../src/wire/errors.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import type { PacketMessage } from "../../src/wire/swim-messages.js";
+import { deliver, makeDeadMessage, quietTiming, startQuietNode } from "../support/swim-fixtures.js";
 import { address, makeAliveMessage, noBytes, SwimHarness, text } from "../support/swim-host.js";
 
 const from = "10.0.0.2:7946";
@@ -181,4 +183,41 @@ test("delivers a user message to the delegate but ignores an empty one", () => {
   bench.receive(from, { kind: "user", payload: text("hello") });
   bench.receive(from, { kind: "user", payload: noBytes });
   expect(bench.delegate.userMessages).toEqual(["hello"]);
+});
+
+test("reports isolation after three probe intervals without a packet, unless it knows no peer", () => {
+  const limit = 3 * quietTiming.probeInterval;
+  const { swim } = startQuietNode(1);
+  expect([limit, limit + 1].map((now) => swim.isIsolated(now))).toEqual([false, true]);
+  expect(startQuietNode(0).swim.isIsolated(limit + 1)).toBe(false);
+});
+
+test("discards the queued update about a member that it reaps", () => {
+  const node = startQuietNode(1);
+  deliver(node, makeDeadMessage("m2", "m2"));
+  node.run(seconds(300));
+  expect(node.swim.queuedBroadcasts).toBe(2);
+  node.run(seconds(30));
+  expect([node.swim.queuedBroadcasts, node.swim.members.totalCount]).toEqual([1, 1]);
+});
+
+test("uses memberlist's LAN, WAN and local timing", () => {
+  const rows = Object.entries(timingProfiles.lan).map(([name, lan]) => {
+    const key = name as keyof typeof timingProfiles.lan;
+    return [name, [lan, timingProfiles.wan[key], timingProfiles.local[key]]];
+  });
+  expect(Object.fromEntries(rows)).toEqual({
+    streamTimeout: [10_000, 30_000, 1_000],
+    indirectChecks: [3, 3, 1],
+    retransmitMult: [4, 4, 2],
+    suspicionMult: [4, 6, 3],
+    suspicionMaxTimeoutMult: [6, 6, 6],
+    pushPullInterval: [30_000, 60_000, 15_000],
+    probeInterval: [1_000, 5_000, 1_000],
+    probeTimeout: [500, 3_000, 200],
+    awarenessMaxMultiplier: [8, 8, 8],
+    gossipNodes: [3, 4, 3],
+    gossipInterval: [200, 500, 100],
+    gossipToTheDeadTime: [30_000, 60_000, 15_000],
+  });
 });

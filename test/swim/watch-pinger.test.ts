@@ -1,7 +1,8 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { type Millis, seconds } from "../../src/base/units.js";
 import { createWatchPing, isWatchPing } from "../../src/swim/watch-messages.js";
 import type { PacketMessage, PingMessage } from "../../src/wire/swim-messages.js";
+import { deliver, makeDeadMessage, quietTiming, takeMessages } from "../support/swim-fixtures.js";
 import { makeAliveMessage, type SentPacket, SwimHarness, text } from "../support/swim-host.js";
 
 function watchMembers(count: number): SwimHarness {
@@ -93,5 +94,86 @@ describe("broadcasts that a Serf agent piggybacks on an ack", () => {
     const large = { kind: "user", payload: new Uint8Array(2_000).fill(1) } as const;
     const packets = ackWith(watchMembers(2), large, { kind: "nack", seq: 99 }, query);
     expect(packets).toMatchObject([{ to: "10.0.0.3:7946", messages: [query] }]);
+  });
+});
+
+describe("the time until a silent member is suspected", () => {
+  /** Watches m2 without probing it, and acks its first ping after `rtt`. */
+  function measureRoundTrip(rtt: Millis, isolation = false) {
+    const timing = { ...quietTiming, probeInterval: 1_000 };
+    const node = new SwimHarness({ watchPings: true, timing, isolation });
+    deliver(node, makeAliveMessage("m2"));
+    const onChange = vi.fn();
+    node.swim.watcher.watch(0, ["m2"], onChange);
+    node.run(rtt);
+    const [first] = takeMessages(node, "ping");
+    deliver(node, { kind: "ack", seq: first?.seq ?? 0, payload: undefined });
+    return { node, onChange, isSuspected: () => node.swim.watcher.isSuspected("m2") };
+  }
+
+  test.for([
+    { rtt: 0, suspectedAt: 250 },
+    { rtt: 30, suspectedAt: 290 },
+    { rtt: 400, suspectedAt: 1_200 },
+  ])("is $suspectedAt ms for a round trip of $rtt ms", ({ rtt, suspectedAt }) => {
+    const { isSuspected, node, onChange } = measureRoundTrip(rtt);
+    node.run(suspectedAt - rtt - 1);
+    expect(isSuspected()).toBe(false);
+    node.run(1);
+    expect(isSuspected()).toBe(true);
+    node.run(500);
+    expect(onChange).toHaveBeenCalledOnce();
+  });
+
+  test.for([
+    { lag: 50, suspected: true },
+    { lag: 51, suspected: false },
+  ])("has passed: $suspected, if the check runs $lag ms late", ({ lag, suspected }) => {
+    const { isSuspected, node } = measureRoundTrip(0);
+    node.run(249);
+    node.now = 250 + lag;
+    node.run(0);
+    expect(isSuspected()).toBe(suspected);
+  });
+
+  test("does not pass while the local node receives nothing at all", () => {
+    const { isSuspected, node } = measureRoundTrip(0, true);
+    node.run(550);
+    expect(isSuspected()).toBe(false);
+    deliver(node, makeAliveMessage("m3"));
+    node.run(100);
+    expect(isSuspected()).toBe(true);
+  });
+
+  test("starts over when the member returns at another address", () => {
+    const { isSuspected, node } = measureRoundTrip(0);
+    node.run(300);
+    deliver(node, makeDeadMessage("m2", "m2"), makeAliveMessage("m2", { port: 7_000 }));
+    node.run(500);
+    expect(isSuspected()).toBe(false);
+    expect(node.swim.resourceCounts().pendingAcks).toBe(5);
+  });
+
+  test("is not measured for a member that is dead or no longer watched", () => {
+    for (const stop of [
+      (node: SwimHarness) => deliver(node, makeDeadMessage("m2")),
+      (node: SwimHarness) => node.swim.watcher.watch(node.now, [], () => {}),
+    ]) {
+      const { node } = measureRoundTrip(0);
+      node.run(150);
+      stop(node);
+      node.takeOutputs();
+      node.run(500);
+      expect(takeMessages(node, "ping")).toEqual([]);
+      expect(node.swim.resourceCounts().pendingAcks).toBe(0);
+    }
+  });
+
+  test("keeps one ping schedule when the same members are watched again", () => {
+    const { node } = measureRoundTrip(0);
+    node.swim.watcher.watch(node.now, ["m2"], () => {});
+    node.run(2_000);
+    expect(takeMessages(node, "ping")).toHaveLength(20);
+    expect(node.swim.resourceCounts().pendingAcks).toBe(12);
   });
 });
