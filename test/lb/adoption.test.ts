@@ -1,8 +1,15 @@
 import { describe, expect, test } from "vitest";
 import type { DesiredServer, StaticServer } from "../../src/lb/model.js";
-import { type AdoptionInput, adoptStaticServers } from "../../src/lb/policy/adoption.js";
+import {
+  type AdoptionInput,
+  adoptStaticServers,
+  formatStaticServers,
+} from "../../src/lb/policy/adoption.js";
 import { emptyAdoptionRecord, parseAdoptionRecord } from "../../src/lb/policy/adoption-record.js";
-import { applyInheritedOptions } from "../../src/lb/policy/inherited-options.js";
+import {
+  applyInheritedOptions,
+  mergeInheritedOptions,
+} from "../../src/lb/policy/inherited-options.js";
 
 /** Parses `web1 ready alive`. The member is at 10.0.0.1 port 80 unless an IP address follows. */
 function server(text: string): DesiredServer {
@@ -191,5 +198,62 @@ test("skips the invalid parts of a stored record", () => {
   expect(parseAdoptionRecord({ replaced: 3, accepted: [1], inheritances })).toEqual({
     ...emptyAdoptionRecord,
     inheritances: [valid],
+  });
+});
+
+describe("static server details", () => {
+  const inheritance = { node: "web1", ip: "10.0.0.1", port: 80, line: "server a", options: "x" };
+
+  test.for([{ ip: 1 }, { port: "80" }, { line: 1 }, { options: 1 }])(
+    "ignores a saved inheritance with %j",
+    (changes) => {
+      const saved = {
+        accepted: ["a"],
+        inheritances: [inheritance, { ...inheritance, ...changes }],
+      };
+      expect(parseAdoptionRecord(saved)).toEqual({
+        replaced: undefined,
+        accepted: ["a"],
+        inheritances: [inheritance],
+      });
+    },
+  );
+
+  test("replaces the inheritances of the same member or address", () => {
+    const known = [
+      inheritance,
+      { ...inheritance, node: "web2", ip: "10.0.0.2" },
+      { ...inheritance, node: undefined, ip: "10.0.0.3" },
+    ];
+    const added = [
+      { ...inheritance, ip: "10.0.0.9" },
+      { ...inheritance, node: undefined, ip: "10.0.0.2" },
+    ];
+    expect(mergeInheritedOptions(known, added)).toEqual([known[2], ...added]);
+  });
+
+  test("abbreviates a long list of static servers", () => {
+    expect(formatStaticServers([one, line("b", { port: undefined })])).toBe("10.0.0.1:80, b");
+    const text = formatStaticServers(new Array(30).fill(one));
+    expect(text).toMatch(new RegExp(` and ${30 - text.split(",").length} more$`));
+  });
+
+  test.for([
+    { members: ["web9 ready alive"], isExclusive: true, staying: 0 },
+    { members: ["web9 ready held"], isExclusive: true, staying: 0 },
+    { members: [], isExclusive: true, staying: 3 },
+    { members: ["web9 ready alive"], isExclusive: false, staying: 3 },
+  ])(
+    "keeps $staying static servers for $members (exclusive: $isExclusive)",
+    ({ isExclusive, members, staying }) => {
+      expect(adopt(members, { isExclusive }).staying).toHaveLength(staying);
+    },
+  );
+
+  test("names the members that the static servers wait for", () => {
+    expect(adopt(["web1 drain pending", "web9 ready alive"]).holds).toMatchObject([
+      { nodes: ["web1"], reason: expect.stringMatching(/^1 of 3 members ready;.*accept"$/) },
+    ]);
+    expect(adopt([]).holds[0]?.reason).toMatch(/^no members match/);
   });
 });

@@ -1,0 +1,45 @@
+import { AdminOverrides } from "../../../src/lb/policy/admin-overrides.js";
+import {
+  indexMembersByName,
+  PoolCandidates,
+  type ServiceEndpoint,
+} from "../../../src/lb/policy/candidates.js";
+import type { HealthCheckResult } from "../../../src/lb/policy/decision.js";
+import { FlapDamping } from "../../../src/lb/policy/flap-damping.js";
+import type { PoolContext } from "../../../src/lb/policy/pool-context.js";
+import { createView, edgeConfig, member, tcpCheck, webPool } from "./policy.js";
+
+/** Returns the endpoint of a member of the web pool. */
+export function makeEndpoint(name: string): ServiceEndpoint {
+  const candidates = new PoolCandidates(webPool, indexMembersByName(createView([member(name)])));
+  return [...candidates.byKey.values()][0] as ServiceEndpoint;
+}
+
+/** Builds the context of one decision for a health-checked pool. Every check returns `result`. */
+export function createPoolContext(
+  changes: Partial<PoolContext> = {},
+  result: HealthCheckResult = "unknown",
+): PoolContext {
+  const pool = { ...webPool, probe: tcpCheck };
+  return {
+    pool,
+    guard: edgeConfig.guard,
+    isService: false,
+    settleLimit: 10_000,
+    now: 0,
+    candidates: new PoolCandidates(pool, new Map()),
+    isolated: false,
+    reconnectedAt: Number.NEGATIVE_INFINITY,
+    awareness: 0,
+    healthChecks: { result: () => result },
+    damping: new FlapDamping(undefined),
+    overrides: new AdminOverrides(),
+    restoreGraceUntil: 0,
+    servers: new Map(),
+    holds: [],
+    checkTargets: new Map(),
+    deadlines: [],
+    flapped: new Set(),
+    ...changes,
+  };
+}
