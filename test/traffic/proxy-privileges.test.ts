@@ -246,6 +246,7 @@ describe.skipIf(isUnavailable)(
       await expect(requireNginxProcesses(installation)).rejects.toThrow("not known to load");
       const named = await findNginxInstallation({ pidFile }, file, text, launch, 30_000);
       expect((await requireNginxProcesses(named)).master.pid).toBe(pid);
+      expect(named.runAs?.uid).toBe(nobody);
     });
 
     test("reaches root's nginx as soon as it loads that config", async () => {

@@ -72,7 +72,7 @@ export async function findNginxInstallation(
   timeout: Millis,
 ): Promise<NginxInstallation> {
   const installation = await resolveInstallation(config, file, text, launch, timeout);
-  const { master, mainFile, pidFileChosenBy } = installation;
+  const { master, mainFile, pidFileChosenBy, runAs } = installation;
   if (typeof master === "number") return installation;
   // The PID file may point to a master process that the process search missed. If so, resolve the
   // installation again with that master's command-line options.
@@ -82,8 +82,9 @@ export async function findNginxInstallation(
   if (entry === undefined || entry.id === launch.process?.id) return installation;
   const process = await inspectProcess(entry);
   if (process === undefined) return installation;
-  if (pidFileChosenBy !== undefined && pidFileChosenBy !== process.uid) {
-    // A config can name any PID file, so another user's master counts only if it loads the file.
+  if (runAs !== undefined && runAs.uid !== process.uid) {
+    // The file is validated with the privileges of another user's master only if that master loads
+    // it anyway. This also applies if the operator has named the PID file.
     const loading = await readLaunchInfoIfLoading(process, file, timeout).catch(
       ignoreOperatorError,
     );
