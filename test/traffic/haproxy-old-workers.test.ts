@@ -1,3 +1,5 @@
+import { once } from "node:events";
+import { connect } from "node:http2";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { timeUntil } from "#harness/waiting.js";
 import { missingPrograms } from "../support/programs.js";
@@ -70,6 +72,38 @@ describe.for([
     expect(await client.send()).toMatchObject({ server: "web1", willClose: true });
     await harness.converge(draining);
     expect(await scenario.findServer("web1")).toMatchObject({ state: "maint" });
+  });
+
+  testWithHaproxy("sees a buffered upload beside another HTTP/2 stream", async () => {
+    const backend = ["option http-buffer-request", "option http-server-close"];
+    const scenario = await HaproxyScenario.start({ balancer, backend });
+    const { harness, haproxy } = scenario;
+    await harness.converge(scenario.desired(undefined, "ready"));
+    const session = connect(`http://${haproxy.target.host}:${haproxy.target.port}`);
+    onTestFinished(() => session.destroy());
+    const upload = session.request({ ":method": "POST", ":path": "/" });
+    upload.on("error", () => {}).write("x");
+    await once(session.request({ ":path": "/held" }), "response");
+    await harness.converge(scenario.desired("ready", "ready"));
+    await scenario.reloadExternally();
+    await harness.applyChanges(scenario.desired("drain", "ready"));
+    expect(await scenario.findServer("web1")).toMatchObject({ state: "drain", inUse: 0 });
+  });
+
+  testWithHaproxy("marks a server while an idle client uses a worker without any", async () => {
+    const backend = ["http-request return status 200 if { path /local }"];
+    const scenario = await HaproxyScenario.start({ balancer, backend });
+    const { harness } = scenario;
+    await harness.converge(scenario.desired());
+    const connection = new HttpConnection(scenario.haproxy.target);
+    onTestFinished(() => connection.destroy());
+    await connection.send({ method: "GET", path: "/local", host: "test", keepAlive: true }, 20_000);
+    await scenario.reloadExternally();
+    await harness.applyChanges(scenario.desired("ready"));
+    expect(await scenario.findServer("web1")).toMatchObject({ isMissingInOldWorkers: true });
+    connection.destroy();
+    await harness.converge(scenario.desired("ready"));
+    expect((await scenario.findServer("web1")).isMissingInOldWorkers).toBeUndefined();
   });
 
   testWithHaproxy("closes sessions and idle clients when the primary changes", async () => {

@@ -1,3 +1,4 @@
+import { spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { createServer, type ServerResponse } from "node:http";
@@ -11,7 +12,7 @@ import type { LiveServer } from "../../src/lb/model.js";
 import { findNginxProcesses } from "../../src/lb/nginx/processes.js";
 import { listTcpConnections } from "../../src/system/tcp-connections.js";
 import { tempDir } from "../agent/temp-dir.js";
-import { missingPrograms } from "../support/programs.js";
+import { findProgram, missingPrograms } from "../support/programs.js";
 import { makeServer, NginxDriverHarness } from "./nginx-driver-harness.js";
 import { recommendedNginxConfig } from "./support/nginx.js";
 
@@ -27,7 +28,7 @@ async function startBackend(node: string) {
 }
 
 /** Starts an nginx with one worker, so that all connections are in the same process. */
-async function startNginx(pool: Readonly<Record<string, unknown>> = {}, isHttp2 = false) {
+async function startNginx(pool: Readonly<Record<string, unknown>> = {}, listenSuffix = "") {
   const [web1, other] = [await startBackend("web1"), await startBackend("other")];
   const location = `location /other { proxy_pass http://${ip}:${other.server.port}; }`;
   const harness = await NginxDriverHarness.start({
@@ -38,7 +39,7 @@ async function startNginx(pool: Readonly<Record<string, unknown>> = {}, isHttp2 
       recommendedNginxConfig(layout)
         .replace("worker_processes 2", "worker_processes 1")
         .replace("worker_shutdown_timeout 30s;", "")
-        .replace(/listen [^;]+/, isHttp2 ? "$& http2" : "$&")
+        .replace(/listen [^;]+/, `$&${listenSuffix}`)
         .replace("location / {", `${location}\nlocation / {`),
   });
   await harness.apply([web1.server]);
@@ -93,6 +94,13 @@ function disableSocketDestruction(): void {
   writeFileSync(join(directory, "ss"), "#!/bin/sh\n", { mode: 0o755 });
   vi.stubEnv("PATH", `${directory}:${process.env.PATH}`);
   onTestFinished(() => void vi.unstubAllEnvs());
+}
+
+/** Whether the installed nginx has `keepalive_min_timeout`, which came with 1.27.4. */
+function hasMinTimeout(): boolean {
+  const { stderr } = spawnSync(findProgram("nginx") ?? "nginx", ["-v"], { encoding: "utf8" });
+  const version = /\d+\.\d+\.\d+/.exec(stderr ?? "")?.[0] ?? "0";
+  return version.localeCompare("1.27.4", "en", { numeric: true }) >= 0;
 }
 
 describe.skipIf(missingPrograms("nginx", "ss").length > 0)("draining an nginx server", () => {
@@ -185,7 +193,10 @@ describe.skipIf(missingPrograms("nginx", "ss").length > 0)("draining an nginx se
   });
 
   test("does not let an upload beside another HTTP/2 stream reach an old primary", async () => {
-    const { harness, web1, startHttp2Upload, close } = await startNginx({ exclusive: true }, true);
+    const { harness, web1, startHttp2Upload, close } = await startNginx(
+      { exclusive: true },
+      " http2",
+    );
     const upload = await startHttp2Upload();
     await harness.apply([]);
     await close();
@@ -194,13 +205,30 @@ describe.skipIf(missingPrograms("nginx", "ss").length > 0)("draining an nginx se
   });
 
   test("waits for an HTTP/2 client until the deadline, and then leaves it connected", async () => {
-    const { harness, startHttp2Upload, listServers, close } = await startNginx({}, true);
+    const { harness, startHttp2Upload, listServers, close } = await startNginx({}, " http2");
     await startHttp2Upload();
     expect((await harness.apply([])).servers).toMatchObject([{ state: "drain", inUse: 0 }]);
     expect(await close()).toBe(0);
     expect(await listServers()).toEqual([]);
     expect((await harness.proxy.observe()).oldWorkers).toBe(1);
   });
+
+  // A skipped test fails CI, so this one exists only in the runs against newer versions.
+  if (hasMinTimeout()) {
+    test("does not end a drain at its deadline while a client can send another request", async () => {
+      const started = await startNginx({}, "; keepalive_min_timeout 60s");
+      const { harness, other, send, listServers, close, waitForRequests } = started;
+      const client = send("/other");
+      await waitForRequests(other, 1);
+      await harness.apply([]);
+      await expect(close()).rejects.toThrow("has clients that can still send requests");
+      expect(await listServers()).toMatchObject([{ state: "drain", inUse: 0 }]);
+      other.requests[0]?.end();
+      expect(String(await once(client, "data"))).toContain("200 OK");
+      client.destroy();
+      await timeUntil("the server is gone", async () => (await listServers()).length === 0);
+    });
+  }
 
   test("marks a server as missing while an old worker without any server has a client", async () => {
     const { harness, web1, startUpload, listServers } = await startNginx();
