@@ -13,8 +13,8 @@ import {
 export interface WorkerGeneration {
   readonly workers: readonly OldWorker[];
   readonly servers: readonly WorkerServer[];
-  /** The servers whose connections can be told from those of other pools. The default is all. */
-  readonly countable?: readonly WorkerServer[];
+  /** The servers whose connections can be told from those of other pools. */
+  readonly countable: readonly WorkerServer[];
 }
 
 /** The old workers' combined usage of a server that is out of rotation. */
@@ -103,7 +103,7 @@ export class OldWorkerTracker {
     const readyKeys = new Set(ready.map(getAddressKey));
     const readyPools = [...new Set(ready.map(({ pool }) => pool))];
     const isReady = (server: WorkerServer): boolean => readyKeys.has(getAddressKey(server));
-    for (const { workers, servers, countable = servers } of generations) {
+    for (const { workers, servers, countable } of generations) {
       const removed = countable.filter((server) => !isReady(server));
       const usable = servers.filter((server) => !server.isInMaintenance && isReady(server));
       const routed = new Set(usable.map(({ pool }) => pool));
@@ -133,7 +133,7 @@ export class OldWorkerTracker {
    */
   async close(server: WorkerServer, scope: CloseScope): Promise<number> {
     const key = getAddressKey(server);
-    const targets = this.#generations.flatMap(({ workers, servers, countable = servers }) =>
+    const targets = this.#generations.flatMap(({ workers, countable }) =>
       countable
         .filter((match) => getAddressKey(match) === key)
         .flatMap((match) => workers.map((worker) => ({ worker, server: match }))),

@@ -1,3 +1,4 @@
+import { formatHostPort } from "../base/address.js";
 import type { Millis } from "../base/units.js";
 import type { BalancerConfig } from "./config/config.js";
 import { findPoolConfig } from "./config/service-pools.js";
@@ -7,7 +8,7 @@ import { type DesiredState, getAddressKey, type LiveServer } from "./model.js";
 export const drainPollInterval: Millis = 200;
 
 /**
- * Selects the removed servers whose connections must be counted. This is for proxies whose
+ * Selects the servers of an earlier config whose connections must be counted, for proxies whose
  * connections can be identified only by their destination address.
  *
  * An address that was removed from several pools is counted once, in an exclusive pool if there is
@@ -16,22 +17,23 @@ export const drainPollInterval: Millis = 200;
  * because no drain depends on it. The old primary of an exclusive pool is the exception, because it
  * must receive no more writes.
  */
-export function selectCountedServers(
-  candidates: readonly LiveServer[],
+export function selectCountedServers<Server extends LiveServer>(
+  candidates: readonly Server[],
   served: readonly LiveServer[],
   config: BalancerConfig,
-): readonly LiveServer[] {
-  const servedKeys = new Set(served.map(getAddressKey));
-  const servedAddresses = new Set(served.map(({ name }) => name));
-  const byAddress = new Map<string, LiveServer>();
+): readonly Server[] {
+  const getAddress = ({ ip, port }: LiveServer): string => formatHostPort(ip, port);
+  const isPrimary = ({ pool, state }: Server) => state !== "maint" && isExclusivePool(config, pool);
+  const primaries = new Map(candidates.filter(isPrimary).map((it) => [getAddressKey(it), it]));
+  const ready = served.filter(({ state }) => state === "ready");
+  const taken = new Set([...ready, ...primaries.values()].map(getAddress));
+  const counted = [...primaries.values()];
   for (const server of candidates) {
-    if (servedKeys.has(getAddressKey(server))) continue;
-    const { name, node, pool } = server;
-    const isAwaited = node !== undefined && !servedAddresses.has(name);
-    if (isExclusivePool(config, pool) || (isAwaited && !byAddress.has(name)))
-      byAddress.set(name, server);
+    if (server.node === undefined || taken.has(getAddress(server))) continue;
+    taken.add(getAddress(server));
+    counted.push(server);
   }
-  return [...byAddress.values()];
+  return counted;
 }
 
 export function isExclusivePool(config: BalancerConfig, pool: string): boolean {

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import { decodeLbConfig } from "../../src/lb/config/config-file.js";
 import type { HaproxyServer } from "../../src/lb/haproxy/haproxy-server.js";
 import { CliOldWorker } from "../../src/lb/haproxy/old-worker-cli.js";
 import { inferPoolServers } from "../../src/lb/haproxy/old-workers.js";
@@ -108,7 +109,13 @@ test.for([
 });
 
 describe("the servers of a worker that cannot list them", () => {
-  const pools = ["db", "read", "web"].map((pool) => ({ pool, backend: pool }));
+  const pools = ["db", "read", "web"].map((name) => ({
+    name,
+    members: "a=b",
+    exclusive: name === "db",
+  }));
+  const balancers = [{ config: "/haproxy.cfg", pools }];
+  const [config] = decodeLbConfig({ balancers }, "test").balancers;
   const live = (pool: string, state: HaproxyServer["state"]): HaproxyServer => ({
     ...{ pool, name: "s01", node: "db1", ...address },
     ...{ weight: 1, state, up: true, inUse: 0 },
@@ -130,9 +137,6 @@ describe("the servers of a worker that cannot list them", () => {
     ["omit a standby that another pool serves", true, [standby], [standby, reader], []],
     ["include a former primary that another pool serves", true, [primary], [reader], [{}]],
   ])("%s", (_, isObserved, servers, current, expected) => {
-    const isExclusive = (pool: string) => pool === "db";
-    expect(inferPoolServers({ servers, isObserved }, current, pools, isExclusive)).toMatchObject(
-      expected,
-    );
+    expect(inferPoolServers({ servers, isObserved }, current, config)).toMatchObject(expected);
   });
 });

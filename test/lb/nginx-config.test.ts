@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { connectOnlyTransport, plainTcpTransport } from "../../src/lb/health-check.js";
-import { assembleConfig } from "../../src/lb/nginx/config-dump.js";
 import { flattenDirectives, parseNginxConfig } from "../../src/lb/nginx/config-parser.js";
+import { assembleConfig } from "../../src/lb/nginx/config-reader.js";
 import { parseMasterTitle } from "../../src/lb/nginx/launch-info.js";
 import { detectNginxCheckTransport, findPoolListeners } from "../../src/lb/nginx/routes.js";
 import { findNeighbours } from "../../src/lb/nginx/upstreams.js";
@@ -75,7 +75,7 @@ test.for([
   expect(detectNginxCheckTransport(parseNginxConfig(text), "web")).toEqual(expected);
 });
 
-test("finds the upstream, its other servers and the directives that use it in the output of nginx -T", () => {
+test("finds the upstream, its other servers and the directives that use it in included files", () => {
   const files = new Map([
     ["/n/nginx.conf", parseNginxConfig("http { include sites/*.conf; }")],
     ["/n/sites/a.conf", parseNginxConfig(`upstream other {\n${block}}`)],

@@ -31,14 +31,15 @@ function createWorker(id: string, activity?: Partial<WorkerActivity>, isServing 
   };
 }
 
+const having = (...servers: LiveServer[]) => ({ servers, countable: servers });
 const accepting = { mayAccept: () => true, mayRoute: () => true };
 
 describe("tracking old workers", () => {
   test("adds up several generations, and counts a shared connection once", async () => {
     const generations = [
-      { workers: [createWorker("1", { listConnections: () => ["a", "b"] })], servers: [web1] },
-      { workers: [createWorker("2", { listConnections: () => ["b"] })], servers: [web1, web2] },
-      { workers: [createWorker("3", accepting)], servers: [web2] },
+      { workers: [createWorker("1", { listConnections: () => ["a", "b"] })], ...having(web1) },
+      { workers: [createWorker("2", { listConnections: () => ["b"] })], ...having(web1, web2) },
+      { workers: [createWorker("3", accepting)], ...having(web2) },
     ];
     const { servers } = await new OldWorkerTracker("").inspect(generations, [], [web2]);
     expect([...servers.values()]).toMatchObject([
@@ -48,7 +49,7 @@ describe("tracking old workers", () => {
   });
 
   test("assumes that a worker that cannot be inspected uses its servers", async () => {
-    const generations = [{ workers: [createWorker("1")], servers: [web1] }];
+    const generations = [{ workers: [createWorker("1")], ...having(web1) }];
     const usage = await new OldWorkerTracker("").inspect(generations, [], [web2]);
     expect([...usage.servers.values()]).toMatchObject([{ server: web1, isUnknown: true }]);
     expect(usage.missingPools).toEqual(new Set(["web"]));
@@ -56,7 +57,7 @@ describe("tracking old workers", () => {
 
   test("tracks a closed server again in a later worker with the same ID", async () => {
     const tracker = new OldWorkerTracker("");
-    const generations = [{ workers: [createWorker("1", accepting)], servers: [web1] }];
+    const generations = [{ workers: [createWorker("1", accepting)], ...having(web1) }];
     await tracker.inspect(generations, [], []);
     await tracker.close(web1, "connections");
     expect((await tracker.inspect(generations, [], [])).servers.size).toBe(0);
@@ -77,7 +78,7 @@ describe("tracking old workers", () => {
     const tracker = new OldWorkerTracker("");
     tracker.recordReload(toState(["a"]), []);
     tracker.recordReload(toState(hosts), ["1"]);
-    const generations = [{ workers: [createWorker("1", activity)], servers: [web1] }];
+    const generations = [{ workers: [createWorker("1", activity)], ...having(web1) }];
     expect([...(await tracker.inspect(generations, [], served)).missingPools]).toEqual(expected);
   });
 });

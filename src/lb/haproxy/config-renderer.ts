@@ -7,7 +7,6 @@ import { findPoolConfig, getServiceName } from "../config/service-pools.js";
 import { copyManagedBlocks, formatMarkers, replaceManagedBlocks } from "../file/marker.js";
 import { requireServicePools } from "../file/service-markers.js";
 import type { HealthCheckTransport } from "../health-check.js";
-import { rememberKeptDefaults } from "../kept-defaults.js";
 import type {
   DesiredPool,
   DesiredService,
@@ -199,12 +198,10 @@ export class HaproxyConfigRenderer {
         stateStore,
       });
       generated.set(pool.name, block.generated);
-      const { kept, lines, nodesWithoutSlot: nodes, record } = block;
+      const { lines, nodesWithoutSlot: nodes, record } = block;
       if (nodes.length > 0) log.warn({ pool: pool.name, nodes }, "no free server slots");
-      const isService = this.#isService(pool.name);
-      if (!isService) rememberKeptDefaults(stateStore, pool.name, kept);
       // The block of the services is gossipd's as a whole, so they need no record in it.
-      const hasOwnBlock = !isService || this.#config.template !== undefined;
+      const hasOwnBlock = !this.#isService(pool.name) || this.#config.template !== undefined;
       blocks.set(pool.name, hasOwnBlock ? [...lines, ...record] : lines);
       this.#weightScales.set(pool.name, block.toNominalWeight);
     }

@@ -2,7 +2,6 @@ import { groupBy, weakMemoize } from "../../base/collections.js";
 import { asOperatorErrorOrRethrow, runIgnoringOperatorError } from "../../base/errors.js";
 import type { Instant } from "../../base/units.js";
 import type { BalancerConfig, HaproxyConfig } from "../config/config.js";
-import { findPoolConfig } from "../config/service-pools.js";
 import { CachedFile } from "../file/disk.js";
 import type { HealthCheckTransport } from "../health-check.js";
 import {
@@ -17,6 +16,7 @@ import {
   type StaticServer,
 } from "../model.js";
 import { type ProxyDriver, type ProxyDriverDeps, RuntimeFallbackError } from "../proxy.js";
+import { isExclusivePool, isServerDown } from "../removed-servers.js";
 import { getBackendBehavior } from "./backend-behavior.js";
 import { isHandWritten, listBlockEntries } from "./block-entries.js";
 import { findPoolLocation, HaproxyConfigCache } from "./config-cache.js";
@@ -89,12 +89,11 @@ export class HaproxyDriver implements ProxyDriver {
     });
     const loaded = new LoadedConfigTracker(stateStore, (parsed) => renderer.hashShape(parsed));
     const running = new HaproxyInspector({
-      file: config.file,
+      balancer: config,
       log,
       endpoints,
       launchWatcher,
       hasLoaded: (process, parsed) => loaded.has(process, parsed),
-      isExclusive: (pool) => this.#isExclusive(pool),
     });
     this.#config = config;
     this.#file = new CachedFile(config.file);
@@ -242,8 +241,10 @@ export class HaproxyDriver implements ProxyDriver {
     const backend = this.#layouts.find(({ pool }) => pool === server.pool)?.backend ?? server.pool;
     // Requests to a failed server are refused anyway, so old workers can keep their client
     // connections.
-    const sharedScope = this.#running.owners.isOut(server) ? "connections" : "clients";
-    const scope = this.#isExclusive(server.pool) ? "worker" : sharedScope;
+    const sharedScope = isServerDown(this.#running.owners.desired, server)
+      ? "connections"
+      : "clients";
+    const scope = isExclusivePool(this.#config, server.pool) ? "worker" : sharedScope;
     await this.#executor.closeConnections(this.#process, backend, server, scope);
   }
 
@@ -301,7 +302,7 @@ export class HaproxyDriver implements ProxyDriver {
         backend: location.section.name,
         lines: matchServerLinesToMembers(location, pool),
         desired: pool,
-        exclusive: this.#isExclusive(pool.name),
+        exclusive: isExclusivePool(this.#config, pool.name),
         behavior: getBackendBehavior(location),
         serverDefaults,
         ...(mode === "dynamic" && { dynamic: { defaults: serverDefaults } }),
@@ -337,10 +338,6 @@ export class HaproxyDriver implements ProxyDriver {
   /** Returns true if no worker has another config than `config`, the file's current contents. */
   #isOnlyConfig(config: ParsedHaproxyConfig, { oldWorkers, process }: ProxyObservation): boolean {
     return oldWorkers === 0 && config === this.#diskConfig && this.#loaded.has(process, config);
-  }
-
-  #isExclusive(pool: string): boolean {
-    return findPoolConfig(this.#config, pool)?.exclusive !== undefined;
   }
 }
 

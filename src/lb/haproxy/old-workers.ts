@@ -2,6 +2,7 @@ import { weakMemoize } from "../../base/collections.js";
 import { ignoreOperatorError } from "../../base/errors.js";
 import { readInnerPid } from "../../system/namespaces.js";
 import type { ProcessEntry } from "../../system/processes.js";
+import type { BalancerConfig } from "../config/config.js";
 import { compareByPoolAndName, getAddressKey } from "../model.js";
 import type { OldWorker, WorkerServer } from "../old-worker.js";
 import {
@@ -10,6 +11,7 @@ import {
   type ServerUsage,
   type WorkerGeneration,
 } from "../old-worker-tracker.js";
+import { isExclusivePool, selectCountedServers } from "../removed-servers.js";
 import { type ClientRules, openSocketWorkers } from "../socket-workers.js";
 import { canRouteTo } from "./backend-behavior.js";
 import type { HaproxyServer } from "./haproxy-server.js";
@@ -29,27 +31,25 @@ interface ServerSnapshot {
   readonly isObserved: boolean;
 }
 
-type PoolBackend = Pick<HaproxyPoolLayout, "pool" | "backend">;
-
 /** Adds the connections of old workers to the servers that are out of rotation. */
 export class HaproxyOldWorkers {
   readonly tracker = new OldWorkerTracker(
     'set "master_socket" and run gossipd as root on the same host, or limit the lifetime of old workers with "hard-stop-after"',
   );
-  readonly #isExclusive: (pool: string) => boolean;
+  readonly #balancer: BalancerConfig;
   /** The last known servers of each worker, in case it cannot be queried. Pruned when it exits. */
   readonly #snapshots = new Map<string, ServerSnapshot>();
-  #pools: readonly PoolBackend[] = [];
+  #pools: readonly HaproxyPoolLayout[] = [];
   #config: ParsedHaproxyConfig | undefined;
 
-  constructor(isExclusive: (pool: string) => boolean) {
-    this.#isExclusive = isExclusive;
+  constructor(balancer: BalancerConfig) {
+    this.#balancer = balancer;
   }
 
   /** Returns the routes of a worker that was first seen with `config`. */
   getRoutes(config: ParsedHaproxyConfig | undefined): WorkerRoutes {
     const countsBusyClients = (pool: string): boolean =>
-      this.#isExclusive(pool) && keepsIdleClients(config);
+      isExclusivePool(this.#balancer, pool) && keepsIdleClients(config);
     return {
       getBackend: (pool) => this.#getBackend(pool),
       canRouteTo: (frontend, backend) =>
@@ -69,7 +69,9 @@ export class HaproxyOldWorkers {
       // Any HTTP frontend accepts HTTP/2, but a request is forwarded at once unless it is buffered.
       isMultiplexed: (pool) => buffersRequests(config) && isHttp(pool),
       isPersistent: (pool, { pid }) =>
-        (this.#isExclusive(pool) || pid === undefined) && keepsIdleClients(config) && isHttp(pool),
+        (isExclusivePool(this.#balancer, pool) || pid === undefined) &&
+        keepsIdleClients(config) &&
+        isHttp(pool),
       canCloseClients: true,
     };
     return openSocketWorkers(
@@ -104,15 +106,11 @@ export class HaproxyOldWorkers {
       this.#snapshots.set(worker.id, snapshot);
       const listed =
         worker instanceof CliOldWorker && (await worker.listServers().catch(ignoreOperatorError));
-      generations.push(
-        listed
-          ? { workers: [worker], servers: selectPoolServers(listed, pools) }
-          : {
-              workers: [worker],
-              servers: snapshot.servers.filter(({ state }) => state !== "maint"),
-              countable: inferPoolServers(snapshot, servers, pools, this.#isExclusive),
-            },
-      );
+      const known = listed
+        ? selectPoolServers(listed, pools)
+        : snapshot.servers.filter((it) => it.state !== "maint");
+      const countable = listed ? known : inferPoolServers(snapshot, servers, this.#balancer);
+      generations.push({ workers: [worker], servers: known, countable });
     }
     const usage = await this.tracker.inspect(generations, [id], servers);
     const marked = markMissingServers(servers, usage);
@@ -145,30 +143,21 @@ function selectPoolServers(
 /**
  * Returns the servers to track in a worker that cannot list them. If the worker was never observed,
  * it may also have sessions on any of the `current` worker's servers.
- *
- * Sockets do not show which backend a connection belongs to, so an address that another pool serves
- * is left out. The exception is a known former primary, which must receive no further writes.
  */
 export function inferPoolServers(
   { servers, isObserved }: ServerSnapshot,
   current: readonly HaproxyServer[],
-  pools: readonly PoolBackend[],
-  isExclusive: (pool: string) => boolean,
+  config: BalancerConfig,
 ): readonly WorkerServer[] {
-  const ready = new Set(current.filter(({ state }) => state === "ready").map(getAddressKey));
-  const enabled = new Set(servers.filter(({ state }) => state !== "maint").map(getAddressKey));
-  const byAddress = new Map<string, WorkerServer>();
-  for (const { pool, name, node, ip, port } of isObserved ? servers : [...current, ...servers]) {
-    if (node === undefined || !pools.some((layout) => layout.pool === pool)) continue;
-    const key = getAddressKey({ pool, ip, port });
-    const isInMaintenance = !enabled.has(key);
-    const isShared = pools.some(
-      (other) => other.pool !== pool && ready.has(getAddressKey({ pool: other.pool, ip, port })),
-    );
-    if (isShared && (isInMaintenance || !isExclusive(pool))) continue;
-    byAddress.set(key, { pool, name, ip, port, isInMaintenance, isGuessed: !isObserved });
-  }
-  return [...byAddress.values()];
+  const possible = isObserved ? [] : current.map((it) => ({ ...it, state: "maint" as const }));
+  const candidates = [...servers, ...possible]
+    .filter(({ node }) => node !== undefined)
+    .sort((a, b) => Number(a.state === "maint") - Number(b.state === "maint"));
+  return selectCountedServers(candidates, current, config).map(
+    ({ pool, name, ip, port, state }) => {
+      return { pool, name, ip, port, isInMaintenance: state === "maint", isGuessed: !isObserved };
+    },
+  );
 }
 
 function mergeUsage(

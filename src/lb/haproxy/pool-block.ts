@@ -1,7 +1,7 @@
 import type { BalancerConfig } from "../config/config.js";
 import { findPoolConfig, getServiceName } from "../config/service-pools.js";
 import { formatBlockRecord, type KeptDefaults } from "../file/block-record.js";
-import { recallKeptDefaults } from "../kept-defaults.js";
+import { resolveKeptDefaults } from "../kept-defaults.js";
 import { type DesiredPool, getServerKey, type LiveServer } from "../model.js";
 import type { StateStore } from "../state-store.js";
 import {
@@ -65,7 +65,6 @@ export interface PoolBlock extends Pick<ScaledPool, "toNominalWeight"> {
   readonly lines: readonly string[];
   readonly record: readonly string[];
   readonly generated: readonly ServerLine[];
-  readonly kept: KeptDefaults;
   /** The members that got no line because the pool exceeds the slot limit. */
   readonly nodesWithoutSlot: readonly string[];
 }
@@ -93,12 +92,15 @@ export function renderPoolBlock(nominal: DesiredPool, request: PoolBlockRequest)
       : (location?.lines ?? []);
   const context = getWeightContext({ location, settings, sharesBackend: siblings !== undefined });
   const pool = applyAdoptedWeights(nominal, entries);
-  const found = location?.record?.kept ?? inferKeptDefaults(pool, existing, request, context);
-  const kept = {
-    weight: settings.weight === undefined ? found.weight : undefined,
-    mode: request.keptMode,
-    cookies: needsCookies(location) ? found.cookies : undefined,
-  };
+  const kept = resolveKeptDefaults(config, request.stateStore, pool.name, {
+    record: location?.record,
+    firstDefaults: { weight: defaultWeight },
+    infer: (recalled) => inferKeptDefaults(pool, existing, location, context, recalled),
+    select: ({ cookies }) => ({
+      mode: request.keptMode,
+      ...(needsCookies(location) && { cookies }),
+    }),
+  });
   const scaled = scalePoolWeights(pool, { ...context, keptWeight: kept.weight });
   const members = new Map(scaled.pool.servers.map((server) => [getServerKey(server), server]));
   const configured = removeOptions(settings.serverOptions ?? "", ["weight"]);
@@ -116,7 +118,6 @@ export function renderPoolBlock(nominal: DesiredPool, request: PoolBlockRequest)
     lines: mergeLines(weighted, generated).flatMap(createLineFormatter(request)),
     record: formatBlockRecord({ kept, owns: formatOwnedNames(generated), adopted: [] }),
     generated,
-    kept,
     nodesWithoutSlot: findNodesWithoutSlot(others, generated),
     toNominalWeight: scaled.toNominalWeight,
   };
@@ -126,12 +127,10 @@ export function renderPoolBlock(nominal: DesiredPool, request: PoolBlockRequest)
 function inferKeptDefaults(
   pool: DesiredPool,
   existing: readonly ServerLine[],
-  { config, location, stateStore }: PoolBlockRequest,
+  location: PoolLocation | undefined,
   context: WeightContext,
+  recalled: KeptDefaults,
 ): KeptDefaults {
-  // Services came with today's defaults.
-  if (getServiceName(config, pool.name) !== undefined) return {};
-  const recalled = recallKeptDefaults(stateStore, pool.name, { weight: defaultWeight });
   if (existing.length === 0) return recalled;
   const adopted = location?.lines.filter((line) => line.adopted !== undefined) ?? [];
   const written = [...existing, ...adopted].flatMap((line) => {

@@ -7,8 +7,10 @@ import {
   readProcessEntrySync,
   readProcessStartTime,
 } from "../../system/processes.js";
+import type { BalancerConfig } from "../config/config.js";
 import { createFailedObservation, type DesiredState } from "../model.js";
 import type { OldWorker } from "../old-worker.js";
+import { isExclusivePool } from "../removed-servers.js";
 import { AgentCheckTracker } from "./agent-check.js";
 import {
   checkFileDescriptorLimit,
@@ -30,13 +32,12 @@ import type { HaproxyMasterState } from "./sockets.js";
 import { StickTableMonitor } from "./stick-table-monitor.js";
 
 interface InspectorDeps {
-  readonly file: string;
+  readonly balancer: BalancerConfig;
   readonly log: StructuredLogger;
   readonly endpoints: HaproxyEndpoints;
   readonly launchWatcher: Pick<HaproxyLaunchWatcher, "noteServingProcess">;
   /** Returns true if `process` is known to have loaded `config`. */
   hasLoaded(process: string, config: ParsedHaproxyConfig): boolean;
-  isExclusive(pool: string): boolean;
 }
 
 /**
@@ -44,7 +45,7 @@ interface InspectorDeps {
  * no connection open.
  */
 export class HaproxyInspector {
-  readonly oldWorkers = new HaproxyOldWorkers((pool) => this.#deps.isExclusive(pool));
+  readonly oldWorkers: HaproxyOldWorkers;
   readonly owners = new ServerOwners();
   readonly #deps: InspectorDeps;
   readonly #agents = new AgentCheckTracker();
@@ -62,6 +63,7 @@ export class HaproxyInspector {
 
   constructor(deps: InspectorDeps) {
     this.#deps = deps;
+    this.oldWorkers = new HaproxyOldWorkers(deps.balancer);
   }
 
   /**
@@ -137,7 +139,11 @@ export class HaproxyInspector {
     );
     const tree = worker && (await findProcessTree(worker.pid));
     const limit = tree && (await getFileDescriptorLimit(tree.master));
-    checkFileDescriptorLimit(estimateFileDescriptors(info, live, next), limit, this.#deps.file);
+    checkFileDescriptorLimit(
+      estimateFileDescriptors(info, live, next),
+      limit,
+      this.#deps.balancer.file,
+    );
   }
 
   /**
@@ -187,7 +193,11 @@ export class HaproxyInspector {
     return all.filter(({ pool, node, oldWorkers }) => {
       if (oldWorkers === undefined) return true;
       // A server without a member was static. Its requests finish normally, as after any reload.
-      return oldWorkers.current !== undefined || node !== undefined || this.#deps.isExclusive(pool);
+      return (
+        oldWorkers.current !== undefined ||
+        node !== undefined ||
+        isExclusivePool(this.#deps.balancer, pool)
+      );
     });
   }
 

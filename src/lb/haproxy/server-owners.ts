@@ -45,14 +45,6 @@ export class ServerOwners {
     );
   }
 
-  /** Returns true if the desired state has the server's address as `out`. */
-  isOut({ pool, ip, port }: HaproxyServer): boolean {
-    const servers = this.desired?.pools.find(({ name }) => name === pool)?.servers ?? [];
-    return servers.some(
-      (other) => other.ip === ip && other.port === port && other.admission === "out",
-    );
-  }
-
   /** Records the result of an observation, whose owners carry over to the next one. */
   remember(servers: readonly HaproxyServer[]): void {
     this.#previous = servers;

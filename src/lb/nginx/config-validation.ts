@@ -2,6 +2,7 @@ import { chmod, mkdir, readdir, readFile, symlink } from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
+import type { Environment } from "../../system/process-group.js";
 import {
   nodeFileSystem,
   readFileIfExists,
@@ -13,7 +14,7 @@ import { runProgram } from "../run-program.js";
 import { withScratchDirectory, writeScratchFile } from "../scratch-directory.js";
 import { stripNginxLogMetadata } from "./error-messages.js";
 import { rewriteIncludes } from "./includes.js";
-import { createNginxEnvironment, type NginxCommand } from "./installation.js";
+import type { NginxCommand } from "./installation.js";
 
 /** Maximum number of entries in a parent of the config directory that are mirrored. */
 const maxMirroredEntries = 500;
@@ -122,4 +123,11 @@ async function runConfigTest(options: NginxValidationOptions, mainFile: string):
   throw new OperatorError(
     `nginx rejected the config: ${detail}${describeValidatorContext(options)}`,
   );
+}
+
+/** Returns the environment in which to run nginx. Another user must not see our variables. */
+function createNginxEnvironment({ runAs }: NginxCommand): Environment {
+  // nginx interprets this variable as the list of sockets that it inherits in a binary upgrade.
+  const { NGINX: _, ...env } = process.env;
+  return runAs === undefined ? env : {};
 }

@@ -4,9 +4,9 @@ import { OperatorError } from "../../base/errors.js";
 import { nodeFileSystem, readFileIfExists, resolveSymlinks } from "../file/disk.js";
 import { flattenDirectives, parseNginxConfig } from "./config-parser.js";
 
-// nginx has no option that substitutes one file for another, and `nginx -T` lists nothing while any
-// file is invalid. We therefore follow the `include` directives on disk to validate a replacement
-// for an included file, and to determine which of several masters loads it.
+// nginx has no option that substitutes one file for another. We therefore follow the `include`
+// directives on disk to validate a replacement for an included file, and to determine which of
+// several masters loads it.
 
 /** Maximum include depth. Also breaks include cycles. */
 export const maxIncludeDepth = 10;
@@ -64,7 +64,7 @@ async function substitutePath(path: string, substitution: IncludeSubstitution, d
 }
 
 /** Expands a glob(7) pattern. The result is sorted, and wildcards do not match dotfiles. */
-async function expandGlob(pattern: string): Promise<readonly string[]> {
+export async function expandGlob(pattern: string): Promise<readonly string[]> {
   if (!/[*?[]/.test(pattern)) return [pattern];
   const directories = await expandGlob(dirname(pattern));
   const matches = globToRegExp(basename(pattern));

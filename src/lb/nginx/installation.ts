@@ -1,12 +1,17 @@
 import { dirname, resolve } from "node:path";
 import { ignoreOperatorError, OperatorError } from "../../base/errors.js";
-import type { Millis } from "../../base/units.js";
-import type { Environment } from "../../system/process-group.js";
+import type { Instant, Millis } from "../../base/units.js";
 import type { ProcessEntry } from "../../system/processes.js";
 import { type Credentials, findUntrustedOwner } from "../../system/trust.js";
-import type { NginxConfig } from "../config/config.js";
+import type { BalancerConfig, NginxConfig } from "../config/config.js";
 import { CachedFile, ignoreMissingFile, toFileSystemError } from "../file/disk.js";
-import { inspectProcess, type PidFile, readPidFile, resolvePidFile } from "../process-locator.js";
+import {
+  inspectProcess,
+  type PidFile,
+  ProcessLocator,
+  readPidFile,
+  resolvePidFile,
+} from "../process-locator.js";
 import { getBuildDefaults } from "./build-defaults.js";
 import { findArgument, parseNginxConfig } from "./config-parser.js";
 import {
@@ -15,7 +20,7 @@ import {
   readLaunchInfoIfLoading,
   readNginxLaunchInfo,
 } from "./launch-info.js";
-import { findNginxProcesses, type NginxProcesses } from "./processes.js";
+import { findNginxProcesses, isActiveWorker, type NginxProcesses } from "./processes.js";
 
 /** How to run nginx so that it interprets a config file as the running master does. */
 export interface NginxCommand {
@@ -43,6 +48,53 @@ export interface NginxInstallation extends NginxCommand {
 }
 
 type NginxSettings = Partial<Omit<NginxConfig, "kind">>;
+
+/** A running nginx. */
+interface NginxInstance {
+  readonly installation: NginxInstallation;
+  readonly processes: NginxProcesses;
+}
+
+/**
+ * Finds the nginx that serves a balancer's file. The installation is cached for as long as its
+ * master is running, so that a poll only reads that master's processes.
+ */
+export class NginxInstanceLocator {
+  readonly #config: BalancerConfig;
+  readonly #nginx: NginxConfig;
+  readonly #search: ProcessLocator<NginxLaunchInfo>;
+  #last: NginxInstance | undefined;
+
+  constructor(config: BalancerConfig, nginx: NginxConfig, now: () => Instant) {
+    this.#config = config;
+    this.#nginx = nginx;
+    const { checkTimeout, file } = config;
+    this.#search = new ProcessLocator(() => locateNginx(nginx, file, checkTimeout), now);
+  }
+
+  /** Returns the installation, whether or not nginx is running. `text` is the managed file. */
+  async findInstallation(text: string): Promise<NginxInstallation> {
+    const { checkTimeout, file } = this.#config;
+    const launch = await this.#search.find();
+    return findNginxInstallation(this.#nginx, file, text, launch, checkTimeout);
+  }
+
+  /** Returns the running nginx. Throws OperatorError if there is none. */
+  async findInstance(text: string): Promise<NginxInstance> {
+    const last = this.#last;
+    if (last !== undefined) {
+      const processes = await requireNginxProcesses(last.installation).catch(ignoreOperatorError);
+      if (processes?.master.id === last.processes.master.id && isServing(processes))
+        return { ...last, processes };
+      this.#last = undefined;
+      this.#search.forget();
+    }
+    const installation = await this.findInstallation(text);
+    const instance = { installation, processes: await requireNginxProcesses(installation) };
+    if (isServing(instance.processes)) this.#last = instance;
+    return instance;
+  }
+}
 
 /** Finds the running nginx that loads `file`, starting with the PID file that its config names. */
 export async function locateNginx(
@@ -128,13 +180,6 @@ export async function requireNginxProcesses({
   );
 }
 
-/** Returns the environment in which to run nginx. Another user must not see our variables. */
-export function createNginxEnvironment({ runAs }: NginxCommand): Environment {
-  // nginx interprets this variable as the list of sockets that it inherits in a binary upgrade.
-  const { NGINX: _, ...env } = process.env;
-  return runAs === undefined ? env : {};
-}
-
 async function resolveInstallation(
   config: NginxSettings,
   file: string,
@@ -172,6 +217,10 @@ async function resolveInstallation(
   }
   const pidFileChosenBy = config.pidFile === undefined ? runAs?.uid : undefined;
   return { ...paths, master: resolve(prefix, pidFile), pidFileChosenBy };
+}
+
+function isServing({ workers }: NginxProcesses): boolean {
+  return workers.some(isActiveWorker);
 }
 
 async function readPidFileIfExists(path: string): Promise<PidFile | undefined> {

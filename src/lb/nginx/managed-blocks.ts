@@ -1,6 +1,7 @@
 import { redactUrl } from "../../base/address.js";
 import { sortEntriesByKey } from "../../base/compare-strings.js";
 import { OperatorError, runIgnoringOperatorError } from "../../base/errors.js";
+import type { Millis } from "../../base/units.js";
 import { servicesBlock } from "../block-names.js";
 import type { BalancerConfig } from "../config/config.js";
 import { findPoolConfig, getServiceName } from "../config/service-pools.js";
@@ -15,13 +16,11 @@ import {
 } from "../file/marker.js";
 import { findNamedBlocks, requireServicePools } from "../file/service-markers.js";
 import { renderTemplate } from "../file/template.js";
-import { recallKeptDefaults, rememberKeptDefaults } from "../kept-defaults.js";
 import type { DesiredPool, DesiredState, LiveServer, StaticServer } from "../model.js";
 import type { StateStore } from "../state-store.js";
 import { computeShortHash } from "../text-hash.js";
-import { defaultWeight } from "../weights.js";
 import { flattenDirectives, parseNginxConfig } from "./config-parser.js";
-import { firstDefaults, listStaticServers, type PoolBlock, renderPoolBlock } from "./pool-block.js";
+import { listStaticServers, type PoolBlock, renderPoolBlock } from "./pool-block.js";
 import {
   isMemberLine,
   listPreservedLines,
@@ -29,14 +28,11 @@ import {
   parseServerLines,
   parseUpstreamServers,
 } from "./server-lines.js";
-import { requireServicesBlock } from "./service-block.js";
-import { renderServicesBlock } from "./service-renderer.js";
+import { renderServicesBlock, requireServicesBlock } from "./service-block.js";
 import { extractUpstreamLines, type UpstreamNeighbours } from "./upstreams.js";
 
 /** Name of the managed block in the location that reports the live config generation. */
 const generationBlock = "generation";
-
-const defaultSettings = { weight: defaultWeight, weightTag: "", serverOptions: undefined };
 
 type BlockLines = ReadonlyMap<string, readonly string[]>;
 
@@ -50,6 +46,12 @@ export function computeConfigGeneration(lines: BlockLines): string {
 
 /** Reads and renders the parts of an nginx config file that one balancer manages. */
 export class NginxManagedBlocks {
+  /**
+   * When the blocks last changed, across all versions given to {@link noteVersion}. An edit outside
+   * them changes the file's timestamps, but not this time. It is on the wall clock, as they are.
+   */
+  unchangedSince: Millis = Number.POSITIVE_INFINITY;
+  #noted: { readonly text: string; readonly hash: string | undefined } | undefined;
   readonly #config: BalancerConfig;
   readonly #generationUrl: string | undefined;
   readonly #pools: readonly string[];
@@ -137,9 +139,8 @@ export class NginxManagedBlocks {
     const blocks = trimBlocks(findManagedBlocks(text, this.#pools, { file }));
     return new Map(
       [...blocks].map(([name, lines]) => {
-        const settings = findPoolConfig(this.#config, name) ?? defaultSettings;
         const pool = pools.find((candidate) => candidate.name === name);
-        return [name, listStaticServers(lines, settings, pool)];
+        return [name, listStaticServers(lines, pool, findPoolConfig(this.#config, name))];
       }),
     );
   }
@@ -192,6 +193,14 @@ export class NginxManagedBlocks {
     );
   }
 
+  /** Records a version of the file that gossipd has read or rendered. */
+  noteVersion(text: string): void {
+    if (text === this.#noted?.text) return;
+    const hash = runIgnoringOperatorError(() => this.hash(text));
+    if (hash !== this.#noted?.hash) this.unchangedSince = Date.now();
+    this.#noted = { text, hash };
+  }
+
   /** Returns the servers in `text`, with their weights as written. */
   parseServers(text: string): readonly LiveServer[] {
     const services = this.#readServicePools(text);
@@ -220,19 +229,11 @@ export class NginxManagedBlocks {
     current: readonly string[],
     neighbours: UpstreamNeighbours,
   ): readonly string[] {
-    const { name } = pool;
-    const block = renderPoolBlock(pool, {
-      settings: findPoolConfig(this.#config, name) ?? defaultSettings,
-      neighbours,
-      current,
-      isFromTemplate: this.#config.template !== undefined,
-      recalled: recallKeptDefaults(this.#stateStore, name, firstDefaults),
-    });
-    this.#scales.set(name, block.toNominalWeight);
+    const request = { config: this.#config, stateStore: this.#stateStore, neighbours, current };
+    const { lines, record, toNominalWeight } = renderPoolBlock(pool, request);
+    this.#scales.set(pool.name, toNominalWeight);
     // Services came with today's defaults and have no hand-written lines, so they need no record.
-    if (this.#isService(name)) return block.lines;
-    rememberKeptDefaults(this.#stateStore, name, block.kept);
-    return [...block.lines, ...block.record];
+    return this.#isService(pool.name) ? lines : [...lines, ...record];
   }
 
   #readBlocks(text: string): BlockLines {

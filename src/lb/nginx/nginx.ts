@@ -1,11 +1,11 @@
 import { stat } from "node:fs/promises";
-import { asOperatorErrorOrRethrow, runIgnoringOperatorError } from "../../base/errors.js";
+import { asOperatorErrorOrRethrow } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { readProcessStartTime } from "../../system/processes.js";
 import type { BalancerConfig, NginxConfig } from "../config/config.js";
 import { CachedFile } from "../file/disk.js";
-import type { HealthCheckTransport } from "../health-check.js";
+import { type HealthCheckTransport, plainTcpTransport } from "../health-check.js";
 import {
   compareByPoolAndName,
   createFailedObservation,
@@ -16,21 +16,26 @@ import {
   type ProxyPlan,
   type StaticServer,
 } from "../model.js";
-import { describeMissingPools } from "../old-worker-tracker.js";
 import type { ProxyDriver, ProxyDriverDeps } from "../proxy.js";
-import { describeDrainingServers, drainPollInterval } from "../removed-servers.js";
+import { drainPollInterval } from "../removed-servers.js";
 import { computeShortHash } from "../text-hash.js";
-import { BlockChangeTracker } from "./block-change-tracker.js";
 import { NginxConfigReader } from "./config-reader.js";
 import { validateNginxConfig } from "./config-validation.js";
-import { NginxInstanceLocator } from "./instance-locator.js";
+import { NginxInstanceLocator } from "./installation.js";
 import { NginxManagedBlocks } from "./managed-blocks.js";
-import { NginxOldWorkers } from "./old-workers.js";
+import { listOldWorkerWaits, NginxOldWorkers } from "./old-workers.js";
 import { isActiveWorker, type NginxProcesses } from "./processes.js";
 import { reloadNginx, reportsOtherGeneration, waitForConfigGeneration } from "./reload.js";
+import { detectNginxCheckTransport } from "./routes.js";
 import { createMemberAssigner } from "./server-lines.js";
 import { emptyServiceRule, lacksEmptyServiceRule } from "./service-block.js";
+import { findNeighbours } from "./upstreams.js";
 import { type NginxLoadedConfig, WorkerConfigTracker } from "./worker-config-tracker.js";
+
+interface NginxObservation extends ProxyObservation {
+  /** The config of the active workers. */
+  readonly loaded?: NginxLoadedConfig;
+}
 
 /** Tolerance when comparing file timestamps with process start times. */
 const clockSlack: Millis = 100;
@@ -51,21 +56,14 @@ export class NginxDriver implements ProxyDriver {
   readonly #log: StructuredLogger;
   readonly #file: CachedFile;
   readonly #blocks: NginxManagedBlocks;
-  readonly #blockChanges: BlockChangeTracker;
   readonly #reader: NginxConfigReader;
   readonly #locator: NginxInstanceLocator;
   readonly #workerConfigs: WorkerConfigTracker;
   readonly #oldWorkers: NginxOldWorkers;
-  /**
-   * The config that nginx had loaded at the time of each observation. It is stored here because
-   * `ProxyObservation` is shared by all drivers and has no field for it.
-   */
-  readonly #loadedAtObservation = new WeakMap<ProxyObservation, NginxLoadedConfig>();
   /** The servers of the active workers, as last observed or loaded. */
   #served: readonly LiveServer[] = [];
   /** The desired state of the latest plan. */
   #desired: DesiredState | undefined;
-  #isReloading = false;
   /** Whether the config lacked {@link emptyServiceRule} at the last render, which has been logged. */
   #lacksEmptyServiceRule = false;
 
@@ -75,16 +73,13 @@ export class NginxDriver implements ProxyDriver {
     this.#log = deps.log;
     this.#file = new CachedFile(config.file);
     this.#blocks = new NginxManagedBlocks(config, nginx.generation, deps.stateStore);
-    this.#blockChanges = new BlockChangeTracker((text) =>
-      runIgnoringOperatorError(() => this.#blocks.hash(text)),
-    );
-    this.#reader = new NginxConfigReader(config, deps.log);
+    this.#reader = new NginxConfigReader(config.file);
     this.#locator = new NginxInstanceLocator(config, nginx, deps.now);
     this.#workerConfigs = new WorkerConfigTracker(deps.stateStore);
-    this.#oldWorkers = new NginxOldWorkers(config, () => this.#reader.getCompleteTree());
+    this.#oldWorkers = new NginxOldWorkers(config, this.#reader);
   }
 
-  async observe(): Promise<ProxyObservation> {
+  async observe(): Promise<NginxObservation> {
     let text: string | undefined;
     try {
       text = await this.#readFile();
@@ -93,9 +88,8 @@ export class NginxDriver implements ProxyDriver {
       const loaded = this.#workerConfigs.find(workers) ?? (await this.#infer(processes, text));
       this.#served = loaded.servers;
       const process = computeProcessId(processes, loaded);
-      // The workers of gossipd's own reload are unknown until that reload has been recorded.
-      if (!this.#isReloading) await this.#reader.refreshFor(process, installation);
-      // This follows the dump, so that no transport is derived from one file while the first runs.
+      await this.#reader.refreshFor(process, installation.mainFile);
+      // This follows the other files, so that no transport is derived from the managed one alone.
       this.#reader.setManagedText(text);
       const previous = this.#workerConfigs.listPrevious();
       const servers = await this.#oldWorkers.observe(
@@ -104,17 +98,14 @@ export class NginxDriver implements ProxyDriver {
         loaded.servers,
         this.#desired,
       );
-      const observation: ProxyObservation = {
+      return {
         error: undefined,
         process,
         isOutdated: loaded.isOutdated === true,
-        servers: servers
-          .map((server) => this.#blocks.withNominalWeight(server))
-          .sort(compareByPoolAndName),
+        servers: servers.map((it) => this.#blocks.withNominalWeight(it)).sort(compareByPoolAndName),
         oldWorkers: workers.filter((worker) => !isActiveWorker(worker)).length,
+        loaded,
       };
-      this.#loadedAtObservation.set(observation, loaded);
-      return observation;
     } catch (error) {
       if (text !== undefined) this.#reader.setManagedText(text);
       return createFailedObservation(asOperatorErrorOrRethrow(error).message);
@@ -122,13 +113,15 @@ export class NginxDriver implements ProxyDriver {
   }
 
   checkTransport(pool: string): HealthCheckTransport {
-    return this.#reader.checkTransport(pool);
+    const config = this.#reader.getTree();
+    // A failed check is retried, whereas a TCP-only check could admit a hung server.
+    return config === undefined ? plainTcpTransport : detectNginxCheckTransport(config, pool);
   }
 
   async render(current: string | undefined, desired: DesiredState): Promise<string> {
     if (current !== undefined) this.#reader.setManagedText(current);
     const text = await this.#blocks.render(current, desired, (pool) =>
-      this.#reader.neighbours(pool),
+      findNeighbours(this.#reader.getTree() ?? [], pool),
     );
     if (desired.services !== undefined && this.#config.template === undefined)
       this.#checkServiceSetup();
@@ -158,12 +151,8 @@ export class NginxDriver implements ProxyDriver {
 
   plan(_now: Instant, desired: DesiredState, text: string, observed: ProxyObservation): ProxyPlan {
     this.#desired = desired;
-    this.#blockChanges.record(text);
-    const waits = [
-      ...describeDrainingServers(observed.servers),
-      ...describeMissingPools(observed.servers),
-      ...this.#listOverlap(observed),
-    ];
+    this.#blocks.noteVersion(text);
+    const waits = listOldWorkerWaits(observed.servers);
     const reload = this.#reloadReason(text, observed);
     const recheckAfter = waits.length === 0 ? undefined : drainPollInterval;
     return { steps: [], reload, waits, recheckAfter };
@@ -197,20 +186,13 @@ export class NginxDriver implements ProxyDriver {
   ): Promise<void> {
     const ids = before.workers.map(({ id }) => id);
     this.#oldWorkers.tracker.recordReload(desired, ids);
-    this.#isReloading = true;
-    try {
-      const after = await reloadNginx(before, errorLog, this.#config.reloadTimeout);
-      const isUnverified = this.#nginx.generation !== undefined;
-      const loaded = this.#recordLoaded(after, text, desired, isUnverified);
-      await this.#reader.keepIfUnchanged(computeProcessId(after, loaded));
-    } finally {
-      this.#isReloading = false;
-    }
+    const after = await reloadNginx(before, errorLog, this.#config.reloadTimeout);
+    this.#recordLoaded(after, text, desired, this.#nginx.generation !== undefined);
   }
 
   /** Checks the operator's part of the config, which may be in any file. */
   #checkServiceSetup(): void {
-    const lacksRule = lacksEmptyServiceRule(this.#reader.getTree());
+    const lacksRule = lacksEmptyServiceRule(this.#reader.getTree() ?? []);
     if (lacksRule && !this.#lacksEmptyServiceRule) {
       this.#log.warn(
         { balancer: this.#config.name, rule: emptyServiceRule },
@@ -220,28 +202,14 @@ export class NginxDriver implements ProxyDriver {
     this.#lacksEmptyServiceRule = lacksRule;
   }
 
-  #reloadReason(text: string, observed: ProxyObservation): string | undefined {
-    if (observed.error !== undefined) return undefined;
-    const loaded = this.#loadedAtObservation.get(observed);
+  #reloadReason(text: string, { error, loaded }: NginxObservation): string | undefined {
+    if (error !== undefined) return undefined;
     if (loaded?.generation === undefined) return "cannot determine which config nginx has loaded";
     if (loaded.generation !== this.#blocks.hash(text))
       return "nginx is running an older version of the config file";
     return loaded.isUnverified && this.#nginx.generation !== undefined
       ? "the generation URL has not confirmed the last reload"
       : undefined;
-  }
-
-  /** Describes the removed servers that a second master still sends requests to. */
-  #listOverlap(observed: ProxyObservation): readonly string[] {
-    if (observed.oldWorkers === 0) return [];
-    const loaded = this.#loadedAtObservation.get(observed)?.servers ?? [];
-    const served = new Set(loaded.map(({ pool, name }) => `${pool} ${name}`));
-    return observed.servers
-      .filter(({ pool, name, state }) => state === "ready" && !served.has(`${pool} ${name}`))
-      .map(
-        ({ pool, name, node }) =>
-          `${pool}/${node ?? name}: a second nginx master still uses this server; finish the binary upgrade by sending SIGQUIT to that master`,
-      );
   }
 
   #recordLoaded(
@@ -283,7 +251,7 @@ export class NginxDriver implements ProxyDriver {
     // version the workers have. That does not matter if the edit left the managed blocks alone.
     // A file that was written after the workers started may have replaced a version that gossipd
     // never saw.
-    const { unchangedSince } = this.#blockChanges;
+    const { unchangedSince } = this.#blocks;
     const changedAt =
       ctimeMs > first + startTimeError ? ctimeMs : Math.min(ctimeMs, unchangedSince);
     if (starts.length > 0 && first > changedAt + slack) return this.#recordLoaded(processes, text);
@@ -298,7 +266,7 @@ export class NginxDriver implements ProxyDriver {
   /** Returns the managed file's contents, or an empty string if it does not exist. */
   async #readFile(): Promise<string> {
     const text = (await this.#file.read())?.text ?? "";
-    this.#blockChanges.record(text);
+    this.#blocks.noteVersion(text);
     return text;
   }
 }

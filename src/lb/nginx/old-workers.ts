@@ -6,10 +6,20 @@
 import { asOperatorErrorOrRethrow } from "../../base/errors.js";
 import type { BalancerConfig } from "../config/config.js";
 import type { DesiredState, LiveServer } from "../model.js";
-import { markMissingServers, OldWorkerTracker } from "../old-worker-tracker.js";
-import { isExclusivePool, isServerDown, selectCountedServers } from "../removed-servers.js";
+import {
+  describeMissingPools,
+  markMissingServers,
+  OldWorkerTracker,
+} from "../old-worker-tracker.js";
+import {
+  describeDrainingServers,
+  isExclusivePool,
+  isServerDown,
+  selectCountedServers,
+} from "../removed-servers.js";
 import { type ClientRules, openSocketWorkers } from "../socket-workers.js";
 import type { Directive } from "./config-parser.js";
+import type { NginxConfigReader } from "./config-reader.js";
 import { isActiveWorker, isShuttingDown, type NginxWorker } from "./processes.js";
 import { findPoolListeners, type PoolListeners } from "./routes.js";
 import { createMemberAssigner } from "./server-lines.js";
@@ -23,14 +33,13 @@ export class NginxOldWorkers {
     "grant the agent CAP_NET_ADMIN and CAP_SYS_PTRACE and install ss (iproute2), or set worker_shutdown_timeout in nginx.conf",
   );
   readonly #config: BalancerConfig;
-  readonly #getTree: () => ConfigTree | undefined;
+  readonly #reader: NginxConfigReader;
   /** The config that was current when each running worker was last seen active, by worker ID. */
   #trees: ReadonlyMap<string, ConfigTree | undefined> = new Map();
 
-  /** `getTree` returns the whole current configuration, or undefined if it is unknown. */
-  constructor(config: BalancerConfig, getTree: () => ConfigTree | undefined) {
+  constructor(config: BalancerConfig, reader: NginxConfigReader) {
     this.#config = config;
-    this.#getTree = getTree;
+    this.#reader = reader;
   }
 
   /**
@@ -65,7 +74,11 @@ export class NginxOldWorkers {
     const currentIds = workers.filter((worker) => !isOld(worker)).map(({ id }) => id);
     const usage = await this.tracker.inspect(generations, currentIds, served);
     const removed = [...usage.servers.values()].map((used): LiveServer => {
-      const server = { ...(used.server as LiveServer), inUse: used.connections.size };
+      const server = {
+        ...(used.server as LiveServer),
+        inUse: used.connections.size,
+        isOnlyInOldWorkers: true,
+      };
       // The workers of a second master accept new connections until the operator stops it.
       if (workers.some((worker) => !worker.isShuttingDown && used.workerIds.includes(worker.id)))
         return server;
@@ -106,8 +119,24 @@ export class NginxOldWorkers {
     };
   }
 
+  /** Returns the whole current configuration, or undefined if it is unknown. */
+  #getTree(): ConfigTree | undefined {
+    return this.#reader.isComplete ? this.#reader.getTree() : undefined;
+  }
+
   #findListeners(known: ConfigTree | undefined, pool: string): PoolListeners | undefined {
     const tree = known ?? this.#getTree();
     return tree && findPoolListeners(tree, pool);
   }
+}
+
+/** Returns the {@link ProxyPlan.waits} for the observed `servers`. */
+export function listOldWorkerWaits(servers: readonly LiveServer[]): readonly string[] {
+  const overlap = servers
+    .filter(({ state, isOnlyInOldWorkers }) => state === "ready" && isOnlyInOldWorkers)
+    .map(
+      ({ pool, name, node }) =>
+        `${pool}/${node ?? name}: a second nginx master still uses this server; finish the binary upgrade by sending SIGQUIT to that master`,
+    );
+  return [...describeDrainingServers(servers), ...describeMissingPools(servers), ...overlap];
 }

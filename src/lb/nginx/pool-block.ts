@@ -1,11 +1,14 @@
-import type { PoolConfig } from "../config/config.js";
+import type { BalancerConfig, PoolConfig } from "../config/config.js";
+import { findPoolConfig } from "../config/service-pools.js";
 import {
   formatBlockRecord,
   isRecordLine,
   type KeptDefaults,
   parseBlockRecord,
 } from "../file/block-record.js";
+import { resolveKeptDefaults } from "../kept-defaults.js";
 import { type DesiredPool, receivesTraffic, type StaticServer } from "../model.js";
+import type { StateStore } from "../state-store.js";
 import {
   defaultWeight,
   inferKeptWeight,
@@ -32,33 +35,31 @@ import {
 } from "./unrecorded-block.js";
 import type { UpstreamNeighbours } from "./upstreams.js";
 
-export interface PoolBlockRequest {
-  readonly settings: Pick<PoolConfig, "serverOptions" | "weight" | "weightTag">;
+type PoolSettings = Pick<PoolConfig, "serverOptions" | "weight" | "weightTag">;
+
+interface PoolBlockRequest {
+  readonly config: BalancerConfig;
   readonly neighbours: UpstreamNeighbours;
   /** The block's present lines, with its record. */
   readonly current: readonly string[];
-  /** Whether a template writes the file, so that no present line is preserved. */
-  readonly isFromTemplate: boolean;
-  /** The defaults to keep if the block does not show any. */
-  readonly recalled: KeptDefaults;
+  readonly stateStore: StateStore;
 }
 
 export interface PoolBlock extends Pick<ScaledPool, "toNominalWeight"> {
   /** The lines of the managed block, without its record. */
   readonly lines: readonly string[];
   readonly record: readonly string[];
-  readonly kept: KeptDefaults;
 }
 
-/** The defaults of version 0.1. */
-export const firstDefaults: KeptDefaults = { weight: defaultWeight, options: firstDefaultOptions };
+const defaultSettings = { weight: defaultWeight, weightTag: "", serverOptions: undefined };
 
 /** nginx has no limit on weights. This one only keeps their sum far from overflowing. */
 const maxWeight = 1_000_000;
 
 /** Renders a pool's managed block. */
 export function renderPoolBlock(pool: DesiredPool, request: PoolBlockRequest): PoolBlock {
-  const { current, isFromTemplate, neighbours, settings } = request;
+  const { config, current, neighbours } = request;
+  const settings = findPoolConfig(config, pool.name) ?? defaultSettings;
   const { serverOptions = "" } = settings;
   // Scaling each of several pools in one upstream would change their shares of the traffic.
   const weight = settings.weight ?? (neighbours.hasOtherPools ? defaultWeight : undefined);
@@ -70,13 +71,15 @@ export function renderPoolBlock(pool: DesiredPool, request: PoolBlockRequest): P
     parseWeight: (options) => parseWeight(splitOptions(options)),
   };
   const previous = parseBlockRecord(current);
-  const found = previous?.kept ?? inferKeptDefaults(pool, request, context);
-  const kept = {
-    weight: settings.weight === undefined ? found.weight : undefined,
-    options: serverOptions === "" ? found.options : undefined,
-  };
+  const kept = resolveKeptDefaults(config, request.stateStore, pool.name, {
+    record: previous,
+    firstDefaults: { weight: defaultWeight, options: firstDefaultOptions },
+    infer: (recalled) => inferKeptDefaults(pool, current, settings, context) ?? recalled,
+    select: ({ options }) => (serverOptions === "" ? { options } : {}),
+  });
   const scaled = scalePoolWeights(pool, { ...context, keptWeight: kept.weight });
-  const preserved = isFromTemplate ? [] : current.filter((line) => !isRecordLine(line));
+  // A template writes the whole file, so no present line is preserved.
+  const preserved = config.template === undefined ? current.filter((it) => !isRecordLine(it)) : [];
   const members = pool.servers.filter(receivesTraffic);
   const adopted = members.flatMap(({ inheritedOptions, node }) => {
     if (inheritedOptions === undefined) return [];
@@ -88,7 +91,6 @@ export function renderPoolBlock(pool: DesiredPool, request: PoolBlockRequest): P
   return {
     lines: renderUpstreamLines(scaled.pool, kept.options?.join(" ") ?? serverOptions, preserved),
     record: hasRecord ? formatBlockRecord({ kept, owns: [], adopted }) : [],
-    kept,
     toNominalWeight: scaled.toNominalWeight,
   };
 }
@@ -99,8 +101,8 @@ export function renderPoolBlock(pool: DesiredPool, request: PoolBlockRequest): P
  */
 export function listStaticServers(
   block: readonly string[],
-  settings: PoolBlockRequest["settings"],
   pool: DesiredPool | undefined,
+  settings: PoolSettings = defaultSettings,
 ): readonly StaticServer[] {
   const record = parseBlockRecord(block);
   const lines = parseServerLines(block);
@@ -143,9 +145,10 @@ function restoreAdoptedLine(line: ServerLine, weight: string, serverOptions = ""
 /** Returns the defaults with which an earlier release has written the block's lines. */
 function inferKeptDefaults(
   pool: DesiredPool,
-  { current, recalled, settings }: PoolBlockRequest,
+  current: readonly string[],
+  settings: PoolSettings,
   context: WeightContext,
-): KeptDefaults {
+): KeptDefaults | undefined {
   const lines = parseServerLines(current);
   const handWritten = new Set([
     ...(pool.staticServers ?? []).map(({ line }) => line),
@@ -153,7 +156,7 @@ function inferKeptDefaults(
   ]);
   const first = listFirstFormatLines(lines, settings).filter(({ line }) => !handWritten.has(line));
   const written = [...first, ...lines.filter(isMemberLine)].map(toWrittenServer);
-  if (written.length === 0) return recalled;
+  if (written.length === 0) return undefined;
   const hasFirstOptions = first.some(
     (line) => getSharedOptions(line) === firstDefaultOptions.join(" "),
   );

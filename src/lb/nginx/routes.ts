@@ -3,7 +3,7 @@ import { groupBy, weakMemoize } from "../../base/collections.js";
 import { servicePoolPrefix } from "../config/service-pools.js";
 import { connectOnlyTransport, type HealthCheckTransport } from "../health-check.js";
 import { type Directive, flattenDirectives } from "./config-parser.js";
-import { upstreamVariable } from "./service-renderer.js";
+import { upstreamVariable } from "./service-block.js";
 import { findPoolUpstream } from "./upstreams.js";
 
 /** A directive that passes requests to an upstream, such as `proxy_pass`. */
@@ -33,22 +33,16 @@ const passDirectivePattern = /^(proxy|grpc|fastcgi|uwsgi|scgi|memcached)_pass$/;
  * Derives a pool's health check transport from the directives that pass requests to its upstream.
  * If there are none, or they disagree, the check only connects.
  */
-export function detectNginxCheckTransport(
-  config: readonly Directive[],
-  pool: string,
-): HealthCheckTransport {
+export const detectNginxCheckTransport = memoizeByPool((config, pool): HealthCheckTransport => {
   const { name, named, variable } = findPoolPasses(config, pool);
   // An upstream that no directive refers to can only be selected through a variable.
   const users = named.length > 0 ? named : variable;
   const [first, ...others] = users.map((pass) => toTransport(pass, name));
   const isUnanimous = others.every((other) => JSON.stringify(other) === JSON.stringify(first));
   return first !== undefined && isUnanimous ? first : connectOnlyTransport;
-}
+});
 
-export function findPoolListeners(config: readonly Directive[], pool: string): PoolListeners {
-  const cache = getListenerCache(config);
-  const cached = cache.get(pool);
-  if (cached !== undefined) return cached;
+export const findPoolListeners = memoizeByPool((config, pool): PoolListeners => {
   const { named, variable, siblings } = findPoolPasses(config, pool);
   const all = indexDescendants(siblings);
   const listeners = [...named, ...variable].flatMap(({ scopes }) => listListeners(scopes));
@@ -56,7 +50,7 @@ export function findPoolListeners(config: readonly Directive[], pool: string): P
   // The protocol belongs to the port, so another server on that port can enable HTTP/2.
   const hasHttp2 = all.get("http2")?.some(({ args }) => args[0] === "on");
   const http2 = (all.get("listen") ?? []).filter(({ args }) => args.includes("http2"));
-  const result = {
+  return {
     ports,
     http2Ports: hasHttp2
       ? ports
@@ -68,12 +62,19 @@ export function findPoolListeners(config: readonly Directive[], pool: string): P
       ({ args }) => args.includes("quic") || args[0]?.startsWith("unix:"),
     ),
   };
-  cache.set(pool, result);
-  return result;
+});
+
+/** Caches a result that is needed for every health check or connection. */
+function memoizeByPool<Result>(compute: (config: readonly Directive[], pool: string) => Result) {
+  const getCache = weakMemoize((_: readonly Directive[]) => new Map<string, Result>());
+  return (config: readonly Directive[], pool: string): Result => {
+    const result = getCache(config).get(pool) ?? compute(config, pool);
+    getCache(config).set(pool, result);
+    return result;
+  };
 }
 
 // A config may have thousands of upstreams, so each lookup for a pool goes through an index.
-const getListenerCache = weakMemoize((_: readonly Directive[]) => new Map<string, PoolListeners>());
 const indexDirectives = weakMemoize((block: readonly Directive[]) =>
   groupBy(block, ({ name }) => name),
 );

@@ -1,21 +1,58 @@
 import { OperatorError } from "../../base/errors.js";
 import { servicesBlock } from "../block-names.js";
 import { servicePoolPrefix } from "../config/service-pools.js";
-import { requireNamedBlocks } from "../file/service-markers.js";
+import { listServicesInRotation, requireNamedBlocks } from "../file/service-markers.js";
+import type { DesiredState } from "../model.js";
 import {
   type Directive,
   flattenDirectives,
   markerDirectives,
   parseNginxConfig,
 } from "./config-parser.js";
-import { emptyUpstream, upstreamVariable } from "./service-renderer.js";
+import { placeholderLine } from "./pool-lines.js";
 
-// Checks the position of the `services` block, and the parts of the config that it depends on.
+// Renders the `services` block, and checks its position and the parts of the config that it needs.
+
+/** The variable that names the upstream of the request's host. It is empty for an unknown host. */
+export const upstreamVariable = "$gossipd_upstream";
+
+/**
+ * The upstream of all services that have no server in rotation. nginx answers 502 for it, so the
+ * operator's location compares the variable with this name to answer 503. No service can have the
+ * name, because a DNS label cannot contain "_".
+ */
+const emptyUpstream = `${servicePoolPrefix}no_servers`;
 
 /** The directive that makes a location answer 503 for a service without servers. */
 export const emptyServiceRule = `if (${upstreamVariable} = ${emptyUpstream}) { return 503; }`;
 
 const position = "directly inside the http block";
+
+/**
+ * Returns the lines of the `services` block: the upstreams, and the map from hosts to them.
+ *
+ * The map's keys are regular expressions. Plain keys are stored in a hash table, and nginx rejects
+ * the config if one is too long for `map_hash_bucket_size`. That setting cannot be written here,
+ * because it is an error after any other `map` or if the operator has set it too.
+ */
+export function renderServicesBlock(
+  desired: DesiredState,
+  getServerLines: (pool: string) => readonly string[],
+): readonly string[] {
+  const serving = new Set(listServicesInRotation(desired));
+  const upstreams = [...serving].flatMap(({ pool }) =>
+    formatBlock(`upstream ${pool}`, [...getServerLines(pool), "keepalive 32;"]),
+  );
+  const entries = (desired.services ?? []).flatMap((service) => {
+    const upstream = serving.has(service) ? service.pool : emptyUpstream;
+    return service.hosts.map((host) => `~^${host.replaceAll(".", "\\.")}$ ${upstream};`);
+  });
+  return [
+    ...formatBlock(`map $host ${upstreamVariable}`, ['default "";', ...entries]),
+    ...formatBlock(`upstream ${emptyUpstream}`, [placeholderLine]),
+    ...upstreams,
+  ];
+}
 
 /**
  * Throws OperatorError unless `text` has a `services` block in `http`, or at the top level of an
@@ -86,4 +123,8 @@ function isServiceUpstream({ name, args: [upstream = ""] }: Directive): boolean 
 
 function formatHeader({ name, args }: Directive): string {
   return [name, ...args].join(" ");
+}
+
+function formatBlock(header: string, lines: readonly string[]): readonly string[] {
+  return [`${header} {`, ...lines.map((line) => `    ${line}`), "}"];
 }
