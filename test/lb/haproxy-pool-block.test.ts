@@ -3,11 +3,9 @@ import { listStaticServers } from "../../src/lb/haproxy/block-entries.js";
 import { getPoolServerDefaults } from "../../src/lb/haproxy/config-servers.js";
 import { ParsedHaproxyConfig, type PoolLocation } from "../../src/lb/haproxy/parsed-config.js";
 import { renderPoolBlock } from "../../src/lb/haproxy/pool-block.js";
-import {
-  type ServerLineMode,
-  stripRuntimeSettingsFromConfig,
-} from "../../src/lb/haproxy/pool-lines.js";
+import { stripRuntimeSettingsFromConfig } from "../../src/lb/haproxy/pool-lines.js";
 import { detectPoolTransport } from "../../src/lb/haproxy/pool-transport.js";
+import type { ServerLineMode } from "../../src/lb/haproxy/server-lines.js";
 import { connectOnlyTransport, plainTcpTransport } from "../../src/lb/health-check.js";
 import type { DesiredServer, LiveServer } from "../../src/lb/model.js";
 import { createMemoryStore, sampleBalancer } from "./support/samples.js";

@@ -18,16 +18,14 @@ import type { ProxyDriverDeps } from "../proxy.js";
 import { computeShortHash, hashText } from "../text-hash.js";
 import { isHandWritten, listBlockEntries, listStaticServers } from "./block-entries.js";
 import { findPoolLocation, type HaproxyConfigCache } from "./config-cache.js";
-import { parseCheckTransport } from "./config-servers.js";
 import type { LineModeSelector } from "./line-mode.js";
 import { parseUnrecordedSlot } from "./line-origin.js";
 import type { ParsedHaproxyConfig, PoolLocation } from "./parsed-config.js";
 import { type PoolBlock, renderPoolBlock } from "./pool-block.js";
 import { type PoolWithMode, stripRuntimeSettingsFromConfig } from "./pool-lines.js";
-import { detectPoolTransport } from "./pool-transport.js";
+import { detectPoolTransport, parseCheckTransport } from "./pool-transport.js";
 import { hasGeneratedName, parseServerLines, type ServerLine } from "./server-lines.js";
-import { requireServiceBlocks } from "./service-blocks.js";
-import { replaceServiceBlocks } from "./service-renderer.js";
+import { replaceServiceBlocks, requireServiceBlocks } from "./service-blocks.js";
 import { resolveServerOptions } from "./shared-options.js";
 import { recognizeSlots } from "./unrecorded-block.js";
 

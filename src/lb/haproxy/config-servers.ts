@@ -1,6 +1,5 @@
 import { normalizeIp } from "../../base/address.js";
 import { weakMemoize } from "../../base/collections.js";
-import type { HealthCheckTransport } from "../health-check.js";
 import {
   type ConfigDirective,
   type ConfigSection,
@@ -8,7 +7,7 @@ import {
   type ParsedHaproxyConfig,
   type PoolLocation,
 } from "./parsed-config.js";
-import { getOptionValue, isOptionEnabled } from "./server-options.js";
+import { isOptionEnabled } from "./server-options.js";
 
 /** A server declared in the config file, whether managed or not. */
 export interface DeclaredServer {
@@ -103,27 +102,4 @@ function parseAddress(address: string): Pick<DeclaredServer, "host" | "ip" | "po
     /^(?:\[([^\]]*)\]|(.*?))(?::(\d+)|:[+-]\d+|:)?$/.exec(plain) ?? [];
   const host = bracketed ?? bare ?? "";
   return { host, ip: normalizeIp(host), port: Number(port) };
-}
-
-/**
- * Derives the health check transport from a server's options. The last of any conflicting options
- * wins.
- */
-export function parseCheckTransport(options: string): HealthCheckTransport {
-  const words = options.split(/\s+/);
-  // Only a constant SNI name can be used, because a health check has no client request to derive
-  // one from.
-  const [, name] =
-    /(?:^| )(?:check-sni (\S+)|sni str\(([^)]+)\))/.exec(options)?.filter(Boolean) ?? [];
-  const isProxyV2 = words.some(
-    (word) => word.startsWith("send-proxy-v2") && isOptionEnabled(words, word),
-  );
-  const isTls = isOptionEnabled(words, "ssl");
-  const mayUseHttp2 = isTls && /\bh2\b/.test(getOptionValue(options, "alpn") ?? "");
-  const isHttp1 = (getOptionValue(options, "proto") ?? "h1") === "h1" && !mayUseHttp2;
-  return {
-    ...(isHttp1 ? {} : { protocol: "tcp" }),
-    tls: isTls ? { name } : undefined,
-    proxyHeader: isProxyV2 ? 2 : isOptionEnabled(words, "send-proxy") ? 1 : undefined,
-  };
 }

@@ -5,13 +5,13 @@ import type { StateStore } from "../state-store.js";
 import { getBackendBehavior } from "./backend-behavior.js";
 import { findPoolLocation, type HaproxyConfigCache } from "./config-cache.js";
 import type { ParsedHaproxyConfig, PoolLocation } from "./parsed-config.js";
-import type { ServerLineMode } from "./pool-lines.js";
 import type { ReloadFallbacks } from "./reload-fallbacks.js";
 import {
   hasGeneratedName,
   listDynamicSalts,
   parseSlotNumber,
   type ServerLine,
+  type ServerLineMode,
 } from "./server-lines.js";
 
 interface LineModeDeps {

@@ -17,12 +17,12 @@ import { type BlockEntry, isHandWritten, listBlockEntries } from "./block-entrie
 import { getPoolServerDefaults, listSectionServers } from "./config-servers.js";
 import { formatOwnedNames } from "./line-origin.js";
 import { findEffectiveDirective, type PoolLocation } from "./parsed-config.js";
-import type { ServerLineMode } from "./pool-lines.js";
 import { applyAdoptedWeights, getImplicitWeight, getWeightContext } from "./pool-weights.js";
 import {
   buildNamedServerLines,
   renderServerLine,
   type ServerLine,
+  type ServerLineMode,
   type TakenIdentifiers,
 } from "./server-lines.js";
 import {

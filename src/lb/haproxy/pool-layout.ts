@@ -1,8 +1,11 @@
+import { groupBy } from "../../base/collections.js";
 import type { BalancerConfig } from "../config/config.js";
 import { getServiceName } from "../config/service-pools.js";
+import type { DesiredPool } from "../model.js";
 import { listSectionServers } from "./config-servers.js";
 import type { HaproxyPoolLayout } from "./observe.js";
 import type { PoolLocation } from "./parsed-config.js";
+import type { ServerLine } from "./server-lines.js";
 
 /** Maximum number of retired services whose servers are still observed, most recent first. */
 const maxRetiredPools = 256;
@@ -41,5 +44,23 @@ export function buildPoolLayouts(
       (isStatic ? statics : unmanaged).add(name);
     }
     return { pool, backend: section.name, lines, unmanaged, statics };
+  });
+}
+
+/**
+ * Returns a pool's server lines with the member that owns each. A generated line names its owner. A
+ * template line without an owner is matched to a member by address, and is omitted as unmanaged if
+ * none matches.
+ */
+export function matchServerLinesToMembers(
+  location: PoolLocation,
+  pool: DesiredPool,
+): readonly ServerLine[] {
+  if (location.marked) return location.lines;
+  const members = groupBy(pool.servers, ({ ip, port }) => `${ip} ${port}`);
+  return location.lines.flatMap((line) => {
+    if (line.node !== undefined) return [line];
+    const [owner] = members.get(`${line.ip} ${line.port}`) ?? [];
+    return owner === undefined ? [] : [{ ...line, node: owner.node }];
   });
 }

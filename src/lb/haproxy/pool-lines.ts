@@ -1,21 +1,11 @@
-import { groupBy } from "../../base/collections.js";
 import { stripBlockRecords } from "../file/block-record.js";
-import type { DesiredPool } from "../model.js";
 import { listSectionServers } from "./config-servers.js";
 import type { PoolLocation } from "./parsed-config.js";
 import {
   parseServerLine,
-  type ServerLine,
+  type ServerLineMode,
   stripRuntimeSettingsFromServerLine,
 } from "./server-lines.js";
-
-/**
- * How members are represented in the config file. In `slots` mode they fill pre-allocated server
- * lines. In `dynamic` mode each has its own line and is added through the runtime API; its name
- * includes a hash of its options. In `named` mode each has its own line, and every change needs a
- * reload.
- */
-export type ServerLineMode = "slots" | "dynamic" | "named";
 
 /** A pool's location, and how its servers are updated. */
 export type PoolWithMode = readonly [location: PoolLocation, mode: ServerLineMode];
@@ -50,22 +40,4 @@ export function stripRuntimeSettingsFromConfig(
     }
   }
   return stripBlockRecords(lines.filter((line) => line !== undefined).join("\n"));
-}
-
-/**
- * Returns a pool's server lines with the member that owns each. A generated line names its owner. A
- * template line without an owner is matched to a member by address, and is omitted as unmanaged if
- * none matches.
- */
-export function matchServerLinesToMembers(
-  location: PoolLocation,
-  pool: DesiredPool,
-): readonly ServerLine[] {
-  if (location.marked) return location.lines;
-  const members = groupBy(pool.servers, ({ ip, port }) => `${ip} ${port}`);
-  return location.lines.flatMap((line) => {
-    if (line.node !== undefined) return [line];
-    const [owner] = members.get(`${line.ip} ${line.port}`) ?? [];
-    return owner === undefined ? [] : [{ ...line, node: owner.node }];
-  });
 }

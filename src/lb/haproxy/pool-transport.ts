@@ -1,8 +1,9 @@
 import { isDeepStrictEqual } from "node:util";
 import { connectOnlyTransport, type HealthCheckTransport } from "../health-check.js";
 import { listHandWrittenOptions } from "./block-entries.js";
-import { getPoolServerDefaults, parseCheckTransport } from "./config-servers.js";
+import { getPoolServerDefaults } from "./config-servers.js";
 import { findEffectiveDirective, type PoolLocation } from "./parsed-config.js";
+import { getOptionValue, isOptionEnabled } from "./server-options.js";
 
 /**
  * Returns the transport that HAProxy uses for a pool whose members have the given `options`. Health
@@ -18,4 +19,27 @@ export function detectPoolTransport(location: PoolLocation, options: string): He
   const setting = (keyword: string) => findEffectiveDirective(location.section, keyword)?.words[1];
   const isHttp = setting("mode") === "http" && setting("use-fcgi-app") === undefined;
   return isHttp ? transport : { ...transport, protocol: "tcp" };
+}
+
+/**
+ * Derives the health check transport from a server's options. The last of any conflicting options
+ * wins.
+ */
+export function parseCheckTransport(options: string): HealthCheckTransport {
+  const words = options.split(/\s+/);
+  // Only a constant SNI name can be used, because a health check has no client request to derive
+  // one from.
+  const [, name] =
+    /(?:^| )(?:check-sni (\S+)|sni str\(([^)]+)\))/.exec(options)?.filter(Boolean) ?? [];
+  const isProxyV2 = words.some(
+    (word) => word.startsWith("send-proxy-v2") && isOptionEnabled(words, word),
+  );
+  const isTls = isOptionEnabled(words, "ssl");
+  const mayUseHttp2 = isTls && /\bh2\b/.test(getOptionValue(options, "alpn") ?? "");
+  const isHttp1 = (getOptionValue(options, "proto") ?? "h1") === "h1" && !mayUseHttp2;
+  return {
+    ...(isHttp1 ? {} : { protocol: "tcp" }),
+    tls: isTls ? { name } : undefined,
+    proxyHeader: isProxyV2 ? 2 : isOptionEnabled(words, "send-proxy") ? 1 : undefined,
+  };
 }

@@ -7,6 +7,14 @@ import { computeShortHash } from "../text-hash.js";
 import { validateNodeName, validatePort, validateWeight } from "../validation.js";
 import { getOptionValue, joinOptions, splitWords, stripComment } from "./server-options.js";
 
+/**
+ * How members are represented in the config file. In `slots` mode they fill pre-allocated server
+ * lines. In `dynamic` mode each has its own line and is added through the runtime API; its name
+ * includes a hash of its options. In `named` mode each has its own line, and every change needs a
+ * reload.
+ */
+export type ServerLineMode = "slots" | "dynamic" | "named";
+
 /** A parsed `server` line in the format that gossipd writes. */
 export interface ServerLine {
   readonly name: string;

@@ -1,8 +1,9 @@
 import { OperatorError } from "../../base/errors.js";
 import { routesBlock, servicesBlock } from "../block-names.js";
 import { servicePoolPrefix } from "../config/service-pools.js";
-import { listBlockNames, type ManagedBlock } from "../file/marker.js";
+import { listBlockNames, type ManagedBlock, replaceManagedBlocks } from "../file/marker.js";
 import { requireNamedBlocks } from "../file/service-markers.js";
+import type { DesiredService } from "../model.js";
 import {
   type ConfigSection,
   findEffectiveDirective,
@@ -83,4 +84,34 @@ function startsIn(block: ManagedBlock, { isInManagedFile, line }: ConfigSection)
 
 function getEndLine({ line, lines }: ManagedBlock): number {
   return line + lines.length + 1;
+}
+
+/**
+ * The request's host without its port and trailing dot, like nginx's `$host`. With `req.hdr`, a rule
+ * would also match any element of a comma-separated list.
+ */
+const requestHost = "req.fhdr(host),field(1,:),rtrim(.)";
+
+/**
+ * Returns `text` with a backend for each service in its `services` block, and a rule for each host
+ * in all of its `routes` blocks. A backend without servers answers 503.
+ */
+export function replaceServiceBlocks(
+  text: string,
+  services: readonly DesiredService[],
+  getServerLines: (pool: string) => readonly string[],
+): string {
+  const backends = services.flatMap(({ pool }) => [
+    `backend ${pool}`,
+    ...["mode http", ...getServerLines(pool)].map((line) => `    ${line}`),
+  ]);
+  // HAProxy accepts at most 64 words on a line, so each host has its own rule.
+  const rules = services.flatMap(({ hosts, pool }) =>
+    hosts.map((host) => `use_backend ${pool} if { ${requestHost} -i -m str ${host} }`),
+  );
+  const blocks = new Map([
+    [servicesBlock, backends],
+    [routesBlock, rules],
+  ]);
+  return replaceManagedBlocks(text, blocks, { optional: [...blocks.keys()] });
 }
