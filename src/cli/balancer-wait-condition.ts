@@ -1,17 +1,31 @@
 import { formatTruncatedList, pluralize } from "../base/format-text.js";
 import { balancerTagName, isDrainingOrInMaintenance, type Member } from "../base/member.js";
-import { type LbStatusResponse, parseDrainResponses, parseStatusResponses } from "../lb/queries.js";
+import { selectBalancers } from "../lb/balancer-acks.js";
+import {
+  type LbStatusResponse,
+  mayBeTruncated,
+  parseDrainResponses,
+  parseStatusResponses,
+} from "../lb/queries.js";
+import { formatVerdict, needsAttention } from "../lb/verdict.js";
 import type { MemberFilter } from "../rpc/api.js";
 import type { RpcClient } from "../rpc/client.js";
-import type { QueryRequest } from "../rpc/query-members.js";
 import { queryMemberListDigests } from "./members/agreement.js";
-import { escapeControlCharacters, escapeControlsAndWhitespace } from "./output.js";
+import { escapeControlCharacters } from "./output.js";
 import { fetchMembers, getAliveMemberNames, sendBuiltinQuery } from "./rpc-requests.js";
 import { findDisagreement, summarizeNames, type WaitConditionState } from "./wait-conditions.js";
 
+/** One balancer and its response to `lb-status`. */
+interface BalancerReport {
+  readonly member: string;
+  readonly balancer: string;
+  /** Undefined if the balancer's line did not fit in the response. */
+  readonly status: LbStatusResponse | undefined;
+}
+
 /**
  * Checks that every balancer has applied its desired state, has the same view of membership as the
- * agent, and sends traffic to those members matching `filter` that belong in its pools. The view
+ * agent, and has the members that match `filter` in service in all pools that select them. The view
  * cannot be verified for a balancer that runs next to a Serf agent.
  */
 export async function checkBalancersInSync(
@@ -19,86 +33,100 @@ export async function checkBalancersInSync(
   filter: MemberFilter,
 ): Promise<WaitConditionState> {
   const members = await fetchMembers(agent);
-  const balancerNodes = getAliveMemberNames(
-    members.filter(({ tags }) => tags.has(balancerTagName)),
+  const hosts = members.filter(
+    ({ status, tags }) => status === "alive" && tags.has(balancerTagName),
   );
-  if (balancerNodes.length === 0)
-    return { isMet: false, description: "no member is running a load balancer" };
-  const recipients = { filterTags: new Map([[balancerTagName, "."]]), awaited: balancerNodes };
-  const differing = findDisagreement(members, await queryMemberListDigests(agent, recipients));
+  const hostNames = hosts.map(({ name }) => name);
+  if (hosts.length === 0) return unmet("no member is running a load balancer");
+  const digests = await queryMemberListDigests(agent, addressTo(hostNames));
+  const differing = findDisagreement(members, digests);
   if (differing !== undefined) return differing;
-  const responses = await sendBuiltinQuery(agent, { name: "lb-status", ...recipients });
-  const unresponsive = balancerNodes.filter((name) => !responses.has(name));
-  if (unresponsive.length > 0)
-    return { isMet: false, description: describeUnresponsive(unresponsive) };
-  const balancers = [...responses].flatMap(([member, payload]) =>
-    omitDryRuns(
-      parseStatusResponses(payload),
-      members.find(({ name }) => name === member),
-    ).map((response) => ({ member, response })),
-  );
-  const waiting = balancers.flatMap(({ member, response }) => {
-    const reason = explainNotApplied(response);
-    return reason === undefined ? [] : `${response.balancer} on ${member}: ${reason}`;
+  const responses = await sendBuiltinQuery(agent, { name: "lb-status", ...addressTo(hostNames) });
+  const unresponsive = hostNames.filter((name) => !responses.has(name));
+  if (unresponsive.length > 0) return unmet(describeUnresponsive(unresponsive));
+  const reports = hosts.flatMap((host) => listReports(host, responses.get(host.name)));
+  const waiting = reports.flatMap(({ balancer, member, status }) => {
+    const reason = status === undefined ? "no status in the response" : explainNotApplied(status);
+    return reason === undefined ? [] : `${balancer} on ${member}: ${reason}`;
   });
-  if (waiting.length > 0)
-    return { isMet: false, description: escapeControlCharacters(formatTruncatedList(waiting, 1)) };
-  const unserved = await describeUnservedMembers(agent, filter, recipients, balancers);
-  if (unserved !== undefined) return { isMet: false, description: unserved };
-  const description = `${pluralize(balancers.length, "load balancer")} in sync`;
-  return { isMet: balancers.length > 0, description };
+  if (waiting.length > 0) return unmet(formatTruncatedList(waiting, 1));
+  const missing = await describeMissingMember(agent, filter, reports);
+  if (missing !== undefined) return unmet(missing);
+  return { isMet: true, description: `${pluralize(reports.length, "load balancer")} in sync` };
 }
 
-/** Omits the balancers that are not in the member's tag, which lists those that apply changes. */
-function omitDryRuns(
-  responses: readonly LbStatusResponse[],
-  member: Member | undefined,
-): readonly LbStatusResponse[] {
-  const names = member?.tags.get(balancerTagName)?.split(",") ?? [];
-  const active = responses.filter(({ balancer }) => names.includes(balancer));
-  // A handler script may respond under a name that is not in the tag.
-  return active.length > 0 ? active : responses;
+function listReports(
+  { name, tags }: Member,
+  payload: Uint8Array = new Uint8Array(),
+): readonly BalancerReport[] {
+  const lines = parseStatusResponses(payload);
+  const tagged = tags.get(balancerTagName)?.split(",") ?? [];
+  // Lines are sorted by severity, so those that follow a healthy one would have reported nothing.
+  const last = lines.at(-1);
+  const omitted = last && isSettled(last) && mayBeTruncated(payload) ? last : undefined;
+  return selectBalancers(
+    tagged,
+    lines.map(({ balancer }) => balancer),
+  ).map((balancer) => {
+    return {
+      member: name,
+      balancer,
+      status: lines.find((line) => line.balancer === balancer) ?? omitted,
+    };
+  });
+}
+
+/** Returns true if the balancer is in sync and no member is missing from its pools. */
+function isSettled({ condition, unserved = 0 }: LbStatusResponse): boolean {
+  return condition === undefined && unserved === 0;
 }
 
 /**
- * Maximum number of members to query individually, because each query is gossiped to all members.
+ * Returns true if a status does not rule out that `node` is missing from a pool. Earlier releases
+ * list no names, and neither does a balancer whose list is too long.
  */
-const maxQueriedMembers = 16;
+function mayBeMissing({ status }: BalancerReport, node: string): boolean {
+  return status !== undefined && (status.missing?.includes(node) ?? !isSettled(status));
+}
 
-/**
- * Describes the matching members that belong in a pool but receive no traffic, for example because
- * their service has not passed its first health check. Returns undefined if there are none.
- */
-async function describeUnservedMembers(
+/** Describes the first matching member that is not in service, or returns undefined if all are. */
+async function describeMissingMember(
   agent: RpcClient,
   filter: MemberFilter,
-  recipients: Pick<QueryRequest, "awaited" | "filterTags">,
-  balancers: readonly { readonly member: string; readonly response: LbStatusResponse }[],
+  reports: readonly BalancerReport[],
 ): Promise<string | undefined> {
-  // A balancer reports its condition only while it is not in sync.
-  const unsettled = balancers.filter(({ response }) => response.condition !== undefined);
-  if (unsettled.length === 0) return undefined;
   const matching = await fetchMembers(agent, filter);
-  const names = getAliveMemberNames(
+  const isFiltered = filter.name !== "" || filter.tags.size > 0;
+  for (const node of getAliveMemberNames(
     matching.filter(({ tags }) => !isDrainingOrInMaintenance(tags)),
-  );
-  if (names.length > maxQueriedMembers) {
-    const count = Math.max(...unsettled.map(({ response }) => response.unserved ?? 0));
-    return count === 0 ? undefined : `${pluralize(count, "member")} not receiving traffic yet`;
-  }
-  const required = [...new Set(unsettled.map(({ member }) => member))];
-  for (const name of names) {
+  )) {
+    const asked = reports.filter((report) => mayBeMissing(report, node));
+    if (asked.length === 0) continue;
+    const recipients = addressTo([...new Set(asked.map(({ member }) => member))]);
     const payloads = await sendBuiltinQuery(agent, {
       name: "lb-drained",
-      payload: name,
+      payload: node,
       ...recipients,
     });
-    const unresponsive = required.filter((member) => !payloads.has(member));
-    if (unresponsive.length > 0) return describeUnresponsive(unresponsive);
-    if ([...payloads.values()].flatMap(parseDrainResponses).some(({ missing }) => missing === true))
-      return `${escapeControlsAndWhitespace(name)} is not receiving traffic yet`;
+    for (const { balancer, member } of asked) {
+      const lines = parseDrainResponses(payloads.get(member) ?? new Uint8Array());
+      const response = lines.find((line) => line.balancer === balancer);
+      if (response === undefined) return describeUnresponsive([member]);
+      const { missing, reason = null, verdict } = response;
+      // A manual override delays only a wait that asks for the member.
+      if (missing && (isFiltered || needsAttention(verdict)))
+        return `${balancer} on ${member}: ${node} is ${formatVerdict({ verdict, reason })}`;
+    }
   }
   return undefined;
+}
+
+function addressTo(awaited: readonly string[]) {
+  return { filterTags: new Map([[balancerTagName, "."]]), awaited };
+}
+
+function unmet(description: string): WaitConditionState {
+  return { isMet: false, description: escapeControlCharacters(description) };
 }
 
 function describeUnresponsive(members: readonly string[]): string {

@@ -2,6 +2,7 @@ import { compareStrings } from "../base/compare-strings.js";
 import { formatDuration } from "../base/duration.js";
 import { pluralize } from "../base/format-text.js";
 import type { BalancerDrainAck, DrainTargetState, DrainWait } from "../lb/balancer-acks.js";
+import { formatVerdict } from "../lb/verdict.js";
 import type { Terminal } from "./command.js";
 import { escapeControlCharacters } from "./output.js";
 
@@ -53,10 +54,14 @@ export function printDrainResult(
     }
   }
   const unconfirmed = sorted.filter(({ done }) => !done).map(formatBalancerName);
-  const traffic = target === "out" ? "no longer receiving" : "receiving";
+  let outcome = "no longer receiving requests";
+  if (target === "serving")
+    outcome = acks.some(({ verdict }) => verdict === "serving")
+      ? "receiving requests"
+      : "on standby";
   terminal.out(
     unconfirmed.length === 0
-      ? `${escapeControlCharacters(node)} is ${traffic} requests\n`
+      ? `${escapeControlCharacters(node)} is ${outcome}\n`
       : `Timed out after ${formatDuration(timeout)} waiting for ${unconfirmed.join(", ")}\n`,
   );
 }
@@ -67,15 +72,16 @@ function formatBalancerName({ balancer, member }: BalancerDrainAck): string {
 }
 
 function describeAcknowledgement(
-  { closed = 0, done, inUse, missing, state }: BalancerDrainAck,
+  { closed = 0, done, inUse, reason, state, verdict }: BalancerDrainAck,
   target: DrainTargetState,
 ): string {
-  if (state === undefined) return "no response";
-  if (state === "unknown") return "unknown (cannot query the proxy)";
-  if (target === "serving" && missing) return "not yet in rotation in all of its pools";
-  if (target === "serving" && state === "out" && done) return "out (not in any pool)";
-  const parts: string[] = [state];
+  if (verdict === undefined) return "no response";
+  if (verdict === "unknown") return "unknown (cannot query the proxy)";
+  if (target === "serving" && verdict === "out" && done) return "out (not in any pool)";
+  // A member can be rejected or on standby and still be safe to stop, so a drain reports its traffic.
+  const showsVerdict = target === "serving" || (verdict === "pending" && state === "serving");
+  const parts = [showsVerdict ? formatVerdict({ verdict, reason: reason ?? null }) : state];
   if (state !== "out" && inUse > 0) parts.push(`${pluralize(inUse, "request")} in flight`);
   if (target === "out" && closed > 0) parts.push(`${pluralize(closed, "connection")} closed`);
-  return parts.join(", ");
+  return escapeControlCharacters(parts.join(", "));
 }

@@ -5,13 +5,12 @@ import { shellQuoteIfNeeded } from "../base/shell-words.js";
 import type { BalancerConfig, LbConfig } from "../lb/config/config.js";
 import type { MembershipView } from "../lb/model.js";
 import type { LbStatusResponse } from "../lb/queries.js";
+import { describeStatusStaleness, isPidRunning } from "../lb/report/read-status.js";
 import {
-  describeStatusStaleness,
+  type BalancerStatus,
   formatBalancerCondition,
-  isPidRunning,
-} from "../lb/report/read-status.js";
-import type { BalancerStatus, LbStatus } from "../lb/report/status.js";
-import { findMembersWithoutTraffic } from "../lb/report/unserved-members.js";
+  type LbStatus,
+} from "../lb/report/status.js";
 import { getPathKind } from "../system/paths.js";
 import type { Finding } from "./finding.js";
 import {
@@ -85,10 +84,13 @@ export async function checkBalancers(context: BalancerCheckContext): Promise<rea
       );
     }
     const balancerStatus = status?.balancers.find(({ name }) => name === balancer.name);
+    const current = isStale || status?.keeper === null ? undefined : balancerStatus;
     if (view !== undefined) {
       for (const pool of balancer.pools)
-        findings.push(...(await checkPool(balancer, pool, view, context.deps)));
-      findings.push(...(await checkServices(balancer, balancerStatus, view, context.deps)));
+        findings.push(...(await checkPool(balancer, pool, current, view, context.deps)));
+      findings.push(
+        ...(await checkServices(balancer, balancerStatus, current, view, context.deps)),
+      );
     }
     // The file has more detail, but it stops changing if the agent cannot write it.
     const isFileOutdated = isStale || (agentStatus?.ok === false && balancerStatus?.ok === true);
@@ -159,6 +161,7 @@ async function checkBalancerProxy(
         path,
         untrustedSources,
         isInSync,
+        isGenerated: template !== undefined,
         pools,
         hasServices,
         needsServiceBlocks,
@@ -243,11 +246,9 @@ function checkBalancerStatus(status: BalancerStatus): readonly Finding[] {
       );
     }
   }
-  for (const { node, pool, reason: detail, remedy } of findMembersWithoutTraffic(
-    status.pools,
-  ).slice(0, 10)) {
-    findings.warn(`member ${node} receives no traffic in pool ${pool}: ${detail}`, { remedy });
-  }
+  const problems = status.unserved.filter(({ remedy }) => remedy !== undefined);
+  for (const { node, pool, reason: detail, remedy = [], verdict } of problems.slice(0, 10))
+    findings.warn(`member ${node} is ${verdict} in pool ${pool}: ${detail}`, { remedy });
   for (const { node, until } of status.damped) {
     if (until === null) continue;
     const remaining = Math.max(0, Math.ceil((Date.parse(until) - Date.now()) / 1_000)) * 1_000;

@@ -3,7 +3,9 @@ import { shellQuoteIfNeeded } from "../base/shell-words.js";
 import type { BalancerConfig, PoolConfig } from "../lb/config/config.js";
 import type { MembershipView } from "../lb/model.js";
 import { indexMembersByName, type PoolCandidate, PoolCandidates } from "../lb/policy/candidates.js";
+import type { BalancerStatus } from "../lb/report/status.js";
 import { matchesSelector } from "../lb/selector.js";
+import { summarizeVerdicts } from "../lb/verdict.js";
 import {
   createHostRemediationStep,
   type Finding,
@@ -17,10 +19,14 @@ import type { ServerCheckDeps } from "./servers.js";
 const restartRemedy =
   "restart them, for example with docker start, docker compose up -d or systemctl start";
 
-/** Checks that the pool has at least one ready server, and reports why members were rejected. */
+/**
+ * Checks that the pool has at least one ready member, and reports why members were rejected. `status`
+ * has the verdicts of a running balancer. Without it, only the members' tags can be checked.
+ */
 export async function checkPool(
   balancer: BalancerConfig,
   pool: PoolConfig,
+  status: BalancerStatus | undefined,
   view: MembershipView,
   deps: ServerCheckDeps,
 ): Promise<readonly Finding[]> {
@@ -31,7 +37,8 @@ export async function checkPool(
   const candidates = new PoolCandidates(pool, indexMembersByName(view));
   const poolMembers = [...candidates.byKey.values()];
   const ready = poolMembers.filter(({ requestedState }) => requestedState === "ready");
-  for (const { node, reason } of candidates.refused.slice(0, 10)) {
+  const refused = status?.refused.filter((item) => item.pool === pool.name) ?? candidates.refused;
+  for (const { node, reason } of refused.slice(0, 10)) {
     const remedy = candidates.portRejections.has(node)
       ? createHostRemediationStep(
           node,
@@ -43,6 +50,8 @@ export async function checkPool(
         );
     findings.fail(`member ${node} was rejected: ${reason}`, { remedy });
   }
+  const hasMatches = refused.length + candidates.refused.length > 0;
+  if (poolMembers.length === 0 && hasMatches) return findings.all;
   if (poolMembers.length === 0) return explainNoMembers(pool, view, findings);
   const starting = poolMembers.filter(({ requestedState }) => requestedState === "starting");
   const applicationFindings = await Promise.all(
@@ -57,10 +66,11 @@ export async function checkPool(
       explainNotReady(poolMembers, applicationFindings),
     );
   }
-  return [
-    ...applicationFindings.flat(),
-    ...findings.okIfNoProblems(`${pluralize(ready.length, "member")} ready`),
-  ];
+  const servers = status?.pools.find(({ name }) => name === pool.name)?.servers;
+  const summary = servers
+    ? summarizeVerdicts(servers)
+    : `${pluralize(ready.length, "member")} ready`;
+  return [...applicationFindings.flat(), ...findings.okIfNoProblems(summary)];
 }
 
 /**

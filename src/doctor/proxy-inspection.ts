@@ -19,6 +19,8 @@ export interface ProxyCheckContext {
   readonly checkTimeout: number;
   /** Pools that need a managed block in the file. Empty if no markers are required. */
   readonly pools: readonly string[];
+  /** Whether the whole file is generated from a template. */
+  readonly isGenerated?: boolean;
   /** Whether the balancer has the `services` key. */
   readonly hasServices?: boolean;
   /** Whether the file needs the managed blocks of the `services` key. */

@@ -2,9 +2,11 @@ import {
   asOperatorErrorOrRethrow,
   catchOperatorError,
   type OperatorError,
+  runIgnoringOperatorError,
 } from "../base/errors.js";
 import { pluralize } from "../base/format-text.js";
 import { servicePoolPrefix } from "../lb/config/service-pools.js";
+import { findManagedBlocks, listBlockNames } from "../lb/file/marker.js";
 import { parseHaproxyErrorLine } from "../lb/haproxy/responses.js";
 import { parseNginxErrorLine } from "../lb/nginx/error-messages.js";
 import { readTextAnyEncoding } from "../system/read-text.js";
@@ -77,7 +79,7 @@ export async function checkProxy(
   checkMarkers(inspection, text, context, config);
   config.okIfNoProblems(`valid ${title} configuration`);
   const running = await inspection.checkProcess(binary);
-  const groups = await checkServerGroups(inspection, context, deps);
+  const groups = await checkServerGroups(inspection, text, context, deps);
   return [...program.all, ...config.all, ...running, ...groups];
 }
 
@@ -91,15 +93,19 @@ async function findUnprotectedInput({
 
 async function checkServerGroups(
   { groups }: ProxyInspector,
-  { emptyCause, file, hasServices, proxy }: ProxyCheckContext,
+  text: string,
+  context: ProxyCheckContext,
   deps: ServerCheckDeps,
 ): Promise<readonly Finding[]> {
+  const { emptyCause, file, hasServices, proxy } = context;
   const { group, status, title } = proxyKinds[proxy.kind];
+  const isManaged = createManagedLineTest(text, context);
   const targets = groups.flatMap(({ name, servers }) =>
     servers.map((server) => ({
       ...server,
       name: `${name}/${server.name}`,
       location: `line ${server.line} of ${file}`,
+      isManaged: isManaged(server.line),
     })),
   );
   const results = await checkServers(targets, deps);
@@ -131,6 +137,22 @@ async function checkServerGroups(
   return [...results.flat(), ...pools];
 }
 
+/**
+ * Returns a test for the numbers of the lines in which an edit would be overwritten. The block of a
+ * pool can also have static servers, which lack the trailing comment with a member's name.
+ */
+function createManagedLineTest(text: string, { isGenerated, pools }: ProxyCheckContext) {
+  const blocks =
+    runIgnoringOperatorError(() => findManagedBlocks(text, listBlockNames(text))) ?? [];
+  return (number: number): boolean =>
+    isGenerated === true ||
+    blocks.some(({ line, lines, name }) => {
+      const content = lines[number - line - 1];
+      const mayBeStatic = pools.includes(name) || (name === "" && pools.length > 0);
+      return content !== undefined && (!mayBeStatic || content.includes(" # "));
+    });
+}
+
 function explainValidationError(
   { code, message }: OperatorError,
   binary: string,
@@ -145,7 +167,11 @@ function explainValidationError(
     code === "GOSSIPD_ERR_HOST_NOT_FOUND"
       ? 'HAProxy does not start if a host name cannot be resolved; use IP addresses or "init-addr last,libc,none"'
       : `${title} cannot start or reload with an invalid configuration; if it is already running, it continues to use the previous configuration`;
-  const change = line ? [`${fixVerb} line ${lineNumber} of ${file}: ${line.slice(0, 120)}`] : [];
+  const action =
+    lineNumber !== undefined && createManagedLineTest(text, context)(lineNumber)
+      ? "correct the template or the server options that generate"
+      : fixVerb;
+  const change = line ? [`${action} line ${lineNumber} of ${file}: ${line.slice(0, 120)}`] : [];
   return {
     cause,
     remedy: [

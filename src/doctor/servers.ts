@@ -21,6 +21,8 @@ export interface ConfiguredServer {
   readonly name: string;
   /** Location for messages, such as `line 12 of /etc/haproxy/haproxy.cfg`. */
   readonly location: string;
+  /** Whether the line is generated, so that an edit would be overwritten. */
+  readonly isManaged?: boolean;
   readonly host: string;
   readonly port: number;
 }
@@ -196,7 +198,10 @@ async function reportLocalRefused(
   );
   if (misbound !== undefined) {
     const summary = `connection refused: the service listens on port ${context.port} on ${misbound.ip} only`;
-    const remedy = `bind the service to ${ip} or 0.0.0.0, or use ${misbound.ip} as the server's address`;
+    const alternative = context.isManaged
+      ? `set the member's tag lb_addr=${misbound.ip}`
+      : `use ${misbound.ip} as the server's address`;
+    const remedy = `bind the service to ${ip} or 0.0.0.0, or ${alternative}`;
     return findings.fail(summary, { remedy });
   }
   const candidates = atAddress.filter(
@@ -242,13 +247,14 @@ function reportClosedPort(
   if (likely.length === 1) {
     const likelyPort = String(likely[0]);
     const condition = `if the service uses port ${likelyPort}`;
-    const change =
-      owner?.tags.get("port") === String(port)
-        ? createHostRemediationStep(
-            owner.name,
-            `${condition}, run: gossipd tags -set port=${likelyPort}`,
-          )
-        : `${condition}, change port ${port} to ${likelyPort} in ${location}`;
+    const setTag = createHostRemediationStep(
+      owner?.name ?? "that member",
+      `${condition}, run: gossipd tags -set port=${likelyPort}`,
+    );
+    const isFromTag = context.isManaged || owner?.tags.get("port") === String(port);
+    const change = isFromTag
+      ? setTag
+      : `${condition}, change port ${port} to ${likelyPort} in ${location}`;
     const shown = open.find((description) => description.startsWith(likelyPort)) ?? likelyPort;
     return findings.fail(formatNotListening(port), {
       cause: `the port may be wrong: ${shown} is open ${onServer}, but ${port} is not`,

@@ -1,7 +1,7 @@
 import { pluralize } from "../base/format-text.js";
 import type { BalancerConfig } from "../lb/config/config.js";
 import { createServicePoolConfig, getServiceName } from "../lb/config/service-pools.js";
-import type { MembershipView } from "../lb/model.js";
+import { type MembershipView, serviceClaimsPool } from "../lb/model.js";
 import { indexMembersByName } from "../lb/policy/candidates.js";
 import { resolveServices } from "../lb/policy/service-claims.js";
 import type { BalancerStatus } from "../lb/report/status.js";
@@ -11,11 +11,13 @@ import type { ServerCheckDeps } from "./servers.js";
 
 /**
  * Reports the rejected claims of a balancer's services, and checks the pool of each service that
- * has members. Without `status`, it is unknown which service holds a contested host.
+ * has members. Without `status`, it is unknown which service holds a contested host. `current`
+ * is the same status if a running balancer keeps it up to date.
  */
 export async function checkServices(
   balancer: BalancerConfig,
   status: BalancerStatus | undefined,
+  current: BalancerStatus | undefined,
   view: MembershipView,
   deps: ServerCheckDeps,
 ): Promise<readonly Finding[]> {
@@ -25,11 +27,10 @@ export async function checkServices(
     const name = getServiceName(balancer, pool);
     return name === undefined || hosts === undefined ? [] : { name, hosts };
   });
-  const { announced, rejections, services } = resolveServices(
-    config,
-    indexMembersByName(view),
-    known,
-  );
+  const resolved = resolveServices(config, indexMembersByName(view), known);
+  const { announced, services } = resolved;
+  const rejections =
+    current?.refused.filter(({ pool }) => pool === serviceClaimsPool) ?? resolved.rejections;
   const findings = new FindingCollector("pool-members", `services of balancer ${balancer.name}`);
   for (const { node, reason } of rejections) {
     const remedy = createHostRemediationStep(node, "correct the tags with gossipd tags -set");
@@ -49,6 +50,8 @@ export async function checkServices(
   }
   findings.okIfNoProblems(`${pluralize(services.length, "service")} announced`);
   for (const name of announced)
-    findings.addAll(await checkPool(balancer, createServicePoolConfig(config, name), view, deps));
+    findings.addAll(
+      await checkPool(balancer, createServicePoolConfig(config, name), current, view, deps),
+    );
   return findings.all;
 }

@@ -1,6 +1,7 @@
 import * as json from "../base/json-schema.js";
 import { adminStates } from "../lb/model.js";
 import { balancerConditions, createBalancerCounters } from "../lb/report/status.js";
+import { verdicts } from "../lb/verdict.js";
 import type { Resolution } from "../observe/resolution.js";
 
 const resolvedPlace = json.component("ResolvedPlace", "A target of a DNS name.", {
@@ -53,6 +54,8 @@ const server = json.component("Server", "The desired and live state of one serve
     inUse: json.integer,
   }).nullable,
   since: json.dateTime,
+  verdict: json.oneOf(...verdicts),
+  reason: json.string.nullable,
 });
 
 const balancer = json.component("Balancer", "The status of one balancer.", {
@@ -97,6 +100,15 @@ const balancer = json.component("Balancer", "The status of one balancer.", {
       nodes: json.strings,
       reason: json.string,
       until: json.dateTime.nullable,
+    }),
+  ),
+  unserved: json.array(
+    json.object({
+      pool: json.string,
+      node: json.string,
+      verdict: json.oneOf(...verdicts),
+      reason: json.string.nullable,
+      remedy: json.string.optional,
     }),
   ),
   refused: json.array(json.object({ pool: json.string, node: json.string, reason: json.string })),

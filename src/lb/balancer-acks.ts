@@ -3,6 +3,7 @@ import { type Instant, type Millis, seconds } from "../base/units.js";
 import type { DrainResponse } from "./host.js";
 import type { LbMember } from "./model.js";
 import { lbCommandErrorPrefix, parseDrainResponses, type WireLbCommand } from "./queries.js";
+import { isInService } from "./verdict.js";
 
 /**
  * The drain state that a node waits for every balancer to report: `out` (removed from rotation) or
@@ -13,12 +14,13 @@ export type DrainTargetState = "out" | "serving";
 type BalancerMember = Pick<LbMember, "name" | "tags">;
 
 /** The most recent drain state that one balancer reported for the node. */
-export interface BalancerDrainAck extends Omit<DrainResponse, "node" | "state"> {
+export interface BalancerDrainAck extends Omit<DrainResponse, "node" | "state" | "verdict"> {
   readonly member: string;
   /** Name of the balancer, or an empty string if the member did not report a name. */
   readonly balancer: string;
   /** The reported state, or undefined if the balancer has not responded. */
   readonly state: DrainResponse["state"] | undefined;
+  readonly verdict?: DrainResponse["verdict"];
   /** Whether the balancer has confirmed the target state. */
   readonly done: boolean;
 }
@@ -164,6 +166,20 @@ export async function sendDrainDeadline(
   return accepted;
 }
 
+/**
+ * Returns the balancers of one member whose responses count. These are the ones in its tag, because
+ * the others carry no traffic. If none of the responses uses a `tagged` name, as can happen when a
+ * handler script responds, the names that responded count instead.
+ */
+export function selectBalancers(
+  tagged: readonly string[],
+  responded: readonly string[],
+): readonly string[] {
+  return responded.length === 0 || tagged.some((name) => responded.includes(name))
+    ? tagged
+    : responded;
+}
+
 function willCloseConnections({ hasDeadline, state }: BalancerDrainAck): boolean {
   return state === "draining" && hasDeadline !== undefined;
 }
@@ -222,20 +238,16 @@ function collectAcks(
   now: Instant,
 ): BalancerDrainAck[] {
   const responses = [...members.values()].flatMap(({ latest }) => [...latest.values()]);
-  const isServed = responses.some(({ state }) => state === "serving");
+  const isServed = responses.some(({ verdict }) => isInService(verdict));
   return [...members].flatMap(([member, { names, latest }]) => {
-    // Wait only for the balancers listed in the member's tag, because the others carry no traffic.
-    // If none of the responses uses a listed name, as can happen when a handler script responds,
-    // wait for the names that responded instead.
-    const usesTaggedNames = latest.size === 0 || names.some((name) => latest.has(name));
-    return (usesTaggedNames ? names : [...latest.keys()]).map((balancer) => {
+    return selectBalancers(names, [...latest.keys()]).map((balancer) => {
       const response = latest.get(balancer);
       if (response === undefined)
         return { member, balancer, state: undefined, inUse: 0, done: false };
       const { node: _node, since, ...ack } = response;
       if (target === "out") return { ...ack, member, done: ack.state === "out" };
-      const isInNoPool = ack.state === "out" && isServed && now - since >= gracePeriod;
-      return { ...ack, member, done: !ack.missing && (ack.state === "serving" || isInNoPool) };
+      const isInNoPool = ack.verdict === "out" && isServed && now - since >= gracePeriod;
+      return { ...ack, member, done: !ack.missing && (isInService(ack.verdict) || isInNoPool) };
     });
   });
 }

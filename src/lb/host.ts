@@ -7,6 +7,7 @@ import type { DesiredState, ProxyObservation, ProxyPlan } from "./model.js";
 import type { PolicyCommand } from "./policy/decision.js";
 import type { ProxyDriver, ProxyDriverDeps } from "./proxy.js";
 import type { resolveHosts } from "./resolve-hosts.js";
+import type { TrafficState, Verdict } from "./verdict.js";
 
 /** The services that the load balancer needs from its host process. */
 export interface LoadBalancerDeps {
@@ -63,14 +64,14 @@ export interface ReconcilePreview {
   readonly observation: ProxyObservation;
 }
 
-/**
- * One balancer's drain state for a node that wants to stop. The state is `unknown` if the proxy is
- * unreachable.
- */
+/** One balancer's verdicts for a node, combined over all of its pools. */
 export interface DrainResponse {
   readonly balancer: string;
   readonly node: string;
-  readonly state: "out" | "draining" | "serving" | "unknown";
+  readonly state: TrafficState;
+  /** The most severe verdict, preferring the pools from which the node is {@link missing}. */
+  readonly verdict: Verdict;
+  readonly reason?: string;
   /** Number of in-flight requests or sessions on the node. */
   readonly inUse: number;
   /**
@@ -82,6 +83,6 @@ export interface DrainResponse {
   readonly closed?: number;
   /** The pools that have no server in rotation without the node, if any. */
   readonly emptied?: readonly string[];
-  /** True if the node belongs in a pool that is not sending it traffic. */
+  /** True if a pool selects the node, but the node is neither serving nor on standby there. */
   readonly missing?: boolean;
 }

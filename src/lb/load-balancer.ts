@@ -191,7 +191,12 @@ export class LoadBalancer {
   drainStatus(node: string): readonly DrainResponse[] {
     const responses = this.#balancers.map((balancer) => balancer.drainStatus(node));
     if (this.#virtualIp?.isTakingOverFrom(node) !== true) return responses;
-    return responses.map((response) => ({ ...response, state: "serving" }));
+    const handover = {
+      state: "serving",
+      verdict: "pending",
+      reason: "holds the virtual IP",
+    } as const;
+    return responses.map((response) => ({ ...response, ...handover }));
   }
 
   /** Executes an operator command and returns a one-line result. Throws OperatorError. */

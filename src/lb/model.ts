@@ -242,6 +242,8 @@ export interface LiveServer {
    * check it.
    */
   readonly up: boolean;
+  /** True if the proxy's latest check passed. A new server can be {@link up} before its first check. */
+  readonly passesCheck?: boolean;
   /** Number of in-flight requests or sessions on this server, including those of old workers. */
   readonly inUse: number;
   /** True if some connections cannot be counted, which makes {@link inUse} a lower bound. */

@@ -12,7 +12,7 @@ import {
   type LbStatus,
   type VirtualIpStatus,
 } from "./report/status.js";
-import { findMembersWithoutTraffic } from "./report/unserved-members.js";
+import { isInService, trafficStates, verdicts } from "./verdict.js";
 import { holdsVirtualIp } from "./vip-claim.js";
 
 /**
@@ -40,8 +40,10 @@ export interface LbStatusResponse {
   readonly reason: string | null;
   /** The balancer's condition, if it is known and is not `in step`. */
   readonly condition?: BalancerCondition;
-  /** Number of matching members that unexpectedly receive no traffic, if any. */
+  /** Number of members in {@link BalancerStatus.unserved}, if any. */
   readonly unserved?: number;
+  /** The names of all those members, or undefined if they are unknown or too many to send. */
+  readonly missing?: readonly string[];
 }
 
 /** The virtual IP entry in a response to `lb-status`. */
@@ -89,46 +91,43 @@ export function handleLbQuery(
   }
 }
 
-/**
- * Sort order of drain responses by state. If they do not all fit in the payload, those at the end
- * (`out`) are omitted first.
- */
-const drainStatePriority = ["serving", "unknown", "draining", "out"] as const;
-
+/** If the responses do not all fit in the payload, those that are `out` are omitted first. */
 function formatDrainResponse(responses: readonly DrainResponse[]): string | undefined {
-  const sorted = drainStatePriority.flatMap((state) =>
+  const sorted = trafficStates.flatMap((state) =>
     responses.filter((response) => response.state === state),
   );
-  if (Buffer.byteLength(JSON.stringify(sorted)) <= maxResponseBytes) return serializeLines(sorted);
-  // The caller needs a line from every balancer, so drop the details of finished drains first.
-  return serializeLines(
-    sorted.map((response) => {
-      const { balancer, node, state, inUse } = response;
-      return state === "out" ? { balancer, node, state, inUse } : response;
-    }),
+  const full = sorted.map((response) =>
+    response.reason === undefined
+      ? response
+      : { ...response, reason: truncate(response.reason, 400) },
   );
+  if (fitsInResponse(full)) return serializeLines(full);
+  // The caller needs a line from every balancer, so drop the details that decide nothing first.
+  return serializeLines(sorted.map(({ reason, emptied, closed, ...essentials }) => essentials));
 }
 
 function formatStatusResponse({ balancers, virtualIp }: LbStatus): string | undefined {
-  // Truncate the reasons so that every line fits. If that is not enough, the balancers that are in
-  // sync are omitted first.
-  const rank = ({ ok, condition }: BalancerStatus): number =>
-    ok ? 1 + Number(condition === "in step") : 0;
+  // Truncate the reasons and omit the names so that every line fits. If that is not enough, the
+  // balancers that have nothing to report are omitted first.
+  const rank = ({ ok, condition, unserved }: BalancerStatus): number =>
+    ok ? 1 + Number(condition === "in step" && unserved.length === 0) : 0;
   const sorted = balancers.toSorted((a, b) => rank(a) - rank(b));
-  const lineCount = sorted.length + (virtualIp === null ? 0 : 1);
+  const first = virtualIp === null ? [] : [toVirtualIpResponse(virtualIp)];
+  const lineCount = sorted.length + first.length;
   const maxReasonLength = Math.floor(maxResponseBytes / Math.max(1, lineCount)) - 240;
   const lines = sorted.map((status) => toStatusLine(status, maxReasonLength));
-  return serializeLines(virtualIp === null ? lines : [toVirtualIpResponse(virtualIp), ...lines]);
+  if (fitsInResponse([...first, ...lines])) return serializeLines([...first, ...lines]);
+  return serializeLines([...first, ...lines.map(({ missing, ...line }) => line)]);
 }
 
 function toStatusLine(status: BalancerStatus, maxReasonLength: number): StatusLine {
   const { name, version, applied, ok, reason, condition, pools } = status;
-  const unserved = findMembersWithoutTraffic(pools).length;
+  const missing = [...new Set(status.unserved.map(({ node }) => node))];
   // Static servers remain throughout a host-by-host rollout, so a pool that already serves members
   // is not reported as on hold.
   const holds = status.holds.filter(({ kind, pool }) => {
     const servers = pools.find((candidate) => candidate.name === pool)?.servers ?? [];
-    return kind !== "takeover" || !servers.some(({ served }) => served?.state === "ready");
+    return kind !== "takeover" || !servers.some(({ verdict }) => isInService(verdict));
   });
   return {
     balancer: name,
@@ -138,8 +137,18 @@ function toStatusLine(status: BalancerStatus, maxReasonLength: number): StatusLi
     holds: holds.length,
     reason: reason && truncate(reason, maxReasonLength),
     ...(condition !== "in step" && { condition }),
-    ...(unserved > 0 && { unserved }),
+    ...(missing.length > 0 && { unserved: missing.length }),
+    ...((missing.length > 0 || condition !== "in step") && { missing }),
   };
+}
+
+/** Returns true if a response to `lb-status` is too full to show that no line was omitted. */
+export function mayBeTruncated(payload: Bytes): boolean {
+  return payload.length > maxResponseBytes - 250;
+}
+
+function fitsInResponse(lines: readonly ResponseLine[]): boolean {
+  return Buffer.byteLength(JSON.stringify(lines)) <= maxResponseBytes;
 }
 
 function toVirtualIpResponse({ address, holder, state }: VirtualIpStatus): VirtualIpResponse {
@@ -254,13 +263,18 @@ function readStringField(
 /** Parses a response to `lb-drained`, skipping malformed lines. */
 export function parseDrainResponses(payload: Bytes): DrainResponse[] {
   return parseJsonLines(payload).flatMap((line) => {
-    const { balancer, node, inUse, hasDeadline, closed, emptied, missing } = line;
-    const state = drainStatePriority.find((candidate) => candidate === line.state);
+    const { balancer, node, inUse, hasDeadline, closed, emptied, missing, reason } = line;
+    const state = trafficStates.find((candidate) => candidate === line.state);
     if (typeof balancer !== "string" || typeof node !== "string" || state === undefined) return [];
     return {
       balancer,
       node,
       state,
+      // Earlier releases and handler scripts send no verdict.
+      verdict:
+        verdicts.find((candidate) => candidate === line.verdict) ??
+        (missing === true && state !== "unknown" ? "pending" : state),
+      ...(typeof reason === "string" && { reason }),
       inUse: Number.isSafeInteger(inUse) ? Number(inUse) : 0,
       ...(typeof hasDeadline === "boolean" && { hasDeadline }),
       ...(isNonNegativeInteger(closed) && { closed }),
@@ -275,7 +289,7 @@ export function parseDrainResponses(payload: Bytes): DrainResponse[] {
 /** Parses the balancer entries in a response to `lb-status`, skipping other lines. */
 export function parseStatusResponses(payload: Bytes): LbStatusResponse[] {
   return parseJsonLines(payload).flatMap((line) => {
-    const { balancer, version, applied, ok, holds, reason, unserved, v } = line;
+    const { balancer, version, applied, ok, holds, reason, unserved, missing, v } = line;
     if (typeof balancer !== "string" || typeof ok !== "boolean") return [];
     const asString = (value: unknown): string | null => (typeof value === "string" ? value : null);
     const count = Number.isSafeInteger(holds) ? Number(holds) : 0;
@@ -285,6 +299,7 @@ export function parseStatusResponses(payload: Bytes): LbStatusResponse[] {
     const details = {
       ...(condition !== undefined && { condition }),
       ...(isNonNegativeInteger(unserved) && { unserved }),
+      ...(Array.isArray(missing) && { missing: missing.map(String) }),
     };
     return [
       { balancer, form, ...versions, ok, holds: count, reason: asString(reason), ...details },

@@ -1,7 +1,12 @@
 import type { JSX } from "preact";
 import { useEffect, useRef } from "preact/hooks";
 import { serviceClaimsPool } from "../lb/model.js";
-import type { BalancerStatus } from "../lb/report/status.js";
+import {
+  type BalancerStatus,
+  formatBalancerCondition,
+  listVerdictsNeedingAttention,
+} from "../lb/report/status.js";
+import { summarizeVerdicts } from "../lb/verdict.js";
 import { formatMemberNames } from "./descriptions.js";
 import {
   formatCoarseDuration,
@@ -12,36 +17,25 @@ import {
 } from "./format.js";
 import { memo, useAgentNow } from "./hooks.js";
 import { PoolServerTable } from "./pool-servers.js";
-import { findDriftedServers } from "./server-state.js";
 
 interface BalancerProps {
   readonly balancer: BalancerStatus;
   readonly selected: string | undefined;
 }
 
-const conditionLabels: Readonly<Record<BalancerStatus["condition"], string>> = {
-  "warming up": "starting",
-  paused: "paused",
-  working: "syncing",
-  waiting: "waiting",
-  "in step": "in sync",
-  failed: "failed",
-};
-
 /** A balancer with at most this many servers is expanded even when it is in sync. */
 const maxServersExpanded = 16;
 
 /**
- * Shows a proxy's desired state next to its live state. The card expands if it is small or has a
+ * Shows the verdicts for a proxy's servers. The card expands if it is small or has a
  * problem, and stays open until the user closes it.
  */
 export const BalancerCard = memo(function BalancerCard(props: BalancerProps): JSX.Element {
   const { balancer, selected } = props;
   const now = useAgentNow();
   const { name, kind, condition, dryRun, file, ok, pools, appliedAt } = balancer;
-  const isProxyReachable = balancer.process !== null;
-  const driftCount = findDriftedServers(pools, isProxyReachable).length;
-  const hasProblem = !ok || !isProxyReachable || driftCount > 0;
+  const problems = listVerdictsNeedingAttention(balancer);
+  const hasProblem = !ok || problems.length > 0;
   const card = useRef<HTMLDetailsElement>(null);
   const servers = pools.reduce((sum, pool) => sum + pool.servers.length, 0);
   const isSmall = servers > 0 && servers <= maxServersExpanded;
@@ -52,10 +46,9 @@ export const BalancerCard = memo(function BalancerCard(props: BalancerProps): JS
     if (hasProblem && card.current !== null) card.current.open = true;
   }, [hasProblem]);
   const tone = hasProblem ? "warn" : getConditionTone(balancer);
-  const poolsByDrift = pools.toSorted(
-    (a, b) =>
-      findDriftedServers([b], isProxyReachable).length -
-      findDriftedServers([a], isProxyReachable).length,
+  const troubledPools = new Set(problems.map(({ pool }) => pool));
+  const sortedPools = pools.toSorted(
+    (a, b) => Number(troubledPools.has(b.name)) - Number(troubledPools.has(a.name)),
   );
   return (
     <details
@@ -67,7 +60,9 @@ export const BalancerCard = memo(function BalancerCard(props: BalancerProps): JS
       <summary>
         <h2>Balancer {sanitizeText(name)}</h2>
         <span class={`pill ${ok ? tone : "bad"}`} data-condition={condition}>
-          {driftCount > 0 ? `${driftCount} out of sync` : conditionLabels[condition]}
+          {condition === "paused" || !ok || problems.length === 0
+            ? formatBalancerCondition(condition)
+            : summarizeVerdicts(problems)}
         </span>
         <small>
           {sanitizeText(kind)}, {pluralize(servers, "server")}
@@ -76,14 +71,8 @@ export const BalancerCard = memo(function BalancerCard(props: BalancerProps): JS
         </small>
       </summary>
       <Notices balancer={balancer} now={now} />
-      {poolsByDrift.map((pool) => (
-        <PoolServerTable
-          key={pool.name}
-          pool={pool}
-          isProxyReachable={isProxyReachable}
-          selected={selected}
-          now={now}
-        />
+      {sortedPools.map((pool) => (
+        <PoolServerTable key={pool.name} pool={pool} selected={selected} now={now} />
       ))}
       <p class="empty-note">
         {pools.length === 0 && "No pools or services. "}Config file: {sanitizeText(file)}
@@ -94,19 +83,13 @@ export const BalancerCard = memo(function BalancerCard(props: BalancerProps): JS
 
 /**
  * Returns the colour tone for a balancer's condition. Waiting for a drain or a reload is routine,
- * so it is shown as a warning only if the balancer is blocked or a server is unhealthy.
+ * so it is shown as a warning only if the balancer is blocked.
  */
 function getConditionTone(balancer: BalancerStatus): "good" | "info" | "warn" {
-  const { condition, holds, pools, refused } = balancer;
+  const { condition, holds, refused } = balancer;
   if (condition === "in step") return "good";
-  const hasUnhealthyServer = pools
-    .flatMap(({ servers }) => servers)
-    .some(
-      ({ desired, served }) =>
-        desired?.cause === "pending" || (served?.state === "ready" && !served.up),
-    );
   const isBlocked = condition === "paused" || holds.length > 0 || refused.length > 0;
-  return isBlocked || hasUnhealthyServer ? "warn" : "info";
+  return isBlocked ? "warn" : "info";
 }
 
 /** Lists the reasons why the live state differs from the desired state. */
@@ -143,11 +126,11 @@ function Notices({ balancer, now }: { balancer: BalancerStatus; now: number }): 
   }
   // A rejected claim appears nowhere else on the page, so all of them are listed.
   for (const { node, reason: detail } of refused.filter(({ pool }) => pool === serviceClaimsPool)) {
-    add("warn", "Rejected", `${truncateMiddle(node, 60)} in services: ${detail}`);
+    add("warn", "Rejected", `${node && `${truncateMiddle(node, 60)} in `}services: ${detail}`);
   }
   const rejectedServers = refused.filter(({ pool }) => pool !== serviceClaimsPool);
   for (const { pool, node, reason: detail } of rejectedServers.slice(0, maxNotices)) {
-    add("warn", "Rejected", `${truncateMiddle(node, 60)} in pool ${pool}: ${detail}`);
+    add("warn", "Rejected", `${node && `${truncateMiddle(node, 60)} in `}pool ${pool}: ${detail}`);
   }
   if (lingering > 0) {
     add("info", "Reload", `${pluralize(lingering, "old worker")} still draining connections`);

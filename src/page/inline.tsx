@@ -62,7 +62,7 @@ const marks: Partial<Record<DisplayStatus, string>> = {
   suspected: "M0,-2.5V1.5M0,4.8V4.81",
   starting: "M0,3V-3M-2.6,-0.6L0,-3.2L2.6,-0.6",
   draining: "M0,-3V3M-2.6,0.6L0,3.2L2.6,0.6",
-  drained: "M-2.6,0H2.6",
+  out: "M-2.6,0H2.6",
   maintenance: "M-2,-2.6V2.6M2,-2.6V2.6",
   leaving: "M0,-6.5A6.5,6.5 0 0 1 0,6.5Z",
 };

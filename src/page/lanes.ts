@@ -117,7 +117,7 @@ export const highlightedStatuses: readonly DisplayStatus[] = [
   "failed",
   "suspected",
   "draining",
-  "drained",
+  "out",
   "maintenance",
 ];
 

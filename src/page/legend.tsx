@@ -10,7 +10,7 @@ const statusDescriptions: Readonly<Record<DisplayStatus, string>> = {
   failed: "Stopped responding. By default, agents attempt to reconnect for 24 hours.",
   starting: "Alive, but its application is not ready for traffic yet.",
   draining: "Alive, but receives no new requests. In-flight requests are allowed to complete.",
-  drained: "All in-flight requests through this agent's load balancers have completed.",
+  out: "All in-flight requests through this agent's load balancers have completed.",
   maintenance: "Alive, but out of rotation until you run gossipd ready.",
   leaving: "In the process of leaving the cluster gracefully.",
   left: "Left the cluster gracefully.",

@@ -6,11 +6,15 @@ import { sanitizeText } from "./format.js";
 import { ClockSkewContext, PageActionsContext, useIsNarrowViewport } from "./hooks.js";
 import { LegendDialog } from "./legend.js";
 import { MemberDetails } from "./member-details.js";
-import { emptyMemberSearch, getDisplayStatus, type MemberSearch } from "./members.js";
+import {
+  emptyMemberSearch,
+  getDisplayStatus,
+  type MemberSearch,
+  markOutMembers,
+} from "./members.js";
 import { MembersCard } from "./members-card.js";
 import { buildHeadlines, ClusterOverview } from "./overview.js";
 import { AgentEventStreamClient } from "./page-feed.js";
-import { markDrainedMembers } from "./server-state.js";
 import type { PageState } from "./state.js";
 import { EventTimeline } from "./timeline.js";
 import { TopBar } from "./top-bar.js";
@@ -25,7 +29,7 @@ function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX
   const { self, lb, connection, history, members: watched } = state;
   const members = useMemo(
     () =>
-      markDrainedMembers(
+      markOutMembers(
         Array.from(watched.values(), ({ info }) => info),
         lb,
       ),

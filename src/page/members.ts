@@ -1,4 +1,5 @@
 import { getMemberServiceState, stateTagName } from "../base/member.js";
+import type { LbStatus } from "../lb/report/status.js";
 import type { MemberInfo } from "../observe/member-info.js";
 
 /** The displayed statuses, in display order. */
@@ -8,7 +9,7 @@ export const displayStatuses = [
   "suspected",
   "starting",
   "draining",
-  "drained",
+  "out",
   "maintenance",
   "leaving",
   "left",
@@ -18,10 +19,23 @@ export const displayStatuses = [
 export type DisplayStatus = (typeof displayStatuses)[number];
 
 /** A member, plus whether this agent's balancers have finished draining it. */
-export type DisplayMember = MemberInfo & { readonly isDrained?: boolean };
+export type DisplayMember = MemberInfo & { readonly isOut?: boolean };
+
+/** Flags the members whose servers are out in all of this agent's balancers. */
+export function markOutMembers(
+  members: readonly MemberInfo[],
+  lb: LbStatus | undefined,
+): readonly DisplayMember[] {
+  const isOut = new Map<string, boolean>();
+  for (const { servers } of (lb?.balancers ?? []).flatMap(({ pools }) => pools)) {
+    for (const { node, verdict } of servers)
+      isOut.set(node, verdict === "out" && isOut.get(node) !== false);
+  }
+  return members.map((member) => (isOut.get(member.name) ? { ...member, isOut: true } : member));
+}
 
 export function getDisplayStatus(member: DisplayMember): DisplayStatus {
-  const { status, suspectedBy, isDrained } = member;
+  const { status, suspectedBy, isOut } = member;
   if (status === "failed" || status === "left") return status;
   if (suspectedBy.length > 0) return "suspected";
   if (status === "leaving") return status;
@@ -29,7 +43,7 @@ export function getDisplayStatus(member: DisplayMember): DisplayStatus {
   if (tag === undefined) return "alive";
   const state = getMemberServiceState(new Map([[stateTagName, tag]]));
   if (state === "ready") return "alive";
-  return state === "draining" && isDrained === true ? "drained" : state;
+  return state === "draining" && isOut === true ? "out" : state;
 }
 
 /** Returns a tag's value, ignoring inherited properties such as `constructor`. */
@@ -44,7 +58,7 @@ export function countByDisplayStatus(members: Iterable<MemberInfo>): Record<Disp
     failed: 0,
     starting: 0,
     draining: 0,
-    drained: 0,
+    out: 0,
     maintenance: 0,
     leaving: 0,
     left: 0,

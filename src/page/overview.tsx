@@ -1,5 +1,6 @@
 import type { JSX } from "preact";
-import type { ServerStatus } from "../lb/report/status.js";
+import { listVerdictsNeedingAttention } from "../lb/report/status.js";
+import { formatVerdict, summarizeVerdicts } from "../lb/verdict.js";
 import type { EventHistoryEntry } from "../observe/event-history.js";
 import type { LocalAgentInfo, MemberInfo } from "../observe/member-info.js";
 import {
@@ -12,14 +13,12 @@ import {
   formatCoarseDuration,
   formatNumber,
   formatTimeAgo,
-  pluralize,
   sanitizeText,
   truncateMiddle,
 } from "./format.js";
 import { useAgentNow } from "./hooks.js";
 import { TextWithMemberLinks } from "./inline.js";
 import { type DisplayStatus, getDisplayStatus } from "./members.js";
-import { findDriftedServers } from "./server-state.js";
 import type { PageState } from "./state.js";
 
 interface OverviewProps {
@@ -114,21 +113,21 @@ export function buildHeadlines(
   }
   const { address, trouble: virtualIpError } = lb?.virtualIp ?? {};
   if (virtualIpError) add("bad", `Virtual IP ${address}: ${truncateMiddle(virtualIpError, 160)}`);
-  for (const { name, ok, pools, process, reason } of lb?.balancers ?? []) {
-    const drifted = findDriftedServers(pools, process !== null);
-    const [firstDrifted] = drifted;
+  for (const balancer of lb?.balancers ?? []) {
+    const { name, ok, reason } = balancer;
+    const servers = listVerdictsNeedingAttention(balancer);
+    const [first] = servers;
+    const nodes = formatMemberLinks([...new Set(servers.map(({ node }) => node))]);
     if (!ok) add("bad", `Balancer ${name}: ${truncateMiddle(reason ?? "sync failed", 160)}`);
-    else if (drifted.length === 1 && firstDrifted)
-      add("warn", `Balancer ${name} `, ...describeDrift(firstDrifted));
-    else if (firstDrifted) {
-      const nodes = [...new Set(drifted.map(({ node }) => node))].filter(Boolean);
-      const servers = pluralize(drifted.length, "server");
+    else if (servers.length > 1)
+      add("warn", `Balancer ${name} has ${summarizeVerdicts(servers)}: `, ...nodes);
+    else if (first)
       add(
         "warn",
-        `Balancer ${name} has ${servers} out of sync`,
-        ...(nodes.length > 0 ? [": ", ...formatMemberLinks(nodes)] : []),
+        `Balancer ${name}: `,
+        ...nodes,
+        ` is ${truncateMiddle(formatVerdict(first), 160)}`,
       );
-    }
   }
   const suspects = withStatus("suspected");
   const [suspect] = suspects;
@@ -159,7 +158,7 @@ export function buildHeadlines(
 /** The statuses that result from an operator's action, and so are not problems. */
 const plannedStatusLabels = [
   ["draining", "draining"],
-  ["drained", "drained"],
+  ["out", "out of rotation"],
   ["maintenance", "in maintenance"],
   ["leaving", "leaving"],
 ] as const;
@@ -183,16 +182,6 @@ function collectFailures(
     if (event.kind === "gone") failure.at = at;
   }
   return [...failures.values()].sort((a, b) => (b.at ?? 0) - (a.at ?? 0));
-}
-
-function describeDrift({ desired, node, served }: ServerStatus): readonly SentencePart[] {
-  const subject: SentencePart = node === "" ? "an unknown server" : { member: node };
-  if (served === null || (desired?.admission === "ready" && served.state !== "ready")) {
-    return ["is not sending traffic to ", subject, " yet"];
-  }
-  if (desired?.admission === "ready") return ["has an outdated weight for ", subject];
-  const verb = served.state === "ready" ? "is still sending traffic to " : "has not yet disabled ";
-  return [verb, subject, ` (${desired?.cause ?? "removed"})`];
 }
 
 /** Returns the handlers whose most recent run failed within `handlerFailureWindow`. */

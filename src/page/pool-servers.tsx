@@ -1,29 +1,36 @@
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
+import { useRef, useState } from "preact/hooks";
 import { formatHostPort } from "../base/address.js";
-import type { AdminStateCause } from "../lb/model.js";
+import { compareStrings } from "../base/compare-strings.js";
+import { type Millis, minutes } from "../base/units.js";
 import type { PoolStatus, ServerStatus } from "../lb/report/status.js";
+import { needsAttention } from "../lb/verdict.js";
 import { formatCoarseDuration, pluralize, sanitizeText } from "./format.js";
 import { memo } from "./hooks.js";
 import { MemberName } from "./inline.js";
-import { getServerDisplayState, getSyncStatus } from "./server-state.js";
 
 interface PoolProps {
   readonly pool: PoolStatus;
-  readonly isProxyReachable: boolean;
   readonly selected: string | undefined;
   readonly now: number;
 }
 
 const initialRows = 8;
 
-/** A table of a pool's servers with their desired and live state. Drifted servers come first. */
-export function PoolServerTable({ pool, isProxyReachable, selected, now }: PoolProps): JSX.Element {
+/** Maximum number of removed servers that a table keeps showing. The oldest are dropped first. */
+const maxRemovedRows = 8;
+
+/** How long a removed server stays in the table. */
+const removedRowTtl: Millis = minutes(5);
+
+/** A table of a pool's servers and their verdicts. Those that need attention come first. */
+export function PoolServerTable({ pool, selected, now }: PoolProps): JSX.Element {
   const [rowLimit, setRowLimit] = useState(initialRows);
   const { name, hosts = [], servers, free } = pool;
-  const driftRank = (server: ServerStatus) =>
-    Number(getSyncStatus(server, isProxyReachable) === "drifted");
-  const rows = servers.toSorted((a, b) => driftRank(b) - driftRank(a));
+  const shown = useRef<readonly ServerStatus[]>([]);
+  shown.current = keepRemovedServers(shown.current, servers, now);
+  const rank = ({ verdict }: ServerStatus) => Number(needsAttention(verdict));
+  const rows = shown.current.toSorted((a, b) => rank(b) - rank(a));
   const rest = rows.length - rowLimit;
   return (
     <div class="pool" data-pool={name}>
@@ -34,7 +41,6 @@ export function PoolServerTable({ pool, isProxyReachable, selected, now }: PoolP
             {hosts.map((host) => `${sanitizeText(host)}, `)}
             {pluralize(servers.length, "server")}
             {free > 0 && `, ${pluralize(free, "free slot")}`}
-            {!isProxyReachable && <b class="warn"> · proxy unreachable, live state unknown</b>}
           </small>
         </caption>
         {rows.length > 0 && (
@@ -44,11 +50,9 @@ export function PoolServerTable({ pool, isProxyReachable, selected, now }: PoolP
               <th scope="col" class="wide-only">
                 Address
               </th>
-              <th scope="col">Desired</th>
-              <th scope="col" aria-label="Sync status" />
-              <th scope="col">Live</th>
+              <th scope="col">Status</th>
               <th scope="col" class="number wide-only">
-                In flight
+                In use
               </th>
               <th scope="col" class="number wide-only">
                 Last change
@@ -61,7 +65,6 @@ export function PoolServerTable({ pool, isProxyReachable, selected, now }: PoolP
             <ServerRow
               key={`${server.node} ${server.ip} ${server.port}`}
               server={server}
-              isProxyReachable={isProxyReachable}
               selected={server.node === selected}
               since={formatCoarseDuration(now - Date.parse(server.since))}
             />
@@ -77,28 +80,42 @@ export function PoolServerTable({ pool, isProxyReachable, selected, now }: PoolP
   );
 }
 
-const matchSigns = {
-  "in-sync": { sign: "=", title: "in sync" },
-  drifted: { sign: "≠", title: "out of sync" },
-  unknown: { sign: "?", title: "unknown" },
-} as const;
+/**
+ * Returns `current` and the servers in `shown` whose members have since been removed, so that
+ * a row does not vanish while the operator is looking at it.
+ */
+export function keepRemovedServers(
+  shown: readonly ServerStatus[],
+  current: readonly ServerStatus[],
+  now: number,
+): readonly ServerStatus[] {
+  const nodes = new Set(current.map(({ node }) => node));
+  const removed = shown
+    .filter(({ node }) => !nodes.has(node))
+    .map((server): ServerStatus => {
+      if (server.desired === null && server.served === null) return server;
+      const reason = server.verdict === "out" ? server.reason : "removed";
+      const since = new Date(now).toISOString();
+      return { ...server, desired: null, served: null, verdict: "out", reason, since };
+    })
+    .filter(({ since }) => now - Date.parse(since) < removedRowTtl)
+    .sort((a, b) => compareStrings(b.since, a.since));
+  const rows = [...current, ...removed.slice(0, maxRemovedRows)];
+  return removed.length === 0 ? rows : rows.sort((a, b) => compareStrings(a.node, b.node));
+}
 
 interface ServerRowProps {
   readonly server: ServerStatus;
-  readonly isProxyReachable: boolean;
   readonly selected: boolean;
   readonly since: string;
 }
 
 const ServerRow = memo(function ServerRow(props: ServerRowProps): JSX.Element {
-  const { server, isProxyReachable, selected, since } = props;
-  const { node, ip, port, weight, desired, served } = server;
-  const match = getSyncStatus(server, isProxyReachable);
-  const { sign, title } = matchSigns[match];
-  // Show the live weight only if it differs from the desired weight.
-  const weightDiffers = served !== null && served.weight !== weight;
+  const { server, selected, since } = props;
+  const { node, ip, port, reason, served, verdict } = server;
+  const classes = `${needsAttention(verdict) ? "attention" : ""}${selected ? " selected" : ""}`;
   return (
-    <tr class={`${match}${selected ? " selected" : ""}`} data-server={node} data-match={match}>
+    <tr class={classes} data-server={node} data-verdict={verdict}>
       <th scope="row">
         {node === "" ? <em>unknown</em> : <MemberName name={node} maxLength={40} />}
       </th>
@@ -106,54 +123,13 @@ const ServerRow = memo(function ServerRow(props: ServerRowProps): JSX.Element {
         <code>{formatHostPort(ip, port)}</code>
       </td>
       <td>
-        <StateNote
-          state={desired?.admission ?? "removed"}
-          notes={[
-            desired === null ? "" : formatCause(desired.cause),
-            weightDiffers && desired?.admission === "ready" ? `weight ${weight}` : "",
-          ]}
-        />
-      </td>
-      <td class="match" title={title}>
-        <span aria-hidden="true">{sign}</span>
-        <span class="hidden">{title}</span>
-      </td>
-      <td>
-        <StateNote
-          state={getServerDisplayState(server)}
-          notes={[
-            served?.name ?? "",
-            weightDiffers && served?.state === "ready" ? `weight ${served.weight}` : "",
-          ]}
-        />
-        {served?.up === false && served.state !== "maint" && <span class="pill bad">down</span>}
+        <span class={`state ${verdict}`}>
+          <i aria-hidden="true" />
+          {verdict} <small>{sanitizeText(reason ?? "")}</small>
+        </span>
       </td>
       <td class="number wide-only">{served?.inUse}</td>
       <td class="number wide-only quiet-text">{since}</td>
     </tr>
   );
 });
-
-function StateNote({ state, notes }: { state: string; notes: readonly string[] }): JSX.Element {
-  return (
-    <span class={`state ${state}`}>
-      <i aria-hidden="true" />
-      {state} <small>{sanitizeText(notes.filter(Boolean).join(", "))}</small>
-    </span>
-  );
-}
-
-/** Labels for the causes whose API names are not self-explanatory. */
-const causeLabels: Partial<Record<AdminStateCause, string>> = {
-  alive: "",
-  draining: "requested",
-  damped: "flapping",
-  disputed: "passes health check",
-  held: "on hold",
-  rival: "not the primary",
-  overridden: "manual override",
-};
-
-function formatCause(cause: AdminStateCause): string {
-  return causeLabels[cause] ?? cause;
-}

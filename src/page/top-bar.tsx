@@ -22,7 +22,7 @@ export function TopBar({ name, connection, onRetry, onLegend }: TopBarProps): JS
     <div class="bar">
       <h1>
         <Logo />
-        gossipd
+        <span class="product">gossipd</span>
         {name !== undefined && <span class="of clip">{sanitizeText(name)}</span>}
       </h1>
       <ConnectionStatus connection={connection} onRetry={onRetry} />
@@ -95,8 +95,13 @@ function ConnectionStatus({
   return (
     <div class="connection" data-connection="lost" title={connection.reason}>
       <i aria-hidden="true" />
-      Disconnected for {formatCoarseDuration(now - connection.since)}
-      {wait === 0 ? ", reconnecting" : `, retrying in ${wait} s`}
+      <span>
+        Disconnected
+        <span class="wide-only">
+          {` for ${formatCoarseDuration(now - connection.since)}`}
+          {wait === 0 ? ", reconnecting" : `, retrying in ${wait} s`}
+        </span>
+      </span>
       <button type="button" class="quiet" onClick={onRetry}>
         Retry
       </button>

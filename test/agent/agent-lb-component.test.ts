@@ -94,7 +94,10 @@ test("wait -lb-applied returns only after the balancer has applied the agent's c
   proxy,
   start,
 }) => {
-  const slow = { reload: ["sleep", "0.5"] };
+  const slow = {
+    reload: ["sleep", "0.5"],
+    pools: [{ members: "role=web", port: 80, probe: false }],
+  };
   const config = proxy.write({ load_balancer: proxy.section(slow) });
   const agent = await start([`-config-file=${config}`], { name: "lb" });
   const args = [`-join=${agent.ip}`, "-tag=role=web"];

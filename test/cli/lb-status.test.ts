@@ -12,7 +12,7 @@ import {
 } from "../../src/lb/report/status.js";
 import { member } from "../rpc/scripted-api.js";
 import { TestRpcServer } from "../rpc/test-server.js";
-import { balancerStatus } from "../support/balancer-status.js";
+import { balancerStatus, serverStatus } from "../support/balancer-status.js";
 import { FakeScreen, FakeTerminal } from "./fake-terminal.js";
 import { type CommandResult, runCliCommand } from "./run-command.js";
 
@@ -186,20 +186,17 @@ test("lb status -format=json prints the status file plus a stale field", async (
 
 describe("lb status server table", () => {
   const since = new Date(Date.now() - 600_000).toISOString();
-  const createServerStatus = (
-    node: string,
-    overrides: Partial<ServerStatus> = {},
-  ): ServerStatus => ({
-    node,
-    ip: "10.20.30.40",
-    port: 8080,
-    weight: 100,
-    desired: { admission: "ready", cause: "alive" },
-    inFile: true,
-    served: { name: "s01", state: "ready", weight: 100, up: true, inUse: 3 },
-    since,
-    ...overrides,
-  });
+  const createServerStatus = (node: string, overrides: Partial<ServerStatus> = {}): ServerStatus =>
+    serverStatus(node, {
+      ip: "10.20.30.40",
+      port: 8080,
+      weight: 100,
+      desired: { admission: "ready", cause: "alive" },
+      inFile: true,
+      served: { name: "s01", state: "ready", weight: 100, up: true, inUse: 3 },
+      since,
+      ...overrides,
+    });
   const renderServerTable = async (
     servers: readonly ServerStatus[],
     display?: FakeScreen,
@@ -211,17 +208,21 @@ describe("lb status server table", () => {
     terminal.display = display;
     await runCommandLine(["lb", "status"], terminal);
     const lines = terminal.stdout.trimEnd().split("\n");
-    return lines.slice(lines.indexOf("  pool web") + 1).map((line) => line.replace(/\S+$/, ""));
+    const table = lines.slice(
+      lines.indexOf("  pool web") + 1,
+      display && lines.findIndex((line) => line.startsWith("  version")),
+    );
+    return table.map((line) => line.replace(/ {2}(FOR|10m\w+) */, "  "));
   };
   const name = "web-7d9f8b6c5d-x2k4q.production.eu-west-1.compute.internal";
   const draining = { admission: "drain", cause: "draining" } as const;
 
-  test("shortens long names on a TTY and lists unhealthy servers first", async () => {
+  test("leads with the table on a TTY, shortens long names and lists unhealthy servers first", async () => {
     const servers = [createServerStatus(name), createServerStatus("web2", { desired: draining })];
     expect(await renderServerTable(servers, new FakeScreen())).toEqual([
-      "    SERVER          ADDRESS           WANTED            SERVED     IN USE  ",
-      "    web2            10.20.30.40:8080  drain (draining)  ready s01       3  ",
-      "    web-7d9…ternal  10.20.30.40:8080  ready (alive)     ready s01       3  ",
+      expect.stringMatching(/^ {4}SERVER +ADDRESS +IN USE {2}STATUS +REASON$/),
+      expect.stringMatching(/^ {4}web2 +10.20.30.40:8080 +3 {2}pending {2}still/),
+      expect.stringMatching(/^ {4}web-7d9\S*…\S*ternal {2}10.20.30.40:8080 +3 {2}serving$/),
     ]);
   });
 
@@ -245,7 +246,7 @@ describe("lb status server table", () => {
       [createServerStatus("web1"), createServerStatus("web2", { weight: 5, inFile: false })],
       new FakeScreen(),
     );
-    expect(titles).toMatch(/ADDRESS +WEIGHT +WANTED +FILE +SERVED/);
+    expect(titles).toMatch(/ADDRESS +WEIGHT +FILE +IN USE +STATUS/);
   });
 
   test("omits the live state columns when the proxy reports no server state", async () => {
@@ -253,7 +254,7 @@ describe("lb status server table", () => {
       [createServerStatus("web1", { served: null })],
       new FakeScreen(),
     );
-    expect(titles?.trim().split(/ {2,}/)).toEqual(["SERVER", "ADDRESS", "WANTED"]);
+    expect(titles?.trim().split(/ {2,}/)).toEqual(["SERVER", "ADDRESS", "STATUS", "REASON"]);
   });
 });
 

@@ -161,8 +161,8 @@ test("top shows each balancer's condition, server count and error", async () => 
   fakeAgent.api.statsSections = new Map([...fakeAgent.api.statsSections, ...lbSection]);
   const { stdout } = await runCliCommand(fakeAgent, "top");
   expect(stdout.split("\n").slice(2, 4)).toEqual([
-    "balancer inner       failed             0 of 0 up          refused\\x1b[2J",
-    "balancer edge        in sync            1 of 3 up",
+    "balancer inner       failed             no servers                    refused\\x1b[2J",
+    "balancer edge        in sync            1 down, 2 pending, 1 serving",
   ]);
 });
 

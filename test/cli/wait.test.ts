@@ -301,7 +301,7 @@ describe("wait -lb-applied", () => {
   });
 
   test.for([
-    [[], 2, "Condition not met: b is not receiving traffic yet\n"],
+    [[], 2, "Condition not met: edge on lb: b is pending\n"],
     [["-name=a"], 0, "1 member alive with name a, 1 load balancer in sync\n"],
   ] as const)(
     "with %j, requires that the matching members receive traffic",

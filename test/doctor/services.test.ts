@@ -12,7 +12,13 @@ const www = "www.apps.test";
 async function runCheck(members: readonly LbMember[], hosts: Record<string, string[]> = {}) {
   const pools = Object.entries(hosts).map(([name, list]) => ({ name, hosts: list }));
   const deps = { applications: new ApplicationProblemCache(undefined) };
-  const findings = await checkServices(servicesBalancer(), { pools }, createView(members), deps);
+  const findings = await checkServices(
+    servicesBalancer(),
+    { pools },
+    undefined,
+    createView(members),
+    deps,
+  );
   return summarizeFindings(findings);
 }
 

@@ -172,6 +172,8 @@ const sampleLbStatus: LbStatus = {
               inFile: true,
               served: { name: "s01", state: "ready", weight: 100, up: true, inUse: 0 },
               since: fixedTime,
+              verdict: "serving",
+              reason: "member is suspect",
             },
           ],
           free: 2,
@@ -180,6 +182,7 @@ const sampleLbStatus: LbStatus = {
       holds: [
         { pool: "web", kind: "mass loss", nodes: ["web3"], reason: "one is left", until: null },
       ],
+      unserved: [{ pool: "web", node: "web4", verdict: "rejected", reason: "no port" }],
       refused: [{ pool: "web", node: "web4", reason: "no port" }],
       damped: [{ node: "web5", penalty: 2.5, until: fixedTime }],
       process: "4711",

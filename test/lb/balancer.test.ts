@@ -144,7 +144,13 @@ describe("Balancer: drain status", () => {
   test('reports a draining node as "serving", then "draining" with its in-flight count, then "out"', async () => {
     const harness = await createSyncedBalancer(["web1", "web2"]);
     const drainState = () => harness.balancer.drainStatus("web2");
-    expect(drainState()).toEqual({ balancer: "edge", node: "web2", state: "serving", inUse: 0 });
+    expect(drainState()).toEqual({
+      balancer: "edge",
+      node: "web2",
+      state: "serving",
+      verdict: "serving",
+      inUse: 0,
+    });
     harness.proxy.server("web2").inUse = 2;
     harness.setMember("web2", { tag: ["state", "draining"] });
     await harness.host.advance(immediateDelay);

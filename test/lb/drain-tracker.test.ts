@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { DrainTracker } from "../../src/lb/machine/drain-tracker.js";
 import { FakeProxy } from "./support/fake-proxy.js";
-import { sampleDesiredState } from "./support/samples.js";
+import { createMemoryStore, sampleDesiredState } from "./support/samples.js";
 import { createSyncedBalancer } from "./support/virtual-balancer.js";
 import { VirtualHost } from "./support/virtual-host.js";
 
@@ -11,82 +11,44 @@ const serving = new FakeProxy(
 ).observeNow();
 const draining = sampleDesiredState({ web1: "drain" });
 
+const createTracker = () => new DrainTracker(createMemoryStore());
+
 test("ignores a stale proxy state snapshot that arrives after a newer one", () => {
-  const tracker = new DrainTracker();
+  const tracker = createTracker();
   const slow = tracker.startObservation();
   tracker.recordObservation(tracker.startObservation(), serving);
   tracker.recordObservation(slow, { ...serving, servers: [] });
-  expect(tracker.drainStatus("web1", draining).state).toBe("serving");
+  expect(tracker.snapshot()?.servers).toEqual(serving.servers);
 });
 
-test('reports the drain status as "unknown" when the proxy\'s loaded configuration is unknown', () => {
-  const tracker = new DrainTracker();
+test("has no snapshot when the proxy's loaded configuration is unknown", () => {
+  const tracker = createTracker();
   tracker.recordObservation(tracker.startObservation(), serving);
   tracker.recordObservation(tracker.startObservation(), { ...serving, process: "", servers: [] });
-  expect(tracker.drainStatus("web1", draining).state).toBe("unknown");
+  expect(tracker.snapshot()).toBeUndefined();
 });
 
-test("counts a static server that has the node's address as the node's server", () => {
-  const tracker = new DrainTracker();
-  const servers = serving.servers.map((server) => ({ ...server, node: undefined }));
-  tracker.recordObservation(tracker.startObservation(), { ...serving, servers });
-  expect(tracker.drainStatus("web1", draining).state).toBe("serving");
-});
-
-test('does not report "out" for a node that the balancer is about to add', () => {
-  const tracker = new DrainTracker();
+test("reports what the running reconciliation is about to add or remove", () => {
+  const tracker = createTracker();
   tracker.recordObservation(tracker.startObservation(), { ...serving, servers: [] });
   const ready = sampleDesiredState({ web1: "ready" });
-  expect(tracker.drainStatus("web1", draining).state).toBe("out");
-  expect(tracker.drainStatus("web1", ready).state).toBe("draining");
+  const server = { pool: "web", ...ready.pools[0]?.servers[0] };
+  const changes = () => [
+    tracker.snapshot()?.mayBeAdded(server, false),
+    tracker.snapshot()?.mayBeRemoved(server, false),
+  ];
+  expect(changes()).toEqual([false, false]);
   tracker.planned = ready;
-  expect(tracker.drainStatus("web1", draining).state).toBe("draining");
+  expect(changes()).toEqual([true, false]);
+  tracker.planned = draining;
+  expect(changes()).toEqual([false, true]);
 });
 
-test('reports "draining" for an idle server whose connections cannot all be counted', () => {
-  const tracker = new DrainTracker();
-  const uncounted = { state: "maint", hasUncountedConnections: true } as const;
-  const servers = serving.servers.map((server) => ({ ...server, ...uncounted }));
-  tracker.recordObservation(tracker.startObservation(), { ...serving, servers });
-  expect(tracker.drainStatus("web1", draining).state).toBe("draining");
-});
-
-test("derives the drain status from the loaded config file when the proxy cannot list its servers", async () => {
-  const harness = await createSyncedBalancer(["web1"], {}, false);
-  const { host, proxy } = harness;
-  const state = () => harness.balancer.drainStatus("web2").state;
+test('reports "unknown" while the proxy cannot tell which servers it has loaded', async () => {
+  const { balancer, host, proxy } = await createSyncedBalancer(["web1"], {}, false);
   proxy.observe = async () => ({ ...proxy.observeNow(), cannotListServers: true, servers: [] });
   await host.advance(2_500);
-  expect(state()).toBe("unknown");
-  harness.setMember("web2");
-  await host.advance(20_000);
-  proxy.delays.set("reload", 500);
-  harness.setMember("web2", { tag: ["state", "draining"] });
-  await host.advance(400);
-  expect(state()).toBe("serving");
-  proxy.oldWorkers = 1;
-  await host.advance(400);
-  expect([state(), proxy.ready]).toEqual(["draining", ["web1"]]);
-  proxy.oldWorkers = 0;
-  await host.advance(2_500);
-  expect(state()).toBe("out");
-});
-
-test('reports "draining" after a failed reload and "out" after a later successful drain if the proxy cannot list its servers', async () => {
-  const harness = await createSyncedBalancer(["web1"], {}, false);
-  const { host, proxy } = harness;
-  proxy.observe = async () => ({ ...proxy.observeNow(), cannotListServers: true, servers: [] });
-  harness.setMember("web2", { tag: ["state", "draining"] });
-  harness.setMember("web3");
-  await host.advance(20_000);
-  proxy.failures.set("reload", "no");
-  harness.setMember("web2", { tag: ["state", "ready"] });
-  await host.advance(1_000);
-  expect(harness.balancer.drainStatus("web2").state).toBe("draining");
-  harness.setMember("web2", { tag: ["state", "draining"] });
-  proxy.failures.clear();
-  await host.advance(20_000);
-  expect(harness.balancer.drainStatus("web2").state).toBe("out");
+  expect(balancer.drainStatus("web1")).toMatchObject({ state: "unknown", verdict: "unknown" });
 });
 
 test('reports an existing server as "serving" and a new one as "draining" while a slow reload is in progress', async () => {
@@ -102,20 +64,24 @@ test('reports an existing server as "serving" and a new one as "draining" while 
   expect(states).toEqual(["serving", "draining"]);
 });
 
-test('does not report "out" while a config file that has not been loaded yet lists the node', async () => {
-  const harness = await createSyncedBalancer(["web1"], {}, false);
-  const { balancer, file, host, proxy } = harness;
-  harness.setMember("web2");
-  await host.until("the reload has added web2", () => proxy.has("web2"));
-  harness.setMember("web3");
-  await host.until("the file lists web3", () => file.text?.includes("web3") === true);
-  await host.advance(100);
-  balancer.execute({ kind: "pause" });
-  harness.setMember("web3", { tag: ["state", "draining"] });
-  await host.advance(10_000);
-  expect(proxy.has("web3")).toBe(false);
-  expect(balancer.drainStatus("web3").state).toBe("draining");
-  balancer.execute({ kind: "resume" });
-  await host.advance(1_000);
-  expect(balancer.drainStatus("web3").state).toBe("out");
-});
+test.for([false, true])(
+  'does not report "out" while a config file that has not been loaded yet lists the node (restart: %s)',
+  async (restarts) => {
+    const harness = await createSyncedBalancer(["web1"], {}, false);
+    const { file, host, proxy } = harness;
+    harness.setMember("web2");
+    await host.until("the reload has added web2", () => proxy.has("web2"));
+    harness.setMember("web3");
+    await host.until("the file lists web3", () => file.text?.includes("web3") === true);
+    await host.advance(100);
+    harness.balancer.execute({ kind: "pause" });
+    if (restarts) await harness.crashAndRestart();
+    harness.setMember("web3", { tag: ["state", "draining"] });
+    await host.advance(10_000);
+    expect(proxy.has("web3")).toBe(false);
+    expect(harness.balancer.drainStatus("web3").state).toBe("draining");
+    harness.balancer.execute({ kind: "resume" });
+    await host.advance(1_000);
+    expect(harness.balancer.drainStatus("web3").state).toBe("out");
+  },
+);

@@ -22,6 +22,7 @@ function createStatus(name: string, overrides: Partial<BalancerStatus> = {}): Ba
     condition: "in step",
     holds: [],
     pools: [],
+    unserved: [],
     reason: null,
     ...overrides,
   } as BalancerStatus;
@@ -115,6 +116,8 @@ test("encodes and decodes the optional fields of lb-drained and lb-status respon
     balancer: "edge",
     node: "web1",
     state: "draining",
+    verdict: "pending",
+    reason: "not in rotation yet",
     inUse: 1,
     ...details,
   } as const;
@@ -126,6 +129,43 @@ test("encodes and decodes the optional fields of lb-drained and lb-status respon
   expect(parseStatusResponses(bytes(balancers.query("lb-status", "") ?? ""))).toMatchObject([
     { condition: "paused" },
   ]);
+});
+
+test.for([
+  [{ state: "serving" }, "serving"],
+  [{ state: "serving", missing: true }, "pending"],
+  [{ state: "out", missing: true }, "pending"],
+  [{ state: "out", verdict: "a future verdict" }, "out"],
+  [{ state: "unknown", missing: true }, "unknown"],
+] as const)("reads the lb-drained response %j of another release as %s", ([fields, verdict]) => {
+  const line = JSON.stringify({ balancer: "edge", node: "web1", inUse: 0, ...fields });
+  expect(parseDrainResponses(bytes(line))).toMatchObject([{ verdict }]);
+});
+
+test("keeps the verdicts of all balancers when their reasons do not fit in an lb-drained response", () => {
+  const balancers = new FakeLoadBalancer();
+  const rejected = {
+    node: "",
+    state: "out",
+    inUse: 0,
+    verdict: "rejected",
+    missing: true,
+  } as const;
+  for (const balancer of ["a", "b", "c", "d"])
+    balancers.drainResponses.push({ ...rejected, balancer, reason: "x".repeat(600) });
+  expect(parseDrainResponses(bytes(balancers.query("lb-drained", "web1") ?? ""))).toMatchObject(
+    Array(4).fill({ verdict: "rejected", missing: true }),
+  );
+});
+
+test.for([2, 200])("lists all of %i missing members in an lb-status response, or none", (count) => {
+  const nodes = Array.from({ length: count }, (_, index) => `web${index}`);
+  const unserved = nodes.map(
+    (node) => ({ pool: "web", node, verdict: "pending", reason: null }) as const,
+  );
+  const response = new FakeLoadBalancer(createStatus("edge", { unserved })).query("lb-status", "");
+  const [line] = parseStatusResponses(bytes(response ?? ""));
+  expect([line?.unserved, line?.missing]).toEqual([count, count === 2 ? nodes : undefined]);
 });
 
 describe("lb-order", () => {

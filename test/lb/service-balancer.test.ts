@@ -62,15 +62,20 @@ test("reports the hosts of a service and its rejected claims", async () => {
   expect(harness.proxy.ready).toEqual(["api1", "web100"]);
 });
 
-test("reports a service's member as missing until it is served, unless the service is rejected", async () => {
+test("reports a service's member as missing until it is served, and as rejected if its service is", async () => {
   const harness = await createBalancer(true, { max_services: 1 });
   announce(harness, "api1");
   expect(harness.balancer.drainStatus("api1").missing).toBe(true);
   announce(harness, "shop2");
   await harness.host.advance(1_000);
   expect(harness.balancer.drainStatus("api1")).toMatchObject({ state: "serving" });
-  for (const name of ["api1", "shop2"])
-    expect(harness.balancer.drainStatus(name)).not.toHaveProperty("missing");
+  expect(harness.balancer.drainStatus("api1")).not.toHaveProperty("missing");
+  expect(harness.balancer.drainStatus("shop2")).toMatchObject({
+    state: "out",
+    verdict: "rejected",
+    reason: expect.stringContaining("exceeds max_services"),
+    missing: true,
+  });
 });
 
 test("drains a service's member and closes its connections at the drain limit", async () => {

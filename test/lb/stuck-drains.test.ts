@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 import { seconds } from "../../src/base/units.js";
 import { DrainTracker } from "../../src/lb/machine/drain-tracker.js";
 import type { DesiredState, LiveServer } from "../../src/lb/model.js";
+import { createMemoryStore } from "./support/samples.js";
 import { createSyncedBalancer } from "./support/virtual-balancer.js";
 
 test("backs off while a connection cannot be closed, and still detects when it closes", async () => {
@@ -28,7 +29,7 @@ test("does not count a server that only old workers use as a reason for an urgen
   );
   const pools = [{ name: "web", servers: [] }];
   const desired: DesiredState = { pools, version: "", refused: [], holds: [], frozen: false };
-  const tracker = new DrainTracker();
+  const tracker = new DrainTracker(createMemoryStore());
   const observed = { error: undefined, process: "1@", servers, oldWorkers: 1 };
   tracker.recordObservation(tracker.startObservation(), observed);
   expect(tracker.listPendingRemovals(desired, true)).toEqual(["web0"]);

@@ -85,11 +85,15 @@ test('lists failures before suspicions and shows "All members are alive" only wh
 test.for<[Partial<BalancerStatus>, string]>([
   [{ ok: false, reason: "unknown keyword 'sever'" }, "bad: Balancer edge: unknown keyword 'sever'"],
   [
-    pool({ desired: { admission: "drain", cause: "suspected" } }),
-    "warn: Balancer edge is still sending traffic to b (suspected)",
+    pool({ desired: { admission: "drain", cause: "draining" } }),
+    "warn: Balancer edge: b is pending (still receives new requests)",
   ],
-  [pool({ served: null }), "warn: Balancer edge is not sending traffic to b yet"],
-  [pool({ weight: 9 }), "warn: Balancer edge has an outdated weight for b"],
+  [pool({ served: null }), "warn: Balancer edge: b is pending (not in rotation yet)"],
+  [pool({ weight: 9 }), "warn: Balancer edge: b is pending (weight 9 is not applied yet)"],
+  [
+    { unserved: [{ pool: "web", node: "b", verdict: "rejected", reason: "no port" }] },
+    "warn: Balancer edge: b is rejected (no port)",
+  ],
   [pool({}), "good: All 2 members are alive"],
 ])(
   "summarises the balancer's status in the page headline (case %#, %s)",
@@ -124,13 +128,13 @@ test("omits relative times from headlines when the current time is not given", (
 });
 
 test('lists drained members and members in maintenance below the "All members are alive" headline', () => {
-  const drained = { ...b, tags: { state: "draining" }, isDrained: true };
+  const drained = { ...b, tags: { state: "draining" }, isOut: true };
   const state = withBalancer(
     pool({ desired: { admission: "drain", cause: "draining" }, served: null }),
   );
   expect(headlines([a, drained, { ...c, tags: { state: "maint" } }], [], state)).toEqual([
     "good: All 3 members are alive",
-    "good: b is drained",
+    "good: b is out of rotation",
     "good: c is in maintenance",
   ]);
 });

@@ -1,6 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import type { BalancerStatus, LbStatus, ServerStatus } from "../../src/lb/report/status.js";
+import type { LbStatus } from "../../src/lb/report/status.js";
+import type { Verdict } from "../../src/lb/verdict.js";
 import type { EventHistoryEntry } from "../../src/observe/event-history.js";
 import { formatMemberNames } from "../../src/page/descriptions.js";
 import {
@@ -9,87 +10,43 @@ import {
   sanitizeText,
   truncateMiddle,
 } from "../../src/page/format.js";
+import { markOutMembers } from "../../src/page/members.js";
 import { EventStreamReader } from "../../src/page/page-feed.js";
-import {
-  findDriftedServers,
-  getServerDisplayState,
-  getSyncStatus,
-  markDrainedMembers,
-  type ServerDisplayState,
-  type SyncStatus,
-} from "../../src/page/server-state.js";
+import { keepRemovedServers } from "../../src/page/pool-servers.js";
 import { bucketByTime, chooseTimeRange } from "../../src/page/timeline.js";
-import { balancerStatus } from "../support/balancer-status.js";
+import { balancerStatus, serverStatus } from "../support/balancer-status.js";
 import { memberInfo } from "../support/scripted-agent.js";
 
-const ready = { name: "s01", state: "ready", weight: 10, up: true, inUse: 0 } as const;
-
-const server: ServerStatus = {
-  node: "web",
-  ip: "10.0.0.2",
-  port: 80,
-  weight: 10,
-  desired: { admission: "ready", cause: "alive" },
-  inFile: true,
-  served: ready,
-  since: "2026-01-01T00:00:00.000Z",
-};
-
-const out = { admission: "out", cause: "failed" } as const;
-const drain = { admission: "drain", cause: "suspected" } as const;
-
-test.for<[Partial<ServerStatus>, SyncStatus]>([
-  [{}, "in-sync"],
-  [{ served: { ...ready, weight: 5 } }, "drifted"],
-  [{ served: { ...ready, state: "drain" } }, "drifted"],
-  [{ served: null }, "drifted"],
-  [{ desired: out }, "drifted"],
-  [{ desired: out, served: { ...ready, state: "maint" } }, "in-sync"],
-  [{ desired: out, served: null }, "in-sync"],
-  [{ desired: drain, served: { ...ready, state: "drain", weight: 3 } }, "in-sync"],
-  [{ desired: drain }, "drifted"],
-  [{ desired: drain, served: { ...ready, state: "maint" } }, "in-sync"],
-  [{ desired: drain, served: null }, "in-sync"],
-  [{ desired: out, served: { ...ready, state: "drain", inUse: 1 } }, "in-sync"],
-  [{ desired: out, served: { ...ready, state: "drain" } }, "drifted"],
-  [{ desired: null }, "drifted"],
-  [{ desired: null, served: { ...ready, state: "maint" } }, "in-sync"],
-])("a server with %o has sync status %s", ([overrides, match]) => {
-  expect(getSyncStatus({ ...server, ...overrides }, true)).toBe(match);
-});
-
-test("reports unknown status and no drift when the proxy is unreachable", () => {
-  const pool = { name: "web", servers: [{ ...server, served: null }], free: 0 };
-  expect(getSyncStatus({ ...server, served: null }, false)).toBe("unknown");
-  expect(findDriftedServers([pool], false)).toEqual([]);
-  expect(findDriftedServers([pool], true)).toEqual(pool.servers);
-});
-
-test.for<[Partial<ServerStatus>, ServerDisplayState]>([
-  [{}, "ready"],
-  [{ desired: drain, served: { ...ready, state: "drain", inUse: 2 } }, "draining"],
-  [{ desired: drain, served: { ...ready, state: "maint", inUse: 2 } }, "draining"],
-  [{ desired: drain, served: { ...ready, state: "maint" } }, "drained"],
-  [{ desired: drain, served: null }, "drained"],
-  [{ desired: { admission: "drain", cause: "maintenance" }, served: null }, "maintenance"],
-  [{ desired: out, served: { ...ready, state: "maint" } }, "out"],
-  [{ served: null }, "absent"],
-])("a server with %o has live state %s", ([overrides, state]) => {
-  expect(getServerDisplayState({ ...server, ...overrides })).toBe(state);
-});
-
-test("marks a member as drained only when every balancer has confirmed it", () => {
-  const withServer = (served: ServerStatus["served"]) =>
+test.for<[Verdict[], boolean]>([
+  [["out"], true],
+  [["serving", "out"], false],
+  [["unknown"], false],
+  [[], false],
+])("a member whose balancers report %j is marked as out: %s", ([verdicts, isOut]) => {
+  const balancers = verdicts.map((verdict) =>
     balancerStatus({
-      pools: [{ name: "web", free: 0, servers: [{ ...server, desired: drain, served }] }],
-    });
-  const isDrained = (...balancers: BalancerStatus[]) =>
-    markDrainedMembers([memberInfo("web")], { balancers } as unknown as LbStatus)[0]?.isDrained ===
-    true;
-  expect(isDrained(withServer(null))).toBe(true);
-  expect(isDrained(withServer(ready), withServer(null))).toBe(false);
-  expect(isDrained({ ...withServer(null), process: null })).toBe(false);
-  expect(isDrained()).toBe(false);
+      pools: [{ name: "web", free: 0, servers: [serverStatus("web", { verdict })] }],
+    }),
+  );
+  const [member] = markOutMembers([memberInfo("web")], { balancers } as unknown as LbStatus);
+  expect(member?.isOut === true).toBe(isOut);
+});
+
+test("keeps a removed server in its table for five minutes, or until its member returns", () => {
+  const failed = serverStatus("a", {
+    desired: { admission: "out", cause: "failed" },
+    served: null,
+  });
+  const others = [serverStatus("b")];
+  const shown = keepRemovedServers([failed, ...others], others, 0);
+  expect(shown).toMatchObject([
+    { node: "a", verdict: "out", reason: "member has failed" },
+    { node: "b" },
+  ]);
+  expect(keepRemovedServers(shown, others, 299_000)).toEqual(shown);
+  expect(keepRemovedServers(shown, others, 300_000)).toEqual(others);
+  const returned = [serverStatus("a", { ip: "10.0.0.9" }), ...others];
+  expect(keepRemovedServers(shown, returned, 1_000)).toEqual(returned);
 });
 
 test("EventStreamReader parses the same events regardless of chunk boundaries", () => {

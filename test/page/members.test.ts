@@ -29,7 +29,7 @@ test.for<[Partial<DisplayMember>, DisplayStatus]>([
   [{ tags: { state: "ready" } }, "alive"],
   [{ tags: { state: "starting" } }, "starting"],
   [{ tags: { state: "draining" } }, "draining"],
-  [{ tags: { state: "draining" }, isDrained: true }, "drained"],
+  [{ tags: { state: "draining" }, isOut: true }, "out"],
   [{ tags: { state: "maint" } }, "maintenance"],
   [{ tags: { state: "draining" }, suspectedBy: ["a"] }, "suspected"],
   [{ tags: { state: "maint" }, status: "failed" }, "failed"],

@@ -9,7 +9,7 @@ import { startBrowser } from "../support/browser.js";
 import { getPageViolations, openPage } from "../support/open-page.js";
 import { Haproxy } from "../traffic/support/haproxy.js";
 
-test("the page shows HAProxy's live state next to the desired state during a drain, maintenance and drift", async () => {
+test("the page shows the verdicts for HAProxy's servers during a drain, maintenance and drift", async () => {
   const ip = freshNet();
   const directory = mkdtempSync(join(tmpdir(), "gossipd-page-"));
   const haproxy = await Haproxy.start({ ip: ip(1) });
@@ -45,15 +45,15 @@ test("the page shows HAProxy's live state next to the desired state during a dra
     await Promise.all([start("web-1", 2, "-tag=role=web"), start("web-2", 3, "-tag=role=web")]);
     const page = await openPage(browser, `http://${ip(1)}:8081/`);
     const card = page.locator('[data-balancer="front"]');
-    const waitForMatch = (match: string, server: string) =>
+    const waitForVerdict = (verdict: string, server: string) =>
       card
-        .locator(`[data-server="${server}"][data-match="${match}"]`)
+        .locator(`[data-server="${server}"][data-verdict="${verdict}"]`)
         .waitFor({ state: "attached" });
-    await waitForMatch("in-sync", "web-1");
-    await waitForMatch("in-sync", "web-2");
+    await waitForVerdict("serving", "web-1");
+    await waitForVerdict("serving", "web-2");
 
     const stateChanges = [
-      ["drain", "drained"],
+      ["drain", "out"],
       ["maint", "maintenance"],
       ["ready", "alive"],
     ] as const;
@@ -61,12 +61,7 @@ test("the page shows HAProxy's live state next to the desired state during a dra
       const { code } = await runCli("gossipd", [command, `-rpc-addr=${ip(2)}:7373`]);
       expect(code).toBe(0);
       await page.waitForSelector(`.board [data-member="web-1"][data-status="${status}"]`);
-      await card
-        .locator('[data-server="web-1"] .state', {
-          hasText: status === "alive" ? /^ready s/ : new RegExp(`^${status}`),
-        })
-        .waitFor();
-      await waitForMatch("in-sync", "web-1");
+      await waitForVerdict(status === "alive" ? "serving" : "out", "web-1");
       await card.locator(".pill.good").waitFor();
       expect(await page.locator(".headline:not(.good)").allTextContents()).toEqual([]);
     }
@@ -75,14 +70,13 @@ test("the page shows HAProxy's live state next to the desired state during a dra
     await runLbCommand("pause");
     services[1]?.close().closeAllConnections();
     agents.find(({ name }) => name === "web-2")?.signal("SIGKILL");
-    await waitForMatch("drifted", "web-2");
-    expect(await card.locator('[data-server="web-2"]').innerText()).toMatch(
-      /out failed[\s\S]*≠[\s\S]*ready/,
-    );
-    await page.getByText("Balancer front is still sending traffic to web-2 (failed)").waitFor();
+    await waitForVerdict("pending", "web-2");
+    await page
+      .getByText("Balancer front: web-2 is pending (still receives new requests)")
+      .waitFor();
 
     await runLbCommand("resume");
-    await waitForMatch("in-sync", "web-2");
+    await waitForVerdict("out", "web-2");
     await page
       .locator(".timeline li", { hasText: /Balancer front (updated|reloaded) the proxy/ })
       .first()

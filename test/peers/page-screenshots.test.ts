@@ -42,7 +42,7 @@ const screenshots: readonly Screenshot[] = [
     name: "failure-dark",
     createAgent: createDegradedAgent,
     options: { viewport: { width: 1280, height: 800 }, colorScheme: "dark" },
-    prepare: (page) => page.waitForSelector('[data-match="drifted"]'),
+    prepare: (page) => page.waitForSelector('[data-verdict="pending"]'),
   },
   {
     name: "thousand-light",

@@ -65,27 +65,27 @@ test("shows a headline for each problem at the top of the page and removes it on
   expect(getPageViolations(page)).toEqual({ externalRequests: [], errors: [] });
 });
 
-test("lists servers that differ from the desired state first, above the fold", async () => {
+test("lists the servers that need attention first, above the fold", async () => {
   const page = await open(createDegradedAgent(), { viewport: { width: 1280, height: 800 } });
   const balancer = page.locator('[data-balancer="edge"]');
   const servers = balancer.locator("[data-server]");
   const first = servers.first();
   expect(await first.getAttribute("data-server")).toBe("web-3");
-  expect(await first.innerText()).toMatch(/drain suspected\s*≠[\s\S]*ready s03/);
+  expect(await first.innerText()).toMatch(/pending member is suspect/);
   expect(await servers.count()).toBe(3);
   const { height = 0, y = 800 } = (await servers.last().boundingBox()) ?? {};
   expect(y + height).toBeLessThan(800);
 });
 
 test.for(["light", "dark"] as const)(
-  "shows draining, drained and maintenance as normal states in the %s theme",
+  "shows draining, out and maintenance as normal states in the %s theme",
   async (colorScheme) => {
     const page = await open(createDrainingAgent(), { colorScheme });
-    const statuses = { "web-1": "draining", "web-2": "drained", "web-3": "maintenance" };
+    const statuses = { "web-1": "draining", "web-2": "out", "web-3": "maintenance" };
     for (const [name, status] of Object.entries(statuses)) {
       const tile = page.locator(`${memberSelector(name)}[data-status="${status}"]`);
       expect(await tile.innerText()).toContain(status);
-      const liveState = page.locator(`[data-server="${name}"][data-match="in-sync"] .state`).last();
+      const liveState = page.locator(`[data-server="${name}"]:not(.attention) .state`);
       expect(await liveState.textContent()).toContain(status);
     }
     expect(await page.locator("main :is(.warn, .bad)").count()).toBe(0);

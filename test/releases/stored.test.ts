@@ -23,10 +23,13 @@ agentTest.for(readdirSync(releases))(
     const runJson = async (args: string, env = {}) =>
       JSON.parse((await runCli("gossipd", [...args.split(" "), "-format=json"], { env })).stdout);
     const before = await runJson(`lb status -lb=${storedPath("lb.json")}`);
-    expect(before).toEqual({
+    expect(before).toMatchObject({
       ...JSON.parse(readFixture("lb/status.json")),
       stale: expect.anything(),
     });
+    // The verdicts are derived from the release's fields.
+    for (const { desired, verdict } of before.balancers.flatMap(({ pools }) => pools[0].servers))
+      expect(verdict).toBe(desired.admission === "ready" ? "serving" : "out");
 
     // Keep only the command balancer, because the other balancers' proxies are not running.
     const commandBalancer = balancers.find((balancer: object) => "reload" in balancer);

@@ -3,10 +3,11 @@ import {
   createBalancerCounters,
   type ServerStatus,
 } from "../../src/lb/report/status.js";
+import { judgeServer } from "../../src/lb/verdict.js";
 
-/** Builds the status of a server that is ready in both the desired and the live state. */
+/** Builds the status of a server, which is serving unless its desired or live state is overridden. */
 export function serverStatus(node: string, overrides: Partial<ServerStatus> = {}): ServerStatus {
-  return {
+  const server: Omit<ServerStatus, "reason" | "verdict"> = {
     node,
     ip: "10.0.0.1",
     port: 80,
@@ -17,6 +18,9 @@ export function serverStatus(node: string, overrides: Partial<ServerStatus> = {}
     since: "2026-01-01T00:00:00.000Z",
     ...overrides,
   };
+  const desired = server.desired ? { ...server, ...server.desired } : undefined;
+  const { verdict, reason } = judgeServer({ desired, live: server.served ? [server.served] : [] });
+  return { verdict, reason, ...server };
 }
 
 /** Builds the status of an in-sync balancer with all counters at zero. */
@@ -38,6 +42,7 @@ export function balancerStatus(overrides: Partial<BalancerStatus> = {}): Balance
     next: null,
     waits: [],
     pools: [{ name: "web", servers: [serverStatus("a")], free: 0 }],
+    unserved: [],
     holds: [],
     refused: [],
     damped: [],

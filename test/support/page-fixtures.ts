@@ -6,7 +6,7 @@ import {
 } from "../../src/lb/report/status.js";
 import type { AgentEvent } from "../../src/observe/agent-event.js";
 import type { MemberInfo } from "../../src/observe/member-info.js";
-import { balancerStatus } from "./balancer-status.js";
+import { balancerStatus, serverStatus } from "./balancer-status.js";
 import { memberInfo, ScriptedAgent } from "./scripted-agent.js";
 
 /** Returns five healthy members. */
@@ -344,8 +344,7 @@ function makeServer(
   index: number,
   overrides: Partial<ServerStatus>,
 ): ServerStatus {
-  return {
-    node,
+  return serverStatus(node, {
     ip: `10.0.0.${index + 1}`,
     port: 8_080,
     weight: 10,
@@ -354,7 +353,7 @@ function makeServer(
     served: { name: `s0${index}`, state: "ready", weight: 10, up: true, inUse: 12 },
     since: toIsoString(now - 600_000),
     ...overrides,
-  };
+  });
 }
 
 function toIsoString(at: number): string {

@@ -6,6 +6,7 @@ import {
   type ServerStatus,
   type VirtualIpStatus,
 } from "../../lb/report/status.js";
+import { isInService } from "../../lb/verdict.js";
 import {
   countByLabel,
   createMetricFamiliesFromFields,
@@ -154,5 +155,5 @@ function getLiveState({ served }: ServerStatus): (typeof liveStates)[number] | u
 }
 
 function isMissing(server: ServerStatus): boolean {
-  return server.desired?.admission === "ready" && getLiveState(server) !== "ready";
+  return server.desired?.admission === "ready" && !isInService(server.verdict);
 }

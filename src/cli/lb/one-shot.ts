@@ -7,8 +7,8 @@ import {
 import { type Millis, seconds } from "../../base/units.js";
 import type { ReconcilePreview } from "../../lb/host.js";
 import type { ActiveSafeguard } from "../../lb/model.js";
-import { formatBalancerCondition, readAgentLbStatus } from "../../lb/report/read-status.js";
-import type { BalancerStatus } from "../../lb/report/status.js";
+import { readAgentLbStatus } from "../../lb/report/read-status.js";
+import { type BalancerStatus, formatBalancerCondition } from "../../lb/report/status.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
 import type { CliCommand, ParsedArgs, Terminal } from "../command.js";

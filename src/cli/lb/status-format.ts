@@ -2,15 +2,17 @@ import { formatHostPort } from "../../base/address.js";
 import { formatDuration } from "../../base/duration.js";
 import { escapeControlCharacters } from "../../base/escape-controls.js";
 import { formatTruncatedList, pluralize } from "../../base/format-text.js";
-import { formatBalancerCondition, isBalancerHealthy } from "../../lb/report/read-status.js";
-import type {
-  BalancerStatus,
-  LbStatus,
-  NextBalancerAction,
-  PoolStatus,
-  ReconcileSummary,
-  ServerStatus,
-  VirtualIpStatus,
+import { isBalancerHealthy } from "../../lb/report/read-status.js";
+import {
+  type BalancerStatus,
+  formatBalancerCondition,
+  type LbStatus,
+  listMembersWithoutServer,
+  type NextBalancerAction,
+  type PoolStatus,
+  type ReconcileSummary,
+  type ServerStatus,
+  type VirtualIpStatus,
 } from "../../lb/report/status.js";
 import { renderTable, type TableColumn } from "../live/table.js";
 import { sortUnhealthyFirst } from "../output.js";
@@ -18,7 +20,8 @@ import { sortUnhealthyFirst } from "../output.js";
 /**
  * Renders the human-readable status, unhealthy balancers first. `now` is an ISO timestamp like
  * {@link LbStatus.at} and is used for relative times. Server tables are shrunk to `width` as far as
- * their addresses allow. An infinite `width` stands for a pipe, which gets every column.
+ * their addresses allow. An infinite `width` stands for a pipe, which gets the raw states, and
+ * the tables after the details. On a terminal, the tables come first.
  */
 export function formatLbStatus(status: LbStatus, now: string, width: number): string {
   if (status.balancers.length === 0) return "No balancers are configured.\n";
@@ -73,14 +76,18 @@ function formatVirtualIp(status: VirtualIpStatus, now: string): string {
 function formatBalancer(balancer: BalancerStatus, now: string, width: number): string {
   const { name, kind, condition, since, file, dryRun, reason, last, next, waits } = balancer;
   const title = `${name} (${kind}): ${formatBalancerCondition(condition)} for ${formatTimeSpan(since, now)}${dryRun ? ", dry run" : ""}`;
-  const fields = formatFields({
-    problem: reason,
+  const history = formatFields({
     version: formatVersion(balancer, now),
     file,
     "last sync": last && formatLastSync(last, now),
     error: last !== null && reason === null ? formatLastError(last, now) : null,
     next: next && formatNextAction(next, now),
+  });
+  const notices = formatFields({
     waiting: waits,
+    pending: listMembersWithoutServer(balancer)
+      .filter(({ verdict }) => verdict === "pending")
+      .map((member) => `${truncateNodeName(member.node)} in ${member.pool}: ${member.reason}`),
     fallback: (balancer.reloadFallbacks ?? []).map(
       ({ pool, reason: cause }) => `pool ${pool} uses reloads instead of the runtime API: ${cause}`,
     ),
@@ -95,17 +102,21 @@ function formatBalancer(balancer: BalancerStatus, now: string, width: number): s
       return `${node}: penalty ${penalty.toFixed(1)}${remaining}`;
     }),
     rejected: balancer.refused.map(
-      (rejection) =>
-        `${truncateNodeName(rejection.node)} in ${rejection.pool}: ${rejection.reason}`,
+      ({ node, pool, reason: cause }) =>
+        `${node && `${truncateNodeName(node)} in `}${pool}: ${cause}`,
     ),
     workers:
       balancer.lingering === 0
         ? null
         : `${pluralize(balancer.lingering, "old worker")} still running`,
-    totals: formatCounters(balancer),
   });
+  const problem = formatFields({ problem: reason });
+  const totals = formatFields({ totals: formatCounters(balancer) });
   const pools = balancer.pools.flatMap((pool) => formatPool(pool, now, width));
-  return `${[title, ...fields, ...pools].map(escapeControlCharacters).join("\n")}\n`;
+  const sections = Number.isFinite(width)
+    ? [pools, notices, history, totals]
+    : [history, notices, totals, pools];
+  return `${[title, ...problem, ...sections.flat()].map(escapeControlCharacters).join("\n")}\n`;
 }
 
 /** Renders one labelled line per value, omitting null fields. */
@@ -161,21 +172,21 @@ interface ServerColumn extends TableColumn {
   readonly isHiddenOnTerminal?: boolean;
 }
 
-// Scripts parse the piped table, so new columns must be added at the end.
+// Scripts parse the piped table, so its columns must not change.
 const columns: readonly ServerColumn[] = [
   { title: "SERVER", shrinkable: true, render: ({ node }) => (node === "" ? "?" : node) },
   { title: "ADDRESS", render: ({ ip, port }) => formatHostPort(ip, port) },
   { title: "WEIGHT", alignRight: true, defaultText: "100", render: ({ weight }) => String(weight) },
   {
     title: "WANTED",
+    isHiddenOnTerminal: true,
     render: ({ desired }) =>
       desired === null ? "gone" : `${desired.admission} (${desired.cause})`,
   },
   { title: "FILE", defaultText: "yes", render: ({ inFile }) => (inFile ? "yes" : "no") },
   {
     title: "SERVED",
-    shrinkable: true,
-    defaultText: "-",
+    isHiddenOnTerminal: true,
     render: ({ served: live }) =>
       live === null ? "-" : `${live.state}${live.up ? "" : " down"} ${live.name}`,
   },
@@ -189,26 +200,29 @@ const columns: readonly ServerColumn[] = [
   { title: "FOR", render: ({ since }, now) => formatTimeSpan(since, now) },
 ];
 
+/** On a terminal, these columns replace the desired and the live state. */
+const verdictColumns: readonly ServerColumn[] = [
+  { title: "STATUS", render: ({ verdict }) => verdict },
+  { title: "REASON", shrinkable: true, defaultText: "", render: ({ reason }) => reason ?? "" },
+];
+
 function formatPool(pool: PoolStatus, now: string, width: number): string[] {
   const { name, hosts, servers, free } = pool;
   const routes = hosts === undefined ? "" : ` (${hosts.join(", ") || "no hosts"})`;
   const title = `  pool ${name}${routes}${free === 0 ? "" : `, ${pluralize(free, "free slot")}`}`;
   if (servers.length === 0) return [title, "    no servers"];
-  const sorted = sortUnhealthyFirst(servers, isServerHealthy);
+  const sorted = sortUnhealthyFirst(servers, ({ verdict }) => verdict === "serving");
   const isInformative = ({ render, defaultText, isHiddenOnTerminal }: ServerColumn): boolean =>
     isHiddenOnTerminal !== true && sorted.some((server) => render(server, now) !== defaultText);
-  const visibleColumns = Number.isFinite(width) ? columns.filter(isInformative) : columns;
+  const visibleColumns = Number.isFinite(width)
+    ? [...columns, ...verdictColumns].filter(isInformative)
+    : columns;
   const rows = sorted.map((server) =>
     visibleColumns.map(({ render }) => ({ text: escapeControlCharacters(render(server, now)) })),
   );
   const indent = "    ";
   const lines = renderTable(visibleColumns, rows, width - indent.length, (text) => text);
   return [title, ...lines.map((line) => `${indent}${line}`)];
-}
-
-function isServerHealthy({ desired, inFile, served: live }: ServerStatus): boolean {
-  const isUp = live === null || (live.state === "ready" && live.up);
-  return desired?.admission === "ready" && inFile && isUp;
 }
 
 function formatNodeNames(nodes: readonly string[]): string {

@@ -47,7 +47,7 @@ export const lbStatusCommand: CliCommand = {
   name: "lb status",
   usage: "[options]",
   description:
-    "Shows the desired, on-disk and live state of each balancer, along with its last sync and its next action. The exit code is 0 if every balancer is in sync or converging. It is 1 if any balancer has failed, is paused or is retaining failed servers after a mass failure, and 2 if the status is unavailable or stale.",
+    "Shows the status of each server, such as serving, pending or out, and each balancer's last sync and next action. Piped output has the desired and live state of each server instead of its status. The exit code is 0 if every balancer is in sync or converging. It is 1 if any balancer has failed, is paused or is retaining failed servers after a mass failure, and 2 if the status is unavailable or stale.",
   examples: {
     "Show the status of the local agent's load balancers": "lb status",
     "Summarise all load balancers in the cluster": "lb status -all",

@@ -1,7 +1,12 @@
 import { pluralize } from "../../base/format-text.js";
 import type { Millis } from "../../base/units.js";
 import { formatStatusAge } from "../../lb/report/read-status.js";
-import type { BalancerStatus } from "../../lb/report/status.js";
+import {
+  type BalancerStatus,
+  formatBalancerCondition,
+  listMembersWithoutServer,
+} from "../../lb/report/status.js";
+import { summarizeVerdicts } from "../../lb/verdict.js";
 import type { HandlerRun, HandlerStatus } from "../../observe/handler-run.js";
 import { didLastRunSucceed } from "../handlers/format.js";
 import {
@@ -155,23 +160,13 @@ function formatHealthLine({ health, members, self }: DashboardSnapshot): string 
   return line.join("  ");
 }
 
-function toBalancerCells({ condition, name, ok, pools, reason }: BalancerStatus): TableCell[] {
-  const desiredServers = pools
-    .flatMap((pool) => pool.servers)
-    .filter(({ desired }) => desired?.admission === "ready");
-  // A proxy without a runtime socket confirms the config as a whole and reports no per-server
-  // state.
-  const lacksServerState =
-    condition === "in step" && desiredServers.every(({ served: live }) => live === null);
-  const up = desiredServers.filter(({ served: live }) => live?.state === "ready" && live.up).length;
+function toBalancerCells(status: BalancerStatus): TableCell[] {
+  const { condition, name, ok, pools, reason } = status;
+  const servers = [...pools.flatMap((pool) => pool.servers), ...listMembersWithoutServer(status)];
   return [
     { text: `balancer ${escapeControlsAndWhitespace(name)}` },
-    { text: condition === "in step" ? "in sync" : condition, styles: ok ? ["green"] : ["red"] },
-    {
-      text: lacksServerState
-        ? `${desiredServers.length} in rotation`
-        : `${up} of ${desiredServers.length} up`,
-    },
+    { text: formatBalancerCondition(condition), styles: ok ? ["green"] : ["red"] },
+    { text: summarizeVerdicts(servers) },
     { text: escapeControlCharacters(reason ?? ""), styles: ["red"] },
   ];
 }

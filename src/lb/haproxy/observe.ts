@@ -123,6 +123,7 @@ const stateColumns = [
   "srv_uweight",
   "srv_iweight",
   "srv_time_since_last_change",
+  "srv_check_result",
   "srv_agent_state",
   "srv_port",
 ] as const;
@@ -169,6 +170,8 @@ function parseServers(
       weight: Number(row.srv_uweight),
       state: (admin & adminStateBits.forcedMaintenance) === 0 ? inService : "maint",
       up: row.srv_op_state !== "0" && !isHeldDown,
+      // The value 3 is CHK_RES_PASSED.
+      ...(row.srv_check_result === "3" && { passesCheck: true }),
       unchangedFor: seconds(Number(row.srv_time_since_last_change)),
       ...parseUsage(stats.get(name)),
       ...parseAgentCheck(row),

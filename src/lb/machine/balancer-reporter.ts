@@ -1,21 +1,23 @@
 import { compareStrings } from "../../base/compare-strings.js";
 import type { Instant } from "../../base/units.js";
 import { type BalancerReconciledEvent, maxMemberNamesPerEvent } from "../../observe/agent-event.js";
-import { type ProxyObservation, serviceClaimsPool } from "../model.js";
+import type { DrainResponse } from "../host.js";
+import {
+  type DesiredState,
+  type MemberRejection,
+  type ProxyObservation,
+  serviceClaimsPool,
+} from "../model.js";
 import type { PolicyDecision } from "../policy/decision.js";
 import type { AuditLog } from "../report/audit-log.js";
-import { PoolStatusTable } from "../report/pool-status-table.js";
 import type {
   BalancerCondition,
   BalancerStatus,
   NextBalancerAction,
   ReconcileSummary,
 } from "../report/status.js";
-import {
-  findMembersAwaitingTraffic,
-  findMembersWithoutTraffic,
-  formatMemberWithoutTraffic,
-} from "../report/unserved-members.js";
+import { explainDelay } from "../verdict.js";
+import { buildDrainResponse } from "./drain-response.js";
 import {
   getResultError,
   type ReconcileRecorder,
@@ -24,6 +26,7 @@ import {
 } from "./reconcile-run.js";
 import type { Reconciler } from "./reconciler.js";
 import { RejectionLogLimiter } from "./rejection-log-limiter.js";
+import { type MembershipViews, type VerdictInputs, VerdictTable } from "./verdict-table.js";
 
 /**
  * Maximum length of a cause or error in the event history. The log and the status have the full
@@ -52,7 +55,7 @@ export class BalancerReporter {
   readonly #ctx: ReconcilerContext;
   readonly #reconciler: Reconciler;
   readonly #audit: Pick<AuditLog, "add">;
-  readonly #table = new PoolStatusTable();
+  readonly #table: VerdictTable;
   readonly #rejectionLog = new RejectionLogLimiter();
   readonly #waitLog = new RejectionLogLimiter();
   #damped: PolicyDecision["damped"] = [];
@@ -74,6 +77,7 @@ export class BalancerReporter {
     this.#ctx = ctx;
     this.#reconciler = reconciler;
     this.#audit = audit;
+    this.#table = new VerdictTable(ctx.config);
     this.#since = ctx.host.wallClock();
   }
 
@@ -97,6 +101,7 @@ export class BalancerReporter {
       lastError: error ?? this.#last?.lastError ?? null,
     };
     this.#logNewHolds();
+    this.#logNewRejections();
     this.#logNewFallbacks();
     this.#logRun(run, error, isNew);
     if (result.kind === "frozen" || result.kind === "dry run") return;
@@ -121,17 +126,24 @@ export class BalancerReporter {
     const balancer = this.#ctx.config.name;
     this.#damped = damped;
     this.#logNewHolds();
+    this.#logNewRejections();
     const now = this.#ctx.host.now();
-    for (const { pool, node, reason } of this.#rejectionLog.selectToLog(now, desired.refused)) {
-      if (desired.services !== undefined && pool === serviceClaimsPool)
-        log.warn({ balancer, member: node, reason }, "service claim rejected");
-      else log.warn({ balancer, pool, member: node, reason }, "member rejected from pool");
-    }
     for (const { pool, node, reason } of this.#waitLog.selectToLog(
       now,
-      findMembersAwaitingTraffic(desired),
+      listDelayedMembers(desired),
     )) {
       log.info({ balancer, pool, member: node, reason }, "member not yet in rotation");
+    }
+  }
+
+  #logNewRejections(): void {
+    const { config, host } = this.#ctx;
+    const balancer = config.name;
+    const { refused, services } = this.#reconciler.file.effectiveDesired();
+    for (const { pool, node, reason } of this.#rejectionLog.selectToLog(host.now(), refused)) {
+      if (services !== undefined && pool === serviceClaimsPool)
+        host.log.warn({ balancer, member: node, reason }, "service claim rejected");
+      else host.log.warn({ balancer, pool, member: node, reason }, "member rejected from pool");
     }
   }
 
@@ -158,17 +170,27 @@ export class BalancerReporter {
     this.#loggedFallbacks = new Set(reloadFallbacks.map(({ pool }) => pool));
   }
 
-  status(loopState: ReconcileLoopState): BalancerStatus {
+  drainStatus(node: string, views: MembershipViews): DrainResponse {
+    const { config, deadlines, host } = this.#ctx;
+    const inputs = this.#collectVerdictInputs(views);
+    const verdicts = this.#table.evaluate(host.wallClock(), inputs);
+    return { balancer: config.name, ...buildDrainResponse(node, verdicts, inputs, deadlines) };
+  }
+
+  status(views: MembershipViews, loopState: ReconcileLoopState): BalancerStatus {
     const { config, counters, desired, host } = this.#ctx;
     const { applied, file, updater } = this.#reconciler;
     const { observed } = updater;
     const result = this.result;
     const proxyError = observed?.error;
     const reason = getResultError(result) ?? proxyError ?? null;
-    const pools = this.#table.pools(host.wallClock(), desired, file.text, observed);
-    const unserved = findMembersWithoutTraffic(pools);
+    const { pools, unserved } = this.#table.evaluate(
+      host.wallClock(),
+      this.#collectVerdictInputs(views),
+    );
+    const problems = unserved.filter(({ remedy }) => remedy !== undefined);
     const { holds, refused } = file.effectiveDesired();
-    const isFullyServed = unserved.length + holds.length + refused.length === 0;
+    const isFullyServed = problems.length + holds.length + refused.length === 0;
     const isApplied = config.dryRun || (this.#reconciler.isApplied && loopState.isDecided);
     let condition = toCondition(result);
     if (loopState.isRunning && condition !== "warming up") condition = "working";
@@ -192,10 +214,13 @@ export class BalancerReporter {
       last: this.#last ?? null,
       next: this.#describeNextAction(loopState),
       waits: [
-        ...unserved.slice(0, maxListedWaits).map(formatMemberWithoutTraffic),
+        ...problems
+          .slice(0, maxListedWaits)
+          .map((item) => `${item.node}: ${item.reason} (${item.remedy})`),
         ...(result?.kind === "confirmed" ? result.waits : []),
       ],
       pools,
+      unserved,
       holds: holds.map((hold) => ({ ...hold, until: this.#toWallClock(hold.until) })),
       refused,
       reloadFallbacks: observed?.reloadFallbacks ?? [],
@@ -203,6 +228,20 @@ export class BalancerReporter {
       process: observed === undefined || proxyError !== undefined ? null : observed.process,
       lingering: observed?.oldWorkers ?? 0,
       counters: { ...counters },
+    };
+  }
+
+  #collectVerdictInputs(views: MembershipViews): VerdictInputs {
+    const { file, isApplied, isValidating, updater } = this.#reconciler;
+    return {
+      ...views,
+      desired: this.#ctx.desired,
+      effective: file.effectiveDesired(),
+      text: file.text,
+      reported: updater.observed?.servers,
+      proxy: updater.drainTracker.snapshot(),
+      isApplied,
+      isFileStuck: isValidating || this.result?.kind === "failed",
     };
   }
 
@@ -296,6 +335,16 @@ export class BalancerReporter {
     const wall = new Date(Date.parse(this.#ctx.host.wallClock()) + at - this.#ctx.host.now());
     return Number.isNaN(wall.getTime()) ? null : wall.toISOString();
   }
+}
+
+/** Returns the alive members that the policy keeps out of rotation, and that may need a fix. */
+function listDelayedMembers({ frozen, pools }: DesiredState): readonly MemberRejection[] {
+  return (frozen ? [] : pools).flatMap(({ name: pool, servers }) =>
+    servers.flatMap((server) => {
+      const delay = explainDelay(server);
+      return delay?.remedy === undefined ? [] : { pool, node: server.node, reason: delay.reason };
+    }),
+  );
 }
 
 function toCondition(result: ReconcileResult | undefined): BalancerCondition {

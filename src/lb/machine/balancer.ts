@@ -9,7 +9,6 @@ import type { WarmUpConfig } from "../policy/warm-up.js";
 import { type BalancerStatus, createBalancerCounters } from "../report/status.js";
 import { type Coroutine, startCoroutine } from "./coroutine.js";
 import { DrainDeadlines } from "./drain-deadlines.js";
-import { buildDrainResponse } from "./drain-response.js";
 import { HealthChecker } from "./health-checker.js";
 import { type BalancerContext, ReconcileLoop, type SharedBalancerDeps } from "./reconcile-loop.js";
 import { ReloadThrottle } from "./reload-throttle.js";
@@ -66,6 +65,7 @@ export class Balancer {
   readonly #loop: ReconcileLoop;
   #policy: BalancerPolicy;
   #view: MembershipView | undefined;
+  #decidedView: MembershipView | undefined;
   #decideAt = noDeadline;
   /** Earliest time of the next decision. Operator commands bypass it. */
   #cooldownUntil: Instant = Number.NEGATIVE_INFINITY;
@@ -140,15 +140,7 @@ export class Balancer {
   }
 
   drainStatus(node: string): DrainResponse {
-    const { drainTracker: tracker, observed } = this.#loop.reconciler.updater;
-    const effective = this.#loop.reconciler.file.effectiveDesired();
-    return buildDrainResponse(node, {
-      ...this.#ctx,
-      view: this.#view,
-      effective,
-      observed,
-      tracker,
-    });
+    return this.#loop.drainStatus(node, { view: this.#view, decidedView: this.#decidedView });
   }
 
   /**
@@ -198,7 +190,7 @@ export class Balancer {
   }
 
   status(): BalancerStatus {
-    return this.#loop.status(this.#isDecided);
+    return this.#loop.status({ view: this.#view, decidedView: this.#decidedView }, this.#isDecided);
   }
 
   /** Whether the proxy serves all that the policy wants, or would in a dry run. */
@@ -269,6 +261,7 @@ export class Balancer {
     const { onStatusChange, host } = this.#shared;
     const now = host.now();
     const decision = this.#policy.decide(now, this.#view, this.#healthChecker);
+    this.#decidedView = this.#view;
     this.#decideAt = decision.deadline ?? noDeadline;
     this.#healthChecker.setTargets(decision.checkTargets);
     this.#loop.setDesired(now, decision, cause);

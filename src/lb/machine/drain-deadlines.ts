@@ -87,7 +87,7 @@ export class DrainDeadlines {
 }
 
 /** Returns the nodes that receive traffic in at least one pool of a desired state. */
-export function listServingNodes({ pools }: DesiredState): ReadonlySet<string> {
+function listServingNodes({ pools }: DesiredState): ReadonlySet<string> {
   const serving = pools.flatMap(({ servers }) => servers.filter(receivesTraffic));
   return new Set(serving.map(({ node }) => node));
 }

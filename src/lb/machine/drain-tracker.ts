@@ -1,18 +1,51 @@
-import type { DrainResponse } from "../host.js";
-import type { DesiredState, LiveServer, ProxyObservation } from "../model.js";
+import { groupBy, weakMemoize } from "../../base/collections.js";
+import {
+  type DesiredState,
+  getServerKey,
+  type LiveServer,
+  type ProxyObservation,
+  receivesTraffic,
+} from "../model.js";
+import type { StateStore } from "../state-store.js";
+import { isActive } from "../verdict.js";
 import type { Coroutine } from "./coroutine.js";
-import { listServingNodes } from "./drain-deadlines.js";
-import { getAddress, isActive, listRemovals } from "./removals.js";
+import { getAddress, listRemovals } from "./removals.js";
+
+export interface ServerIdentity extends Pick<LiveServer, "pool" | "ip" | "port"> {
+  readonly node: string;
+}
+
+/** What the proxy serves, and what the file and the changes in progress can still do to it. */
+export interface ProxySnapshot {
+  readonly servers: readonly LiveServer[];
+  /** The servers that the file or a change in progress puts in rotation. */
+  readonly upcoming: readonly ServerIdentity[];
+  /**
+   * `isFileStuck` is set while the file cannot be updated. A change that the proxy has already taken
+   * then counts as complete, because a broken file must not block a deploy.
+   */
+  mayBeAdded(server: ServerIdentity, isFileStuck: boolean): boolean;
+  mayBeRemoved(server: ServerIdentity, isFileStuck: boolean): boolean;
+  /** Whether the server has ever passed the proxy's health check together with another server. */
+  hasSharedTraffic(server: ServerIdentity): boolean;
+}
+
+/** Servers by {@link getKey}. */
+type ServerSet = ReadonlyMap<string, ServerIdentity>;
+
+/** State store key for the servers that the file puts in rotation. */
+const writtenKey = "written-servers";
 
 /**
  * Tracks which nodes may still receive requests, so that no node stops with requests in flight.
  *
  * The latest observation of the proxy is not sufficient for this. A change takes effect before it
- * is observed, and some proxies cannot list their servers at all.
+ * is observed, and the file can be ahead of the proxy.
  */
 export class DrainTracker {
+  readonly #store: StateStore;
   /** The desired state that the running reconciliation applies, if one is running. */
-  planned: DesiredState | undefined;
+  #planned: DesiredState | undefined;
   /** The latest successful observation. `#isKnown` is false if a later observation failed. */
   #last: ProxyObservation | undefined;
   #isKnown = false;
@@ -23,22 +56,32 @@ export class DrainTracker {
    * Changes sent to the proxy that no observation has confirmed yet. Only an observation with a
    * sequence number above `after` reflects a change.
    */
-  #unobservedChanges: { readonly nodes: ReadonlySet<string>; after: number }[] = [];
+  #unobservedChanges: { readonly before: ServerSet; readonly goal: ServerSet; after: number }[] =
+    [];
   /**
-   * Nodes that the config file puts in rotation but that the proxy has not been seen to serve. Any
-   * reload adds them, including one that another program triggers.
+   * The servers that the config file puts in rotation, if known. Any reload applies the file,
+   * including one that another program triggers, so they are kept across restarts.
    */
-  #unloadedNodes = new Set<string>();
-  /**
-   * Nodes that old workers may still send requests to if the proxy cannot list its servers. Cleared
-   * whenever no old workers remain, which bounds its size.
-   */
-  readonly #oldWorkerNodes = new Set<string>();
-  /**
-   * The nodes assumed to be in rotation if the proxy cannot list its servers. `loaded` are those in
-   * the last confirmed config, and `tried` are those in reloads attempted since.
-   */
-  #assumed: { readonly loaded: ReadonlySet<string>; readonly tried: Set<string> } | undefined;
+  #written: ServerSet | undefined;
+  /** Those of {@link #written} that the proxy has not been seen to serve. */
+  #unloaded: ServerSet = new Map();
+  /** The addresses for which `hasSharedTraffic` is true. Bounded by the proxy's server count. */
+  #sharing: ReadonlySet<string> = new Set();
+  /** Cleared whenever one of its inputs changes. */
+  #snapshot: ProxySnapshot | undefined;
+
+  constructor(store: StateStore) {
+    this.#store = store;
+    const saved = store.read(writtenKey);
+    if (!Array.isArray(saved)) return;
+    this.#written = new Map(saved.map(String).map((key) => [key, parseKey(key)]));
+    this.#unloaded = this.#written;
+  }
+
+  set planned(desired: DesiredState | undefined) {
+    this.#planned = desired;
+    this.#snapshot = undefined;
+  }
 
   /** Whether the proxy has been changed since its servers were last observed. */
   get hasUnobservedChanges(): boolean {
@@ -50,13 +93,13 @@ export class DrainTracker {
    * operation may have been applied in part.
    */
   *trackChange<T>(goal: DesiredState, operation: Coroutine<T>): Coroutine<T> {
-    const added = listServingNodes(goal);
+    const serving = indexServing(goal);
     // During a reload, the proxy may report its new worker before it reports the previous one as
-    // old, so the nodes of the previous worker count as in use until the reload has ended.
-    const active = (this.#last?.servers ?? []).filter(isActive).flatMap(({ node }) => node ?? []);
-    const change = { nodes: new Set([...added, ...active]), after: Number.POSITIVE_INFINITY };
+    // old, so the servers of the previous worker count as in use until the reload has ended.
+    const before = indexOwned((this.#last?.servers ?? []).filter(isActive));
+    const change = { before, goal: serving, after: Number.POSITIVE_INFINITY };
     this.#unobservedChanges.push(change);
-    for (const node of added) this.#assumed?.tried.add(node);
+    this.#snapshot = undefined;
     try {
       return yield* operation;
     } finally {
@@ -66,7 +109,11 @@ export class DrainTracker {
 
   /** Records that the config file has been written for `desired`. */
   recordWrite(desired: DesiredState): void {
-    this.#unloadedNodes = new Set(listServingNodes(desired));
+    const before = this.#written && [...this.#written.keys()];
+    this.#written = indexServing(desired);
+    const keys = [...this.#written.keys()];
+    if (keys.join() !== before?.join()) this.#store.write(writtenKey, keys);
+    this.#setUnloaded(this.#written);
   }
 
   /**
@@ -80,29 +127,23 @@ export class DrainTracker {
   recordObservation(seq: number, observed: ProxyObservation): void {
     if (seq < this.#newestRecordedSeq) return;
     this.#newestRecordedSeq = seq;
+    this.#snapshot = undefined;
     this.#unobservedChanges = this.#unobservedChanges.filter(({ after }) => after >= seq);
     // The driver for `command` proxies reports no process during a reload, so keep the previous
     // observation.
     if (this.hasUnobservedChanges && observed.error === undefined && observed.process === "")
       return;
-    this.#isKnown = observed.error === undefined && observed.process !== "";
+    this.#isKnown =
+      observed.error === undefined && observed.process !== "" && !observed.cannotListServers;
     if (!this.#isKnown) return;
-    if (observed.oldWorkers === 0 && !this.hasUnobservedChanges) this.#oldWorkerNodes.clear();
     this.#last = observed;
-    if (this.#unloadedNodes.size === 0) return;
-    for (const { node, state } of observed.servers) {
-      if (node !== undefined && state === "ready") this.#unloadedNodes.delete(node);
-    }
+    this.#sharing = findSharingAddresses(observed.servers, this.#sharing);
+    if (this.#unloaded.size > 0) this.#setUnloaded(this.#unloaded);
   }
 
-  /** Records that the observed process has loaded the file written for `desired`. */
-  confirm(desired: DesiredState, { cannotListServers, oldWorkers }: ProxyObservation): void {
-    this.#unloadedNodes.clear();
-    const { loaded = [], tried = [] } = this.#assumed ?? {};
-    if (oldWorkers > 0) for (const node of [...loaded, ...tried]) this.#oldWorkerNodes.add(node);
-    this.#assumed = cannotListServers
-      ? { loaded: listServingNodes(desired), tried: new Set() }
-      : undefined;
+  /** Records that the proxy has loaded the file that was last written. */
+  confirm(): void {
+    this.#setUnloaded(new Map());
   }
 
   /**
@@ -116,10 +157,6 @@ export class DrainTracker {
     admitsSticky: boolean,
   ): readonly (string | undefined)[] {
     if (this.#last === undefined || !this.#isKnown) return [];
-    if (this.#last.cannotListServers) {
-      const serving = listServingNodes(desired);
-      return [...(this.#assumed?.loaded ?? [])].filter((node) => !serving.has(node));
-    }
     const removals = listRemovals(desired, this.#last.servers);
     return removals
       .filter(({ live }) => !live.isOnlyInOldWorkers)
@@ -127,47 +164,86 @@ export class DrainTracker {
       .map(({ node }) => node);
   }
 
-  /** Returns the drain state of `node` and its number of in-flight requests. */
-  drainStatus(node: string, desired: DesiredState): Pick<DrainResponse, "state" | "inUse"> {
-    const observed = this.#last;
-    if (observed === undefined || !this.#isKnown) return { state: "unknown", inUse: 0 };
-    if (observed.cannotListServers) {
-      if (this.#assumed === undefined) return { state: "unknown", inUse: 0 };
-      if (this.#assumed.loaded.has(node)) return { state: "serving", inUse: 0 };
-      if (this.#assumed.tried.has(node)) return { state: "draining", inUse: 0 };
-      if (this.#oldWorkerNodes.has(node)) return { state: "draining", inUse: observed.oldWorkers };
-    }
-    const servers = findNodeServers(node, desired, observed.servers);
-    const inUse = servers.reduce((sum, server) => sum + server.inUse, 0);
-    if (servers.some(({ state }) => state === "ready")) return { state: "serving", inUse };
-    const isOut = !servers.some(isActive) && !this.#mayBeAdded(node, desired);
-    return { state: isOut ? "out" : "draining", inUse };
+  /** Returns the same object until something changes, or undefined if the proxy's state is unknown. */
+  snapshot(): ProxySnapshot | undefined {
+    this.#snapshot ??= this.#createSnapshot();
+    return this.#snapshot;
   }
 
-  /** Returns true if a change that is due or in progress can put `node` in rotation. */
-  #mayBeAdded(node: string, desired: DesiredState): boolean {
-    return (
-      this.#unloadedNodes.has(node) ||
-      this.#unobservedChanges.some(({ nodes }) => nodes.has(node)) ||
-      [desired, this.planned].some((state) => state && listServingNodes(state).has(node))
-    );
+  #createSnapshot(): ProxySnapshot | undefined {
+    const observed = this.#last;
+    if (observed === undefined || !this.#isKnown) return undefined;
+    const goals: ServerSet[] = this.#unobservedChanges.map(({ goal }) => goal);
+    if (this.#planned?.frozen === false) goals.push(indexServing(this.#planned));
+    const additions = [
+      this.#unloaded,
+      ...goals,
+      ...this.#unobservedChanges.map(({ before }) => before),
+    ];
+    const upcoming = new Map(additions.flatMap((servers) => [...servers]));
+    const written = this.#written;
+    const sharing = this.#sharing;
+    return {
+      servers: observed.servers,
+      upcoming: [...upcoming.values(), ...(written?.values() ?? [])],
+      mayBeAdded: (server, isFileStuck) =>
+        [upcoming, isFileStuck ? undefined : written].some((set) => set?.has(getKey(server))),
+      mayBeRemoved: (server, isFileStuck) =>
+        [...goals, isFileStuck ? undefined : written].some(
+          (set) => set?.has(getKey(server)) === false,
+        ),
+      hasSharedTraffic: (server) => sharing.has(getPoolAddress(server)),
+    };
+  }
+
+  /** Records those of `servers` that the proxy does not serve as unloaded. */
+  #setUnloaded(servers: ServerSet): void {
+    const live = servers.size > 0 && this.#isKnown ? (this.#last?.servers ?? []) : [];
+    const loaded = indexOwned(live.filter(({ state }) => state === "ready"));
+    this.#unloaded = new Map([...servers].filter(([key]) => !loaded.has(key)));
+    this.#snapshot = undefined;
   }
 }
 
-/** Returns the live servers of `node`, including the static servers that have its address. */
-function findNodeServers(
-  node: string,
-  { pools }: DesiredState,
-  servers: readonly LiveServer[],
-): readonly LiveServer[] {
-  const addresses = pools.flatMap((pool) =>
-    pool.servers.flatMap((server) =>
-      server.node === node ? `${pool.name} ${getAddress(server)}` : [],
+/** Returns the servers that a proxy has in rotation once it has loaded `desired`. */
+const indexServing = weakMemoize(({ pools }: DesiredState) =>
+  indexOwned(
+    pools.flatMap(({ name: pool, servers }) =>
+      servers.filter(receivesTraffic).map(({ node, ip, port }) => ({ pool, node, ip, port })),
     ),
+  ),
+);
+
+/** Indexes the servers that belong to a member. */
+function indexOwned(servers: readonly Pick<LiveServer, keyof ServerIdentity>[]): ServerSet {
+  const owned = servers.filter((server): server is ServerIdentity => server.node !== undefined);
+  return new Map(owned.map((server) => [getKey(server), server]));
+}
+
+/** Returns the addresses of `servers` that are in `known` or that pass the check beside another. */
+function findSharingAddresses(
+  servers: readonly LiveServer[],
+  known: ReadonlySet<string>,
+): ReadonlySet<string> {
+  const passing = servers.filter(
+    ({ passesCheck, state, up }) => passesCheck && up && state === "ready",
   );
-  return servers.filter((live) =>
-    live.node === undefined
-      ? addresses.includes(`${live.pool} ${getAddress(live)}`)
-      : live.node === node,
-  );
+  const groups = [...groupBy(passing, ({ pool }) => pool).values()];
+  const sharing = groups.filter(({ length }) => length > 1).flat();
+  const remembered =
+    known.size === 0 ? [] : servers.map(getPoolAddress).filter((key) => known.has(key));
+  return new Set([...remembered, ...sharing.map(getPoolAddress)]);
+}
+
+function getPoolAddress(server: Omit<ServerIdentity, "node">): string {
+  return `${server.pool} ${getAddress(server)}`;
+}
+
+function getKey(server: ServerIdentity): string {
+  return `${server.pool} ${getServerKey(server)}`;
+}
+
+function parseKey(key: string): ServerIdentity {
+  const [pool = "", node = "", ip = "", port] = key.split(" ");
+  return { pool, node, ip, port: Number(port) };
 }

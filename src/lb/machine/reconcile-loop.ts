@@ -1,6 +1,6 @@
 import type { Instant, Millis } from "../../base/units.js";
 import type { LbConfig } from "../config/config.js";
-import type { LoadBalancerDeps } from "../host.js";
+import type { DrainResponse, LoadBalancerDeps } from "../host.js";
 import {
   type DesiredState,
   getServerKey,
@@ -21,6 +21,7 @@ import {
 } from "./reconcile-run.js";
 import { Reconciler } from "./reconciler.js";
 import { noDeadline, type Scheduler } from "./scheduler.js";
+import type { MembershipViews } from "./verdict-table.js";
 
 /** Lower bound on the recheck delay that a driver can request. */
 const minRecheckDelay: Millis = 20;
@@ -182,8 +183,12 @@ export class ReconcileLoop {
     this.#start("reconcile", this.reconciler.reconcile(run), finish, execute);
   }
 
-  status(isDecided: boolean): BalancerStatus {
-    return this.#report.status({
+  drainStatus(node: string, views: MembershipViews): DrainResponse {
+    return this.#report.drainStatus(node, views);
+  }
+
+  status(views: MembershipViews, isDecided: boolean): BalancerStatus {
+    return this.#report.status(views, {
       isDecided,
       isPaused: this.isPaused,
       isRunning: this.running.has("reconcile"),

@@ -69,6 +69,10 @@ export class Reconciler {
     return this.#state.isIn("validating", "reloading");
   }
 
+  get isValidating(): boolean {
+    return this.#state.isIn("validating");
+  }
+
   /**
    * The version that the proxy was last confirmed to serve. Clients treat a match with the desired
    * version as success, so that version is returned only while it is verified.
@@ -203,7 +207,7 @@ export class Reconciler {
     if (isIdle && this.#ctx.config.template === undefined) {
       this.#hasDrifted = false;
       this.#state.dispatch("confirm");
-      updater.drainTracker.confirm(desired, observed);
+      updater.drainTracker.confirm();
       return { kind: "confirmed", waits: [], recheckAfter: undefined };
     }
     yield* updater.evictDeadServers(undefined, {
@@ -243,7 +247,7 @@ export class Reconciler {
       const update = yield* this.updater.step(run, planned);
       const { goal, observed, plan } = update;
       if (plan.steps.length === 0 && plan.reload === undefined) {
-        this.updater.drainTracker.confirm(rendered, observed);
+        this.updater.drainTracker.confirm();
         yield* this.file.confirm(observed.process, state);
         return this.#confirm(run, plan, goal === planned && !this.file.isolator.isSearching);
       }

@@ -1,6 +1,7 @@
 import { normalizeIp } from "../../base/address.js";
 import { servicePoolPrefix } from "../config/service-pools.js";
 import type { DesiredPool, DesiredServer, DesiredState, LiveServer } from "../model.js";
+import { isActive } from "../verdict.js";
 
 /** A live server that must receive no requests in the desired state. */
 export interface Removal {
@@ -28,11 +29,6 @@ export function listRemovals(state: DesiredState, servers: readonly LiveServer[]
       return isWanted ? [] : { live, node: live.node ?? desired?.node, pool, desired };
     });
   });
-}
-
-/** Returns true if the server can still receive a request or may have one in flight. */
-export function isActive({ state, inUse, hasUncountedConnections }: LiveServer): boolean {
-  return state !== "maint" || inUse > 0 || hasUncountedConnections === true;
 }
 
 export function getAddress({ ip, port }: Pick<LiveServer, "ip" | "port">): string {

@@ -47,7 +47,7 @@ export class RuntimeUpdater {
    * state changes.
    */
   observed: ProxyObservation | undefined;
-  readonly drainTracker = new DrainTracker();
+  readonly drainTracker: DrainTracker;
   readonly closer: ConnectionCloser;
   readonly #ctx: ReconcilerContext;
   readonly #file: ManagedConfigFile;
@@ -62,6 +62,7 @@ export class RuntimeUpdater {
     this.#ctx = ctx;
     this.#file = file;
     this.#state = state;
+    this.drainTracker = new DrainTracker(ctx.stateStore);
     this.closer = new ConnectionCloser(ctx, this.drainTracker);
   }
 

@@ -4,6 +4,7 @@ import { formatDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
 import { tryParseJson } from "../../base/json-object.js";
 import { formatSystemError, getErrnoCode } from "../../base/system-errors.js";
+import { judgeServer, type MemberVerdict } from "../verdict.js";
 import type { BalancerStatus, LbStatus } from "./status.js";
 
 /** Returns the path of the status file in a state directory. */
@@ -55,7 +56,30 @@ export function readLbStatus(path: string): LbStatus {
   if ((status?.format ?? 1) !== 1)
     throw statusError("written by a newer version of gossipd; use that version to read it");
   if (!Array.isArray(status?.balancers)) throw statusError("not a status file");
-  return status as LbStatus;
+  return { ...(status as LbStatus), balancers: status.balancers.map(addMissingVerdicts) };
+}
+
+/** Adds verdicts to the status of an earlier release, as far as its fields allow. */
+function addMissingVerdicts(balancer: BalancerStatus): BalancerStatus {
+  if (Object.hasOwn(balancer, "unserved")) return balancer;
+  const { applied, process, refused, version } = balancer;
+  const isApplied = applied === version;
+  const unserved = refused.map((item): MemberVerdict => ({ ...item, verdict: "rejected" }));
+  const pools = balancer.pools.map((pool) => {
+    const servers = pool.servers.map((server) => {
+      const { node, served, weight } = server;
+      const desired = server.desired ? { ...server, ...server.desired } : undefined;
+      // A proxy that cannot list its servers confirms only the version as a whole.
+      const isAssumed = served === null && isApplied && desired?.admission === "ready";
+      const entry = isAssumed ? ({ state: "ready", weight, up: true, inUse: 0 } as const) : served;
+      const live = process === null ? undefined : [entry ?? []].flat();
+      const judgement = judgeServer({ desired, live, isApplied });
+      if (judgement.remedy !== undefined) unserved.push({ pool: pool.name, node, ...judgement });
+      return { ...server, verdict: judgement.verdict, reason: judgement.reason };
+    });
+    return { ...pool, servers };
+  });
+  return { ...balancer, pools, unserved };
 }
 
 /** Returns a one-line reason why the status is stale, or undefined if it is current. */
@@ -94,12 +118,4 @@ export function isPidRunning(pid: number): boolean {
 /** Returns true if the balancer is in sync or converging, with no errors or active safeguards. */
 export function isBalancerHealthy({ ok, condition, holds }: BalancerStatus): boolean {
   return ok && holds.length === 0 && !["paused", "failed", "warming up"].includes(condition);
-}
-
-/**
- * Returns the display label for a balancer's condition. The JSON value `in step`, which is kept for
- * compatibility, is shown as "in sync".
- */
-export function formatBalancerCondition(condition: BalancerStatus["condition"]): string {
-  return condition === "in step" ? "in sync" : condition;
 }

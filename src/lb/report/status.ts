@@ -7,6 +7,7 @@ import type {
   ProxyObservation,
 } from "../model.js";
 import type { DampedMember } from "../policy/decision.js";
+import { type Judgement, type MemberVerdict, needsAttention } from "../verdict.js";
 import type { VirtualIpState } from "../vip-claim.js";
 
 /**
@@ -123,6 +124,11 @@ export interface BalancerStatus {
    */
   readonly waits: readonly string[];
   readonly pools: readonly PoolStatus[];
+  /**
+   * The verdicts of the members that a pool selects and that are neither serving nor on standby,
+   * unless they asked to be drained. This includes members that have no entry in {@link pools}.
+   */
+  readonly unserved: readonly MemberVerdict[];
   readonly holds: readonly WithWallClock<ActiveSafeguard>[];
   readonly refused: readonly MemberRejection[];
   /**
@@ -172,8 +178,8 @@ export interface PoolStatus {
   readonly free: number;
 }
 
-/** The desired, on-disk and live state of one server. */
-export interface ServerStatus {
+/** The desired, on-disk and live state of one server, and the resulting verdict. */
+export interface ServerStatus extends Pick<Judgement, "verdict" | "reason"> {
   readonly node: string;
   readonly ip: string;
   readonly port: number;
@@ -182,8 +188,37 @@ export interface ServerStatus {
   /** Whether the server's address was in the config file at the last read. */
   readonly inFile: boolean;
   readonly served: Pick<LiveServer, "name" | "state" | "weight" | "up" | "inUse"> | null;
-  /** Time at which the server's desired or live state last changed. */
+  /** Time at which the server's desired state, live state or verdict last changed. */
   readonly since: string;
+}
+
+/** Returns the verdicts of the members that have no entry in the table of their pool. */
+export function listMembersWithoutServer({
+  pools,
+  unserved,
+}: BalancerStatus): readonly MemberVerdict[] {
+  const listed = new Set(
+    pools.flatMap(({ name, servers }) => servers.map(({ node }) => `${name} ${node}`)),
+  );
+  return unserved.filter(({ pool, node }) => !listed.has(`${pool} ${node}`));
+}
+
+/** Returns the servers and the members without a server whose verdict is a problem or a change. */
+export function listVerdictsNeedingAttention(balancer: BalancerStatus): readonly MemberVerdict[] {
+  const servers = balancer.pools.flatMap(({ name: pool, servers }) =>
+    servers.map(({ node, verdict, reason }) => ({ pool, node, verdict, reason })),
+  );
+  return [...servers, ...listMembersWithoutServer(balancer)].filter(({ verdict }) =>
+    needsAttention(verdict),
+  );
+}
+
+/**
+ * Returns the display label for a balancer's condition. The JSON value `in step`, which is kept for
+ * compatibility, is shown as "in sync".
+ */
+export function formatBalancerCondition(condition: BalancerStatus["condition"]): string {
+  return condition === "in step" ? "in sync" : condition;
 }
 
 /** Replaces `until` with a wall-clock time, or null if there is no expiry. */

@@ -315,6 +315,7 @@ describe("LbComponent", () => {
       balancer: "edge",
       node: "w1",
       state: "serving",
+      verdict: "serving",
       inUse: 0,
     });
     expect(harness.sendQuery("load")).toBeUndefined();
