@@ -93,6 +93,8 @@ export class HaproxyInspector {
       this.#lastOldWorkers = workers;
       const servers =
         pools.length === 0 ? [] : await this.#listServers(observation, workers, config, pools);
+      const isUnknown =
+        pools.length === 0 && !(config && this.#deps.hasLoaded(observation.process, config));
       const hasPeers = pools.length > 0 && config?.listSections("peers")[0] !== undefined;
       const socket = hasPeers ? this.#deps.endpoints.querySocket(config) : undefined;
       const isResyncing =
@@ -100,7 +102,7 @@ export class HaproxyInspector {
       return {
         ...observation,
         servers: servers ?? [],
-        ...(observation.cannotListServers && { cannotListServers: !servers || pools.length === 0 }),
+        ...(observation.cannotListServers && { cannotListServers: !servers || isUnknown }),
         oldWorkers: workers.length,
         ...(isResyncing && { isResyncing }),
       };
