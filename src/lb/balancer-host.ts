@@ -44,7 +44,7 @@ export interface BalancerHostOptions
 /**
  * Connects a load balancer to an agent, for `agent -lb`, `lb watch` and the one-shot commands.
  *
- * Every member list passes through {@link findMemberListProblem}. A one-shot operation rejects an
+ * Every member list passes through {@link findMemberListProblem}. A one-shot sync rejects an
  * untrusted list. A long-running host keeps the peers of the last trusted list instead, and marks
  * the agent as isolated so that no server is removed.
  */
@@ -136,12 +136,19 @@ export class BalancerHost {
     report: AgentReport,
     timeout: Millis,
   ): ReturnType<LoadBalancer["reconcileOnce"]> {
-    return await this.#balancer.reconcileOnce(this.#requireTrusted(report), timeout);
+    const problem = this.#findProblem(report);
+    if (problem !== undefined) throw new UntrustedMemberListError(problem);
+    return await this.#balancer.reconcileOnce(toView(report, true), timeout);
   }
 
-  /** See {@link LoadBalancer.preview}. Rejects with {@link UntrustedMemberListError}. */
+  /** See {@link LoadBalancer.preview}. A preview changes nothing, so it accepts any member list. */
   async preview(report: AgentReport): Promise<readonly ReconcilePreview[]> {
-    return await this.#balancer.preview(this.#requireTrusted(report));
+    const problem = this.#findProblem(report);
+    if (problem !== undefined) {
+      const reason = memberListProblemDescriptions[problem];
+      this.#deps.log.warn({ reason }, "member list may be incomplete; a sync would not apply it");
+    }
+    return await this.#balancer.preview(toView(report, true));
   }
 
   /** Sets the host's tags on the agent, except for those that `current` already contains. */
@@ -197,12 +204,6 @@ export class BalancerHost {
   #findProblem(report: AgentReport): MemberListProblem | undefined {
     const wasTrusted = this.#wasTrusted || this.#accepted !== undefined;
     return findMemberListProblem(report, this.config.balancers, wasTrusted);
-  }
-
-  #requireTrusted(report: AgentReport): MembershipView {
-    const problem = this.#findProblem(report);
-    if (problem !== undefined) throw new UntrustedMemberListError(problem);
-    return toView(report, true);
   }
 
   #advanceRecovery({ members }: AgentReport): void {

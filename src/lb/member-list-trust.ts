@@ -17,7 +17,7 @@ export const memberListProblemDescriptions: Record<MemberListProblem, string> = 
   "peers-unreachable": "agent cannot reach any other member",
 };
 
-/** Thrown by a one-shot operation that refuses to act on a member list. */
+/** Thrown by a one-shot sync that refuses to act on a member list. */
 export class UntrustedMemberListError extends OperatorError {
   readonly problem: MemberListProblem;
 

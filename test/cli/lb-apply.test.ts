@@ -357,15 +357,18 @@ describe("an incomplete member list", () => {
     { agent: "an unjoined agent", hasState: true, topics: notJoined, reason: "has not joined" },
     { agent: "an unjoined agent", hasState: false, topics: notJoined, reason: "has not joined" },
   ])(
-    "apply, render and diff fail and change nothing on $agent (state directory: $hasState)",
+    "apply fails, render and diff warn, and nothing changes on $agent (state directory: $hasState)",
     async ({ hasState, peers = [], reason, topics }) => {
       const fixture = await createServingFixture(hasState);
       Object.assign(fixture.fakeAgent.api, { memberList: [lb, ...peers], topics });
       const refusal = { stdout: "", stderr: expect.stringContaining(reason) };
       // The second run must not mistake the files of the first for knowledge of the servers.
-      for (const command of ["apply", "apply", "render"])
-        expect(await fixture.runLb(command)).toEqual({ code: 1, ...refusal });
-      expect(await fixture.runLb("diff")).toEqual({ code: 2, ...refusal });
+      expect(await fixture.runLb("apply")).toEqual({ code: 1, ...refusal });
+      expect(await fixture.runLb("apply")).toEqual({ code: 1, ...refusal });
+      expect(await fixture.runLb("render")).toMatchObject({ code: 0, stderr: refusal.stderr });
+      const diff = await fixture.runLb("diff");
+      expect(diff.stderr).toContain(reason);
+      expect(diff.code).toBe(diff.stdout.includes("@@") ? 1 : 0);
       expect([fixture.text, fixture.reloads]).toEqual([served, 1]);
     },
   );
