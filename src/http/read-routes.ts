@@ -1,6 +1,6 @@
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import * as json from "../base/json-schema.js";
-import type { LbStatus } from "../lb/report/status.js";
+import { type LbStatus, lbStatusSchema } from "../lb/report/status.js";
 import { createHandlerNamer } from "../observe/handler-names.js";
 import { type HandlerStatus, handlerListSchema, handlerLogSchema } from "../observe/handler-run.js";
 import type {
@@ -9,7 +9,7 @@ import type {
 } from "../observe/introspection-topics.js";
 import { localAgentInfoSchema, memberInfoSchema } from "../observe/member-info.js";
 import { historyEntrySchema, serverSentEventSchema } from "../observe/server-sent-events.js";
-import { lbStatusSchema, resolutionSchema } from "./component-schemas.js";
+import { resolutionSchema } from "./component-schemas.js";
 import { type EventStreamResumePoint, toHistoryEntryJson } from "./event-replay-buffer.js";
 import { sseHeaders } from "./event-streams.js";
 import { HttpError } from "./http-error.js";

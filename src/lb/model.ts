@@ -172,17 +172,20 @@ export interface MemberRejection {
   readonly reason: string;
 }
 
+export const safeguardKinds = [
+  "warm-up",
+  "takeover",
+  "mass loss",
+  "last server",
+  "isolated",
+  "damped",
+  "no single primary",
+] as const;
+
 /** A safeguard that temporarily keeps a pool from following cluster membership. */
 export interface ActiveSafeguard {
   readonly pool: string;
-  readonly kind:
-    | "warm-up"
-    | "takeover"
-    | "mass loss"
-    | "last server"
-    | "isolated"
-    | "damped"
-    | "no single primary";
+  readonly kind: (typeof safeguardKinds)[number];
   /** Names of the affected members, sorted. */
   readonly nodes: readonly string[];
   /** One-line explanation of the hold and what ends it. */

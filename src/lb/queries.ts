@@ -1,12 +1,12 @@
 import { parseDuration } from "../base/duration.js";
 import { asOperatorErrorOrRethrow, OperatorError } from "../base/errors.js";
 import { getJsonField, isNonNegativeInteger, tryParseJsonObject } from "../base/json-object.js";
+import * as json from "../base/json-schema.js";
 import type { Bytes, Instant } from "../base/units.js";
 import type { DrainResponse, LbCommand } from "./host.js";
 import type { LoadBalancer } from "./load-balancer.js";
 import { type AdminState, adminStates } from "./model.js";
 import {
-  type BalancerCondition,
   type BalancerStatus,
   balancerConditions,
   type LbStatus,
@@ -25,41 +25,45 @@ export const lbQueryNames = ["lb-drained", "lb-status", "lb-order"] as const;
 const maxResponseBytes = 1_000;
 
 /** One balancer's entry in a response to `lb-status`. */
-export interface LbStatusResponse {
-  readonly balancer: string;
+const statusLine = json.object({
+  balancer: json.string,
+  /** Versions of the desired and the live state, or null if unknown. */
+  version: json.string.orNull,
+  applied: json.string.orNull,
+  ok: json.boolean,
+  holds: json.integer.orElse(0),
+  reason: json.string.orNull,
+  /** The balancer's condition, if it is known and is not `in step`. */
+  condition: json.oneOf(...balancerConditions).orUndefined,
+  /** Number of members in {@link BalancerStatus.unserved}, if any. */
+  unserved: json.count.orUndefined,
+  /** The names of all those members, or undefined if they are unknown or too many to send. */
+  missing: json.array(json.unknown.transform(String)).orUndefined,
+});
+
+/** The virtual IP entry in a response to `lb-status`. */
+const virtualIpLine = json.object({
+  /** The address in CIDR notation. */
+  address: json.string,
+  holds: json.boolean,
+  state: json.string.orElse(""),
+  /** The holder according to the responding member, or an empty string if there is none. */
+  holder: json.string.orElse(""),
+});
+
+type StatusLine = json.Infer<typeof statusLine>;
+type VirtualIpResponse = json.Infer<typeof virtualIpLine>;
+
+export interface LbStatusResponse extends StatusLine {
   /**
    * Revision of the algorithm that computes `version` (`v` on the wire), or undefined for the first
    * revision. Versions from different revisions are not comparable.
    */
   readonly form?: number | undefined;
-  /** Versions of the desired and the live state, or null if unknown. */
-  readonly version: string | null;
-  readonly applied: string | null;
-  readonly ok: boolean;
-  readonly holds: number;
-  readonly reason: string | null;
-  /** The balancer's condition, if it is known and is not `in step`. */
-  readonly condition?: BalancerCondition;
-  /** Number of members in {@link BalancerStatus.unserved}, if any. */
-  readonly unserved?: number;
-  /** The names of all those members, or undefined if they are unknown or too many to send. */
-  readonly missing?: readonly string[];
-}
-
-/** The virtual IP entry in a response to `lb-status`. */
-interface VirtualIpResponse {
-  /** The address in CIDR notation. */
-  readonly address: string;
-  readonly holds: boolean;
-  readonly state: string;
-  /** The holder according to the responding member, or an empty string if there is none. */
-  readonly holder: string;
 }
 
 /** One JSON line in a response to `lb-drained` or `lb-status`. */
 type ResponseLine = DrainResponse | VirtualIpResponse | StatusLine;
-
-type StatusLine = Omit<LbStatusResponse, "form">;
 
 type QueryTarget = Pick<LoadBalancer, "drainStatus" | "execute" | "status">;
 
@@ -289,32 +293,14 @@ export function parseDrainResponses(payload: Bytes): DrainResponse[] {
 /** Parses the balancer entries in a response to `lb-status`, skipping other lines. */
 export function parseStatusResponses(payload: Bytes): LbStatusResponse[] {
   return parseJsonLines(payload).flatMap((line) => {
-    const { balancer, version, applied, ok, holds, reason, unserved, missing, v } = line;
-    if (typeof balancer !== "string" || typeof ok !== "boolean") return [];
-    const asString = (value: unknown): string | null => (typeof value === "string" ? value : null);
-    const count = Number.isSafeInteger(holds) ? Number(holds) : 0;
-    const form = Number.isSafeInteger(v) ? Number(v) : undefined;
-    const versions = { version: asString(version), applied: asString(applied) };
-    const condition = balancerConditions.find((candidate) => candidate === line.condition);
-    const details = {
-      ...(condition !== undefined && { condition }),
-      ...(isNonNegativeInteger(unserved) && { unserved }),
-      ...(Array.isArray(missing) && { missing: missing.map(String) }),
-    };
-    return [
-      { balancer, form, ...versions, ok, holds: count, reason: asString(reason), ...details },
-    ];
+    const status = statusLine.parse(line);
+    return status === undefined ? [] : { ...status, form: json.integer.parse(line.v) };
   });
 }
 
 /** Parses the virtual IP entry in a response to `lb-status`. Returns undefined if there is none. */
 export function parseVirtualIpResponse(payload: Bytes): VirtualIpResponse | undefined {
-  for (const { address, holds, state, holder } of parseJsonLines(payload)) {
-    if (typeof address !== "string" || typeof holds !== "boolean") continue;
-    const asString = (value: unknown): string => (typeof value === "string" ? value : "");
-    return { address, holds, state: asString(state), holder: asString(holder) };
-  }
-  return undefined;
+  return parseJsonLines(payload).flatMap((line) => virtualIpLine.parse(line) ?? [])[0];
 }
 
 function parseJsonLines(payload: Bytes): Readonly<Record<string, unknown>>[] {

@@ -38,7 +38,7 @@ export interface Judgement {
   /** One-line explanation, or null if the verdict needs none. */
   readonly reason: string | null;
   /** Suggested fix, if the operator may have to act. */
-  readonly remedy?: string;
+  readonly remedy?: string | undefined;
 }
 
 /** The verdict for one member in one pool. */

@@ -1,75 +1,14 @@
-import type {
-  ActiveSafeguard,
-  AdminState,
-  AdminStateCause,
-  LiveServer,
-  MemberRejection,
-  ProxyObservation,
-} from "../model.js";
-import type { DampedMember } from "../policy/decision.js";
-import { type Judgement, type MemberVerdict, needsAttention } from "../verdict.js";
-import type { VirtualIpState } from "../vip-claim.js";
+import * as json from "../../base/json-schema.js";
+import { adminStateCauses, adminStates, safeguardKinds } from "../model.js";
+import { type MemberVerdict, needsAttention, verdicts } from "../verdict.js";
 
-/**
- * The load balancer's complete status, as shown by `lb status` and stored in `status.json`.
- *
- * Times are ISO 8601 in UTC. Unknown values are null, so every key is always present.
- */
-export interface LbStatus {
-  /** Time at which the status was captured. */
-  readonly at: string;
-  /**
-   * The process that maintains the file, and the deadline for its next heartbeat write. Null
-   * after a one-shot run.
-   */
-  readonly keeper: {
-    readonly pid: number;
-    readonly renewedBy: string;
-    /** Present only in the last status that the process wrote, if it stopped cleanly. */
-    readonly stopped?: true;
-  } | null;
-  /** Name of the local member, or an empty string if unknown. */
-  readonly self: string;
-  /** Whether the local member has joined the cluster. */
-  readonly joined: boolean;
-  /** Status of the virtual IP, or null if none is configured. */
-  readonly virtualIp: VirtualIpStatus | null;
-  /** The balancers, in configuration order. */
-  readonly balancers: readonly BalancerStatus[];
-}
-
-/** The state of the virtual IP as seen from this node. */
-export interface VirtualIpStatus {
-  /** The address in CIDR notation. */
-  readonly address: string;
-  /** Name of the network interface, or null if no interface is in the address's subnet. */
-  readonly interface: string | null;
-  /**
-   * This node's role. It has the address in `holds` and in `yields` (waiting to hand it over). It
-   * does not have the address in `ready`, `held` (hold-down after a recent loss) and `unfit`.
-   * `waiting` means that membership is not known yet.
-   */
-  readonly state: VirtualIpState;
-  /** The member that holds the address, or null if no member claims it. */
-  readonly holder: string | null;
-  /** Other members that also claim to hold the address. */
-  readonly rivals: readonly string[];
-  /** The holder's election term, which increases with every takeover. */
-  readonly term: number | null;
-  /** Time at which {@link state} last changed. */
-  readonly since: string;
-  /** One-line explanation of the state. */
-  readonly reason: string;
-  /** One-line error if the address could not be added to or removed from the interface. */
-  readonly trouble: string | null;
-  /**
-   * Whether this node has lost quorum, meaning that it sees fewer than half of the recently alive
-   * members.
-   */
-  readonly cutOff: boolean;
-  /** Number of times that this node has acquired or released the address. */
-  readonly moves: number;
-}
+export type LbStatus = json.Infer<typeof lbStatusSchema>;
+export type VirtualIpStatus = json.Infer<typeof virtualIp>;
+export type BalancerStatus = json.Infer<typeof balancer>;
+export type ReconcileSummary = NonNullable<BalancerStatus["last"]>;
+export type NextBalancerAction = NonNullable<BalancerStatus["next"]>;
+export type PoolStatus = BalancerStatus["pools"][number];
+export type ServerStatus = json.Infer<typeof server>;
 
 /**
  * The overall condition of a balancer.
@@ -92,105 +31,192 @@ export const balancerConditions = [
   "failed",
 ] as const;
 
-export interface BalancerStatus {
-  readonly name: string;
-  readonly kind: string;
-  readonly file: string;
-  readonly dryRun: boolean;
-  readonly condition: BalancerCondition;
-  /** Time at which {@link condition} last changed. */
-  readonly since: string;
+const server = json.component("Server", "The desired and live state of one server in a pool.", {
+  node: json.string,
+  ip: json.string,
+  port: json.integer,
+  weight: json.number,
+  desired: json.object({
+    admission: json.oneOf(...adminStates),
+    cause: json.oneOf(...adminStateCauses),
+  }).nullable,
+  /** Whether the server's address was in the config file at the last read. */
+  inFile: json.boolean,
+  served: json.object({
+    name: json.string,
+    state: json.oneOf("ready", "drain", "maint"),
+    weight: json.number,
+    up: json.boolean,
+    inUse: json.integer,
+  }).nullable,
+  /** Time at which the server's desired state, live state or verdict last changed. */
+  since: json.dateTime,
+  verdict: json.oneOf(...verdicts),
+  reason: json.string.nullable,
+});
+
+const balancer = json.component("Balancer", "The status of one balancer.", {
+  name: json.string,
+  kind: json.string,
+  file: json.string,
+  dryRun: json.boolean,
+  condition: json.oneOf(...balancerConditions),
+  /** Time at which `condition` last changed. */
+  since: json.dateTime,
   /** True unless the last reconciliation failed or the proxy is unreachable. */
-  readonly ok: boolean;
+  ok: json.boolean,
   /**
    * One-line error that includes the validator's or the proxy's output, or null if `ok` is true.
    */
-  readonly reason: string | null;
+  reason: json.string.nullable,
   /** Version of the desired state, or null during warm-up. */
-  readonly version: string | null;
+  version: json.string.nullable,
   /**
-   * The version that the proxy was last confirmed to serve in full. It equals {@link version} only
+   * The version that the proxy was last confirmed to serve in full. It equals `version` only
    * while the latest observation of the proxy confirms it.
    */
-  readonly applied: string | null;
-  readonly appliedAt: string | null;
+  applied: json.string.nullable,
+  appliedAt: json.dateTime.nullable,
   /** The version that the file on disk was last written for. */
-  readonly written: string | null;
-  readonly last: ReconcileSummary | null;
-  readonly next: NextBalancerAction | null;
+  written: json.string.nullable,
+  last: json.object({
+    at: json.dateTime,
+    /** The trigger, such as `membership changed`, `periodic sync` or `start`. */
+    cause: json.string,
+    result: json.oneOf("confirmed", "waiting", "failed", "nothing to do"),
+    /** How the proxy was updated. `none` means that it was not changed. */
+    way: json.oneOf("none", "runtime", "reload"),
+    tookMillis: json.number,
+    error: json.string.nullable,
+    /** Time of the most recent failure, which later successes do not clear. */
+    failedAt: json.dateTime.nullable,
+    lastError: json.string.nullable,
+  }).nullable,
+  next: json.object({
+    /** One-line description of the action, such as `reload: a server was added`. */
+    what: json.string,
+    /** One-line description of what the action waits for, such as `the minimum reload interval`. */
+    waitsFor: json.string,
+    /** Expected time of the action, or null if unknown. */
+    at: json.dateTime.nullable,
+  }).nullable,
   /**
    * Matching members that receive no traffic, with reasons (`web2: no response from 10.0.0.3:8080
    * (...)`), followed by the driver's pending operations (`web/s04: 3 requests in flight`).
    */
-  readonly waits: readonly string[];
-  readonly pools: readonly PoolStatus[];
-  /**
-   * The verdicts of the members that a pool selects and that are neither serving nor on standby,
-   * unless they asked to be drained. This includes members that have no entry in {@link pools}.
-   */
-  readonly unserved: readonly MemberVerdict[];
-  readonly holds: readonly WithWallClock<ActiveSafeguard>[];
-  readonly refused: readonly MemberRejection[];
+  waits: json.strings,
   /**
    * The pools that are updated by reloads because the runtime API cannot update them. Absent in the
    * status of an earlier release.
    */
-  readonly reloadFallbacks?: ProxyObservation["reloadFallbacks"];
-  readonly damped: readonly WithWallClock<DampedMember>[];
+  reloadFallbacks: json.array(json.object({ pool: json.string, reason: json.string })).optional,
+  pools: json.array(
+    json.object({
+      name: json.string,
+      /** The hosts that are routed to the pool. Present only for the pool of a service. */
+      hosts: json.strings.optional,
+      /** Sorted by node, IP and port. Live servers that are not in the desired state come last. */
+      servers: json.array(server),
+      /** Number of free slots. */
+      free: json.integer,
+    }),
+  ),
+  holds: json.array(
+    json.object({
+      pool: json.string,
+      kind: json.oneOf(...safeguardKinds),
+      nodes: json.strings,
+      reason: json.string,
+      until: json.dateTime.nullable,
+    }),
+  ),
+  /**
+   * The verdicts of the members that a pool selects and that are neither serving nor on standby,
+   * unless they asked to be drained. This includes members that have no entry in `pools`.
+   */
+  unserved: json.array(
+    json.object({
+      pool: json.string,
+      node: json.string,
+      verdict: json.oneOf(...verdicts),
+      reason: json.string.nullable,
+      remedy: json.string.optional,
+    }),
+  ),
+  refused: json.array(json.object({ pool: json.string, node: json.string, reason: json.string })),
+  damped: json.array(
+    json.object({ node: json.string, penalty: json.number, until: json.dateTime.nullable }),
+  ),
   /** ID of the serving process, or null if the proxy is unreachable. */
-  readonly process: string | null;
+  process: json.string.nullable,
   /** Number of old workers that are still finishing their connections. */
-  readonly lingering: number;
-  readonly counters: Readonly<BalancerCounters>;
-}
+  lingering: json.integer,
+  counters: json.object(
+    Object.fromEntries(
+      Object.keys(createBalancerCounters()).map((name) => [name, json.integer]),
+    ) as Record<keyof BalancerCounters, typeof json.integer>,
+  ),
+});
 
-/** Summary of the most recent reconciliation. */
-export interface ReconcileSummary {
-  readonly at: string;
-  /** The trigger, such as `membership changed`, `periodic sync` or `start`. */
-  readonly cause: string;
-  readonly result: "confirmed" | "waiting" | "failed" | "nothing to do";
-  /** How the proxy was updated. `none` means that it was not changed. */
-  readonly way: "none" | "runtime" | "reload";
-  readonly tookMillis: number;
-  readonly error: string | null;
-  /** Time of the most recent failure, which later successes do not clear. */
-  readonly failedAt: string | null;
-  readonly lastError: string | null;
-}
+/** The state of the virtual IP as seen from this node. */
+const virtualIp = json.object({
+  /** The address in CIDR notation. */
+  address: json.string,
+  /** Name of the network interface, or null if no interface is in the address's subnet. */
+  interface: json.string.nullable,
+  /**
+   * This node's role. It has the address in `holds` and in `yields` (waiting to hand it over). It
+   * does not have the address in `ready`, `held` (hold-down after a recent loss) and `unfit`.
+   * `waiting` means that membership is not known yet.
+   */
+  state: json.oneOf("holds", "yields", "ready", "held", "unfit", "taking", "dropping", "waiting"),
+  /** The member that holds the address, or null if no member claims it. */
+  holder: json.string.nullable,
+  /** Other members that also claim to hold the address. */
+  rivals: json.strings,
+  /** The holder's election term, which increases with every takeover. */
+  term: json.integer.nullable,
+  /** Time at which `state` last changed. */
+  since: json.dateTime,
+  /** One-line explanation of the state. */
+  reason: json.string,
+  /** One-line error if the address could not be added to or removed from the interface. */
+  trouble: json.string.nullable,
+  /**
+   * Whether this node has lost quorum, meaning that it sees fewer than half of the recently alive
+   * members.
+   */
+  cutOff: json.boolean,
+  /** Number of times that this node has acquired or released the address. */
+  moves: json.integer,
+});
 
-export interface NextBalancerAction {
-  /** One-line description of the action, such as `reload: a server was added`. */
-  readonly what: string;
-  /** One-line description of what the action waits for, such as `the minimum reload interval`. */
-  readonly waitsFor: string;
-  /** Expected time of the action, or null if unknown. */
-  readonly at: string | null;
-}
-
-export interface PoolStatus {
-  readonly name: string;
-  /** The hosts that are routed to the pool. Present only for the pool of a service. */
-  readonly hosts?: readonly string[];
-  /** Sorted by node, IP and port. Live servers that are not in the desired state come last. */
-  readonly servers: readonly ServerStatus[];
-  /** Number of free slots. */
-  readonly free: number;
-}
-
-/** The desired, on-disk and live state of one server, and the resulting verdict. */
-export interface ServerStatus extends Pick<Judgement, "verdict" | "reason"> {
-  readonly node: string;
-  readonly ip: string;
-  readonly port: number;
-  readonly weight: number;
-  readonly desired: { readonly admission: AdminState; readonly cause: AdminStateCause } | null;
-  /** Whether the server's address was in the config file at the last read. */
-  readonly inFile: boolean;
-  readonly served: Pick<LiveServer, "name" | "state" | "weight" | "up" | "inUse"> | null;
-  /** Time at which the server's desired state, live state or verdict last changed. */
-  readonly since: string;
-}
+/**
+ * The load balancer's complete status, as shown by `lb status` and stored in `status.json`.
+ *
+ * Times are ISO 8601 in UTC. Unknown values are null, so every key is always present.
+ */
+export const lbStatusSchema = json.component("LbStatus", "The status of all balancers.", {
+  /** Time at which the status was captured. */
+  at: json.dateTime,
+  /**
+   * The process that maintains the file, and the deadline for its next heartbeat write. Null
+   * after a one-shot run.
+   */
+  keeper: json.object({
+    pid: json.integer,
+    renewedBy: json.dateTime,
+    /** Present only in the last status that the process wrote, if it stopped cleanly. */
+    stopped: json.onlyTrue.optional,
+  }).nullable,
+  /** Name of the local member, or an empty string if unknown. */
+  self: json.string,
+  /** Whether the local member has joined the cluster. */
+  joined: json.boolean,
+  virtualIp: virtualIp.nullable.describe("The virtual IP, or null if none is configured."),
+  /** The balancers, in configuration order. */
+  balancers: json.array(balancer),
+});
 
 /** Returns the verdicts of the members that have no entry in the table of their pool. */
 export function listMembersWithoutServer({
@@ -220,9 +246,6 @@ export function listVerdictsNeedingAttention(balancer: BalancerStatus): readonly
 export function formatBalancerCondition(condition: BalancerStatus["condition"]): string {
   return condition === "in step" ? "in sync" : condition;
 }
-
-/** Replaces `until` with a wall-clock time, or null if there is no expiry. */
-type WithWallClock<Timed> = Omit<Timed, "until"> & { readonly until: string | null };
 
 /** Metrics counters, cumulative since startup. */
 export type BalancerCounters = ReturnType<typeof createBalancerCounters>;
