@@ -7,10 +7,8 @@ import {
   type PoolLocation,
 } from "./parsed-config.js";
 
-/**
- * Size of the parse and validation caches. A reconciliation uses two texts, the old and the new.
- */
-export const maxCachedTexts = 4;
+/** Size of the cache. A reconciliation uses two texts, the old and the new. */
+const maxCachedTexts = 4;
 
 /** Provides the current context of the config file. */
 interface ContextSource {

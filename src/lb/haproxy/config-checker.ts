@@ -10,8 +10,7 @@ import {
   rejectBindChanges,
   verifyNewBindsAvailable,
 } from "./binds.js";
-import { type HaproxyConfigCache, maxCachedTexts } from "./config-cache.js";
-import type { HaproxyConfigRenderer } from "./config-renderer.js";
+import type { HaproxyConfigCache } from "./config-cache.js";
 import { validateHaproxyConfig } from "./config-validation.js";
 import type { HaproxyEndpoints } from "./haproxy-endpoints.js";
 import type { HaproxyLaunchWatcher } from "./launch-info.js";
@@ -22,7 +21,6 @@ interface CheckerDeps {
   readonly configs: HaproxyConfigCache;
   readonly endpoints: Pick<HaproxyEndpoints, "findProcess">;
   readonly launchWatcher: HaproxyLaunchWatcher;
-  readonly renderer: Pick<HaproxyConfigRenderer, "hashShape">;
   readonly running: Pick<HaproxyInspector, "checkDescriptors">;
 }
 
@@ -31,8 +29,6 @@ export class HaproxyConfigChecker {
   readonly #config: BalancerConfig;
   readonly #settings: HaproxyConfig;
   readonly #deps: CheckerDeps;
-  /** Structure hashes of the configs that passed validation, at most {@link maxCachedTexts}. */
-  #validatedShapes: readonly string[] = [];
 
   constructor(config: BalancerConfig, settings: HaproxyConfig, deps: CheckerDeps) {
     this.#config = config;
@@ -52,30 +48,27 @@ export class HaproxyConfigChecker {
     await launchWatcher.refresh();
     const next = configs.parse(text);
     configs.requirePools(next);
-    if (live === undefined) return await this.#validateSyntax(staged, next);
+    if (live === undefined) return await this.#validateSyntax(staged);
     const before = configs.parse(live);
     const worker = await endpoints.findProcess(workerPid, before);
     const listeners = worker && (await listProcessTreeListeners(worker.pid));
     const ports = listeners && new Set(listeners.map(({ port }) => port));
     const binds = computeEffectiveBinds(before.binds, next.binds, ports);
     if (!this.#settings.allowBindChanges) rejectBindChanges(next.binds, binds, file);
-    await this.#validateSyntax(staged, next);
+    await this.#validateSyntax(staged);
     await this.#verifyNewBinds(next.binds, binds);
     await running.checkDescriptors(before, next);
   }
 
   /**
-   * Validates the config again before a reload, because another program may have written it. New
-   * `bind` directives are compared with those that the process loaded (`loadedBinds`), because the
-   * changed file no longer shows where HAProxy listens.
+   * Tests the new `bind` directives before a reload, because another program may have written them.
+   * They are compared with those that the process loaded (`loadedBinds`), because the changed file no
+   * longer shows where HAProxy listens.
    */
   async revalidate(
     next: ParsedHaproxyConfig,
     loadedBinds: readonly string[] | undefined,
   ): Promise<void> {
-    const { file } = this.#config;
-    if (!this.#validatedShapes.includes(this.#deps.renderer.hashShape(next).shape))
-      await this.#validateSyntax(file, next);
     if (loadedBinds !== undefined)
       await this.#verifyNewBinds(next.binds, loadedBinds.map(parseBindKey));
   }
@@ -88,17 +81,10 @@ export class HaproxyConfigChecker {
     if (isLocal) await verifyNewBindsAvailable(next, live, this.#config.file);
   }
 
-  /**
-   * Validates the `staged` file with `haproxy -c`. Configs with the same structure are validated
-   * only once.
-   */
-  async #validateSyntax(staged: string, next: ParsedHaproxyConfig): Promise<void> {
-    const { launchWatcher, renderer } = this.#deps;
+  async #validateSyntax(staged: string): Promise<void> {
+    const { launchWatcher } = this.#deps;
     const binary = this.#settings.binary ?? launchWatcher.launch.program ?? "haproxy";
     await validateHaproxyConfig(launchWatcher, binary, staged, this.#config.checkTimeout);
-    this.#validatedShapes = [...this.#validatedShapes, renderer.hashShape(next).shape].slice(
-      -maxCachedTexts,
-    );
   }
 }
 

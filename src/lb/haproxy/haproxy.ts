@@ -107,7 +107,6 @@ export class HaproxyDriver implements ProxyDriver {
       configs,
       endpoints,
       launchWatcher,
-      renderer,
       running,
     });
     this.#executor = new RuntimeExecutor({
