@@ -1,5 +1,7 @@
 import { expect, test } from "vitest";
+import { runBalancerTask } from "../../src/lb/machine/coroutine.js";
 import { DrainTracker } from "../../src/lb/machine/drain-tracker.js";
+import type { DesiredState } from "../../src/lb/model.js";
 import { FakeProxy } from "./support/fake-proxy.js";
 import { createMemoryStore, sampleDesiredState } from "./support/samples.js";
 import { createSyncedBalancer } from "./support/virtual-balancer.js";
@@ -38,9 +40,11 @@ test("reports what the running reconciliation is about to add or remove", () => 
     tracker.snapshot()?.mayBeRemoved(server, false),
   ];
   expect(changes()).toEqual([false, false]);
-  tracker.planned = ready;
+  const startReconciliation = (planned: DesiredState) =>
+    tracker.trackPlan(planned, runBalancerTask("read")).next();
+  startReconciliation(ready);
   expect(changes()).toEqual([true, false]);
-  tracker.planned = draining;
+  startReconciliation(draining);
   expect(changes()).toEqual([false, true]);
 });
 

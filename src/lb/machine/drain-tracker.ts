@@ -78,9 +78,16 @@ export class DrainTracker {
     this.#unloaded = this.#written;
   }
 
-  set planned(desired: DesiredState | undefined) {
-    this.#planned = desired;
+  /** Runs `reconciliation`, which can add the servers of `planned` even if they are removed since. */
+  *trackPlan<T>(planned: DesiredState, reconciliation: Coroutine<T>): Coroutine<T> {
+    this.#planned = planned;
     this.#snapshot = undefined;
+    try {
+      return yield* reconciliation;
+    } finally {
+      this.#planned = undefined;
+      this.#snapshot = undefined;
+    }
   }
 
   /** Whether the proxy has been changed since its servers were last observed. */

@@ -102,14 +102,18 @@ export class Reconciler {
 
   /** Runs one reconciliation. Never throws. */
   *reconcile(run: ReconcileRecorder): Coroutine<ReconcileResult> {
-    const { config, counters, desired, host } = this.#ctx;
+    const { desired } = this.#ctx;
+    return yield* this.updater.drainTracker.trackPlan(desired, this.#reconcile(run, desired));
+  }
+
+  *#reconcile(run: ReconcileRecorder, desired: DesiredState): Coroutine<ReconcileResult> {
+    const { config, counters, host } = this.#ctx;
     counters.passes += 1;
     run.version = desired.version;
     // A cached rejection must not delay a removal, so validate the config again.
     if (this.#state.isIn("failed") && this.updater.findRemovalDeadline() !== undefined)
       this.file.validator.forgetAll();
     this.#state.dispatch("start");
-    this.updater.drainTracker.planned = desired;
     try {
       return yield* this.#transactWithFallback(run, desired);
     } catch (error) {
@@ -131,7 +135,6 @@ export class Reconciler {
       return { kind: "failed", reason: formatErrorLine(error), recheckAfter };
     } finally {
       this.#state.dispatch("finish");
-      this.updater.drainTracker.planned = undefined;
     }
   }
 
