@@ -110,3 +110,20 @@ function bindFixture(fixture: Fixture) {
   const { broadcasts } = fixture;
   return { broadcasts, take: (budget: number) => fixture.take(budget) };
 }
+
+test.for([
+  { kind: "intent", transmissions: 4 },
+  { kind: "query", transmissions: 4 },
+  { kind: "event", transmissions: 5 },
+] as const)(
+  "keeps one $kind pending for $transmissions transmissions",
+  ({ kind, transmissions }) => {
+    const { broadcasts } = new Fixture();
+    broadcasts.add(kind, message(1));
+    for (let count = 0; count < transmissions; count += 1) {
+      expect([broadcasts.hasPending, broadcasts.pendingBytes]).toEqual([true, 13]);
+      broadcasts.take(3, 100);
+    }
+    expect([broadcasts.hasPending, broadcasts.pendingBytes]).toEqual([false, 0]);
+  },
+);

@@ -84,3 +84,21 @@ test.for<{ why: string; query: QueryMessage; inquires?: boolean }>([
     answers: [undefined],
   });
 });
+
+test("verifies at most 16 claimants at once", () => {
+  const probes: ((now: number, answered: boolean) => void)[] = [];
+  const handler = new InternalQueryHandler(
+    createTestSerfContext({
+      membership: { get: () => makeSerfMember("n") },
+      swim: { nameProbe: { probe: (_now, _name, _target, done) => void probes.push(done) } },
+    }),
+  );
+  const verify = (count: number): number => {
+    for (let index = 0; index < count; index += 1)
+      handler.verifyClaimant(0, conflictQuery(), () => {});
+    return probes.length / 2;
+  };
+  expect(verify(17)).toBe(16);
+  for (const done of probes.splice(0, 2)) done(0, false);
+  expect(verify(2)).toBe(16);
+});

@@ -151,3 +151,20 @@ test("estimates the RTT between two members from their latest coordinates", () =
   client.forgetNode("a");
   expect(client.rtt("a", "b")).toBeUndefined();
 });
+
+test.for([
+  { vec: new Array(8).fill(-10) },
+  { adjustment: 10 },
+  { height: 0 },
+  { height: 10 },
+  { error: 0 },
+])("accepts a coordinate with the limit value %j", (changes) => {
+  expect(isValidCoordinate({ ...createInitialCoordinate(), ...changes })).toBe(true);
+});
+
+test("resets its coordinate when an update pushes it out of range", () => {
+  const start = { ...createInitialCoordinate(), vec: [10, 0, 0, 0, 0, 0, 0, 0] };
+  const client = new CoordinateClient("self", new SeededRandom(1), start);
+  client.update("a", { ...start, vec: [9, 0, 0, 0, 0, 0, 0, 0] }, 10_000);
+  expect([client.coordinate, client.counters.resets]).toEqual([createInitialCoordinate(), 1]);
+});

@@ -315,3 +315,37 @@ describe("arbitrary membership changes", () => {
     );
   });
 });
+
+test.for([
+  { protocol: { ...a.protocol, min: 2 } },
+  { protocol: { ...a.protocol, max: 4 } },
+  { delegate: { ...a.delegate, current: 4 } },
+])("emits an update for the changed versions %j", (changes) => {
+  const fixture = new Fixture();
+  fixture.window([["member-join", a]]);
+  expect(fixture.window([["member-update", { ...a, ...changes }]])).toEqual([
+    "member-update a@10.0.1.1:7946",
+  ]);
+});
+
+test("includes the previous state in an update only", () => {
+  const fixture = new Fixture();
+  for (const [kind, member] of [
+    ["member-join", a],
+    ["member-update", tagged],
+  ] as const) {
+    fixture.change(kind, member);
+    fixture.coalescer.flush(0);
+  }
+  expect(fixture.events).toEqual([
+    { kind: "member-join", members: [a] },
+    { kind: "member-update", members: [tagged], before: new Map([["a", a]]) },
+  ]);
+});
+
+test("remembers when it saw the first peer", () => {
+  const { coalescer } = new Fixture();
+  for (const [now, name] of ["self", "a", "b"].entries())
+    coalescer.handle(now, { kind: "member-join", member: makeSerfMember(name) });
+  expect(coalescer.firstPeerSeenAt).toBe(1);
+});

@@ -375,3 +375,39 @@ test("keeps every member of a mass failure for five minutes, then only the newes
   expect(fixture.membership.failed.size).toBe(4_096);
   expect(["m1", "m2"].map((name) => fixture.status(name))).toEqual([undefined, "failed"]);
 });
+
+test.for([
+  { status: "alive", active: 2, hasAlivePeers: true },
+  { status: "leaving", active: 2, hasAlivePeers: false },
+  { status: "failed", active: 1, hasAlivePeers: false },
+  { status: "left", active: 1, hasAlivePeers: false },
+] as const)(
+  "has $active active members if its only peer is $status",
+  ({ active, hasAlivePeers, status }) => {
+    const fixture = new Fixture();
+    fixture.setupMember(status);
+    expect([fixture.membership.activeCount, fixture.membership.hasAlivePeers()]).toEqual([
+      active,
+      hasAlivePeers,
+    ]);
+  },
+);
+
+test("counts a flap from the time of the failure, and forgets a pending leave at a rejoin", () => {
+  const fixture = new Fixture();
+  fixture.join(0, "x");
+  fixture.markDead(hours(1), "x");
+  fixture.membership.setPendingLeave("x", { ltime: 9, incarnation: 1 });
+  fixture.join(hours(1) + seconds(59), "x");
+  fixture.markDead(hours(2), "x");
+  expect([fixture.counters.flaps, fixture.status("x")]).toEqual([1, "failed"]);
+});
+
+test("evicts a left member before a failed one when the table is full", () => {
+  const fixture = new Fixture(3);
+  fixture.join(0, "failed");
+  fixture.markDead(0, "failed");
+  fixture.setupMember("left");
+  fixture.join(0, "new");
+  expect(["failed", "x"].map((name) => fixture.status(name))).toEqual(["failed", undefined]);
+});

@@ -98,3 +98,14 @@ test("compiles a simple expression to a native RegExp that matches like RE2", ()
   });
   fc.assert(matchesLikeRe2, { numRuns: 2_000 });
 });
+
+test.for([
+  { expression: "a".repeat(1_024), cost: 1_024 },
+  { expression: "a{3}{2}", cost: 6 },
+  { expression: "ab(cd){2}", cost: 8 },
+  { expression: "ab(cd", cost: 4 },
+  { expression: "a)", cost: 2 },
+  { expression: "{5}", cost: 0 },
+])("estimates a cost of $cost for $expression", ({ cost, expression }) => {
+  expect(estimateRegexCost(expression)).toBe(cost);
+});

@@ -64,3 +64,13 @@ test("does not match if the total cost of the expressions exceeds the limit", ()
     warned: ["query filters are too large to evaluate"],
   });
 });
+
+test.for([
+  { extra: "", matched: true },
+  { extra: "w", matched: false },
+])("evaluates filters up to a total cost of 4,096 (matched: $matched)", ({ extra, matched }) => {
+  const filters = [...new Array(4).fill("x{1000}y{22}|w"), extra];
+  expect(
+    match(filters.map((expr) => encodeQueryFilter({ kind: "tag", tag: "role", expr }))).matched,
+  ).toBe(matched);
+});

@@ -352,3 +352,16 @@ test("accepts a query received over TCP only if it is within the maximum packet 
   expect(delivered(local).map((event) => event.payload)).toEqual([payload]);
   expect(local.serf.counters.undecodable).toBe(1);
 });
+
+test("keeps at most 1,024 queries open, and drops expired ones", () => {
+  const local = new SerfHarness();
+  const receive = (id: number): number => {
+    local.receiveSerf(query({ id, timeout: 100, flags: 2 }));
+    return local.serf.resourceCounts().queriesOpen;
+  };
+  for (let id = 0; id < 1_024; id += 1) receive(id);
+  local.run(100);
+  expect(receive(2_000)).toBe(1_024);
+  local.run(1);
+  expect(receive(2_001)).toBe(2);
+});

@@ -221,3 +221,13 @@ describe("concurrent queries", () => {
     expect(results.acks).toEqual(["in time"]);
   });
 });
+
+test("runs at most 4,096 queries at once", () => {
+  const sender = new QuerySender({ config: { delegateVersion: 4 } });
+  const start = () => sender.queries.start(0, makeQueryParams(), new QueryRecorder());
+  const first = start();
+  for (let count = 1; count < 4_096; count += 1) start();
+  expect(start).toThrow("too many queries in progress");
+  first.end(0);
+  expect(start).not.toThrow();
+});

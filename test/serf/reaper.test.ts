@@ -92,3 +92,19 @@ test("resends the leave intent to a member that stays in the leaving state acros
   runUntil(seconds(15));
   expect(reminded).toEqual(["h1", "h3"]);
 });
+
+test.for([{ isLeaving: false }, { isLeaving: true }])(
+  "does not reconnect to an address that an active member has (leaving: $isLeaving)",
+  ({ isLeaving }) => {
+    const { membership, reconnects, runUntil } = setupReaper({ failed: 1 });
+    membership.handleJoin(0, swimMember("successor", { host: 2 }));
+    if (isLeaving)
+      membership.handleLeaveIntent(
+        0,
+        { kind: "leave", ltime: 3, node: "successor", prune: false },
+        true,
+      );
+    runUntil(seconds(30));
+    expect(reconnects).toEqual([]);
+  },
+);

@@ -1,7 +1,12 @@
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { minutes, seconds } from "../../src/base/units.js";
+import { startRejoin } from "../../src/serf/rejoin.js";
 import type { SnapshotState } from "../../src/serf/snapshot.js";
+import { makeSerfMember } from "../support/members.js";
+import { RecordedLog } from "../support/recorded-log.js";
 import { type ClusterNode, emptySnapshot, SerfCluster } from "../support/serf-cluster.js";
+import { createTestSerfContext, runTimers } from "../support/serf-context.js";
+import { peerAddress } from "../support/serf-harness.js";
 
 const address = (host: number) => ({ ip: Uint8Array.of(10, 0, 0, host), port: 7946 });
 
@@ -141,4 +146,59 @@ test("stops rejoining after a leave", () => {
   cluster.flush(node);
   cluster.run(minutes(5));
   expect(rejoinAttempts(node, "debug")).toEqual([]);
+});
+
+describe("former peers that are missing from the cluster", () => {
+  /** Starts a node at 1,000 ms that has rejoined `activeCount` members, but not the former peer "lost". */
+  function start({ activeCount = 2, chance = 0.5, contacted = 0 }) {
+    const attempts: number[] = [];
+    const alive = new Map([
+      ["self", peerAddress(7)],
+      ["twin", peerAddress(1)],
+      ["back", peerAddress(2)],
+      ["lost", peerAddress(3)],
+    ]);
+    const log = new RecordedLog();
+    const ctx = createTestSerfContext({
+      log,
+      config: { snapshot: { ...emptySnapshot, alive }, reconnectTimeout: seconds(60) },
+      random: { next: () => chance },
+      membership: {
+        activeCount,
+        hasAlivePeers: () => true,
+        get: (name) => (name === "back" ? makeSerfMember(name) : undefined),
+      },
+      swim: {
+        rejoin: (now, { name }, done) => {
+          expect(name).toBe("lost");
+          attempts.push(now);
+          done({ contacted, failures: [] });
+        },
+      },
+    });
+    startRejoin(ctx, 1_000);
+    return { attempts, ctx, log };
+  }
+
+  test.for([
+    { activeCount: 2, chance: 0.5, contacted: 0, times: [31_000, 61_000] },
+    { activeCount: 2, chance: 0.5, contacted: 1, times: [31_000, 61_000] },
+    { activeCount: 2, chance: 0.51, contacted: 0, times: [] },
+  ])(
+    "are tried at $times ms for a random draw of $chance among $activeCount members",
+    ({ times, ...options }) => {
+      const { attempts, ctx, log } = start(options);
+      runTimers(ctx, minutes(5));
+      expect(attempts).toEqual(times);
+      expect(log.messagesAt("info")).toHaveLength(2 * options.contacted);
+      expect([ctx.localState.isSeekingCluster, log.messagesAt("warn")]).toEqual([true, []]);
+    },
+  );
+
+  test("are no longer tried after a leave", () => {
+    const { attempts, ctx } = start({});
+    ctx.localState.state = "left";
+    runTimers(ctx, minutes(5));
+    expect([attempts, ctx.timers.length]).toEqual([[], 0]);
+  });
 });

@@ -1,10 +1,20 @@
-import { expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
+import type { Address } from "../../src/base/address.js";
 import { SeededRandom } from "../../src/base/random.js";
 import { type Instant, minutes, seconds } from "../../src/base/units.js";
+import { Membership } from "../../src/serf/membership.js";
 import type { SeedJoinerOptions, SeedSource } from "../../src/serf/seed-joiner.js";
-import { computeSeedRetryDelay, type SeedRetryState } from "../../src/serf/seed-joiner.js";
+import {
+  computeSeedRetryDelay,
+  SeedJoiner,
+  type SeedRetryState,
+} from "../../src/serf/seed-joiner.js";
 import { ClusterSimulator, type SimNode } from "../../src/sim/engine/cluster-simulator.js";
+import type { Swim } from "../../src/swim/swim.js";
+import { swimMember } from "../support/members.js";
 import { RecordedLog } from "../support/recorded-log.js";
+import { createTestSerfContext, runTimers } from "../support/serf-context.js";
+import { peerAddress } from "../support/serf-harness.js";
 
 const interval = seconds(30);
 
@@ -205,4 +215,158 @@ test("still joins other seeds if one source resolves to 10,000 addresses", () =>
   bench.start(me, { required: [many], optional: [bench.createSource(seed)] });
   bench.world.run(seconds(5));
   expect(bench.aliveMembers(me)).toEqual(["me", "seed"]);
+});
+
+test.for([
+  { changes: {}, delay: 750 },
+  { changes: { missingFor: 0, jitter: 0 }, delay: 250 },
+  { changes: { missingFor: minutes(60) }, delay: 22_500 },
+  { changes: { clusterSize: 100, cost: 0 }, delay: 4_000 },
+  { changes: { clusterSize: 100, cost: 11 }, delay: 44_000 },
+  { changes: { clusterSize: 100, cost: 11, isAlone: true }, delay: 30_000 },
+])("waits $delay ms between rounds for $changes", ({ changes, delay }) => {
+  const state = {
+    missingFor: 10_000,
+    interval,
+    clusterSize: 2,
+    isAlone: false,
+    cost: 1,
+    jitter: 0.5,
+  };
+  expect(computeSeedRetryDelay({ ...state, ...changes })).toBe(delay);
+});
+
+describe("seed rounds", () => {
+  const source = (...hosts: number[]): SeedSource => ({
+    text: "seeds",
+    resolve: (now, done) => done(now, hosts.map(peerAddress)),
+  });
+
+  /** Starts a joiner at 1,000 ms with a jitter of 0.5. The test completes its joins. */
+  function startJoiner(options: Partial<SeedJoinerOptions>) {
+    const joins: { at: Instant; finish: (succeeded: boolean) => void }[] = [];
+    const log = new RecordedLog();
+    const listeners = { onContact: vi.fn(), onGiveUp: vi.fn() };
+    const join: Swim["join"] = (at, [address], done) => {
+      const failures = [{ address: address as Address, reason: "refused" }];
+      joins.push({
+        at,
+        finish: (succeeded) =>
+          done(succeeded ? { contacted: 1, failures: [] } : { contacted: 0, failures }),
+      });
+    };
+    const ctx = createTestSerfContext({
+      random: { next: () => 0.5 },
+      swim: { join },
+      broadcasts: { add() {} },
+    });
+    const membership = new Membership(ctx);
+    Object.assign(ctx, { membership });
+    membership.handleJoin(0, swimMember("self", { host: 200 }));
+    const joiner = new SeedJoiner(
+      {
+        required: [],
+        optional: [],
+        replay: false,
+        interval,
+        maxRetries: 0,
+        log,
+        ...listeners,
+        ...options,
+      },
+      ctx,
+    );
+    ctx.localState.seeds = joiner;
+    runTimers(ctx, 1_000);
+    joiner.start(1_000);
+    /** Completes each new join at once until `end`, and returns the times at which they started. */
+    const settleUntil = (end: Instant, succeeded = false): Instant[] => {
+      const times: Instant[] = [];
+      for (;;) {
+        const next = joins.shift();
+        if (next !== undefined) times.push(next.at);
+        if (next !== undefined) next.finish(succeeded);
+        else if (ctx.localState.now < end)
+          runTimers(ctx, Math.min(end, ctx.timers.deadline() ?? end));
+        else return times;
+      }
+    };
+    return { ctx, joins, log, membership, settleUntil, ...listeners };
+  }
+
+  test("start a join every 250 ms while none completes, at most eight per round and one per address", () => {
+    const { ctx, joins } = startJoiner({ optional: [source(1, 2, 3, 4, 5, 6, 7, 8, 9)] });
+    runTimers(ctx, 1_499);
+    expect(joins.map(({ at }) => at)).toEqual([1_000, 1_250]);
+    runTimers(ctx, 60_000);
+    expect(joins).toHaveLength(9);
+    expect(
+      startJoiner({ optional: [source(1, 2, 3, 4, 5, 6, 7, 8, 9)] }).settleUntil(1_375),
+    ).toEqual([...new Array(8).fill(1_000), ...new Array(8).fill(1_375)]);
+  });
+
+  test("do not resolve a source again while it is being resolved", () => {
+    const resolve = vi.fn();
+    startJoiner({ optional: [{ text: "slow", resolve }] }).settleUntil(10_000);
+    expect(resolve).toHaveBeenCalledOnce();
+  });
+
+  test("are less frequent if a seed answers without becoming a member", () => {
+    const { log, onContact, settleUntil } = startJoiner({ optional: [source(1)] });
+    expect(settleUntil(1_900, true)).toEqual([1_000, 1_440, 1_880]);
+    expect([onContact.mock.calls.length, log.lines]).toEqual([3, []]);
+  });
+
+  test("log the first join, skip an active seed, and resume at once when it fails", () => {
+    const { ctx, joins, log, membership, settleUntil } = startJoiner({
+      required: [source(1)],
+      maxRetries: 1,
+    });
+    membership.handleJoin(1_000, swimMember("seed"));
+    joins.shift()?.finish(true);
+    membership.handleLeaveIntent(
+      1_000,
+      { kind: "leave", node: "seed", ltime: 9, prune: false },
+      true,
+    );
+    expect(settleUntil(600_000)).toEqual([]);
+    expect(log.messagesAt("info")).toEqual([
+      "Joining cluster...(replay: false)",
+      "joining: [seeds] replay: false",
+      "joined a seed",
+      "Join completed. Synced with 1 initial agents",
+    ]);
+    membership.handleLeave(600_000, swimMember("seed"), "leave");
+    const times = settleUntil(601_000);
+    expect(times).toEqual([600_000, 600_375, 600_750]);
+    expect(log.lines).toHaveLength(4);
+    ctx.localState.state = "leaving";
+    expect(settleUntil(700_000)).toEqual([]);
+  });
+
+  test("log failures once as information, then as a warning once per interval", () => {
+    const { log, settleUntil } = startJoiner({ required: [source(1)] });
+    settleUntil(5_999);
+    expect(log.messagesAt("info").slice(2)).toEqual([
+      "Join failed: Failed to join 10.0.1.1:7946: refused, retrying in 375ms",
+    ]);
+    expect(log.messagesAt("warn")).toEqual([]);
+    settleUntil(36_000);
+    expect(log.messagesAt("warn")).toHaveLength(1);
+    settleUntil(40_000);
+    expect(log.messagesAt("warn")).toHaveLength(2);
+  });
+
+  test("give up at the retry limit, but not while a join is in flight", () => {
+    const { ctx, joins, onGiveUp } = startJoiner({
+      required: [source(1)],
+      maxRetries: 2,
+      interval: 1_000,
+    });
+    runTimers(ctx, 3_100);
+    expect(onGiveUp).not.toHaveBeenCalled();
+    joins.shift()?.finish(false);
+    runTimers(ctx, 3_250);
+    expect(onGiveUp).toHaveBeenCalledOnce();
+  });
 });

@@ -1,7 +1,8 @@
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { TimerQueue } from "../../src/base/timers.js";
 import type { UserEvent } from "../../src/serf/events.js";
 import { UserEventCoalescer } from "../../src/serf/user-events.js";
+import { noBytes } from "../support/swim-host.js";
 
 class Fixture {
   readonly events: UserEvent[] = [];
@@ -50,4 +51,23 @@ test("flushes early when 4096 events are pending", () => {
   const fixture = new Fixture();
   for (let index = 0; index < 4_096; index += 1) fixture.receive(`n${index}`, 1);
   expect(fixture.events).toHaveLength(4_096);
+});
+
+test("flushes at 4,096 pending events, not counting replaced ones", () => {
+  const emit = vi.fn();
+  const coalescer = new UserEventCoalescer(
+    new TimerQueue(),
+    { coalesce: 3_000, quiescent: 1_000 },
+    emit,
+  );
+  const send = (ltime: number): void =>
+    coalescer.handle(0, { kind: "user", ltime, name: "a", payload: noBytes, coalesce: true });
+  for (const round of [1, 2]) {
+    for (const ltime of [0, 0, 1]) send(ltime);
+    for (let count = 0; count < 4_095; count += 1) send(5);
+    send(4);
+    expect(emit).toHaveBeenCalledTimes((round - 1) * 4_096);
+    send(5);
+    expect(emit).toHaveBeenCalledTimes(round * 4_096);
+  }
 });

@@ -161,3 +161,25 @@ test("includes the whole 512-entry user event buffer in a push/pull, including e
   ]);
   expect(events[3]).toBeDefined();
 });
+
+test("reports an event's age in a push/pull, rounded up", () => {
+  const local = new SerfHarness();
+  local.run(1_000);
+  local.receiveSerf(eventMessage(3, "deploy", "v1"));
+  local.run(250.5);
+  expect(local.pushPull(remoteState()).events.filter(Boolean)).toMatchObject([
+    { events: [{ age: 251 }] },
+  ]);
+  expect(local.serf.resourceCounts().eventBytes).toBe(136);
+});
+
+test("skips events without an age only if they precede the first push/pull", () => {
+  const local = new SerfHarness();
+  const slot = (ltime: number) => ({
+    ltime,
+    events: [{ name: "deploy", payload: text("v1"), age: undefined }],
+  });
+  local.pushPull(remoteState({ eventLtime: 5, events: [undefined, slot(4)] }));
+  local.pushPull(remoteState({ eventLtime: 9, events: [slot(4), slot(5)] }));
+  expect(delivered(local)).toEqual(["5 deploy v1"]);
+});

@@ -1,4 +1,5 @@
 import { SeededRandom } from "../../src/base/random.js";
+import type { Instant } from "../../src/base/units.js";
 import { createSerfBaseContext } from "../../src/serf/base-context.js";
 import { type SerfConfig, serfDefaults } from "../../src/serf/config.js";
 import type { SerfContext } from "../../src/serf/context.js";
@@ -45,4 +46,13 @@ export function createTestSerfContext(overrides: ContextOverrides = {}): SerfCon
   } as unknown as { -readonly [Part in keyof SerfContext]: SerfContext[Part] };
   ctx.memberEvents ??= new MemberEventCoalescer(ctx);
   return ctx;
+}
+
+/** Fires every timer that is due by `end`, each at its own deadline. */
+export function runTimers({ localState, timers }: SerfContext, end: Instant): void {
+  for (let due = timers.deadline(); due !== undefined && due <= end; due = timers.deadline()) {
+    localState.now = Math.max(localState.now, due);
+    timers.runDue(localState.now);
+  }
+  localState.now = end;
 }
