@@ -16,6 +16,7 @@ const longTests = [
   "test/cli/simulate.test.ts",
   "test/bundled-handlers/update-block.test.ts",
   "test/lb/{config-store,history,hostile-render,policy-histories,policy-load}.test.ts",
+  "test/lb/rejected-changes.test.ts",
   "test/serf/{address-change-churn,address-change-lossy,partition}.test.ts",
   "test/serf/{name-conflict-resolver,name-reclaimer}.test.ts",
   "test/sim/{balancer,history,isolation,mutants,rejoin,scenario,swarm}.test.ts",

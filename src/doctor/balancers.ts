@@ -5,13 +5,14 @@ import { shellQuoteIfNeeded } from "../base/shell-words.js";
 import type { BalancerConfig, LbConfig } from "../lb/config/config.js";
 import type { MembershipView } from "../lb/model.js";
 import type { LbStatusResponse } from "../lb/queries.js";
-import { describeStatusStaleness, isPidRunning } from "../lb/report/read-status.js";
+import { describeStatusStaleness } from "../lb/report/read-status.js";
 import {
   type BalancerStatus,
   formatBalancerCondition,
   type LbStatus,
 } from "../lb/report/status.js";
 import { getPathKind } from "../system/paths.js";
+import { isPidRunning } from "../system/process-group.js";
 import type { Finding } from "./finding.js";
 import {
   createHostRemediationStep,

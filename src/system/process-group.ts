@@ -23,6 +23,15 @@ export function signalProcess(pid: number, signal: NodeJS.Signals | 0): boolean 
   }
 }
 
+/** Returns true if a process with this PID exists, even if it belongs to another user. */
+export function isPidRunning(pid: number): boolean {
+  try {
+    return process.kill(pid, 0);
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code === "EPERM";
+  }
+}
+
 /**
  * Whether the process ignores `signal`, according to its SigIgn mask. Returns false if the mask is
  * unavailable.

@@ -14,11 +14,11 @@ import {
   formatStatusAge,
   getStatusFilePath,
   isBalancerHealthy,
-  isPidRunning,
   readAgentLbStatus,
   readLbStatus,
 } from "../../lb/report/read-status.js";
 import type { LbStatus } from "../../lb/report/status.js";
+import { isPidRunning } from "../../system/process-group.js";
 import { type CliCommand, defineFlags, type ParsedArgs, type Terminal } from "../command.js";
 import {
   createResultPrinter,

@@ -8,16 +8,13 @@ import {
 } from "../../base/errors.js";
 import type { Member } from "../../base/member.js";
 import { type Millis, nanosPerMilli, seconds } from "../../base/units.js";
-import {
-  describeStatusStaleness,
-  isPidRunning,
-  readAgentLbStatus,
-} from "../../lb/report/read-status.js";
+import { describeStatusStaleness, readAgentLbStatus } from "../../lb/report/read-status.js";
 import type { BalancerStatus } from "../../lb/report/status.js";
 import type { HandlerStatus } from "../../observe/handler-run.js";
 import type { LocalAgentInfo, MemberInfo } from "../../observe/member-info.js";
 import type { MemberFilter, RpcStats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
+import { isPidRunning } from "../../system/process-group.js";
 import { toSortedObject } from "../output.js";
 import { fetchMembers, getAliveMemberNames } from "../rpc-requests.js";
 

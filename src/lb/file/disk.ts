@@ -111,19 +111,30 @@ export async function writePrivateFile(
   path: string,
   bytes: Uint8Array,
 ): Promise<void> {
+  await renameIntoPlace(disk, path, (temporary) =>
+    writeNewFile(disk, temporary, bytes, 0o600, undefined),
+  );
+  await syncDirectory(disk, dirname(path));
+}
+
+/** Calls `write` with a temporary path and renames the result to `path`. Cleans up on failure. */
+export async function renameIntoPlace(
+  disk: FileSystemOps,
+  path: string,
+  write: (temporary: string) => Promise<unknown>,
+): Promise<void> {
   const temporary = getTemporaryPath(path);
   try {
-    await writeNewFile(disk, temporary, bytes, 0o600, undefined);
+    await write(temporary);
     await disk.rename(temporary, path);
   } catch (error) {
     await disk.rm(temporary, { force: true }).catch(() => {});
     throw error;
   }
-  await syncDirectory(disk, dirname(path));
 }
 
 /**
- * Returns the temporary path that {@link writePrivateFile} uses. A file left there by a crash can
+ * Returns the temporary path that {@link renameIntoPlace} uses. A file left there by a crash can
  * be deleted.
  */
 export function getTemporaryPath(path: string): string {

@@ -5,8 +5,8 @@ import { isNonNegativeInteger, isObject, tryParseJsonObject } from "../../base/j
 import { parseFirstJsonValue } from "../../base/json-value.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { formatSystemError } from "../../base/system-errors.js";
+import { isPidRunning } from "../../system/process-group.js";
 import { readProcessIdentity } from "../../system/processes.js";
-import { isPidRunning } from "../report/read-status.js";
 import type { StateStore } from "../state-store.js";
 import { computeShortHash } from "../text-hash.js";
 import { ignoreErrorCode, nodeFileSystem, readFileIfExists, toFileSystemError } from "./disk.js";

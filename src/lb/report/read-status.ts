@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { formatDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
 import { tryParseJson } from "../../base/json-object.js";
-import { formatSystemError, getErrnoCode } from "../../base/system-errors.js";
+import { formatSystemError } from "../../base/system-errors.js";
 import { judgeServer, type MemberVerdict } from "../verdict.js";
 import type { BalancerStatus, LbStatus } from "./status.js";
 
@@ -103,16 +103,6 @@ export function describeStatusStaleness(
 export function formatStatusAge(at: string, now: Date): string {
   const age = now.getTime() - Date.parse(at);
   return formatDuration(Math.max(0, Math.round(age / 1_000) * 1_000) || 0);
-}
-
-/** Returns true if a process with this PID exists, even if it belongs to another user. */
-export function isPidRunning(pid: number): boolean {
-  try {
-    process.kill(pid, 0);
-    return true;
-  } catch (error) {
-    return getErrnoCode(error) === "EPERM";
-  }
 }
 
 /** Returns true if the balancer is in sync or converging, with no errors or active safeguards. */

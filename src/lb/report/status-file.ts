@@ -1,6 +1,7 @@
-import { rename, rm, writeFile } from "node:fs/promises";
+import { writeFile } from "node:fs/promises";
 import { getErrorMessage } from "../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
+import { nodeFileSystem, renameIntoPlace } from "../file/disk.js";
 import type { LoadBalancerDeps } from "../host.js";
 import type { LbStatus } from "./status.js";
 
@@ -86,13 +87,13 @@ export class StatusFile {
 
   async #replace(): Promise<void> {
     const path = this.#path;
-    const temporary = `${path}.tmp`;
     try {
-      await writeFile(temporary, `${JSON.stringify(this.#status())}\n`, { mode: 0o600 });
-      await rename(temporary, path);
+      // The status is rewritten often and is worthless after a crash, so it is not synced to disk.
+      await renameIntoPlace(nodeFileSystem, path, (temporary) =>
+        writeFile(temporary, `${JSON.stringify(this.#status())}\n`, { mode: 0o600 }),
+      );
       this.#hasLoggedError = false;
     } catch (error) {
-      await rm(temporary, { force: true }).catch(() => {});
       const fields = { file: path, error: getErrorMessage(error) };
       if (!this.#hasLoggedError) this.#host.log.warn(fields, "failed to write status file");
       this.#hasLoggedError = true;
