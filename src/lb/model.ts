@@ -346,8 +346,12 @@ export function getServerKey({ node, ip, port }: Pick<LiveServer, "node" | "ip" 
   return `${node} ${ip} ${port}`;
 }
 
+export function getAddressKey({ ip, port }: Pick<LiveServer, "ip" | "port">): string {
+  return `${ip} ${port}`;
+}
+
 /** Returns a key for the address of a pool's server. Names can differ between workers. */
-export function getAddressKey({
+export function getPoolAddressKey({
   pool,
   ip,
   port,

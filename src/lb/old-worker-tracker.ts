@@ -1,6 +1,6 @@
 import { ignoreOperatorError, OperatorError } from "../base/errors.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
-import { type DesiredState, getAddressKey, type LiveServer } from "./model.js";
+import { type DesiredState, getPoolAddressKey, type LiveServer } from "./model.js";
 import {
   type CloseScope,
   closeWorkerConnections,
@@ -30,7 +30,7 @@ export interface ServerUsage {
 }
 
 export interface OldWorkerUsage {
-  /** The servers that are in use, by {@link getAddressKey}. */
+  /** The servers that are in use, by {@link getPoolAddressKey}. */
   readonly servers: ReadonlyMap<string, ServerUsage>;
   /** The pools whose servers are {@link LiveServer.isMissingInOldWorkers}. */
   readonly missingPools: ReadonlySet<string>;
@@ -100,9 +100,9 @@ export class OldWorkerTracker {
     if (generations.length === 0) return usage;
     const now = performance.now();
     const ready = served.filter(({ state }) => state === "ready");
-    const readyKeys = new Set(ready.map(getAddressKey));
+    const readyKeys = new Set(ready.map(getPoolAddressKey));
     const readyPools = [...new Set(ready.map(({ pool }) => pool))];
-    const isReady = (server: WorkerServer): boolean => readyKeys.has(getAddressKey(server));
+    const isReady = (server: WorkerServer): boolean => readyKeys.has(getPoolAddressKey(server));
     for (const { workers, servers, countable } of generations) {
       const removed = countable.filter((server) => !isReady(server));
       const usable = servers.filter((server) => !server.isInMaintenance && isReady(server));
@@ -110,11 +110,11 @@ export class OldWorkerTracker {
       for (const worker of workers) {
         const state = this.#getState(worker.id);
         for (const key of state.closed) if (readyKeys.has(key)) state.closed.delete(key);
-        const leaving = removed.filter((server) => !state.closed.has(getAddressKey(server)));
+        const leaving = removed.filter((server) => !state.closed.has(getPoolAddressKey(server)));
         const missing = readyPools.filter(
           (pool) => !routed.has(pool) || state.reroutedPools.has(pool),
         );
-        const subject = [...leaving.map(getAddressKey), ...missing].join();
+        const subject = [...leaving.map(getPoolAddressKey), ...missing].join();
         const isIdle = state.idle?.subject === subject && now < state.idle.at + idleRecheckInterval;
         if (subject === "" || isIdle) continue;
         const activity = await worker.readActivity(now).catch(ignoreOperatorError);
@@ -132,10 +132,10 @@ export class OldWorkerTracker {
    * number of connections closed. Throws OperatorError if that fails, after trying every worker.
    */
   async close(server: WorkerServer, scope: CloseScope): Promise<number> {
-    const key = getAddressKey(server);
+    const key = getPoolAddressKey(server);
     const targets = this.#generations.flatMap(({ workers, countable }) =>
       countable
-        .filter((match) => getAddressKey(match) === key)
+        .filter((match) => getPoolAddressKey(match) === key)
         .flatMap((match) => workers.map((worker) => ({ worker, server: match }))),
     );
     const { closed, failure } = await closeWorkerConnections(targets, scope);
@@ -147,7 +147,7 @@ export class OldWorkerTracker {
   /** Stops tracking a server in the last inspected workers. */
   forget(server: WorkerServer): void {
     for (const { id } of this.#generations.flatMap(({ workers }) => workers))
-      this.#getState(id).closed.add(getAddressKey(server));
+      this.#getState(id).closed.add(getPoolAddressKey(server));
   }
 
   #getState(id: string): WorkerState {
@@ -192,7 +192,7 @@ function addUsage(
     const connections = activity?.listConnections(server) ?? [];
     const canSend = !server.isInMaintenance && reachable.has(server.pool);
     if (activity !== undefined && connections.length === 0 && !canSend) continue;
-    const total: ServerUsage = usage.get(getAddressKey(server)) ?? {
+    const total: ServerUsage = usage.get(getPoolAddressKey(server)) ?? {
       server,
       workerIds: [],
       connections: new Set(),
@@ -203,7 +203,7 @@ function addUsage(
     for (const id of connections) total.connections.add(id);
     total.canSend ||= canSend;
     total.isUnknown ||= activity === undefined;
-    usage.set(getAddressKey(server), total);
+    usage.set(getPoolAddressKey(server), total);
     isUsed = true;
   }
   return isUsed;

@@ -2,7 +2,7 @@ import { formatHostPort } from "../base/address.js";
 import type { Millis } from "../base/units.js";
 import type { BalancerConfig } from "./config/config.js";
 import { findPoolConfig } from "./config/service-pools.js";
-import { type DesiredState, getAddressKey, type LiveServer } from "./model.js";
+import { type DesiredState, getPoolAddressKey, type LiveServer } from "./model.js";
 
 /** Interval at which a removed server's connections are counted. */
 export const drainPollInterval: Millis = 200;
@@ -22,15 +22,15 @@ export function selectCountedServers<Server extends LiveServer>(
   served: readonly LiveServer[],
   config: BalancerConfig,
 ): readonly Server[] {
-  const getAddress = ({ ip, port }: LiveServer): string => formatHostPort(ip, port);
+  const getAddressKey = ({ ip, port }: LiveServer): string => formatHostPort(ip, port);
   const isPrimary = ({ pool, state }: Server) => state !== "maint" && isExclusivePool(config, pool);
-  const primaries = new Map(candidates.filter(isPrimary).map((it) => [getAddressKey(it), it]));
+  const primaries = new Map(candidates.filter(isPrimary).map((it) => [getPoolAddressKey(it), it]));
   const ready = served.filter(({ state }) => state === "ready");
-  const taken = new Set([...ready, ...primaries.values()].map(getAddress));
+  const taken = new Set([...ready, ...primaries.values()].map(getAddressKey));
   const counted = [...primaries.values()];
   for (const server of candidates) {
-    if (server.node === undefined || taken.has(getAddress(server))) continue;
-    taken.add(getAddress(server));
+    if (server.node === undefined || taken.has(getAddressKey(server))) continue;
+    taken.add(getAddressKey(server));
     counted.push(server);
   }
   return counted;

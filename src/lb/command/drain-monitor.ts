@@ -6,7 +6,7 @@ import { listProcesses, type ProcessEntry, readProcessArgs } from "../../system/
 import { readSocketInodes, type SocketTableRow } from "../../system/socket-table.js";
 import { filterConnectionsTo, listNamespaceConnections } from "../../system/tcp-connections.js";
 import type { BalancerConfig, GenericProxyConfig } from "../config/config.js";
-import { getAddressKey, type LiveServer } from "../model.js";
+import { getPoolAddressKey, type LiveServer } from "../model.js";
 import { closeWorkerConnections } from "../old-worker.js";
 import { isExclusivePool, selectCountedServers } from "../removed-servers.js";
 import { type ClientRules, openSocketWorkers } from "../socket-workers.js";
@@ -61,8 +61,10 @@ export class CommandDrainMonitor {
   /** Records that the proxy has switched from the servers `before` to the servers `after`. */
   recordReload(before: readonly LiveServer[], after: readonly LiveServer[]): void {
     const tracked = new Map(this.#removed.map((item) => [item.server, item]));
-    const served = new Set(after.map(getAddressKey));
-    const removed = [...before, ...tracked.keys()].filter((it) => !served.has(getAddressKey(it)));
+    const served = new Set(after.map(getPoolAddressKey));
+    const removed = [...before, ...tracked.keys()].filter(
+      (it) => !served.has(getPoolAddressKey(it)),
+    );
     this.#removed = selectCountedServers(removed, after, this.#config)
       .slice(0, maxRemovedServers)
       .map((server) => tracked.get(server) ?? { server, removedAt: this.#now(), wasSeen: false });

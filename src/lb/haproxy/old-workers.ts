@@ -3,7 +3,7 @@ import { ignoreOperatorError } from "../../base/errors.js";
 import { readInnerPid } from "../../system/namespaces.js";
 import type { ProcessEntry } from "../../system/processes.js";
 import type { BalancerConfig } from "../config/config.js";
-import { compareByPoolAndName, getAddressKey } from "../model.js";
+import { compareByPoolAndName, getPoolAddressKey } from "../model.js";
 import type { OldWorker, WorkerServer } from "../old-worker.js";
 import {
   markMissingServers,
@@ -178,7 +178,7 @@ function mergeUsage(
     oldWorkers: { sessions: connections.size, canSend, current },
   });
   const merged = servers.map((server) => {
-    const key = getAddressKey(server);
+    const key = getPoolAddressKey(server);
     const used = unmatched.get(key);
     unmatched.delete(key);
     return used === undefined ? server : combine(server, used, server);

@@ -2,6 +2,7 @@ import { groupBy } from "../../base/collections.js";
 import type { BalancerConfig } from "../config/config.js";
 import { getServiceName } from "../config/service-pools.js";
 import type { DesiredPool } from "../model.js";
+import { getAddressKey } from "../model.js";
 import { listSectionServers } from "./config-servers.js";
 import type { HaproxyPoolLayout } from "./observe.js";
 import type { PoolLocation } from "./parsed-config.js";
@@ -57,10 +58,10 @@ export function matchServerLinesToMembers(
   pool: DesiredPool,
 ): readonly ServerLine[] {
   if (location.marked) return location.lines;
-  const members = groupBy(pool.servers, ({ ip, port }) => `${ip} ${port}`);
+  const members = groupBy(pool.servers, getAddressKey);
   return location.lines.flatMap((line) => {
     if (line.node !== undefined) return [line];
-    const [owner] = members.get(`${line.ip} ${line.port}`) ?? [];
+    const [owner] = members.get(getAddressKey(line)) ?? [];
     return owner === undefined ? [] : [{ ...line, node: owner.node }];
   });
 }

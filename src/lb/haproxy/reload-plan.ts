@@ -1,4 +1,4 @@
-import { getAddressKey, getServerKey } from "../model.js";
+import { getPoolAddressKey, getServerKey } from "../model.js";
 import type { HaproxyServer } from "./haproxy-server.js";
 import type { PoolPlanInput } from "./runtime-slot.js";
 
@@ -17,9 +17,9 @@ export function planReloadHandover(
   servers: readonly HaproxyServer[],
 ): ReloadHandover {
   const enabled = lines.filter(({ disabled }) => !disabled);
-  const staying = new Set(enabled.map((line) => getAddressKey({ ...line, pool })));
+  const staying = new Set(enabled.map((line) => getPoolAddressKey({ ...line, pool })));
   const ready = servers.filter((server) => server.pool === pool && server.state === "ready");
-  const stays = (server: HaproxyServer): boolean => staying.has(getAddressKey(server));
+  const stays = (server: HaproxyServer): boolean => staying.has(getPoolAddressKey(server));
   const isFailover = exclusive && enabled.length > 0;
   // The worker accepts connections until the new one is ready, so it needs a server for them.
   if (!isFailover && !ready.some((server) => stays(server) && server.up && server.weight > 0))

@@ -1,7 +1,7 @@
 import { groupBy } from "../../base/collections.js";
 import { pluralize } from "../../base/format-text.js";
 import type { Instant, Millis } from "../../base/units.js";
-import { getAddressKey, type ProxyPlan, receivesTraffic } from "../model.js";
+import { getPoolAddressKey, type ProxyPlan, receivesTraffic } from "../model.js";
 import type { HaproxyServer, HaproxyStep } from "./haproxy-server.js";
 import { addRequeueCommands } from "./round-robin.js";
 import { buildServerSlots, type PoolPlanInput, type ServerSlot } from "./runtime-slot.js";
@@ -222,5 +222,5 @@ function drainPollDelay(age: Millis): Millis {
 }
 
 function drainKey(server: HaproxyServer): string {
-  return `${getAddressKey(server)} ${server.name}`;
+  return `${getPoolAddressKey(server)} ${server.name}`;
 }

@@ -1,4 +1,4 @@
-import { type DesiredState, getAddressKey } from "../model.js";
+import { type DesiredState, getPoolAddressKey } from "../model.js";
 import { type HaproxyServer, isIdle } from "./haproxy-server.js";
 import type { HaproxyPoolLayout } from "./observe.js";
 
@@ -39,9 +39,9 @@ export class ServerOwners {
       wanted.map(({ node, ip, port }) => ({ pool, node, ip, port })),
     );
     const known = [...members, ...this.#previous].filter(({ node }) => node !== undefined);
-    const owners = new Map(known.map((server) => [getAddressKey(server), server.node]));
+    const owners = new Map(known.map((server) => [getPoolAddressKey(server), server.node]));
     return servers.map((server) =>
-      lacksOwner(server) ? { ...server, node: owners.get(getAddressKey(server)) } : server,
+      lacksOwner(server) ? { ...server, node: owners.get(getPoolAddressKey(server)) } : server,
     );
   }
 

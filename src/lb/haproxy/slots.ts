@@ -1,6 +1,12 @@
 import { groupBy } from "../../base/collections.js";
 import type { Millis } from "../../base/units.js";
-import { type DesiredPool, type DesiredServer, getServerKey, type LiveServer } from "../model.js";
+import {
+  type DesiredPool,
+  type DesiredServer,
+  getAddressKey,
+  getServerKey,
+  type LiveServer,
+} from "../model.js";
 import {
   appendCookieOption,
   formatSlotName,
@@ -163,12 +169,12 @@ function collectSlots({
     const lastOwner = node ?? line.previousOwner;
     slots.set(number, { number, ip, port, weight, node, lastOwner, free, unchangedFor });
   }
-  const members = groupBy(pool.servers, ({ ip, port }) => `${ip} ${port}`);
+  const members = groupBy(pool.servers, getAddressKey);
   for (const server of served ?? []) {
     const number = parseSlotNumber(server.name);
     if (number === undefined || slots.has(number)) continue;
     const { ip, port, weight, unchangedFor = Number.POSITIVE_INFINITY } = server;
-    const node = members.get(`${ip} ${port}`)?.[0].node;
+    const node = members.get(getAddressKey({ ip, port }))?.[0].node;
     // Skip idle slots without an owner, which may have been removed from the file on purpose.
     if (node === undefined && isUnused(server, 0)) continue;
     slots.set(number, {

@@ -2,11 +2,12 @@ import { formatHostPort } from "../../base/address.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { findPoolConfig } from "../config/service-pools.js";
 import type { DesiredState, ProxyObservation, ProxyPlan } from "../model.js";
+import { getAddressKey } from "../model.js";
 import { formatErrorLine } from "../validation.js";
 import { type Coroutine, runBalancerTask } from "./coroutine.js";
 import type { DrainTracker } from "./drain-tracker.js";
 import type { ReconcilerContext } from "./reconcile-run.js";
-import { getAddress, listRemovals, type Removal } from "./removals.js";
+import { listRemovals, type Removal } from "./removals.js";
 
 /** Maximum interval between checks of a drain. A new deadline takes effect within this time. */
 const pollInterval: Millis = 250;
@@ -56,7 +57,7 @@ export class ConnectionCloser {
     for (const removal of listRemovals(desired, servers)) {
       const { live } = removal;
       if (live.state === "ready") continue;
-      const key = `${live.pool} ${getAddress(live)} ${live.name}`;
+      const key = `${live.pool} ${getAddressKey(live)} ${live.name}`;
       const previous = this.#drains.get(key);
       // A member that has left is no longer in the file, but its deadline still applies.
       const node = removal.node ?? previous?.removal.node;

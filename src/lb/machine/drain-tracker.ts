@@ -1,6 +1,7 @@
 import { groupBy, weakMemoize } from "../../base/collections.js";
 import {
   type DesiredState,
+  getPoolAddressKey,
   getServerKey,
   type LiveServer,
   type ProxyObservation,
@@ -9,7 +10,7 @@ import {
 import type { StateStore } from "../state-store.js";
 import { isActive } from "../verdict.js";
 import type { Coroutine } from "./coroutine.js";
-import { getAddress, listRemovals } from "./removals.js";
+import { listRemovals } from "./removals.js";
 
 export interface ServerIdentity extends Pick<LiveServer, "pool" | "ip" | "port"> {
   readonly node: string;
@@ -199,7 +200,7 @@ export class DrainTracker {
         [...goals, isFileStuck ? undefined : written].some(
           (set) => set?.has(getKey(server)) === false,
         ),
-      hasSharedTraffic: (server) => sharing.has(getPoolAddress(server)),
+      hasSharedTraffic: (server) => sharing.has(getPoolAddressKey(server)),
     };
   }
 
@@ -238,12 +239,8 @@ function findSharingAddresses(
   const groups = [...groupBy(passing, ({ pool }) => pool).values()];
   const sharing = groups.filter(({ length }) => length > 1).flat();
   const remembered =
-    known.size === 0 ? [] : servers.map(getPoolAddress).filter((key) => known.has(key));
-  return new Set([...remembered, ...sharing.map(getPoolAddress)]);
-}
-
-function getPoolAddress(server: Omit<ServerIdentity, "node">): string {
-  return `${server.pool} ${getAddress(server)}`;
+    known.size === 0 ? [] : servers.map(getPoolAddressKey).filter((key) => known.has(key));
+  return new Set([...remembered, ...sharing.map(getPoolAddressKey)]);
 }
 
 function getKey(server: ServerIdentity): string {

@@ -1,6 +1,7 @@
 import { normalizeIp } from "../../base/address.js";
 import { servicePoolPrefix } from "../config/service-pools.js";
 import type { DesiredPool, DesiredServer, DesiredState, LiveServer } from "../model.js";
+import { getAddressKey } from "../model.js";
 import { isActive } from "../verdict.js";
 
 /** A live server that must receive no requests in the desired state. */
@@ -21,18 +22,14 @@ export interface Removal {
 export function listRemovals(state: DesiredState, servers: readonly LiveServer[]): Removal[] {
   const active = servers.filter(isActive);
   return [...state.pools, ...listRetiredPools(state, active)].flatMap((pool) => {
-    const byAddress = new Map(pool.servers.map((server) => [getAddress(server), server]));
+    const byAddress = new Map(pool.servers.map((server) => [getAddressKey(server), server]));
     return active.flatMap((live) => {
       if (live.pool !== pool.name) return [];
-      const desired = byAddress.get(getAddress(live));
+      const desired = byAddress.get(getAddressKey(live));
       const isWanted = desired ? desired.admission === "ready" : mayBeStaticServer(live, pool);
       return isWanted ? [] : { live, node: live.node ?? desired?.node, pool, desired };
     });
   });
-}
-
-export function getAddress({ ip, port }: Pick<LiveServer, "ip" | "port">): string {
-  return `${ip} ${port}`;
 }
 
 /** Returns an empty pool for each service that no longer exists but still has live servers. */

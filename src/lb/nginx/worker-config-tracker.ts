@@ -1,6 +1,6 @@
 import { isObject } from "../../base/json-object.js";
 import { isStillRunning } from "../../system/processes.js";
-import { getAddressKey, type LiveServer } from "../model.js";
+import { getPoolAddressKey, type LiveServer } from "../model.js";
 import type { StateStore } from "../state-store.js";
 import { isActiveWorker, type NginxWorker } from "./processes.js";
 import { toLiveServer } from "./server-lines.js";
@@ -118,7 +118,7 @@ function mergeGenerations(generations: readonly NginxLoadedConfig[]): NginxLoade
   return {
     generation: undefined,
     workers: generations.flatMap((generation) => generation.workers),
-    servers: [...new Map(servers.map((server) => [getAddressKey(server), server])).values()],
+    servers: [...new Map(servers.map((server) => [getPoolAddressKey(server), server])).values()],
   };
 }
 

@@ -4,12 +4,12 @@ import {
   type ActiveSafeguard,
   type DesiredPool,
   type DesiredServer,
+  getAddressKey,
   receivesTraffic,
   type StaticServer,
 } from "../model.js";
 import { sanitizeLine } from "../validation.js";
 import type { AdoptionRecord } from "./adoption-record.js";
-import { getAddressKey } from "./candidates.js";
 import {
   applyInheritedOptions,
   type Inheritance,

@@ -4,6 +4,7 @@ import { getMemberServiceState } from "../../base/member.js";
 import type { PoolConfig } from "../config/config.js";
 import {
   type DesiredServer,
+  getAddressKey,
   getServerKey,
   type LbMember,
   type MemberRejection,
@@ -314,10 +315,6 @@ function addressPriority({ usesOwnAddress, requestedState }: PoolCandidate): num
 
 function isAlive({ requestedState }: PoolCandidate): boolean {
   return requestedState !== "failed" && requestedState !== "left";
-}
-
-export function getAddressKey({ ip, port }: Pick<ServiceEndpoint, "ip" | "port">): string {
-  return `${ip} ${port}`;
 }
 
 export function compareServers(a: DesiredServer, b: DesiredServer): number {

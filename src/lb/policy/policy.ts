@@ -10,6 +10,7 @@ import {
   type DesiredPool,
   type DesiredServer,
   type DesiredService,
+  getAddressKey,
   hasStricterAdminState,
   type MemberRejection,
   type MembershipView,
@@ -20,7 +21,6 @@ import { AddressOwnerTracker } from "./address-owner-tracker.js";
 import { AdminOverrides } from "./admin-overrides.js";
 import {
   compareServers,
-  getAddressKey,
   indexMembersByName,
   type MembersByName,
   PoolCandidates,

@@ -5,12 +5,13 @@ import {
   type DesiredServer,
   type DesiredService,
   type DesiredState,
+  getAddressKey,
   getServerKey,
   type MemberRejection,
   serviceClaimsPool,
 } from "../model.js";
 import { computeShortHash } from "../text-hash.js";
-import { compareServers, getAddressKey } from "./candidates.js";
+import { compareServers } from "./candidates.js";
 
 /** The part of a desired state that determines the config file. */
 export type Routing = Pick<DesiredState, "pools" | "services">;
