@@ -35,13 +35,14 @@ export function buildDrainResponse(
     node,
     state,
     inUse: own.reduce((sum, { inUse }) => sum + inUse, 0),
-    verdict,
-    ...(reason !== null && { reason }),
     ...(isDraining && { hasDeadline: deadlines.hasDeadline(node) }),
     ...(closed > 0 && { closed }),
     ...(emptied.length > 0 && {
       emptied: emptied.slice(0, maxEmptiedPools).map(({ name }) => name),
     }),
     ...(isMissing && { missing: true }),
+    // These come last, because scripts may match the earlier fields as one string.
+    verdict,
+    ...(reason !== null && { reason }),
   };
 }
