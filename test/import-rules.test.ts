@@ -4,8 +4,10 @@
 //    with a tsconfig.json, at any depth, and a file belongs to the nearest one above it.
 // 2. The entries of a directory do not import each other in a cycle. Each file directly in the directory is
 //    one node, and each subdirectory is one node that stands for everything below it. A subdirectory may
-//    therefore import a file next to it (`services/` imports `component.ts`) and be imported by another one
+//    therefore import a file next to it (`components/` imports `component.ts`) and be imported by another one
 //    (`agent.ts` imports `net/`), as long as no path leads back. This also rules out all cycles between files.
+//    An `extensions/` directory is not a node. It only groups entries for the reader, and they count as entries
+//    of its parent: an extension builds on some protocol files and is called by others.
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { describe, expect, test } from "vitest";
@@ -60,6 +62,16 @@ describe("import cycles", () => {
       title: "reports a cycle through two directories and a file next to them",
       edges: ["a/1.ts b/1.ts", "b/2.ts main.ts", "main.ts a/2.ts"],
       cycles: ["a/ -> b/ -> main.ts -> a/"],
+    },
+    {
+      title: "accepts a protocol file that uses one extension and is used by another",
+      edges: ["extensions/a.ts probe.ts", "probe.ts extensions/b.ts"],
+      cycles: [],
+    },
+    {
+      title: "reports a cycle between a protocol file and an extension",
+      edges: ["extensions/a/1.ts probe.ts", "probe.ts extensions/a/2.ts"],
+      cycles: ["extensions/a/ -> probe.ts -> extensions/a/"],
     },
     {
       title: "accepts a directory that imports one file next to it and is imported by another",
@@ -125,7 +137,10 @@ function buildGraph(edges: readonly Import[]): Graph {
   const graph: Graph = new Map();
   for (const edge of edges) {
     // The segments keep their trailing slash, which distinguishes directories in a failure report.
-    const [from, to] = edge.map((path) => path.split(/(?<=\/)/)) as [string[], string[]];
+    const [from, to] = edge.map((path) => path.split(/(?<=\/)(?<!extensions\/)/)) as [
+      string[],
+      string[],
+    ];
     const depth = from.findIndex((segment, index) => segment !== to[index]) + 1;
     const source = from.slice(0, depth).join("");
     const target = to.slice(0, depth).join("");

@@ -2,7 +2,7 @@ import { hostname } from "node:os";
 import { stateTagName } from "../base/member.js";
 import { type Millis, seconds } from "../base/units.js";
 import type { RpcApi } from "../rpc/api.js";
-import type { LeaveKind } from "../serf/snapshot-recorder.js";
+import type { LeaveKind } from "../serf/snapshot/snapshot-recorder.js";
 import { resolvesWithin } from "../system/timers.js";
 import { createRpcApi } from "./api/rpc-api.js";
 import type { AgentComponent } from "./component.js";

@@ -8,7 +8,7 @@ import {
 } from "../base/errors.js";
 import type { WarningCallback } from "../base/trailing-data.js";
 import { type Millis, seconds } from "../base/units.js";
-import type { LeaveKind } from "../serf/snapshot-recorder.js";
+import type { LeaveKind } from "../serf/snapshot/snapshot-recorder.js";
 import { Agent } from "./agent.js";
 import { getBanner } from "./banner.js";
 import type { SupervisedApp } from "./component.js";

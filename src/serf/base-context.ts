@@ -10,8 +10,8 @@ import { CoordinateClient } from "./coordinate.js";
 import { SerfCounters } from "./counters.js";
 import type { SerfEvent, SerfOutput } from "./events.js";
 import { LamportClock } from "./lamport-clock.js";
-import type { SnapshotRecord } from "./snapshot.js";
-import { SnapshotRecorder } from "./snapshot-recorder.js";
+import type { SnapshotRecord } from "./snapshot/snapshot.js";
+import { SnapshotRecorder } from "./snapshot/snapshot-recorder.js";
 import { defaultStateCodec, type SerfStateCodec } from "./state-codec.js";
 
 /** The environment of a Serf node, provided by the agent or the simulator. */

@@ -1,7 +1,10 @@
 import type { Bytes } from "../base/units.js";
 import { BroadcastQueue } from "../swim/broadcast-queue.js";
-import { getMaxUserBroadcastBytes, userMessageOverheadBytes } from "../swim/packet-budget.js";
 import { getRetransmitClusterSize } from "../swim/scaling.js";
+import {
+  getMaxUserBroadcastBytes,
+  userMessageOverheadBytes,
+} from "../swim/transport/packet-budget.js";
 import type { SerfBaseContext } from "./base-context.js";
 import type { Membership } from "./membership.js";
 

@@ -1,11 +1,11 @@
 import type { MemberRecordTable } from "../base/record-map.js";
 import { hours, minutes, seconds } from "../base/units.js";
 import type { SwimConfig } from "../swim/config.js";
-import type { MemberStore } from "../swim/member-store.js";
+import type { MemberStore } from "../swim/members/member-store.js";
 import type { LamportTime } from "../wire/serf-messages.js";
 import type { EmittedMemberState } from "./events.js";
 import type { MembershipRecord } from "./membership-record.js";
-import type { SnapshotState } from "./snapshot.js";
+import type { SnapshotState } from "./snapshot/snapshot.js";
 import type { SerfStateCodec } from "./state-codec.js";
 
 /** The configuration of a Serf node. {@link serfDefaults} holds the defaults of Serf's agent. */

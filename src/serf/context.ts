@@ -7,8 +7,8 @@ import { nextLamportTime } from "./lamport-clock.js";
 import { MemberEventCoalescer } from "./member-event-coalescer.js";
 import { Membership } from "./membership.js";
 import { createVersionVector } from "./membership-record.js";
-import { QueryInbox } from "./query-inbox.js";
-import { QueryManager } from "./query-manager.js";
+import { QueryInbox } from "./queries/query-inbox.js";
+import { QueryManager } from "./queries/query-manager.js";
 import { UserEventManager } from "./user-events.js";
 
 /**

@@ -2,7 +2,7 @@ import type { Member, MemberEventKind } from "../base/member.js";
 import type { Bytes, Instant } from "../base/units.js";
 import type { SwimOutput } from "../swim/host.js";
 import type { LamportTime } from "../wire/serf-messages.js";
-import type { SnapshotRecord } from "./snapshot.js";
+import type { SnapshotRecord } from "./snapshot/snapshot.js";
 
 export interface MemberEvent {
   readonly kind: MemberEventKind;

@@ -5,7 +5,7 @@ import type { JoinResult } from "../swim/join.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { JoinIntent, LamportTime, LeaveIntent } from "../wire/serf-messages.js";
 import type { SerfContext } from "./context.js";
-import type { LeaveKind } from "./snapshot-recorder.js";
+import type { LeaveKind } from "./snapshot/snapshot-recorder.js";
 
 /*
  * Broadcasts join and leave intents, and refutes leave intents about the local node while it is

@@ -6,7 +6,7 @@ import { DecodeError, tryDecode } from "../wire/errors.js";
 import { decodeSerfMessage, encodeSerfMessage } from "../wire/serf-codec.js";
 import type { KeyResponse } from "../wire/serf-messages.js";
 import type { SerfContext } from "./context.js";
-import { createDefaultQueryParams } from "./query-manager.js";
+import { createDefaultQueryParams } from "./queries/query-manager.js";
 
 type KeyResult = Pick<KeyResponse, "keys" | "message" | "result">;
 

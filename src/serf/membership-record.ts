@@ -1,7 +1,7 @@
 import { weakMemoize } from "../base/collections.js";
 import type { Member, MemberStatus } from "../base/member.js";
 import type { Bytes, Instant } from "../base/units.js";
-import type { SwimMember } from "../swim/member.js";
+import type { SwimMember } from "../swim/members/member.js";
 import { decodeTags } from "../wire/serf-codec.js";
 import type { LamportTime } from "../wire/serf-messages.js";
 

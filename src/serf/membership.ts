@@ -2,7 +2,7 @@ import type { Member, MemberStatus } from "../base/member.js";
 import { type MemberRecordTable, UnsharedMemberRecordTable } from "../base/record-map.js";
 import { type Instant, type Millis, minutes } from "../base/units.js";
 import type { DepartureCause } from "../swim/host.js";
-import type { SwimMember } from "../swim/member.js";
+import type { SwimMember } from "../swim/members/member.js";
 import type { JoinIntent, LamportTime, LeaveIntent } from "../wire/serf-messages.js";
 import type { SerfBaseContext } from "./base-context.js";
 import { IntentBuffer } from "./intent-buffer.js";

@@ -1,5 +1,5 @@
 import type { Bytes, Instant } from "../base/units.js";
-import { isDeadOrLeft } from "../swim/member.js";
+import { isDeadOrLeft } from "../swim/members/member.js";
 import type { LamportTime, SerfPushPull } from "../wire/serf-messages.js";
 import type { SerfContext } from "./context.js";
 import { handleLeaveIntent, refuteMissedLeaveIntent } from "./join-leave.js";

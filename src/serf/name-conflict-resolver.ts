@@ -5,9 +5,9 @@ import { type Bytes, type Instant, type Millis, minutes, seconds } from "../base
 import { DecodeError, tryDecode } from "../wire/errors.js";
 import { decodeSerfMessage } from "../wire/serf-codec.js";
 import { encodeText } from "../wire/text.js";
-import type { ConflictingAddress } from "./conflicting-addresses.js";
 import type { SerfContext } from "./context.js";
-import { createDefaultQueryParams, type RunningQuery } from "./query-manager.js";
+import type { ConflictingAddress } from "./extensions/conflicting-addresses.js";
+import { createDefaultQueryParams, type RunningQuery } from "./queries/query-manager.js";
 
 /**
  * A member's response to a conflict query: the address it has for our name, or undefined if it does

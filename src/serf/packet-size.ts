@@ -5,7 +5,7 @@ import {
   getMaxUserBroadcastBytes,
   getPacketBudgetBytes,
   type PacketSizeConfig,
-} from "../swim/packet-budget.js";
+} from "../swim/transport/packet-budget.js";
 import { compoundPartOverheadBytes } from "../wire/compound.js";
 import { encodePacketMessage } from "../wire/packet.js";
 import type { SerfConfig } from "./config.js";

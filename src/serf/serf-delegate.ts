@@ -2,7 +2,7 @@ import { type Address, formatAddress } from "../base/address.js";
 import { estimateRttNanos } from "../base/coordinate-distance.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { LocalNameConflict, SwimDelegate } from "../swim/host.js";
-import type { SwimMember } from "../swim/member.js";
+import type { SwimMember } from "../swim/members/member.js";
 import { DecodeError, tryDecode } from "../wire/errors.js";
 import { internBytes } from "../wire/intern.js";
 import { maxSerfMessageBytes } from "../wire/limits.js";
@@ -10,11 +10,11 @@ import { decodeAckPayload, decodeSerfMessage, encodeAckPayload } from "../wire/s
 import type { SerfMessage } from "../wire/serf-messages.js";
 import type { BroadcastKind, BroadcastQueues } from "./broadcast-queues.js";
 import type { SerfContext } from "./context.js";
+import { NameReclaimer } from "./extensions/name-reclaimer.js";
 import { handleLeaveIntent } from "./join-leave.js";
 import type { Membership } from "./membership.js";
 import { encodeLocalState, mergeRemoteState } from "./merge.js";
-import { NameReclaimer } from "./name-reclaimer.js";
-import { forwardRelayedReply } from "./query-replies.js";
+import { forwardRelayedReply } from "./queries/query-replies.js";
 import { encodeLocalTags } from "./tags.js";
 
 /**

@@ -8,7 +8,7 @@ import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { SwimCounters } from "../swim/counters.js";
 import type { StreamId } from "../swim/host.js";
 import type { JoinResult } from "../swim/join.js";
-import type { SwimMember } from "../swim/member.js";
+import type { SwimMember } from "../swim/members/member.js";
 import type { ActiveSuspicion, Swim } from "../swim/swim.js";
 import type { NodeState } from "../wire/swim-messages.js";
 import type { LocalNodeState, SerfHost, SerfState } from "./base-context.js";
@@ -17,7 +17,7 @@ import { createSerfContext, type SerfContext } from "./context.js";
 import type { Coordinate, CoordinateCounters } from "./coordinate.js";
 import type { SerfCounters } from "./counters.js";
 import type { SerfOutput } from "./events.js";
-import { validateUserQuery } from "./internal-queries.js";
+import { SeedJoiner, type SeedJoinerOptions } from "./extensions/seed-joiner.js";
 import { broadcastLeave, joinCluster, leaveCluster } from "./join-leave.js";
 import { KeyManager } from "./key-manager.js";
 import {
@@ -25,12 +25,12 @@ import {
   getResponseSizeLimit,
   validateMaxPacketSize,
 } from "./packet-size.js";
-import type { QueryListener, QueryParams, RunningQuery } from "./query-manager.js";
+import { validateUserQuery } from "./queries/internal-queries.js";
+import type { QueryListener, QueryParams, RunningQuery } from "./queries/query-manager.js";
 import { startReaper } from "./reaper.js";
 import { startRejoin } from "./rejoin.js";
-import { SeedJoiner, type SeedJoinerOptions } from "./seed-joiner.js";
 import { SerfDelegate } from "./serf-delegate.js";
-import type { LeaveKind } from "./snapshot-recorder.js";
+import type { LeaveKind } from "./snapshot/snapshot-recorder.js";
 import {
   collectSerfStats,
   countSerfResources,

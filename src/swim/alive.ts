@@ -12,7 +12,7 @@ import {
   type ReadonlyMemberRecord,
   type SwimMember,
   validateNodeName,
-} from "./member.js";
+} from "./members/member.js";
 
 /*
  * Handles alive messages: decides whether to apply one, and whether it represents a join or an

@@ -15,14 +15,14 @@ import {
   type SwimConfig,
 } from "./config.js";
 import { SwimCounters } from "./counters.js";
+import { IsolationTracker } from "./extensions/isolation.js";
+import { RingNeighbours } from "./extensions/ring-neighbours.js";
 import type { SwimDelegate, SwimHost } from "./host.js";
-import { IsolationTracker } from "./isolation.js";
-import { createMemberRecord, isEstablished, type MemberRecord } from "./member.js";
-import { createMemberStore } from "./member-store.js";
-import { MemberTable } from "./member-table.js";
+import { createMemberRecord, isEstablished, type MemberRecord } from "./members/member.js";
+import { createMemberStore } from "./members/member-store.js";
+import { MemberTable } from "./members/member-table.js";
+import type { PushPullCodec } from "./members/push-pull-codec.js";
 import { PendingAcks } from "./pending-acks.js";
-import type { PushPullCodec } from "./push-pull-codec.js";
-import { RingNeighbours } from "./ring-neighbours.js";
 import { getRetransmitClusterSize } from "./scaling.js";
 
 /**

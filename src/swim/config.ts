@@ -1,7 +1,7 @@
 import type { Address } from "../base/address.js";
 import type { Bytes } from "../base/units.js";
 import type { Keyring } from "../wire/keyring.js";
-import type { MemberStore } from "./member-store.js";
+import type { MemberStore } from "./members/member-store.js";
 
 /** The parameters of a timing profile. Durations are in {@link Millis}. */
 export type TimingProfile = Readonly<typeof lan>;

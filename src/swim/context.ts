@@ -1,13 +1,13 @@
 import type { Instant } from "../base/units.js";
-import { AddressChangeVerifier } from "./address-change-verifier.js";
 import { createSwimBaseContext, type SwimBaseContext } from "./base-context.js";
 import type { SwimConfig } from "./config.js";
+import { AddressChangeVerifier } from "./extensions/address-change/address-change-verifier.js";
+import { NodeIdentityProbe } from "./extensions/address-change/name-probe.js";
+import { JoinStormSync } from "./extensions/join-storm-sync.js";
 import type { SwimDelegate, SwimHost } from "./host.js";
-import { JoinStormSync } from "./join-storm-sync.js";
 import { LocalStateBroadcaster } from "./local-state-broadcaster.js";
-import { NodeIdentityProbe } from "./name-probe.js";
-import { PacketSender } from "./packet-sender.js";
-import { StreamManager } from "./stream-manager.js";
+import { PacketSender } from "./transport/packet-sender.js";
+import { StreamManager } from "./transport/stream-manager.js";
 
 /** The state and components shared by the protocol code of one SWIM node. */
 export interface SwimContext extends SwimBaseContext {

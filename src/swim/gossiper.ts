@@ -1,9 +1,9 @@
 import { TokenBucket } from "../base/token-bucket.js";
 import type { Instant } from "../base/units.js";
 import type { SwimContext } from "./context.js";
-import { isDeadOrLeft, type ReadonlyMemberRecord } from "./member.js";
-import { getPacketBudgetBytes } from "./packet-budget.js";
+import { isDeadOrLeft, type ReadonlyMemberRecord } from "./members/member.js";
 import { createDeadMessage } from "./suspect-dead.js";
+import { getPacketBudgetBytes } from "./transport/packet-budget.js";
 
 /** The members that one gossip tick sends packets to. */
 interface GossipTargets {

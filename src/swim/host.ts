@@ -4,7 +4,7 @@ import type { MetricsRecorder } from "../base/metrics-recorder.js";
 import type { RandomSource } from "../base/random.js";
 import type { CancellableTimerScheduler, TimerScheduler } from "../base/timers.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
-import type { SwimMember } from "./member.js";
+import type { SwimMember } from "./members/member.js";
 import type { SwimObservation } from "./observation.js";
 
 /**

@@ -1,9 +1,9 @@
 import { type Address, formatAddress } from "../base/address.js";
 import type { Instant } from "../base/units.js";
 import type { SwimContext } from "./context.js";
-import type { SwimMember } from "./member.js";
+import type { SwimMember } from "./members/member.js";
 import { startPushPull } from "./push-pull.js";
-import { closedByPeerReason } from "./stream-manager.js";
+import { closedByPeerReason } from "./transport/stream-manager.js";
 
 /** The outcome of a join. It succeeded if at least one member was contacted. */
 export interface JoinResult {

@@ -12,8 +12,8 @@ import { maxMetaBytes } from "../wire/limits.js";
 import type { AliveMessage, PushNodeState } from "../wire/swim-messages.js";
 import type { SwimBaseContext } from "./base-context.js";
 import type { MembershipUpdateSource } from "./host.js";
-import type { ReadonlyMemberRecord, SwimMember } from "./member.js";
-import type { PacketSender } from "./packet-sender.js";
+import type { ReadonlyMemberRecord, SwimMember } from "./members/member.js";
+import type { PacketSender } from "./transport/packet-sender.js";
 
 type LocalMemberDeps = SwimBaseContext & { readonly sender: PacketSender };
 

@@ -7,13 +7,13 @@ import { handleAlive } from "./alive.js";
 import { recordDecodeError } from "./base-context.js";
 import type { SwimContext } from "./context.js";
 import { classifyPacket, type ReceivedPacketKind, recordTraffic } from "./counters.js";
-import { IsolationRecovery } from "./isolation-recovery.js";
-import { isPeerMessage, isPingFor } from "./peer-contact.js";
+import { IsolationRecovery } from "./extensions/isolation-recovery.js";
+import { isPeerMessage, isPingFor } from "./extensions/peer-contact.js";
 import { PingHandler } from "./ping-handler.js";
 import type { Prober } from "./prober.js";
 import { handlePushPull } from "./push-pull.js";
-import type { StreamListener, StreamReplyCallback } from "./stream-manager.js";
 import { handleDeadMessage, handlePeerContact, handleSuspectMessage } from "./suspect-dead.js";
+import type { StreamListener, StreamReplyCallback } from "./transport/stream-manager.js";
 
 /** Passes each incoming message to the component that handles it, and records contact with peers. */
 export class MessageDispatcher implements StreamListener {

@@ -2,14 +2,14 @@ import { type Address, formatAddress, isSameAddress } from "../base/address.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../base/units.js";
 import { isValidIpLength } from "../wire/bytes.js";
 import type { IndirectPingMessage, PingMessage } from "../wire/swim-messages.js";
-import { NameConflictRateLimiter } from "./address-change-verifier.js";
 import type { SwimContext } from "./context.js";
-import { isDeadOrLeft } from "./member.js";
-import { isPingFor } from "./peer-contact.js";
+import { NameConflictRateLimiter } from "./extensions/address-change/address-change-verifier.js";
+import { isPingFor } from "./extensions/peer-contact.js";
+import { createHoldAckPayload, isWatchPing } from "./extensions/watch-messages.js";
+import { isDeadOrLeft } from "./members/member.js";
 import { startPushPull } from "./push-pull.js";
-import type { StreamReplyCallback } from "./stream-manager.js";
 import { createDeadMessage } from "./suspect-dead.js";
-import { createHoldAckPayload, isWatchPing } from "./watch-messages.js";
+import type { StreamReplyCallback } from "./transport/stream-manager.js";
 
 /**
  * How long to wait for gossip to announce an unknown sender before starting a push/pull with it.

@@ -1,6 +1,6 @@
 import type { Instant, Millis } from "../base/units.js";
-import type { ReadonlyMemberRecord } from "./member.js";
-import type { OutboundStreamStatus } from "./stream-manager.js";
+import type { ReadonlyMemberRecord } from "./members/member.js";
+import type { OutboundStreamStatus } from "./transport/stream-manager.js";
 
 /** The state of one probe in flight: direct ping, indirect pings and TCP fallback (SWIM section 3.1). */
 export class Probe {

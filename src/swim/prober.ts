@@ -2,7 +2,7 @@ import { type Address, formatAddress, isSameAddress } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { pickRandomAlivePeers } from "./base-context.js";
 import type { SwimContext } from "./context.js";
-import { type ReadonlyMemberRecord, supportsProtocol } from "./member.js";
+import { type ReadonlyMemberRecord, supportsProtocol } from "./members/member.js";
 import { Probe } from "./probe.js";
 import { recordTimerLag, reportProbe } from "./probe-report.js";
 import { createSuspectMessage, handleSuspectMessage } from "./suspect-dead.js";

@@ -5,11 +5,11 @@ import { handleAlive, isValidAliveMessage } from "./alive.js";
 import { pickRandomAlivePeers, recordDecodeError } from "./base-context.js";
 import type { SwimContext } from "./context.js";
 import type { MembershipUpdateSource } from "./host.js";
-import { isDeadOrLeft, type ReadonlyMemberRecord, type SwimMember } from "./member.js";
-import type { OutgoingPushPull } from "./push-pull-codec.js";
+import { isDeadOrLeft, type ReadonlyMemberRecord, type SwimMember } from "./members/member.js";
+import type { OutgoingPushPull } from "./members/push-pull-codec.js";
 import { scalePushPullInterval } from "./scaling.js";
-import type { StreamOutcome, StreamReplyCallback } from "./stream-manager.js";
 import { createSuspectMessage, handleDeadMessage, handleSuspectMessage } from "./suspect-dead.js";
+import type { StreamOutcome, StreamReplyCallback } from "./transport/stream-manager.js";
 
 /*
  * Push/pull anti-entropy. Two nodes exchange their full state over TCP, on join and periodically

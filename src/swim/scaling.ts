@@ -1,6 +1,6 @@
 import type { Millis } from "../base/units.js";
 import { allGossipExtensions, type SwimConfig } from "./config.js";
-import type { MemberTable } from "./member-table.js";
+import type { MemberTable } from "./members/member-table.js";
 
 /**
  * Lower bound on the cluster size from which the retransmit limit is computed. Without it, smaller

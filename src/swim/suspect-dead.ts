@@ -1,8 +1,8 @@
 import type { Instant } from "../base/units.js";
 import type { DeadMessage, SuspectMessage } from "../wire/swim-messages.js";
 import type { SwimContext } from "./context.js";
+import { isolationThresholdIntervals } from "./extensions/isolation.js";
 import type { DepartureCause } from "./host.js";
-import { isolationThresholdIntervals } from "./isolation.js";
 import {
   endSuspicion,
   isDeadOrLeft,
@@ -10,7 +10,7 @@ import {
   type MembershipUpdateContext,
   type ReadonlyMemberRecord,
   type SwimMember,
-} from "./member.js";
+} from "./members/member.js";
 import type { MemberDepartedObservation } from "./observation.js";
 import { computeMinSuspicionTimeout } from "./scaling.js";
 import { Suspicion, type SuspicionBounds } from "./suspicion.js";

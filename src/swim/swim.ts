@@ -5,19 +5,19 @@ import type { NodeState } from "../wire/swim-messages.js";
 import type { SwimConfig } from "./config.js";
 import { createSwimContext, type SwimContext } from "./context.js";
 import type { SwimCounters } from "./counters.js";
+import type { NodeIdentityProbe } from "./extensions/address-change/name-probe.js";
+import { MemberWatcher } from "./extensions/server-watch/member-watcher.js";
 import { Gossiper } from "./gossiper.js";
 import type { StreamId, SwimDelegate, SwimHost } from "./host.js";
 import { type JoinResult, joinKnownMember, joinSequentially } from "./join.js";
 import type { LocalStateBroadcaster } from "./local-state-broadcaster.js";
-import { isDeadOrLeft, type SwimMember } from "./member.js";
-import type { MemberTable } from "./member-table.js";
-import { MemberWatcher } from "./member-watcher.js";
+import { isDeadOrLeft, type SwimMember } from "./members/member.js";
+import type { MemberTable } from "./members/member-table.js";
 import { MessageDispatcher } from "./message-dispatcher.js";
-import type { NodeIdentityProbe } from "./name-probe.js";
 import { Prober } from "./prober.js";
 import { pushPullWithRandomPeer, startAntiEntropy, startPushPull } from "./push-pull.js";
-import type { StreamManager } from "./stream-manager.js";
 import { createDeadMessage, handleDeadMessage } from "./suspect-dead.js";
+import type { StreamManager } from "./transport/stream-manager.js";
 
 /** A suspicion that has not been refuted yet. */
 export interface ActiveSuspicion {

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { BroadcastQueues } from "../../src/serf/broadcast-queues.js";
 import { SerfCounters } from "../../src/serf/counters.js";
-import type { MemberTable } from "../../src/swim/member-table.js";
+import type { MemberTable } from "../../src/swim/members/member-table.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { createTestSerfContext } from "../support/serf-context.js";

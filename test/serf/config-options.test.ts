@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { seconds } from "../../src/base/units.js";
-import { validateNodeName } from "../../src/swim/member.js";
+import { validateNodeName } from "../../src/swim/members/member.js";
 import { type ClusterNode, SerfCluster } from "../support/serf-cluster.js";
 import { peerAddress, SerfHarness } from "../support/serf-harness.js";
 

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { type Address, formatAddress, isSameAddress } from "../../src/base/address.js";
-import { InternalQueryHandler } from "../../src/serf/internal-queries.js";
+import { InternalQueryHandler } from "../../src/serf/queries/internal-queries.js";
 import type { QueryMessage } from "../../src/wire/serf-messages.js";
 import { makeSerfMember } from "../support/members.js";
 import { createTestSerfContext } from "../support/serf-context.js";

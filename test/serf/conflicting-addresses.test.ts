@@ -1,5 +1,8 @@
 import { expect, test } from "vitest";
-import { ConflictingAddresses, shouldProbeAddress } from "../../src/serf/conflicting-addresses.js";
+import {
+  ConflictingAddresses,
+  shouldProbeAddress,
+} from "../../src/serf/extensions/conflicting-addresses.js";
 import type { LocalNameConflict } from "../../src/swim/host.js";
 import { peerAddress } from "../support/serf-harness.js";
 import { noBytes, stockVersions } from "../support/swim-host.js";

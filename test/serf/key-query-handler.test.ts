@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import type { Bytes } from "../../src/base/units.js";
 import type { SerfContext } from "../../src/serf/context.js";
-import { handleKeyChange, handleListKeys } from "../../src/serf/key-query-handler.js";
+import { handleKeyChange, handleListKeys } from "../../src/serf/queries/key-query-handler.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import { decodeSerfMessage, encodeSerfMessage } from "../../src/wire/serf-codec.js";
 import type { KeyResponse } from "../../src/wire/serf-messages.js";

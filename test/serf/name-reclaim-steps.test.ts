@@ -1,11 +1,15 @@
 import { describe, expect, test } from "vitest";
 import type { Address } from "../../src/base/address.js";
 import type { SerfContext } from "../../src/serf/context.js";
-import { NameReclaimer } from "../../src/serf/name-reclaimer.js";
-import type { QueryListener, QueryManager, RunningQuery } from "../../src/serf/query-manager.js";
+import { NameReclaimer } from "../../src/serf/extensions/name-reclaimer.js";
+import type {
+  QueryListener,
+  QueryManager,
+  RunningQuery,
+} from "../../src/serf/queries/query-manager.js";
+import type { NodeIdentityProbe } from "../../src/swim/extensions/address-change/name-probe.js";
 import type { LocalNameConflict } from "../../src/swim/host.js";
 import type { PreviousAddress } from "../../src/swim/local-state-broadcaster.js";
-import type { NodeIdentityProbe } from "../../src/swim/name-probe.js";
 import { encodeSerfMessage } from "../../src/wire/serf-codec.js";
 import { swimMember } from "../support/members.js";
 import { RecordedLog } from "../support/recorded-log.js";

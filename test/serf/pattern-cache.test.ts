@@ -5,7 +5,7 @@ import {
   compileRe2Pattern,
   estimateRegexCost,
   PatternCache,
-} from "../../src/serf/pattern-cache.js";
+} from "../../src/serf/queries/pattern-cache.js";
 import "../support/seed.js";
 
 test.for([

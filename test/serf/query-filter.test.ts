@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { PatternCache } from "../../src/serf/pattern-cache.js";
-import { matchesFilters } from "../../src/serf/query-inbox.js";
+import { PatternCache } from "../../src/serf/queries/pattern-cache.js";
+import { matchesFilters } from "../../src/serf/queries/query-inbox.js";
 import { encodeQueryFilter } from "../../src/wire/serf-codec.js";
 import type { QueryFilter } from "../../src/wire/serf-messages.js";
 import { RecordedLog } from "../support/recorded-log.js";

@@ -3,7 +3,7 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import { seconds } from "../../src/base/units.js";
-import type { QueryParams } from "../../src/serf/query-manager.js";
+import type { QueryParams } from "../../src/serf/queries/query-manager.js";
 import type { QueryResponse } from "../../src/wire/serf-messages.js";
 import {
   makeQueryParams,

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { minutes, seconds } from "../../src/base/units.js";
 import { startRejoin } from "../../src/serf/rejoin.js";
-import type { SnapshotState } from "../../src/serf/snapshot.js";
+import type { SnapshotState } from "../../src/serf/snapshot/snapshot.js";
 import { makeSerfMember } from "../support/members.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { type ClusterNode, emptySnapshot, SerfCluster } from "../support/serf-cluster.js";

@@ -2,13 +2,13 @@ import { describe, expect, test, vi } from "vitest";
 import type { Address } from "../../src/base/address.js";
 import { SeededRandom } from "../../src/base/random.js";
 import { type Instant, minutes, seconds } from "../../src/base/units.js";
-import { Membership } from "../../src/serf/membership.js";
-import type { SeedJoinerOptions, SeedSource } from "../../src/serf/seed-joiner.js";
+import type { SeedJoinerOptions, SeedSource } from "../../src/serf/extensions/seed-joiner.js";
 import {
   computeSeedRetryDelay,
   SeedJoiner,
   type SeedRetryState,
-} from "../../src/serf/seed-joiner.js";
+} from "../../src/serf/extensions/seed-joiner.js";
+import { Membership } from "../../src/serf/membership.js";
 import { ClusterSimulator, type SimNode } from "../../src/sim/engine/cluster-simulator.js";
 import type { Swim } from "../../src/swim/swim.js";
 import { swimMember } from "../support/members.js";

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { formatSnapshotRecord } from "../../src/serf/snapshot.js";
+import { formatSnapshotRecord } from "../../src/serf/snapshot/snapshot.js";
 import { timingProfiles } from "../../src/swim/config.js";
 import { encodeQueryFilter } from "../../src/wire/serf-codec.js";
 import { emptySnapshot } from "../support/serf-cluster.js";

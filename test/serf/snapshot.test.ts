@@ -9,8 +9,8 @@ import {
   parseSnapshotRecord,
   replaySnapshot,
   type SnapshotRecord,
-} from "../../src/serf/snapshot.js";
-import { toSnapshotRecord } from "../../src/serf/snapshot-recorder.js";
+} from "../../src/serf/snapshot/snapshot.js";
+import { toSnapshotRecord } from "../../src/serf/snapshot/snapshot-recorder.js";
 import { makeSerfMember } from "../support/members.js";
 
 const recorded = JSON.parse(

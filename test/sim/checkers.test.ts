@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import type { UserEvent } from "#serf/events.js";
 import type { SerfResourceCounts } from "#serf/stats.js";
 import { SwimCounters } from "#swim/counters.js";
-import type { SwimMember } from "#swim/member.js";
+import type { SwimMember } from "#swim/members/member.js";
 import { encodeText } from "#wire/text.js";
 import type { Member, MemberEventKind } from "../../src/base/member.js";
 import {

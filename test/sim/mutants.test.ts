@@ -3,7 +3,7 @@ import type { Instant } from "#base/units.js";
 import type { SerfEvent, SerfOutput } from "#serf/events.js";
 import { Serf } from "#serf/serf.js";
 import type { SerfResourceCounts, SerfStats } from "#serf/stats.js";
-import type { SwimMember } from "#swim/member.js";
+import type { SwimMember } from "#swim/members/member.js";
 import type { TrialPlan } from "./trial/plan.js";
 import { runTrial } from "./trial/trial.js";
 

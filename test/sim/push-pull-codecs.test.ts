@@ -5,7 +5,7 @@ import { Serf } from "#serf/serf.js";
 import { defaultStateCodec } from "#serf/state-codec.js";
 import { ClusterSimulator, type SimNodeConfig } from "#sim/cluster-simulator.js";
 import { SharedSerfState } from "#sim/shared-member-list.js";
-import { defaultPushPullCodec } from "#swim/push-pull-codec.js";
+import { defaultPushPullCodec } from "#swim/members/push-pull-codec.js";
 import { emptyBytes } from "#wire/bytes.js";
 import type { SerfPushPull } from "#wire/serf-messages.js";
 import { StreamReader } from "#wire/stream.js";

@@ -1,6 +1,6 @@
 import { type RandomSource, randomIntBelow, SeededRandom, shuffle } from "../../src/base/random.js";
 import { type Instant, type Millis, minutes, seconds } from "../../src/base/units.js";
-import type { SeedSource } from "../../src/serf/seed-joiner.js";
+import type { SeedSource } from "../../src/serf/extensions/seed-joiner.js";
 import { ClusterSimulator, type SimNode } from "../../src/sim/engine/cluster-simulator.js";
 import { noopLogger } from "../../src/sim/engine/sim-process.js";
 

@@ -1,5 +1,9 @@
 import type { Bytes, Instant } from "../../src/base/units.js";
-import type { QueryListener, QueryParams, RunningQuery } from "../../src/serf/query-manager.js";
+import type {
+  QueryListener,
+  QueryParams,
+  RunningQuery,
+} from "../../src/serf/queries/query-manager.js";
 import type { ClusterNode, SerfCluster } from "./serf-cluster.js";
 
 /** Records the acks and responses of one query in arrival order. */

@@ -11,7 +11,7 @@ import {
   replaySnapshot,
   type SnapshotRecord,
   type SnapshotState,
-} from "../../src/serf/snapshot.js";
+} from "../../src/serf/snapshot/snapshot.js";
 import { ClusterSimulator, type SimNode } from "../../src/sim/engine/cluster-simulator.js";
 import { defaultNetworkConditions, type NetworkFault } from "../../src/sim/engine/network.js";
 import type { SimProcess } from "../../src/sim/engine/sim-process.js";

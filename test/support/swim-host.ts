@@ -12,7 +12,7 @@ import type {
   SwimHost,
   SwimOutput,
 } from "../../src/swim/host.js";
-import type { SwimMember } from "../../src/swim/member.js";
+import type { SwimMember } from "../../src/swim/members/member.js";
 import type { SwimObservation } from "../../src/swim/observation.js";
 import { Swim } from "../../src/swim/swim.js";
 import { packCompound } from "../../src/wire/compound.js";

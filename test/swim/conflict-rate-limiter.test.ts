@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { minutes } from "../../src/base/units.js";
-import { NameConflictRateLimiter } from "../../src/swim/address-change-verifier.js";
+import { NameConflictRateLimiter } from "../../src/swim/extensions/address-change/address-change-verifier.js";
 import { swimMember } from "../support/members.js";
 import { address } from "../support/swim-host.js";
 

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { StreamId } from "../../src/swim/host.js";
-import { maxHoldTime } from "../../src/swim/stream-manager.js";
+import { maxHoldTime } from "../../src/swim/transport/stream-manager.js";
 import { packCompound } from "../../src/wire/compound.js";
 import { sealPacket } from "../../src/wire/envelope.js";
 import { Keyring } from "../../src/wire/keyring.js";

@@ -1,8 +1,8 @@
 import { describe, expect, test, vi } from "vitest";
 import { type Millis, minutes, seconds } from "../../src/base/units.js";
 import { type SwimConfig, timingProfiles } from "../../src/swim/config.js";
+import { createWatchPing } from "../../src/swim/extensions/watch-messages.js";
 import type { StreamId } from "../../src/swim/host.js";
-import { createWatchPing } from "../../src/swim/watch-messages.js";
 import { deliver, makeDeadMessage, takeDials } from "../support/swim-fixtures.js";
 import { makeAliveMessage, SwimHarness } from "../support/swim-host.js";
 

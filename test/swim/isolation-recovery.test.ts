@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { handleAlive } from "../../src/swim/alive.js";
 import { noGossipExtensions, timingProfiles } from "../../src/swim/config.js";
 import { createSwimContext } from "../../src/swim/context.js";
-import { IsolationRecovery } from "../../src/swim/isolation-recovery.js";
+import { IsolationRecovery } from "../../src/swim/extensions/isolation-recovery.js";
 import { handleDeadMessage, handleSuspectMessage } from "../../src/swim/suspect-dead.js";
 import {
   addressOf,

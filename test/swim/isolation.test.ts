@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { handleAlive } from "../../src/swim/alive.js";
 import { createSwimContext } from "../../src/swim/context.js";
-import { IsolationTracker } from "../../src/swim/isolation.js";
-import { createMemberRecord, type MemberRecord } from "../../src/swim/member.js";
+import { IsolationTracker } from "../../src/swim/extensions/isolation.js";
+import { createMemberRecord, type MemberRecord } from "../../src/swim/members/member.js";
 import { handlePeerContact, handleSuspectMessage } from "../../src/swim/suspect-dead.js";
 import type { SuspectMessage } from "../../src/wire/swim-messages.js";
 import {

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { SeededRandom } from "../../src/base/random.js";
-import type { MemberRecord } from "../../src/swim/member.js";
-import { MemberTable } from "../../src/swim/member-table.js";
+import type { MemberRecord } from "../../src/swim/members/member.js";
+import { MemberTable } from "../../src/swim/members/member-table.js";
 import type { NodeState } from "../../src/wire/swim-messages.js";
 import { address, noBytes, stockVersions } from "../support/swim-host.js";
 

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { handleAlive } from "../../src/swim/alive.js";
 import { pickEstablishedPeers } from "../../src/swim/base-context.js";
 import { createSwimContext } from "../../src/swim/context.js";
-import { isEstablished, validateNodeName } from "../../src/swim/member.js";
+import { isEstablished, validateNodeName } from "../../src/swim/members/member.js";
 import { handleSuspectMessage } from "../../src/swim/suspect-dead.js";
 import { swimMember } from "../support/members.js";
 import { listPeers, makeSuspectMessage } from "../support/swim-fixtures.js";

@@ -3,7 +3,7 @@ import { toIpv4MappedIp } from "../../src/base/address.js";
 import { seconds } from "../../src/base/units.js";
 import { handleAlive, isValidAliveMessage } from "../../src/swim/alive.js";
 import { createSwimContext } from "../../src/swim/context.js";
-import { MemberTable } from "../../src/swim/member-table.js";
+import { MemberTable } from "../../src/swim/members/member-table.js";
 import { handleDeadMessage, handleSuspectMessage } from "../../src/swim/suspect-dead.js";
 import { decodePacket } from "../../src/wire/packet.js";
 import type { DeadMessage, PacketMessage, SuspectMessage } from "../../src/wire/swim-messages.js";

@@ -3,7 +3,7 @@ import {
   getMaxDirectUserMessageBytes,
   getMaxUserBroadcastBytes,
   getPacketBudgetBytes,
-} from "../../src/swim/packet-budget.js";
+} from "../../src/swim/transport/packet-budget.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import { text } from "../support/swim-host.js";
 

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { SeededRandom } from "../../src/base/random.js";
-import { createMemberRecord } from "../../src/swim/member.js";
-import { createMemberStore } from "../../src/swim/member-store.js";
-import { ProbeOrder } from "../../src/swim/probe-order.js";
+import { createMemberRecord } from "../../src/swim/members/member.js";
+import { createMemberStore } from "../../src/swim/members/member-store.js";
+import { ProbeOrder } from "../../src/swim/members/probe-order.js";
 import { swimMember } from "../support/members.js";
 
 /** Returns a function that picks the next target from `ring`, whose members are named by position. */

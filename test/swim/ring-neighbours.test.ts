@@ -1,9 +1,9 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { SeededRandom, shuffle } from "../../src/base/random.js";
-import type { MemberRecord } from "../../src/swim/member.js";
-import { MemberTable } from "../../src/swim/member-table.js";
-import { RingNeighbours } from "../../src/swim/ring-neighbours.js";
+import { RingNeighbours } from "../../src/swim/extensions/ring-neighbours.js";
+import type { MemberRecord } from "../../src/swim/members/member.js";
+import { MemberTable } from "../../src/swim/members/member-table.js";
 import { noBytes, stockVersions } from "../support/swim-host.js";
 
 function createRecord(number: number): MemberRecord {

@@ -1,6 +1,6 @@
 import { describe, expect, test, vi } from "vitest";
 import { type Millis, seconds } from "../../src/base/units.js";
-import { createWatchPing, isWatchPing } from "../../src/swim/watch-messages.js";
+import { createWatchPing, isWatchPing } from "../../src/swim/extensions/watch-messages.js";
 import type { PacketMessage, PingMessage } from "../../src/wire/swim-messages.js";
 import { deliver, makeDeadMessage, quietTiming, takeMessages } from "../support/swim-fixtures.js";
 import { makeAliveMessage, type SentPacket, SwimHarness, text } from "../support/swim-host.js";

@@ -8,7 +8,7 @@ import {
   getCompactionThresholdBytes,
   type SnapshotAccumulator,
   type SnapshotRecord,
-} from "../../serf/snapshot.js";
+} from "../../serf/snapshot/snapshot.js";
 import { trySyscall } from "../../system/paths.js";
 import { DiskErrorTracker } from "../../system/system-errors.js";
 import type { TimeoutScheduler } from "../../system/timers.js";

@@ -9,7 +9,7 @@ import {
   SnapshotAccumulator,
   type SnapshotReplay,
   type SnapshotState,
-} from "../../serf/snapshot.js";
+} from "../../serf/snapshot/snapshot.js";
 import { findCorruptFileBackupPath } from "../../system/quarantine.js";
 import { describeExpectedError } from "../../system/system-errors.js";
 import { stripBom } from "../../system/text-encoding.js";

@@ -4,7 +4,7 @@ import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import type { Member } from "../../base/member.js";
 import type { LbMember } from "../../lb/model.js";
 import type { MemberFilter } from "../../rpc/api.js";
-import { compileRe2Pattern } from "../../serf/pattern-cache.js";
+import { compileRe2Pattern } from "../../serf/queries/pattern-cache.js";
 import type { Serf } from "../../serf/serf.js";
 
 /**

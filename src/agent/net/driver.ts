@@ -4,7 +4,7 @@ import { OperatorError } from "../../base/errors.js";
 import { type Bytes, type Instant, maxTimerDelay } from "../../base/units.js";
 import type { SerfEvent, SerfOutput } from "../../serf/events.js";
 import type { Serf } from "../../serf/serf.js";
-import type { SnapshotRecord } from "../../serf/snapshot.js";
+import type { SnapshotRecord } from "../../serf/snapshot/snapshot.js";
 import { closeGossipSockets, type GossipSockets } from "./sockets.js";
 
 /** Returns the current time on the agent's monotonic clock. */

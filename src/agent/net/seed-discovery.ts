@@ -4,7 +4,7 @@ import type { StructuredLogger } from "../../base/log.js";
 import { OutputTailBuffer } from "../../base/output-tail.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { getInheritedEnvironment } from "../../handlers/script/handler-input.js";
-import type { SeedSource } from "../../serf/seed-joiner.js";
+import type { SeedSource } from "../../serf/extensions/seed-joiner.js";
 import type { Serf } from "../../serf/serf.js";
 import { shellPath } from "../../system/private-runtime.js";
 import { Subprocess } from "../../system/subprocess.js";

@@ -8,8 +8,8 @@ import {
   toSerfMember,
 } from "../../serf/membership-record.js";
 import { encodeLocalTags } from "../../serf/tags.js";
-import { type MemberRecord, type SwimMember, toPushNodeState } from "../../swim/member.js";
-import type { MemberStore, ProbeOrderList } from "../../swim/member-store.js";
+import { type MemberRecord, type SwimMember, toPushNodeState } from "../../swim/members/member.js";
+import type { MemberStore, ProbeOrderList } from "../../swim/members/member-store.js";
 import { CopyOnWriteMap } from "./copy-on-write-map.js";
 import { PreEncodedList } from "./encoded-list.js";
 import {

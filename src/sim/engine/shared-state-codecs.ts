@@ -2,7 +2,7 @@ import { InvariantError } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
 import type { MembershipRecord } from "../../serf/membership-record.js";
 import type { SerfStateCodec } from "../../serf/state-codec.js";
-import { defaultPushPullCodec, type PushPullCodec } from "../../swim/push-pull-codec.js";
+import { defaultPushPullCodec, type PushPullCodec } from "../../swim/members/push-pull-codec.js";
 import { concatBytes, emptyBytes } from "../../wire/bytes.js";
 import { enforceCountLimit } from "../../wire/field-layouts.js";
 import { maxPushPullMembers } from "../../wire/limits.js";

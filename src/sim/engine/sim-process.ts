@@ -7,7 +7,7 @@ import type { Bytes, Instant } from "../../base/units.js";
 import type { SerfConfig } from "../../serf/config.js";
 import type { SerfOutput } from "../../serf/events.js";
 import { Serf } from "../../serf/serf.js";
-import type { SnapshotState } from "../../serf/snapshot.js";
+import type { SnapshotState } from "../../serf/snapshot/snapshot.js";
 import type { JoinResult } from "../../swim/join.js";
 
 /**

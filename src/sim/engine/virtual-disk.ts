@@ -7,7 +7,7 @@ import {
   replaySnapshot,
   type SnapshotRecord,
   type SnapshotReplay,
-} from "../../serf/snapshot.js";
+} from "../../serf/snapshot/snapshot.js";
 
 /** Maximum time for which lines are buffered, matching the agent's snapshot file. */
 const flushInterval: Millis = 500;

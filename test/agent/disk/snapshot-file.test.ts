@@ -11,7 +11,7 @@ import {
   formatCompactedSnapshot,
   SnapshotAccumulator,
   type SnapshotRecord,
-} from "../../../src/serf/snapshot.js";
+} from "../../../src/serf/snapshot/snapshot.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 import { RecordedMeter } from "../../support/recorded-meter.js";
 import { peerAddress } from "../../support/serf-harness.js";

@@ -1,7 +1,7 @@
 import { bytesEqual } from "#base/address.js";
 import { OperatorError } from "#base/errors.js";
 import { type Bytes, type Millis, seconds } from "#base/units.js";
-import type { KeyChangeOperation } from "#serf/key-query-handler.js";
+import type { KeyChangeOperation } from "#serf/queries/key-query-handler.js";
 import type { ClusterSimulator } from "#sim/cluster-simulator.js";
 import type { SimProcess } from "#sim/sim-process.js";
 import { Keyring } from "#wire/keyring.js";

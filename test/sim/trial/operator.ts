@@ -1,8 +1,8 @@
 import { OperatorError } from "#base/errors.js";
 import type { RandomSource } from "#base/random.js";
 import { type Bytes, type Instant, type Millis, seconds } from "#base/units.js";
-import type { KeyChangeOperation } from "#serf/key-query-handler.js";
-import { createDefaultQueryParams } from "#serf/query-manager.js";
+import type { KeyChangeOperation } from "#serf/queries/key-query-handler.js";
+import { createDefaultQueryParams } from "#serf/queries/query-manager.js";
 import type { ClusterSimulator, SimNode } from "#sim/cluster-simulator.js";
 import type { SimProcess } from "#sim/sim-process.js";
 import type { JoinResult } from "#swim/join.js";

@@ -1,0 +1,156 @@
+import { OperatorError } from "../../base/errors.js";
+import type { Bytes, Instant } from "../../base/units.js";
+import { DecodeError, tryDecode } from "../../wire/errors.js";
+import { decodeQueryFilter } from "../../wire/serf-codec.js";
+import { type QueryMessage, queryFlagAck, queryFlagNoBroadcast } from "../../wire/serf-messages.js";
+import type { SerfBaseContext } from "../base-context.js";
+import { DedupBuffer, recordDroppedMessage } from "../dedup-buffer.js";
+import { InternalQueryHandler, isInternalQuery } from "./internal-queries.js";
+import { estimateRegexCost, PatternCache } from "./pattern-cache.js";
+import {
+  type QueryReplyDeps,
+  type QueryReplyTarget,
+  sendQueryAck,
+  sendQueryResponse,
+} from "./query-replies.js";
+
+/** Maximum number of query IDs kept for deduplication, across all Lamport times. */
+const maxBufferedQueries = 65_536;
+
+/**
+ * Maximum number of queries awaiting a local response. Beyond it, the oldest is evicted and can no
+ * longer be answered.
+ */
+const maxPendingQueries = 1_024;
+
+/** Maximum total cost of the filter expressions in one query. See {@link estimateRegexCost}. */
+const maxQueryCost = 4_096;
+
+/** A query that has been delivered and may still be responded to. */
+interface PendingQuery {
+  readonly origin: QueryReplyTarget;
+  readonly deadline: Instant;
+  responded: boolean;
+}
+
+/** Handles incoming queries. Each one is acked, delivered and rebroadcast at most once. */
+export class QueryInbox {
+  readonly #ctx: QueryReplyDeps;
+  readonly recent: DedupBuffer<undefined>;
+  readonly #internal: InternalQueryHandler;
+  readonly #patterns = new PatternCache();
+  /**
+   * Bounded by {@link maxPendingQueries}. Expired entries are removed when the next query arrives.
+   */
+  readonly #pending = new Map<number, PendingQuery>();
+  #lastId = 0;
+
+  constructor(ctx: QueryReplyDeps) {
+    this.#ctx = ctx;
+    this.#internal = new InternalQueryHandler(ctx);
+    this.recent = new DedupBuffer(ctx.clocks.query, ctx.config.queryBuffer, maxBufferedQueries);
+  }
+
+  /** Number of pending queries, including expired ones that have not been removed yet. */
+  get pendingCount(): number {
+    return this.#pending.size;
+  }
+
+  /**
+   * Handles a query. Returns true if it should be rebroadcast, which does not depend on whether its
+   * filters match.
+   */
+  handle(now: Instant, message: QueryMessage): boolean {
+    const { clocks, counters, meter } = this.#ctx;
+    clocks.query.witness(message.ltime);
+    const dedupResult = this.recent.add(message.ltime, String(message.id), 1, undefined);
+    if (dedupResult !== "new") {
+      recordDroppedMessage(this.#ctx, "query", message, dedupResult);
+      return false;
+    }
+    counters.queries += 1;
+    meter.count(`serf.queries.${message.name}`);
+    if (matchesFilters(this.#ctx, this.#patterns, message.filters)) this.#accept(now, message);
+    return (message.flags & queryFlagNoBroadcast) === 0;
+  }
+
+  /**
+   * Responds to a delivered query. Throws {@link OperatorError} if the query is unknown, expired or
+   * already answered, or if the response is too large.
+   */
+  respond(now: Instant, id: number, payload: Bytes): void {
+    const query = this.#pending.get(id);
+    if (query === undefined) throw new OperatorError("No pending queries matching ID");
+    const deadlineError = now > query.deadline ? "response is past the deadline" : undefined;
+    const blockingError = query.responded ? "response already sent" : deadlineError;
+    const failure = sendQueryResponse(this.#ctx, query.origin, payload, blockingError);
+    if (failure !== undefined) throw new OperatorError(failure);
+    query.responded = true;
+  }
+
+  #accept(now: Instant, message: QueryMessage): void {
+    this.#ctx.recorder?.witness("query-clock", message.ltime);
+    if ((message.flags & queryFlagAck) !== 0) sendQueryAck(this.#ctx, message);
+    if (isInternalQuery(message.name)) this.#internal.handle(now, message);
+    else this.#deliver(now, message);
+  }
+
+  #deliver(now: Instant, message: QueryMessage): void {
+    const deadline = now + message.timeout;
+    this.#lastId += 1;
+    for (const [id, query] of this.#pending) {
+      if (query.deadline < now || this.#pending.size >= maxPendingQueries) this.#pending.delete(id);
+    }
+    this.#pending.set(this.#lastId, { origin: copyOrigin(message), deadline, responded: false });
+    this.#ctx.emit({
+      kind: "query",
+      id: this.#lastId,
+      ltime: message.ltime,
+      name: message.name,
+      payload: Uint8Array.from(message.payload ?? []),
+      deadline,
+      from: message.sourceNode,
+    });
+  }
+}
+
+/**
+ * Returns true if all filters match the local node. An undecodable filter, or an invalid or overly
+ * expensive expression, never matches.
+ */
+export function matchesFilters(
+  { config, log, localState }: SerfBaseContext,
+  patterns: PatternCache,
+  filters: readonly Bytes[] = [],
+): boolean {
+  let cost = 0;
+  return filters.every((bytes) => {
+    const filter = tryDecode(decodeQueryFilter, bytes);
+    if (filter instanceof DecodeError) {
+      log.warn({ reason: filter.message }, "failed to decode a query filter");
+      return false;
+    }
+    if (filter.kind === "nodes") return filter.nodes.includes(config.name);
+    cost += estimateRegexCost(filter.expr);
+    if (cost > maxQueryCost) {
+      log.warn({ cost }, "query filters are too large to evaluate");
+      return false;
+    }
+    const pattern = patterns.compile(filter.expr);
+    if (pattern !== undefined) return pattern.test(localState.tags.get(filter.tag) ?? "");
+    log.warn({}, `failed to compile filter regex (${filter.expr.slice(0, 256)})`);
+    return false;
+  });
+}
+
+/** Copies the fields needed to respond, so that they outlive the packet. */
+function copyOrigin({
+  ltime,
+  id,
+  ip,
+  port,
+  sourceNode,
+  relayFactor,
+}: QueryMessage): QueryReplyTarget {
+  return { ltime, id, ip: Uint8Array.from(ip), port, sourceNode, relayFactor };
+}

@@ -1,0 +1,86 @@
+import type { Member, MemberEventKind } from "../../base/member.js";
+import { scheduleRepeating, type TimerScheduler } from "../../base/timers.js";
+import type { Instant, Millis } from "../../base/units.js";
+import type { LamportTime } from "../../wire/serf-messages.js";
+import type { LamportClock } from "../lamport-clock.js";
+import type { SnapshotClockKind, SnapshotRecord, SnapshotState } from "./snapshot.js";
+
+/**
+ * Whether a node that leaves is expected back, as when its service is restarted. Peers see no
+ * difference, but only a permanent leave discards the snapshot.
+ */
+export type LeaveKind = "permanent" | "restart";
+
+/** Interval at which the member clock is checked and recorded. */
+const clockInterval: Millis = 500;
+
+/**
+ * Emits the snapshot records that let the node rejoin and restore its clocks after a restart. It
+ * receives every change immediately, before event coalescing.
+ */
+export class SnapshotRecorder {
+  readonly #clock: LamportClock;
+  readonly #record: (record: SnapshotRecord) => void;
+  /** The last recorded time of each clock. */
+  readonly #times: Record<SnapshotClockKind, LamportTime>;
+  #leave: LeaveKind | undefined;
+
+  /** `recovered` is the state already in the snapshot file, and `clock` is the member clock. */
+  constructor(
+    recovered: SnapshotState,
+    clock: LamportClock,
+    record: (record: SnapshotRecord) => void,
+  ) {
+    const { eventClock, queryClock } = recovered;
+    this.#clock = clock;
+    this.#record = record;
+    this.#times = { clock: recovered.clock, "event-clock": eventClock, "query-clock": queryClock };
+  }
+
+  start(timers: TimerScheduler, now: Instant): void {
+    scheduleRepeating(timers, now, clockInterval, () => this.#recordClock());
+  }
+
+  recordMemberEvent(kind: MemberEventKind, member: Member): void {
+    if (this.#leave !== undefined) return;
+    const record = toSnapshotRecord(kind, member);
+    if (record !== undefined) this.#record(record);
+    this.#recordClock();
+  }
+
+  /** Records the Lamport time of an accepted user event or query, including internal queries. */
+  witness(kind: "event-clock" | "query-clock", ltime: LamportTime): void {
+    if (this.#leave !== "permanent") this.#advance(kind, ltime);
+  }
+
+  /**
+   * Records a graceful leave. Later member events are not recorded, so members that stop together
+   * still find each other. After a permanent leave, neither are user events and queries.
+   */
+  recordLeave(kind: LeaveKind): void {
+    if (this.#leave !== undefined) return;
+    this.#leave = kind;
+    if (kind === "permanent") this.#record({ kind: "leave" });
+  }
+
+  /** Records the last witnessed time, which is one less than the clock's current value. */
+  #recordClock(): void {
+    this.#advance("clock", this.#clock.time - 1);
+  }
+
+  #advance(kind: SnapshotClockKind, ltime: LamportTime): void {
+    if (ltime <= this.#times[kind]) return;
+    this.#times[kind] = ltime;
+    this.#record({ kind, ltime });
+  }
+}
+
+/** Returns the snapshot record for a member event. Only joins, leaves and failures are recorded. */
+export function toSnapshotRecord(
+  kind: MemberEventKind,
+  { address, name }: Member,
+): SnapshotRecord | undefined {
+  if (kind === "member-join") return { kind: "alive", name, address };
+  if (kind === "member-leave" || kind === "member-failed") return { kind: "not-alive", name };
+  return undefined;
+}

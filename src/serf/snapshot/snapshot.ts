@@ -1,0 +1,139 @@
+import { type Address, formatAddress, parseIp } from "../../base/address.js";
+import type { LamportTime } from "../../wire/serf-messages.js";
+
+/** One line of a snapshot file. */
+export type SnapshotRecord =
+  | { readonly kind: "alive"; readonly name: string; readonly address: Address }
+  | { readonly kind: "not-alive"; readonly name: string }
+  | { readonly kind: SnapshotClockKind; readonly ltime: LamportTime }
+  | { readonly kind: "leave" };
+
+/** Maps each clock's name in the file to its {@link SnapshotState} field, in file order. */
+const clockFields = {
+  clock: "clock",
+  "event-clock": "eventClock",
+  "query-clock": "queryClock",
+} as const;
+
+export type SnapshotClockKind = keyof typeof clockFields;
+
+const clockKinds = Object.keys(clockFields) as readonly SnapshotClockKind[];
+
+/** The state obtained by replaying a snapshot file. Each clock holds the last witnessed time. */
+export interface SnapshotState {
+  /** Addresses of the members that were alive, keyed by name. */
+  readonly alive: ReadonlyMap<string, Address>;
+  readonly clock: LamportTime;
+  readonly eventClock: LamportTime;
+  readonly queryClock: LamportTime;
+}
+
+/** The result of replaying a snapshot file. */
+export interface SnapshotReplay extends SnapshotState {
+  /** Unrecognized lines that were skipped. */
+  readonly unknown: readonly string[];
+}
+
+/** Maximum number of unrecognized lines to report. Further ones are skipped silently. */
+const maxReportedLines = 16;
+
+/**
+ * Formats a record as a newline-terminated line. Returns undefined if the name contains a newline,
+ * which would corrupt the file. Serf writes such names anyway.
+ */
+export function formatSnapshotRecord(record: SnapshotRecord): string | undefined {
+  if (record.kind === "leave") return "leave\n";
+  if ("ltime" in record) return `${record.kind}: ${record.ltime}\n`;
+  if (record.name.includes("\n")) return undefined;
+  if (record.kind === "not-alive") return `not-alive: ${record.name}\n`;
+  return `alive: ${record.name} ${formatAddress(record.address)}\n`;
+}
+
+/**
+ * Parses one line, without its newline. Returns "nothing" for a comment or legacy coordinate line,
+ * and undefined if the line is not recognized.
+ */
+export function parseSnapshotRecord(line: string): SnapshotRecord | "nothing" | undefined {
+  if (line.startsWith("#") || line.startsWith("coordinate: ")) return "nothing";
+  if (line === "leave") return { kind: "leave" };
+  const [, label, rest = ""] = /^([a-z-]+): (.*)$/s.exec(line) ?? [];
+  if (label === "alive") return parseAlive(rest);
+  if (label === "not-alive") return { kind: "not-alive", name: rest };
+  const kind = clockKinds.find((clock) => clock === label);
+  const ltime = /^\d+$/.test(rest) ? Number(rest) : Number.NaN;
+  return kind !== undefined && Number.isSafeInteger(ltime) ? { kind, ltime } : undefined;
+}
+
+/**
+ * Replays a snapshot file. Text after the last newline is an incomplete write and is ignored. A
+ * leave record discards all earlier state unless `rejoinAfterLeave` is set.
+ */
+export function replaySnapshot(text: string, rejoinAfterLeave: boolean): SnapshotReplay {
+  const accumulator = new SnapshotAccumulator(rejoinAfterLeave);
+  const unknown: string[] = [];
+  for (const line of text.split("\n").slice(0, -1)) {
+    const record = parseSnapshotRecord(line);
+    if (record === "nothing") continue;
+    if (record !== undefined) accumulator.add(record);
+    else if (unknown.length < maxReportedLines) unknown.push(line);
+  }
+  const { alive, clock, eventClock, queryClock } = accumulator;
+  return { alive, clock, eventClock, queryClock, unknown };
+}
+
+/** Serializes `state` as a compacted snapshot file: the alive members followed by the clocks. */
+export function formatCompactedSnapshot(state: SnapshotState): string {
+  const records: SnapshotRecord[] = [];
+  for (const [name, address] of state.alive) records.push({ kind: "alive", name, address });
+  for (const kind of clockKinds) records.push({ kind, ltime: state[clockFields[kind]] });
+  return records.map((record) => formatSnapshotRecord(record) ?? "").join("");
+}
+
+/** Returns the file size at which the snapshot should be compacted. */
+export function getCompactionThresholdBytes(aliveCount: number): number {
+  return Math.max(131_072, 256 * aliveCount);
+}
+
+/** Parses a name, which may contain spaces, followed by `ip:port` or `[ip]:port`. */
+function parseAlive(rest: string): SnapshotRecord | undefined {
+  const space = rest.lastIndexOf(" ");
+  const hostPort = rest.slice(space + 1);
+  const [, bracketed, bare, port] = /^(?:\[([^\]]*)\]|([^:]*)):(\d{1,5})$/.exec(hostPort) ?? [];
+  const ip = parseIp(bracketed ?? bare ?? "");
+  if (space < 0 || ip === undefined || Number(port) > 65_535) return undefined;
+  return { kind: "alive", name: rest.slice(0, space), address: { ip, port: Number(port) } };
+}
+
+/** Builds a {@link SnapshotState} by applying records one at a time. */
+export class SnapshotAccumulator implements SnapshotState {
+  /**
+   * Addresses of the members that were alive, keyed by name. Its size is bounded by the number of
+   * names in the applied records.
+   */
+  readonly alive = new Map<string, Address>();
+  readonly #rejoinAfterLeave: boolean;
+  clock: LamportTime = 0;
+  eventClock: LamportTime = 0;
+  queryClock: LamportTime = 0;
+
+  /**
+   * Starts from `state`, if given. A leave record discards all earlier state unless
+   * `rejoinAfterLeave` is set.
+   */
+  constructor(rejoinAfterLeave: boolean, state?: SnapshotState) {
+    this.#rejoinAfterLeave = rejoinAfterLeave;
+    if (state === undefined) return;
+    for (const [name, address] of state.alive) this.alive.set(name, address);
+    for (const kind of clockKinds) this[clockFields[kind]] = state[clockFields[kind]];
+  }
+
+  add(record: SnapshotRecord): void {
+    if (record.kind === "alive") this.alive.set(record.name, record.address);
+    else if (record.kind === "not-alive") this.alive.delete(record.name);
+    else if (record.kind !== "leave") this[clockFields[record.kind]] = record.ltime;
+    else if (!this.#rejoinAfterLeave) {
+      this.alive.clear();
+      for (const kind of clockKinds) this[clockFields[kind]] = 0;
+    }
+  }
+}
