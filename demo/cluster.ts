@@ -1,6 +1,6 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { shellQuote } from "#base/shell-words.js";
+import { shellQuote } from "#base/text/shell-words.js";
 import type { Millis } from "#base/units.js";
 import { AgentProcess, type AgentProcessOptions, packageRoot } from "#harness/agent-process.js";
 import { findFreePort } from "#harness/loopback.js";

@@ -2,7 +2,7 @@ import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:
 import { tmpdir } from "node:os";
 import { delimiter, join, resolve } from "node:path";
 import { OperatorError } from "#base/errors.js";
-import { shellQuote } from "#base/shell-words.js";
+import { shellQuote } from "#base/text/shell-words.js";
 import type { Millis } from "#base/units.js";
 import { gossipdBin, packageRoot } from "#harness/agent-process.js";
 import { ManagedProcess } from "#harness/managed-process.js";

@@ -1,4 +1,4 @@
-import { pluralize } from "#base/format-text.js";
+import { pluralize } from "#base/text/format-text.js";
 import type { Millis } from "#base/units.js";
 import type { ConvergenceChecker } from "./expectation.js";
 import { type RequestOutcome, RequestTally } from "./load.js";

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { pluralize } from "#base/format-text.js";
+import { pluralize } from "#base/text/format-text.js";
 import type { Instant, Millis } from "#base/units.js";
 import { pollUntil } from "#harness/waiting.js";
 import type { DemoCluster } from "./cluster.js";

@@ -1,7 +1,7 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { MemberEventKind } from "#base/member.js";
+import type { MemberEventKind } from "#base/cluster/member.js";
 import type { Millis } from "#base/units.js";
 import type { AgentKind } from "#harness/agent-process.js";
 import { eventually, pause } from "#harness/waiting.js";

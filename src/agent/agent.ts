@@ -1,5 +1,5 @@
 import { hostname } from "node:os";
-import { stateTagName } from "../base/member.js";
+import { stateTagName } from "../base/cluster/member.js";
 import { type Millis, seconds } from "../base/units.js";
 import type { RpcApi } from "../rpc/api.js";
 import type { LeaveKind } from "../serf/snapshot/snapshot-recorder.js";

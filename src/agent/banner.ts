@@ -1,4 +1,4 @@
-import { formatAddress } from "../base/address.js";
+import { formatAddress } from "../base/cluster/address.js";
 import type { AgentContext } from "./context.js";
 import type { BannerEntry } from "./log/agent-output.js";
 

@@ -1,4 +1,4 @@
-import { stateTagName } from "../base/member.js";
+import { stateTagName } from "../base/cluster/member.js";
 import { memberReportQueryName } from "../observe/why/member-report.js";
 import type { RpcApi } from "../rpc/api.js";
 import { RpcServer } from "../rpc/server.js";

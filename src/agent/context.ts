@@ -1,7 +1,7 @@
-import type { Address } from "../base/address.js";
-import { encodeBase64 } from "../base/base64.js";
+import type { Address } from "../base/cluster/address.js";
+import { type Member, stateTagName } from "../base/cluster/member.js";
 import type { StructuredLogger } from "../base/log.js";
-import { type Member, stateTagName } from "../base/member.js";
+import { encodeBase64 } from "../base/text/base64.js";
 import { ClusterEventDispatcher } from "../handlers/dispatch/event-hub.js";
 import { HandlerJournal } from "../handlers/journal/handler-journal.js";
 import { getInheritedEnvironment } from "../handlers/script/handler-input.js";

@@ -1,6 +1,6 @@
 import { asOperatorErrorOrRethrow, OperatorError } from "../base/errors.js";
+import type { WarningCallback } from "../base/json/trailing-data.js";
 import { lazyImport } from "../base/lazy-import.js";
-import type { WarningCallback } from "../base/trailing-data.js";
 import { type ConfigInputs, loadConfig } from "./config/config.js";
 import { throwConfigError } from "./config/config-errors.js";
 import { loadAndCheckLbConfig } from "./config/lb-config.js";

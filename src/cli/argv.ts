@@ -1,6 +1,6 @@
-import { parseDuration } from "../base/duration.js";
 import { OperatorError, runIgnoringOperatorError } from "../base/errors.js";
-import { parseGoBoolean, parseGoInteger } from "../base/go-flag-values.js";
+import { parseGoBoolean, parseGoInteger } from "../base/input/go-flag-values.js";
+import { parseDuration } from "../base/time/duration.js";
 import { type Millis, nanosPerMilli } from "../base/units.js";
 import type { CliCommand, FlagSpec, ParsedArgs } from "./command.js";
 
@@ -229,7 +229,7 @@ export async function suggestClosestName(
   input: string,
   known: readonly { readonly name: string }[],
 ) {
-  const { findClosestMatch } = await import("../base/suggest.js");
+  const { findClosestMatch } = await import("../base/input/suggest.js");
   const names = known.map(({ name }) => name);
   return findClosestMatch(input, names);
 }

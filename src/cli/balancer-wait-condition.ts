@@ -1,5 +1,5 @@
-import { formatTruncatedList, pluralize } from "../base/format-text.js";
-import { balancerTagName, isDrainingOrInMaintenance, type Member } from "../base/member.js";
+import { balancerTagName, isDrainingOrInMaintenance, type Member } from "../base/cluster/member.js";
+import { formatTruncatedList, pluralize } from "../base/text/format-text.js";
 import { selectBalancers } from "../lb/balancer-acks.js";
 import {
   type LbStatusResponse,

@@ -1,6 +1,6 @@
-import type { CompletionHint } from "../base/completion-hint.js";
-import type { DroppedLinesNoticeFormatter } from "../base/non-blocking-writer.js";
+import type { CompletionHint } from "../base/input/completion-hint.js";
 import type { Bytes, Millis } from "../base/units.js";
+import type { DroppedLinesNoticeFormatter } from "../system/non-blocking-writer.js";
 import type { Environment } from "../system/process-group.js";
 
 /**

@@ -1,6 +1,6 @@
-import { compareStrings } from "../base/compare-strings.js";
-import { formatDuration } from "../base/duration.js";
-import { pluralize } from "../base/format-text.js";
+import { compareStrings } from "../base/text/compare-strings.js";
+import { pluralize } from "../base/text/format-text.js";
+import { formatDuration } from "../base/time/duration.js";
 import type { BalancerDrainAck, DrainTargetState, DrainWait } from "../lb/balancer-acks.js";
 import { formatVerdict } from "../lb/verdict.js";
 import type { Terminal } from "./command.js";

@@ -1,9 +1,12 @@
-import { sortEntriesByKey } from "../base/compare-strings.js";
 import { OperatorError } from "../base/errors.js";
+import { sortEntriesByKey } from "../base/text/compare-strings.js";
 import { formatLocalTime } from "../system/timers.js";
 import type { FlagSpec, ParsedArgs, Terminal } from "./command.js";
 
-export { escapeControlCharacters, escapeControlsAndWhitespace } from "../base/escape-controls.js";
+export {
+  escapeControlCharacters,
+  escapeControlsAndWhitespace,
+} from "../base/text/escape-controls.js";
 
 export const outputFormatFlag: FlagSpec = {
   flag: "format",

@@ -1,6 +1,6 @@
-import { formatHostPort } from "../base/address.js";
+import { formatHostPort } from "../base/cluster/address.js";
 import { OperatorError, withErrorPrefixAsync, wrapOperatorError } from "../base/errors.js";
-import { stripQuotes } from "../base/shell-words.js";
+import { stripQuotes } from "../base/text/shell-words.js";
 import { RpcClient } from "../rpc/client.js";
 import type { RpcTimeouts } from "../rpc/connection.js";
 import { parsePortOrService } from "../system/port-number.js";

@@ -1,5 +1,5 @@
+import type { Member } from "../base/cluster/member.js";
 import { withErrorPrefixAsync } from "../base/errors.js";
-import type { Member } from "../base/member.js";
 import { type Bytes, seconds } from "../base/units.js";
 import type { MemberFilter } from "../rpc/api.js";
 import type { RpcClient } from "../rpc/client.js";

@@ -1,5 +1,5 @@
 import { OperatorError } from "../base/errors.js";
-import { pluralize } from "../base/format-text.js";
+import { pluralize } from "../base/text/format-text.js";
 import { hours, type Millis, seconds } from "../base/units.js";
 import type { ProfileName, SimulationJob } from "../sim/report/job.js";
 import { defineFlags, type ParsedArgs } from "./command.js";

@@ -1,8 +1,8 @@
 import { writeFileSync } from "node:fs";
 import { Socket } from "node:net";
-import { type NonBlockingSink, NonBlockingWriter } from "../base/non-blocking-writer.js";
 import { formatSystemError } from "../base/system-errors.js";
 import type { Bytes } from "../base/units.js";
+import { type NonBlockingSink, NonBlockingWriter } from "../system/non-blocking-writer.js";
 
 /**
  * `process.stdout` or `process.stderr`. It is a `Socket` for pipes and TTYs, and a plain stream

@@ -1,7 +1,7 @@
-import { sortEntriesByKey } from "../base/compare-strings.js";
+import type { Member } from "../base/cluster/member.js";
 import { withErrorPrefixAsync } from "../base/errors.js";
-import { formatTruncatedList, pluralize } from "../base/format-text.js";
-import type { Member } from "../base/member.js";
+import { sortEntriesByKey } from "../base/text/compare-strings.js";
+import { formatTruncatedList, pluralize } from "../base/text/format-text.js";
 import { type Millis, seconds } from "../base/units.js";
 import type { LocalAgentInfo } from "../observe/member-info.js";
 import type { MemberListDigestResponse } from "../observe/view/view-query.js";

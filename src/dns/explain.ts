@@ -1,4 +1,4 @@
-import { formatIp } from "../base/address.js";
+import { formatIp } from "../base/cluster/address.js";
 import type { Resolution, ResolvedPlace } from "../observe/resolution.js";
 import { type DnsMembershipSnapshot, DnsNameIndex, type DnsNamingConfig } from "./name-index.js";
 import { escapeBackslashes } from "./names.js";

@@ -1,6 +1,6 @@
-import { formatIp, parseIp, unmapIpv4 } from "../base/address.js";
-import { isHostLabel, maxDnsNameLength } from "../base/dns-name.js";
-import { balancerTagName } from "../base/member.js";
+import { formatIp, parseIp, unmapIpv4 } from "../base/cluster/address.js";
+import { balancerTagName } from "../base/cluster/member.js";
+import { isHostLabel, maxDnsNameLength } from "../base/text/dns-name.js";
 import type { Bytes } from "../base/units.js";
 import type { LbMember } from "../lb/model.js";
 import type { TagSelector } from "../lb/selector.js";

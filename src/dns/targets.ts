@@ -1,4 +1,4 @@
-import { formatIp, parseIp, unmapIpv4 } from "../base/address.js";
+import { formatIp, parseIp, unmapIpv4 } from "../base/cluster/address.js";
 import { hash32 } from "../base/random.js";
 import type { Bytes } from "../base/units.js";
 import type { LbMember } from "../lb/model.js";

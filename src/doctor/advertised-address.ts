@@ -3,9 +3,9 @@
  * connections itself, but replies to its probes and queries are lost. These checks run first, and
  * the members whose silence they explain are not checked for a firewall.
  */
-import { formatAddress } from "../base/address.js";
+import { formatAddress } from "../base/cluster/address.js";
+import type { Member } from "../base/cluster/member.js";
 import { groupBy } from "../base/collections.js";
-import type { Member } from "../base/member.js";
 import type { AddressDiagnosis } from "../observe/reachability.js";
 import {
   createHostRemediationStep,

@@ -1,4 +1,4 @@
-import { formatHostPort } from "../base/address.js";
+import { formatHostPort } from "../base/cluster/address.js";
 import { OperatorError } from "../base/errors.js";
 import type { AgentDiagnosticInfo, ApplicationStatus } from "../observe/agent-setup.js";
 import type { HandlerStatus } from "../observe/handler-run.js";

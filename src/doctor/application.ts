@@ -1,8 +1,8 @@
 import { basename } from "node:path";
-import { classifyApplicationExit } from "../base/application-exit.js";
-import { pluralize } from "../base/format-text.js";
-import { parseFirstShellCommand } from "../base/shell-words.js";
+import { pluralize } from "../base/text/format-text.js";
+import { parseFirstShellCommand } from "../base/text/shell-words.js";
 import type { ApplicationReadinessCheck, ApplicationStatus } from "../observe/agent-setup.js";
+import { classifyApplicationExit } from "../supervise/application-exit.js";
 import { getPortListenStatus, listProcessTreeListeners } from "../system/listening-sockets.js";
 import type { Finding } from "./finding.js";
 import { downgradeToWarning, FindingCollector, type FindingDetails, quotePath } from "./finding.js";

@@ -1,7 +1,7 @@
 import { dirname } from "node:path";
-import { formatDuration } from "../base/duration.js";
-import { pluralize } from "../base/format-text.js";
-import { shellQuoteIfNeeded } from "../base/shell-words.js";
+import { pluralize } from "../base/text/format-text.js";
+import { shellQuoteIfNeeded } from "../base/text/shell-words.js";
+import { formatDuration } from "../base/time/duration.js";
 import type { BalancerConfig, LbConfig } from "../lb/config/config.js";
 import type { MembershipView } from "../lb/model.js";
 import type { LbStatusResponse } from "../lb/queries.js";

@@ -1,7 +1,7 @@
-import { formatAddress } from "../base/address.js";
+import { formatAddress } from "../base/cluster/address.js";
+import type { Member } from "../base/cluster/member.js";
 import { asOperatorErrorOrRethrow } from "../base/errors.js";
-import { pluralize } from "../base/format-text.js";
-import type { Member } from "../base/member.js";
+import { pluralize } from "../base/text/format-text.js";
 import type { RpcClient } from "../rpc/client.js";
 import { findAddressProblems } from "./advertised-address.js";
 import type { Finding } from "./finding.js";

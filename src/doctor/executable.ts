@@ -1,5 +1,5 @@
 import { basename, dirname, isAbsolute } from "node:path";
-import { shellQuoteIfNeeded } from "../base/shell-words.js";
+import { shellQuoteIfNeeded } from "../base/text/shell-words.js";
 import { findInPath, getPathKind, isExecutable } from "../system/paths.js";
 import type { Finding } from "./finding.js";
 import { type FindingCollector, quotePath } from "./finding.js";

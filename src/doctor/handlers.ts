@@ -1,7 +1,7 @@
 import { isAbsolute } from "node:path";
-import { formatDuration } from "../base/duration.js";
-import { pluralize } from "../base/format-text.js";
-import { parseFirstShellCommand } from "../base/shell-words.js";
+import { pluralize } from "../base/text/format-text.js";
+import { parseFirstShellCommand } from "../base/text/shell-words.js";
+import { formatDuration } from "../base/time/duration.js";
 import type { HandlerRun, HandlerStatus } from "../observe/handler-run.js";
 import { findInPath, isExecutable } from "../system/paths.js";
 import { getShellSearchPath, shellPath } from "../system/private-runtime.js";

@@ -1,5 +1,5 @@
 import { stat } from "node:fs/promises";
-import { normalizeIp } from "../base/address.js";
+import { normalizeIp } from "../base/cluster/address.js";
 import { asOperatorErrorOrRethrow } from "../base/errors.js";
 import { parseBindAddresses } from "../lb/haproxy/binds.js";
 import { parseHaproxyArgs } from "../lb/haproxy/command-line.js";

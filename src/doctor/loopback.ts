@@ -1,5 +1,5 @@
-import { formatAddress, formatIp } from "../base/address.js";
-import type { Member } from "../base/member.js";
+import { formatAddress, formatIp } from "../base/cluster/address.js";
+import type { Member } from "../base/cluster/member.js";
 import { createHostRemediationStep, type Finding, FindingCollector } from "./finding.js";
 import { listLocalIps } from "./ports.js";
 

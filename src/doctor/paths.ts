@@ -1,7 +1,7 @@
 import { constants, type Dirent, openSync, readdirSync, readSync, statSync } from "node:fs";
 import { basename, dirname, isAbsolute, join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { findClosestMatch } from "../base/suggest.js";
+import { findClosestMatch } from "../base/input/suggest.js";
 import { canAccess, getPathKind, trySyscall } from "../system/paths.js";
 import { fileTooLargeError, maxProxyConfigBytes, withFileDescriptor } from "../system/read-text.js";
 import { type FindingCollector, quotePath } from "./finding.js";

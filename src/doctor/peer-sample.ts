@@ -1,5 +1,5 @@
-import { pluralize } from "../base/format-text.js";
-import type { Member } from "../base/member.js";
+import type { Member } from "../base/cluster/member.js";
+import { pluralize } from "../base/text/format-text.js";
 import type { Reachability } from "../observe/reachability.js";
 import {
   createHostRemediationStep,

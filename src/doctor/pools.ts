@@ -1,5 +1,5 @@
-import { pluralize } from "../base/format-text.js";
-import { shellQuoteIfNeeded } from "../base/shell-words.js";
+import { pluralize } from "../base/text/format-text.js";
+import { shellQuoteIfNeeded } from "../base/text/shell-words.js";
 import type { BalancerConfig, PoolConfig } from "../lb/config/config.js";
 import type { MembershipView } from "../lb/model.js";
 import { indexMembersByName, type PoolCandidate, PoolCandidates } from "../lb/policy/candidates.js";

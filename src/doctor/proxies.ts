@@ -1,9 +1,9 @@
 import { basename, resolve } from "node:path";
-import { formatHostPort, formatIp } from "../base/address.js";
+import { formatHostPort, formatIp } from "../base/cluster/address.js";
+import { balancerTagName, getMemberServiceState, type Member } from "../base/cluster/member.js";
 import { countOccurrences } from "../base/collections.js";
 import { catchOperatorError, runIgnoringOperatorError } from "../base/errors.js";
-import { balancerTagName, getMemberServiceState, type Member } from "../base/member.js";
-import { parseFirstShellCommand, shellQuoteIfNeeded } from "../base/shell-words.js";
+import { parseFirstShellCommand, shellQuoteIfNeeded } from "../base/text/shell-words.js";
 import type { LbConfig } from "../lb/config/config.js";
 import { detectProxyKind, readLbConfig } from "../lb/config/config-file.js";
 import { listDeclaredServers } from "../lb/haproxy/config-servers.js";

@@ -4,7 +4,7 @@ import {
   type OperatorError,
   runIgnoringOperatorError,
 } from "../base/errors.js";
-import { pluralize } from "../base/format-text.js";
+import { pluralize } from "../base/text/format-text.js";
 import { servicePoolPrefix } from "../lb/config/service-pools.js";
 import { findManagedBlocks, listBlockNames } from "../lb/file/marker.js";
 import { parseHaproxyErrorLine } from "../lb/haproxy/responses.js";

@@ -1,4 +1,4 @@
-import { formatHostPort } from "../base/address.js";
+import { formatHostPort } from "../base/cluster/address.js";
 import { asOperatorErrorOrRethrow, OperatorError } from "../base/errors.js";
 import { resolvesWithin } from "../system/timers.js";
 import { type AgentConnection, checkAgent, openAgentConnection } from "./agent-connection.js";

@@ -1,7 +1,7 @@
 import { lookup } from "node:dns/promises";
 import type { Socket } from "node:net";
-import { formatHostPort, formatIp, normalizeIp } from "../base/address.js";
-import type { Member } from "../base/member.js";
+import { formatHostPort, formatIp, normalizeIp } from "../base/cluster/address.js";
+import type { Member } from "../base/cluster/member.js";
 import { classifySocketError } from "../observe/reachability.js";
 import {
   filterListenersByIp,

@@ -1,6 +1,6 @@
 import { constants } from "node:fs";
 import { basename, dirname, extname } from "node:path";
-import { parseFirstShellCommand } from "../base/shell-words.js";
+import { parseFirstShellCommand } from "../base/text/shell-words.js";
 import { runProgram } from "../lb/run-program.js";
 import { getPortListenStatus, readListeningSockets } from "../system/listening-sockets.js";
 import { canAccess, getPathKind } from "../system/paths.js";

@@ -1,4 +1,4 @@
-import { pluralize } from "../base/format-text.js";
+import { pluralize } from "../base/text/format-text.js";
 import type { BalancerConfig } from "../lb/config/config.js";
 import { createServicePoolConfig, getServiceName } from "../lb/config/service-pools.js";
 import { type MembershipView, serviceClaimsPool } from "../lb/model.js";

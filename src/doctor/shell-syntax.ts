@@ -1,6 +1,6 @@
 import { realpathSync } from "node:fs";
 import { basename } from "node:path";
-import { shellQuoteIfNeeded } from "../base/shell-words.js";
+import { shellQuoteIfNeeded } from "../base/text/shell-words.js";
 import { type Millis, seconds } from "../base/units.js";
 import { runProgram } from "../lb/run-program.js";
 import { findInPath, trySyscall } from "../system/paths.js";

@@ -1,5 +1,5 @@
-import { formatTruncatedList } from "../base/format-text.js";
-import { balancerTagName } from "../base/member.js";
+import { balancerTagName } from "../base/cluster/member.js";
+import { formatTruncatedList } from "../base/text/format-text.js";
 import type { LbConfig, PoolConfig } from "../lb/config/config.js";
 import { listPoolSettings } from "../lb/config/service-pools.js";
 import type { LbMember, MembershipView } from "../lb/model.js";

@@ -1,5 +1,5 @@
 import { readFile } from "node:fs/promises";
-import { parseFirstShellCommand, shellQuoteIfNeeded } from "../base/shell-words.js";
+import { parseFirstShellCommand, shellQuoteIfNeeded } from "../base/text/shell-words.js";
 import { type LbConfig, stripPrefixLength } from "../lb/config/config.js";
 import type { MembershipView } from "../lb/model.js";
 import type { LbStatus } from "../lb/report/status.js";

@@ -5,7 +5,7 @@ import { bodyLimit } from "hono/body-limit";
 import { Hono } from "hono/tiny";
 import { groupBy } from "../base/collections.js";
 import { getErrorMessage, InvariantError, OperatorError } from "../base/errors.js";
-import * as json from "../base/json-schema.js";
+import * as json from "../base/json/json-schema.js";
 import { lazyImport } from "../base/lazy-import.js";
 import type { HttpServerDeps } from "./host.js";
 import { HttpError } from "./http-error.js";

@@ -1,4 +1,4 @@
-import * as json from "../base/json-schema.js";
+import * as json from "../base/json/json-schema.js";
 import { adminStates } from "../lb/model.js";
 import type { Resolution } from "../observe/resolution.js";
 

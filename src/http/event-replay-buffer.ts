@@ -1,6 +1,6 @@
 import { isUtf8 } from "node:buffer";
 import { randomBytes } from "node:crypto";
-import type { InferFields } from "../base/json-schema.js";
+import type { InferFields } from "../base/json/json-schema.js";
 import type { AgentEvent } from "../observe/agent-event.js";
 import type { EventHistoryEntry } from "../observe/event-history.js";
 import type {

@@ -1,5 +1,5 @@
+import type { Member } from "../base/cluster/member.js";
 import type { StructuredLogger } from "../base/log.js";
-import type { Member } from "../base/member.js";
 import { seconds } from "../base/units.js";
 import type { LbStatus } from "../lb/report/status.js";
 import type { EventHistoryEntry } from "../observe/event-history.js";

@@ -1,4 +1,4 @@
-import * as json from "../base/json-schema.js";
+import * as json from "../base/json/json-schema.js";
 
 const httpErrorCodes = {
   400: "bad_request",

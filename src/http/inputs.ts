@@ -1,6 +1,6 @@
 import { isUtf8 } from "node:buffer";
-import { isNonNegativeInteger, isObject, tryParseJson } from "../base/json-object.js";
-import * as json from "../base/json-schema.js";
+import { isNonNegativeInteger, isObject, tryParseJson } from "../base/json/json-object.js";
+import * as json from "../base/json/json-schema.js";
 import { HttpError } from "./http-error.js";
 import type { QueryParameter, QueryParameterSpecs, RouteContext } from "./route.js";
 

@@ -1,4 +1,4 @@
-import type { Components, JsonSchema } from "../base/json-schema.js";
+import type { Components, JsonSchema } from "../base/json/json-schema.js";
 import { errorBodySchema } from "./http-error.js";
 import { type HttpRoute, healthCheckPaths, type ResponseSpec } from "./route.js";
 

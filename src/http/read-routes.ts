@@ -1,5 +1,5 @@
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
-import * as json from "../base/json-schema.js";
+import * as json from "../base/json/json-schema.js";
 import { type LbStatus, lbStatusSchema } from "../lb/report/status.js";
 import { createHandlerNamer } from "../observe/handler-names.js";
 import { type HandlerStatus, handlerListSchema, handlerLogSchema } from "../observe/handler-run.js";

@@ -1,7 +1,7 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import type { Context } from "hono";
-import type { Schema } from "../base/json-schema.js";
+import type { Schema } from "../base/json/json-schema.js";
 import type { EventReplayBuffer } from "./event-replay-buffer.js";
 import type { SseStreamRegistry } from "./event-streams.js";
 import type { HttpLimits, HttpServerDeps } from "./host.js";

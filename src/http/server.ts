@@ -9,12 +9,12 @@ import {
 import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { isMainThread } from "node:worker_threads";
-import { formatHostPort } from "../base/address.js";
-import { ConnectionLimiter } from "../base/connection-limiter.js";
+import { formatHostPort } from "../base/cluster/address.js";
 import { getErrorMessage, OperatorError } from "../base/errors.js";
 import { lazyImport } from "../base/lazy-import.js";
 import { getErrnoCode } from "../base/system-errors.js";
 import { bindServer } from "../rpc/listener.js";
+import { ConnectionLimiter } from "../system/connection-limiter.js";
 import { tryConnect } from "../system/probe.js";
 import type { createRequestHandler } from "./app.js";
 import { EventReplayBuffer } from "./event-replay-buffer.js";

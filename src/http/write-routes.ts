@@ -1,4 +1,4 @@
-import * as json from "../base/json-schema.js";
+import * as json from "../base/json/json-schema.js";
 import { handlerRerunSchema } from "../observe/handler-run.js";
 import { payloadFields } from "../observe/server-sent-events.js";
 import type { RpcQueryParams } from "../rpc/api.js";

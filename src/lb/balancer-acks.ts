@@ -1,4 +1,4 @@
-import { balancerTagName } from "../base/member.js";
+import { balancerTagName } from "../base/cluster/member.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
 import type { DrainResponse } from "./host.js";
 import type { LbMember } from "./model.js";

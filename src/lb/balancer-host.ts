@@ -1,5 +1,5 @@
+import { balancerTagName } from "../base/cluster/member.js";
 import { getErrorMessage, runIgnoringOperatorError } from "../base/errors.js";
-import { balancerTagName } from "../base/member.js";
 import type { Bytes, Millis } from "../base/units.js";
 import { scheduleTimeout } from "../system/timers.js";
 import type { LbConfig } from "./config/config.js";

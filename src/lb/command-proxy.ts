@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from "node:util";
-import { formatHostPort } from "../base/address.js";
+import { formatHostPort } from "../base/cluster/address.js";
 import { asOperatorErrorOrRethrow, OperatorError } from "../base/errors.js";
-import { isObject } from "../base/json-object.js";
+import { isObject } from "../base/json/json-object.js";
 import type { Millis } from "../base/units.js";
 import { CommandBlockLines } from "./command/block-lines.js";
 import { CommandDrainMonitor } from "./command/drain-monitor.js";

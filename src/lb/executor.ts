@@ -1,7 +1,7 @@
 import { join } from "node:path";
 import { createDeferred } from "../base/deferred.js";
-import { formatDuration } from "../base/duration.js";
 import { OperatorError } from "../base/errors.js";
+import { formatDuration } from "../base/time/duration.js";
 import { type Millis, seconds } from "../base/units.js";
 import { raceTimeout } from "../system/timers.js";
 import type { BalancerConfig } from "./config/config.js";

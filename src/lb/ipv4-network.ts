@@ -1,4 +1,4 @@
-import { parseIp } from "../base/address.js";
+import { parseIp } from "../base/cluster/address.js";
 
 /** An IPv4 network. `base` is the network address as a number. */
 export interface Ipv4Network {

@@ -1,4 +1,4 @@
-import { isStringArray } from "../base/json-object.js";
+import { isStringArray } from "../base/json/json-object.js";
 import type { BalancerConfig } from "./config/config.js";
 import { findPoolConfig, getServiceName } from "./config/service-pools.js";
 import {

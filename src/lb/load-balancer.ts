@@ -1,7 +1,7 @@
 import { join } from "node:path";
+import { balancerTagName, isDrainingOrInMaintenance } from "../base/cluster/member.js";
 import { catchOperatorError, getErrorMessage, OperatorError } from "../base/errors.js";
 import { lazyImport } from "../base/lazy-import.js";
-import { balancerTagName, isDrainingOrInMaintenance } from "../base/member.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { BalancerConfig, LbConfig } from "./config/config.js";
 import { listPoolSettings } from "./config/service-pools.js";

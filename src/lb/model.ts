@@ -1,6 +1,6 @@
-import { formatIp } from "../base/address.js";
-import { compareStrings } from "../base/compare-strings.js";
-import type { Member } from "../base/member.js";
+import { formatIp } from "../base/cluster/address.js";
+import type { Member } from "../base/cluster/member.js";
+import { compareStrings } from "../base/text/compare-strings.js";
 import type { Instant, Millis } from "../base/units.js";
 
 /** A cluster member as seen by the load balancer, either in the agent or over RPC. */

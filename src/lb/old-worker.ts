@@ -5,7 +5,7 @@
 // which server, and how many connections they have to it. A driver supplies the workers and their
 // servers. A worker that cannot be inspected counts as using every server, and is never acted on.
 import { setTimeout as sleep } from "node:timers/promises";
-import { formatHostPort } from "../base/address.js";
+import { formatHostPort } from "../base/cluster/address.js";
 import { ignoreOperatorError } from "../base/errors.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
 import { trySyscall } from "../system/paths.js";

@@ -13,8 +13,8 @@
 import { constants } from "node:fs";
 import { lstat, open, stat } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
-import { type BackoffRange, computeBackoff } from "../base/backoff.js";
 import { OperatorError } from "../base/errors.js";
+import { type BackoffRange, computeBackoff } from "../base/time/backoff.js";
 import { type Instant, minutes, seconds } from "../base/units.js";
 import {
   isSameFile,

@@ -1,7 +1,11 @@
-import { parseDuration } from "../base/duration.js";
 import { asOperatorErrorOrRethrow, OperatorError } from "../base/errors.js";
-import { getJsonField, isNonNegativeInteger, tryParseJsonObject } from "../base/json-object.js";
-import * as json from "../base/json-schema.js";
+import {
+  getJsonField,
+  isNonNegativeInteger,
+  tryParseJsonObject,
+} from "../base/json/json-object.js";
+import * as json from "../base/json/json-schema.js";
+import { parseDuration } from "../base/time/duration.js";
 import type { Bytes, Instant } from "../base/units.js";
 import type { DrainResponse, LbCommand } from "./host.js";
 import type { LoadBalancer } from "./load-balancer.js";

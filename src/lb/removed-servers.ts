@@ -1,4 +1,4 @@
-import { formatHostPort } from "../base/address.js";
+import { formatHostPort } from "../base/cluster/address.js";
 import type { Millis } from "../base/units.js";
 import type { BalancerConfig } from "./config/config.js";
 import { findPoolConfig } from "./config/service-pools.js";

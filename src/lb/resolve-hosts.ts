@@ -1,5 +1,5 @@
 import { lookup } from "node:dns/promises";
-import { normalizeIp } from "../base/address.js";
+import { normalizeIp } from "../base/cluster/address.js";
 import { type Millis, seconds } from "../base/units.js";
 import { raceTimeout } from "../system/timers.js";
 

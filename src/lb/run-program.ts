@@ -1,9 +1,9 @@
 import { basename } from "node:path";
-import { formatDuration } from "../base/duration.js";
-import { pluralize } from "../base/format-text.js";
-import { OutputTailBuffer } from "../base/output-tail.js";
 import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
+import { pluralize } from "../base/text/format-text.js";
+import { formatDuration } from "../base/time/duration.js";
 import type { Bytes, Millis } from "../base/units.js";
+import { OutputTailBuffer } from "../system/output-tail.js";
 import { defaultSearchPath, findInPath } from "../system/paths.js";
 import type { Environment } from "../system/process-group.js";
 import { Subprocess, type SubprocessExit } from "../system/subprocess.js";

@@ -4,7 +4,7 @@
 // server. A worker with more clients than such requests has a client whose request it has not
 // forwarded yet. That count holds only if each client has one request, so the driver says which
 // clients can have more.
-import { formatHostPort } from "../base/address.js";
+import { formatHostPort } from "../base/cluster/address.js";
 import { groupBy } from "../base/collections.js";
 import { OperatorError } from "../base/errors.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";

@@ -1,4 +1,4 @@
-import { formatIp, parseIp, unmapIpv4 } from "../base/address.js";
+import { formatIp, parseIp, unmapIpv4 } from "../base/cluster/address.js";
 import { getErrorMessage } from "../base/errors.js";
 
 /** Either a validated value or a one-line validation error. */

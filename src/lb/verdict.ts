@@ -1,4 +1,4 @@
-import { formatHostPort } from "../base/address.js";
+import { formatHostPort } from "../base/cluster/address.js";
 import type { AdminStateCause, DesiredServer, LiveServer } from "./model.js";
 
 /**

@@ -1,6 +1,6 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 import type { Agent as Embedded } from "../agent/agent.js";
-import type { KeyOperation } from "../base/key-report.js";
+import type { KeyOperation } from "../base/cluster/key-report.js";
 import type { Resolution } from "../observe/resolution.js";
 import type { RpcApi } from "../rpc/api.js";
 import { queryInProcess } from "../rpc/query-members.js";

@@ -1,5 +1,5 @@
 import { OperatorError } from "../base/errors.js";
-import { isObject, isStringArray } from "../base/json-object.js";
+import { isObject, isStringArray } from "../base/json/json-object.js";
 import type { StringRecord } from "./members.js";
 
 /*

@@ -1,10 +1,10 @@
 // Conversions between the library's public types and the internal RPC types.
 
 import { EventEmitter, on } from "node:events";
-import { formatIp } from "../base/address.js";
+import { formatIp } from "../base/cluster/address.js";
+import type { KeyReport as ClusterKeyReport } from "../base/cluster/key-report.js";
+import type { Member as ClusterMember } from "../base/cluster/member.js";
 import { asOperatorErrorOrRethrow, OperatorError, withDefaultErrorCode } from "../base/errors.js";
-import type { KeyReport as ClusterKeyReport } from "../base/key-report.js";
-import type { Member as ClusterMember } from "../base/member.js";
 import type * as rpc from "../rpc/api.js";
 import type { RemoteQuery } from "../rpc/client.js";
 import { getRpcErrorCode, parseJoinFailures } from "../rpc/errors.js";

@@ -1,5 +1,5 @@
+import { memberEventKinds } from "../base/cluster/member.js";
 import { OperatorError } from "../base/errors.js";
-import { memberEventKinds } from "../base/member.js";
 import {
   createInvalidArgumentError,
   type Payload,

@@ -1,4 +1,4 @@
-import { estimateRttNanos } from "../base/coordinate-distance.js";
+import { estimateRttNanos } from "../base/cluster/coordinate-distance.js";
 import { nanosPerMilli } from "../base/units.js";
 
 /** String key-value pairs as a plain object. */

@@ -1,4 +1,4 @@
-import type { MemberEventKind } from "../base/member.js";
+import type { MemberEventKind } from "../base/cluster/member.js";
 import type { Millis } from "../base/units.js";
 import type { SwimObservation } from "../swim/observation.js";
 

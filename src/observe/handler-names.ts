@@ -1,5 +1,5 @@
 import { groupBy } from "../base/collections.js";
-import { getProgramName } from "../base/shell-words.js";
+import { getProgramName } from "../base/text/shell-words.js";
 import type { HandlerStatus } from "./handler-run.js";
 
 /** Keeps a name short enough for its ordinal to survive the truncation of metric labels. */

@@ -1,4 +1,4 @@
-import * as json from "../base/json-schema.js";
+import * as json from "../base/json/json-schema.js";
 import type { Millis } from "../base/units.js";
 
 export type HandlerRun = json.Infer<typeof handlerRunSchema>;

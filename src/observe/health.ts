@@ -1,5 +1,5 @@
-import { escapeControlCharacters } from "../base/escape-controls.js";
-import { pluralize } from "../base/format-text.js";
+import { escapeControlCharacters } from "../base/text/escape-controls.js";
+import { pluralize } from "../base/text/format-text.js";
 import type { LocalAgentInfo } from "./member-info.js";
 
 /** The inputs of an agent health check. */

@@ -1,4 +1,4 @@
-import * as json from "../base/json-schema.js";
+import * as json from "../base/json/json-schema.js";
 import type { AgentDiagnosticInfo, ApplicationStatus } from "./agent-setup.js";
 import type { EventHistoryEntry } from "./event-history.js";
 import {

@@ -1,4 +1,4 @@
-import * as json from "../base/json-schema.js";
+import * as json from "../base/json/json-schema.js";
 import { getErrnoCode } from "../base/system-errors.js";
 
 export type PingOutcome = json.Infer<typeof pingOutcome>;

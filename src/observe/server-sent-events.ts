@@ -1,5 +1,5 @@
-import * as json from "../base/json-schema.js";
-import { memberEventKinds } from "../base/member.js";
+import { memberEventKinds } from "../base/cluster/member.js";
+import * as json from "../base/json/json-schema.js";
 import type { EventHistoryEntry } from "./event-history.js";
 import { memberInfoSchema } from "./member-info.js";
 import { agentEventKinds } from "./why/event-descriptors.js";

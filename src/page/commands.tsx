@@ -1,6 +1,6 @@
 import type { JSX } from "preact";
 import { useRef, useState } from "preact/hooks";
-import { shellQuoteIfNeeded } from "../base/shell-words.js";
+import { shellQuoteIfNeeded } from "../base/text/shell-words.js";
 import type { LocalAgentInfo } from "../observe/member-info.js";
 
 /** A command to copy, with where to run it and any prerequisites. */

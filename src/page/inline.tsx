@@ -1,5 +1,5 @@
 import type { ComponentProps, JSX } from "preact";
-import { sortEntriesByKey } from "../base/compare-strings.js";
+import { sortEntriesByKey } from "../base/text/compare-strings.js";
 import type { SentencePart } from "./descriptions.js";
 import { sanitizeText, truncateMiddle } from "./format.js";
 import { usePageActions } from "./hooks.js";

@@ -1,4 +1,4 @@
-import { getMemberServiceState, stateTagName } from "../base/member.js";
+import { getMemberServiceState, stateTagName } from "../base/cluster/member.js";
 import type { LbStatus } from "../lb/report/status.js";
 import type { MemberInfo } from "../observe/member-info.js";
 

@@ -1,7 +1,7 @@
 import type { JSX } from "preact";
 import { useRef, useState } from "preact/hooks";
-import { formatHostPort } from "../base/address.js";
-import { compareStrings } from "../base/compare-strings.js";
+import { formatHostPort } from "../base/cluster/address.js";
+import { compareStrings } from "../base/text/compare-strings.js";
 import { type Millis, minutes } from "../base/units.js";
 import type { PoolStatus, ServerStatus } from "../lb/report/status.js";
 import { needsAttention } from "../lb/verdict.js";

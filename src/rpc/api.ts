@@ -1,6 +1,6 @@
-import type { VivaldiPosition } from "../base/coordinate-distance.js";
-import type { KeyOperation, KeyReport } from "../base/key-report.js";
-import type { Member } from "../base/member.js";
+import type { VivaldiPosition } from "../base/cluster/coordinate-distance.js";
+import type { KeyOperation, KeyReport } from "../base/cluster/key-report.js";
+import type { Member } from "../base/cluster/member.js";
 import type { Bytes, Millis } from "../base/units.js";
 
 /** Fields shared by user events and queries. */

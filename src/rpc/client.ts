@@ -1,7 +1,7 @@
+import type { KeyOperation, KeyReport } from "../base/cluster/key-report.js";
+import type { Member } from "../base/cluster/member.js";
 import { createDeferred } from "../base/deferred.js";
 import { OperatorError, type OperatorErrorCode } from "../base/errors.js";
-import type { KeyOperation, KeyReport } from "../base/key-report.js";
-import type { Member } from "../base/member.js";
 import type { Bytes, Millis } from "../base/units.js";
 import type {
   IntrospectionMethodName,

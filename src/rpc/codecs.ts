@@ -1,4 +1,4 @@
-import { sortEntriesByKey } from "../base/compare-strings.js";
+import { sortEntriesByKey } from "../base/text/compare-strings.js";
 import type { Bytes } from "../base/units.js";
 import { FramingError } from "./framing.js";
 

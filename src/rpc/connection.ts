@@ -1,10 +1,10 @@
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
-import { formatHostPort } from "../base/address.js";
+import { formatHostPort } from "../base/cluster/address.js";
 import { createDeferred } from "../base/deferred.js";
-import { formatDuration } from "../base/duration.js";
 import { getErrorMessage, OperatorError, type OperatorErrorCode } from "../base/errors.js";
 import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
+import { formatDuration } from "../base/time/duration.js";
 import { type Millis, maxTimerDelay, seconds } from "../base/units.js";
 import { toRpcError } from "./errors.js";
 import { FramingError, MsgpackStreamReader } from "./framing.js";

@@ -2,7 +2,7 @@
 import { createHash, timingSafeEqual } from "node:crypto";
 import { once } from "node:events";
 import type { Server, Socket } from "node:net";
-import { formatHostPort, normalizeIp } from "../base/address.js";
+import { formatHostPort, normalizeIp } from "../base/cluster/address.js";
 import { OperatorError } from "../base/errors.js";
 import { classifyListenError, formatSystemError } from "../base/system-errors.js";
 

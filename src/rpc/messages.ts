@@ -1,6 +1,6 @@
+import { type Member, memberStatuses } from "../base/cluster/member.js";
 import { weakMemoize } from "../base/collections.js";
 import { OperatorError } from "../base/errors.js";
-import { type Member, memberStatuses } from "../base/member.js";
 import { type Millis, nanosPerMilli } from "../base/units.js";
 import type { RpcCoordinate, RpcEvent, RpcQueryParams, RpcQueryRecord, RpcStats } from "./api.js";
 import {

@@ -1,9 +1,9 @@
 import { createServer, type Server, type Socket } from "node:net";
-import { formatHostPort } from "../base/address.js";
-import { ConnectionLimiter } from "../base/connection-limiter.js";
+import { formatHostPort } from "../base/cluster/address.js";
 import { getErrorMessage } from "../base/errors.js";
-import { TokenBucket } from "../base/token-bucket.js";
+import { TokenBucket } from "../base/time/token-bucket.js";
 import type { Millis } from "../base/units.js";
+import { ConnectionLimiter } from "../system/connection-limiter.js";
 import type { RpcApi } from "./api.js";
 import { type RpcCounters, type RpcLimits, type RpcServerContext, rpcLimits } from "./host.js";
 import { bindServer, createTokenVerifier, getClientIp } from "./listener.js";

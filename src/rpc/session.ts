@@ -1,7 +1,7 @@
 import type { Socket } from "node:net";
+import type { KeyReport } from "../base/cluster/key-report.js";
 import { getErrorMessage, InvariantError, OperatorError } from "../base/errors.js";
-import { tryParseJsonObject } from "../base/json-object.js";
-import type { KeyReport } from "../base/key-report.js";
+import { tryParseJsonObject } from "../base/json/json-object.js";
 import type { RpcSequenceNumber } from "./codecs.js";
 import { FramingError, MsgpackStreamReader } from "./framing.js";
 import type { RpcServerContext } from "./host.js";

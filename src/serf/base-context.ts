@@ -1,7 +1,7 @@
 import type { StructuredLogger } from "../base/log.js";
 import { type MetricsRecorder, noopMetricsRecorder } from "../base/metrics-recorder.js";
 import type { RandomSource } from "../base/random.js";
-import { TimerQueue, type TimerScheduler } from "../base/timers.js";
+import { TimerQueue, type TimerScheduler } from "../base/time/timers.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { SwimHost } from "../swim/host.js";
 import type { Swim } from "../swim/swim.js";

@@ -1,4 +1,7 @@
-import { computeRawVivaldiDistance, estimateRttNanos } from "../base/coordinate-distance.js";
+import {
+  computeRawVivaldiDistance,
+  estimateRttNanos,
+} from "../base/cluster/coordinate-distance.js";
 import type { RandomSource } from "../base/random.js";
 import { type Millis, nanosPerMilli } from "../base/units.js";
 import type { CoordinateMessage } from "../wire/serf-codec.js";

@@ -1,4 +1,4 @@
-import type { Member, MemberEventKind } from "../base/member.js";
+import type { Member, MemberEventKind } from "../base/cluster/member.js";
 import type { Bytes, Instant } from "../base/units.js";
 import type { SwimOutput } from "../swim/host.js";
 import type { LamportTime } from "../wire/serf-messages.js";

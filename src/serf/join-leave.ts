@@ -1,4 +1,4 @@
-import type { Address } from "../base/address.js";
+import type { Address } from "../base/cluster/address.js";
 import { OperatorError } from "../base/errors.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
 import type { JoinResult } from "../swim/join.js";

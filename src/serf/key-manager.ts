@@ -1,5 +1,5 @@
+import type { KeyOperation, KeyReport } from "../base/cluster/key-report.js";
 import { asOperatorErrorOrRethrow, OperatorError } from "../base/errors.js";
-import type { KeyOperation, KeyReport } from "../base/key-report.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { emptyBytes } from "../wire/bytes.js";
 import { DecodeError, tryDecode } from "../wire/errors.js";

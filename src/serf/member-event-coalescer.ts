@@ -1,8 +1,8 @@
-import { formatIp, isSameAddress } from "../base/address.js";
-import { compareByName } from "../base/compare-strings.js";
-import type { Member, MemberEventKind, VersionRange } from "../base/member.js";
+import { formatIp, isSameAddress } from "../base/cluster/address.js";
+import type { Member, MemberEventKind, VersionRange } from "../base/cluster/member.js";
 import { type MemberRecordTable, UnsharedMemberRecordTable } from "../base/record-map.js";
-import type { TimerScheduler } from "../base/timers.js";
+import { compareByName } from "../base/text/compare-strings.js";
+import type { TimerScheduler } from "../base/time/timers.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { DepartureCause } from "../swim/host.js";
 import { computeMinSuspicionTimeout } from "../swim/scaling.js";

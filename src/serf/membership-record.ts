@@ -1,5 +1,5 @@
+import type { Member, MemberStatus } from "../base/cluster/member.js";
 import { weakMemoize } from "../base/collections.js";
-import type { Member, MemberStatus } from "../base/member.js";
 import type { Bytes, Instant } from "../base/units.js";
 import type { SwimMember } from "../swim/members/member.js";
 import { decodeTags } from "../wire/serf-codec.js";

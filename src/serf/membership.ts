@@ -1,4 +1,4 @@
-import type { Member, MemberStatus } from "../base/member.js";
+import type { Member, MemberStatus } from "../base/cluster/member.js";
 import { type MemberRecordTable, UnsharedMemberRecordTable } from "../base/record-map.js";
 import { type Instant, type Millis, minutes } from "../base/units.js";
 import type { DepartureCause } from "../swim/host.js";

@@ -1,4 +1,4 @@
-import { type Address, formatAddress, isSameAddress } from "../base/address.js";
+import { type Address, formatAddress, isSameAddress } from "../base/cluster/address.js";
 import { asOperatorErrorOrRethrow } from "../base/errors.js";
 import type { StructuredLogger } from "../base/log.js";
 import { type Bytes, type Instant, type Millis, minutes, seconds } from "../base/units.js";

@@ -1,7 +1,7 @@
-import { type Address, formatAddress, isSameAddress } from "../base/address.js";
-import type { Member } from "../base/member.js";
+import { type Address, formatAddress, isSameAddress } from "../base/cluster/address.js";
+import type { Member } from "../base/cluster/member.js";
 import { randomIntBelow } from "../base/random.js";
-import { scheduleRepeating } from "../base/timers.js";
+import { scheduleRepeating } from "../base/time/timers.js";
 import type { Instant } from "../base/units.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { LeaveIntent } from "../wire/serf-messages.js";

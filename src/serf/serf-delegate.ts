@@ -1,5 +1,5 @@
-import { type Address, formatAddress } from "../base/address.js";
-import { estimateRttNanos } from "../base/coordinate-distance.js";
+import { type Address, formatAddress } from "../base/cluster/address.js";
+import { estimateRttNanos } from "../base/cluster/coordinate-distance.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { LocalNameConflict, SwimDelegate } from "../swim/host.js";
 import type { SwimMember } from "../swim/members/member.js";

@@ -1,9 +1,9 @@
-import type { Address } from "../base/address.js";
-import { compareByName } from "../base/compare-strings.js";
+import type { Address } from "../base/cluster/address.js";
+import type { KeyOperation, KeyReport } from "../base/cluster/key-report.js";
+import type { Member } from "../base/cluster/member.js";
 import { assert } from "../base/errors.js";
-import type { KeyOperation, KeyReport } from "../base/key-report.js";
-import type { Member } from "../base/member.js";
-import { scheduleRepeating, type TimerQueue } from "../base/timers.js";
+import { compareByName } from "../base/text/compare-strings.js";
+import { scheduleRepeating, type TimerQueue } from "../base/time/timers.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { SwimCounters } from "../swim/counters.js";
 import type { StreamId } from "../swim/host.js";

@@ -1,5 +1,5 @@
 import { OperatorError } from "../base/errors.js";
-import type { TimerScheduler } from "../base/timers.js";
+import type { TimerScheduler } from "../base/time/timers.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { emptyBytes } from "../wire/bytes.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";

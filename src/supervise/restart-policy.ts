@@ -1,6 +1,6 @@
 import { constants } from "node:os";
-import { type BackoffRange, computeBackoff } from "../base/backoff.js";
 import { OperatorError } from "../base/errors.js";
+import { type BackoffRange, computeBackoff } from "../base/time/backoff.js";
 import { type Millis, seconds } from "../base/units.js";
 
 /** Determines whether an application that exits on its own is restarted. */

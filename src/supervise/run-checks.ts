@@ -1,8 +1,8 @@
-import { redactUrl } from "../base/address.js";
-import { formatDuration } from "../base/duration.js";
-import { OutputTailBuffer } from "../base/output-tail.js";
+import { redactUrl } from "../base/cluster/address.js";
 import { formatSystemError } from "../base/system-errors.js";
+import { formatDuration } from "../base/time/duration.js";
 import type { Millis } from "../base/units.js";
+import { OutputTailBuffer } from "../system/output-tail.js";
 import { shellPath } from "../system/private-runtime.js";
 import { probeUrl, tryConnect } from "../system/probe.js";
 import type { Environment } from "../system/process-group.js";

@@ -1,8 +1,8 @@
 import { constants as system } from "node:os";
-import { formatExitStatus } from "../base/application-exit.js";
 import type { StructuredLogger } from "../base/log.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
 import type { ApplicationExit, SupervisedApplication } from "./application.js";
+import { formatExitStatus } from "./application-exit.js";
 import { RestartBackoff, type RestartPolicy } from "./restart-policy.js";
 
 /** The supervisor's dependencies and callbacks. */

@@ -1,4 +1,4 @@
-import { bytesEqual, formatAddress, isSameAddress } from "../base/address.js";
+import { bytesEqual, formatAddress, isSameAddress } from "../base/cluster/address.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { emptyBytes, isValidIpLength } from "../wire/bytes.js";
 import type { AliveMessage } from "../wire/swim-messages.js";

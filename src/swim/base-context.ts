@@ -1,6 +1,6 @@
-import { type Address, formatAddress } from "../base/address.js";
+import { type Address, formatAddress } from "../base/cluster/address.js";
 import type { MetricsRecorder } from "../base/metrics-recorder.js";
-import { TokenBucket } from "../base/token-bucket.js";
+import { TokenBucket } from "../base/time/token-bucket.js";
 import { type Instant, minutes } from "../base/units.js";
 import { emptyBytes } from "../wire/bytes.js";
 import { AuthenticationError, DecodeError } from "../wire/errors.js";

@@ -1,4 +1,4 @@
-import type { Address } from "../base/address.js";
+import type { Address } from "../base/cluster/address.js";
 import type { Bytes } from "../base/units.js";
 import type { Keyring } from "../wire/keyring.js";
 import type { MemberStore } from "./members/member-store.js";

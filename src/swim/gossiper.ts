@@ -1,4 +1,4 @@
-import { TokenBucket } from "../base/token-bucket.js";
+import { TokenBucket } from "../base/time/token-bucket.js";
 import type { Instant } from "../base/units.js";
 import type { SwimContext } from "./context.js";
 import { isDeadOrLeft, type ReadonlyMemberRecord } from "./members/member.js";

@@ -1,8 +1,8 @@
-import type { Address } from "../base/address.js";
+import type { Address } from "../base/cluster/address.js";
 import type { StructuredLogger } from "../base/log.js";
 import type { MetricsRecorder } from "../base/metrics-recorder.js";
 import type { RandomSource } from "../base/random.js";
-import type { CancellableTimerScheduler, TimerScheduler } from "../base/timers.js";
+import type { CancellableTimerScheduler, TimerScheduler } from "../base/time/timers.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { SwimMember } from "./members/member.js";
 import type { SwimObservation } from "./observation.js";

@@ -1,4 +1,4 @@
-import { type Address, formatAddress } from "../base/address.js";
+import { type Address, formatAddress } from "../base/cluster/address.js";
 import type { Instant } from "../base/units.js";
 import type { SwimContext } from "./context.js";
 import type { SwimMember } from "./members/member.js";

@@ -4,7 +4,7 @@ import {
   formatAddress,
   formatIp,
   isSameAddress,
-} from "../base/address.js";
+} from "../base/cluster/address.js";
 import { assert } from "../base/errors.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { emptyBytes } from "../wire/bytes.js";

@@ -1,4 +1,4 @@
-import { type Address, formatAddress, isSameAddress } from "../base/address.js";
+import { type Address, formatAddress, isSameAddress } from "../base/cluster/address.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { openPacket } from "../wire/envelope.js";
 import { decodePacket } from "../wire/packet.js";

@@ -1,4 +1,4 @@
-import type { Address } from "../base/address.js";
+import type { Address } from "../base/cluster/address.js";
 import type { Bytes, Instant } from "../base/units.js";
 import type { PacketMessage } from "../wire/swim-messages.js";
 import { classifyPacket } from "./counters.js";

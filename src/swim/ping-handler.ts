@@ -1,4 +1,4 @@
-import { type Address, formatAddress, isSameAddress } from "../base/address.js";
+import { type Address, formatAddress, isSameAddress } from "../base/cluster/address.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../base/units.js";
 import { isValidIpLength } from "../wire/bytes.js";
 import type { IndirectPingMessage, PingMessage } from "../wire/swim-messages.js";

@@ -1,4 +1,4 @@
-import { type Address, formatAddress, isSameAddress } from "../base/address.js";
+import { type Address, formatAddress, isSameAddress } from "../base/cluster/address.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { pickRandomAlivePeers } from "./base-context.js";
 import type { SwimContext } from "./context.js";

@@ -1,4 +1,4 @@
-import { type Address, bytesEqual, formatAddress, isSameAddress } from "../base/address.js";
+import { type Address, bytesEqual, formatAddress, isSameAddress } from "../base/cluster/address.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { PushNodeState, PushPullMessage } from "../wire/swim-messages.js";
 import { handleAlive, isValidAliveMessage } from "./alive.js";

@@ -1,5 +1,5 @@
-import type { Address } from "../base/address.js";
-import { scheduleRepeating } from "../base/timers.js";
+import type { Address } from "../base/cluster/address.js";
+import { scheduleRepeating } from "../base/time/timers.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { NodeState } from "../wire/swim-messages.js";
 import type { SwimConfig } from "./config.js";

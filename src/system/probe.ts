@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import type { IncomingMessage } from "node:http";
 import { connect, type NetConnectOpts, type Socket } from "node:net";
-import { formatDuration } from "../base/duration.js";
+import { formatDuration } from "../base/time/duration.js";
 import { type Millis, maxTimerDelay } from "../base/units.js";
 import { scheduleTimeout } from "./timers.js";
 

@@ -1,5 +1,5 @@
 import { readdir, readlink } from "node:fs/promises";
-import { formatIp } from "../base/address.js";
+import { formatIp } from "../base/cluster/address.js";
 import { readProcFile } from "./processes.js";
 
 export interface SocketAddress {

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { defaultSettings } from "../../src/agent/config/merge.js";
 import { loadInitialTagsAndKeyring } from "../../src/agent/disk/agent-files.js";
 import { resolveAdvertiseFlag, resolveBindAddress } from "../../src/agent/net/addresses.js";
-import { formatAddress, parseIp } from "../../src/base/address.js";
+import { formatAddress, parseIp } from "../../src/base/cluster/address.js";
 import { OperatorError } from "../../src/base/errors.js";
 import { runCommandLine } from "../../src/cli/main.js";
 import { renderMembersTemplate } from "../../src/cli/members/formats.js";

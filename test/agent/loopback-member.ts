@@ -3,7 +3,7 @@ import { SerfDriver } from "../../src/agent/net/driver.js";
 import { generateNonce } from "../../src/agent/net/nonce.js";
 import { type GossipSockets, openGossipSockets } from "../../src/agent/net/sockets.js";
 import type { TcpLimits } from "../../src/agent/net/tcp-streams.js";
-import { type Address, parseIp, unmapIpv4 } from "../../src/base/address.js";
+import { type Address, parseIp, unmapIpv4 } from "../../src/base/cluster/address.js";
 import type { Bytes } from "../../src/base/units.js";
 import { type SerfConfig, serfDefaults } from "../../src/serf/config.js";
 import type { SerfEvent } from "../../src/serf/events.js";

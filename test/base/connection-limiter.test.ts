@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { ConnectionLimiter } from "../../src/base/connection-limiter.js";
+import { ConnectionLimiter } from "../../src/system/connection-limiter.js";
 
 /** Creates a limiter with three slots in which lowercase connections can be evicted. */
 function createLimiter() {

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { warnAboutIgnoredJson } from "../../src/base/ignored-json.js";
-import { tryParseJson } from "../../src/base/json-object.js";
-import { maxJsonDepth } from "../../src/base/json-structure.js";
-import { parseFirstJsonValue } from "../../src/base/json-value.js";
+import { warnAboutIgnoredJson } from "../../src/base/json/ignored-json.js";
+import { tryParseJson } from "../../src/base/json/json-object.js";
+import { maxJsonDepth } from "../../src/base/json/json-structure.js";
+import { parseFirstJsonValue } from "../../src/base/json/json-value.js";
 
 function nest(depth: number): string {
   return `${"[".repeat(depth)}${"]".repeat(depth)}`;

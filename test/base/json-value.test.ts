@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { findJsonSyntaxError, parseFirstJsonValue } from "../../src/base/json-value.js";
+import { findJsonSyntaxError, parseFirstJsonValue } from "../../src/base/json/json-value.js";
 
 test.for([
   { text: '{"a":1}', value: { a: 1 } },

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { type NonBlockingSink, NonBlockingWriter } from "../../src/base/non-blocking-writer.js";
+import { type NonBlockingSink, NonBlockingWriter } from "../../src/system/non-blocking-writer.js";
 
 /** A fake stream that can stall or fail on demand. */
 class FakeStream implements NonBlockingSink {

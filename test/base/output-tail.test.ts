@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { OutputTailBuffer } from "../../src/base/output-tail.js";
+import { OutputTailBuffer } from "../../src/system/output-tail.js";
 
 test("keeps the last bytes of the output regardless of how it is split into chunks", () => {
   fc.assert(

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { TimerQueue } from "../../src/base/timers.js";
+import { TimerQueue } from "../../src/base/time/timers.js";
 import "../support/seed.js";
 
 /**

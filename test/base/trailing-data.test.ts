@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { warnAboutTrailingData } from "../../src/base/trailing-data.js";
+import { warnAboutTrailingData } from "../../src/base/json/trailing-data.js";
 
 function collectWarnings(text: string): string[] {
   const warnings: string[] = [];

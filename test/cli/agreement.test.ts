@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
-import { formatAddress } from "../../src/base/address.js";
-import type { Member } from "../../src/base/member.js";
+import { formatAddress } from "../../src/base/cluster/address.js";
+import type { Member } from "../../src/base/cluster/member.js";
 import { MemberListDigest } from "../../src/observe/view/view-digest.js";
 import { handleMemberListRequest, memberListQueryName } from "../../src/observe/view/view-query.js";
 import type { RpcQueryParams, RpcQueryRecord } from "../../src/rpc/api.js";

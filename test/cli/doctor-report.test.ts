@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { shellQuoteIfNeeded } from "../../src/base/shell-words.js";
+import { shellQuoteIfNeeded } from "../../src/base/text/shell-words.js";
 import {
   formatDoctorJson,
   formatDoctorText,

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
-import type { KeyReport } from "../../src/base/key-report.js";
+import type { KeyReport } from "../../src/base/cluster/key-report.js";
 import type { RpcCoordinate, RpcQueryRecord } from "../../src/rpc/api.js";
 import { member } from "../rpc/scripted-api.js";
 import { TestRpcServer } from "../rpc/test-server.js";

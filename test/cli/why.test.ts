@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { handleMemberHistoryQuery } from "../../src/agent/queries/why-query.js";
-import type { MemberStatus } from "../../src/base/member.js";
+import type { MemberStatus } from "../../src/base/cluster/member.js";
 import type { AgentEvent } from "../../src/observe/agent-event.js";
 import { EventHistory } from "../../src/observe/event-history.js";
 import type { RpcQueryParams } from "../../src/rpc/api.js";

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import type { KeyReport } from "../../src/base/key-report.js";
-import type { MemberStatus } from "../../src/base/member.js";
+import type { KeyReport } from "../../src/base/cluster/key-report.js";
+import type { MemberStatus } from "../../src/base/cluster/member.js";
 import { type ClusterCheckContext, checkCluster } from "../../src/doctor/cluster.js";
 import { FindingCollector } from "../../src/doctor/finding.js";
 import { checkReadableFile } from "../../src/doctor/paths.js";

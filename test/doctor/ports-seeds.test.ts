@@ -4,7 +4,7 @@ import { createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { freshIp } from "#harness/loopback.js";
 import { probeSeeds } from "../../src/agent/net/seed-probe.js";
-import { formatAddress, formatHostPort } from "../../src/base/address.js";
+import { formatAddress, formatHostPort } from "../../src/base/cluster/address.js";
 import { checkPortsAvailable } from "../../src/doctor/ports.js";
 import { checkSeeds } from "../../src/doctor/seeds.js";
 import type { Agent } from "../../src/lib/index.js";

@@ -1,5 +1,5 @@
+import type { Member, MemberEventKind } from "../../src/base/cluster/member.js";
 import type { LogFields, StructuredLogger } from "../../src/base/log.js";
-import type { Member, MemberEventKind } from "../../src/base/member.js";
 import type { MemberEvent, QueryEvent, UserEvent } from "../../src/serf/events.js";
 
 const versions = { min: 1, max: 5, current: 5 };

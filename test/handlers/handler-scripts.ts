@@ -15,7 +15,7 @@ import { setImmediate } from "node:timers/promises";
 import { onTestFinished } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { getErrnoCode } from "../../src/base/system-errors.js";
-import { TimerQueue } from "../../src/base/timers.js";
+import { TimerQueue } from "../../src/base/time/timers.js";
 import type { Millis } from "../../src/base/units.js";
 import {
   ClusterEventDispatcher,

@@ -1,7 +1,7 @@
 import { onTestFinished } from "vitest";
 import { toBasicMemberInfo } from "../../src/agent/status/member-info.js";
+import type { Member } from "../../src/base/cluster/member.js";
 import { OperatorError } from "../../src/base/errors.js";
-import type { Member } from "../../src/base/member.js";
 import type { HttpLimits, HttpServerDeps } from "../../src/http/host.js";
 import { HttpServer } from "../../src/http/server.js";
 import { createBalancerCounters, type LbStatus } from "../../src/lb/report/status.js";

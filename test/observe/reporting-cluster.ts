@@ -1,5 +1,5 @@
 import { handleMemberHistoryQuery } from "../../src/agent/queries/why-query.js";
-import { formatAddress } from "../../src/base/address.js";
+import { formatAddress } from "../../src/base/cluster/address.js";
 import type { Millis } from "../../src/base/units.js";
 import type { AgentEvent } from "../../src/observe/agent-event.js";
 import { EventHistory } from "../../src/observe/event-history.js";

@@ -1,6 +1,6 @@
+import type { KeyOperation, KeyReport } from "../../src/base/cluster/key-report.js";
+import type { Member, MemberStatus } from "../../src/base/cluster/member.js";
 import { OperatorError } from "../../src/base/errors.js";
-import type { KeyOperation, KeyReport } from "../../src/base/key-report.js";
-import type { Member, MemberStatus } from "../../src/base/member.js";
 import type {
   AgentStreamEvent,
   MemberFilter,

@@ -1,8 +1,8 @@
 import { once } from "node:events";
 import { createServer, type Socket } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import type { KeyReport } from "../../src/base/key-report.js";
-import type { Member } from "../../src/base/member.js";
+import type { KeyReport } from "../../src/base/cluster/key-report.js";
+import type { Member } from "../../src/base/cluster/member.js";
 import { runCommandLine } from "../../src/cli/main.js";
 import type { RpcCoordinate, RpcQueryRecord, RpcStats } from "../../src/rpc/api.js";
 import { MsgpackStreamReader, packMsgpackValues } from "../../src/rpc/framing.js";

@@ -1,5 +1,5 @@
 import { afterAll, describe, expect, test } from "vitest";
-import { formatAddress } from "../../src/base/address.js";
+import { formatAddress } from "../../src/base/cluster/address.js";
 import { randomIntBelow, SeededRandom } from "../../src/base/random.js";
 import { type Millis, seconds } from "../../src/base/units.js";
 import { seeds } from "../support/seeds.js";

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { TimerQueue } from "../../src/base/timers.js";
+import { TimerQueue } from "../../src/base/time/timers.js";
 import { CoalesceWindow } from "../../src/serf/member-event-coalescer.js";
 
 /**

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { type Address, formatAddress, isSameAddress } from "../../src/base/address.js";
+import { type Address, formatAddress, isSameAddress } from "../../src/base/cluster/address.js";
 import { InternalQueryHandler } from "../../src/serf/queries/internal-queries.js";
 import type { QueryMessage } from "../../src/wire/serf-messages.js";
 import { makeSerfMember } from "../support/members.js";

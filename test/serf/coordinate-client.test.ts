@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { estimateRttNanos } from "../../src/base/coordinate-distance.js";
+import { estimateRttNanos } from "../../src/base/cluster/coordinate-distance.js";
 import { SeededRandom } from "../../src/base/random.js";
 import {
   type Coordinate,

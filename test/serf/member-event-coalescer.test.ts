@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { formatAddress } from "../../src/base/address.js";
-import type { Member, MemberEventKind } from "../../src/base/member.js";
+import { formatAddress } from "../../src/base/cluster/address.js";
+import type { Member, MemberEventKind } from "../../src/base/cluster/member.js";
 import type { MemberEvent } from "../../src/serf/events.js";
 import { makeSerfMember } from "../support/members.js";
 import { createTestSerfContext } from "../support/serf-context.js";

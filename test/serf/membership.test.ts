@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import type { MemberStatus } from "../../src/base/member.js";
-import { TimerQueue } from "../../src/base/timers.js";
+import type { MemberStatus } from "../../src/base/cluster/member.js";
+import { TimerQueue } from "../../src/base/time/timers.js";
 import { hours, minutes, seconds } from "../../src/base/units.js";
 import { SerfCounters } from "../../src/serf/counters.js";
 import { LamportClock } from "../../src/serf/lamport-clock.js";

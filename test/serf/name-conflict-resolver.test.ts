@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { formatAddress } from "../../src/base/address.js";
+import { formatAddress } from "../../src/base/cluster/address.js";
 import { minutes, seconds } from "../../src/base/units.js";
 import { seeds } from "../support/seeds.js";
 import { type ClusterNode, SerfCluster } from "../support/serf-cluster.js";

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import type { Address } from "../../src/base/address.js";
+import type { Address } from "../../src/base/cluster/address.js";
 import type { SerfContext } from "../../src/serf/context.js";
 import { NameReclaimer } from "../../src/serf/extensions/name-reclaimer.js";
 import type {

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { formatAddress, isSameAddress, toIpv4MappedIp } from "../../src/base/address.js";
+import { formatAddress, isSameAddress, toIpv4MappedIp } from "../../src/base/cluster/address.js";
 import { type Millis, minutes, seconds } from "../../src/base/units.js";
 import { seeds } from "../support/seeds.js";
 import { type ClusterNode, SerfCluster } from "../support/serf-cluster.js";

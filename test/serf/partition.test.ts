@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { formatAddress } from "../../src/base/address.js";
+import { formatAddress } from "../../src/base/cluster/address.js";
 import { hours, minutes, seconds } from "../../src/base/units.js";
 import { type ClusterNode, type NodeOptions, SerfCluster } from "../support/serf-cluster.js";
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
-import { TimerQueue } from "../../src/base/timers.js";
+import { TimerQueue } from "../../src/base/time/timers.js";
 import type { Bytes } from "../../src/base/units.js";
 import type { SerfConfig } from "../../src/serf/config.js";
 import { LamportClock } from "../../src/serf/lamport-clock.js";

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import type { Address } from "../../src/base/address.js";
-import { TimerQueue } from "../../src/base/timers.js";
+import type { Address } from "../../src/base/cluster/address.js";
+import { TimerQueue } from "../../src/base/time/timers.js";
 import { hours, seconds } from "../../src/base/units.js";
 import { Membership } from "../../src/serf/membership.js";
 import { startReaper } from "../../src/serf/reaper.js";

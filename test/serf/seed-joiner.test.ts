@@ -1,5 +1,5 @@
 import { describe, expect, test, vi } from "vitest";
-import type { Address } from "../../src/base/address.js";
+import type { Address } from "../../src/base/cluster/address.js";
 import { SeededRandom } from "../../src/base/random.js";
 import { type Instant, minutes, seconds } from "../../src/base/units.js";
 import type { SeedJoinerOptions, SeedSource } from "../../src/serf/extensions/seed-joiner.js";

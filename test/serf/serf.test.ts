@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { formatAddress } from "../../src/base/address.js";
+import { formatAddress } from "../../src/base/cluster/address.js";
 import { OperatorError } from "../../src/base/errors.js";
 import { seconds } from "../../src/base/units.js";
 import type { UserEvent } from "../../src/serf/events.js";

@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { formatAddress } from "../../src/base/address.js";
+import { formatAddress } from "../../src/base/cluster/address.js";
 import {
   formatCompactedSnapshot,
   formatSnapshotRecord,

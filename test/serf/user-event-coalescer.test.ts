@@ -1,5 +1,5 @@
 import { expect, test, vi } from "vitest";
-import { TimerQueue } from "../../src/base/timers.js";
+import { TimerQueue } from "../../src/base/time/timers.js";
 import type { UserEvent } from "../../src/serf/events.js";
 import { UserEventCoalescer } from "../../src/serf/user-events.js";
 import { noBytes } from "../support/swim-host.js";

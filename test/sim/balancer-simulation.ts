@@ -1,5 +1,5 @@
 import { getLbMembers } from "../../src/agent/member/member-list.js";
-import { formatIp } from "../../src/base/address.js";
+import { formatIp } from "../../src/base/cluster/address.js";
 import { OperatorError } from "../../src/base/errors.js";
 import { randomIntBelow, SeededRandom } from "../../src/base/random.js";
 import { type Instant, type Millis, seconds } from "../../src/base/units.js";

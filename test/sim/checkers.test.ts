@@ -4,7 +4,7 @@ import type { SerfResourceCounts } from "#serf/stats.js";
 import { SwimCounters } from "#swim/counters.js";
 import type { SwimMember } from "#swim/members/member.js";
 import { encodeText } from "#wire/text.js";
-import type { Member, MemberEventKind } from "../../src/base/member.js";
+import type { Member, MemberEventKind } from "../../src/base/cluster/member.js";
 import {
   type CheckedProcess,
   checkBounds,

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { TimerQueue } from "../../src/base/timers.js";
+import { TimerQueue } from "../../src/base/time/timers.js";
 import type { ApplicationExit, SupervisedApplication } from "../../src/supervise/application.js";
 import { parseRestartPolicy } from "../../src/supervise/restart-policy.js";
 import { Supervisor, type SupervisorConfig } from "../../src/supervise/supervisor.js";

@@ -1,4 +1,4 @@
-import type { KeyOperation, KeyReport } from "../../src/base/key-report.js";
+import type { KeyOperation, KeyReport } from "../../src/base/cluster/key-report.js";
 import type { Bytes } from "../../src/base/units.js";
 import { seconds } from "../../src/base/units.js";
 import { Keyring } from "../../src/wire/keyring.js";

@@ -1,4 +1,4 @@
-import type { Member, MemberStatus } from "../../src/base/member.js";
+import type { Member, MemberStatus } from "../../src/base/cluster/member.js";
 import type { SwimMember } from "../../src/swim/members/member.js";
 import { encodeTags } from "../../src/wire/serf-codec.js";
 import { peerAddress, stockVersions } from "./serf-harness.js";

@@ -1,5 +1,5 @@
-import { formatAddress } from "../../src/base/address.js";
-import type { Member } from "../../src/base/member.js";
+import { formatAddress } from "../../src/base/cluster/address.js";
+import type { Member } from "../../src/base/cluster/member.js";
 import {
   matchesEventFilter,
   parseStreamFilters,

@@ -1,4 +1,4 @@
-import type { Address } from "../../src/base/address.js";
+import type { Address } from "../../src/base/cluster/address.js";
 import { SeededRandom } from "../../src/base/random.js";
 import type { Bytes, Instant, Millis } from "../../src/base/units.js";
 import type { SerfHost } from "../../src/serf/base-context.js";

@@ -1,4 +1,4 @@
-import type { Address } from "../../src/base/address.js";
+import type { Address } from "../../src/base/cluster/address.js";
 import { assert } from "../../src/base/errors.js";
 import type { Bytes, Millis } from "../../src/base/units.js";
 import { openPacket } from "../../src/wire/envelope.js";

@@ -1,4 +1,4 @@
-import type { Member, MemberEventKind } from "../../src/base/member.js";
+import type { Member, MemberEventKind } from "../../src/base/cluster/member.js";
 import { type Instant, seconds } from "../../src/base/units.js";
 import type { ClusterNode, NodeOptions } from "./serf-cluster.js";
 

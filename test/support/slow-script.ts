@@ -1,6 +1,6 @@
 import { setImmediate } from "node:timers/promises";
 import { type RandomSource, randomIntBelow } from "../../src/base/random.js";
-import { TimerQueue } from "../../src/base/timers.js";
+import { TimerQueue } from "../../src/base/time/timers.js";
 import type { Instant, Millis } from "../../src/base/units.js";
 import { parseEventHandlerSpec } from "../../src/handlers/dispatch/handler-spec.js";
 import { HandlerWorker } from "../../src/handlers/dispatch/handler-worker.js";

@@ -1,4 +1,4 @@
-import { formatAddress } from "../../src/base/address.js";
+import { formatAddress } from "../../src/base/cluster/address.js";
 import { noGossipExtensions, type SwimConfig, timingProfiles } from "../../src/swim/config.js";
 import type { StreamId } from "../../src/swim/host.js";
 import type { DeadMessage, PacketMessage, SuspectMessage } from "../../src/wire/swim-messages.js";

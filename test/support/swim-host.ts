@@ -1,7 +1,7 @@
-import { type Address, formatAddress, parseIp } from "../../src/base/address.js";
+import { type Address, formatAddress, parseIp } from "../../src/base/cluster/address.js";
 import type { LogFields, StructuredLogger } from "../../src/base/log.js";
 import { SeededRandom } from "../../src/base/random.js";
-import { TimerQueue } from "../../src/base/timers.js";
+import { TimerQueue } from "../../src/base/time/timers.js";
 import type { Bytes, Instant, Millis } from "../../src/base/units.js";
 import { type SwimConfig, timingProfiles } from "../../src/swim/config.js";
 import type {

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { toIpv4MappedIp } from "../../src/base/address.js";
+import { toIpv4MappedIp } from "../../src/base/cluster/address.js";
 import {
   addressOf,
   deliver,

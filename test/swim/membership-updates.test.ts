@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { toIpv4MappedIp } from "../../src/base/address.js";
+import { toIpv4MappedIp } from "../../src/base/cluster/address.js";
 import { seconds } from "../../src/base/units.js";
 import { handleAlive, isValidAliveMessage } from "../../src/swim/alive.js";
 import { createSwimContext } from "../../src/swim/context.js";

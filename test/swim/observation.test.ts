@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { parseIp } from "../../src/base/address.js";
+import { parseIp } from "../../src/base/cluster/address.js";
 import { timingProfiles } from "../../src/swim/config.js";
 import type { ProbeTimeoutObservation, SwimObservation } from "../../src/swim/observation.js";
 import type { AliveMessage, DeadMessage, SuspectMessage } from "../../src/wire/swim-messages.js";

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { toIpv4MappedIp } from "../../src/base/address.js";
+import { toIpv4MappedIp } from "../../src/base/cluster/address.js";
 import { evaluateAliveMessage, isValidAliveMessage } from "../../src/swim/alive.js";
 import { getRefutationIncarnation } from "../../src/swim/local-state-broadcaster.js";
 import type { SwimMember } from "../../src/swim/members/member.js";

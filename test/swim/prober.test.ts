@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { bytesEqual } from "../../src/base/address.js";
+import { bytesEqual } from "../../src/base/cluster/address.js";
 import { type SwimConfig, timingProfiles } from "../../src/swim/config.js";
 import type { StreamId } from "../../src/swim/host.js";
 import type { AckMessage, IndirectPingMessage, PingMessage } from "../../src/wire/swim-messages.js";

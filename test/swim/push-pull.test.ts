@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { toIpv4MappedIp } from "../../src/base/address.js";
+import { toIpv4MappedIp } from "../../src/base/cluster/address.js";
 import { allGossipExtensions, timingProfiles } from "../../src/swim/config.js";
 import type { StreamId } from "../../src/swim/host.js";
 import type { JoinResult } from "../../src/swim/join.js";

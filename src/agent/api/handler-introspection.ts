@@ -1,5 +1,5 @@
 import { OperatorError } from "../../base/errors.js";
-import { getProgramName } from "../../base/shell-words.js";
+import { getProgramName } from "../../base/text/shell-words.js";
 import type { Millis } from "../../base/units.js";
 import type { ClusterEventDispatcher } from "../../handlers/dispatch/event-hub.js";
 import type { ConfiguredScript } from "../../handlers/dispatch/handler-spec.js";

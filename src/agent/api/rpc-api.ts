@@ -1,6 +1,6 @@
 import { arch, availableParallelism } from "node:os";
+import type { KeyOperation } from "../../base/cluster/key-report.js";
 import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
-import type { KeyOperation } from "../../base/key-report.js";
 import type { StructuredLogger } from "../../base/log.js";
 import type { ClusterEventDispatcher } from "../../handlers/dispatch/event-hub.js";
 import {

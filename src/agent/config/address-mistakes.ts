@@ -3,10 +3,10 @@
  * an error, because the system resolver accepts more than Serf does, such as `127.1`, and a
  * configuration that relies on this must still start.
  */
-import { parseIp } from "../../base/address.js";
-import { isHostLabel, maxDnsNameLength } from "../../base/dns-name.js";
+import { parseIp } from "../../base/cluster/address.js";
 import { runIgnoringOperatorError } from "../../base/errors.js";
-import { findMistake, type MistakeRule } from "../../base/input-mistakes.js";
+import { findMistake, type MistakeRule } from "../../base/input/input-mistakes.js";
+import { isHostLabel, maxDnsNameLength } from "../../base/text/dns-name.js";
 import { splitHostPort } from "../net/addresses.js";
 import { isUnicastIp, isUnspecifiedIp } from "../net/ip-ranges.js";
 import { parseSrvName } from "../net/join-targets.js";

@@ -1,7 +1,7 @@
 import { readdirSync, realpathSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { formatTruncatedList } from "../../base/format-text.js";
-import type { WarningCallback } from "../../base/trailing-data.js";
+import type { WarningCallback } from "../../base/json/trailing-data.js";
+import { formatTruncatedList } from "../../base/text/format-text.js";
 import { getPathKind, trySyscall } from "../../system/paths.js";
 import { wrapSystemError } from "../../system/system-errors.js";
 import type { PartialSettings, Settings } from "./settings.js";

@@ -1,11 +1,11 @@
-import { parseDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
-import { formatTruncatedList } from "../../base/format-text.js";
-import { warnAboutIgnoredJson } from "../../base/ignored-json.js";
-import { isObject } from "../../base/json-object.js";
-import { parseFirstJsonValue } from "../../base/json-value.js";
-import { findClosestMatch } from "../../base/suggest.js";
-import type { WarningCallback } from "../../base/trailing-data.js";
+import { findClosestMatch } from "../../base/input/suggest.js";
+import { warnAboutIgnoredJson } from "../../base/json/ignored-json.js";
+import { isObject } from "../../base/json/json-object.js";
+import { parseFirstJsonValue } from "../../base/json/json-value.js";
+import type { WarningCallback } from "../../base/json/trailing-data.js";
+import { formatTruncatedList } from "../../base/text/format-text.js";
+import { parseDuration } from "../../base/time/duration.js";
 import { readTextFile } from "../../system/read-text.js";
 import { hasOtherPurpose, listConfigDirectory, wrapReadError } from "./config-directory.js";
 import { type ConfigErrorHandler, tryOrReportError } from "./config-errors.js";

@@ -1,8 +1,8 @@
 import { hostname } from "node:os";
-import { formatDuration, parseDuration } from "../../base/duration.js";
 import { OperatorError, withErrorPrefix } from "../../base/errors.js";
-import { stripQuotes } from "../../base/shell-words.js";
-import type { WarningCallback } from "../../base/trailing-data.js";
+import type { WarningCallback } from "../../base/json/trailing-data.js";
+import { stripQuotes } from "../../base/text/shell-words.js";
+import { formatDuration, parseDuration } from "../../base/time/duration.js";
 import { type AnyHandlerSpec, parseAnyHandlerSpec } from "../../handlers/dispatch/handler-spec.js";
 import type { Environment } from "../../system/process-group.js";
 import { getInterfaceAddresses } from "../net/interfaces.js";

@@ -1,6 +1,6 @@
-import { isHostLabel } from "../../base/dns-name.js";
 import { OperatorError, withErrorPrefix } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
+import { isHostLabel } from "../../base/text/dns-name.js";
 import type { DnsNamingConfig } from "../../dns/name-index.js";
 import type { TagSelector } from "../../lb/selector.js";
 import { parseListenAddress } from "../net/addresses.js";

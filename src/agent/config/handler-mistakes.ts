@@ -1,3 +1,4 @@
+import { memberEventKinds } from "../../base/cluster/member.js";
 import { runIgnoringOperatorError } from "../../base/errors.js";
 import {
   findMistake,
@@ -5,10 +6,9 @@ import {
   type MistakeRule,
   quoteValue,
   textRules,
-} from "../../base/input-mistakes.js";
-import { memberEventKinds } from "../../base/member.js";
-import { findClosestMatch } from "../../base/suggest.js";
-import { findTagNameMistake } from "../../base/tag-mistakes.js";
+} from "../../base/input/input-mistakes.js";
+import { findClosestMatch } from "../../base/input/suggest.js";
+import { findTagNameMistake } from "../../base/input/tag-mistakes.js";
 import {
   type AnyHandlerSpec,
   formatEventFilter,

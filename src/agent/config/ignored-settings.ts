@@ -1,6 +1,6 @@
-import { pluralize } from "../../base/format-text.js";
-import { quoteValue } from "../../base/input-mistakes.js";
-import { describeIgnoredTagPairs } from "../../base/tag-mistakes.js";
+import { quoteValue } from "../../base/input/input-mistakes.js";
+import { describeIgnoredTagPairs } from "../../base/input/tag-mistakes.js";
+import { pluralize } from "../../base/text/format-text.js";
 import { type ConfigLayer, formatConfigSource } from "./merge.js";
 import {
   formatOptionName,

@@ -1,7 +1,7 @@
 import { dirname, resolve } from "node:path";
 import { OperatorError } from "../../base/errors.js";
+import type { WarningCallback } from "../../base/json/trailing-data.js";
 import { lazyImport } from "../../base/lazy-import.js";
-import type { WarningCallback } from "../../base/trailing-data.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import type { AgentConfig } from "./config.js";
 import { formatConfigSource } from "./merge.js";

@@ -1,4 +1,4 @@
-import { parseIp } from "../../base/address.js";
+import { parseIp } from "../../base/cluster/address.js";
 import { isLoopbackIp } from "../net/ip-ranges.js";
 import type { Settings } from "./settings.js";
 

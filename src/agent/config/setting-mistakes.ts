@@ -7,8 +7,8 @@ import {
   pathRules,
   quoteValue,
   textRules,
-} from "../../base/input-mistakes.js";
-import { describeTagMistake, findSelectorMistake } from "../../base/tag-mistakes.js";
+} from "../../base/input/input-mistakes.js";
+import { describeTagMistake, findSelectorMistake } from "../../base/input/tag-mistakes.js";
 import {
   findGossipAddressMistake,
   findHostPortMistake,

@@ -1,5 +1,5 @@
-import type { CompletionHint } from "../../base/completion-hint.js";
-import { formatDuration } from "../../base/duration.js";
+import type { CompletionHint } from "../../base/input/completion-hint.js";
+import { formatDuration } from "../../base/time/duration.js";
 import type { Millis } from "../../base/units.js";
 import { logFormats } from "../log/log-format.js";
 

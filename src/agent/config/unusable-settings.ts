@@ -1,8 +1,8 @@
 import { statSync } from "node:fs";
 import { dirname } from "node:path";
 import { runIgnoringOperatorError } from "../../base/errors.js";
-import { quoteValue } from "../../base/input-mistakes.js";
-import { shellQuoteIfNeeded } from "../../base/shell-words.js";
+import { quoteValue } from "../../base/input/input-mistakes.js";
+import { shellQuoteIfNeeded } from "../../base/text/shell-words.js";
 import { getPathKind, trySyscall } from "../../system/paths.js";
 import { defaultGossipPort, parseListenAddress, splitHostPort } from "../net/addresses.js";
 import type { Settings } from "./settings.js";

@@ -1,9 +1,9 @@
-import { sortEntriesByKey } from "../../base/compare-strings.js";
 import { OperatorError, withErrorPrefix } from "../../base/errors.js";
-import { warnAboutIgnoredJson } from "../../base/ignored-json.js";
-import { parseFirstJsonValue } from "../../base/json-value.js";
-import { describeTagMistake } from "../../base/tag-mistakes.js";
-import type { WarningCallback } from "../../base/trailing-data.js";
+import { describeTagMistake } from "../../base/input/tag-mistakes.js";
+import { warnAboutIgnoredJson } from "../../base/json/ignored-json.js";
+import { parseFirstJsonValue } from "../../base/json/json-value.js";
+import type { WarningCallback } from "../../base/json/trailing-data.js";
+import { sortEntriesByKey } from "../../base/text/compare-strings.js";
 import { readTextFileIfExists } from "../../system/read-text.js";
 import { removeLeftoverTemporaryFiles } from "../../system/replace-file.js";
 import { wrapSystemError } from "../../system/system-errors.js";

@@ -1,9 +1,9 @@
-import { encodeBase64 } from "../../base/base64.js";
 import { OperatorError, withErrorPrefix, wrapOperatorError } from "../../base/errors.js";
-import { warnAboutIgnoredJson } from "../../base/ignored-json.js";
-import { isStringArray } from "../../base/json-object.js";
-import { parseFirstJsonValue } from "../../base/json-value.js";
-import type { WarningCallback } from "../../base/trailing-data.js";
+import { warnAboutIgnoredJson } from "../../base/json/ignored-json.js";
+import { isStringArray } from "../../base/json/json-object.js";
+import { parseFirstJsonValue } from "../../base/json/json-value.js";
+import type { WarningCallback } from "../../base/json/trailing-data.js";
+import { encodeBase64 } from "../../base/text/base64.js";
 import type { Bytes } from "../../base/units.js";
 import { readTextFile } from "../../system/read-text.js";
 import { wrapSystemError } from "../../system/system-errors.js";

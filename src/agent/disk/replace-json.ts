@@ -1,5 +1,5 @@
 import { runIgnoringOperatorError } from "../../base/errors.js";
-import { findTrailingData } from "../../base/json-value.js";
+import { findTrailingData } from "../../base/json/json-value.js";
 import { getPathKind } from "../../system/paths.js";
 import { readTextFile } from "../../system/read-text.js";
 import { type FileModePolicy, replaceFile } from "../../system/replace-file.js";

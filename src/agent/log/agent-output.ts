@@ -1,7 +1,7 @@
 import { getErrorMessage } from "../../base/errors.js";
 import type { LogFields } from "../../base/log.js";
-import type { DroppedLinesNoticeFormatter } from "../../base/non-blocking-writer.js";
 import { formatSystemError } from "../../base/system-errors.js";
+import type { DroppedLinesNoticeFormatter } from "../../system/non-blocking-writer.js";
 import type { LogLevel } from "./log-levels.js";
 import { LogRouter } from "./log-router.js";
 

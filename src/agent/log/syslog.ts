@@ -2,9 +2,9 @@ import { spawn, spawnSync } from "node:child_process";
 import { statSync } from "node:fs";
 import { connect, type Socket } from "node:net";
 import { OperatorError, wrapOperatorError } from "../../base/errors.js";
-import { NonBlockingWriter } from "../../base/non-blocking-writer.js";
 import { getErrnoCode } from "../../base/system-errors.js";
 import { type Millis, seconds } from "../../base/units.js";
+import { NonBlockingWriter } from "../../system/non-blocking-writer.js";
 import { tryConnect } from "../../system/probe.js";
 import {
   formatSyslogPriority,

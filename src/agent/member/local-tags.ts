@@ -1,4 +1,4 @@
-import { isDrainingOrInMaintenance, stateTagName } from "../../base/member.js";
+import { isDrainingOrInMaintenance, stateTagName } from "../../base/cluster/member.js";
 import type { Serf } from "../../serf/serf.js";
 import { tagsEqual } from "../../serf/tags.js";
 import { writeTagsFile } from "../disk/agent-files.js";

@@ -1,7 +1,7 @@
 import { existsSync, rmSync } from "node:fs";
 import { join } from "node:path";
+import { getMemberServiceState, stateTagName } from "../../base/cluster/member.js";
 import type { StructuredLogger } from "../../base/log.js";
-import { getMemberServiceState, stateTagName } from "../../base/member.js";
 import { formatSystemError } from "../../base/system-errors.js";
 import { replaceFile } from "../../system/replace-file.js";
 import type { Settings } from "../config/settings.js";

@@ -1,11 +1,11 @@
 import { createSocket } from "node:dgram";
 import { connect } from "node:net";
-import { formatHostPort, formatIp, parseIp } from "../../base/address.js";
-import { computeBackoff } from "../../base/backoff.js";
+import { formatHostPort, formatIp, parseIp } from "../../base/cluster/address.js";
 import { OperatorError, withErrorPrefix } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
-import { NonBlockingWriter } from "../../base/non-blocking-writer.js";
+import { computeBackoff } from "../../base/time/backoff.js";
 import { type Millis, minutes, seconds } from "../../base/units.js";
+import { NonBlockingWriter } from "../../system/non-blocking-writer.js";
 import { describeSystemError } from "../../system/system-errors.js";
 import {
   type ConfigErrorHandler,

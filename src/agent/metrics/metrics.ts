@@ -1,5 +1,5 @@
-import { sortEntriesByKey } from "../../base/compare-strings.js";
 import type { MetricsRecorder } from "../../base/metrics-recorder.js";
+import { sortEntriesByKey } from "../../base/text/compare-strings.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { formatLocalTime } from "../../system/timers.js";
 

@@ -4,7 +4,7 @@ import {
   formatIp,
   isSameAddress,
   isSameIp,
-} from "../../base/address.js";
+} from "../../base/cluster/address.js";
 import type { Bytes } from "../../base/units.js";
 import type { AddressDiagnosis } from "../../observe/reachability.js";
 import { type IpRange, isIpInRanges, isLoopbackIp, isUnspecifiedIp } from "./ip-ranges.js";

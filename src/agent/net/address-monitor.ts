@@ -4,10 +4,10 @@ import {
   formatIp,
   isSameIp,
   toIpv4MappedIp,
-} from "../../base/address.js";
+} from "../../base/cluster/address.js";
+import type { Member } from "../../base/cluster/member.js";
 import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
-import type { Member } from "../../base/member.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
 import type { EventHistory } from "../../observe/event-history.js";
 import type { Serf } from "../../serf/serf.js";

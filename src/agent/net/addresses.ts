@@ -6,7 +6,7 @@ import {
   isSameIp,
   parseIp,
   toIpv4MappedIp,
-} from "../../base/address.js";
+} from "../../base/cluster/address.js";
 import { OperatorError, withErrorPrefix, withErrorPrefixAsync } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
 import type { HttpAddress } from "../../http/server.js";

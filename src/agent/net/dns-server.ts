@@ -1,7 +1,6 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
-import { formatHostPort, formatIp } from "../../base/address.js";
-import { ConnectionLimiter } from "../../base/connection-limiter.js";
+import { formatHostPort, formatIp } from "../../base/cluster/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { classifyListenError, getErrnoCode } from "../../base/system-errors.js";
@@ -12,6 +11,7 @@ import {
   type DnsZone,
   handleDnsQuery,
 } from "../../dns/responder.js";
+import { ConnectionLimiter } from "../../system/connection-limiter.js";
 import { describeSystemError } from "../../system/system-errors.js";
 import type { TimeoutScheduler } from "../../system/timers.js";
 import { isLoopbackIp } from "./ip-ranges.js";

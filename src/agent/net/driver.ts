@@ -1,5 +1,5 @@
 import { performance } from "node:perf_hooks";
-import { type Address, isSameAddress } from "../../base/address.js";
+import { type Address, isSameAddress } from "../../base/cluster/address.js";
 import { OperatorError } from "../../base/errors.js";
 import { type Bytes, type Instant, maxTimerDelay } from "../../base/units.js";
 import type { SerfEvent, SerfOutput } from "../../serf/events.js";

@@ -1,5 +1,5 @@
 import { type NetworkInterfaceInfo, networkInterfaces } from "node:os";
-import { parseIp } from "../../base/address.js";
+import { parseIp } from "../../base/cluster/address.js";
 import { getErrorMessage, OperatorError, runIgnoringOperatorError } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
 import { type IpRange, isLinkLocalIp, isPrivateIp, isRoutableIp } from "./ip-ranges.js";

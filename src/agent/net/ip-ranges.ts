@@ -1,4 +1,4 @@
-import { parseIp, unmapIpv4 } from "../../base/address.js";
+import { parseIp, unmapIpv4 } from "../../base/cluster/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
 

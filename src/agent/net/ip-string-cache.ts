@@ -1,4 +1,4 @@
-import { type Address, formatIp, parseIp, unmapIpv4 } from "../../base/address.js";
+import { type Address, formatIp, parseIp, unmapIpv4 } from "../../base/cluster/address.js";
 import type { Bytes } from "../../base/units.js";
 
 /** Maximum number of cached parse results. The cache is cleared when it is full. */

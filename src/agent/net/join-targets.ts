@@ -6,7 +6,7 @@ import {
   formatIp,
   isSameIp,
   parseIp,
-} from "../../base/address.js";
+} from "../../base/cluster/address.js";
 import {
   asOperatorErrorOrRethrow,
   OperatorError,

@@ -4,7 +4,7 @@ import { lookup, Resolver } from "node:dns/promises";
 import type { LookupFunction } from "node:net";
 import { hostname } from "node:os";
 import { basename } from "node:path";
-import { formatIp, parseIp } from "../../base/address.js";
+import { formatIp, parseIp } from "../../base/cluster/address.js";
 import { createDeferred } from "../../base/deferred.js";
 import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import { getErrnoCode } from "../../base/system-errors.js";

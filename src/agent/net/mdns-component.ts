@@ -1,5 +1,5 @@
 import { hostname } from "node:os";
-import type { Address } from "../../base/address.js";
+import type { Address } from "../../base/cluster/address.js";
 import { getErrorMessage } from "../../base/errors.js";
 import type { AgentComponent } from "../component.js";
 import type { LogRouter } from "../log/log-router.js";

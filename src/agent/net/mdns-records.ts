@@ -1,6 +1,6 @@
-import { type Address, unmapIpv4 } from "../../base/address.js";
-import { maxDnsNameLength } from "../../base/dns-name.js";
+import { type Address, unmapIpv4 } from "../../base/cluster/address.js";
 import { OperatorError } from "../../base/errors.js";
+import { maxDnsNameLength } from "../../base/text/dns-name.js";
 import type { Bytes } from "../../base/units.js";
 import type { DnsQuestion } from "../../dns/read-message.js";
 import type { DnsRecord } from "../../dns/records.js";

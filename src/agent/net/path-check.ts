@@ -1,4 +1,4 @@
-import type { Address } from "../../base/address.js";
+import type { Address } from "../../base/cluster/address.js";
 import { getErrorMessage } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import type { LogFields, StructuredLogger } from "../../base/log.js";

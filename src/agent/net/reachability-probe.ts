@@ -1,6 +1,6 @@
 import { createSocket } from "node:dgram";
 import { connect } from "node:net";
-import { type Address, formatAddress, formatIp, unmapIpv4 } from "../../base/address.js";
+import { type Address, formatAddress, formatIp, unmapIpv4 } from "../../base/cluster/address.js";
 import type { Bytes, Millis } from "../../base/units.js";
 import {
   classifySocketError,

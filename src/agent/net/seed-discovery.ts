@@ -1,11 +1,11 @@
-import type { Address } from "../../base/address.js";
+import type { Address } from "../../base/cluster/address.js";
 import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
-import { OutputTailBuffer } from "../../base/output-tail.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { getInheritedEnvironment } from "../../handlers/script/handler-input.js";
 import type { SeedSource } from "../../serf/extensions/seed-joiner.js";
 import type { Serf } from "../../serf/serf.js";
+import { OutputTailBuffer } from "../../system/output-tail.js";
 import { shellPath } from "../../system/private-runtime.js";
 import { Subprocess } from "../../system/subprocess.js";
 import { describeSystemError } from "../../system/system-errors.js";

@@ -1,4 +1,4 @@
-import { formatIp } from "../../base/address.js";
+import { formatIp } from "../../base/cluster/address.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { SeedProbe } from "../../observe/reachability.js";
 import { raceTimeout } from "../../system/timers.js";

@@ -1,6 +1,6 @@
 import { createSocket, type Socket, type SocketOptions } from "node:dgram";
 import { once } from "node:events";
-import type { Address } from "../../base/address.js";
+import type { Address } from "../../base/cluster/address.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { getErrnoCode } from "../../base/system-errors.js";
 import type { Bytes } from "../../base/units.js";

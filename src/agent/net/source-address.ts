@@ -1,5 +1,11 @@
 import { createSocket } from "node:dgram";
-import { type Address, formatIp, isSameIp, parseIp, unmapIpv4 } from "../../base/address.js";
+import {
+  type Address,
+  formatIp,
+  isSameIp,
+  parseIp,
+  unmapIpv4,
+} from "../../base/cluster/address.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import { tryConnect } from "../../system/probe.js";
 import { raceTimeout } from "../../system/timers.js";

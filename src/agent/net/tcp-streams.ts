@@ -1,12 +1,12 @@
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
-import { type Address, formatAddress, formatIp } from "../../base/address.js";
-import { ConnectionLimiter } from "../../base/connection-limiter.js";
+import { type Address, formatAddress, formatIp } from "../../base/cluster/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { classifyListenError, getErrnoCode } from "../../base/system-errors.js";
 import type { Bytes } from "../../base/units.js";
 import type { StreamId } from "../../swim/host.js";
+import { ConnectionLimiter } from "../../system/connection-limiter.js";
 import { describeSystemError } from "../../system/system-errors.js";
 import type { ConnectionLimits } from "./connection-limits.js";
 import { isUnspecifiedIp } from "./ip-ranges.js";

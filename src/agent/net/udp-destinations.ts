@@ -1,5 +1,5 @@
 import { networkInterfaces } from "node:os";
-import { formatIp, unmapIpv4 } from "../../base/address.js";
+import { formatIp, unmapIpv4 } from "../../base/cluster/address.js";
 import { trySyscall } from "../../system/paths.js";
 import { readProcFile } from "../../system/processes.js";
 import { isLoopbackIp } from "./ip-ranges.js";

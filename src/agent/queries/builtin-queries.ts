@@ -1,6 +1,6 @@
+import { stateTagName } from "../../base/cluster/member.js";
 import { asOperatorErrorOrRethrow, getErrorMessage, OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
-import { stateTagName } from "../../base/member.js";
 import type { Bytes } from "../../base/units.js";
 import type { QueryEvent } from "../../serf/events.js";
 import { encodeText } from "../../wire/text.js";

@@ -1,5 +1,5 @@
+import type { Member } from "../../base/cluster/member.js";
 import { lazyImport } from "../../base/lazy-import.js";
-import type { Member } from "../../base/member.js";
 import type { Bytes } from "../../base/units.js";
 import type { Finding } from "../../doctor/finding.js";
 import type { AgentDiagnosticInfo, ApplicationStatus } from "../../observe/agent-setup.js";

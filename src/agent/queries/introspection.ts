@@ -1,5 +1,5 @@
 import { OperatorError } from "../../base/errors.js";
-import { type Fields, parseFields } from "../../base/json-schema.js";
+import { type Fields, parseFields } from "../../base/json/json-schema.js";
 import type { Bytes } from "../../base/units.js";
 import { EventHistory, filterHistoryByNode } from "../../observe/event-history.js";
 import {

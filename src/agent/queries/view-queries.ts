@@ -1,6 +1,6 @@
-import { formatAddress } from "../../base/address.js";
+import { formatAddress } from "../../base/cluster/address.js";
+import type { Member } from "../../base/cluster/member.js";
 import { weakMemoize } from "../../base/collections.js";
-import type { Member } from "../../base/member.js";
 import { type MemberDigestEntry, MemberListDigest } from "../../observe/view/view-digest.js";
 import {
   handleMemberListRequest,

@@ -1,4 +1,4 @@
-import { isSameIp, parseIp } from "../../base/address.js";
+import { isSameIp, parseIp } from "../../base/cluster/address.js";
 import { asOperatorErrorOrRethrow, catchOperatorError } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import type { StructuredLogger } from "../../base/log.js";

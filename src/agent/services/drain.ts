@@ -1,7 +1,11 @@
+import {
+  balancerTagName,
+  isDrainingOrInMaintenance,
+  stateTagName,
+} from "../../base/cluster/member.js";
 import { asOperatorErrorOrRethrow } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import type { StructuredLogger } from "../../base/log.js";
-import { balancerTagName, isDrainingOrInMaintenance, stateTagName } from "../../base/member.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { BalancerDrainAck } from "../../lb/balancer-acks.js";
 import type { RpcApi } from "../../rpc/api.js";

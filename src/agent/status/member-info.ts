@@ -1,6 +1,6 @@
-import { formatAddress, formatIp } from "../../base/address.js";
+import { formatAddress, formatIp } from "../../base/cluster/address.js";
+import type { Member } from "../../base/cluster/member.js";
 import { countOccurrences } from "../../base/collections.js";
-import type { Member } from "../../base/member.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { EventHistory, WallTime } from "../../observe/event-history.js";
 import { formatIsoTime } from "../../observe/event-history.js";

@@ -1,5 +1,5 @@
 import { resolve } from "node:path";
-import { formatAddress } from "../../base/address.js";
+import { formatAddress } from "../../base/cluster/address.js";
 import type { ClusterEventDispatcher } from "../../handlers/dispatch/event-hub.js";
 import { type AgentDiagnosticInfo, reportedEnvVars } from "../../observe/agent-setup.js";
 import { type EventHistory, formatIsoTime } from "../../observe/event-history.js";

@@ -10,7 +10,7 @@ import {
 import { parseSeedCommand } from "../../agent/net/join-targets.js";
 import { probeSeeds } from "../../agent/net/seed-probe.js";
 import { checkConfig } from "../../agent/preflight/config-check.js";
-import { formatIp } from "../../base/address.js";
+import { formatIp } from "../../base/cluster/address.js";
 import { groupBy } from "../../base/collections.js";
 import {
   catchOperatorError,
@@ -18,8 +18,8 @@ import {
   OperatorError,
   runIgnoringOperatorError,
 } from "../../base/errors.js";
-import { pluralize } from "../../base/format-text.js";
-import { shellQuoteIfNeeded, stripQuotes } from "../../base/shell-words.js";
+import { pluralize } from "../../base/text/format-text.js";
+import { shellQuoteIfNeeded, stripQuotes } from "../../base/text/shell-words.js";
 import { seconds } from "../../base/units.js";
 import { doctorCheckNames, type Finding } from "../../doctor/finding.js";
 import type { ConfiguredHandler } from "../../doctor/handlers.js";

@@ -1,5 +1,5 @@
-import { formatDuration } from "../../base/duration.js";
 import { withErrorPrefixAsync } from "../../base/errors.js";
+import { formatDuration } from "../../base/time/duration.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { type AgentHealthInput, evaluateAgentHealth } from "../../observe/health.js";
 import type { RpcClient } from "../../rpc/client.js";

@@ -1,5 +1,5 @@
-import { sortEntriesByKey } from "../../base/compare-strings.js";
 import { withErrorPrefixAsync } from "../../base/errors.js";
+import { sortEntriesByKey } from "../../base/text/compare-strings.js";
 import type { RpcStats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import type { CliCommand, Terminal } from "../command.js";

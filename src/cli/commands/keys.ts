@@ -1,6 +1,6 @@
-import { sortEntriesByKey } from "../../base/compare-strings.js";
+import type { KeyOperation } from "../../base/cluster/key-report.js";
 import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
-import type { KeyOperation } from "../../base/key-report.js";
+import { sortEntriesByKey } from "../../base/text/compare-strings.js";
 import { createRejectedKeyReport } from "../../rpc/api.js";
 import { UsageError } from "../argv.js";
 import type { CliCommand, ParsedArgs } from "../command.js";

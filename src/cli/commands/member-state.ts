@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { formatDuration } from "../../base/duration.js";
+import { balancerTagName, type Member, stateTagName } from "../../base/cluster/member.js";
 import { OperatorError, withErrorPrefixAsync } from "../../base/errors.js";
-import { balancerTagName, type Member, stateTagName } from "../../base/member.js";
+import { formatDuration } from "../../base/time/duration.js";
 import { type Millis, seconds } from "../../base/units.js";
 import {
   type BalancerDrainAckDeps,

@@ -1,4 +1,4 @@
-import { describeIgnoredTagPairs, describeTagMistake } from "../../base/tag-mistakes.js";
+import { describeIgnoredTagPairs, describeTagMistake } from "../../base/input/tag-mistakes.js";
 import { parseTagPairs, UsageError } from "../argv.js";
 import type { CliCommand } from "../command.js";
 import { escapeControlCharacters } from "../output.js";

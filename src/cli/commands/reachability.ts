@@ -1,5 +1,5 @@
-import { compareStrings } from "../../base/compare-strings.js";
 import { withErrorPrefixAsync } from "../../base/errors.js";
+import { compareStrings } from "../../base/text/compare-strings.js";
 import type { RpcQueryReply } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import type { CliCommand, ParsedArgs, Terminal } from "../command.js";

@@ -1,4 +1,4 @@
-import { formatHostPort } from "../../base/address.js";
+import { formatHostPort } from "../../base/cluster/address.js";
 import type { Resolution, ResolvedPlace } from "../../observe/resolution.js";
 import { UsageError } from "../argv.js";
 import type { CliCommand } from "../command.js";

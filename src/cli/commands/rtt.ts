@@ -1,4 +1,4 @@
-import { estimateRttNanos } from "../../base/coordinate-distance.js";
+import { estimateRttNanos } from "../../base/cluster/coordinate-distance.js";
 import { OperatorError, withErrorPrefixAsync } from "../../base/errors.js";
 import { nanosPerMilli } from "../../base/units.js";
 import type { RpcCoordinate } from "../../rpc/api.js";

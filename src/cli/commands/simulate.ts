@@ -1,4 +1,4 @@
-import { shellQuoteIfNeeded } from "../../base/shell-words.js";
+import { shellQuoteIfNeeded } from "../../base/text/shell-words.js";
 import type { JobProgress, SimulationJob } from "../../sim/report/job.js";
 import { runSimulationJob } from "../../sim/report/simulation.js";
 import { buildTables, formatTables } from "../../sim/report/tables.js";

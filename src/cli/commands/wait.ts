@@ -1,5 +1,5 @@
 import { createDeferred } from "../../base/deferred.js";
-import { formatDuration } from "../../base/duration.js";
+import { formatDuration } from "../../base/time/duration.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { scheduleTimeout } from "../../system/timers.js";

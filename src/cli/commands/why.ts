@@ -1,4 +1,4 @@
-import { formatAddress } from "../../base/address.js";
+import { formatAddress } from "../../base/cluster/address.js";
 import { OperatorError, withErrorPrefixAsync } from "../../base/errors.js";
 import { hours, type Millis } from "../../base/units.js";
 import type { MemberReport } from "../../observe/why/member-report.js";

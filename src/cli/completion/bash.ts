@@ -1,4 +1,4 @@
-import { shellQuote } from "../../base/shell-words.js";
+import { shellQuote } from "../../base/text/shell-words.js";
 import type { CliCommand, FlagSpec } from "../command.js";
 import { type CommandTree, flattenCommandTree } from "./command-tree.js";
 

@@ -1,4 +1,4 @@
-import type { CompletionHint } from "../../base/completion-hint.js";
+import type { CompletionHint } from "../../base/input/completion-hint.js";
 import type { CliCommand } from "../command.js";
 import { type CommandTree, flattenCommandTree, getFirstSentence } from "./command-tree.js";
 

@@ -1,5 +1,5 @@
-import type { CompletionHint } from "../../base/completion-hint.js";
-import { shellQuote } from "../../base/shell-words.js";
+import type { CompletionHint } from "../../base/input/completion-hint.js";
+import { shellQuote } from "../../base/text/shell-words.js";
 import type { CliCommand, FlagSpec } from "../command.js";
 import { type CommandTree, flattenCommandTree, getFirstSentence } from "./command-tree.js";
 

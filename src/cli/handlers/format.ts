@@ -1,4 +1,4 @@
-import { formatDuration } from "../../base/duration.js";
+import { formatDuration } from "../../base/time/duration.js";
 import { formatStatusAge } from "../../lb/report/read-status.js";
 import type { HandlerRerunResult, HandlerRun, HandlerStatus } from "../../observe/handler-run.js";
 import type { IntrospectionMethods } from "../../observe/introspection-topics.js";

@@ -1,7 +1,7 @@
 import { randomBytes } from "node:crypto";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { Member } from "../../base/member.js";
+import type { Member } from "../../base/cluster/member.js";
 import { getPathKind } from "../../system/paths.js";
 import { createSampleMember } from "./members-file.js";
 

@@ -1,8 +1,8 @@
 import { hostname } from "node:os";
 import { resolve } from "node:path";
-import { compareByName } from "../../base/compare-strings.js";
+import { type Member, memberEventKinds } from "../../base/cluster/member.js";
 import { OperatorError } from "../../base/errors.js";
-import { type Member, memberEventKinds } from "../../base/member.js";
+import { compareByName } from "../../base/text/compare-strings.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { HandlerEvent } from "../../handlers/script/handler-input.js";
 import { parseTagPairs, UsageError } from "../argv.js";

@@ -1,6 +1,6 @@
-import { sortEntriesByKey } from "../../base/compare-strings.js";
-import { formatDuration } from "../../base/duration.js";
-import { pluralize } from "../../base/format-text.js";
+import { sortEntriesByKey } from "../../base/text/compare-strings.js";
+import { pluralize } from "../../base/text/format-text.js";
+import { formatDuration } from "../../base/time/duration.js";
 import type { Bytes, Millis } from "../../base/units.js";
 import { slowScriptThreshold } from "../../handlers/script/script-run.js";
 import type { Environment } from "../../system/process-group.js";

@@ -9,8 +9,8 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { delimiter, join, relative, resolve } from "node:path";
-import type { Member } from "../../base/member.js";
-import { shellQuote } from "../../base/shell-words.js";
+import type { Member } from "../../base/cluster/member.js";
+import { shellQuote } from "../../base/text/shell-words.js";
 import type { Millis } from "../../base/units.js";
 import { readFileHead } from "../../doctor/paths.js";
 import {

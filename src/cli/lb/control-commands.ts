@@ -1,9 +1,9 @@
-import { formatDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
 import {
   escapeControlCharacters,
   escapeControlsAndWhitespace,
-} from "../../base/escape-controls.js";
+} from "../../base/text/escape-controls.js";
+import { formatDuration } from "../../base/time/duration.js";
 import {
   isAdminOverrideValue,
   lbCommandErrorPrefix,

@@ -1,6 +1,6 @@
 import { OperatorError } from "../../base/errors.js";
-import { escapeControlCharacters } from "../../base/escape-controls.js";
 import type { LogFields, StructuredLogger } from "../../base/log.js";
+import { escapeControlCharacters } from "../../base/text/escape-controls.js";
 import type { BalancerHost, BalancerHostOptions } from "../../lb/balancer-host.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import type { AgentReport } from "../../lb/member-list-trust.js";

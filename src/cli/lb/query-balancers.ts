@@ -1,6 +1,6 @@
-import { compareStrings, sortEntriesByKey } from "../../base/compare-strings.js";
+import { balancerTagName } from "../../base/cluster/member.js";
 import { OperatorError, withErrorPrefixAsync } from "../../base/errors.js";
-import { balancerTagName } from "../../base/member.js";
+import { compareStrings, sortEntriesByKey } from "../../base/text/compare-strings.js";
 import type { Bytes } from "../../base/units.js";
 import type { lbQueryNames } from "../../lb/queries.js";
 import type { RpcClient } from "../../rpc/client.js";

@@ -1,7 +1,7 @@
-import { formatHostPort } from "../../base/address.js";
-import { formatDuration } from "../../base/duration.js";
-import { escapeControlCharacters } from "../../base/escape-controls.js";
-import { formatTruncatedList, pluralize } from "../../base/format-text.js";
+import { formatHostPort } from "../../base/cluster/address.js";
+import { escapeControlCharacters } from "../../base/text/escape-controls.js";
+import { formatTruncatedList, pluralize } from "../../base/text/format-text.js";
+import { formatDuration } from "../../base/time/duration.js";
 import { isBalancerHealthy } from "../../lb/report/read-status.js";
 import {
   type BalancerStatus,

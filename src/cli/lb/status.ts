@@ -1,9 +1,9 @@
 import { countOccurrences, groupBy } from "../../base/collections.js";
-import { sortEntriesByKey } from "../../base/compare-strings.js";
+import { sortEntriesByKey } from "../../base/text/compare-strings.js";
 import {
   escapeControlCharacters,
   escapeControlsAndWhitespace,
-} from "../../base/escape-controls.js";
+} from "../../base/text/escape-controls.js";
 import {
   type LbStatusResponse,
   parseStatusResponses,

@@ -1,7 +1,7 @@
-import { type BackoffRange, computeBackoff } from "../../base/backoff.js";
+import { memberEventKinds } from "../../base/cluster/member.js";
 import { asOperatorErrorOrRethrow, ignoreOperatorError, OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
-import { memberEventKinds } from "../../base/member.js";
+import { type BackoffRange, computeBackoff } from "../../base/time/backoff.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { BalancerHost, FollowedAgent } from "../../lb/balancer-host.js";
 import { lbQueryNames } from "../../lb/queries.js";

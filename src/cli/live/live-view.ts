@@ -1,6 +1,6 @@
 import { countOccurrences } from "../../base/collections.js";
 import { createDeferred } from "../../base/deferred.js";
-import { pluralize } from "../../base/format-text.js";
+import { pluralize } from "../../base/text/format-text.js";
 import type { Terminal, TerminalScreen } from "../command.js";
 import { escapeControlCharacters } from "../output.js";
 import { createColorizer, type TableCell, type TextStyle, truncateToWidth } from "./table.js";

@@ -1,10 +1,10 @@
+import { memberEventKinds } from "../../base/cluster/member.js";
 import { createDeferred } from "../../base/deferred.js";
 import {
   asOperatorErrorOrRethrow,
   OperatorError,
   type OperatorErrorCode,
 } from "../../base/errors.js";
-import { memberEventKinds } from "../../base/member.js";
 import type { Millis } from "../../base/units.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { resolvesWithin } from "../../system/timers.js";

@@ -1,5 +1,5 @@
 import { asOperatorErrorOrRethrow } from "../../base/errors.js";
-import { pluralize } from "../../base/format-text.js";
+import { pluralize } from "../../base/text/format-text.js";
 import type { MemberListDifference } from "../../observe/view/view-query.js";
 import type { ParsedArgs, Terminal } from "../command.js";
 import {

@@ -1,7 +1,7 @@
-import { formatAddress } from "../../base/address.js";
+import { formatAddress } from "../../base/cluster/address.js";
+import type { Member } from "../../base/cluster/member.js";
 import { groupBy } from "../../base/collections.js";
-import { compareStrings } from "../../base/compare-strings.js";
-import type { Member } from "../../base/member.js";
+import { compareStrings } from "../../base/text/compare-strings.js";
 import { MemberListDigest } from "../../observe/view/view-digest.js";
 import {
   encodeMemberListRequest,

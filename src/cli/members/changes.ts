@@ -1,6 +1,6 @@
-import { formatAddress } from "../../base/address.js";
-import { sortEntriesByKey } from "../../base/compare-strings.js";
-import type { Member } from "../../base/member.js";
+import { formatAddress } from "../../base/cluster/address.js";
+import type { Member } from "../../base/cluster/member.js";
+import { sortEntriesByKey } from "../../base/text/compare-strings.js";
 
 /** The change to one member between two member lists. */
 export interface MemberListChange {

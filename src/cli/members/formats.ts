@@ -1,12 +1,12 @@
 import type { LiquidError } from "liquidjs";
-import { formatAddress, formatIp } from "../../base/address.js";
+import { formatAddress, formatIp } from "../../base/cluster/address.js";
+import type { Member } from "../../base/cluster/member.js";
 import { countOccurrences } from "../../base/collections.js";
-import { sortEntriesByKey } from "../../base/compare-strings.js";
-import { isHostLabel, maxDnsNameLength } from "../../base/dns-name.js";
 import { getErrorMessage, OperatorError, withErrorPrefix } from "../../base/errors.js";
-import { stripLiquidPosition } from "../../base/liquid-errors.js";
-import type { Member } from "../../base/member.js";
-import { shellQuote } from "../../base/shell-words.js";
+import { stripLiquidPosition } from "../../base/input/liquid-errors.js";
+import { sortEntriesByKey } from "../../base/text/compare-strings.js";
+import { isHostLabel, maxDnsNameLength } from "../../base/text/dns-name.js";
+import { shellQuote } from "../../base/text/shell-words.js";
 import { readTextFile } from "../../system/read-text.js";
 import type { ParsedArgs } from "../command.js";
 import { escapeControlCharacters, escapeJsonCharacter, toSortedObject } from "../output.js";

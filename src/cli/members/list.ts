@@ -1,7 +1,7 @@
-import { formatAddress } from "../../base/address.js";
-import { compareByName, sortEntriesByKey } from "../../base/compare-strings.js";
+import { formatAddress } from "../../base/cluster/address.js";
+import type { Member } from "../../base/cluster/member.js";
 import { ignoreOperatorError } from "../../base/errors.js";
-import type { Member } from "../../base/member.js";
+import { compareByName, sortEntriesByKey } from "../../base/text/compare-strings.js";
 import { readAgentLbStatus } from "../../lb/report/read-status.js";
 import type { MemberFilter } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";

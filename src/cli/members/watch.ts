@@ -1,4 +1,4 @@
-import type { Member } from "../../base/member.js";
+import type { Member } from "../../base/cluster/member.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { MemberFilter } from "../../rpc/api.js";
 import type { ParsedArgs, Terminal, TerminalScreen } from "../command.js";

@@ -1,4 +1,4 @@
-import { pluralize } from "../../base/format-text.js";
+import { pluralize } from "../../base/text/format-text.js";
 import type { Millis } from "../../base/units.js";
 import { formatStatusAge } from "../../lb/report/read-status.js";
 import {

@@ -1,12 +1,12 @@
-import { formatAddress } from "../../base/address.js";
-import { compareByName } from "../../base/compare-strings.js";
-import { estimateRttNanos } from "../../base/coordinate-distance.js";
+import { formatAddress } from "../../base/cluster/address.js";
+import { estimateRttNanos } from "../../base/cluster/coordinate-distance.js";
+import type { Member } from "../../base/cluster/member.js";
 import {
   ignoreOperatorError,
   runIgnoringOperatorError,
   withErrorPrefixAsync,
 } from "../../base/errors.js";
-import type { Member } from "../../base/member.js";
+import { compareByName } from "../../base/text/compare-strings.js";
 import { type Millis, nanosPerMilli, seconds } from "../../base/units.js";
 import { describeStatusStaleness, readAgentLbStatus } from "../../lb/report/read-status.js";
 import type { BalancerStatus } from "../../lb/report/status.js";

@@ -1,4 +1,4 @@
-import { sortEntriesByKey } from "../../base/compare-strings.js";
+import { sortEntriesByKey } from "../../base/text/compare-strings.js";
 import type { Millis } from "../../base/units.js";
 import type { WallTime } from "../../observe/event-history.js";
 import {

@@ -1,5 +1,5 @@
-import { formatDuration } from "../../base/duration.js";
-import { pluralize } from "../../base/format-text.js";
+import { pluralize } from "../../base/text/format-text.js";
+import { formatDuration } from "../../base/time/duration.js";
 import type { Millis } from "../../base/units.js";
 import type { WallTime } from "../../observe/event-history.js";
 import { formatIsoTime } from "../../observe/event-history.js";

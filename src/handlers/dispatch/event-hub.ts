@@ -1,5 +1,5 @@
+import type { Member } from "../../base/cluster/member.js";
 import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
-import type { Member } from "../../base/member.js";
 import {
   type MemberEventDispatchedEvent,
   maxMemberNamesPerEvent,

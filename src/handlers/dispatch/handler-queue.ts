@@ -1,5 +1,5 @@
-import { compareByName } from "../../base/compare-strings.js";
-import type { Member } from "../../base/member.js";
+import type { Member } from "../../base/cluster/member.js";
+import { compareByName } from "../../base/text/compare-strings.js";
 import type { Instant } from "../../base/units.js";
 import type { MemberEvent, QueryEvent, SerfEvent, UserEvent } from "../../serf/events.js";
 import { isDepartureEvent } from "../journal/run-record.js";

@@ -1,6 +1,6 @@
+import { memberEventKinds } from "../../base/cluster/member.js";
 import { groupBy } from "../../base/collections.js";
 import { OperatorError } from "../../base/errors.js";
-import { memberEventKinds } from "../../base/member.js";
 import type { HandlerStatus } from "../../observe/handler-run.js";
 import type { SerfEvent } from "../../serf/events.js";
 import type { TrackedHandler } from "../journal/run-record.js";

@@ -1,5 +1,5 @@
 import { groupBy } from "../../base/collections.js";
-import { formatDuration } from "../../base/duration.js";
+import { formatDuration } from "../../base/time/duration.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { SerfEvent } from "../../serf/events.js";
 import { raceTimeout } from "../../system/timers.js";

@@ -1,6 +1,6 @@
+import type { Member } from "../../base/cluster/member.js";
 import { catchOperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
-import type { Member } from "../../base/member.js";
 import type { MetricsRecorder } from "../../base/metrics-recorder.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import type { SerfEvent } from "../../serf/events.js";

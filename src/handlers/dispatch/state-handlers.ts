@@ -1,6 +1,6 @@
-import { isSameAddress } from "../../base/address.js";
-import { formatDuration } from "../../base/duration.js";
-import type { Member } from "../../base/member.js";
+import { isSameAddress } from "../../base/cluster/address.js";
+import type { Member } from "../../base/cluster/member.js";
+import { formatDuration } from "../../base/time/duration.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { tagsEqual } from "../../serf/tags.js";
 import type { StateHandlerSpec } from "./handler-spec.js";

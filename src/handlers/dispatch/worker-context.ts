@@ -1,4 +1,4 @@
-import { type BackoffRange, computeBackoff } from "../../base/backoff.js";
+import { type BackoffRange, computeBackoff } from "../../base/time/backoff.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { HandlerDeps, ScriptRunner } from "./script-runner.js";
 

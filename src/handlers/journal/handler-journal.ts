@@ -1,6 +1,6 @@
+import type { Member } from "../../base/cluster/member.js";
 import { groupBy } from "../../base/collections.js";
 import type { StructuredLogger } from "../../base/log.js";
-import type { Member } from "../../base/member.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { type HandlerFinishedEvent, maxMemberNamesPerEvent } from "../../observe/agent-event.js";
 import type { WallTime } from "../../observe/event-history.js";

@@ -1,8 +1,8 @@
-import { formatIp, parseIp } from "../../base/address.js";
-import { isNonNegativeInteger, tryParseJsonObject } from "../../base/json-object.js";
-import * as json from "../../base/json-schema.js";
+import { formatIp, parseIp } from "../../base/cluster/address.js";
+import type { Member } from "../../base/cluster/member.js";
+import { isNonNegativeInteger, tryParseJsonObject } from "../../base/json/json-object.js";
+import * as json from "../../base/json/json-schema.js";
 import type { LogFields } from "../../base/log.js";
-import type { Member } from "../../base/member.js";
 import { finishedRunResults, runCauseSchema } from "../../observe/handler-run.js";
 import { type HandlerRunOutcome, maxDepartedMembersPerRun, type RunRecord } from "./run-record.js";
 

@@ -1,4 +1,4 @@
-import type { Member } from "../../base/member.js";
+import type { Member } from "../../base/cluster/member.js";
 import { maxMemberNamesPerEvent } from "../../observe/agent-event.js";
 import type { WallTime } from "../../observe/event-history.js";
 import type { HandlerRun, HandlerRunResult, HandlerStatus } from "../../observe/handler-run.js";

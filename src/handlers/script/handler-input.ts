@@ -1,6 +1,6 @@
-import { formatAddress, formatIp } from "../../base/address.js";
-import { sortEntriesByKey } from "../../base/compare-strings.js";
-import type { Member } from "../../base/member.js";
+import { formatAddress, formatIp } from "../../base/cluster/address.js";
+import type { Member } from "../../base/cluster/member.js";
+import { sortEntriesByKey } from "../../base/text/compare-strings.js";
 import type { Bytes } from "../../base/units.js";
 import type { QueryEvent, SerfEvent, UserEvent } from "../../serf/events.js";
 import type { Environment } from "../../system/process-group.js";

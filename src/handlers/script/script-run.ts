@@ -1,7 +1,7 @@
 import { constants } from "node:os";
 import { getErrorMessage } from "../../base/errors.js";
-import { OutputTailBuffer } from "../../base/output-tail.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
+import { OutputTailBuffer } from "../../system/output-tail.js";
 import { shellPath } from "../../system/private-runtime.js";
 import type { Environment } from "../../system/process-group.js";
 import { Subprocess } from "../../system/subprocess.js";

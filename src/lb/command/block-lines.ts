@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from "node:util";
-import { formatHostPort, normalizeIp } from "../../base/address.js";
+import { formatHostPort, normalizeIp } from "../../base/cluster/address.js";
 import type { BalancerConfig, GenericProxyConfig } from "../config/config.js";
 import { findPoolConfig } from "../config/service-pools.js";
 import { formatBlockRecord, parseBlockRecord } from "../file/block-record.js";

@@ -1,10 +1,10 @@
 import { basename, dirname, resolve } from "node:path";
 import { OperatorError, withErrorPrefix } from "../../base/errors.js";
-import { pluralize } from "../../base/format-text.js";
-import { warnAboutIgnoredJson } from "../../base/ignored-json.js";
-import { getJsonField, isObject } from "../../base/json-object.js";
-import { parseFirstJsonValue } from "../../base/json-value.js";
-import type { WarningCallback } from "../../base/trailing-data.js";
+import { warnAboutIgnoredJson } from "../../base/json/ignored-json.js";
+import { getJsonField, isObject } from "../../base/json/json-object.js";
+import { parseFirstJsonValue } from "../../base/json/json-value.js";
+import type { WarningCallback } from "../../base/json/trailing-data.js";
+import { pluralize } from "../../base/text/format-text.js";
 import { readTextFile } from "../../system/read-text.js";
 import { routesBlock, servicesBlock } from "../block-names.js";
 import type {

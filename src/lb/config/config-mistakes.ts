@@ -1,5 +1,5 @@
-import { findMistake, type MistakeRule, quoteValue } from "../../base/input-mistakes.js";
-import { findSelectorMistake, findTagNameMistake } from "../../base/tag-mistakes.js";
+import { findMistake, type MistakeRule, quoteValue } from "../../base/input/input-mistakes.js";
+import { findSelectorMistake, findTagNameMistake } from "../../base/input/tag-mistakes.js";
 import type { GenericProxyConfig, LbConfig, PoolConfig, ServicesConfig } from "./config.js";
 
 /** A config key, its value as displayed, and a description of the mistake, if any. */

@@ -1,5 +1,5 @@
-import { getJsonField, isObject } from "../../base/json-object.js";
-import { findClosestMatch } from "../../base/suggest.js";
+import { findClosestMatch } from "../../base/input/suggest.js";
+import { getJsonField, isObject } from "../../base/json/json-object.js";
 
 /** Sentinel that a decoder returns for an invalid value, after it has recorded the error. */
 export const invalidValue: unique symbol = Symbol("wrong");

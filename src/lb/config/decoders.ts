@@ -1,7 +1,12 @@
 import { resolve } from "node:path";
-import { formatDuration, parseDuration } from "../../base/duration.js";
 import { catchOperatorError, runIgnoringOperatorError } from "../../base/errors.js";
-import { findMistake, type MistakeRule, pathRules, quoteValue } from "../../base/input-mistakes.js";
+import {
+  findMistake,
+  type MistakeRule,
+  pathRules,
+  quoteValue,
+} from "../../base/input/input-mistakes.js";
+import { formatDuration, parseDuration } from "../../base/time/duration.js";
 import { type Millis, maxTimerDelay } from "../../base/units.js";
 import { isHostPattern, toLowerCaseHost } from "../host-names.js";
 import { parseIpv4Network } from "../ipv4-network.js";

@@ -1,5 +1,5 @@
 import { catchOperatorError, OperatorError } from "../../base/errors.js";
-import { quoteValue } from "../../base/input-mistakes.js";
+import { quoteValue } from "../../base/input/input-mistakes.js";
 import { getPathKind } from "../../system/paths.js";
 import { maxProxyConfigBytes, readFileBytes } from "../../system/read-text.js";
 import { decodeFileLossless } from "../../system/text-encoding.js";

@@ -1,8 +1,8 @@
 import { link, mkdir, readdir, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { getErrorMessage, OperatorError } from "../../base/errors.js";
-import { isNonNegativeInteger, isObject, tryParseJsonObject } from "../../base/json-object.js";
-import { parseFirstJsonValue } from "../../base/json-value.js";
+import { isNonNegativeInteger, isObject, tryParseJsonObject } from "../../base/json/json-object.js";
+import { parseFirstJsonValue } from "../../base/json/json-value.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { formatSystemError } from "../../base/system-errors.js";
 import { isPidRunning } from "../../system/process-group.js";

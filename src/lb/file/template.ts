@@ -2,12 +2,15 @@ import { existsSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { hostname } from "node:os";
 import { basename, dirname, resolve, sep } from "node:path";
 import type { Liquid, LiquidError, TagToken } from "liquidjs";
-import { formatHostPort } from "../../base/address.js";
+import { formatHostPort } from "../../base/cluster/address.js";
 import { getErrorMessage, InvariantError, OperatorError } from "../../base/errors.js";
-import { formatTruncatedList } from "../../base/format-text.js";
-import { isObject } from "../../base/json-object.js";
+import {
+  parseUndefinedLiquidVariable,
+  stripLiquidPosition,
+} from "../../base/input/liquid-errors.js";
+import { isObject } from "../../base/json/json-object.js";
 import { lazyImport } from "../../base/lazy-import.js";
-import { parseUndefinedLiquidVariable, stripLiquidPosition } from "../../base/liquid-errors.js";
+import { formatTruncatedList } from "../../base/text/format-text.js";
 import { decodeFileLossless } from "../../system/text-encoding.js";
 import type { DesiredPool, DesiredServer, DesiredState } from "../model.js";
 import {

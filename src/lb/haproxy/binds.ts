@@ -1,4 +1,4 @@
-import { formatHostPort, normalizeIp } from "../../base/address.js";
+import { formatHostPort, normalizeIp } from "../../base/cluster/address.js";
 import { countOccurrences } from "../../base/collections.js";
 import { OperatorError } from "../../base/errors.js";
 import { tryListen } from "../../system/listening-sockets.js";

@@ -1,4 +1,4 @@
-import { normalizeIp } from "../../base/address.js";
+import { normalizeIp } from "../../base/cluster/address.js";
 import { weakMemoize } from "../../base/collections.js";
 import {
   type ConfigDirective,

@@ -1,7 +1,7 @@
 import { readFile } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
-import { formatDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
+import { formatDuration } from "../../base/time/duration.js";
 import type { Millis } from "../../base/units.js";
 import { readOpenFilesLimit, readProcFile, readProcStatusBitmask } from "../../system/processes.js";
 import { nodeFileSystem, resolveSymlinks, toFileSystemError } from "../file/disk.js";

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { formatDuration } from "../../base/duration.js";
 import { asOperatorErrorOrRethrow, getErrorMessage, OperatorError } from "../../base/errors.js";
-import { pluralize } from "../../base/format-text.js";
+import { pluralize } from "../../base/text/format-text.js";
+import { formatDuration } from "../../base/time/duration.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { hasListeningSocket } from "../../system/listening-sockets.js";
 import { readInnerPid } from "../../system/namespaces.js";

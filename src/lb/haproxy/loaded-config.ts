@@ -1,4 +1,4 @@
-import { isObject, isStringArray } from "../../base/json-object.js";
+import { isObject, isStringArray } from "../../base/json/json-object.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { StateStore } from "../state-store.js";
 import { formatBindKey } from "./binds.js";

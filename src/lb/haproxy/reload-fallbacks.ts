@@ -1,5 +1,5 @@
 import { weakMemoize } from "../../base/collections.js";
-import * as json from "../../base/json-schema.js";
+import * as json from "../../base/json/json-schema.js";
 import type { BalancerConfig } from "../config/config.js";
 import { findPoolConfig } from "../config/service-pools.js";
 import type { StateStore } from "../state-store.js";

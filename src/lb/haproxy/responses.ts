@@ -1,6 +1,6 @@
 // HAProxy reports its state, the results of commands and configuration errors as text. This module
 // interprets it, so that a change in HAProxy's wording has to be handled in one place only.
-import { normalizeIp } from "../../base/address.js";
+import { normalizeIp } from "../../base/cluster/address.js";
 import { OperatorError, type OperatorErrorCode } from "../../base/errors.js";
 import { sanitizeLine } from "../validation.js";
 

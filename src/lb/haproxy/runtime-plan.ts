@@ -1,5 +1,5 @@
 import { groupBy } from "../../base/collections.js";
-import { pluralize } from "../../base/format-text.js";
+import { pluralize } from "../../base/text/format-text.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { getPoolAddressKey, type ProxyPlan, receivesTraffic } from "../model.js";
 import type { HaproxyServer, HaproxyStep } from "./haproxy-server.js";

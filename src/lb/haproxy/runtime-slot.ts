@@ -1,4 +1,4 @@
-import { formatHostPort } from "../../base/address.js";
+import { formatHostPort } from "../../base/cluster/address.js";
 import { type DesiredPool, type DesiredServer, getServerKey } from "../model.js";
 import type { BackendBehavior } from "./backend-behavior.js";
 import type { HaproxyServer } from "./haproxy-server.js";

@@ -1,5 +1,5 @@
 import { hash } from "node:crypto";
-import { formatHostPort, normalizeIp } from "../../base/address.js";
+import { formatHostPort, normalizeIp } from "../../base/cluster/address.js";
 import { groupBy } from "../../base/collections.js";
 import { assert } from "../../base/errors.js";
 import { type DesiredServer, getServerKey } from "../model.js";

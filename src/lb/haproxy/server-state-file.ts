@@ -1,5 +1,5 @@
 import { rm } from "node:fs/promises";
-import { normalizeIp } from "../../base/address.js";
+import { normalizeIp } from "../../base/cluster/address.js";
 import {
   nodeFileSystem,
   readFileIfExists,

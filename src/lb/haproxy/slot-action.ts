@@ -1,4 +1,4 @@
-import { pluralize } from "../../base/format-text.js";
+import { pluralize } from "../../base/text/format-text.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { LiveServer } from "../model.js";
 import { buildAgentHandoverCommands } from "./agent-check.js";

@@ -1,9 +1,9 @@
 import { createConnection } from "node:net";
 import { createDeferred } from "../../base/deferred.js";
-import { formatDuration } from "../../base/duration.js";
 import { assert, OperatorError } from "../../base/errors.js";
-import { pluralize } from "../../base/format-text.js";
 import { getErrnoCode } from "../../base/system-errors.js";
+import { pluralize } from "../../base/text/format-text.js";
+import { formatDuration } from "../../base/time/duration.js";
 import type { Millis } from "../../base/units.js";
 import { scheduleTimeout } from "../../system/timers.js";
 import { classifyHaproxyReply } from "./responses.js";

@@ -1,4 +1,4 @@
-import { compareStrings } from "../../base/compare-strings.js";
+import { compareStrings } from "../../base/text/compare-strings.js";
 import type { Instant } from "../../base/units.js";
 import { type BalancerReconciledEvent, maxMemberNamesPerEvent } from "../../observe/agent-event.js";
 import type { DrainResponse } from "../host.js";

@@ -1,5 +1,5 @@
 import { catchOperatorError } from "../../base/errors.js";
-import { isObject } from "../../base/json-object.js";
+import { isObject } from "../../base/json/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { BalancerConfig } from "../config/config.js";
 import type { BalancerCommand, DrainResponse, ReconcilePreview } from "../host.js";

@@ -1,6 +1,6 @@
-import { type BackoffRange, computeBackoff } from "../../base/backoff.js";
 import { setLruEntry } from "../../base/collections.js";
 import { OperatorError } from "../../base/errors.js";
+import { type BackoffRange, computeBackoff } from "../../base/time/backoff.js";
 import { type Instant, type Millis, minutes } from "../../base/units.js";
 import { type DesiredState, getServerKey, type LiveServer } from "../model.js";
 import { inferRouting, parseRouting, serializeRouting } from "../policy/accepted-routing.js";

@@ -1,4 +1,4 @@
-import { formatHostPort } from "../../base/address.js";
+import { formatHostPort } from "../../base/cluster/address.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { findPoolConfig } from "../config/service-pools.js";
 import type { DesiredState, ProxyObservation, ProxyPlan } from "../model.js";

@@ -1,5 +1,5 @@
-import { type BackoffRange, computeBackoff } from "../../base/backoff.js";
-import type { TimerScheduler } from "../../base/timers.js";
+import { type BackoffRange, computeBackoff } from "../../base/time/backoff.js";
+import type { TimerScheduler } from "../../base/time/timers.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import {
   getHealthCheckKey,

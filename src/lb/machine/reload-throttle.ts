@@ -1,6 +1,6 @@
-import { type BackoffRange, computeBackoff } from "../../base/backoff.js";
-import { pluralize } from "../../base/format-text.js";
-import { TokenBucket } from "../../base/token-bucket.js";
+import { pluralize } from "../../base/text/format-text.js";
+import { type BackoffRange, computeBackoff } from "../../base/time/backoff.js";
+import { TokenBucket } from "../../base/time/token-bucket.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { ReloadThrottleConfig } from "../config/config.js";
 

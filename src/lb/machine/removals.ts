@@ -1,4 +1,4 @@
-import { normalizeIp } from "../../base/address.js";
+import { normalizeIp } from "../../base/cluster/address.js";
 import { servicePoolPrefix } from "../config/service-pools.js";
 import type { DesiredPool, DesiredServer, DesiredState, LiveServer } from "../model.js";
 import { getAddressKey } from "../model.js";

@@ -1,4 +1,4 @@
-import { type TimerCallback, TimerQueue, type TimerScheduler } from "../../base/timers.js";
+import { type TimerCallback, TimerQueue, type TimerScheduler } from "../../base/time/timers.js";
 import { type Instant, maxTimerDelay } from "../../base/units.js";
 import type { LoadBalancerDeps } from "../host.js";
 

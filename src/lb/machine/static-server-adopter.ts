@@ -1,7 +1,7 @@
-import { formatHostPort } from "../../base/address.js";
+import { formatHostPort } from "../../base/cluster/address.js";
 import { weakMemoize } from "../../base/collections.js";
 import { runIgnoringOperatorError } from "../../base/errors.js";
-import { pluralize } from "../../base/format-text.js";
+import { pluralize } from "../../base/text/format-text.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { listBlockWords } from "../block-contents.js";
 import { getServiceName } from "../config/service-pools.js";

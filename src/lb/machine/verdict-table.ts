@@ -1,5 +1,5 @@
+import { isDrainingOrInMaintenance } from "../../base/cluster/member.js";
 import { groupBy, weakMemoize } from "../../base/collections.js";
-import { isDrainingOrInMaintenance } from "../../base/member.js";
 import type { BalancerConfig } from "../config/config.js";
 import { getServicePoolName } from "../config/service-pools.js";
 import {

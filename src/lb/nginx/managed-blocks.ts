@@ -1,6 +1,6 @@
-import { redactUrl } from "../../base/address.js";
-import { sortEntriesByKey } from "../../base/compare-strings.js";
+import { redactUrl } from "../../base/cluster/address.js";
 import { OperatorError, runIgnoringOperatorError } from "../../base/errors.js";
+import { sortEntriesByKey } from "../../base/text/compare-strings.js";
 import type { Millis } from "../../base/units.js";
 import { servicesBlock } from "../block-names.js";
 import type { BalancerConfig } from "../config/config.js";

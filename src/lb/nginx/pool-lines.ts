@@ -1,4 +1,4 @@
-import { formatHostPort } from "../../base/address.js";
+import { formatHostPort } from "../../base/cluster/address.js";
 import { type DesiredPool, type DesiredServer, receivesTraffic } from "../model.js";
 import { computeShortHash } from "../text-hash.js";
 import {

@@ -1,8 +1,8 @@
 import { constants, open, stat } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
-import { redactUrl } from "../../base/address.js";
-import { formatDuration } from "../../base/duration.js";
+import { redactUrl } from "../../base/cluster/address.js";
 import { OperatorError } from "../../base/errors.js";
+import { formatDuration } from "../../base/time/duration.js";
 import type { Millis } from "../../base/units.js";
 import { probeUrl } from "../../system/probe.js";
 import { isStillRunning } from "../../system/processes.js";

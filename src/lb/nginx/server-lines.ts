@@ -1,4 +1,4 @@
-import { formatHostPort } from "../../base/address.js";
+import { formatHostPort } from "../../base/cluster/address.js";
 import type { DesiredState, LiveServer, StaticServer } from "../model.js";
 import { validateIp, validateNodeName, validatePort } from "../validation.js";
 import { parseNginxConfig } from "./config-parser.js";

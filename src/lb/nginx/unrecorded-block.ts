@@ -1,5 +1,5 @@
-import { formatHostPort } from "../../base/address.js";
-import { compareStrings } from "../../base/compare-strings.js";
+import { formatHostPort } from "../../base/cluster/address.js";
+import { compareStrings } from "../../base/text/compare-strings.js";
 import type { PoolConfig } from "../config/config.js";
 import { type DesiredPool, getServerKey } from "../model.js";
 import { matchLinesToMembers, type WrittenServer } from "../unrecorded-lines.js";

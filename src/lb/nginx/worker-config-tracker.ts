@@ -1,4 +1,4 @@
-import { isObject } from "../../base/json-object.js";
+import { isObject } from "../../base/json/json-object.js";
 import { isStillRunning } from "../../system/processes.js";
 import { getPoolAddressKey, type LiveServer } from "../model.js";
 import type { StateStore } from "../state-store.js";

@@ -1,4 +1,4 @@
-import { isObject, isStringArray } from "../../base/json-object.js";
+import { isObject, isStringArray } from "../../base/json/json-object.js";
 import { maxPools } from "../config/config-keys.js";
 import { getServicePoolName, servicePoolPrefix } from "../config/service-pools.js";
 import { isHostName } from "../host-names.js";

@@ -1,4 +1,4 @@
-import { compareStrings } from "../../base/compare-strings.js";
+import { compareStrings } from "../../base/text/compare-strings.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { LbMember, MembershipView } from "../model.js";
 

@@ -1,5 +1,5 @@
-import { formatDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
+import { formatDuration } from "../../base/time/duration.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { type AdminState, adminStates } from "../model.js";
 import { sanitizeLine, validateNodeName } from "../validation.js";

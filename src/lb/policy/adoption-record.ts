@@ -1,4 +1,4 @@
-import { isObject, isStringArray } from "../../base/json-object.js";
+import { isObject, isStringArray } from "../../base/json/json-object.js";
 import { type Inheritance, maxInheritances } from "./inherited-options.js";
 import { parseSavedObjectList } from "./saved-state.js";
 

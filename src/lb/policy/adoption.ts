@@ -1,5 +1,5 @@
-import { formatHostPort } from "../../base/address.js";
-import { pluralize } from "../../base/format-text.js";
+import { formatHostPort } from "../../base/cluster/address.js";
+import { pluralize } from "../../base/text/format-text.js";
 import {
   type ActiveSafeguard,
   type DesiredPool,

@@ -1,6 +1,6 @@
-import { compareStrings } from "../../base/compare-strings.js";
-import { pluralize } from "../../base/format-text.js";
-import { getMemberServiceState } from "../../base/member.js";
+import { getMemberServiceState } from "../../base/cluster/member.js";
+import { compareStrings } from "../../base/text/compare-strings.js";
+import { pluralize } from "../../base/text/format-text.js";
 import type { PoolConfig } from "../config/config.js";
 import {
   type DesiredServer,

@@ -1,5 +1,5 @@
 import { setLruEntry } from "../../base/collections.js";
-import { isObject } from "../../base/json-object.js";
+import { isObject } from "../../base/json/json-object.js";
 import type { Instant } from "../../base/units.js";
 import type { PoolConfig } from "../config/config.js";
 import type { PoolCandidate, ServiceEndpoint } from "./candidates.js";

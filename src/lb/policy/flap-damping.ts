@@ -1,6 +1,6 @@
 import { setLruEntry } from "../../base/collections.js";
-import { sortEntriesByKey } from "../../base/compare-strings.js";
-import { asNumberInRange } from "../../base/json-object.js";
+import { asNumberInRange } from "../../base/json/json-object.js";
+import { sortEntriesByKey } from "../../base/text/compare-strings.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { FlapDampingConfig } from "../config/config.js";
 import type { DampedMember } from "./decision.js";

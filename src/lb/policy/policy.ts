@@ -1,7 +1,7 @@
-import { compareStrings } from "../../base/compare-strings.js";
 import { OperatorError } from "../../base/errors.js";
-import { pluralize } from "../../base/format-text.js";
-import { isObject } from "../../base/json-object.js";
+import { isObject } from "../../base/json/json-object.js";
+import { compareStrings } from "../../base/text/compare-strings.js";
+import { pluralize } from "../../base/text/format-text.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { BalancerConfig, PoolConfig } from "../config/config.js";
 import { createServicePoolConfig, getServiceName } from "../config/service-pools.js";

@@ -1,4 +1,4 @@
-import { compareStrings } from "../../base/compare-strings.js";
+import { compareStrings } from "../../base/text/compare-strings.js";
 import type { Instant } from "../../base/units.js";
 import type { ServiceEndpoint } from "./candidates.js";
 import type { InitialCheck } from "./initial-check.js";

@@ -1,4 +1,4 @@
-import { isObject } from "../../base/json-object.js";
+import { isObject } from "../../base/json/json-object.js";
 import type { Instant } from "../../base/units.js";
 import type { PoolConfig } from "../config/config.js";
 import { InitialCheck } from "./initial-check.js";

@@ -1,4 +1,4 @@
-import { asNumberInRange, isObject } from "../../base/json-object.js";
+import { asNumberInRange, isObject } from "../../base/json/json-object.js";
 import type { Millis } from "../../base/units.js";
 import { getServerKey } from "../model.js";
 import { filterSafeMemberTags, parseAddressAndWeight, validateNodeName } from "../validation.js";

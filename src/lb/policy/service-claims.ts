@@ -1,5 +1,5 @@
-import { compareStrings } from "../../base/compare-strings.js";
-import { formatTruncatedList } from "../../base/format-text.js";
+import { compareStrings } from "../../base/text/compare-strings.js";
+import { formatTruncatedList } from "../../base/text/format-text.js";
 import type { ServicesConfig } from "../config/config.js";
 import { getServicePoolName } from "../config/service-pools.js";
 import {

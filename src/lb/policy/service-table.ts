@@ -1,4 +1,4 @@
-import { isObject, isStringArray } from "../../base/json-object.js";
+import { isObject, isStringArray } from "../../base/json/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { maxPools } from "../config/config-keys.js";
 import { getServicePoolName } from "../config/service-pools.js";

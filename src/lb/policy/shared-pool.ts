@@ -1,5 +1,5 @@
-import { compareStrings } from "../../base/compare-strings.js";
-import { pluralize } from "../../base/format-text.js";
+import { compareStrings } from "../../base/text/compare-strings.js";
+import { pluralize } from "../../base/text/format-text.js";
 import type { Instant } from "../../base/units.js";
 import { assignAdminStates, type ClassifiedPoolServers } from "./admin-states.js";
 import {

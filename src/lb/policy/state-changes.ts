@@ -1,5 +1,5 @@
 import { weakMemoize } from "../../base/collections.js";
-import { compareStrings } from "../../base/compare-strings.js";
+import { compareStrings } from "../../base/text/compare-strings.js";
 import {
   type DesiredPool,
   type DesiredServer,

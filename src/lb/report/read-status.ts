@@ -1,9 +1,9 @@
 import { readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { formatDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
-import { tryParseJson } from "../../base/json-object.js";
+import { tryParseJson } from "../../base/json/json-object.js";
 import { formatSystemError } from "../../base/system-errors.js";
+import { formatDuration } from "../../base/time/duration.js";
 import { judgeServer, type MemberVerdict } from "../verdict.js";
 import type { BalancerStatus, LbStatus } from "./status.js";
 

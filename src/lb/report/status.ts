@@ -1,4 +1,4 @@
-import * as json from "../../base/json-schema.js";
+import * as json from "../../base/json/json-schema.js";
 import { adminStateCauses, adminStates, safeguardKinds } from "../model.js";
 import { type MemberVerdict, needsAttention, verdicts } from "../verdict.js";
 

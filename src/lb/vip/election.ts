@@ -1,5 +1,5 @@
-import { computeBackoff } from "../../base/backoff.js";
-import { getMemberServiceState, stateTagName } from "../../base/member.js";
+import { getMemberServiceState, stateTagName } from "../../base/cluster/member.js";
+import { computeBackoff } from "../../base/time/backoff.js";
 import { type Instant, type Millis, minutes, seconds } from "../../base/units.js";
 import { type LbConfig, stripPrefixLength, type VirtualIpConfig } from "../config/config.js";
 import type { LbMember, MembershipView } from "../model.js";

@@ -1,6 +1,6 @@
-import { compareStrings, sortEntriesByKey } from "../../base/compare-strings.js";
-import { tryParseJsonObject } from "../../base/json-object.js";
-import * as json from "../../base/json-schema.js";
+import { tryParseJsonObject } from "../../base/json/json-object.js";
+import * as json from "../../base/json/json-schema.js";
+import { compareStrings, sortEntriesByKey } from "../../base/text/compare-strings.js";
 import {
   computeTagsDigest,
   isAliveOrLeaving,

@@ -1,6 +1,6 @@
-import { pluralize } from "../../base/format-text.js";
-import * as json from "../../base/json-schema.js";
-import { memberEventKinds } from "../../base/member.js";
+import { memberEventKinds } from "../../base/cluster/member.js";
+import * as json from "../../base/json/json-schema.js";
+import { pluralize } from "../../base/text/format-text.js";
 import { type AgentEvent, type AgentEventOfKind, maxMemberNamesPerEvent } from "../agent-event.js";
 import type { ExplanationFormatter } from "./diagnosis.js";
 import { eventAgeSchema as time } from "./member-report.js";

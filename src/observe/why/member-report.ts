@@ -1,4 +1,4 @@
-import * as json from "../../base/json-schema.js";
+import * as json from "../../base/json/json-schema.js";
 import type { Millis } from "../../base/units.js";
 import type { AgentEvent, AgentEventOfKind } from "../agent-event.js";
 import type { EventHistoryEntry, RttSample, WallTime } from "../event-history.js";

@@ -1,5 +1,5 @@
-import { isObject } from "../../base/json-object.js";
-import * as json from "../../base/json-schema.js";
+import { isObject } from "../../base/json/json-object.js";
+import * as json from "../../base/json/json-schema.js";
 import type { Millis } from "../../base/units.js";
 import type { RttSample, WallTime } from "../event-history.js";
 import { parseAgentEvent } from "./event-descriptors.js";

@@ -1,5 +1,5 @@
 import { binarySearch } from "../../base/collections.js";
-import { compareStrings } from "../../base/compare-strings.js";
+import { compareStrings } from "../../base/text/compare-strings.js";
 import type { AgentEvent } from "../agent-event.js";
 import {
   type EventHistory,

@@ -1,4 +1,4 @@
-import { compareStrings } from "../../base/compare-strings.js";
+import { compareStrings } from "../../base/text/compare-strings.js";
 import type { AgentEvent } from "../agent-event.js";
 import type { WallTime } from "../event-history.js";
 import type { ExplanationFormatter } from "./diagnosis.js";

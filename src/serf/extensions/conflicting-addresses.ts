@@ -1,4 +1,4 @@
-import { type Address, formatAddress } from "../../base/address.js";
+import { type Address, formatAddress } from "../../base/cluster/address.js";
 import { setLruEntry } from "../../base/collections.js";
 import { type Instant, minutes, seconds } from "../../base/units.js";
 import type { LocalNameConflict } from "../../swim/host.js";

@@ -1,4 +1,4 @@
-import { type Address, formatAddress, isSameAddress } from "../../base/address.js";
+import { type Address, formatAddress, isSameAddress } from "../../base/cluster/address.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { LocalNameConflict } from "../../swim/host.js";
 import type { PreviousAddress } from "../../swim/local-state-broadcaster.js";

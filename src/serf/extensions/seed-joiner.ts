@@ -1,8 +1,8 @@
-import type { Address } from "../../base/address.js";
-import { formatAddress } from "../../base/address.js";
-import { formatDuration } from "../../base/duration.js";
+import type { Address } from "../../base/cluster/address.js";
+import { formatAddress } from "../../base/cluster/address.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { shuffle } from "../../base/random.js";
+import { formatDuration } from "../../base/time/duration.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { SerfContext } from "../context.js";
 import { joinCluster } from "../join-leave.js";

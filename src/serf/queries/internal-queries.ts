@@ -1,6 +1,6 @@
-import { type Address, isSameAddress } from "../../base/address.js";
+import { type Address, isSameAddress } from "../../base/cluster/address.js";
+import { type Member, memberStatuses } from "../../base/cluster/member.js";
 import { OperatorError } from "../../base/errors.js";
-import { type Member, memberStatuses } from "../../base/member.js";
 import type { Bytes, Instant } from "../../base/units.js";
 import { probeNameAtAddresses } from "../../swim/extensions/address-change/name-probe.js";
 import { emptyBytes } from "../../wire/bytes.js";

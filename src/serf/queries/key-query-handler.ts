@@ -1,6 +1,6 @@
-import { encodeBase64 } from "../../base/base64.js";
 import { asOperatorErrorOrRethrow } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
+import { encodeBase64 } from "../../base/text/base64.js";
 import type { Bytes } from "../../base/units.js";
 import { emptyBytes } from "../../wire/bytes.js";
 import { DecodeError, tryDecode } from "../../wire/errors.js";

@@ -1,5 +1,5 @@
-import type { Address } from "../../base/address.js";
-import type { Member } from "../../base/member.js";
+import type { Address } from "../../base/cluster/address.js";
+import type { Member } from "../../base/cluster/member.js";
 import { randomIntBelow } from "../../base/random.js";
 import type { Bytes } from "../../base/units.js";
 import { isValidIpLength } from "../../wire/bytes.js";

@@ -1,5 +1,5 @@
-import type { Member, MemberEventKind } from "../../base/member.js";
-import { scheduleRepeating, type TimerScheduler } from "../../base/timers.js";
+import type { Member, MemberEventKind } from "../../base/cluster/member.js";
+import { scheduleRepeating, type TimerScheduler } from "../../base/time/timers.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { LamportTime } from "../../wire/serf-messages.js";
 import type { LamportClock } from "../lamport-clock.js";

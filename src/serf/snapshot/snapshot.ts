@@ -1,4 +1,4 @@
-import { type Address, formatAddress, parseIp } from "../../base/address.js";
+import { type Address, formatAddress, parseIp } from "../../base/cluster/address.js";
 import type { LamportTime } from "../../wire/serf-messages.js";
 
 /** One line of a snapshot file. */

@@ -1,7 +1,7 @@
-import type { Address } from "../../base/address.js";
-import { DeadlineQueue } from "../../base/deadline-queue.js";
+import type { Address } from "../../base/cluster/address.js";
 import { assert } from "../../base/errors.js";
 import { SeededRandom } from "../../base/random.js";
+import { DeadlineQueue } from "../../base/time/deadline-queue.js";
 import type { Bytes, Instant, Millis } from "../../base/units.js";
 import { type SerfConfig, serfDefaults } from "../../serf/config.js";
 import type { SerfEvent, SerfOutput } from "../../serf/events.js";

@@ -1,4 +1,4 @@
-import type { Address } from "../../base/address.js";
+import type { Address } from "../../base/cluster/address.js";
 import type { Instant } from "../../base/units.js";
 import type { SerfConfig, SerfStores } from "../../serf/config.js";
 import type { EmittedMemberState } from "../../serf/events.js";

@@ -1,4 +1,4 @@
-import type { Address } from "../../base/address.js";
+import type { Address } from "../../base/cluster/address.js";
 import type { SimProcess } from "./sim-process.js";
 import { VirtualDisk } from "./virtual-disk.js";
 

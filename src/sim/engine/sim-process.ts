@@ -1,8 +1,8 @@
-import type { Address } from "../../base/address.js";
+import type { Address } from "../../base/cluster/address.js";
 import { assert } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import type { RandomSource } from "../../base/random.js";
-import type { TimerCallback } from "../../base/timers.js";
+import type { TimerCallback } from "../../base/time/timers.js";
 import type { Bytes, Instant } from "../../base/units.js";
 import type { SerfConfig } from "../../serf/config.js";
 import type { SerfOutput } from "../../serf/events.js";

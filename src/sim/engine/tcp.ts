@@ -1,4 +1,4 @@
-import { type Address, formatAddress } from "../../base/address.js";
+import { type Address, formatAddress } from "../../base/cluster/address.js";
 import { assert } from "../../base/errors.js";
 import { type RandomSource, randomIntBelow } from "../../base/random.js";
 import type { Bytes, Instant, Millis } from "../../base/units.js";

@@ -1,4 +1,4 @@
-import { isSameAddress } from "../../base/address.js";
+import { isSameAddress } from "../../base/cluster/address.js";
 import type { PacketMessage, PingMessage, StreamMessage } from "../../wire/swim-messages.js";
 import { isValidAliveMessage } from "../alive.js";
 import type { SwimBaseContext } from "../base-context.js";

@@ -1,4 +1,4 @@
-import { type Address, unmapIpv4 } from "../../base/address.js";
+import { type Address, unmapIpv4 } from "../../base/cluster/address.js";
 import { hash32 } from "../../base/random.js";
 import { isDeadOrLeft, type ReadonlyMemberRecord, type SwimMember } from "../members/member.js";
 import type { MemberTable } from "../members/member-table.js";

@@ -1,4 +1,4 @@
-import type { Address } from "../../base/address.js";
+import type { Address } from "../../base/cluster/address.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import type { AliveMessage, NodeState, PushNodeState } from "../../wire/swim-messages.js";
 import type { Suspicion } from "../suspicion.js";

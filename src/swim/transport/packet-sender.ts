@@ -1,4 +1,4 @@
-import { type Address, formatAddress } from "../../base/address.js";
+import { type Address, formatAddress } from "../../base/cluster/address.js";
 import type { Bytes } from "../../base/units.js";
 import { emptyBytes } from "../../wire/bytes.js";
 import { compoundPartOverheadBytes, packCompound } from "../../wire/compound.js";

@@ -1,5 +1,5 @@
-import { type Address, formatAddress } from "../../base/address.js";
-import type { CancelTimer } from "../../base/timers.js";
+import { type Address, formatAddress } from "../../base/cluster/address.js";
+import type { CancelTimer } from "../../base/time/timers.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import { encodeStreamMessage, StreamReader } from "../../wire/stream.js";
 import type {

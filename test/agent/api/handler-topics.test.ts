@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { registerHandlerIntrospectionMethods } from "../../../src/agent/api/handler-introspection.js";
 import { IntrospectionRouter } from "../../../src/agent/queries/introspection.js";
-import type { Member } from "../../../src/base/member.js";
+import type { Member } from "../../../src/base/cluster/member.js";
 import { HandlerJournal } from "../../../src/handlers/journal/handler-journal.js";
 import type { HandlerStatus } from "../../../src/observe/handler-run.js";
 import type {

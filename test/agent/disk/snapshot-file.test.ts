@@ -4,9 +4,9 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { nodeSnapshotFileSystem } from "../../../src/agent/disk/snapshot-disk.js";
 import { openSnapshot, type RecoveredSnapshot } from "../../../src/agent/disk/snapshot-recovery.js";
-import { formatAddress } from "../../../src/base/address.js";
+import { formatAddress } from "../../../src/base/cluster/address.js";
 import { OperatorError } from "../../../src/base/errors.js";
-import { TimerQueue } from "../../../src/base/timers.js";
+import { TimerQueue } from "../../../src/base/time/timers.js";
 import {
   formatCompactedSnapshot,
   SnapshotAccumulator,

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { InitialJoinTracker } from "../../../src/agent/member/initial-join-tracker.js";
-import type { Member } from "../../../src/base/member.js";
+import type { Member } from "../../../src/base/cluster/member.js";
 import { member } from "../../handlers/handler-events.js";
 
 const noSeeds = { nodeName: "me", startJoin: [], retryJoin: [], discover: "" };

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { createMemberLister } from "../../../src/agent/member/member-list.js";
-import type { Member, MemberStatus } from "../../../src/base/member.js";
+import type { Member, MemberStatus } from "../../../src/base/cluster/member.js";
 
 const versions = { min: 1, max: 5, current: 2 };
 

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { AddressMonitor, type AddressMonitorDeps } from "../../../src/agent/net/address-monitor.js";
-import { type Address, formatAddress, formatIp } from "../../../src/base/address.js";
+import { type Address, formatAddress, formatIp } from "../../../src/base/cluster/address.js";
+import type { Member } from "../../../src/base/cluster/member.js";
 import { OperatorError } from "../../../src/base/errors.js";
-import type { Member } from "../../../src/base/member.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 import { address } from "../../support/swim-host.js";
 import { parseTestIp } from "../loopback-member.js";

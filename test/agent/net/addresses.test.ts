@@ -14,7 +14,7 @@ import {
   parseJoinTarget,
   resolveJoinTargets,
 } from "../../../src/agent/net/join-targets.js";
-import { formatAddress, formatIp, parseIp } from "../../../src/base/address.js";
+import { formatAddress, formatIp, parseIp } from "../../../src/base/cluster/address.js";
 import type { Bytes } from "../../../src/base/units.js";
 
 function ip(text: string): Bytes {

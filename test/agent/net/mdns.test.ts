@@ -5,7 +5,7 @@ import {
   extractMdnsPeers,
   getMdnsServiceName,
 } from "../../../src/agent/net/mdns-records.js";
-import { formatAddress, parseIp } from "../../../src/base/address.js";
+import { formatAddress, parseIp } from "../../../src/base/cluster/address.js";
 import type { Bytes } from "../../../src/base/units.js";
 import type { DnsRecord, DnsRecordTypeName } from "../../../src/dns/records.js";
 import { parseTestIp } from "../loopback-member.js";

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { resolveJoinTargets } from "../../../src/agent/net/join-targets.js";
 import { resolveRetryJoinEntry } from "../../../src/agent/net/seed-discovery.js";
-import { formatAddress } from "../../../src/base/address.js";
+import { formatAddress } from "../../../src/base/cluster/address.js";
 
 async function resolveEntry(entry: string): Promise<string[]> {
   return (await resolveRetryJoinEntry(entry, 7)).map(formatAddress);

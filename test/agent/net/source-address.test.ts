@@ -4,7 +4,7 @@ import {
   type RouteFinder,
   systemRouteFinder,
 } from "../../../src/agent/net/source-address.js";
-import { formatIp, parseIp } from "../../../src/base/address.js";
+import { formatIp, parseIp } from "../../../src/base/cluster/address.js";
 import type { Bytes } from "../../../src/base/units.js";
 
 function ip(text: string): Bytes {

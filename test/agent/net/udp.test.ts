@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { UdpSocket } from "../../../src/agent/net/sockets.js";
-import { type Address, formatAddress, formatIp } from "../../../src/base/address.js";
+import { type Address, formatAddress, formatIp } from "../../../src/base/cluster/address.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 import { parseTestIp } from "../loopback-member.js";
 

@@ -7,7 +7,7 @@ import { createPathProber } from "../../../src/agent/net/path-check.js";
 import { probeNetworkPath } from "../../../src/agent/net/reachability-probe.js";
 import { registerDoctorQueries } from "../../../src/agent/queries/doctor-queries.js";
 import { createIntrospectionServices } from "../../../src/agent/queries/introspection.js";
-import type { Address } from "../../../src/base/address.js";
+import type { Address } from "../../../src/base/cluster/address.js";
 import type { AgentDiagnosticInfo, ApplicationStatus } from "../../../src/observe/agent-setup.js";
 import type { Reachability, ReachabilityResponse } from "../../../src/observe/reachability.js";
 import { Keyring } from "../../../src/wire/keyring.js";

@@ -5,8 +5,8 @@ import { parseDnsServerConfig } from "../../../src/agent/config/dns-server-confi
 import { defaultSettings } from "../../../src/agent/config/merge.js";
 import type { Settings } from "../../../src/agent/config/settings.js";
 import { DnsComponent } from "../../../src/agent/services/dns-component.js";
-import { parseIp } from "../../../src/base/address.js";
-import type { Member, MemberStatus } from "../../../src/base/member.js";
+import { parseIp } from "../../../src/base/cluster/address.js";
+import type { Member, MemberStatus } from "../../../src/base/cluster/member.js";
 import type { Bytes } from "../../../src/base/units.js";
 import { queryUdp } from "../../dns/client.js";
 import { RecordedLog } from "../../support/recorded-log.js";

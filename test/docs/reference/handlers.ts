@@ -1,4 +1,4 @@
-import type { Member } from "../../../src/base/member.js";
+import type { Member } from "../../../src/base/cluster/member.js";
 import {
   buildHandlerEnvironment,
   buildHandlerInput,

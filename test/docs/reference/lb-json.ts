@@ -1,5 +1,5 @@
-import { formatDuration } from "../../../src/base/duration.js";
-import { isObject } from "../../../src/base/json-object.js";
+import { isObject } from "../../../src/base/json/json-object.js";
+import { formatDuration } from "../../../src/base/time/duration.js";
 import {
   balancerConfigSchema,
   configSchemaByProxyKind,

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import type { Member, MemberEventKind } from "../../../src/base/member.js";
+import type { Member, MemberEventKind } from "../../../src/base/cluster/member.js";
 import { HandlerQueue, handlerQueueLimits } from "../../../src/handlers/dispatch/handler-queue.js";
 import {
   matchesEventFilter,

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
-import type { Member } from "../../../src/base/member.js";
-import { TimerQueue } from "../../../src/base/timers.js";
+import type { Member } from "../../../src/base/cluster/member.js";
+import { TimerQueue } from "../../../src/base/time/timers.js";
 import type { Instant } from "../../../src/base/units.js";
 import {
   parseStateHandlerSpec,

@@ -1,4 +1,4 @@
-import { type Address, isSameAddress } from "#base/address.js";
+import { type Address, isSameAddress } from "#base/cluster/address.js";
 import type { Bytes, Instant, Millis } from "#base/units.js";
 import type { SerfEvent } from "#serf/events.js";
 import type { Serf } from "#serf/serf.js";
@@ -6,7 +6,7 @@ import type { SnapshotState } from "#serf/snapshot/snapshot.js";
 import { isDeadOrLeft, type SwimMember } from "#swim/members/member.js";
 import type { LamportTime } from "#wire/serf-messages.js";
 import { decodeText } from "#wire/text.js";
-import type { MemberEventKind } from "../../../src/base/member.js";
+import type { MemberEventKind } from "../../../src/base/cluster/member.js";
 
 /** The parts of a process that the invariant checks read. */
 export interface CheckedProcess {

@@ -1,4 +1,4 @@
-import { type Address, isSameAddress } from "#base/address.js";
+import { type Address, isSameAddress } from "#base/cluster/address.js";
 import { type Instant, type Millis, seconds } from "#base/units.js";
 import type { SerfOutput } from "#serf/events.js";
 import { Serf } from "#serf/serf.js";

@@ -1,4 +1,4 @@
-import { isSameAddress } from "#base/address.js";
+import { isSameAddress } from "#base/cluster/address.js";
 import type { Bytes, Instant, Millis } from "#base/units.js";
 import type { SerfEvent } from "#serf/events.js";
 import type { ClusterSimulator, SimulationObserver } from "#sim/cluster-simulator.js";

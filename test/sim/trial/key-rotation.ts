@@ -1,4 +1,4 @@
-import { bytesEqual } from "#base/address.js";
+import { bytesEqual } from "#base/cluster/address.js";
 import { OperatorError } from "#base/errors.js";
 import { type Bytes, type Millis, seconds } from "#base/units.js";
 import type { KeyChangeOperation } from "#serf/queries/key-query-handler.js";

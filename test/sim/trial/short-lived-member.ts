@@ -1,4 +1,4 @@
-import type { Address } from "#base/address.js";
+import type { Address } from "#base/cluster/address.js";
 import type { Bytes } from "#base/units.js";
 import { createVersionVector } from "#serf/membership-record.js";
 import { packCompound } from "#wire/compound.js";

@@ -1,5 +1,5 @@
 import { countOccurrences } from "../../../base/collections.js";
-import { compareStrings } from "../../../base/compare-strings.js";
+import { compareStrings } from "../../../base/text/compare-strings.js";
 import type { DiagnosisRule } from "../diagnosis.js";
 import type { IncidentEvidence } from "../evidence.js";
 import { countEventOccurrences, getReporterNames, type MemberReport } from "../member-report.js";

@@ -1,4 +1,4 @@
-import { type Address, formatAddress, isSameAddress } from "../../../base/address.js";
+import { type Address, formatAddress, isSameAddress } from "../../../base/cluster/address.js";
 import { setLruEntry } from "../../../base/collections.js";
 import { type Instant, minutes } from "../../../base/units.js";
 import type { AliveMessage } from "../../../wire/swim-messages.js";

@@ -1,4 +1,4 @@
-import { type Address, isSameAddress } from "../../../base/address.js";
+import { type Address, isSameAddress } from "../../../base/cluster/address.js";
 import type { Instant } from "../../../base/units.js";
 import type { PingMessage } from "../../../wire/swim-messages.js";
 import { pickRandomAlivePeers, type SwimBaseContext } from "../../base-context.js";

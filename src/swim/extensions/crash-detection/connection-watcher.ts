@@ -1,4 +1,4 @@
-import type { CancelTimer } from "../../../base/timers.js";
+import type { CancelTimer } from "../../../base/time/timers.js";
 import type { Instant } from "../../../base/units.js";
 import type { SwimContext } from "../../context.js";
 import {

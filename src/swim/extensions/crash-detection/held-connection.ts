@@ -1,5 +1,5 @@
-import { type Address, isSameAddress } from "../../../base/address.js";
-import type { CancelTimer } from "../../../base/timers.js";
+import { type Address, isSameAddress } from "../../../base/cluster/address.js";
+import type { CancelTimer } from "../../../base/time/timers.js";
 import { type Instant, type Millis, seconds } from "../../../base/units.js";
 import type { SwimContext } from "../../context.js";
 import { isDeadOrLeft, type SwimMember } from "../../members/member.js";

@@ -1,4 +1,4 @@
-import type { Bytes } from "./units.js";
+import type { Bytes } from "../units.js";
 
 const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 

@@ -1,6 +1,6 @@
-import { parseIp } from "./address.js";
+import { parseIp } from "../cluster/address.js";
+import { getMemberServiceState, stateTagName } from "../cluster/member.js";
 import { findMistake, type MistakeRule, quoteValue, textRules } from "./input-mistakes.js";
-import { getMemberServiceState, stateTagName } from "./member.js";
 
 /** The values that the load balancer and the DNS server can use for a tag. */
 interface TagFormat {

@@ -1,4 +1,4 @@
-import { OperatorError } from "./errors.js";
+import { OperatorError } from "../errors.js";
 import { findExcessiveNesting, maxJsonDepth } from "./json-structure.js";
 
 /** The first syntax error in a JSON document. */

@@ -1,4 +1,4 @@
-import { quoteValue } from "./input-mistakes.js";
+import { quoteValue } from "../input/input-mistakes.js";
 import { tryParseJson } from "./json-object.js";
 import { findDuplicateJsonKeys } from "./json-structure.js";
 import { findTrailingData, formatLineAndColumn } from "./json-value.js";
