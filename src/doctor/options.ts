@@ -3,8 +3,8 @@ import type { LbConfig } from "../lb/config/config.js";
 import type { SeedProbe } from "../observe/reachability.js";
 import type { Environment } from "../system/process-group.js";
 import type { Finding } from "./finding.js";
-import type { ConfiguredHandler } from "./handlers.js";
-import type { HostPort } from "./ports.js";
+import type { ConfiguredHandler } from "./handlers/handlers.js";
+import type { HostPort } from "./host/ports.js";
 
 export const defaultRpcAddress: HostPort = { host: "127.0.0.1", port: 7_373 };
 

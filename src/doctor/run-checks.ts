@@ -1,12 +1,20 @@
 import { formatHostPort } from "../base/cluster/address.js";
 import { asOperatorErrorOrRethrow, OperatorError } from "../base/errors.js";
 import { resolvesWithin } from "../system/timers.js";
-import { type AgentConnection, checkAgent, openAgentConnection } from "./agent-connection.js";
-import { checkApplication } from "./application.js";
-import { checkCluster } from "./cluster.js";
-import { checkDnsResolution } from "./dns.js";
+import { createProxyCheckGroups } from "./balancer/check-groups.js";
+import { checkKeepalived } from "./balancer/virtual-ip.js";
+import {
+  type AgentConnection,
+  checkAgent,
+  openAgentConnection,
+} from "./cluster/agent-connection.js";
+import { checkDnsResolution } from "./cluster/dns.js";
+import { checkCluster } from "./cluster/membership.js";
+import { checkAgentSeeds, checkSeeds } from "./cluster/seeds.js";
 import { type Finding, FindingCollector, quotePath } from "./finding.js";
-import { type ConfiguredHandler, checkHandler, checkHandlerRuns } from "./handlers.js";
+import { type ConfiguredHandler, checkHandler, checkHandlerRuns } from "./handlers/handlers.js";
+import { checkPortsAvailable } from "./host/ports.js";
+import { systemSearchPath } from "./host/programs.js";
 import {
   type AgentConfigSummary,
   type ConfigProblem,
@@ -15,12 +23,8 @@ import {
   type DoctorReport,
   defaultRpcAddress,
 } from "./options.js";
-import { checkPortsAvailable } from "./ports.js";
-import { systemSearchPath } from "./programs.js";
-import { createProxyCheckGroups } from "./proxies.js";
-import { checkAgentSeeds, checkSeeds } from "./seeds.js";
-import { checkServiceCanStart } from "./service.js";
-import { checkKeepalived } from "./virtual-ip.js";
+import { checkServiceCanStart } from "./startup/agent-start.js";
+import { checkApplication } from "./startup/application.js";
 
 /** Runs all applicable checks concurrently and collects their findings. */
 export async function runDoctorChecks(options: DoctorOptions): Promise<DoctorReport> {

@@ -1,7 +1,7 @@
 import { Socket } from "node:net";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { asOperatorErrorOrRethrow } from "../../src/base/errors.js";
-import { checkAgent, openAgentConnection } from "../../src/doctor/agent-connection.js";
+import { checkAgent, openAgentConnection } from "../../src/doctor/cluster/agent-connection.js";
 import type { DoctorOptions } from "../../src/doctor/options.js";
 import { TestRpcServer } from "../rpc/test-server.js";
 

@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { expect, onTestFinished, test } from "vitest";
-import { checkApplication, parsePortTag } from "../../src/doctor/application.js";
+import { checkApplication, parsePortTag } from "../../src/doctor/startup/application.js";
 import type { ApplicationStatus } from "../../src/observe/agent-setup.js";
 import { closedPort } from "../support/ports.js";
 import { formatProblems, summarizeFindings, TestDirectory } from "./helpers.js";

@@ -1,6 +1,6 @@
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { checkBalancers } from "../../src/doctor/balancers.js";
+import { checkBalancers } from "../../src/doctor/balancer/balancers.js";
 import { ApplicationProblemCache } from "../../src/doctor/peer-client.js";
 import { readLbConfig } from "../../src/lb/config/config-file.js";
 import type { LbStatusResponse } from "../../src/lb/queries.js";

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 import type { KeyReport } from "../../src/base/cluster/key-report.js";
 import type { MemberStatus } from "../../src/base/cluster/member.js";
-import { type ClusterCheckContext, checkCluster } from "../../src/doctor/cluster.js";
+import { type ClusterCheckContext, checkCluster } from "../../src/doctor/cluster/membership.js";
 import { FindingCollector } from "../../src/doctor/finding.js";
-import { checkReadableFile } from "../../src/doctor/paths.js";
+import { checkReadableFile } from "../../src/doctor/host/paths.js";
 import { PeerDiagnosticsClient } from "../../src/doctor/peer-client.js";
 import type { AgentEvent } from "../../src/observe/agent-event.js";
 import type { AddressDiagnosis, Reachability } from "../../src/observe/reachability.js";

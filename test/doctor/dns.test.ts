@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { checkDnsResolution } from "../../src/doctor/dns.js";
+import { checkDnsResolution } from "../../src/doctor/cluster/dns.js";
 import type { Resolution } from "../../src/observe/resolution.js";
 import { formatProblems, summarizeFindings } from "./helpers.js";
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { getProgramName, parseFirstShellCommand } from "../../src/base/text/shell-words.js";
-import { checkHandler, checkHandlerRuns } from "../../src/doctor/handlers.js";
+import { checkHandler, checkHandlerRuns } from "../../src/doctor/handlers/handlers.js";
 import type { HandlerRun, HandlerStatus } from "../../src/observe/handler-run.js";
 import { handlersDir } from "../bundled-handlers/sandbox.js";
 import { formatProblems, summarizeFindings, TestDirectory } from "./helpers.js";

@@ -1,8 +1,8 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
+import { checkProxy } from "../../src/doctor/balancer/proxy-setup.js";
 import { ApplicationProblemCache } from "../../src/doctor/peer-client.js";
-import { checkProxy } from "../../src/doctor/proxy.js";
 import { summarizeFindings, TestDirectory } from "./helpers.js";
 
 test("reports servers as not checked, rather than healthy, once the maximum number of checks is reached", async () => {

@@ -2,8 +2,11 @@ import { once } from "node:events";
 import { createServer, type Server } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { freshIp } from "#harness/loopback.js";
+import {
+  checkServers,
+  type ServerCheckDeps,
+} from "../../src/doctor/balancer/server-reachability.js";
 import { ApplicationProblemCache } from "../../src/doctor/peer-client.js";
-import { checkServers, type ServerCheckDeps } from "../../src/doctor/servers.js";
 import { getPortListenStatus, parseListeningSockets } from "../../src/system/listening-sockets.js";
 import { parseTestIp } from "../agent/loopback-member.js";
 import { closedPort } from "../support/ports.js";

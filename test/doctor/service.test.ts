@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { checkServiceCanStart } from "../../src/doctor/service.js";
+import { checkServiceCanStart } from "../../src/doctor/startup/agent-start.js";
 import { formatProblems, summarizeFindings, TestDirectory } from "./helpers.js";
 
 async function runCheck(command: string, dir: TestDirectory, shouldStart = false) {

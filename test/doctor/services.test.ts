@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
+import { checkServices } from "../../src/doctor/balancer/service-routes.js";
 import { ApplicationProblemCache } from "../../src/doctor/peer-client.js";
-import { checkServices } from "../../src/doctor/services.js";
 import type { LbMember } from "../../src/lb/model.js";
 import { createView } from "../lb/support/policy.js";
 import { serviceMember, servicesBalancer } from "../lb/support/services.js";

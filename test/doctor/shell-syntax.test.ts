@@ -1,8 +1,8 @@
 import { existsSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { checkHandler } from "../../src/doctor/handlers.js";
-import { findScriptArgument } from "../../src/doctor/script-argument.js";
+import { checkHandler } from "../../src/doctor/handlers/handlers.js";
+import { findScriptArgument } from "../../src/doctor/handlers/script-argument.js";
 import { findProgram, missingPrograms } from "../support/programs.js";
 import { formatProblems, summarizeFindings, TestDirectory } from "./helpers.js";
 

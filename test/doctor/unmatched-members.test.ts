@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { checkUnmatchedMembers } from "../../src/doctor/unmatched-members.js";
+import { checkUnmatchedMembers } from "../../src/doctor/balancer/unmatched-members.js";
 import type { LbMember } from "../../src/lb/model.js";
 import { createView, member } from "../lb/support/policy.js";
 import { servicesBalancer } from "../lb/support/services.js";

@@ -1,6 +1,6 @@
 import type { Bytes } from "../../base/units.js";
-import { checkApplication } from "../../doctor/application.js";
 import type { Finding } from "../../doctor/finding.js";
+import { checkApplication } from "../../doctor/startup/application.js";
 import type { ApplicationStatus } from "../../observe/agent-setup.js";
 import type { ApplicationProblem, ReachabilityResponse } from "../../observe/reachability.js";
 import { defaultSearchPath } from "../../system/paths.js";

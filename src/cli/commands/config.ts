@@ -72,7 +72,7 @@ async function collectHandlerWarnings(
 ): Promise<string[]> {
   const scripts = listConfiguredScripts(handlers).filter(({ script }) => script.includes("/"));
   if (scripts.length === 0) return [];
-  const { checkHandler } = await import("../../doctor/handlers.js");
+  const { checkHandler } = await import("../../doctor/handlers/handlers.js");
   const commandEnv = { cwd: process.cwd(), path: env.PATH ?? defaultSearchPath };
   const findings = await Promise.all(scripts.map((script) => checkHandler(script, commandEnv)));
   const failures = findings.flat().filter(({ result }) => result === "fail");

@@ -22,7 +22,7 @@ import { pluralize } from "../../base/text/format-text.js";
 import { shellQuoteIfNeeded, stripQuotes } from "../../base/text/shell-words.js";
 import { seconds } from "../../base/units.js";
 import { doctorCheckNames, type Finding } from "../../doctor/finding.js";
-import type { ConfiguredHandler } from "../../doctor/handlers.js";
+import type { ConfiguredHandler } from "../../doctor/handlers/handlers.js";
 import {
   type AgentConfigSummary,
   type DoctorReport,

@@ -12,7 +12,7 @@ import { delimiter, join, relative, resolve } from "node:path";
 import type { Member } from "../../base/cluster/member.js";
 import { shellQuote } from "../../base/text/shell-words.js";
 import type { Millis } from "../../base/units.js";
-import { readFileHead } from "../../doctor/paths.js";
+import { readFileHead } from "../../doctor/host/paths.js";
 import {
   buildHandlerEnvironment,
   buildHandlerInput,

@@ -1,13 +1,18 @@
 import { basename } from "node:path";
-import { pluralize } from "../base/text/format-text.js";
-import { parseFirstShellCommand } from "../base/text/shell-words.js";
-import type { ApplicationReadinessCheck, ApplicationStatus } from "../observe/agent-setup.js";
-import { classifyApplicationExit } from "../supervise/application-exit.js";
-import { getPortListenStatus, listProcessTreeListeners } from "../system/listening-sockets.js";
-import type { Finding } from "./finding.js";
-import { downgradeToWarning, FindingCollector, type FindingDetails, quotePath } from "./finding.js";
-import { readTextHead } from "./paths.js";
-import { checkProgramAndPaths, findConfigFilesInArguments } from "./service.js";
+import { pluralize } from "../../base/text/format-text.js";
+import { parseFirstShellCommand } from "../../base/text/shell-words.js";
+import type { ApplicationReadinessCheck, ApplicationStatus } from "../../observe/agent-setup.js";
+import { classifyApplicationExit } from "../../supervise/application-exit.js";
+import { getPortListenStatus, listProcessTreeListeners } from "../../system/listening-sockets.js";
+import type { Finding } from "../finding.js";
+import {
+  downgradeToWarning,
+  FindingCollector,
+  type FindingDetails,
+  quotePath,
+} from "../finding.js";
+import { readTextHead } from "../host/paths.js";
+import { checkProgramAndPaths, findConfigFilesInArguments } from "./agent-start.js";
 
 const checkLogsRemedy = "check the application's output with docker logs or kubectl logs";
 

@@ -1,10 +1,14 @@
 import { constants, type Dirent, openSync, readdirSync, readSync, statSync } from "node:fs";
 import { basename, dirname, isAbsolute, join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { findClosestMatch } from "../base/input/suggest.js";
-import { canAccess, getPathKind, trySyscall } from "../system/paths.js";
-import { fileTooLargeError, maxProxyConfigBytes, withFileDescriptor } from "../system/read-text.js";
-import { type FindingCollector, quotePath } from "./finding.js";
+import { findClosestMatch } from "../../base/input/suggest.js";
+import { canAccess, getPathKind, trySyscall } from "../../system/paths.js";
+import {
+  fileTooLargeError,
+  maxProxyConfigBytes,
+  withFileDescriptor,
+} from "../../system/read-text.js";
+import { type FindingCollector, quotePath } from "../finding.js";
 
 export function resolvePathIn(directory: string, path: string): string {
   return isAbsolute(path) ? path : join(directory, path);
@@ -102,11 +106,9 @@ export function findNearbyFile(path: string): string | undefined {
  * Returns the shell-quoted path of a file that ships with gossipd, such as `handlers/haproxy.sh`.
  */
 export function quoteBundledFilePath(file: string): string {
-  // The bundle is one directory deeper than the sources.
-  const candidates = ["../../", "../../../"].map((up) =>
-    fileURLToPath(new URL(up + file, import.meta.url)),
-  );
-  return quotePath(candidates.find((path) => getPathKind(path) === "file") ?? file);
+  // This file and the bundle are both three directories below the package root.
+  const path = fileURLToPath(new URL(`../../../${file}`, import.meta.url));
+  return quotePath(getPathKind(path) === "file" ? path : file);
 }
 
 /**

@@ -1,26 +1,25 @@
 import { basename, resolve } from "node:path";
-import { formatHostPort, formatIp } from "../base/cluster/address.js";
-import { balancerTagName, getMemberServiceState, type Member } from "../base/cluster/member.js";
-import { countOccurrences } from "../base/collections.js";
-import { catchOperatorError, runIgnoringOperatorError } from "../base/errors.js";
-import { parseFirstShellCommand, shellQuoteIfNeeded } from "../base/text/shell-words.js";
-import type { LbConfig } from "../lb/config/config.js";
-import { detectProxyKind, readLbConfig } from "../lb/config/config-file.js";
-import { listDeclaredServers } from "../lb/haproxy/config-servers.js";
-import { ParsedHaproxyConfig } from "../lb/haproxy/parsed-config.js";
-import { toLbMember } from "../lb/model.js";
-import { getStatusFilePath, readLbStatus } from "../lb/report/read-status.js";
-import type { AgentDiagnosticInfo } from "../observe/agent-setup.js";
-import { listProcessTreeListeners } from "../system/listening-sockets.js";
-import { sharesRootDirectory } from "../system/namespaces.js";
-import { getPathKind } from "../system/paths.js";
-import type { Environment } from "../system/process-group.js";
-import { readTextAnyEncoding } from "../system/read-text.js";
-import { parseSocketTable, readSocketTable, tcpStates } from "../system/socket-table.js";
-import { isTrustedUser } from "../system/trust.js";
-import type { AgentConnection } from "./agent-connection.js";
-import { checkBalancers, checkReportedBalancerStatus } from "./balancers.js";
-import type { Finding } from "./finding.js";
+import { formatHostPort, formatIp } from "../../base/cluster/address.js";
+import { balancerTagName, getMemberServiceState, type Member } from "../../base/cluster/member.js";
+import { countOccurrences } from "../../base/collections.js";
+import { catchOperatorError, runIgnoringOperatorError } from "../../base/errors.js";
+import { parseFirstShellCommand, shellQuoteIfNeeded } from "../../base/text/shell-words.js";
+import type { LbConfig } from "../../lb/config/config.js";
+import { detectProxyKind, readLbConfig } from "../../lb/config/config-file.js";
+import { listDeclaredServers } from "../../lb/haproxy/config-servers.js";
+import { ParsedHaproxyConfig } from "../../lb/haproxy/parsed-config.js";
+import { toLbMember } from "../../lb/model.js";
+import { getStatusFilePath, readLbStatus } from "../../lb/report/read-status.js";
+import type { AgentDiagnosticInfo } from "../../observe/agent-setup.js";
+import { listProcessTreeListeners } from "../../system/listening-sockets.js";
+import { sharesRootDirectory } from "../../system/namespaces.js";
+import { getPathKind } from "../../system/paths.js";
+import type { Environment } from "../../system/process-group.js";
+import { readTextAnyEncoding } from "../../system/read-text.js";
+import { parseSocketTable, readSocketTable, tcpStates } from "../../system/socket-table.js";
+import { isTrustedUser } from "../../system/trust.js";
+import type { AgentConnection } from "../cluster/agent-connection.js";
+import type { Finding } from "../finding.js";
 import {
   createHostRemediationStep,
   FindingCollector,
@@ -28,14 +27,15 @@ import {
   formatNameList,
   quotePath,
   quotePositionalArgument,
-} from "./finding.js";
-import type { ConfiguredHandler } from "./handlers.js";
-import type { DoctorCheckGroup, DoctorOptions } from "./options.js";
-import { quoteBundledFilePath, readTextHead } from "./paths.js";
-import { ApplicationProblemCache } from "./peer-client.js";
-import type { ExecutionEnvironment } from "./programs.js";
-import { checkProxy } from "./proxy.js";
-import type { ServerCheckDeps } from "./servers.js";
+} from "../finding.js";
+import type { ConfiguredHandler } from "../handlers/handlers.js";
+import { quoteBundledFilePath, readTextHead } from "../host/paths.js";
+import type { ExecutionEnvironment } from "../host/programs.js";
+import type { DoctorCheckGroup, DoctorOptions } from "../options.js";
+import { ApplicationProblemCache } from "../peer-client.js";
+import { checkBalancers, checkReportedBalancerStatus } from "./balancers.js";
+import { checkProxy } from "./proxy-setup.js";
+import type { ServerCheckDeps } from "./server-reachability.js";
 
 /** Inputs of the proxy checks. The working directory and PATH are those of the agent. */
 interface ProxyTaskContext extends DoctorOptions, ExecutionEnvironment {

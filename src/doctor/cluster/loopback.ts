@@ -1,7 +1,7 @@
-import { formatAddress, formatIp } from "../base/cluster/address.js";
-import type { Member } from "../base/cluster/member.js";
-import { createHostRemediationStep, type Finding, FindingCollector } from "./finding.js";
-import { listLocalIps } from "./ports.js";
+import { formatAddress, formatIp } from "../../base/cluster/address.js";
+import type { Member } from "../../base/cluster/member.js";
+import { createHostRemediationStep, type Finding, FindingCollector } from "../finding.js";
+import { listLocalIps } from "../host/ports.js";
 
 /** Whether an IP address, with or without a port, is a loopback address. */
 export function isLoopbackHost(text: string): boolean {

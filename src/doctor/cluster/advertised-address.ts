@@ -3,10 +3,10 @@
  * connections itself, but replies to its probes and queries are lost. These checks run first, and
  * the members whose silence they explain are not checked for a firewall.
  */
-import { formatAddress } from "../base/cluster/address.js";
-import type { Member } from "../base/cluster/member.js";
-import { groupBy } from "../base/collections.js";
-import type { AddressDiagnosis } from "../observe/reachability.js";
+import { formatAddress } from "../../base/cluster/address.js";
+import type { Member } from "../../base/cluster/member.js";
+import { groupBy } from "../../base/collections.js";
+import type { AddressDiagnosis } from "../../observe/reachability.js";
 import {
   createHostRemediationStep,
   type Finding,
@@ -14,9 +14,9 @@ import {
   type FindingDetails,
   formatNameList,
   quotePositionalArgument,
-} from "./finding.js";
+} from "../finding.js";
+import type { PeerDiagnosticsClient } from "../peer-client.js";
 import { checkPeerLoopback } from "./loopback.js";
-import type { PeerDiagnosticsClient } from "./peer-client.js";
 
 export interface AddressCheckContext {
   readonly self: string;

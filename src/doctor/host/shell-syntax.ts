@@ -1,11 +1,11 @@
 import { realpathSync } from "node:fs";
 import { basename } from "node:path";
-import { shellQuoteIfNeeded } from "../base/text/shell-words.js";
-import { type Millis, seconds } from "../base/units.js";
-import { runProgram } from "../lb/run-program.js";
-import { findInPath, trySyscall } from "../system/paths.js";
-import { isProtectedPath } from "../system/trust.js";
-import { escapeLeadingDash, type FindingCollector } from "./finding.js";
+import { shellQuoteIfNeeded } from "../../base/text/shell-words.js";
+import { type Millis, seconds } from "../../base/units.js";
+import { runProgram } from "../../lb/run-program.js";
+import { findInPath, trySyscall } from "../../system/paths.js";
+import { isProtectedPath } from "../../system/trust.js";
+import { escapeLeadingDash, type FindingCollector } from "../finding.js";
 import { parseShellErrorLine } from "./shell-errors.js";
 
 export const shells: ReadonlySet<string> = new Set("ash bash busybox dash ksh sh zsh".split(" "));

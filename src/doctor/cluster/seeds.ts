@@ -1,14 +1,14 @@
-import type { SeedProbe, SeedTarget } from "../observe/reachability.js";
-import type { ClusterCheckContext } from "./cluster.js";
-import type { Finding } from "./finding.js";
+import type { SeedProbe, SeedTarget } from "../../observe/reachability.js";
+import type { Finding } from "../finding.js";
 import {
   createHostRemediationStep,
   downgradeToWarning,
   FindingCollector,
   quotePositionalArgument,
-} from "./finding.js";
+} from "../finding.js";
+import { describePingOutcome } from "../peer-client.js";
 import { isLoopbackHost, isRemoteHost, reportLoopbackAgent } from "./loopback.js";
-import { describePingOutcome } from "./peer-client.js";
+import type { ClusterCheckContext } from "./membership.js";
 import { udpBlockedCause } from "./peer-sample.js";
 
 /** The settings of the agent that would join the seeds. */

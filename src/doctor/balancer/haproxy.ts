@@ -1,31 +1,31 @@
 import { stat } from "node:fs/promises";
-import { normalizeIp } from "../base/cluster/address.js";
-import { asOperatorErrorOrRethrow } from "../base/errors.js";
-import { parseBindAddresses } from "../lb/haproxy/binds.js";
-import { parseHaproxyArgs } from "../lb/haproxy/command-line.js";
+import { normalizeIp } from "../../base/cluster/address.js";
+import { asOperatorErrorOrRethrow } from "../../base/errors.js";
+import { parseBindAddresses } from "../../lb/haproxy/binds.js";
+import { parseHaproxyArgs } from "../../lb/haproxy/command-line.js";
 import {
   type DeclaredServer,
   listDeclaredServers,
   listSectionServers,
-} from "../lb/haproxy/config-servers.js";
-import { validateHaproxyConfig } from "../lb/haproxy/config-validation.js";
-import { HaproxyEndpoints } from "../lb/haproxy/haproxy-endpoints.js";
-import type { HaproxyLaunchInfo } from "../lb/haproxy/launch-discovery.js";
-import { HaproxyLaunchWatcher } from "../lb/haproxy/launch-info.js";
-import { type ConfigSection, ParsedHaproxyConfig } from "../lb/haproxy/parsed-config.js";
-import { isHaproxyProcess } from "../lb/haproxy/process-table.js";
-import { listReloadLosses } from "../lb/haproxy/reload-losses.js";
-import { parseStatRows } from "../lb/haproxy/responses.js";
-import { requireServiceBlocks } from "../lb/haproxy/service-blocks.js";
-import type { MasterSocket, RuntimeApi } from "../lb/haproxy/sockets.js";
+} from "../../lb/haproxy/config-servers.js";
+import { validateHaproxyConfig } from "../../lb/haproxy/config-validation.js";
+import { HaproxyEndpoints } from "../../lb/haproxy/haproxy-endpoints.js";
+import type { HaproxyLaunchInfo } from "../../lb/haproxy/launch-discovery.js";
+import { HaproxyLaunchWatcher } from "../../lb/haproxy/launch-info.js";
+import { type ConfigSection, ParsedHaproxyConfig } from "../../lb/haproxy/parsed-config.js";
+import { isHaproxyProcess } from "../../lb/haproxy/process-table.js";
+import { listReloadLosses } from "../../lb/haproxy/reload-losses.js";
+import { parseStatRows } from "../../lb/haproxy/responses.js";
+import { requireServiceBlocks } from "../../lb/haproxy/service-blocks.js";
+import type { MasterSocket, RuntimeApi } from "../../lb/haproxy/sockets.js";
 import {
   findSocketOwner,
   readListeningSockets,
   type SocketOwner,
-} from "../system/listening-sockets.js";
-import { readProcessArgs, readProcessStartTime } from "../system/processes.js";
-import type { Finding } from "./finding.js";
-import { FindingCollector } from "./finding.js";
+} from "../../system/listening-sockets.js";
+import { readProcessArgs, readProcessStartTime } from "../../system/processes.js";
+import type { Finding } from "../finding.js";
+import { FindingCollector } from "../finding.js";
 import type { ConfiguredPool, ProxyCheckContext, ProxyInspector } from "./proxy-inspection.js";
 
 const socketTimeout = 3_000;

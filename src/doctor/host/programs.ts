@@ -1,6 +1,6 @@
 import { dirname } from "node:path";
-import { findInPath, getPathKind } from "../system/paths.js";
-import { type FindingCollector, quotePath } from "./finding.js";
+import { findInPath, getPathKind } from "../../system/paths.js";
+import { type FindingCollector, quotePath } from "../finding.js";
 import { explainMissingPath } from "./paths.js";
 
 /** The working directory and PATH with which a command runs. */

@@ -1,14 +1,14 @@
-import { formatHostPort } from "../base/cluster/address.js";
-import { OperatorError } from "../base/errors.js";
-import type { AgentDiagnosticInfo, ApplicationStatus } from "../observe/agent-setup.js";
-import type { HandlerStatus } from "../observe/handler-run.js";
-import type { RpcStats } from "../rpc/api.js";
-import { RpcClient } from "../rpc/client.js";
-import type { ClusterCheckContext } from "./cluster.js";
-import type { Finding } from "./finding.js";
-import { FindingCollector } from "./finding.js";
-import type { AgentConfigSummary, DoctorOptions } from "./options.js";
-import { PeerDiagnosticsClient } from "./peer-client.js";
+import { formatHostPort } from "../../base/cluster/address.js";
+import { OperatorError } from "../../base/errors.js";
+import type { AgentDiagnosticInfo, ApplicationStatus } from "../../observe/agent-setup.js";
+import type { HandlerStatus } from "../../observe/handler-run.js";
+import type { RpcStats } from "../../rpc/api.js";
+import { RpcClient } from "../../rpc/client.js";
+import type { Finding } from "../finding.js";
+import { FindingCollector } from "../finding.js";
+import type { AgentConfigSummary, DoctorOptions } from "../options.js";
+import { PeerDiagnosticsClient } from "../peer-client.js";
+import type { ClusterCheckContext } from "./membership.js";
 
 /** An open RPC connection to a running agent, together with the state that the agent reported. */
 export interface AgentConnection extends ClusterCheckContext {

@@ -1,11 +1,15 @@
-import { pluralize } from "../base/text/format-text.js";
-import { shellQuoteIfNeeded } from "../base/text/shell-words.js";
-import type { BalancerConfig, PoolConfig } from "../lb/config/config.js";
-import type { MembershipView } from "../lb/model.js";
-import { indexMembersByName, type PoolCandidate, PoolCandidates } from "../lb/policy/candidates.js";
-import type { BalancerStatus } from "../lb/report/status.js";
-import { matchesSelector } from "../lb/selector.js";
-import { summarizeVerdicts } from "../lb/verdict.js";
+import { pluralize } from "../../base/text/format-text.js";
+import { shellQuoteIfNeeded } from "../../base/text/shell-words.js";
+import type { BalancerConfig, PoolConfig } from "../../lb/config/config.js";
+import type { MembershipView } from "../../lb/model.js";
+import {
+  indexMembersByName,
+  type PoolCandidate,
+  PoolCandidates,
+} from "../../lb/policy/candidates.js";
+import type { BalancerStatus } from "../../lb/report/status.js";
+import { matchesSelector } from "../../lb/selector.js";
+import { summarizeVerdicts } from "../../lb/verdict.js";
 import {
   createHostRemediationStep,
   type Finding,
@@ -13,8 +17,8 @@ import {
   type FindingDetails,
   formatNameList,
   quotePositionalArgument,
-} from "./finding.js";
-import type { ServerCheckDeps } from "./servers.js";
+} from "../finding.js";
+import type { ServerCheckDeps } from "./server-reachability.js";
 
 const restartRemedy =
   "restart them, for example with docker start, docker compose up -d or systemctl start";

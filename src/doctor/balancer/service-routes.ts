@@ -1,13 +1,13 @@
-import { pluralize } from "../base/text/format-text.js";
-import type { BalancerConfig } from "../lb/config/config.js";
-import { createServicePoolConfig, getServiceName } from "../lb/config/service-pools.js";
-import { type MembershipView, serviceClaimsPool } from "../lb/model.js";
-import { indexMembersByName } from "../lb/policy/candidates.js";
-import { resolveServices } from "../lb/policy/service-claims.js";
-import type { BalancerStatus } from "../lb/report/status.js";
-import { createHostRemediationStep, type Finding, FindingCollector } from "./finding.js";
+import { pluralize } from "../../base/text/format-text.js";
+import type { BalancerConfig } from "../../lb/config/config.js";
+import { createServicePoolConfig, getServiceName } from "../../lb/config/service-pools.js";
+import { type MembershipView, serviceClaimsPool } from "../../lb/model.js";
+import { indexMembersByName } from "../../lb/policy/candidates.js";
+import { resolveServices } from "../../lb/policy/service-claims.js";
+import type { BalancerStatus } from "../../lb/report/status.js";
+import { createHostRemediationStep, type Finding, FindingCollector } from "../finding.js";
 import { checkPool } from "./pools.js";
-import type { ServerCheckDeps } from "./servers.js";
+import type { ServerCheckDeps } from "./server-reachability.js";
 
 /**
  * Reports the rejected claims of a balancer's services, and checks the pool of each service that

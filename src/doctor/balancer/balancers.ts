@@ -1,32 +1,32 @@
 import { dirname } from "node:path";
-import { pluralize } from "../base/text/format-text.js";
-import { shellQuoteIfNeeded } from "../base/text/shell-words.js";
-import { formatDuration } from "../base/time/duration.js";
-import type { BalancerConfig, LbConfig } from "../lb/config/config.js";
-import type { MembershipView } from "../lb/model.js";
-import type { LbStatusResponse } from "../lb/queries.js";
-import { describeStatusStaleness } from "../lb/report/read-status.js";
+import { pluralize } from "../../base/text/format-text.js";
+import { shellQuoteIfNeeded } from "../../base/text/shell-words.js";
+import { formatDuration } from "../../base/time/duration.js";
+import type { BalancerConfig, LbConfig } from "../../lb/config/config.js";
+import type { MembershipView } from "../../lb/model.js";
+import type { LbStatusResponse } from "../../lb/queries.js";
+import { describeStatusStaleness } from "../../lb/report/read-status.js";
 import {
   type BalancerStatus,
   formatBalancerCondition,
   type LbStatus,
-} from "../lb/report/status.js";
-import { getPathKind } from "../system/paths.js";
-import { isPidRunning } from "../system/process-group.js";
-import type { Finding } from "./finding.js";
+} from "../../lb/report/status.js";
+import { getPathKind } from "../../system/paths.js";
+import { isPidRunning } from "../../system/process-group.js";
+import type { Finding } from "../finding.js";
 import {
   createHostRemediationStep,
   type DoctorCheckName,
   FindingCollector,
   quotePath,
   quotePositionalArgument,
-} from "./finding.js";
-import { checkReadableFile, checkWritableDirectory } from "./paths.js";
+} from "../finding.js";
+import { checkReadableFile, checkWritableDirectory } from "../host/paths.js";
+import { findProxyExecutable } from "../host/programs.js";
 import { checkPool } from "./pools.js";
-import { findProxyExecutable } from "./programs.js";
-import { checkProxy } from "./proxy.js";
-import type { ServerCheckDeps } from "./servers.js";
-import { checkServices } from "./services.js";
+import { checkProxy } from "./proxy-setup.js";
+import type { ServerCheckDeps } from "./server-reachability.js";
+import { checkServices } from "./service-routes.js";
 import { checkUnmatchedMembers } from "./unmatched-members.js";
 import { checkVirtualIp } from "./virtual-ip.js";
 

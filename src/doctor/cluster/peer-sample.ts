@@ -1,15 +1,15 @@
-import type { Member } from "../base/cluster/member.js";
-import { pluralize } from "../base/text/format-text.js";
-import type { Reachability } from "../observe/reachability.js";
+import type { Member } from "../../base/cluster/member.js";
+import { pluralize } from "../../base/text/format-text.js";
+import type { Reachability } from "../../observe/reachability.js";
 import {
   createHostRemediationStep,
   type Finding,
   FindingCollector,
   formatNameList,
   type RemediationStep,
-} from "./finding.js";
+} from "../finding.js";
+import type { PeerDiagnosticsClient, ReachabilityResponses } from "../peer-client.js";
 import { ignoredPingsDetails, isIgnoringPings, keyMismatchDetails } from "./key-mismatch.js";
-import type { PeerDiagnosticsClient, ReachabilityResponses } from "./peer-client.js";
 
 /** Maximum number of peers to query. A small sample is enough to reveal network problems. */
 const maxQueriedPeers = 16;

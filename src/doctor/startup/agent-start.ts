@@ -1,15 +1,15 @@
 import { constants } from "node:fs";
 import { basename, dirname, extname } from "node:path";
-import { parseFirstShellCommand } from "../base/text/shell-words.js";
-import { runProgram } from "../lb/run-program.js";
-import { getPortListenStatus, readListeningSockets } from "../system/listening-sockets.js";
-import { canAccess, getPathKind } from "../system/paths.js";
-import { shellPath } from "../system/private-runtime.js";
-import { checkExecutable } from "./executable.js";
-import type { Finding } from "./finding.js";
-import { FindingCollector, quotePath } from "./finding.js";
-import { explainMissingPath, findSimilarPath, readTextHead, resolvePathIn } from "./paths.js";
-import { type ExecutionEnvironment, findInPathOrSystemDirectories } from "./programs.js";
+import { parseFirstShellCommand } from "../../base/text/shell-words.js";
+import { runProgram } from "../../lb/run-program.js";
+import { getPortListenStatus, readListeningSockets } from "../../system/listening-sockets.js";
+import { canAccess, getPathKind } from "../../system/paths.js";
+import { shellPath } from "../../system/private-runtime.js";
+import type { Finding } from "../finding.js";
+import { FindingCollector, quotePath } from "../finding.js";
+import { checkExecutable } from "../host/executable.js";
+import { explainMissingPath, findSimilarPath, readTextHead, resolvePathIn } from "../host/paths.js";
+import { type ExecutionEnvironment, findInPathOrSystemDirectories } from "../host/programs.js";
 
 /** How long a service may run when started with `-try`. */
 const trialRunTimeout = 3_000;

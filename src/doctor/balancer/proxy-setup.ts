@@ -3,21 +3,21 @@ import {
   catchOperatorError,
   type OperatorError,
   runIgnoringOperatorError,
-} from "../base/errors.js";
-import { pluralize } from "../base/text/format-text.js";
-import { servicePoolPrefix } from "../lb/config/service-pools.js";
-import { findManagedBlocks, listBlockNames } from "../lb/file/marker.js";
-import { parseHaproxyErrorLine } from "../lb/haproxy/responses.js";
-import { parseNginxErrorLine } from "../lb/nginx/error-messages.js";
-import { readTextAnyEncoding } from "../system/read-text.js";
-import { isProtectedPath } from "../system/trust.js";
-import { type Finding, FindingCollector } from "./finding.js";
+} from "../../base/errors.js";
+import { pluralize } from "../../base/text/format-text.js";
+import { servicePoolPrefix } from "../../lb/config/service-pools.js";
+import { findManagedBlocks, listBlockNames } from "../../lb/file/marker.js";
+import { parseHaproxyErrorLine } from "../../lb/haproxy/responses.js";
+import { parseNginxErrorLine } from "../../lb/nginx/error-messages.js";
+import { readTextAnyEncoding } from "../../system/read-text.js";
+import { isProtectedPath } from "../../system/trust.js";
+import { type Finding, FindingCollector } from "../finding.js";
+import { checkReadableFile } from "../host/paths.js";
+import { findProxyExecutable } from "../host/programs.js";
 import { createHaproxyInspector } from "./haproxy.js";
 import { createNginxInspector } from "./nginx.js";
-import { checkReadableFile } from "./paths.js";
-import { findProxyExecutable } from "./programs.js";
 import type { ProxyCheckContext, ProxyInspector } from "./proxy-inspection.js";
-import { checkServers, type ServerCheckDeps } from "./servers.js";
+import { checkServers, type ServerCheckDeps } from "./server-reachability.js";
 
 const proxyKinds = {
   haproxy: {

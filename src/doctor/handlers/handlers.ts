@@ -1,17 +1,17 @@
 import { isAbsolute } from "node:path";
-import { pluralize } from "../base/text/format-text.js";
-import { parseFirstShellCommand } from "../base/text/shell-words.js";
-import { formatDuration } from "../base/time/duration.js";
-import type { HandlerRun, HandlerStatus } from "../observe/handler-run.js";
-import { findInPath, isExecutable } from "../system/paths.js";
-import { getShellSearchPath, shellPath } from "../system/private-runtime.js";
-import { checkExecutable } from "./executable.js";
-import type { Finding } from "./finding.js";
-import { FindingCollector, quotePath, quotePositionalArgument } from "./finding.js";
-import { resolvePathIn } from "./paths.js";
-import type { ExecutionEnvironment } from "./programs.js";
+import { pluralize } from "../../base/text/format-text.js";
+import { parseFirstShellCommand } from "../../base/text/shell-words.js";
+import { formatDuration } from "../../base/time/duration.js";
+import type { HandlerRun, HandlerStatus } from "../../observe/handler-run.js";
+import { findInPath, isExecutable } from "../../system/paths.js";
+import { getShellSearchPath, shellPath } from "../../system/private-runtime.js";
+import type { Finding } from "../finding.js";
+import { FindingCollector, quotePath, quotePositionalArgument } from "../finding.js";
+import { checkExecutable } from "../host/executable.js";
+import { resolvePathIn } from "../host/paths.js";
+import type { ExecutionEnvironment } from "../host/programs.js";
+import { isShellSyntaxError, parseDeniedPath, parseMissingPath } from "../host/shell-errors.js";
 import { findScriptArgument } from "./script-argument.js";
-import { isShellSyntaxError, parseDeniedPath, parseMissingPath } from "./shell-errors.js";
 
 /** An event handler script and the filters that trigger it. */
 export interface ConfiguredHandler {

@@ -1,19 +1,23 @@
 import { lookup } from "node:dns/promises";
 import type { Socket } from "node:net";
-import { formatHostPort, formatIp, normalizeIp } from "../base/cluster/address.js";
-import type { Member } from "../base/cluster/member.js";
-import { classifySocketError } from "../observe/reachability.js";
+import { formatHostPort, formatIp, normalizeIp } from "../../base/cluster/address.js";
+import type { Member } from "../../base/cluster/member.js";
+import { classifySocketError } from "../../observe/reachability.js";
 import {
   filterListenersByIp,
   findSocketOwner,
   type ListeningSocket,
   readListeningSockets,
-} from "../system/listening-sockets.js";
-import { probeSocket } from "../system/probe.js";
-import type { Finding } from "./finding.js";
-import { createHostRemediationStep, FindingCollector, quotePositionalArgument } from "./finding.js";
-import type { ApplicationProblemCache, PeerDiagnosticsClient } from "./peer-client.js";
-import { listLocalIps } from "./ports.js";
+} from "../../system/listening-sockets.js";
+import { probeSocket } from "../../system/probe.js";
+import type { Finding } from "../finding.js";
+import {
+  createHostRemediationStep,
+  FindingCollector,
+  quotePositionalArgument,
+} from "../finding.js";
+import { listLocalIps } from "../host/ports.js";
+import type { ApplicationProblemCache, PeerDiagnosticsClient } from "../peer-client.js";
 
 /** A server entry in a proxy's config file. */
 export interface ConfiguredServer {

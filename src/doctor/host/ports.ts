@@ -1,14 +1,14 @@
 import { createSocket } from "node:dgram";
 import { networkInterfaces } from "node:os";
-import { formatHostPort } from "../base/cluster/address.js";
+import { formatHostPort } from "../../base/cluster/address.js";
 import {
   filterListenersByIp,
   findSocketOwner,
   readListeningSockets,
   tryListen,
-} from "../system/listening-sockets.js";
-import type { Finding } from "./finding.js";
-import { FindingCollector } from "./finding.js";
+} from "../../system/listening-sockets.js";
+import type { Finding } from "../finding.js";
+import { FindingCollector } from "../finding.js";
 
 export interface HostPort {
   readonly host: string;

@@ -1,16 +1,16 @@
 import { readFile } from "node:fs/promises";
-import { parseFirstShellCommand, shellQuoteIfNeeded } from "../base/text/shell-words.js";
-import { type LbConfig, stripPrefixLength } from "../lb/config/config.js";
-import type { MembershipView } from "../lb/model.js";
-import type { LbStatus } from "../lb/report/status.js";
-import { runProgram } from "../lb/run-program.js";
-import { parseVipClaim, vipClaimTag } from "../lb/vip-claim.js";
-import { getPathKind } from "../system/paths.js";
-import { readTextAnyEncoding } from "../system/read-text.js";
-import type { Finding } from "./finding.js";
-import { createHostRemediationStep, FindingCollector, formatNameList } from "./finding.js";
-import { checkReadableFile } from "./paths.js";
-import { findInPathOrSystemDirectories, formatInstallHint } from "./programs.js";
+import { parseFirstShellCommand, shellQuoteIfNeeded } from "../../base/text/shell-words.js";
+import { type LbConfig, stripPrefixLength } from "../../lb/config/config.js";
+import type { MembershipView } from "../../lb/model.js";
+import type { LbStatus } from "../../lb/report/status.js";
+import { runProgram } from "../../lb/run-program.js";
+import { parseVipClaim, vipClaimTag } from "../../lb/vip-claim.js";
+import { getPathKind } from "../../system/paths.js";
+import { readTextAnyEncoding } from "../../system/read-text.js";
+import type { Finding } from "../finding.js";
+import { createHostRemediationStep, FindingCollector, formatNameList } from "../finding.js";
+import { checkReadableFile } from "../host/paths.js";
+import { findInPathOrSystemDirectories, formatInstallHint } from "../host/programs.js";
 
 /** Checks the prerequisites, status and ownership of the virtual IP. */
 export function checkVirtualIp(

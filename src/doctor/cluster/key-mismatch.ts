@@ -1,5 +1,5 @@
-import type { Reachability } from "../observe/reachability.js";
-import type { FindingDetails } from "./finding.js";
+import type { Reachability } from "../../observe/reachability.js";
+import type { FindingDetails } from "../finding.js";
 
 const keyRemedy = [
   "compare the keys on both hosts: gossipd keys -list",

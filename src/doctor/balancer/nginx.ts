@@ -1,16 +1,16 @@
-import { asOperatorErrorOrRethrow, ignoreOperatorError } from "../base/errors.js";
-import { findManagedBlocks } from "../lb/file/marker.js";
-import { validateNginxConfig } from "../lb/nginx/config-validation.js";
+import { asOperatorErrorOrRethrow, ignoreOperatorError } from "../../base/errors.js";
+import { findManagedBlocks } from "../../lb/file/marker.js";
+import { validateNginxConfig } from "../../lb/nginx/config-validation.js";
 import {
   findNginxInstallation,
   locateNginx,
   type NginxInstallation,
   requireNginxProcesses,
-} from "../lb/nginx/installation.js";
-import { requireServicesBlock } from "../lb/nginx/service-block.js";
-import { parseUpstreams } from "../lb/nginx/upstreams.js";
-import type { Finding } from "./finding.js";
-import { FindingCollector } from "./finding.js";
+} from "../../lb/nginx/installation.js";
+import { requireServicesBlock } from "../../lb/nginx/service-block.js";
+import { parseUpstreams } from "../../lb/nginx/upstreams.js";
+import type { Finding } from "../finding.js";
+import { FindingCollector } from "../finding.js";
 import type { ProxyCheckContext, ProxyInspector } from "./proxy-inspection.js";
 
 export async function createNginxInspector(
