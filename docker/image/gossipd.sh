@@ -7,7 +7,7 @@
 # not overwrite environment variables that the application inherits.
 _gossipd_home=/usr/local/lib/gossipd
 
-# The agent writes its health status to this file (see src/agent/services/health-file.ts). /dev/shm
+# The agent writes its health status to this file (see src/agent/components/health-file.ts). /dev/shm
 # is writable even in read-only containers.
 _gossipd_address=${SERF_RPC_ADDR:-${GOSSIPD_RPC_ADDR:-}}
 _gossipd_health_file=/dev/shm/gossipd-health-${_gossipd_address##*/}

@@ -6,7 +6,8 @@ import type { LeaveKind } from "../serf/snapshot/snapshot-recorder.js";
 import { resolvesWithin } from "../system/timers.js";
 import { createRpcApi } from "./api/rpc-api.js";
 import type { AgentComponent } from "./component.js";
-import { createAgentComponents } from "./components.js";
+import { createAgentComponents } from "./component-list.js";
+import { DrainCoordinator } from "./components/drain.js";
 import {
   type AgentContext,
   type AgentEmbeddingOptions,
@@ -20,7 +21,6 @@ import { monotonicNow } from "./net/driver.js";
 import type { JoinOutcome } from "./net/join-targets.js";
 import { startSeedDiscovery } from "./net/seed-discovery.js";
 import { closeGossipSockets, openGossipSockets } from "./net/sockets.js";
-import { DrainCoordinator } from "./services/drain.js";
 
 /**
  * Maximum time to wait for an in-flight join before leaving after the application exits. An

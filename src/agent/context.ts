@@ -11,6 +11,9 @@ import type { JoinResult } from "../swim/join.js";
 import type { Environment } from "../system/process-group.js";
 import { scheduleTimeout } from "../system/timers.js";
 import type { SupervisedApp } from "./component.js";
+import { DnsComponent } from "./components/dns-component.js";
+import { IdleGcScheduler, v8GcHooks } from "./components/idle-gc.js";
+import { LbComponent } from "./components/lb-component.js";
 import { ReloadableSettings } from "./config/reloadable-settings.js";
 import type { InitialTagsAndKeyring } from "./disk/agent-files.js";
 import { saveKeyring } from "./disk/keyring-file.js";
@@ -34,9 +37,6 @@ import {
   createIntrospectionServices,
   type IntrospectionServices,
 } from "./queries/introspection.js";
-import { DnsComponent } from "./services/dns-component.js";
-import { IdleGcScheduler, v8GcHooks } from "./services/idle-gc.js";
-import { LbComponent } from "./services/lb-component.js";
 
 /** Configuration and callbacks provided by the program that embeds the agent. */
 export interface AgentEmbeddingOptions {

@@ -12,6 +12,7 @@ import type { LeaveKind } from "../serf/snapshot/snapshot-recorder.js";
 import { Agent } from "./agent.js";
 import { getBanner } from "./banner.js";
 import type { SupervisedApp } from "./component.js";
+import type { SupervisedAppFactory } from "./components/supervised-app.js";
 import { type AgentConfig, type ConfigInputs, loadConfig } from "./config/config.js";
 import type { Settings } from "./config/settings.js";
 import { loadInitialTagsAndKeyring } from "./disk/agent-files.js";
@@ -31,7 +32,6 @@ import { formatErrorList } from "./net/join-targets.js";
 import { resolveStartupConfig } from "./preflight/startup-config.js";
 import { reloadAgent } from "./reload.js";
 import { createResultWriter } from "./result-file.js";
-import type { SupervisedAppFactory } from "./services/supervised-app.js";
 
 /** The signals that the agent handles, with the Go names that Serf prints for them. */
 const signalNames = { SIGINT: "interrupt", SIGTERM: "terminated", SIGHUP: "hangup" } as const;

@@ -1,5 +1,5 @@
-import { createPrometheusExporter } from "../../src/agent/prometheus/exporter.js";
-import type { MetricSource } from "../../src/agent/prometheus/metric-family.js";
+import { createPrometheusExporter } from "../../src/agent/metrics/prometheus/exporter.js";
+import type { MetricSource } from "../../src/agent/metrics/prometheus/metric-family.js";
 import { EventHistory } from "../../src/observe/event-history.js";
 import { parseScrape } from "../support/scrape.js";
 import type { ClusterNode, SerfCluster } from "../support/serf-cluster.js";

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { computeShutdownGracePeriod } from "../../src/agent/services/supervised-app.js";
+import { computeShutdownGracePeriod } from "../../src/agent/components/supervised-app.js";
 
 test.for([
   { spent: 0, stopTimeout: 0, time: 7_000 },

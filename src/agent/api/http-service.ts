@@ -3,13 +3,13 @@ import { lazyImport } from "../../base/lazy-import.js";
 import type { HttpServerDeps } from "../../http/host.js";
 import type { HttpServer } from "../../http/server.js";
 import type { AgentComponent } from "../component.js";
+import type { LbComponent } from "../components/lb-component.js";
 import type { ReloadableSettings } from "../config/reloadable-settings.js";
 import type { LogRouter } from "../log/log-router.js";
+import type { MetricSource } from "../metrics/prometheus/metric-family.js";
 import type { ListenAddresses } from "../net/addresses.js";
 import { monotonicNow } from "../net/driver.js";
 import type { AgentStartupConfig } from "../preflight/startup-config.js";
-import type { MetricSource } from "../prometheus/metric-family.js";
-import type { LbComponent } from "../services/lb-component.js";
 import type { AgentStatusReporter } from "../status/self-status.js";
 
 /**
@@ -73,7 +73,7 @@ export function createHttpComponent(context: ServiceContext): AgentComponent {
   async function metrics(): ReturnType<HttpServerDeps["metrics"]> {
     if (scrape === undefined) {
       const { createPrometheusExporter } = await lazyImport(
-        () => import("../prometheus/exporter.js"),
+        () => import("../metrics/prometheus/exporter.js"),
       );
       scrape ??= createPrometheusExporter({
         ...context,

@@ -11,6 +11,7 @@ import {
 } from "../../rpc/api.js";
 import type { SerfEvent } from "../../serf/events.js";
 import type { Serf } from "../../serf/serf.js";
+import type { LbComponent } from "../components/lb-component.js";
 import { decodeEncryptionKey } from "../disk/keyring-file.js";
 import type { LogRouter } from "../log/log-router.js";
 import type { LocalTagStore } from "../member/local-tags.js";
@@ -18,7 +19,6 @@ import { createMemberLister } from "../member/member-list.js";
 import { monotonicNow, type SerfDriver } from "../net/driver.js";
 import { formatErrorList, type JoinOutcome } from "../net/join-targets.js";
 import type { IntrospectionRouter } from "../queries/introspection.js";
-import type { LbComponent } from "../services/lb-component.js";
 
 interface ApiContext {
   readonly log: StructuredLogger;

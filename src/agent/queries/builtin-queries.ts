@@ -4,8 +4,8 @@ import type { StructuredLogger } from "../../base/log.js";
 import type { Bytes } from "../../base/units.js";
 import type { QueryEvent } from "../../serf/events.js";
 import { encodeText } from "../../wire/text.js";
+import type { LbComponent } from "../components/lb-component.js";
 import type { LocalTagStore } from "../member/local-tags.js";
-import type { LbComponent } from "../services/lb-component.js";
 import type { PeerQueryHandler } from "./introspection.js";
 
 const validStates = ["ready", "draining", "maint", "starting"];

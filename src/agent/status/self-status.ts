@@ -6,6 +6,9 @@ import { type EventHistory, formatIsoTime } from "../../observe/event-history.js
 import type { LocalAgentInfo } from "../../observe/member-info.js";
 import type { Serf } from "../../serf/serf.js";
 import type { AgentComponent } from "../component.js";
+import type { DnsComponent } from "../components/dns-component.js";
+import type { LbComponent } from "../components/lb-component.js";
+import { packageVersion } from "../config/package-version.js";
 import type { ReloadableSettings } from "../config/reloadable-settings.js";
 import { isRpcExposedWithoutAuth } from "../config/rpc-exposure.js";
 import type { InitialTagsAndKeyring } from "../disk/agent-files.js";
@@ -17,10 +20,7 @@ import type { ListenAddresses } from "../net/addresses.js";
 import { monotonicNow } from "../net/driver.js";
 import { getHostSubnets } from "../net/interfaces.js";
 import type { AgentStartupConfig } from "../preflight/startup-config.js";
-import type { DnsComponent } from "../services/dns-component.js";
-import type { LbComponent } from "../services/lb-component.js";
 import { createMemberInfoProvider } from "./member-info.js";
-import { packageVersion } from "./package-version.js";
 
 /** Maximum number of members with a conflicting address that the status lists. */
 const maxAddressConflicts = 8;

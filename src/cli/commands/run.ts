@@ -1,5 +1,5 @@
+import { createSupervisedAppFactory } from "../../agent/components/supervised-app.js";
 import { runAgent } from "../../agent/run-agent.js";
-import { createSupervisedAppFactory } from "../../agent/services/supervised-app.js";
 import { UsageError } from "../argv.js";
 import { type CliCommand, markFlagsInherited } from "../command.js";
 import { warnIfPidOne } from "../pid-one.js";

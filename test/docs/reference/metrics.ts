@@ -3,15 +3,15 @@ import {
   clientMetricFamilies,
   handlerMetricFamilies,
   processMetricFamilies,
-} from "../../../src/agent/prometheus/agent-families.js";
-import { balancerMetricFamilies } from "../../../src/agent/prometheus/balancer-families.js";
-import { registerEventMetrics } from "../../../src/agent/prometheus/event-metrics.js";
-import { gossipMetricFamilies } from "../../../src/agent/prometheus/gossip-families.js";
+} from "../../../src/agent/metrics/prometheus/agent-families.js";
+import { balancerMetricFamilies } from "../../../src/agent/metrics/prometheus/balancer-families.js";
+import { registerEventMetrics } from "../../../src/agent/metrics/prometheus/event-metrics.js";
+import { gossipMetricFamilies } from "../../../src/agent/metrics/prometheus/gossip-families.js";
 import {
   type MetricFamilies,
   type MetricSource,
   parseMetricKey,
-} from "../../../src/agent/prometheus/metric-family.js";
+} from "../../../src/agent/metrics/prometheus/metric-family.js";
 import { code, prose, type Sections, sentence, table } from "./markdown.js";
 
 interface Metric {

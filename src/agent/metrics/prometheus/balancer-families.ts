@@ -1,12 +1,12 @@
-import { adminStateCauses, adminStates } from "../../lb/model.js";
+import { adminStateCauses, adminStates } from "../../../lb/model.js";
 import {
   type BalancerStatus,
   balancerConditions,
   type PoolStatus,
   type ServerStatus,
   type VirtualIpStatus,
-} from "../../lb/report/status.js";
-import { isInService } from "../../lb/verdict.js";
+} from "../../../lb/report/status.js";
+import { isInService } from "../../../lb/verdict.js";
 import {
   countByLabel,
   createMetricFamiliesFromFields,

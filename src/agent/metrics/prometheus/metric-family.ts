@@ -1,13 +1,13 @@
-import type { Instant } from "../../base/units.js";
-import type { HandlerQueueCounters } from "../../handlers/dispatch/handler-queue.js";
-import type { HttpServer } from "../../http/server.js";
-import type { LbStatus } from "../../lb/report/status.js";
-import type { EventHistory } from "../../observe/event-history.js";
-import type { HandlerStatus } from "../../observe/handler-run.js";
-import type { EventLoopDelays } from "../../observe/member-info.js";
-import type { RpcCounters } from "../../rpc/host.js";
-import type { Serf } from "../../serf/serf.js";
-import type { DnsStats } from "../net/dns-server.js";
+import type { Instant } from "../../../base/units.js";
+import type { HandlerQueueCounters } from "../../../handlers/dispatch/handler-queue.js";
+import type { HttpServer } from "../../../http/server.js";
+import type { LbStatus } from "../../../lb/report/status.js";
+import type { EventHistory } from "../../../observe/event-history.js";
+import type { HandlerStatus } from "../../../observe/handler-run.js";
+import type { EventLoopDelays } from "../../../observe/member-info.js";
+import type { RpcCounters } from "../../../rpc/host.js";
+import type { Serf } from "../../../serf/serf.js";
+import type { DnsStats } from "../../net/dns-server.js";
 
 /**
  * A sample value, or nested values keyed by the next label. Booleans are exported as 1 or 0.

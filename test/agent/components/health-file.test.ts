@@ -3,7 +3,7 @@ import { randomInt } from "node:crypto";
 import { existsSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { createHealthFileWriter } from "../../../src/agent/services/health-file.js";
+import { createHealthFileWriter } from "../../../src/agent/components/health-file.js";
 import type { AgentHealthInput } from "../../../src/observe/health.js";
 import { asUnprivilegedUser } from "../ordinary-user.js";
 

@@ -1,7 +1,7 @@
 import Counter from "prom-client/lib/counter.js";
 import Histogram from "prom-client/lib/histogram.js";
 import type Registry from "prom-client/lib/registry.js";
-import type { AgentEvent } from "../../observe/agent-event.js";
+import type { AgentEvent } from "../../../observe/agent-event.js";
 import { maxScriptLabelValues, toScriptLabel } from "./agent-families.js";
 import { type MetricSource, parseMetricKey } from "./metric-family.js";
 

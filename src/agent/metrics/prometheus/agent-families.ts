@@ -1,7 +1,7 @@
-import { createHandlerNamer } from "../../observe/handler-names.js";
-import type { HandlerStatus } from "../../observe/handler-run.js";
-import { countOpenFiles } from "../../system/processes.js";
-import { packageVersion } from "../status/package-version.js";
+import { createHandlerNamer } from "../../../observe/handler-names.js";
+import type { HandlerStatus } from "../../../observe/handler-run.js";
+import { countOpenFiles } from "../../../system/processes.js";
+import { packageVersion } from "../../config/package-version.js";
 import {
   createMetricFamiliesFromFields,
   type MetricFamilies,

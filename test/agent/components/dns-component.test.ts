@@ -1,10 +1,10 @@
 import type { Socket } from "node:dgram";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { expect, onTestFinished, test } from "vitest";
+import { DnsComponent } from "../../../src/agent/components/dns-component.js";
 import { parseDnsServerConfig } from "../../../src/agent/config/dns-server-config.js";
 import { defaultSettings } from "../../../src/agent/config/merge.js";
 import type { Settings } from "../../../src/agent/config/settings.js";
-import { DnsComponent } from "../../../src/agent/services/dns-component.js";
 import { parseIp } from "../../../src/base/cluster/address.js";
 import type { Member, MemberStatus } from "../../../src/base/cluster/member.js";
 import type { Bytes } from "../../../src/base/units.js";

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { IdleGcScheduler, v8GcHooks } from "../../../src/agent/services/idle-gc.js";
+import { IdleGcScheduler, v8GcHooks } from "../../../src/agent/components/idle-gc.js";
 import { minutes, seconds } from "../../../src/base/units.js";
 
 const megabyte = 2 ** 20;

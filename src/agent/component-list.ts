@@ -6,6 +6,7 @@ import { registerHandlerIntrospectionMethods } from "./api/handler-introspection
 import { createHttpComponent } from "./api/http-service.js";
 import { createRpcListener } from "./api/rpc-listener.js";
 import type { AgentComponent } from "./component.js";
+import { createHealthFileWriter } from "./components/health-file.js";
 import type { AgentContext } from "./context.js";
 import { MetricsPoller } from "./metrics/metrics-poller.js";
 import {
@@ -16,7 +17,6 @@ import {
 import { registerDoctorQueries } from "./queries/doctor-queries.js";
 import { registerMembershipViewQueries } from "./queries/view-queries.js";
 import { handleMemberHistoryQuery } from "./queries/why-query.js";
-import { createHealthFileWriter } from "./services/health-file.js";
 import { AgentStatusReporter } from "./status/self-status.js";
 
 /** Creates the agent's components in start order. They are stopped in reverse order. */

@@ -1,4 +1,4 @@
-import type { TrafficCounter, TrafficStats } from "../../swim/counters.js";
+import type { TrafficCounter, TrafficStats } from "../../../swim/counters.js";
 import {
   countByLabel,
   createMetricFamiliesFromFields,

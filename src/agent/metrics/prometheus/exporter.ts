@@ -1,7 +1,7 @@
 import Counter from "prom-client/lib/counter.js";
 import Gauge from "prom-client/lib/gauge.js";
 import Registry from "prom-client/lib/registry.js";
-import type { HttpServerDeps } from "../../http/host.js";
+import type { HttpServerDeps } from "../../../http/host.js";
 import {
   clientMetricFamilies,
   handlerMetricFamilies,
