@@ -1,7 +1,7 @@
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { AgentKind } from "#harness/agent-process.js";
-import { findNginxProcesses, isActiveWorker } from "#lb/nginx/processes.js";
+import { findNginxProcesses, isActiveWorker } from "#lb/drivers/nginx/processes.js";
 import { globalSection, Haproxy, type HaproxyLayout } from "#traffic/haproxy.js";
 import type { Host } from "#traffic/network.js";
 import { Nginx, type NginxLayout, recommendedNginxConfig } from "#traffic/nginx.js";

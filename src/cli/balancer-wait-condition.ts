@@ -1,13 +1,13 @@
 import { balancerTagName, isDrainingOrInMaintenance, type Member } from "../base/cluster/member.js";
 import { formatTruncatedList, pluralize } from "../base/text/format-text.js";
-import { selectBalancers } from "../lb/balancer-acks.js";
+import { selectBalancers } from "../lb/cluster/balancer-acks.js";
 import {
   type LbStatusResponse,
   mayBeTruncated,
   parseDrainResponses,
   parseStatusResponses,
-} from "../lb/queries.js";
-import { formatVerdict, needsAttention } from "../lb/verdict.js";
+} from "../lb/cluster/queries.js";
+import { formatVerdict, needsAttention } from "../lb/model/verdict.js";
 import type { MemberFilter } from "../rpc/api.js";
 import type { RpcClient } from "../rpc/client.js";
 import { queryMemberListDigests } from "./members/agreement.js";

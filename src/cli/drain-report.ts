@@ -1,8 +1,8 @@
 import { compareStrings } from "../base/text/compare-strings.js";
 import { pluralize } from "../base/text/format-text.js";
 import { formatDuration } from "../base/time/duration.js";
-import type { BalancerDrainAck, DrainTargetState, DrainWait } from "../lb/balancer-acks.js";
-import { formatVerdict } from "../lb/verdict.js";
+import type { BalancerDrainAck, DrainTargetState, DrainWait } from "../lb/cluster/balancer-acks.js";
+import { formatVerdict } from "../lb/model/verdict.js";
 import type { Terminal } from "./command.js";
 import { escapeControlCharacters } from "./output.js";
 

@@ -1,14 +1,14 @@
 import { formatIp, parseIp, unmapIpv4 } from "../base/cluster/address.js";
 import { hash32 } from "../base/random.js";
 import type { Bytes } from "../base/units.js";
-import type { LbMember } from "../lb/model.js";
-import { getRequestedState } from "../lb/policy/candidates.js";
+import type { LbMember } from "../lb/model/state.js";
 import {
   type ValidationResult,
   validateIp,
   validatePort,
   validateWeight,
-} from "../lb/validation.js";
+} from "../lb/model/validation.js";
+import { getRequestedState } from "../lb/policy/candidates.js";
 import { computeSrvWeights } from "./srv-weights.js";
 
 /** An endpoint that a DNS name resolves to. */

@@ -1,5 +1,5 @@
 import { ignoreOperatorError } from "../base/errors.js";
-import { type LbStatusResponse, parseStatusResponses } from "../lb/queries.js";
+import { type LbStatusResponse, parseStatusResponses } from "../lb/cluster/queries.js";
 import type {
   IntrospectionMethodName,
   IntrospectionMethods,

@@ -2,9 +2,10 @@ import { balancerTagName } from "../base/cluster/member.js";
 import { getErrorMessage, runIgnoringOperatorError } from "../base/errors.js";
 import type { Bytes, Millis } from "../base/units.js";
 import { scheduleTimeout } from "../system/timers.js";
+import { LoadBalancer } from "./balancer-group.js";
+import { handleLbQuery, parseLbCommand } from "./cluster/queries.js";
 import type { LbConfig } from "./config/config.js";
 import type { LoadBalancerDeps, ReconcilePreview } from "./host.js";
-import { LoadBalancer } from "./load-balancer.js";
 import {
   type AgentReport,
   findMemberListProblem,
@@ -14,12 +15,11 @@ import {
   memberListProblemDescriptions,
   UntrustedMemberListError,
 } from "./member-list-trust.js";
-import type { MembershipView } from "./model.js";
+import type { MembershipView } from "./model/state.js";
+import { vipClaimTag } from "./model/vip-claim.js";
 import { WarmUpGate } from "./policy/warm-up.js";
-import { handleLbQuery, parseLbCommand } from "./queries.js";
 import { getStatusFilePath, readLbStatus } from "./report/read-status.js";
 import type { LbStatus } from "./report/status.js";
-import { vipClaimTag } from "./vip-claim.js";
 import { selectWatchedMembers } from "./watched-members.js";
 
 /** The agent that a long-running host follows, in the same process or over RPC. */

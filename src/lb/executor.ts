@@ -4,17 +4,17 @@ import { OperatorError } from "../base/errors.js";
 import { formatDuration } from "../base/time/duration.js";
 import { type Millis, seconds } from "../base/units.js";
 import { raceTimeout } from "../system/timers.js";
+import { copyManagedBlocks } from "./blocks/marker.js";
 import type { BalancerConfig } from "./config/config.js";
+import type { ProxyDriver } from "./drivers/proxy-driver.js";
 import type { ConfigStore } from "./file/config-store.js";
 import { CachedFile, nodeFileSystem, toFileSystemError, writePrivateFile } from "./file/disk.js";
-import { copyManagedBlocks } from "./file/marker.js";
 import { runHealthCheck } from "./health-check.js";
 import type { LoadBalancerDeps } from "./host.js";
-import type { BalancerTasks, TaskExecutor } from "./machine/coroutine.js";
-import { createFailedObservation } from "./model.js";
-import type { ProxyDriver } from "./proxy.js";
+import { createFailedObservation } from "./model/state.js";
+import { formatErrorLine } from "./model/validation.js";
+import type { BalancerTasks, TaskExecutor } from "./reconciler/coroutine.js";
 import { resolveHosts } from "./resolve-hosts.js";
-import { formatErrorLine } from "./validation.js";
 
 /**
  * Outer timeout for proxy operations. It applies in addition to the drivers' own timeouts, so that

@@ -2,12 +2,12 @@ import type { StructuredLogger } from "../base/log.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { BalancerReconciledEvent } from "../observe/agent-event.js";
 import type { BalancerConfig } from "./config/config.js";
+import type { ProxyDriver, ProxyDriverDeps } from "./drivers/proxy-driver.js";
 import type { runHealthCheck } from "./health-check.js";
-import type { DesiredState, ProxyObservation, ProxyPlan } from "./model.js";
+import type { DesiredState, ProxyObservation, ProxyPlan } from "./model/state.js";
+import type { TrafficState, Verdict } from "./model/verdict.js";
 import type { PolicyCommand } from "./policy/decision.js";
-import type { ProxyDriver, ProxyDriverDeps } from "./proxy.js";
 import type { resolveHosts } from "./resolve-hosts.js";
-import type { TrafficState, Verdict } from "./verdict.js";
 
 /** The services that the load balancer needs from its host process. */
 export interface LoadBalancerDeps {

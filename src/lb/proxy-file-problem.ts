@@ -1,11 +1,11 @@
 import { catchOperatorError, OperatorError } from "../base/errors.js";
-import { routesBlock, servicesBlock } from "./block-names.js";
+import { findManagedBlocks } from "./blocks/marker.js";
+import { findNamedBlocks, requireNamedBlocks } from "./blocks/service-markers.js";
 import type { BalancerConfig } from "./config/config.js";
 import { tryReadProxyFile } from "./config/proxy-file-warnings.js";
 import { servicePoolPrefix } from "./config/service-pools.js";
-import { findManagedBlocks } from "./file/marker.js";
-import { findNamedBlocks, requireNamedBlocks } from "./file/service-markers.js";
-import { findForbiddenTlsFile } from "./haproxy/tls-files.js";
+import { findForbiddenTlsFile } from "./drivers/haproxy/config/tls-files.js";
+import { routesBlock, servicesBlock } from "./model/block-names.js";
 
 /**
  * Describes why the balancer cannot manage its file at present. This is not an error, because the

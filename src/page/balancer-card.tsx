@@ -1,12 +1,12 @@
 import type { JSX } from "preact";
 import { useEffect, useRef } from "preact/hooks";
-import { serviceClaimsPool } from "../lb/model.js";
+import { serviceClaimsPool } from "../lb/model/state.js";
+import { summarizeVerdicts } from "../lb/model/verdict.js";
 import {
   type BalancerStatus,
   formatBalancerCondition,
   listVerdictsNeedingAttention,
 } from "../lb/report/status.js";
-import { summarizeVerdicts } from "../lb/verdict.js";
 import { formatMemberNames } from "./descriptions.js";
 import {
   formatCoarseDuration,

@@ -1,6 +1,6 @@
 import type { JSX } from "preact";
+import { formatVerdict, summarizeVerdicts } from "../lb/model/verdict.js";
 import { listVerdictsNeedingAttention } from "../lb/report/status.js";
-import { formatVerdict, summarizeVerdicts } from "../lb/verdict.js";
 import type { EventHistoryEntry } from "../observe/event-history.js";
 import type { LocalAgentInfo, MemberInfo } from "../observe/member-info.js";
 import {

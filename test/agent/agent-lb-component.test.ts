@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { expect } from "vitest";
 import { freshIp } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
-import { stripBlockRecords } from "../../src/lb/file/block-record.js";
+import { stripBlockRecords } from "../../src/lb/blocks/block-record.js";
 import { runCli } from "../support/agents.js";
 import { agentTest, runAgentToExit, waitForOutput } from "./agent-process.js";
 

@@ -9,7 +9,7 @@ import { freshIp } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
 import { runCommandLine } from "../../src/cli/main.js";
 import { StateDir } from "../../src/lb/file/state-dir.js";
-import { computeShortHash } from "../../src/lb/text-hash.js";
+import { computeShortHash } from "../../src/lb/model/text-hash.js";
 import { readProcessIdentity } from "../../src/system/processes.js";
 import { member } from "../rpc/scripted-api.js";
 import { TestRpcServer } from "../rpc/test-server.js";

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { checkServices } from "../../src/doctor/balancer/service-routes.js";
 import { ApplicationProblemCache } from "../../src/doctor/peer-client.js";
-import type { LbMember } from "../../src/lb/model.js";
+import type { LbMember } from "../../src/lb/model/state.js";
 import { createView } from "../lb/support/policy.js";
 import { serviceMember, servicesBalancer } from "../lb/support/services.js";
 import { summarizeFindings } from "./helpers.js";

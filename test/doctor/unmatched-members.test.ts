@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { checkUnmatchedMembers } from "../../src/doctor/balancer/unmatched-members.js";
-import type { LbMember } from "../../src/lb/model.js";
+import type { LbMember } from "../../src/lb/model/state.js";
 import { createView, member } from "../lb/support/policy.js";
 import { servicesBalancer } from "../lb/support/services.js";
 import { formatProblems } from "./helpers.js";

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import type { LbMember } from "../../src/lb/model.js";
+import type { LbMember } from "../../src/lb/model/state.js";
 import { AddressOwnerTracker } from "../../src/lb/policy/address-owner-tracker.js";
 import { createView, member } from "./support/policy.js";
 

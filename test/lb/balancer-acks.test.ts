@@ -5,7 +5,7 @@ import {
   type BalancerDrainAckDeps,
   type DrainTargetState,
   waitForBalancerDrainAcks,
-} from "../../src/lb/balancer-acks.js";
+} from "../../src/lb/cluster/balancer-acks.js";
 
 type State = "out" | "draining" | "serving" | "unknown";
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
-import type { LbMember } from "../../src/lb/model.js";
+import type { LbMember } from "../../src/lb/model/state.js";
 import type { BalancerStatus } from "../../src/lb/report/status.js";
 import { createView, webMembers } from "./support/policy.js";
 import { createSyncedBalancer, settleTime, VirtualBalancer } from "./support/virtual-balancer.js";

@@ -1,9 +1,9 @@
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
+import { openProxyDriver } from "../../src/lb/balancer-group.js";
+import { findManagedBlocks } from "../../src/lb/blocks/marker.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
-import { findManagedBlocks } from "../../src/lb/file/marker.js";
-import { openProxyDriver } from "../../src/lb/load-balancer.js";
-import { createFailedObservation, type DesiredServer } from "../../src/lb/model.js";
+import { createFailedObservation, type DesiredServer } from "../../src/lb/model/state.js";
 import { adoptStaticServers } from "../../src/lb/policy/adoption.js";
 import { emptyAdoptionRecord } from "../../src/lb/policy/adoption-record.js";
 import { tempDir } from "../agent/temp-dir.js";

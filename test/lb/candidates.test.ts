@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import type { PoolConfig } from "../../src/lb/config/config.js";
-import type { LbMember, MemberRejection } from "../../src/lb/model.js";
+import type { LbMember, MemberRejection } from "../../src/lb/model/state.js";
 import { indexMembersByName, PoolCandidates } from "../../src/lb/policy/candidates.js";
 import { createView, type MemberOverrides, member, webMembers, webPool } from "./support/policy.js";
 

@@ -1,7 +1,7 @@
 import { createServer as createHttp } from "node:http";
 import { createServer as createTcp } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { parseCheckTransport } from "../../src/lb/haproxy/pool-transport.js";
+import { parseCheckTransport } from "../../src/lb/drivers/haproxy/blocks/check-transport.js";
 import {
   connectOnlyTransport,
   type HealthCheckTransport,

@@ -3,10 +3,15 @@ import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { createGenericProxyDriver } from "../../src/lb/command-proxy.js";
+import { stripBlockRecords } from "../../src/lb/blocks/block-record.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
-import { stripBlockRecords } from "../../src/lb/file/block-record.js";
-import type { DesiredPool, DesiredServer, DesiredState, LiveServer } from "../../src/lb/model.js";
+import { createGenericProxyDriver } from "../../src/lb/drivers/command/command-proxy.js";
+import type {
+  DesiredPool,
+  DesiredServer,
+  DesiredState,
+  LiveServer,
+} from "../../src/lb/model/state.js";
 import { applyInheritedOptions } from "../../src/lb/policy/inherited-options.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { RecordedLog } from "../support/recorded-log.js";

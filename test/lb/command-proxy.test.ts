@@ -1,11 +1,11 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { createGenericProxyDriver } from "../../src/lb/command-proxy.js";
 import type { GenericProxyConfig } from "../../src/lb/config/config.js";
-import type { DesiredServer, DesiredState } from "../../src/lb/model.js";
-import type { ProxyDriver } from "../../src/lb/proxy.js";
-import type { StateStore } from "../../src/lb/state-store.js";
+import { createGenericProxyDriver } from "../../src/lb/drivers/command/command-proxy.js";
+import type { ProxyDriver } from "../../src/lb/drivers/proxy-driver.js";
+import type { DesiredServer, DesiredState } from "../../src/lb/model/state.js";
+import type { StateStore } from "../../src/lb/model/state-store.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { createMemoryStore, sampleBalancer } from "./support/samples.js";

@@ -10,7 +10,7 @@ import {
   detectProxyKindFromContent,
   readLbConfig,
 } from "../../src/lb/config/config-file.js";
-import { parseSelector } from "../../src/lb/selector.js";
+import { parseSelector } from "../../src/lb/model/selector.js";
 
 const directory = mkdtempSync(join(tmpdir(), "gossipd-lb-config-"));
 afterAll(() => rmSync(directory, { recursive: true, force: true }));

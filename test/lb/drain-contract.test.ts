@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import { type Millis, seconds } from "../../src/base/units.js";
 import type { PoolConfig } from "../../src/lb/config/config.js";
-import { ConfigRejectedError } from "../../src/lb/proxy.js";
+import { ConfigRejectedError } from "../../src/lb/drivers/proxy-driver.js";
 import { sampleBalancer } from "./support/samples.js";
 import { createSyncedBalancer, type VirtualBalancer } from "./support/virtual-balancer.js";
 

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { runBalancerTask } from "../../src/lb/machine/coroutine.js";
-import { DrainTracker } from "../../src/lb/machine/drain-tracker.js";
-import type { DesiredState } from "../../src/lb/model.js";
+import type { DesiredState } from "../../src/lb/model/state.js";
+import { runBalancerTask } from "../../src/lb/reconciler/coroutine.js";
+import { DrainTracker } from "../../src/lb/reconciler/drain-tracker.js";
 import { FakeProxy } from "./support/fake-proxy.js";
 import { createMemoryStore, sampleDesiredState } from "./support/samples.js";
 import { createSyncedBalancer } from "./support/virtual-balancer.js";

@@ -3,7 +3,10 @@ import { once } from "node:events";
 import { symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { findHaproxyLaunchInfo, selectVariables } from "../../src/lb/haproxy/launch-discovery.js";
+import {
+  findHaproxyLaunchInfo,
+  selectVariables,
+} from "../../src/lb/drivers/haproxy/process/launch-discovery.js";
 import { tempDir } from "../agent/temp-dir.js";
 
 /** Spawns an idle process that looks like HAProxy started with `args`. */

@@ -1,6 +1,9 @@
 import { expect, test } from "vitest";
-import { LoadedConfigTracker, parseLoadTime } from "../../src/lb/haproxy/loaded-config.js";
-import { ParsedHaproxyConfig } from "../../src/lb/haproxy/parsed-config.js";
+import { ParsedHaproxyConfig } from "../../src/lb/drivers/haproxy/config/parsed-config.js";
+import {
+  LoadedConfigTracker,
+  parseLoadTime,
+} from "../../src/lb/drivers/haproxy/process/loaded-config.js";
 import { createMemoryStore } from "./support/samples.js";
 
 /** Creates a tracker for which a config's structure is its first line. */

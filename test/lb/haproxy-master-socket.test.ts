@@ -1,7 +1,7 @@
 import { createServer, type Socket } from "node:net";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { MasterSocket, parseShowProc } from "../../src/lb/haproxy/sockets.js";
+import { MasterSocket, parseShowProc } from "../../src/lb/drivers/haproxy/runtime/sockets.js";
 import { tempDir } from "../agent/temp-dir.js";
 
 /** Output of `show proc` captured from HAProxy 2.6.12, with its original whitespace. */

@@ -1,6 +1,9 @@
 import { describe, expect, test } from "vitest";
-import { type HaproxyPoolLayout, observeHaproxy } from "../../src/lb/haproxy/observe.js";
-import { parseServerLines } from "../../src/lb/haproxy/server-lines.js";
+import { parseServerLines } from "../../src/lb/drivers/haproxy/config/server-lines.js";
+import {
+  type HaproxyPoolLayout,
+  observeHaproxy,
+} from "../../src/lb/drivers/haproxy/runtime/observe.js";
 
 const info =
   "Name: HAProxy\nVersion: 2.6.12\nPid: 17500\nUptime_sec: 3\nStart_time_sec: 1795294210";

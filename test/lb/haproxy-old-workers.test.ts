@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
-import type { HaproxyServer } from "../../src/lb/haproxy/haproxy-server.js";
-import { CliOldWorker } from "../../src/lb/haproxy/old-worker-cli.js";
-import { inferPoolServers } from "../../src/lb/haproxy/old-workers.js";
-import { parseShowProc, type RuntimeSocket } from "../../src/lb/haproxy/sockets.js";
-import { closeWorkerConnections } from "../../src/lb/old-worker.js";
+import { CliOldWorker } from "../../src/lb/drivers/haproxy/process/old-worker-cli.js";
+import { inferPoolServers } from "../../src/lb/drivers/haproxy/process/old-workers.js";
+import type { HaproxyServer } from "../../src/lb/drivers/haproxy/runtime/live-server.js";
+import { parseShowProc, type RuntimeSocket } from "../../src/lb/drivers/haproxy/runtime/sockets.js";
+import { closeWorkerConnections } from "../../src/lb/drivers/shared/old-worker.js";
 
 const address = { ip: "10.0.0.1", port: 5432 };
 

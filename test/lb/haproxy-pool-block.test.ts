@@ -1,13 +1,16 @@
 import { describe, expect, test } from "vitest";
-import { listStaticServers } from "../../src/lb/haproxy/block-entries.js";
-import { getPoolServerDefaults } from "../../src/lb/haproxy/config-servers.js";
-import { ParsedHaproxyConfig, type PoolLocation } from "../../src/lb/haproxy/parsed-config.js";
-import { renderPoolBlock } from "../../src/lb/haproxy/pool-block.js";
-import { stripRuntimeSettingsFromConfig } from "../../src/lb/haproxy/pool-lines.js";
-import { detectPoolTransport } from "../../src/lb/haproxy/pool-transport.js";
-import type { ServerLineMode } from "../../src/lb/haproxy/server-lines.js";
+import { listStaticServers } from "../../src/lb/drivers/haproxy/blocks/block-entries.js";
+import { detectPoolTransport } from "../../src/lb/drivers/haproxy/blocks/check-transport.js";
+import { stripRuntimeSettingsFromConfig } from "../../src/lb/drivers/haproxy/blocks/config-shape.js";
+import { renderPoolBlock } from "../../src/lb/drivers/haproxy/blocks/pool-block.js";
+import { getPoolServerDefaults } from "../../src/lb/drivers/haproxy/config/declared-servers.js";
+import {
+  ParsedHaproxyConfig,
+  type PoolLocation,
+} from "../../src/lb/drivers/haproxy/config/parsed-config.js";
+import type { ServerLineMode } from "../../src/lb/drivers/haproxy/config/server-lines.js";
 import { connectOnlyTransport, plainTcpTransport } from "../../src/lb/health-check.js";
-import type { DesiredServer, LiveServer } from "../../src/lb/model.js";
+import type { DesiredServer, LiveServer } from "../../src/lb/model/state.js";
 import { createMemoryStore, sampleBalancer } from "./support/samples.js";
 
 const modes = ["slots", "dynamic", "named"] as const;

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { ParsedHaproxyConfig } from "../../src/lb/haproxy/parsed-config.js";
-import { renderPoolBlock } from "../../src/lb/haproxy/pool-block.js";
-import type { ServerLineMode } from "../../src/lb/haproxy/server-lines.js";
+import { renderPoolBlock } from "../../src/lb/drivers/haproxy/blocks/pool-block.js";
+import { ParsedHaproxyConfig } from "../../src/lb/drivers/haproxy/config/parsed-config.js";
+import type { ServerLineMode } from "../../src/lb/drivers/haproxy/config/server-lines.js";
 import { createMemoryStore, sampleBalancer, sampleDesiredState } from "./support/samples.js";
 
 /**

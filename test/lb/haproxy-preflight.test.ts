@@ -8,13 +8,13 @@ import {
   parseBindAddresses,
   rejectBindChanges,
   verifyNewBindsAvailable,
-} from "../../src/lb/haproxy/binds.js";
+} from "../../src/lb/drivers/haproxy/config/binds.js";
+import { ParsedHaproxyConfig } from "../../src/lb/drivers/haproxy/config/parsed-config.js";
 import {
   checkFileDescriptorLimit,
   estimateFileDescriptors,
-} from "../../src/lb/haproxy/config-validation.js";
-import { ParsedHaproxyConfig } from "../../src/lb/haproxy/parsed-config.js";
-import { summarizeHaproxyAlerts } from "../../src/lb/haproxy/responses.js";
+} from "../../src/lb/drivers/haproxy/process/config-validation.js";
+import { summarizeHaproxyAlerts } from "../../src/lb/drivers/haproxy/runtime/responses.js";
 
 const file = "/etc/haproxy/haproxy.cfg";
 const withBinds = (...binds: string[]): ParsedHaproxyConfig =>

@@ -1,16 +1,19 @@
 import { join } from "node:path";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { openProxyDriver } from "../../src/lb/balancer-group.js";
 import { readLbConfig } from "../../src/lb/config/config-file.js";
-import { type DrainStartTimes, planRuntimeUpdates } from "../../src/lb/haproxy/runtime-plan.js";
-import type { PoolPlanInput } from "../../src/lb/haproxy/runtime-slot.js";
+import { assignSlots } from "../../src/lb/drivers/haproxy/blocks/slots.js";
 import {
   buildNamedServerLines,
   parseServerLines,
   type ServerLine,
-} from "../../src/lb/haproxy/server-lines.js";
-import { assignSlots } from "../../src/lb/haproxy/slots.js";
-import { openProxyDriver } from "../../src/lb/load-balancer.js";
+} from "../../src/lb/drivers/haproxy/config/server-lines.js";
+import {
+  type DrainStartTimes,
+  planRuntimeUpdates,
+} from "../../src/lb/drivers/haproxy/runtime/runtime-plan.js";
+import type { PoolPlanInput } from "../../src/lb/drivers/haproxy/runtime/server-slots.js";
 import {
   type AdminState,
   type AdminStateCause,
@@ -18,7 +21,7 @@ import {
   type DesiredServer,
   getServerKey,
   type LiveServer,
-} from "../../src/lb/model.js";
+} from "../../src/lb/model/state.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { HaproxyModel } from "./support/haproxy-model.js";

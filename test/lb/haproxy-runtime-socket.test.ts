@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { InvariantError, OperatorError } from "../../src/base/errors.js";
-import { RuntimeSocket } from "../../src/lb/haproxy/sockets.js";
+import { RuntimeSocket } from "../../src/lb/drivers/haproxy/runtime/sockets.js";
 
 function createSocketPath(): string {
   const directory = mkdtempSync(join(tmpdir(), "gossipd-socket-"));

@@ -8,8 +8,8 @@ import {
   renderServerLine,
   type ServerLine,
   stripRuntimeSettingsFromServerLine,
-} from "../../src/lb/haproxy/server-lines.js";
-import { type DesiredServer, getServerKey } from "../../src/lb/model.js";
+} from "../../src/lb/drivers/haproxy/config/server-lines.js";
+import { type DesiredServer, getServerKey } from "../../src/lb/model/state.js";
 import "../support/seed.js";
 
 const web1: ServerLine = {

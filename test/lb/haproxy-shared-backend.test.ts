@@ -1,10 +1,10 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { listDeclaredServers } from "../../src/lb/haproxy/config-servers.js";
-import { ParsedHaproxyConfig } from "../../src/lb/haproxy/parsed-config.js";
-import { ServerOwners } from "../../src/lb/haproxy/server-owners.js";
-import { createFailedObservation, type DesiredServer } from "../../src/lb/model.js";
+import { listDeclaredServers } from "../../src/lb/drivers/haproxy/config/declared-servers.js";
+import { ParsedHaproxyConfig } from "../../src/lb/drivers/haproxy/config/parsed-config.js";
+import { ServerOwners } from "../../src/lb/drivers/haproxy/runtime/server-owners.js";
+import { createFailedObservation, type DesiredServer } from "../../src/lb/model/state.js";
 import { tempDir } from "../agent/temp-dir.js";
 import {
   createDesired,

@@ -1,21 +1,21 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
-  parseServerLines,
-  renderServerLine,
-  type ServerLine,
-} from "../../src/lb/haproxy/server-lines.js";
-import {
   assignSlots,
   findNodesWithoutSlot,
   type SlotAssignmentRequest,
-} from "../../src/lb/haproxy/slots.js";
+} from "../../src/lb/drivers/haproxy/blocks/slots.js";
+import {
+  parseServerLines,
+  renderServerLine,
+  type ServerLine,
+} from "../../src/lb/drivers/haproxy/config/server-lines.js";
 import {
   type AdminState,
   type DesiredServer,
   getServerKey,
   type LiveServer,
-} from "../../src/lb/model.js";
+} from "../../src/lb/model/state.js";
 import "../support/seed.js";
 
 /** Parses a desired server on port 80, such as `web1 10.0.0.1` or `web1 10.0.0.1 drain`. */

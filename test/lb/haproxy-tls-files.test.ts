@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { listTlsFiles } from "../../src/lb/haproxy/tls-files.js";
+import { listTlsFiles } from "../../src/lb/drivers/haproxy/config/tls-files.js";
 import { tempDir } from "../agent/temp-dir.js";
 
 test.for([

@@ -3,8 +3,8 @@ import { createServer } from "node:http";
 import { type AddressInfo, createServer as createTcpServer } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { runHealthCheck } from "../../src/lb/health-check.js";
-import { HealthChecker } from "../../src/lb/machine/health-checker.js";
 import type { HealthCheckTarget } from "../../src/lb/policy/decision.js";
+import { HealthChecker } from "../../src/lb/reconciler/health-checker.js";
 import { VirtualHost } from "./support/virtual-host.js";
 
 const probe = { path: undefined, timeout: 200, tries: 3 };

@@ -6,13 +6,13 @@ import { RecordedLog } from "../support/recorded-log.js";
 // Test files share a module cache, so reset it before and after mocking.
 vi.hoisted(() => vi.resetModules());
 afterAll(() => {
-  vi.doUnmock("../../src/lb/run-program.js");
+  vi.doUnmock("../../src/lb/drivers/shared/run-program.js");
   vi.doUnmock("node:os");
   vi.resetModules();
 });
 
 /** Mocks an `ip` command that succeeds without doing anything. */
-vi.mock("../../src/lb/run-program.js", () => ({
+vi.mock("../../src/lb/drivers/shared/run-program.js", () => ({
   runProgram: async () => ({ code: 0, output: "" }),
 }));
 

@@ -5,7 +5,7 @@ import {
   copyManagedBlocks,
   findManagedBlocks,
   replaceManagedBlocks,
-} from "../../src/lb/file/marker.js";
+} from "../../src/lb/blocks/marker.js";
 import { anyCharacter } from "../support/seed.js";
 
 const file = `backend web

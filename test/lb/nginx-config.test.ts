@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
+import { flattenDirectives, parseNginxConfig } from "../../src/lb/drivers/nginx/config-parser.js";
+import { assembleConfig } from "../../src/lb/drivers/nginx/config-reader.js";
+import { parseMasterTitle } from "../../src/lb/drivers/nginx/launch-info.js";
+import { detectNginxCheckTransport, findPoolListeners } from "../../src/lb/drivers/nginx/routes.js";
+import { findNeighbours } from "../../src/lb/drivers/nginx/upstreams.js";
 import { connectOnlyTransport, plainTcpTransport } from "../../src/lb/health-check.js";
-import { flattenDirectives, parseNginxConfig } from "../../src/lb/nginx/config-parser.js";
-import { assembleConfig } from "../../src/lb/nginx/config-reader.js";
-import { parseMasterTitle } from "../../src/lb/nginx/launch-info.js";
-import { detectNginxCheckTransport, findPoolListeners } from "../../src/lb/nginx/routes.js";
-import { findNeighbours } from "../../src/lb/nginx/upstreams.js";
 
 test.for([
   ['a b; # c d;\ne{f \'g;}\' "h\\"#";}', ["a b", "e", 'f g;} h"#']],

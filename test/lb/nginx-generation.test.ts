@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { waitForConfigGeneration } from "../../src/lb/nginx/reload.js";
+import { waitForConfigGeneration } from "../../src/lb/drivers/nginx/reload.js";
 
 const [older, newer] = ["0123456789ab", "ba9876543210"];
 

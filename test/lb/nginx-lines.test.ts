@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import type { DesiredServer } from "../../src/lb/model.js";
-import { computeConfigGeneration } from "../../src/lb/nginx/managed-blocks.js";
-import { renderUpstreamLines } from "../../src/lb/nginx/pool-lines.js";
-import { parseServerLines, parseUpstreamServers } from "../../src/lb/nginx/server-lines.js";
+import { computeConfigGeneration } from "../../src/lb/drivers/nginx/managed-blocks.js";
+import { renderUpstreamLines } from "../../src/lb/drivers/nginx/pool-lines.js";
+import { parseServerLines, parseUpstreamServers } from "../../src/lb/drivers/nginx/server-lines.js";
+import type { DesiredServer } from "../../src/lb/model/state.js";
 
 function server(node: string, overrides: Partial<DesiredServer> = {}): DesiredServer {
   const defaults = {

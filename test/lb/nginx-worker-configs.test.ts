@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import type { LiveServer } from "../../src/lb/model.js";
-import type { NginxWorker } from "../../src/lb/nginx/processes.js";
-import { WorkerConfigTracker } from "../../src/lb/nginx/worker-config-tracker.js";
-import type { StateStore } from "../../src/lb/state-store.js";
+import type { NginxWorker } from "../../src/lb/drivers/nginx/processes.js";
+import { WorkerConfigTracker } from "../../src/lb/drivers/nginx/worker-config-tracker.js";
+import type { LiveServer } from "../../src/lb/model/state.js";
+import type { StateStore } from "../../src/lb/model/state-store.js";
 
 function createJsonStore(): StateStore {
   const stored = new Map<string, string>();

@@ -1,9 +1,12 @@
 import { describe, expect, test, vi } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
-import type { DesiredState, LiveServer } from "../../src/lb/model.js";
-import { closeWorkerConnections, type WorkerActivity } from "../../src/lb/old-worker.js";
-import { OldWorkerTracker } from "../../src/lb/old-worker-tracker.js";
-import { type ClientRules, deriveActivity } from "../../src/lb/socket-workers.js";
+import {
+  closeWorkerConnections,
+  type WorkerActivity,
+} from "../../src/lb/drivers/shared/old-worker.js";
+import { OldWorkerTracker } from "../../src/lb/drivers/shared/old-worker-tracker.js";
+import { type ClientRules, deriveActivity } from "../../src/lb/drivers/shared/socket-workers.js";
+import type { DesiredState, LiveServer } from "../../src/lb/model/state.js";
 import type { TcpConnection } from "../../src/system/tcp-connections.js";
 
 function createServer(number: number, pool = "web"): LiveServer {

@@ -2,7 +2,7 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { type RandomSource, randomIntBelow, SeededRandom } from "../../src/base/random.js";
 import type { BalancerConfig, PoolConfig } from "../../src/lb/config/config.js";
-import type { DesiredServer, LbMember } from "../../src/lb/model.js";
+import type { DesiredServer, LbMember } from "../../src/lb/model/state.js";
 import { computeMaxSuspendedServers } from "../../src/lb/policy/admin-states.js";
 import type { PolicyDecision } from "../../src/lb/policy/decision.js";
 import {

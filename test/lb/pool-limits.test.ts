@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import type { BalancerConfig, PoolConfig } from "../../src/lb/config/config.js";
-import type { LbMember } from "../../src/lb/model.js";
+import type { LbMember } from "../../src/lb/model/state.js";
 import { computeMaxSuspendedServers } from "../../src/lb/policy/admin-states.js";
 import {
   indexMembersByName,

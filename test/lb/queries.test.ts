@@ -1,13 +1,13 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
-import type { DrainResponse, LbCommand } from "../../src/lb/host.js";
 import {
   handleLbQuery,
   parseDrainResponses,
   parseLbCommand,
   parseStatusResponses,
-} from "../../src/lb/queries.js";
+} from "../../src/lb/cluster/queries.js";
+import type { DrainResponse, LbCommand } from "../../src/lb/host.js";
 import type { BalancerStatus } from "../../src/lb/report/status.js";
 
 const bytes = (text: string): Buffer => Buffer.from(text);

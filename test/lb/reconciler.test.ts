@@ -1,16 +1,16 @@
 import { describe, expect, test, vi } from "vitest";
 import type { BalancerConfig } from "../../src/lb/config/config.js";
 import { createBalancerTaskExecutor, ReloadQueue } from "../../src/lb/executor.js";
-import { type Coroutine, startCoroutine } from "../../src/lb/machine/coroutine.js";
-import { DrainDeadlines } from "../../src/lb/machine/drain-deadlines.js";
+import type { DesiredState } from "../../src/lb/model/state.js";
+import { type Coroutine, startCoroutine } from "../../src/lb/reconciler/coroutine.js";
+import { DrainDeadlines } from "../../src/lb/reconciler/drain-deadlines.js";
 import {
   ReconcileRecorder,
   type ReconcileResult,
   type ReconcilerContext,
-} from "../../src/lb/machine/reconcile-run.js";
-import { Reconciler } from "../../src/lb/machine/reconciler.js";
-import { ReloadThrottle } from "../../src/lb/machine/reload-throttle.js";
-import type { DesiredState } from "../../src/lb/model.js";
+} from "../../src/lb/reconciler/reconcile-run.js";
+import { Reconciler } from "../../src/lb/reconciler/reconciler.js";
+import { ReloadThrottle } from "../../src/lb/reconciler/reload-throttle.js";
 import { createBalancerCounters } from "../../src/lb/report/status.js";
 import { FakeProxy } from "./support/fake-proxy.js";
 import { MemoryFile } from "./support/memory-file.js";

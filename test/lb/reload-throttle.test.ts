@@ -2,7 +2,7 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { Instant } from "../../src/base/units.js";
 import type { ReloadThrottleConfig } from "../../src/lb/config/config.js";
-import { ReloadThrottle } from "../../src/lb/machine/reload-throttle.js";
+import { ReloadThrottle } from "../../src/lb/reconciler/reload-throttle.js";
 import "../support/seed.js";
 
 const config: ReloadThrottleConfig = {

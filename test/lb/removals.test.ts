@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { listRemovals } from "../../src/lb/machine/removals.js";
-import type { AdminState, LiveServer } from "../../src/lb/model.js";
+import type { AdminState, LiveServer } from "../../src/lb/model/state.js";
+import { listRemovals } from "../../src/lb/reconciler/removals.js";
 import { sampleDesiredState } from "./support/samples.js";
 
 const live: LiveServer = {

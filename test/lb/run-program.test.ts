@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
-import { runProgram } from "../../src/lb/run-program.js";
+import { runProgram } from "../../src/lb/drivers/shared/run-program.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { hasExited } from "../handlers/handler-scripts.js";
 

@@ -1,10 +1,10 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
+import { openProxyDriver } from "../../src/lb/balancer-group.js";
+import { findManagedBlocks } from "../../src/lb/blocks/marker.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
-import { findManagedBlocks } from "../../src/lb/file/marker.js";
-import { openProxyDriver } from "../../src/lb/load-balancer.js";
-import { createFailedObservation, type DesiredState } from "../../src/lb/model.js";
+import { createFailedObservation, type DesiredState } from "../../src/lb/model/state.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { RecordedLog } from "../support/recorded-log.js";
 

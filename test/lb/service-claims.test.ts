@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import type { LbMember } from "../../src/lb/model.js";
+import type { LbMember } from "../../src/lb/model/state.js";
 import { indexMembersByName } from "../../src/lb/policy/candidates.js";
 import { maxTaggedHosts, resolveServices } from "../../src/lb/policy/service-claims.js";
 import { createView } from "./support/policy.js";

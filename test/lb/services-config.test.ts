@@ -1,9 +1,9 @@
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { formatMarkers } from "../../src/lb/blocks/marker.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
 import { findLbConfigMistakes } from "../../src/lb/config/config-mistakes.js";
 import { findPoolConfig } from "../../src/lb/config/service-pools.js";
-import { formatMarkers } from "../../src/lb/file/marker.js";
 import { findProxyFileProblem } from "../../src/lb/proxy-file-problem.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { servicesBalancer } from "./support/services.js";

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { BalancerConfig } from "../../src/lb/config/config.js";
-import type { DesiredState, StaticServer } from "../../src/lb/model.js";
+import type { DesiredState, StaticServer } from "../../src/lb/model/state.js";
 import { tcpCheck, webPool } from "./support/policy.js";
 import { VirtualBalancer } from "./support/virtual-balancer.js";
 

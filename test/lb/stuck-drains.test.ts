@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { seconds } from "../../src/base/units.js";
-import { DrainTracker } from "../../src/lb/machine/drain-tracker.js";
-import type { DesiredState, LiveServer } from "../../src/lb/model.js";
+import type { DesiredState, LiveServer } from "../../src/lb/model/state.js";
+import { DrainTracker } from "../../src/lb/reconciler/drain-tracker.js";
 import { createMemoryStore } from "./support/samples.js";
 import { createSyncedBalancer } from "./support/virtual-balancer.js";
 

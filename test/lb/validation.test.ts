@@ -8,7 +8,7 @@ import {
   validatePort,
   validateTagValue,
   validateWeight,
-} from "../../src/lb/validation.js";
+} from "../../src/lb/model/validation.js";
 import { anyCharacter } from "../support/seed.js";
 
 describe("validateNodeName", () => {

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { seconds } from "../../src/base/units.js";
 import type { PoolConfig } from "../../src/lb/config/config.js";
-import type { LiveServer } from "../../src/lb/model.js";
-import { formatVerdict, judgeServer, type ServerFacts } from "../../src/lb/verdict.js";
+import type { LiveServer } from "../../src/lb/model/state.js";
+import { formatVerdict, judgeServer, type ServerFacts } from "../../src/lb/model/verdict.js";
 import { BalancerCommands } from "./support/balancer-commands.js";
 import { sampleBalancer } from "./support/samples.js";
 import { serviceMember, servicesBalancer } from "./support/services.js";

@@ -1,7 +1,11 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { isInNetwork, parseIpv4Network } from "../../src/lb/ipv4-network.js";
-import { formatVipClaim, getNextElectionTerm, parseVipClaim } from "../../src/lb/vip-claim.js";
+import { isInNetwork, parseIpv4Network } from "../../src/lb/model/ipv4-network.js";
+import {
+  formatVipClaim,
+  getNextElectionTerm,
+  parseVipClaim,
+} from "../../src/lb/model/vip-claim.js";
 
 test("parses a formatted virtual IP claim back into the same claim", () => {
   const claim = { address: "192.0.2.10", state: "yields", term: 7 } as const;

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
+import type { Verdict } from "../../src/lb/model/verdict.js";
 import type { LbStatus } from "../../src/lb/report/status.js";
-import type { Verdict } from "../../src/lb/verdict.js";
 import type { EventHistoryEntry } from "../../src/observe/event-history.js";
 import { formatMemberNames } from "../../src/page/descriptions.js";
 import {

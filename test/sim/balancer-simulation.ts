@@ -4,9 +4,9 @@ import { OperatorError } from "../../src/base/errors.js";
 import { randomIntBelow, SeededRandom } from "../../src/base/random.js";
 import { type Instant, type Millis, seconds } from "../../src/base/units.js";
 import type { BalancerConfig } from "../../src/lb/config/config.js";
-import { Balancer } from "../../src/lb/machine/balancer.js";
-import type { BalancerTask, TaskOutcome } from "../../src/lb/machine/coroutine.js";
-import type { LbMember } from "../../src/lb/model.js";
+import type { LbMember } from "../../src/lb/model/state.js";
+import { Balancer } from "../../src/lb/reconciler/balancer.js";
+import type { BalancerTask, TaskOutcome } from "../../src/lb/reconciler/coroutine.js";
 import {
   ClusterSimulator,
   type SimNode,

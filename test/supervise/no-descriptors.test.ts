@@ -4,7 +4,7 @@ import { getHostAddresses } from "../../src/agent/net/interfaces.js";
 import { DnsLookupSubprocess } from "../../src/agent/net/lookup.js";
 import { OperatorError } from "../../src/base/errors.js";
 import type { VirtualIpConfig } from "../../src/lb/config/config.js";
-import { runProgram } from "../../src/lb/run-program.js";
+import { runProgram } from "../../src/lb/drivers/shared/run-program.js";
 import { InterfaceAddressManager } from "../../src/lb/vip/interface-address.js";
 import { runReadinessChecks } from "../../src/supervise/run-checks.js";
 import { spawnInForeground } from "../../src/supervise/spawn-application.js";

@@ -1,9 +1,9 @@
+import { judgeServer } from "../../src/lb/model/verdict.js";
 import {
   type BalancerStatus,
   createBalancerCounters,
   type ServerStatus,
 } from "../../src/lb/report/status.js";
-import { judgeServer } from "../../src/lb/verdict.js";
 
 /** Builds the status of a server, which is serving unless its desired or live state is overridden. */
 export function serverStatus(node: string, overrides: Partial<ServerStatus> = {}): ServerStatus {

@@ -3,7 +3,7 @@ import { createServer, get } from "node:http";
 import type { AddressInfo } from "node:net";
 import { text as readText } from "node:stream/consumers";
 import { expect, onTestFinished, test } from "vitest";
-import type { DesiredState } from "../../src/lb/model.js";
+import type { DesiredState } from "../../src/lb/model/state.js";
 import { missingPrograms } from "../support/programs.js";
 import {
   HaproxyDriverHarness,

@@ -3,16 +3,16 @@ import { pause } from "#harness/waiting.js";
 import { OperatorError } from "../../src/base/errors.js";
 import type { BalancerConfig } from "../../src/lb/config/config.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
-import { HaproxyDriver } from "../../src/lb/haproxy/haproxy.js";
+import { HaproxyDriver } from "../../src/lb/drivers/haproxy/haproxy.js";
+import { RuntimeFallbackError } from "../../src/lb/drivers/proxy-driver.js";
 import type {
   AdminState,
   DesiredServer,
   DesiredState,
   ProxyObservation,
   ProxyPlan,
-} from "../../src/lb/model.js";
-import { RuntimeFallbackError } from "../../src/lb/proxy.js";
-import type { StateStore } from "../../src/lb/state-store.js";
+} from "../../src/lb/model/state.js";
+import type { StateStore } from "../../src/lb/model/state-store.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import type { HaproxyLayout } from "./support/haproxy.js";
 

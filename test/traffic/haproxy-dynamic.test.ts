@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { timeUntil } from "#harness/waiting.js";
-import { parseServerLine } from "../../src/lb/haproxy/server-lines.js";
+import { parseServerLine } from "../../src/lb/drivers/haproxy/config/server-lines.js";
 import { missingPrograms } from "../support/programs.js";
 import {
   HaproxyDriverHarness,

@@ -4,10 +4,10 @@ import { existsSync, mkdirSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
-import { getPoolServerDefaults } from "../../src/lb/haproxy/config-servers.js";
-import { validateHaproxyConfig } from "../../src/lb/haproxy/config-validation.js";
-import { HaproxyLaunchWatcher } from "../../src/lb/haproxy/launch-info.js";
-import { ParsedHaproxyConfig } from "../../src/lb/haproxy/parsed-config.js";
+import { getPoolServerDefaults } from "../../src/lb/drivers/haproxy/config/declared-servers.js";
+import { ParsedHaproxyConfig } from "../../src/lb/drivers/haproxy/config/parsed-config.js";
+import { validateHaproxyConfig } from "../../src/lb/drivers/haproxy/process/config-validation.js";
+import { HaproxyLaunchWatcher } from "../../src/lb/drivers/haproxy/process/launch-watcher.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { missingPrograms } from "../support/programs.js";
 

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { packageRoot } from "#harness/agent-process.js";
 import { readLbConfig } from "../../src/lb/config/config-file.js";
-import { runProgram } from "../../src/lb/run-program.js";
+import { runProgram } from "../../src/lb/drivers/shared/run-program.js";
 import { findProgram, missingPrograms } from "../support/programs.js";
 import {
   HaproxyDriverHarness,

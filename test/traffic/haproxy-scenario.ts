@@ -1,7 +1,7 @@
 import { request } from "node:http";
 import { expect, onTestFinished } from "vitest";
 import { timeUntil } from "#harness/waiting.js";
-import type { AdminState, DesiredState, LiveServer } from "../../src/lb/model.js";
+import type { AdminState, DesiredState, LiveServer } from "../../src/lb/model/state.js";
 import {
   HaproxyDriverHarness,
   makeBalancerConfig,

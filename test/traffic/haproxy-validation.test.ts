@@ -1,9 +1,9 @@
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { estimateFileDescriptors } from "../../src/lb/haproxy/config-validation.js";
-import { ParsedHaproxyConfig } from "../../src/lb/haproxy/parsed-config.js";
-import { getShowInfoField } from "../../src/lb/haproxy/responses.js";
+import { ParsedHaproxyConfig } from "../../src/lb/drivers/haproxy/config/parsed-config.js";
+import { estimateFileDescriptors } from "../../src/lb/drivers/haproxy/process/config-validation.js";
+import { getShowInfoField } from "../../src/lb/drivers/haproxy/runtime/responses.js";
 import { missingPrograms } from "../support/programs.js";
 import {
   HaproxyDriverHarness,

@@ -3,9 +3,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
 import { timeUntil } from "#harness/waiting.js";
+import { LoadBalancer } from "../../src/lb/balancer-group.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
-import { LoadBalancer } from "../../src/lb/load-balancer.js";
-import type { LbMember } from "../../src/lb/model.js";
+import type { LbMember } from "../../src/lb/model/state.js";
 import type { BalancerStatus } from "../../src/lb/report/status.js";
 import { RecordedLog } from "../support/recorded-log.js";
 

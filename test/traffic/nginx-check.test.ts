@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { packageRoot } from "#harness/agent-process.js";
-import { validateNginxConfig } from "../../src/lb/nginx/config-validation.js";
+import { validateNginxConfig } from "../../src/lb/drivers/nginx/config-validation.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { missingPrograms } from "../support/programs.js";
 

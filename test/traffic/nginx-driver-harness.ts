@@ -4,16 +4,16 @@ import { join } from "node:path";
 import { onTestFinished } from "vitest";
 import type { BalancerConfig } from "../../src/lb/config/config.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
+import { NginxDriver } from "../../src/lb/drivers/nginx/nginx.js";
+import type { ProxyDriver } from "../../src/lb/drivers/proxy-driver.js";
 import { ConfigStore } from "../../src/lb/file/config-store.js";
 import type {
   DesiredPool,
   DesiredServer,
   DesiredState,
   ProxyObservation,
-} from "../../src/lb/model.js";
-import { NginxDriver } from "../../src/lb/nginx/nginx.js";
-import type { ProxyDriver } from "../../src/lb/proxy.js";
-import type { StateStore } from "../../src/lb/state-store.js";
+} from "../../src/lb/model/state.js";
+import type { StateStore } from "../../src/lb/model/state-store.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { Nginx, type NginxLayout, recommendedNginxConfig } from "./support/nginx.js";
 

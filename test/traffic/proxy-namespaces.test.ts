@@ -1,7 +1,7 @@
 import { existsSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
-import { findHaproxyLaunchInfo } from "../../src/lb/haproxy/launch-discovery.js";
+import { findHaproxyLaunchInfo } from "../../src/lb/drivers/haproxy/process/launch-discovery.js";
 import { tryConnect } from "../../src/system/probe.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
 import { InProcessBalancer } from "./in-process-balancer.js";

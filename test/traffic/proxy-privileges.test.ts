@@ -2,18 +2,22 @@ import { chmodSync, chownSync, copyFileSync, readFileSync } from "node:fs";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
-import { HaproxyEndpoints } from "../../src/lb/haproxy/haproxy-endpoints.js";
-import { findHaproxyLaunchInfo } from "../../src/lb/haproxy/launch-discovery.js";
-import { HaproxyLaunchWatcher } from "../../src/lb/haproxy/launch-info.js";
-import { ParsedHaproxyConfig } from "../../src/lb/haproxy/parsed-config.js";
-import { readMasterPid } from "../../src/lb/haproxy/process-table.js";
+import { ParsedHaproxyConfig } from "../../src/lb/drivers/haproxy/config/parsed-config.js";
+import { HaproxyEndpoints } from "../../src/lb/drivers/haproxy/process/endpoints.js";
+import { findHaproxyLaunchInfo } from "../../src/lb/drivers/haproxy/process/launch-discovery.js";
+import { HaproxyLaunchWatcher } from "../../src/lb/drivers/haproxy/process/launch-watcher.js";
+import { readMasterPid } from "../../src/lb/drivers/haproxy/process/process-table.js";
 import {
   findNginxInstallation,
   locateNginx,
   requireNginxProcesses,
-} from "../../src/lb/nginx/installation.js";
-import { findNginxProcesses } from "../../src/lb/nginx/processes.js";
-import { acceptPath, findProxy, inspectProcess } from "../../src/lb/process-locator.js";
+} from "../../src/lb/drivers/nginx/installation.js";
+import { findNginxProcesses } from "../../src/lb/drivers/nginx/processes.js";
+import {
+  acceptPath,
+  findProxy,
+  inspectProcess,
+} from "../../src/lb/drivers/shared/process-locator.js";
 import { tryConnect } from "../../src/system/probe.js";
 import { listChildProcesses, readProcessEntrySync } from "../../src/system/processes.js";
 import { Agent, runCli } from "../support/agents.js";

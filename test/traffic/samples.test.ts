@@ -2,7 +2,7 @@ import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { packageRoot } from "#harness/agent-process.js";
-import { runProgram } from "../../src/lb/run-program.js";
+import { runProgram } from "../../src/lb/drivers/shared/run-program.js";
 import { findProgram, missingPrograms } from "../support/programs.js";
 
 const samples = ["handlers", "docker"].flatMap((directory) =>

@@ -3,15 +3,15 @@ import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { freshIp } from "#harness/loopback.js";
+import { openProxyDriver } from "../../src/lb/balancer-group.js";
 import type { BalancerConfig } from "../../src/lb/config/config.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
-import { openProxyDriver } from "../../src/lb/load-balancer.js";
 import {
   createFailedObservation,
   type DesiredState,
   type LbMember,
   receivesTraffic,
-} from "../../src/lb/model.js";
+} from "../../src/lb/model/state.js";
 import { BalancerPolicy } from "../../src/lb/policy/policy.js";
 import { findProgram, missingPrograms } from "../support/programs.js";
 import { RecordedLog } from "../support/recorded-log.js";

@@ -1,28 +1,31 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { timeUntil } from "#harness/waiting.js";
-import { findManagedBlocks, replaceManagedBlocks } from "../../src/lb/file/marker.js";
-import { type HaproxyPoolLayout, observeHaproxy } from "../../src/lb/haproxy/observe.js";
-import { applyRuntimeSteps } from "../../src/lb/haproxy/runtime-executor.js";
-import {
-  type DrainStartTimes,
-  planRuntimeUpdates,
-  type RuntimePlan,
-} from "../../src/lb/haproxy/runtime-plan.js";
-import type { PoolPlanInput } from "../../src/lb/haproxy/runtime-slot.js";
+import { findManagedBlocks, replaceManagedBlocks } from "../../src/lb/blocks/marker.js";
+import { assignSlots } from "../../src/lb/drivers/haproxy/blocks/slots.js";
 import {
   parseServerLines,
   renderServerLine,
   type ServerLine,
-} from "../../src/lb/haproxy/server-lines.js";
-import { assignSlots } from "../../src/lb/haproxy/slots.js";
-import { RuntimeSocket } from "../../src/lb/haproxy/sockets.js";
+} from "../../src/lb/drivers/haproxy/config/server-lines.js";
+import { applyRuntimeSteps } from "../../src/lb/drivers/haproxy/runtime/executor.js";
+import {
+  type HaproxyPoolLayout,
+  observeHaproxy,
+} from "../../src/lb/drivers/haproxy/runtime/observe.js";
+import {
+  type DrainStartTimes,
+  planRuntimeUpdates,
+  type RuntimePlan,
+} from "../../src/lb/drivers/haproxy/runtime/runtime-plan.js";
+import type { PoolPlanInput } from "../../src/lb/drivers/haproxy/runtime/server-slots.js";
+import { RuntimeSocket } from "../../src/lb/drivers/haproxy/runtime/sockets.js";
 import type {
   AdminState,
   AdminStateCause,
   DesiredServer,
   ProxyObservation,
-} from "../../src/lb/model.js";
+} from "../../src/lb/model/state.js";
 import { type Haproxy, parseShowProc, sendSocketCommand } from "./support/haproxy.js";
 
 export interface SlotRunnerOptions {

@@ -7,7 +7,7 @@ import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { AgentProcess, gossipdBin } from "#harness/agent-process.js";
 import { freshNet } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
-import { stripBlockRecords } from "../../src/lb/file/block-record.js";
+import { stripBlockRecords } from "../../src/lb/blocks/block-record.js";
 import { runCli } from "../support/agents.js";
 import { ProxyProcess } from "./differential/proxy-process.js";
 import { buildRelease, releases } from "./support/releases.js";

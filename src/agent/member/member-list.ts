@@ -2,7 +2,7 @@ import { formatIp } from "../../base/cluster/address.js";
 import type { Member } from "../../base/cluster/member.js";
 import { weakMemoize } from "../../base/collections.js";
 import { getErrorMessage, OperatorError } from "../../base/errors.js";
-import type { LbMember } from "../../lb/model.js";
+import type { LbMember } from "../../lb/model/state.js";
 import type { MemberFilter } from "../../rpc/api.js";
 import { compileRe2Pattern } from "../../serf/queries/pattern-cache.js";
 import type { Serf } from "../../serf/serf.js";
@@ -39,7 +39,7 @@ export function getLbMembers(serf: Pick<Serf, "members" | "isSuspected">): reado
 }
 
 /**
- * Converts a member to an `LbMember`. This duplicates the conversion in lb/model.ts, so that an
+ * Converts a member to an `LbMember`. This duplicates the conversion in lb/model/state.ts, so that an
  * agent without a balancer does not load that module.
  */
 const toLbMember = weakMemoize(({ address, name, status, tags }: Member): LbMember => {

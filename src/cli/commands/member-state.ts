@@ -8,7 +8,7 @@ import {
   type DrainWait,
   sendDrainDeadline,
   waitForBalancerDrainAcks,
-} from "../../lb/balancer-acks.js";
+} from "../../lb/cluster/balancer-acks.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { collectQueryResponses, queryMembers } from "../../rpc/query-members.js";
 import { UsageError } from "../argv.js";

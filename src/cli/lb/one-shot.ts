@@ -6,7 +6,7 @@ import {
 import { formatDuration } from "../../base/time/duration.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { ReconcilePreview } from "../../lb/host.js";
-import type { ActiveSafeguard } from "../../lb/model.js";
+import type { ActiveSafeguard } from "../../lb/model/state.js";
 import { readAgentLbStatus } from "../../lb/report/read-status.js";
 import { type BalancerStatus, formatBalancerCondition } from "../../lb/report/status.js";
 import type { RpcClient } from "../../rpc/client.js";

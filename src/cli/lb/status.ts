@@ -8,7 +8,7 @@ import {
   type LbStatusResponse,
   parseStatusResponses,
   parseVirtualIpResponse,
-} from "../../lb/queries.js";
+} from "../../lb/cluster/queries.js";
 import {
   describeStatusStaleness,
   formatStatusAge,

@@ -1,12 +1,12 @@
 import { pluralize } from "../../base/text/format-text.js";
 import type { Millis } from "../../base/units.js";
+import { summarizeVerdicts } from "../../lb/model/verdict.js";
 import { formatStatusAge } from "../../lb/report/read-status.js";
 import {
   type BalancerStatus,
   formatBalancerCondition,
   listMembersWithoutServer,
 } from "../../lb/report/status.js";
-import { summarizeVerdicts } from "../../lb/verdict.js";
 import type { HandlerRun, HandlerStatus } from "../../observe/handler-run.js";
 import { didLastRunSucceed } from "../handlers/format.js";
 import {

@@ -2,9 +2,9 @@ import { dirname } from "node:path";
 import { pluralize } from "../../base/text/format-text.js";
 import { shellQuoteIfNeeded } from "../../base/text/shell-words.js";
 import { formatDuration } from "../../base/time/duration.js";
+import type { LbStatusResponse } from "../../lb/cluster/queries.js";
 import type { BalancerConfig, LbConfig } from "../../lb/config/config.js";
-import type { MembershipView } from "../../lb/model.js";
-import type { LbStatusResponse } from "../../lb/queries.js";
+import type { MembershipView } from "../../lb/model/state.js";
 import { describeStatusStaleness } from "../../lb/report/read-status.js";
 import {
   type BalancerStatus,

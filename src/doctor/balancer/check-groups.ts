@@ -6,9 +6,9 @@ import { catchOperatorError, runIgnoringOperatorError } from "../../base/errors.
 import { parseFirstShellCommand, shellQuoteIfNeeded } from "../../base/text/shell-words.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import { detectProxyKind, readLbConfig } from "../../lb/config/config-file.js";
-import { listDeclaredServers } from "../../lb/haproxy/config-servers.js";
-import { ParsedHaproxyConfig } from "../../lb/haproxy/parsed-config.js";
-import { toLbMember } from "../../lb/model.js";
+import { listDeclaredServers } from "../../lb/drivers/haproxy/config/declared-servers.js";
+import { ParsedHaproxyConfig } from "../../lb/drivers/haproxy/config/parsed-config.js";
+import { toLbMember } from "../../lb/model/state.js";
 import { getStatusFilePath, readLbStatus } from "../../lb/report/read-status.js";
 import type { AgentDiagnosticInfo } from "../../observe/agent-setup.js";
 import { listProcessTreeListeners } from "../../system/listening-sockets.js";

@@ -1,23 +1,26 @@
 import { stat } from "node:fs/promises";
 import { normalizeIp } from "../../base/cluster/address.js";
 import { asOperatorErrorOrRethrow } from "../../base/errors.js";
-import { parseBindAddresses } from "../../lb/haproxy/binds.js";
-import { parseHaproxyArgs } from "../../lb/haproxy/command-line.js";
+import { requireServiceBlocks } from "../../lb/drivers/haproxy/blocks/service-blocks.js";
+import { parseBindAddresses } from "../../lb/drivers/haproxy/config/binds.js";
 import {
   type DeclaredServer,
   listDeclaredServers,
   listSectionServers,
-} from "../../lb/haproxy/config-servers.js";
-import { validateHaproxyConfig } from "../../lb/haproxy/config-validation.js";
-import { HaproxyEndpoints } from "../../lb/haproxy/haproxy-endpoints.js";
-import type { HaproxyLaunchInfo } from "../../lb/haproxy/launch-discovery.js";
-import { HaproxyLaunchWatcher } from "../../lb/haproxy/launch-info.js";
-import { type ConfigSection, ParsedHaproxyConfig } from "../../lb/haproxy/parsed-config.js";
-import { isHaproxyProcess } from "../../lb/haproxy/process-table.js";
-import { listReloadLosses } from "../../lb/haproxy/reload-losses.js";
-import { parseStatRows } from "../../lb/haproxy/responses.js";
-import { requireServiceBlocks } from "../../lb/haproxy/service-blocks.js";
-import type { MasterSocket, RuntimeApi } from "../../lb/haproxy/sockets.js";
+} from "../../lb/drivers/haproxy/config/declared-servers.js";
+import {
+  type ConfigSection,
+  ParsedHaproxyConfig,
+} from "../../lb/drivers/haproxy/config/parsed-config.js";
+import { listReloadLosses } from "../../lb/drivers/haproxy/config/reload-losses.js";
+import { parseHaproxyArgs } from "../../lb/drivers/haproxy/process/command-line.js";
+import { validateHaproxyConfig } from "../../lb/drivers/haproxy/process/config-validation.js";
+import { HaproxyEndpoints } from "../../lb/drivers/haproxy/process/endpoints.js";
+import type { HaproxyLaunchInfo } from "../../lb/drivers/haproxy/process/launch-discovery.js";
+import { HaproxyLaunchWatcher } from "../../lb/drivers/haproxy/process/launch-watcher.js";
+import { isHaproxyProcess } from "../../lb/drivers/haproxy/process/process-table.js";
+import { parseStatRows } from "../../lb/drivers/haproxy/runtime/responses.js";
+import type { MasterSocket, RuntimeApi } from "../../lb/drivers/haproxy/runtime/sockets.js";
 import {
   findSocketOwner,
   readListeningSockets,

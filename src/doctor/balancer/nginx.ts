@@ -1,14 +1,14 @@
 import { asOperatorErrorOrRethrow, ignoreOperatorError } from "../../base/errors.js";
-import { findManagedBlocks } from "../../lb/file/marker.js";
-import { validateNginxConfig } from "../../lb/nginx/config-validation.js";
+import { findManagedBlocks } from "../../lb/blocks/marker.js";
+import { validateNginxConfig } from "../../lb/drivers/nginx/config-validation.js";
 import {
   findNginxInstallation,
   locateNginx,
   type NginxInstallation,
   requireNginxProcesses,
-} from "../../lb/nginx/installation.js";
-import { requireServicesBlock } from "../../lb/nginx/service-block.js";
-import { parseUpstreams } from "../../lb/nginx/upstreams.js";
+} from "../../lb/drivers/nginx/installation.js";
+import { requireServicesBlock } from "../../lb/drivers/nginx/service-block.js";
+import { parseUpstreams } from "../../lb/drivers/nginx/upstreams.js";
 import type { Finding } from "../finding.js";
 import { FindingCollector } from "../finding.js";
 import type { ProxyCheckContext, ProxyInspector } from "./proxy-inspection.js";

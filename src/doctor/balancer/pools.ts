@@ -1,15 +1,15 @@
 import { pluralize } from "../../base/text/format-text.js";
 import { shellQuoteIfNeeded } from "../../base/text/shell-words.js";
 import type { BalancerConfig, PoolConfig } from "../../lb/config/config.js";
-import type { MembershipView } from "../../lb/model.js";
+import { matchesSelector } from "../../lb/model/selector.js";
+import type { MembershipView } from "../../lb/model/state.js";
+import { summarizeVerdicts } from "../../lb/model/verdict.js";
 import {
   indexMembersByName,
   type PoolCandidate,
   PoolCandidates,
 } from "../../lb/policy/candidates.js";
 import type { BalancerStatus } from "../../lb/report/status.js";
-import { matchesSelector } from "../../lb/selector.js";
-import { summarizeVerdicts } from "../../lb/verdict.js";
 import {
   createHostRemediationStep,
   type Finding,

@@ -5,10 +5,10 @@ import {
   runIgnoringOperatorError,
 } from "../../base/errors.js";
 import { pluralize } from "../../base/text/format-text.js";
+import { findManagedBlocks, listBlockNames } from "../../lb/blocks/marker.js";
 import { servicePoolPrefix } from "../../lb/config/service-pools.js";
-import { findManagedBlocks, listBlockNames } from "../../lb/file/marker.js";
-import { parseHaproxyErrorLine } from "../../lb/haproxy/responses.js";
-import { parseNginxErrorLine } from "../../lb/nginx/error-messages.js";
+import { parseHaproxyErrorLine } from "../../lb/drivers/haproxy/runtime/responses.js";
+import { parseNginxErrorLine } from "../../lb/drivers/nginx/error-messages.js";
 import { readTextAnyEncoding } from "../../system/read-text.js";
 import { isProtectedPath } from "../../system/trust.js";
 import { type Finding, FindingCollector } from "../finding.js";

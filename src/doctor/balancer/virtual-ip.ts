@@ -1,10 +1,10 @@
 import { readFile } from "node:fs/promises";
 import { parseFirstShellCommand, shellQuoteIfNeeded } from "../../base/text/shell-words.js";
 import { type LbConfig, stripPrefixLength } from "../../lb/config/config.js";
-import type { MembershipView } from "../../lb/model.js";
+import { runProgram } from "../../lb/drivers/shared/run-program.js";
+import type { MembershipView } from "../../lb/model/state.js";
+import { parseVipClaim, vipClaimTag } from "../../lb/model/vip-claim.js";
 import type { LbStatus } from "../../lb/report/status.js";
-import { runProgram } from "../../lb/run-program.js";
-import { parseVipClaim, vipClaimTag } from "../../lb/vip-claim.js";
 import { getPathKind } from "../../system/paths.js";
 import { readTextAnyEncoding } from "../../system/read-text.js";
 import type { Finding } from "../finding.js";

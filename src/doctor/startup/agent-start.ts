@@ -1,7 +1,7 @@
 import { constants } from "node:fs";
 import { basename, dirname, extname } from "node:path";
 import { parseFirstShellCommand } from "../../base/text/shell-words.js";
-import { runProgram } from "../../lb/run-program.js";
+import { runProgram } from "../../lb/drivers/shared/run-program.js";
 import { getPortListenStatus, readListeningSockets } from "../../system/listening-sockets.js";
 import { canAccess, getPathKind } from "../../system/paths.js";
 import { shellPath } from "../../system/private-runtime.js";

@@ -6,7 +6,7 @@ import { parseFirstJsonValue } from "../../base/json/json-value.js";
 import type { WarningCallback } from "../../base/json/trailing-data.js";
 import { pluralize } from "../../base/text/format-text.js";
 import { readTextFile } from "../../system/read-text.js";
-import { routesBlock, servicesBlock } from "../block-names.js";
+import { routesBlock, servicesBlock } from "../model/block-names.js";
 import type {
   BalancerConfig,
   HealthCheckConfig,

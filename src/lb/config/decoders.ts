@@ -8,9 +8,9 @@ import {
 } from "../../base/input/input-mistakes.js";
 import { formatDuration, parseDuration } from "../../base/time/duration.js";
 import { type Millis, maxTimerDelay } from "../../base/units.js";
-import { isHostPattern, toLowerCaseHost } from "../host-names.js";
-import { parseIpv4Network } from "../ipv4-network.js";
-import { parseSelector } from "../selector.js";
+import { isHostPattern, toLowerCaseHost } from "../model/host-names.js";
+import { parseIpv4Network } from "../model/ipv4-network.js";
+import { parseSelector } from "../model/selector.js";
 import {
   type Decoder,
   formatValueForError,

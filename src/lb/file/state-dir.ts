@@ -7,8 +7,8 @@ import type { StructuredLogger } from "../../base/log.js";
 import { formatSystemError } from "../../base/system-errors.js";
 import { isPidRunning } from "../../system/process-group.js";
 import { readProcessIdentity } from "../../system/processes.js";
-import type { StateStore } from "../state-store.js";
-import { computeShortHash } from "../text-hash.js";
+import type { StateStore } from "../model/state-store.js";
+import { computeShortHash } from "../model/text-hash.js";
 import { ignoreErrorCode, nodeFileSystem, readFileIfExists, toFileSystemError } from "./disk.js";
 import { StateFileWriter } from "./state-file-writer.js";
 

@@ -1,14 +1,14 @@
 import { isObject, isStringArray } from "../../base/json/json-object.js";
 import { maxPools } from "../config/config-keys.js";
 import { getServicePoolName, servicePoolPrefix } from "../config/service-pools.js";
-import { isHostName } from "../host-names.js";
+import { isHostName } from "../model/host-names.js";
 import {
   adminStateCauses,
   adminStates,
   type DesiredServer,
   type DesiredService,
   type DesiredState,
-} from "../model.js";
+} from "../model/state.js";
 import { parseSavedEndpoint, parseSavedObjectList, serializeEndpoint } from "./saved-state.js";
 import { validateServiceName } from "./service-claims.js";
 import type { Routing } from "./state-changes.js";

@@ -1,6 +1,6 @@
 import { compareStrings } from "../../base/text/compare-strings.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
-import type { LbMember, MembershipView } from "../model.js";
+import type { LbMember, MembershipView } from "../model/state.js";
 
 /**
  * How long a member stays evicted after another takes over its gossip address, unless the cluster

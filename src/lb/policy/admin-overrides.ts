@@ -1,8 +1,8 @@
 import { OperatorError } from "../../base/errors.js";
 import { formatDuration } from "../../base/time/duration.js";
 import type { Instant, Millis } from "../../base/units.js";
-import { type AdminState, adminStates } from "../model.js";
-import { sanitizeLine, validateNodeName } from "../validation.js";
+import { type AdminState, adminStates } from "../model/state.js";
+import { sanitizeLine, validateNodeName } from "../model/validation.js";
 import type { PolicyCommand } from "./decision.js";
 import { parseSavedDuration, parseSavedObjectList } from "./saved-state.js";
 

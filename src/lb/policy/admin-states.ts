@@ -1,4 +1,4 @@
-import type { AdminState, AdminStateCause } from "../model.js";
+import type { AdminState, AdminStateCause } from "../model/state.js";
 import type { ServiceEndpoint } from "./candidates.js";
 import type { PanicThreshold } from "./panic-threshold.js";
 import {

@@ -7,8 +7,8 @@ import {
   getAddressKey,
   receivesTraffic,
   type StaticServer,
-} from "../model.js";
-import { sanitizeLine } from "../validation.js";
+} from "../model/state.js";
+import { sanitizeLine } from "../model/validation.js";
 import type { AdoptionRecord } from "./adoption-record.js";
 import {
   applyInheritedOptions,

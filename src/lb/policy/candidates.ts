@@ -2,6 +2,7 @@ import { getMemberServiceState } from "../../base/cluster/member.js";
 import { compareStrings } from "../../base/text/compare-strings.js";
 import { pluralize } from "../../base/text/format-text.js";
 import type { PoolConfig } from "../config/config.js";
+import { matchesSelector } from "../model/selector.js";
 import {
   type DesiredServer,
   getAddressKey,
@@ -9,8 +10,7 @@ import {
   type LbMember,
   type MemberRejection,
   type MembershipView,
-} from "../model.js";
-import { matchesSelector } from "../selector.js";
+} from "../model/state.js";
 import {
   filterSafeMemberTags,
   quoteUntrusted,
@@ -21,8 +21,8 @@ import {
   validatePort,
   validateTagValue,
   validateWeight,
-} from "../validation.js";
-import { defaultWeight } from "../weights.js";
+} from "../model/validation.js";
+import { defaultWeight } from "../model/weights.js";
 
 /** The address and weight of a member's service. */
 export interface ServiceEndpoint extends Omit<DesiredServer, "admission" | "cause"> {

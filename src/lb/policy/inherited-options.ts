@@ -1,5 +1,5 @@
 import { groupBy } from "../../base/collections.js";
-import { type DesiredServer, getAddressKey, hasStricterAdminState } from "../model.js";
+import { type DesiredServer, getAddressKey, hasStricterAdminState } from "../model/state.js";
 
 /** The options of a static server, and the member that replaced it. */
 export interface Inheritance extends Pick<DesiredServer, "ip" | "port"> {

@@ -14,9 +14,9 @@ import {
   hasStricterAdminState,
   type MemberRejection,
   type MembershipView,
-} from "../model.js";
-import { hashText } from "../text-hash.js";
-import { sanitizeLine } from "../validation.js";
+} from "../model/state.js";
+import { hashText } from "../model/text-hash.js";
+import { sanitizeLine } from "../model/validation.js";
 import { AddressOwnerTracker } from "./address-owner-tracker.js";
 import { AdminOverrides } from "./admin-overrides.js";
 import {

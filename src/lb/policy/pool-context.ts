@@ -6,7 +6,12 @@ import {
   type PoolConfig,
   type PoolSafeguardConfig,
 } from "../config/config.js";
-import type { ActiveSafeguard, AdminState, AdminStateCause, DesiredServer } from "../model.js";
+import type {
+  ActiveSafeguard,
+  AdminState,
+  AdminStateCause,
+  DesiredServer,
+} from "../model/state.js";
 import type { AdminOverrides } from "./admin-overrides.js";
 import type {
   PoolCandidate,

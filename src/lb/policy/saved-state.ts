@@ -1,7 +1,11 @@
 import { asNumberInRange, isObject } from "../../base/json/json-object.js";
 import type { Millis } from "../../base/units.js";
-import { getServerKey } from "../model.js";
-import { filterSafeMemberTags, parseAddressAndWeight, validateNodeName } from "../validation.js";
+import { getServerKey } from "../model/state.js";
+import {
+  filterSafeMemberTags,
+  parseAddressAndWeight,
+  validateNodeName,
+} from "../model/validation.js";
 import type { ServiceEndpoint } from "./candidates.js";
 
 // Helpers for the policy state that persists across restarts. Saved state is validated like

@@ -8,20 +8,20 @@ import {
   isHostName,
   matchesHostPattern,
   toLowerCaseHost,
-} from "../host-names.js";
+} from "../model/host-names.js";
+import { matchesSelector } from "../model/selector.js";
 import {
   type DesiredService,
   type LbMember,
   type MemberRejection,
   serviceClaimsPool,
-} from "../model.js";
-import { matchesSelector } from "../selector.js";
+} from "../model/state.js";
 import {
   quoteUntrusted,
   sanitizeLine,
   type ValidationResult,
   validateTagValue,
-} from "../validation.js";
+} from "../model/validation.js";
 import { limitRejections, type MembersByName } from "./candidates.js";
 
 // Decides which services exist and which hosts they get. Members choose their own tags, so every

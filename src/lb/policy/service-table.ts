@@ -2,7 +2,7 @@ import { isObject, isStringArray } from "../../base/json/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { maxPools } from "../config/config-keys.js";
 import { getServicePoolName } from "../config/service-pools.js";
-import { type DesiredPool, listServingPools } from "../model.js";
+import { type DesiredPool, listServingPools } from "../model/state.js";
 import { parseSavedDuration, parseSavedObjectList } from "./saved-state.js";
 import { type KnownService, type ResolvedServices, validateServiceName } from "./service-claims.js";
 

@@ -9,8 +9,8 @@ import {
   getServerKey,
   type MemberRejection,
   serviceClaimsPool,
-} from "../model.js";
-import { computeShortHash } from "../text-hash.js";
+} from "../model/state.js";
+import { computeShortHash } from "../model/text-hash.js";
 import { compareServers } from "./candidates.js";
 
 /** The part of a desired state that determines the config file. */

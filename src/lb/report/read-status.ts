@@ -4,7 +4,7 @@ import { OperatorError } from "../../base/errors.js";
 import { tryParseJson } from "../../base/json/json-object.js";
 import { formatSystemError } from "../../base/system-errors.js";
 import { formatDuration } from "../../base/time/duration.js";
-import { judgeServer, type MemberVerdict } from "../verdict.js";
+import { judgeServer, type MemberVerdict } from "../model/verdict.js";
 import type { BalancerStatus, LbStatus } from "./status.js";
 
 /** Returns the path of the status file in a state directory. */

@@ -1,6 +1,6 @@
 import * as json from "../../base/json/json-schema.js";
-import { adminStateCauses, adminStates, safeguardKinds } from "../model.js";
-import { type MemberVerdict, needsAttention, verdicts } from "../verdict.js";
+import { adminStateCauses, adminStates, safeguardKinds } from "../model/state.js";
+import { type MemberVerdict, needsAttention, verdicts } from "../model/verdict.js";
 
 export type LbStatus = json.Infer<typeof lbStatusSchema>;
 export type VirtualIpStatus = json.Infer<typeof virtualIp>;

@@ -2,8 +2,7 @@ import { getMemberServiceState, stateTagName } from "../../base/cluster/member.j
 import { computeBackoff } from "../../base/time/backoff.js";
 import { type Instant, type Millis, minutes, seconds } from "../../base/units.js";
 import { type LbConfig, stripPrefixLength, type VirtualIpConfig } from "../config/config.js";
-import type { LbMember, MembershipView } from "../model.js";
-import type { VirtualIpStatus } from "../report/status.js";
+import type { LbMember, MembershipView } from "../model/state.js";
 import {
   compareVipClaims,
   getNextElectionTerm,
@@ -11,7 +10,8 @@ import {
   parseVipClaim,
   type VirtualIpClaim,
   vipClaimTag,
-} from "../vip-claim.js";
+} from "../model/vip-claim.js";
+import type { VirtualIpStatus } from "../report/status.js";
 import { isSuspectOrDown, QuorumTracker } from "./quorum.js";
 
 /**

@@ -3,8 +3,8 @@ import { OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
 import { stripPrefixLength, type VirtualIpConfig } from "../config/config.js";
-import { isInNetwork, parseIpv4Network } from "../ipv4-network.js";
-import { type ProgramResult, runProgram } from "../run-program.js";
+import { type ProgramResult, runProgram } from "../drivers/shared/run-program.js";
+import { isInNetwork, parseIpv4Network } from "../model/ipv4-network.js";
 import {
   type LocalInterface,
   listRunningInterfaces,

@@ -3,9 +3,9 @@ import type { Millis } from "../../base/units.js";
 import { stripPrefixLength } from "../config/config.js";
 import { runHealthCheck } from "../health-check.js";
 import type { LoadBalancerDeps } from "../host.js";
-import type { MembershipView } from "../model.js";
+import type { MembershipView } from "../model/state.js";
+import { formatVipClaim, holdsVirtualIp, type VipClaimState } from "../model/vip-claim.js";
 import type { VirtualIpStatus } from "../report/status.js";
-import { formatVipClaim, holdsVirtualIp, type VipClaimState } from "../vip-claim.js";
 import {
   type ElectionConfig,
   type ElectionDecision,

@@ -1,6 +1,9 @@
 import { checkBalancersInSync } from "../../../src/cli/balancer-wait-condition.js";
-import { type DrainTargetState, waitForBalancerDrainAcks } from "../../../src/lb/balancer-acks.js";
-import { handleLbQuery } from "../../../src/lb/queries.js";
+import {
+  type DrainTargetState,
+  waitForBalancerDrainAcks,
+} from "../../../src/lb/cluster/balancer-acks.js";
+import { handleLbQuery } from "../../../src/lb/cluster/queries.js";
 import type { RpcClient } from "../../../src/rpc/client.js";
 import { queryMembers } from "../../../src/rpc/query-members.js";
 import type { VirtualBalancer } from "./virtual-balancer.js";

@@ -1,18 +1,18 @@
 import { OperatorError } from "../../../src/base/errors.js";
 import type { Instant, Millis } from "../../../src/base/units.js";
+import {
+  ConfigRejectedError,
+  ProxyBusyError,
+  type ProxyDriver,
+  RuntimeFallbackError,
+} from "../../../src/lb/drivers/proxy-driver.js";
 import type {
   DesiredState,
   LiveServer,
   ProxyObservation,
   ProxyPlan,
   RuntimeStep,
-} from "../../../src/lb/model.js";
-import {
-  ConfigRejectedError,
-  ProxyBusyError,
-  type ProxyDriver,
-  RuntimeFallbackError,
-} from "../../../src/lb/proxy.js";
+} from "../../../src/lb/model/state.js";
 
 type DriverMethod = "observe" | "render" | "check" | "perform" | "reload" | "close";
 

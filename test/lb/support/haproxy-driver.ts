@@ -1,7 +1,7 @@
 import { join } from "node:path";
+import { openProxyDriver } from "../../../src/lb/balancer-group.js";
 import { decodeLbConfig } from "../../../src/lb/config/config-file.js";
-import { openProxyDriver } from "../../../src/lb/load-balancer.js";
-import type { DesiredPool, DesiredServer, DesiredState } from "../../../src/lb/model.js";
+import type { DesiredPool, DesiredServer, DesiredState } from "../../../src/lb/model/state.js";
 import { tempDir } from "../../agent/temp-dir.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 import { createMemoryStore } from "./samples.js";

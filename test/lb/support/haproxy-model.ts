@@ -1,6 +1,9 @@
-import { isRuntimeSuccessReply } from "../../../src/lb/haproxy/runtime-executor.js";
-import { freeSlotAddress, type ServerLine } from "../../../src/lb/haproxy/server-lines.js";
-import type { LiveServer } from "../../../src/lb/model.js";
+import {
+  freeSlotAddress,
+  type ServerLine,
+} from "../../../src/lb/drivers/haproxy/config/server-lines.js";
+import { isRuntimeSuccessReply } from "../../../src/lb/drivers/haproxy/runtime/executor.js";
+import type { LiveServer } from "../../../src/lb/model/state.js";
 
 interface ModelServer {
   ip: string;

@@ -1,4 +1,4 @@
-import type { LbMember } from "../../../src/lb/model.js";
+import type { LbMember } from "../../../src/lb/model/state.js";
 import { member } from "./policy.js";
 
 /** An event in a simulated cluster. `who` is the index of the affected member. */

@@ -1,5 +1,6 @@
 import type { BalancerConfig, PoolConfig } from "../../../src/lb/config/config.js";
-import type { DesiredServer, LbMember, MembershipView } from "../../../src/lb/model.js";
+import { parseSelector } from "../../../src/lb/model/selector.js";
+import type { DesiredServer, LbMember, MembershipView } from "../../../src/lb/model/state.js";
 import type {
   HealthCheckResults,
   PolicyCommand,
@@ -7,7 +8,6 @@ import type {
 } from "../../../src/lb/policy/decision.js";
 import { BalancerPolicy } from "../../../src/lb/policy/policy.js";
 import type { WarmUpConfig } from "../../../src/lb/policy/warm-up.js";
-import { parseSelector } from "../../../src/lb/selector.js";
 
 export const webPool: PoolConfig = {
   name: "web",

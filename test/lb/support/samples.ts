@@ -4,9 +4,9 @@ import type {
   AdminStateCause,
   DesiredServer,
   DesiredState,
-} from "../../../src/lb/model.js";
-import type { StateStore } from "../../../src/lb/state-store.js";
-import { hashText } from "../../../src/lb/text-hash.js";
+} from "../../../src/lb/model/state.js";
+import type { StateStore } from "../../../src/lb/model/state-store.js";
+import { hashText } from "../../../src/lb/model/text-hash.js";
 
 const sampleThrottleConfig: ReloadThrottleConfig = {
   quiet: 50,

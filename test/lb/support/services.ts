@@ -1,6 +1,6 @@
 import type { BalancerConfig } from "../../../src/lb/config/config.js";
 import { decodeLbConfig } from "../../../src/lb/config/config-file.js";
-import type { DesiredService, LbMember } from "../../../src/lb/model.js";
+import type { DesiredService, LbMember } from "../../../src/lb/model/state.js";
 import { type MemberOverrides, member } from "./policy.js";
 
 /** Creates a balancer that serves the members with `public=true` under `*.apps.test`. */

@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
+import { LoadBalancer } from "#lb/balancer-group.js";
 import { readLbConfig } from "#lb/config/config-file.js";
-import { LoadBalancer } from "#lb/load-balancer.js";
-import type { LbMember, MembershipView } from "#lb/model.js";
+import type { LbMember, MembershipView } from "#lb/model/state.js";
 
 /**
  * Usage: `keeper.js CONFIG MEMBERS [CRASH_AT]`

@@ -1,4 +1,5 @@
-import { adminStateCauses, adminStates } from "../../../lb/model.js";
+import { adminStateCauses, adminStates } from "../../../lb/model/state.js";
+import { isInService } from "../../../lb/model/verdict.js";
 import {
   type BalancerStatus,
   balancerConditions,
@@ -6,7 +7,6 @@ import {
   type ServerStatus,
   type VirtualIpStatus,
 } from "../../../lb/report/status.js";
-import { isInService } from "../../../lb/verdict.js";
 import {
   countByLabel,
   createMetricFamiliesFromFields,

@@ -1,0 +1,374 @@
+import { join } from "node:path";
+import { balancerTagName, isDrainingOrInMaintenance } from "../base/cluster/member.js";
+import { catchOperatorError, getErrorMessage, OperatorError } from "../base/errors.js";
+import { lazyImport } from "../base/lazy-import.js";
+import type { Instant, Millis } from "../base/units.js";
+import type { BalancerConfig, LbConfig } from "./config/config.js";
+import { listPoolSettings } from "./config/service-pools.js";
+import type { ProxyDriver, ProxyDriverDeps } from "./drivers/proxy-driver.js";
+import { createBalancerTaskExecutor, ReloadQueue } from "./executor.js";
+import { ConfigStore } from "./file/config-store.js";
+import { StateDir, StateDirLockedError } from "./file/state-dir.js";
+import type { DrainResponse, LbCommand, LoadBalancerDeps, ReconcilePreview } from "./host.js";
+import type { LbMember, MembershipView } from "./model/state.js";
+import { Balancer, type BalancerResources } from "./reconciler/balancer.js";
+import { AuditLog } from "./report/audit-log.js";
+import { getStatusFilePath } from "./report/read-status.js";
+import type { BalancerStatus, LbStatus } from "./report/status.js";
+import { StatusFile } from "./report/status-file.js";
+import {
+  areProxiesReachable,
+  computeKeepalivedTrackValue,
+  KeepalivedTrackFile,
+} from "./report/track-file.js";
+import { InterfaceAddressManager } from "./vip/interface-address.js";
+import { VirtualIpController } from "./vip/virtual-ip.js";
+
+/**
+ * Reload delay that is added for each balancer ahead of this one in the reload order (see {@link
+ * computeStaggerRank}).
+ */
+const staggerStep: Millis = 500;
+
+/** Polling interval while waiting for the state directory lock at startup. */
+const lockRetryInterval: Millis = 50;
+
+/**
+ * Number of distinct stagger delays. If there are more balancers than this, several share a delay,
+ * which bounds the longest one.
+ */
+const maxStaggerSlots = 4;
+
+/** The state of one balancer after {@link LoadBalancer.reconcileOnce}. */
+export interface OneShotResult extends Pick<Balancer, "isInSync" | "nextDeadline"> {
+  readonly status: BalancerStatus;
+}
+
+/** Keeps the proxies of one configuration in sync with cluster membership. */
+export class LoadBalancer {
+  readonly #config: LbConfig;
+  readonly #host: LoadBalancerDeps;
+  readonly #stateDir: StateDir;
+  readonly #audit: AuditLog;
+  readonly #statusFile: StatusFile | undefined;
+  readonly #balancers: readonly Balancer[];
+  readonly #trackFile: KeepalivedTrackFile | undefined;
+  readonly #virtualIp: VirtualIpController | undefined;
+  /** The member that the operator prefers as the holder of the virtual IP. */
+  #preferred: string | undefined;
+  #view: MembershipView | undefined;
+
+  private constructor(
+    config: LbConfig,
+    host: LoadBalancerDeps,
+    mode: "manage" | "read-only",
+    directory: StateDir,
+    opened: ReadonlyMap<BalancerConfig, BalancerResources>,
+  ) {
+    this.#config = config;
+    this.#host = host;
+    this.#stateDir = directory;
+    this.#audit = new AuditLog(join(directory.path, "audit.jsonl"), host.log);
+    const { settleTime, stateDir, trackFile, virtualIp } = config;
+    if (trackFile !== undefined) this.#trackFile = new KeepalivedTrackFile(trackFile, host.log);
+    const shared = {
+      config,
+      host,
+      mode,
+      audit: this.#audit,
+      onStatusChange: () => this.#onStatusChange(),
+    };
+    this.#balancers = Array.from(
+      opened,
+      ([balancerConfig, resources]) => new Balancer(balancerConfig, shared, resources),
+    );
+    if (mode === "read-only") return;
+    this.#statusFile = new StatusFile(getStatusFilePath(stateDir), host, () => this.status());
+    if (virtualIp === undefined || host.publishClaim === undefined) return;
+    this.#virtualIp = new VirtualIpController({
+      config: { ...virtualIp, settleTime },
+      address: new InterfaceAddressManager(virtualIp, host.log),
+      host,
+      isProxyReachable: () => areProxiesReachable(this.#statuses()),
+      onStatusChange: () => this.#statusFile?.touch(),
+    });
+  }
+
+  /**
+   * Locks the state directory, recovers from an earlier crash and starts reconciling. Waits up to
+   * `lockTimeout` for another process to release the lock. Throws OperatorError if the lock is
+   * still held or a file has no markers.
+   *
+   * In "read-only" mode it takes no lock and writes nothing, so {@link preview} can run
+   * alongside the managing process.
+   */
+  static async open(
+    config: LbConfig,
+    host: LoadBalancerDeps,
+    mode: "manage" | "read-only" = "manage",
+    lockTimeout: Millis = 0,
+  ): Promise<LoadBalancer> {
+    const { stateDir } = config;
+    const isManaging = mode === "manage";
+    const directory = isManaging
+      ? await lockStateDir(stateDir, host, host.now() + lockTimeout)
+      : StateDir.openReadOnly(stateDir, host.log);
+    try {
+      const opened = new Map<BalancerConfig, BalancerResources>();
+      const reloads = isManaging ? new ReloadQueue(host) : undefined;
+      for (const balancerConfig of config.balancers)
+        opened.set(
+          balancerConfig,
+          await openBalancerResources(balancerConfig, host, directory, reloads),
+        );
+      return new LoadBalancer(config, host, mode, directory, opened);
+    } catch (error) {
+      await directory.close();
+      throw error;
+    }
+  }
+
+  /**
+   * Names of the balancers that apply changes. Dry-run balancers are excluded, because no member
+   * needs to wait for them.
+   */
+  get names(): readonly string[] {
+    const active = this.#config.balancers.filter(({ dryRun }) => !dryRun);
+    return active.map(({ name }) => name);
+  }
+
+  /**
+   * Whether any pool can include the local member. If so, the load balancer can have a server to
+   * configure even in a single-node cluster.
+   */
+  get includesSelf(): boolean {
+    return this.#config.balancers.flatMap(listPoolSettings).some((pool) => pool.includeSelf);
+  }
+
+  /** Passes the current cluster view to all balancers. Does not wait for them to reconcile. */
+  update(view: MembershipView): void {
+    this.#view = view;
+    const names = this.#config.balancers.map(({ name }) => name);
+    for (const balancer of this.#balancers) {
+      const rank = computeStaggerRank(view, names, balancer.config.name);
+      balancer.update(view, (rank % maxStaggerSlots) * staggerStep);
+    }
+    this.#updateTrackFile();
+    this.#virtualIp?.update(view);
+  }
+
+  /**
+   * Reconciles every balancer with `view` once, skipping the warm-up. Resolves when all are in sync
+   * or have failed, or after `timeout`.
+   */
+  async reconcileOnce(view: MembershipView, timeout: Millis): Promise<readonly OneShotResult[]> {
+    this.#view = view;
+    const deadline = this.#host.now() + timeout;
+    await Promise.all(this.#balancers.map((balancer) => balancer.reconcileOnce(view, deadline)));
+    await this.#statusFile?.write();
+    return this.#balancers.map((balancer) => ({
+      status: balancer.status(),
+      isInSync: balancer.isInSync,
+      nextDeadline: balancer.nextDeadline,
+    }));
+  }
+
+  /**
+   * Returns the changes that would be made for `view`. Throws OperatorError if a file cannot be
+   * rendered.
+   */
+  async preview(view: MembershipView): Promise<readonly ReconcilePreview[]> {
+    this.#view = view;
+    const previews = [];
+    for (const balancer of this.#balancers) previews.push(await balancer.preview(view));
+    return previews;
+  }
+
+  /**
+   * Returns each local balancer's drain state for `node`. If `node` still holds the virtual IP and
+   * this node can take it over, the state is "serving", so that `node` waits for the handover.
+   */
+  drainStatus(node: string): readonly DrainResponse[] {
+    const responses = this.#balancers.map((balancer) => balancer.drainStatus(node));
+    if (this.#virtualIp?.isTakingOverFrom(node) !== true) return responses;
+    const handover = {
+      state: "serving",
+      verdict: "pending",
+      reason: "holds the virtual IP",
+    } as const;
+    return responses.map((response) => ({ ...response, ...handover }));
+  }
+
+  /** Executes an operator command and returns a one-line result. Throws OperatorError. */
+  execute(command: LbCommand): string {
+    if (command.kind === "prefer") return this.#prefer(command.node);
+    const targets = this.#balancers.filter(
+      ({ config }) => command.balancer === undefined || config.name === command.balancer,
+    );
+    if (targets.length === 0) {
+      const names = this.#balancers.map(({ config }) => config.name).join(", ");
+      throw new OperatorError(`unknown balancer ${command.balancer} (available: ${names})`);
+    }
+    const responses = targets.map((balancer) =>
+      catchOperatorError(() => balancer.execute(command)),
+    );
+    const messages = responses.filter((response) => typeof response === "string");
+    // A command can name a pool that only one balancer has, so fail only if every balancer rejects
+    // it.
+    if (messages.length === 0) throw responses[0];
+    return messages.join("; ");
+  }
+
+  #prefer(node: string | undefined): string {
+    if (this.#virtualIp !== undefined) return this.#virtualIp.prefer(node);
+    if (this.#trackFile === undefined) {
+      throw new OperatorError("no virtual IP is configured; set virtual_ip or track_file");
+    }
+    this.#preferred = node;
+    this.#updateTrackFile();
+    if (node === undefined) return "virtual IP preference cleared";
+    return node === this.#view?.self
+      ? "taking over the virtual IP"
+      : `yielding the virtual IP to ${node}`;
+  }
+
+  #onStatusChange(): void {
+    this.#statusFile?.touch();
+    this.#updateTrackFile();
+    this.#virtualIp?.evaluate();
+  }
+
+  #updateTrackFile(): void {
+    if (this.#trackFile === undefined) return;
+    const isPreferred = this.#preferred !== undefined && this.#preferred === this.#view?.self;
+    const localMember = this.#view?.members.find(({ name }) => name === this.#view?.self);
+    this.#trackFile.set(
+      computeKeepalivedTrackValue(
+        this.#statuses(),
+        isPreferred,
+        localMember && isDrainingOrInMaintenance(localMember.tags),
+      ),
+    );
+  }
+
+  #statuses(): readonly BalancerStatus[] {
+    return this.#balancers.map((balancer) => balancer.status());
+  }
+
+  status(): LbStatus {
+    return {
+      at: this.#host.wallClock(),
+      keeper: this.#statusFile?.keeper() ?? null,
+      self: this.#view?.self ?? "",
+      joined: this.#view?.joined ?? false,
+      virtualIp: this.#virtualIp?.status() ?? null,
+      balancers: this.#statuses(),
+    };
+  }
+
+  /**
+   * Stops all balancers and waits for running tasks. The proxies keep serving their current
+   * configuration. The last status is marked as stale, unless this was a one-shot run.
+   */
+  async stop({ isOneShot = false } = {}): Promise<void> {
+    await Promise.all([this.#virtualIp, ...this.#balancers].map((component) => component?.stop()));
+    await this.#statusFile?.stop(isOneShot);
+    await this.#audit.flush();
+    try {
+      await this.#stateDir.close();
+    } catch (error) {
+      // A full disk must not block shutdown. The next process ignores a lock whose owner has
+      // exited.
+      const fields = { folder: this.#stateDir.path, error: getErrorMessage(error) };
+      this.#host.log.warn(fields, "failed to release state directory lock");
+    }
+  }
+}
+
+async function lockStateDir(
+  path: string,
+  host: LoadBalancerDeps,
+  deadline: Instant,
+): Promise<StateDir> {
+  for (;;) {
+    try {
+      return await StateDir.open(path, host.log);
+    } catch (error) {
+      if (!(error instanceof StateDirLockedError) || host.now() >= deadline) throw error;
+    }
+    await new Promise<void>((resolve) => {
+      host.after(lockRetryInterval, resolve);
+    });
+  }
+}
+
+/**
+ * Opens the driver, state store and executor of one balancer. Without `reloads`, the balancer is
+ * read-only.
+ */
+async function openBalancerResources(
+  config: BalancerConfig,
+  host: LoadBalancerDeps,
+  state: StateDir,
+  reloads: ReloadQueue | undefined,
+): Promise<BalancerResources> {
+  const { file, backups } = config;
+  const { directory, stateStore } = await state.openBalancerState(config.name, file);
+  const deps: ProxyDriverDeps = { log: host.log, now: () => host.now(), stateStore };
+  const proxy = host.proxies?.(config, deps) ?? (await openProxyDriver(config, deps));
+  const store = reloads && (await ConfigStore.open({ file, directory, backups }));
+  if (store?.recovered !== undefined) {
+    host.log.warn(
+      { balancer: config.name, recovered: store.recovered },
+      "repaired partially written config file",
+    );
+  }
+  const writeAccess = reloads && store && { store, directory, reloads };
+  return {
+    proxy,
+    stateStore,
+    execute: createBalancerTaskExecutor(config, proxy, writeAccess, host),
+  };
+}
+
+/**
+ * Returns the number of balancers that reload before this one when all need to reload at once.
+ * Every node derives the same order from the member names and `balancer` tags. Staggering avoids
+ * disrupting all proxies together, and the first balancer acts as a canary for a bad file.
+ */
+function computeStaggerRank(
+  view: MembershipView,
+  localNames: readonly string[],
+  name: string,
+): number {
+  const known = view.members
+    .filter(({ status, tags }) => status === "alive" && tags.has(balancerTagName))
+    .flatMap((member) => parseBalancerTag(member).map((balancer) => `${member.name}\n${balancer}`));
+  const all = new Set([...known, ...localNames.map((balancer) => `${view.self}\n${balancer}`)]);
+  const localKey = `${view.self}\n${name}`;
+  return [...all].filter((key) => key < localKey).length;
+}
+
+function parseBalancerTag(member: LbMember): readonly string[] {
+  return (member.tags.get(balancerTagName) ?? "").split(",").filter((name) => name !== "");
+}
+
+/** Opens the driver for a balancer's proxy. Each driver module is loaded on demand. */
+export async function openProxyDriver(
+  config: BalancerConfig,
+  deps: ProxyDriverDeps,
+): Promise<ProxyDriver> {
+  const { proxy } = config;
+  if (proxy.kind === "haproxy") {
+    const { HaproxyDriver } = await lazyImport(() => import("./drivers/haproxy/haproxy.js"));
+    return new HaproxyDriver(config, proxy, deps);
+  }
+  if (proxy.kind === "nginx") {
+    const { NginxDriver } = await lazyImport(() => import("./drivers/nginx/nginx.js"));
+    return new NginxDriver(config, proxy, deps);
+  }
+  const { createGenericProxyDriver } = await lazyImport(
+    () => import("./drivers/command/command-proxy.js"),
+  );
+  return createGenericProxyDriver(config, proxy, deps);
+}

@@ -1,0 +1,253 @@
+import { balancerTagName } from "../../base/cluster/member.js";
+import { type Instant, type Millis, seconds } from "../../base/units.js";
+import type { DrainResponse } from "../host.js";
+import type { LbMember } from "../model/state.js";
+import { isInService } from "../model/verdict.js";
+import { lbCommandErrorPrefix, parseDrainResponses, type WireLbCommand } from "./queries.js";
+
+/**
+ * The drain state that a node waits for every balancer to report: `out` (removed from rotation) or
+ * `serving` (back in rotation).
+ */
+export type DrainTargetState = "out" | "serving";
+
+type BalancerMember = Pick<LbMember, "name" | "tags">;
+
+/** The most recent drain state that one balancer reported for the node. */
+export interface BalancerDrainAck extends Omit<DrainResponse, "node" | "state" | "verdict"> {
+  readonly member: string;
+  /** Name of the balancer, or an empty string if the member did not report a name. */
+  readonly balancer: string;
+  /** The reported state, or undefined if the balancer has not responded. */
+  readonly state: DrainResponse["state"] | undefined;
+  readonly verdict?: DrainResponse["verdict"];
+  /** Whether the balancer has confirmed the target state. */
+  readonly done: boolean;
+}
+
+/** What to wait for, and for how long. */
+export interface DrainWait {
+  readonly node: string;
+  readonly target: DrainTargetState;
+  /**
+   * Time until the deadline, at which the balancers close a draining node's remaining connections.
+   */
+  readonly timeout: Millis;
+  /** Additional time for the balancers to close those connections and confirm it. */
+  readonly closeTimeout: Millis;
+}
+
+/** The cluster operations that `waitForBalancerDrainAcks` needs. */
+export interface BalancerDrainAckDeps {
+  now(): Instant;
+  sleep(delay: Millis): Promise<void>;
+  /** Returns the members that are currently alive and have the {@link balancerTagName} tag. */
+  balancers(): readonly BalancerMember[] | Promise<readonly BalancerMember[]>;
+  /** Sends the query. Resolves when all awaited members have responded or the query times out. */
+  query(query: DrainQuery, onResponse: (response: DrainQueryResponse) => void): Promise<void>;
+}
+
+type DrainQuery = ReturnType<typeof createDrainQuery>;
+
+/** A query response. An ack has no payload. */
+type DrainQueryResponse = { readonly from: string; readonly payload?: Uint8Array };
+
+/**
+ * Builds a query to the balancers. It filters by tag, because a list of member names could exceed
+ * the query size limit.
+ */
+function createDrainQuery(
+  name: string,
+  payload: string,
+  awaited: readonly string[],
+  timeout: Millis,
+) {
+  return { name, payload, filterTags: new Map([[balancerTagName, "."]]), timeout, awaited };
+}
+
+/**
+ * Bounds of the interval between queries. The interval backs off, because every member rebroadcasts
+ * each query.
+ */
+const minQueryInterval: Millis = 200;
+const maxQueryInterval: Millis = seconds(1);
+
+/** Maximum time to wait for the responses to one query. */
+const queryTimeout: Millis = seconds(1);
+
+/**
+ * Time after which a node that returns to rotation stops waiting for a balancer that reports "out"
+ * while others serve it. The node is then in none of that balancer's pools. This does not apply if
+ * the balancer reports the node as missing.
+ */
+const gracePeriod: Millis = seconds(2);
+
+/**
+ * Polls all balancers until each reports the target state for the node, or until the time is up.
+ * Calls `onChange` whenever the reported states change.
+ *
+ * Balancers that fail or leave during the wait are dropped, and balancers that join are included.
+ */
+export async function waitForBalancerDrainAcks(
+  { node, target, timeout, closeTimeout }: DrainWait,
+  cluster: BalancerDrainAckDeps,
+  onChange: (state: readonly BalancerDrainAck[]) => void = () => {},
+): Promise<readonly BalancerDrainAck[]> {
+  const deadline = cluster.now() + timeout;
+  let members: QueriedMembers = new Map();
+  const listPending = () => collectAcks(members, target, cluster.now()).filter(({ done }) => !done);
+  /** The members that have accepted the deadline of this drain. */
+  const informed = new Set<string>();
+  let interval = minQueryInterval;
+  let lastReported = "[]";
+  const reportChanges = (): readonly BalancerDrainAck[] => {
+    const state = collectAcks(members, target, cluster.now());
+    const text = JSON.stringify(state);
+    if (text !== lastReported) onChange(state);
+    lastReported = text;
+    return state;
+  };
+  for (;;) {
+    const queriedAt = cluster.now();
+    members = refreshMembers(members, await cluster.balancers());
+    const pending = listPending();
+    const isClosing = target === "out" && pending.every(willCloseConnections);
+    const remaining = deadline + (isClosing ? closeTimeout : 0) - queriedAt;
+    if (pending.length === 0 || remaining <= 0) return reportChanges();
+    const awaited = listMembers(pending);
+    const query = createDrainQuery("lb-drained", node, awaited, Math.min(queryTimeout, remaining));
+    await cluster.query(query, ({ from, payload }) => {
+      if (payload === undefined) return;
+      const member = members.get(from);
+      const responses = parseDrainResponses(payload).filter((response) => response.node === node);
+      if (member && responses.length > 0)
+        member.latest = timestampResponses(responses, member.latest, cluster.now());
+      reportChanges();
+    });
+    if (listPending().length === 0) return reportChanges();
+    // A balancer may have the deadline of an earlier drain, or may have lost this one in a restart.
+    const uninformed = listPending().filter(
+      ({ hasDeadline, member }) => hasDeadline === false || (hasDeadline && !informed.has(member)),
+    );
+    if (target === "out" && uninformed.length > 0) {
+      const accepted = await sendDrainDeadline(node, deadline, listMembers(uninformed), cluster);
+      for (const member of accepted) informed.add(member);
+    }
+    const nextAt =
+      queriedAt < deadline
+        ? Math.min(queriedAt + interval, deadline)
+        : queriedAt + minQueryInterval;
+    await cluster.sleep(Math.max(0, nextAt - cluster.now()));
+    interval = Math.min(maxQueryInterval, interval * 1.5);
+  }
+}
+
+/**
+ * Tells the balancers when to close the connections of a draining node. Returns the members that
+ * accepted the deadline.
+ *
+ * The deadline has its own query, because earlier releases and handler scripts treat the whole
+ * payload of `lb-drained` as the node name.
+ */
+export async function sendDrainDeadline(
+  node: string,
+  deadline: Instant,
+  awaited: readonly string[],
+  cluster: BalancerDrainAckDeps,
+): Promise<readonly string[]> {
+  const timeLeft = Math.max(0, Math.round(deadline - cluster.now()));
+  const command: WireLbCommand = { kind: "drain", node, for: `${timeLeft}ms` };
+  const query = createDrainQuery("lb-order", JSON.stringify(command), awaited, queryTimeout);
+  const accepted: string[] = [];
+  await cluster.query(query, ({ from, payload }) => {
+    if (payload && !new TextDecoder().decode(payload).startsWith(lbCommandErrorPrefix))
+      accepted.push(from);
+  });
+  return accepted;
+}
+
+/**
+ * Returns the balancers of one member whose responses count. These are the ones in its tag, because
+ * the others carry no traffic. If none of the responses uses a `tagged` name, as can happen when a
+ * handler script responds, the names that responded count instead.
+ */
+export function selectBalancers(
+  tagged: readonly string[],
+  responded: readonly string[],
+): readonly string[] {
+  return responded.length === 0 || tagged.some((name) => responded.includes(name))
+    ? tagged
+    : responded;
+}
+
+function willCloseConnections({ hasDeadline, state }: BalancerDrainAck): boolean {
+  return state === "draining" && hasDeadline !== undefined;
+}
+
+function listMembers(acks: readonly BalancerDrainAck[]): readonly string[] {
+  return [...new Set(acks.map(({ member }) => member))];
+}
+
+/**
+ * The latest response from each balancer on one member. `since` is the time at which the balancer
+ * first reported its current state.
+ */
+type ResponsesByBalancer = ReadonlyMap<string, DrainResponse & { readonly since: Instant }>;
+
+/** The queried members, by name. `names` lists the balancers in the member's tag. */
+type QueriedMembers = Map<
+  string,
+  { readonly names: readonly string[]; latest: ResponsesByBalancer }
+>;
+
+function refreshMembers(
+  previous: QueriedMembers,
+  present: readonly BalancerMember[],
+): QueriedMembers {
+  const members: QueriedMembers = new Map();
+  for (const { name, tags } of present) {
+    const names = (tags.get(balancerTagName) ?? "")
+      .split(",")
+      .filter((balancer) => balancer !== "");
+    if (names.length > 0)
+      members.set(name, { names, latest: previous.get(name)?.latest ?? new Map() });
+  }
+  return members;
+}
+
+function timestampResponses(
+  responses: readonly DrainResponse[],
+  previous: ResponsesByBalancer,
+  now: Instant,
+): ResponsesByBalancer {
+  const unchangedSince = ({ balancer, state }: DrainResponse): Instant => {
+    const last = previous.get(balancer);
+    return last?.state === state ? last.since : now;
+  };
+  return new Map(
+    responses.map((response) => [
+      response.balancer,
+      { ...response, since: unchangedSince(response) },
+    ]),
+  );
+}
+
+function collectAcks(
+  members: QueriedMembers,
+  target: DrainTargetState,
+  now: Instant,
+): BalancerDrainAck[] {
+  const responses = [...members.values()].flatMap(({ latest }) => [...latest.values()]);
+  const isServed = responses.some(({ verdict }) => isInService(verdict));
+  return [...members].flatMap(([member, { names, latest }]) => {
+    return selectBalancers(names, [...latest.keys()]).map((balancer) => {
+      const response = latest.get(balancer);
+      if (response === undefined)
+        return { member, balancer, state: undefined, inUse: 0, done: false };
+      const { node: _node, since, ...ack } = response;
+      if (target === "out") return { ...ack, member, done: ack.state === "out" };
+      const isInNoPool = ack.verdict === "out" && isServed && now - since >= gracePeriod;
+      return { ...ack, member, done: !ack.missing && (isInService(ack.verdict) || isInNoPool) };
+    });
+  });
+}

@@ -1,0 +1,313 @@
+import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
+import {
+  getJsonField,
+  isNonNegativeInteger,
+  tryParseJsonObject,
+} from "../../base/json/json-object.js";
+import * as json from "../../base/json/json-schema.js";
+import { parseDuration } from "../../base/time/duration.js";
+import type { Bytes, Instant } from "../../base/units.js";
+import type { LoadBalancer } from "../balancer-group.js";
+import type { DrainResponse, LbCommand } from "../host.js";
+import { type AdminState, adminStates } from "../model/state.js";
+import { isInService, trafficStates, verdicts } from "../model/verdict.js";
+import { holdsVirtualIp } from "../model/vip-claim.js";
+import {
+  type BalancerStatus,
+  balancerConditions,
+  type LbStatus,
+  type VirtualIpStatus,
+} from "../report/status.js";
+
+/**
+ * Names of the queries that a member with balancers responds to. Responses are JSON lines, so plain
+ * Serf handler scripts can send and respond to these queries too.
+ */
+export const lbQueryNames = ["lb-drained", "lb-status", "lb-order"] as const;
+
+/** Maximum response payload. Serf limits a response to 1,024 bytes, including its own envelope. */
+const maxResponseBytes = 1_000;
+
+/** One balancer's entry in a response to `lb-status`. */
+const statusLine = json.object({
+  balancer: json.string,
+  /** Versions of the desired and the live state, or null if unknown. */
+  version: json.string.orNull,
+  applied: json.string.orNull,
+  ok: json.boolean,
+  holds: json.integer.orElse(0),
+  reason: json.string.orNull,
+  /** The balancer's condition, if it is known and is not `in step`. */
+  condition: json.oneOf(...balancerConditions).orUndefined,
+  /** Number of members in {@link BalancerStatus.unserved}, if any. */
+  unserved: json.count.orUndefined,
+  /** The names of all those members, or undefined if they are unknown or too many to send. */
+  missing: json.array(json.unknown.transform(String)).orUndefined,
+});
+
+/** The virtual IP entry in a response to `lb-status`. */
+const virtualIpLine = json.object({
+  /** The address in CIDR notation. */
+  address: json.string,
+  holds: json.boolean,
+  state: json.string.orElse(""),
+  /** The holder according to the responding member, or an empty string if there is none. */
+  holder: json.string.orElse(""),
+});
+
+type StatusLine = json.Infer<typeof statusLine>;
+type VirtualIpResponse = json.Infer<typeof virtualIpLine>;
+
+export interface LbStatusResponse extends StatusLine {
+  /**
+   * Revision of the algorithm that computes `version` (`v` on the wire), or undefined for the first
+   * revision. Versions from different revisions are not comparable.
+   */
+  readonly form?: number | undefined;
+}
+
+/** One JSON line in a response to `lb-drained` or `lb-status`. */
+type ResponseLine = DrainResponse | VirtualIpResponse | StatusLine;
+
+type QueryTarget = Pick<LoadBalancer, "drainStatus" | "execute" | "status">;
+
+/** Prefix of the response to a command that failed. */
+export const lbCommandErrorPrefix = "error: ";
+
+/**
+ * Returns the response to the query `name`, or undefined if the query is not addressed to a local
+ * balancer.
+ *
+ * The payload is untrusted. Validation errors are returned in the response.
+ */
+export function handleLbQuery(
+  balancer: QueryTarget,
+  name: string,
+  payload: Bytes,
+  now: Instant,
+): string | undefined {
+  const text = new TextDecoder().decode(payload);
+  switch (name) {
+    case "lb-drained":
+      return formatDrainResponse(balancer.drainStatus(text.trim()));
+    case "lb-status":
+      return formatStatusResponse(balancer.status());
+    case "lb-order":
+      return executeCommand(balancer, text, now);
+    default:
+      return undefined;
+  }
+}
+
+/** If the responses do not all fit in the payload, those that are `out` are omitted first. */
+function formatDrainResponse(responses: readonly DrainResponse[]): string | undefined {
+  const sorted = trafficStates.flatMap((state) =>
+    responses.filter((response) => response.state === state),
+  );
+  const full = sorted.map((response) =>
+    response.reason === undefined
+      ? response
+      : { ...response, reason: truncate(response.reason, 400) },
+  );
+  if (fitsInResponse(full)) return serializeLines(full);
+  // The caller needs a line from every balancer, so drop the details that decide nothing first.
+  return serializeLines(sorted.map(({ reason, emptied, closed, ...essentials }) => essentials));
+}
+
+function formatStatusResponse({ balancers, virtualIp }: LbStatus): string | undefined {
+  // Truncate the reasons and omit the names so that every line fits. If that is not enough, the
+  // balancers that have nothing to report are omitted first.
+  const rank = ({ ok, condition, unserved }: BalancerStatus): number =>
+    ok ? 1 + Number(condition === "in step" && unserved.length === 0) : 0;
+  const sorted = balancers.toSorted((a, b) => rank(a) - rank(b));
+  const first = virtualIp === null ? [] : [toVirtualIpResponse(virtualIp)];
+  const lineCount = sorted.length + first.length;
+  const maxReasonLength = Math.floor(maxResponseBytes / Math.max(1, lineCount)) - 240;
+  const lines = sorted.map((status) => toStatusLine(status, maxReasonLength));
+  if (fitsInResponse([...first, ...lines])) return serializeLines([...first, ...lines]);
+  return serializeLines([...first, ...lines.map(({ missing, ...line }) => line)]);
+}
+
+function toStatusLine(status: BalancerStatus, maxReasonLength: number): StatusLine {
+  const { name, version, applied, ok, reason, condition, pools } = status;
+  const missing = [...new Set(status.unserved.map(({ node }) => node))];
+  // Static servers remain throughout a host-by-host rollout, so a pool that already serves members
+  // is not reported as on hold.
+  const holds = status.holds.filter(({ kind, pool }) => {
+    const servers = pools.find((candidate) => candidate.name === pool)?.servers ?? [];
+    return kind !== "takeover" || !servers.some(({ verdict }) => isInService(verdict));
+  });
+  return {
+    balancer: name,
+    version,
+    applied,
+    ok,
+    holds: holds.length,
+    reason: reason && truncate(reason, maxReasonLength),
+    ...(condition !== "in step" && { condition }),
+    ...(missing.length > 0 && { unserved: missing.length }),
+    ...((missing.length > 0 || condition !== "in step") && { missing }),
+  };
+}
+
+/** Returns true if a response to `lb-status` is too full to show that no line was omitted. */
+export function mayBeTruncated(payload: Bytes): boolean {
+  return payload.length > maxResponseBytes - 250;
+}
+
+function fitsInResponse(lines: readonly ResponseLine[]): boolean {
+  return Buffer.byteLength(JSON.stringify(lines)) <= maxResponseBytes;
+}
+
+function toVirtualIpResponse({ address, holder, state }: VirtualIpStatus): VirtualIpResponse {
+  return { address, holds: holdsVirtualIp(state), state, holder: truncate(holder ?? "", 130) };
+}
+
+function truncate(text: string, length: number): string {
+  const maxLength = Math.max(40, length);
+  return text.length <= maxLength ? text : `${text.slice(0, maxLength - 3)}...`;
+}
+
+/** Serialises as many complete lines as fit in a response. Returns undefined if there are none. */
+function serializeLines(lines: readonly ResponseLine[]): string | undefined {
+  let text = "";
+  for (const line of lines) {
+    const extended = `${text}${JSON.stringify(line)}\n`;
+    if (Buffer.byteLength(extended) > maxResponseBytes) break;
+    text = extended;
+  }
+  return text === "" ? undefined : text;
+}
+
+function executeCommand(balancer: QueryTarget, text: string, now: Instant): string | undefined {
+  try {
+    const command = parseLbCommand(text, now);
+    const { balancer: name } = command;
+    const isLocal = balancer.status().balancers.some((status) => status.name === name);
+    if (name !== undefined && !isLocal) return undefined;
+    return truncate(balancer.execute(command), maxResponseBytes);
+  } catch (error) {
+    return truncate(
+      `${lbCommandErrorPrefix}${asOperatorErrorOrRethrow(error).message}`,
+      maxResponseBytes,
+    );
+  }
+}
+
+/**
+ * Wire format of a command. An override's lifetime and the time left until a drain's deadline are
+ * sent as a Go duration in `for`, because clocks differ between nodes.
+ */
+export type WireLbCommand = (
+  | Exclude<LbCommand, { kind: "drain" }>
+  | { readonly kind: "drain"; readonly node: string; readonly balancer?: string | undefined }
+) & { readonly until?: never; readonly for?: string };
+
+/** Returns true if `value` is a valid override: an admin state, or "none" to clear the override. */
+export function isAdminOverrideValue(value: unknown): value is AdminState | "none" {
+  return value === "none" || adminStates.some((state) => state === value);
+}
+
+/** Parses a {@link WireLbCommand}. Throws OperatorError if it is invalid. */
+export function parseLbCommand(text: string, now: Instant): LbCommand {
+  const value = tryParseJsonObject(text);
+  if (value === undefined) throw new OperatorError("the command must be a JSON object");
+  return { ...decodeCommand(value, now), balancer: readStringField(value, "balancer") };
+}
+
+function decodeCommand(value: Readonly<Record<string, unknown>>, now: Instant): LbCommand {
+  const kind = value.kind;
+  switch (kind) {
+    case "pause":
+    case "resume":
+    case "apply":
+      return { kind };
+    case "accept":
+      return { kind, pool: readStringField(value, "pool") };
+    case "drain": {
+      const duration = readStringField(value, "for");
+      if (duration === undefined)
+        throw new OperatorError('for is missing (expected a duration such as "30s")');
+      const deadline = now + Math.max(0, parseDuration(duration));
+      return { kind, node: requireNodeField(value), deadline };
+    }
+    case "forgive":
+      return { kind, node: requireNodeField(value) };
+    case "prefer":
+      return { kind, node: readStringField(value, "node") };
+    case "override": {
+      const { admission: adminState } = value;
+      if (!isAdminOverrideValue(adminState)) {
+        throw new OperatorError("admission must be ready, drain, out or none");
+      }
+      const command = { kind, node: requireNodeField(value), admission: adminState } as const;
+      const duration = readStringField(value, "for");
+      return duration === undefined
+        ? command
+        : { ...command, until: now + parseDuration(duration) };
+    }
+    default:
+      throw new OperatorError(
+        "invalid kind (expected one of: accept, apply, drain, forgive, override, pause, prefer, resume)",
+      );
+  }
+}
+
+function requireNodeField(value: Readonly<Record<string, unknown>>): string {
+  const node = readStringField(value, "node");
+  if (node === undefined) throw new OperatorError("node is missing");
+  return node;
+}
+
+function readStringField(
+  value: Readonly<Record<string, unknown>>,
+  key: string,
+): string | undefined {
+  const text = getJsonField(value, key);
+  if (text === undefined || (typeof text === "string" && text !== "")) return text;
+  throw new OperatorError(`${key} must be a string`);
+}
+
+/** Parses a response to `lb-drained`, skipping malformed lines. */
+export function parseDrainResponses(payload: Bytes): DrainResponse[] {
+  return parseJsonLines(payload).flatMap((line) => {
+    const { balancer, node, inUse, hasDeadline, closed, emptied, missing, reason } = line;
+    const state = trafficStates.find((candidate) => candidate === line.state);
+    if (typeof balancer !== "string" || typeof node !== "string" || state === undefined) return [];
+    return {
+      balancer,
+      node,
+      state,
+      // Earlier releases and handler scripts send no verdict.
+      verdict:
+        verdicts.find((candidate) => candidate === line.verdict) ??
+        (missing === true && state !== "unknown" ? "pending" : state),
+      ...(typeof reason === "string" && { reason }),
+      inUse: Number.isSafeInteger(inUse) ? Number(inUse) : 0,
+      ...(typeof hasDeadline === "boolean" && { hasDeadline }),
+      ...(isNonNegativeInteger(closed) && { closed }),
+      ...(Array.isArray(emptied) && {
+        emptied: emptied.filter((pool) => typeof pool === "string"),
+      }),
+      ...(missing === true && { missing }),
+    };
+  });
+}
+
+/** Parses the balancer entries in a response to `lb-status`, skipping other lines. */
+export function parseStatusResponses(payload: Bytes): LbStatusResponse[] {
+  return parseJsonLines(payload).flatMap((line) => {
+    const status = statusLine.parse(line);
+    return status === undefined ? [] : { ...status, form: json.integer.parse(line.v) };
+  });
+}
+
+/** Parses the virtual IP entry in a response to `lb-status`. Returns undefined if there is none. */
+export function parseVirtualIpResponse(payload: Bytes): VirtualIpResponse | undefined {
+  return parseJsonLines(payload).flatMap((line) => virtualIpLine.parse(line) ?? [])[0];
+}
+
+function parseJsonLines(payload: Bytes): Readonly<Record<string, unknown>>[] {
+  const lines = new TextDecoder().decode(payload).split("\n");
+  return lines.map(tryParseJsonObject).filter((value) => value !== undefined);
+}

@@ -1,0 +1,199 @@
+import { isDeepStrictEqual } from "node:util";
+import { formatHostPort } from "../../../base/cluster/address.js";
+import { asOperatorErrorOrRethrow, OperatorError } from "../../../base/errors.js";
+import { isObject } from "../../../base/json/json-object.js";
+import type { Millis } from "../../../base/units.js";
+import { replaceManagedBlocks } from "../../blocks/marker.js";
+import { renderTemplate } from "../../blocks/template.js";
+import type { BalancerConfig, GenericProxyConfig } from "../../config/config.js";
+import {
+  type DesiredState,
+  type LiveServer,
+  type ProxyObservation,
+  receivesTraffic,
+} from "../../model/state.js";
+import { computeShortHash } from "../../model/text-hash.js";
+import { ConfigRejectedError, type ProxyDriver, type ProxyDriverDeps } from "../proxy-driver.js";
+import {
+  describeDrainingServers,
+  drainPollInterval,
+  isServerDown,
+} from "../shared/removed-servers.js";
+import { runProgram } from "../shared/run-program.js";
+import { CommandBlockLines } from "./block-lines.js";
+import { CommandDrainMonitor } from "./drain-monitor.js";
+
+/**
+ * State store key under which the config version and servers of the last successful reload are
+ * saved.
+ */
+const lastLoadKey = "command";
+
+/** State store key under which the removed servers that may still be in use are saved. */
+const removedKey = "command-removed";
+
+interface LastLoad {
+  readonly version?: string;
+  readonly servers: readonly LiveServer[];
+}
+
+/**
+ * Creates a driver for any program that reads a configuration file. The driver assumes that the
+ * program serves the last file it was asked to load, unless the `confirm` command fails.
+ */
+export function createGenericProxyDriver(
+  config: BalancerConfig,
+  command: GenericProxyConfig,
+  deps: ProxyDriverDeps,
+): ProxyDriver {
+  const { checkTimeout, file, reloadTimeout, template } = config;
+  const { check, confirm, reload } = command;
+  const { stateStore } = deps;
+  const initial = parseLastLoad(stateStore.read(lastLoadKey));
+  const blockLines = new CommandBlockLines(config, command);
+  const drains = new CommandDrainMonitor(config, command, deps.now);
+  const saved = stateStore.read(removedKey);
+  drains.recordReload(Array.isArray(saved) ? saved.filter(isLiveServer) : [], initial.servers);
+  /**
+   * The state that was loaded before a failed reload. A rollback reloads the same text, so it must
+   * record the same servers again.
+   */
+  let beforeFailure: LastLoad | undefined;
+  /** The servers of the last reload, if it failed. */
+  let attempted: readonly LiveServer[] = [];
+  /** The desired state of the latest plan. */
+  let planned: DesiredState | undefined;
+
+  async function renderText(current: string | undefined, desired: DesiredState): Promise<string> {
+    const lines = blockLines.render(desired.pools, template === undefined ? current : undefined);
+    if (template !== undefined) return renderTemplate({ template, desired, lines });
+    if (current === undefined) {
+      throw new OperatorError(
+        `${file} does not exist; create the file and add the gossipd marker lines, or set "template"`,
+      );
+    }
+    return replaceManagedBlocks(current, lines, { file });
+  }
+
+  function recordLoad(before: readonly LiveServer[], load: LastLoad): void {
+    drains.recordReload(before, load.servers);
+    stateStore.write(removedKey, drains.servers);
+    stateStore.write(lastLoadKey, load);
+  }
+
+  return {
+    async observe(): Promise<ProxyObservation> {
+      const { version, servers: loaded } = parseLastLoad(stateStore.read(lastLoadKey));
+      const wasDraining = drains.servers.length > 0;
+      const servers = [...loaded, ...(await drains.observe())];
+      if (wasDraining && drains.servers.length === 0) stateStore.write(removedKey, []);
+      const observation = { process: version ?? "", servers, oldWorkers: 0, error: undefined };
+      if (confirm === undefined || version === undefined) return observation;
+      const confirmError = await runCommand(confirm, reloadTimeout).catch(asOperatorErrorOrRethrow);
+      if (confirmError === undefined) return observation;
+      // The program restarted or serves a different configuration. This is not an error; it
+      // triggers a reload.
+      deps.log.debug({ reason: confirmError.message }, "confirm command failed");
+      return { ...observation, process: "", servers: [] };
+    },
+
+    async render(current: string | undefined, desired: DesiredState): Promise<string> {
+      const text = await renderText(current, desired);
+      // The servers can change while the file stays the same, for example when a new member reuses
+      // an address. No reload follows, so the record of the loaded servers is updated here.
+      const { version, servers: loaded } = parseLastLoad(stateStore.read(lastLoadKey));
+      const servers = toLiveServers(desired);
+      if (version === computeShortHash(text) && !isDeepStrictEqual(servers, loaded))
+        recordLoad(loaded, { version, servers });
+      return text;
+    },
+
+    listStaticServers: (text, pools) =>
+      template === undefined ? blockLines.listStaticServers(text, pools) : new Map(),
+
+    shape: (text) => text,
+
+    async check(staged) {
+      if (check !== undefined) await runCommand(withFileName(check, staged), checkTimeout);
+    },
+
+    plan(_now, desired, text, observed) {
+      planned = desired;
+      const isLoaded = observed.process === computeShortHash(text);
+      const reason = isLoaded
+        ? undefined
+        : "the reload command has not been run successfully for the current config";
+      const waits = describeDrainingServers(observed.servers);
+      const recheckAfter = waits.length === 0 ? undefined : drainPollInterval;
+      return { steps: [], reload: reason, waits, recheckAfter };
+    },
+
+    async closeConnections(server) {
+      const closed = await drains.closeConnections(server, isServerDown(planned, server));
+      stateStore.write(removedKey, drains.servers);
+      return closed;
+    },
+
+    async reload(desired: DesiredState, text: string): Promise<void> {
+      const version = computeShortHash(text);
+      const servers =
+        beforeFailure?.version === version ? beforeFailure.servers : toLiveServers(desired);
+      beforeFailure ??= parseLastLoad(stateStore.read(lastLoadKey));
+      // A failed reload may have been applied, and a member may have had a hand-written line.
+      const before = [...beforeFailure.servers, ...attempted];
+      if (beforeFailure.version === undefined)
+        before.push(...toLiveServers(desired, ({ inheritedLine }) => inheritedLine !== undefined));
+      attempted = servers;
+      // The live state is unknown until the reload and confirm commands succeed.
+      stateStore.write(lastLoadKey, undefined);
+      await runCommand(withFileName(reload, file), reloadTimeout);
+      if (confirm !== undefined) await runCommand(confirm, reloadTimeout);
+      recordLoad(before, { version, servers });
+      attempted = [];
+      beforeFailure = undefined;
+    },
+  };
+}
+
+function withFileName(argv: readonly string[], file: string): string[] {
+  return argv.map((arg) => arg.replaceAll("%f", () => file));
+}
+
+/**
+ * Runs a command and throws if it fails. A non-zero exit status is treated as a rejection of the
+ * config file. A timeout or a missing exit status is not, because the file may be valid.
+ */
+async function runCommand(argv: readonly string[], timeout: Millis): Promise<undefined> {
+  const { code, failure, timedOut } = await runProgram(argv, { timeout });
+  if (failure === undefined) return;
+  const hasExitStatus = code !== undefined && !timedOut;
+  throw hasExitStatus ? new ConfigRejectedError(failure) : new OperatorError(failure);
+}
+
+function toLiveServers(
+  { pools }: DesiredState,
+  isIncluded = receivesTraffic,
+): readonly LiveServer[] {
+  return pools.flatMap(({ name: pool, servers }) =>
+    servers.filter(isIncluded).map(({ node, ip, port, weight }) => {
+      const name = formatHostPort(ip, port);
+      return { pool, name, node, ip, port, weight, state: "ready", up: true, inUse: 0 } as const;
+    }),
+  );
+}
+
+/**
+ * Parses the stored record of the last reload, which another gossipd version may have written. An
+ * unreadable record is harmless and only causes one extra reload.
+ */
+function parseLastLoad(value: unknown): LastLoad {
+  const { version, servers } = isObject(value) ? value : {};
+  if (typeof version !== "string" || !Array.isArray(servers)) return { servers: [] };
+  return { version, servers: servers.filter(isLiveServer) };
+}
+
+function isLiveServer(value: unknown): value is LiveServer {
+  const { pool, name, node, ip, port } = isObject(value) ? value : {};
+  const hasStrings = [pool, name, node, ip].every((field) => typeof field === "string");
+  return hasStrings && typeof port === "number";
+}

@@ -1,0 +1,158 @@
+import { basename } from "node:path";
+import { OperatorError } from "../../../base/errors.js";
+import type { Instant, Millis } from "../../../base/units.js";
+import { hasListeningSocket } from "../../../system/listening-sockets.js";
+import { listProcesses, type ProcessEntry, readProcessArgs } from "../../../system/processes.js";
+import { readSocketInodes, type SocketTableRow } from "../../../system/socket-table.js";
+import { filterConnectionsTo, listNamespaceConnections } from "../../../system/tcp-connections.js";
+import type { BalancerConfig, GenericProxyConfig } from "../../config/config.js";
+import { getPoolAddressKey, type LiveServer } from "../../model/state.js";
+import { closeWorkerConnections } from "../shared/old-worker.js";
+import { isExclusivePool, selectCountedServers } from "../shared/removed-servers.js";
+import { type ClientRules, openSocketWorkers } from "../shared/socket-workers.js";
+
+/**
+ * How long a proxy may still open connections to a removed server after its reload command has
+ * returned, because many proxies reload in the background.
+ */
+const reloadDelay: Millis = 500;
+
+/** Maximum number of removed servers to track. The oldest are dropped first. */
+const maxRemovedServers = 10_000;
+
+/** A generic proxy's clients are unknown, so only its connections to servers are considered. */
+const rules: ClientRules = {
+  isMultiplexed: () => false,
+  isPersistent: () => false,
+  canCloseClients: false,
+};
+
+interface RemovedServer {
+  readonly server: LiveServer;
+  readonly removedAt: Instant;
+  /** Whether a connection to it was seen, which shows that the proxy's connections are visible. */
+  wasSeen: boolean;
+}
+
+/**
+ * Tracks the servers that a reload has removed from a generic proxy, which cannot be queried.
+ *
+ * A server is in use while another process in the agent's network namespace is connected to it. If
+ * no connection is ever seen, the server may be idle or the proxy may run elsewhere, so the server
+ * is assumed to be in use for `linger`.
+ */
+export class CommandDrainMonitor {
+  readonly #config: BalancerConfig;
+  readonly #command: GenericProxyConfig;
+  readonly #now: () => Instant;
+  #removed: readonly RemovedServer[] = [];
+
+  constructor(config: BalancerConfig, command: GenericProxyConfig, now: () => Instant) {
+    this.#config = config;
+    this.#command = command;
+    this.#now = now;
+  }
+
+  /** The servers that are being tracked. */
+  get servers(): readonly LiveServer[] {
+    return this.#removed.map(({ server }) => server);
+  }
+
+  /** Records that the proxy has switched from the servers `before` to the servers `after`. */
+  recordReload(before: readonly LiveServer[], after: readonly LiveServer[]): void {
+    const tracked = new Map(this.#removed.map((item) => [item.server, item]));
+    const served = new Set(after.map(getPoolAddressKey));
+    const removed = [...before, ...tracked.keys()].filter(
+      (it) => !served.has(getPoolAddressKey(it)),
+    );
+    this.#removed = selectCountedServers(removed, after, this.#config)
+      .slice(0, maxRemovedServers)
+      .map((server) => tracked.get(server) ?? { server, removedAt: this.#now(), wasSeen: false });
+  }
+
+  /** Returns the removed servers that may still be in use. Reads nothing if there are none. */
+  async observe(): Promise<readonly LiveServer[]> {
+    const removed = this.#removed;
+    if (removed.length === 0) return [];
+    const now = this.#now();
+    const connections = await listForeignConnections();
+    const { linger } = this.#command;
+    const finished = new Set<RemovedServer>();
+    const servers = removed.flatMap((item): LiveServer[] => {
+      const inUse = filterConnectionsTo(connections, item.server).length;
+      item.wasSeen ||= inUse > 0;
+      const wait = item.wasSeen ? Math.min(linger, reloadDelay) : linger;
+      const hasUncountedConnections = now < item.removedAt + wait;
+      if (inUse > 0 || hasUncountedConnections)
+        return [{ ...item.server, state: "drain", inUse, hasUncountedConnections }];
+      finished.add(item);
+      return [];
+    });
+    this.#removed = this.#removed.filter((item) => !finished.has(item));
+    return servers;
+  }
+
+  /**
+   * Resets the proxy's connections to a server, stops tracking the server
+   * and returns how many were closed. The connections of any other program are left open.
+   *
+   * Throws OperatorError, and keeps tracking the server, if the proxy may still be connected to it.
+   * It does not throw if `isDown` is set for a server in a shared pool, because its requests fail
+   * anyway.
+   */
+  async closeConnections(server: LiveServer, isDown: boolean): Promise<number> {
+    const { closed, failure } = await this.#resetConnections(server);
+    if (failure !== undefined && (!isDown || isExclusivePool(this.#config, server.pool)))
+      throw new OperatorError(
+        `connections to ${server.name} are still open: ${failure}; run the agent with CAP_NET_ADMIN and permission to inspect the proxy's processes and install ss (iproute2), or shorten the proxy's timeouts`,
+      );
+    this.#removed = this.#removed.filter((item) => item.server.name !== server.name);
+    return closed;
+  }
+
+  async #resetConnections(server: LiveServer): ReturnType<typeof closeWorkerConnections> {
+    if (filterConnectionsTo(await listForeignConnections(), server).length === 0)
+      return { closed: 0, failure: undefined };
+    const workers = openSocketWorkers(
+      (await this.#findProxyProcesses()).map((process) => {
+        const label = `process ${process.pid}`;
+        // Such a proxy may reload in place, so any of its processes counts as an old worker.
+        return { id: process.id, label, process, rules, isServing: async () => false };
+      }),
+    );
+    if (workers.length === 0) return { closed: 0, failure: "cannot find the proxy's process" };
+    const targets = workers.map((worker) => ({ worker, server }));
+    return closeWorkerConnections(targets, "connections");
+  }
+
+  /**
+   * Returns the processes that are assumed to be the proxy: those that listen on a port and either
+   * have the config file on their command line or are named in the balancer's commands, and their
+   * workers.
+   */
+  async #findProxyProcesses(): Promise<readonly ProcessEntry[]> {
+    const { check = [], reload } = this.#command;
+    const names = [...check, ...reload].map((word) => basename(word));
+    const isProxy = async ({ name, pid }: ProcessEntry): Promise<boolean> => {
+      const args = (await readProcessArgs(pid)) ?? [];
+      const isNamed = names.includes(name) || args.some((arg) => arg.includes(this.#config.file));
+      return isNamed && pid !== process.pid && (await hasListeningSocket(pid)) === true;
+    };
+    const processes = await listProcesses();
+    const proxies: ProcessEntry[] = [];
+    for (const entry of processes) if (await isProxy(entry)) proxies.push(entry);
+    const workers = processes.filter(({ name, ppid }) =>
+      proxies.some((proxy) => proxy.pid === ppid && proxy.name === name),
+    );
+    return [...proxies, ...workers].filter(({ pid }) => pid !== process.pid);
+  }
+}
+
+/** Returns the connections in this network namespace, except for the agent's own health checks. */
+async function listForeignConnections(): Promise<readonly SocketTableRow[]> {
+  // A check may end while the table is being read, or start just before it.
+  const before = await readSocketInodes(process.pid);
+  const connections = (await listNamespaceConnections("self")) ?? [];
+  const after = await readSocketInodes(process.pid);
+  return connections.filter(({ inode }) => !before?.has(inode) && !after?.has(inode));
+}

@@ -1,0 +1,285 @@
+import { groupBy, weakMemoize } from "../../../../base/collections.js";
+import { OperatorError } from "../../../../base/errors.js";
+import { lazyImport } from "../../../../base/lazy-import.js";
+import { copyManagedBlocks, formatMarkers, replaceManagedBlocks } from "../../../blocks/marker.js";
+import { requireServicePools } from "../../../blocks/service-markers.js";
+import type { BalancerConfig, HaproxyConfig } from "../../../config/config.js";
+import { findPoolConfig, getServiceName } from "../../../config/service-pools.js";
+import type { HealthCheckTransport } from "../../../health-check.js";
+import { routesBlock, servicesBlock } from "../../../model/block-names.js";
+import type {
+  DesiredPool,
+  DesiredService,
+  DesiredState,
+  LiveServer,
+  StaticServer,
+} from "../../../model/state.js";
+import { computeShortHash, hashText } from "../../../model/text-hash.js";
+import type { ProxyDriverDeps } from "../../proxy-driver.js";
+import { findPoolLocation, type HaproxyConfigCache } from "../config/config-cache.js";
+import { parseUnrecordedSlot } from "../config/owned-lines.js";
+import type { ParsedHaproxyConfig, PoolLocation } from "../config/parsed-config.js";
+import { hasGeneratedName, parseServerLines, type ServerLine } from "../config/server-lines.js";
+import { isHandWritten, listBlockEntries, listStaticServers } from "./block-entries.js";
+import { detectPoolTransport, parseCheckTransport } from "./check-transport.js";
+import { type PoolWithMode, stripRuntimeSettingsFromConfig } from "./config-shape.js";
+import type { LineModeSelector } from "./line-mode.js";
+import { type PoolBlock, renderPoolBlock } from "./pool-block.js";
+import { replaceServiceBlocks, requireServiceBlocks } from "./service-blocks.js";
+import { resolveServerOptions } from "./shared-options.js";
+import { recognizeSlots } from "./unrecorded-block.js";
+
+interface RendererDeps extends Pick<ProxyDriverDeps, "log" | "stateStore"> {
+  readonly configs: HaproxyConfigCache;
+  readonly modes: Pick<LineModeSelector, "select" | "findKeptMode">;
+}
+
+/** The state of the running HAProxy that affects how slots are assigned. */
+interface RunningState {
+  /** The live servers, or undefined if HAProxy is unreachable. */
+  readonly served: readonly LiveServer[] | undefined;
+  readonly isReloadPending: boolean;
+  /** Whether adopting hand-written lines must not cause a reload for the sake of spare slots. */
+  readonly defersSlots: boolean;
+}
+
+/** Identifies what HAProxy can only get from a config by loading it. */
+export interface ConfigShape {
+  /** Hash of {@link HaproxyConfigRenderer.shape}. */
+  readonly shape: string;
+  /** Like `shape`, but the same before and after a static line is adopted. */
+  readonly adoptedShape: string;
+  /** Hashes of the static lines. */
+  readonly statics: readonly string[];
+}
+
+/** Writes the pools' server lines into an HAProxy config, and reads them back. */
+export class HaproxyConfigRenderer {
+  readonly #config: BalancerConfig;
+  readonly #settings: HaproxyConfig;
+  readonly #deps: RendererDeps;
+  /** Cached hashes of each config's structure, which every poll needs. They depend on the modes. */
+  readonly #shapes = new WeakMap<ParsedHaproxyConfig, { modes: string; hashes: ConfigShape }>();
+  /**
+   * Returns a pool's health check transport. Memoised, because it is needed for every health check
+   * of every member.
+   */
+  readonly #transportForPool = weakMemoize((location: PoolLocation) => {
+    const options = resolveServerOptions(
+      this.#config,
+      location.pool,
+      location,
+      this.#deps.stateStore,
+    );
+    return detectPoolTransport(location, options);
+  });
+  /** The conversions to nominal weights that the last render used, by pool. */
+  readonly #weightScales = new Map<string, PoolBlock["toNominalWeight"]>();
+
+  constructor(config: BalancerConfig, settings: HaproxyConfig, deps: RendererDeps) {
+    this.#config = config;
+    this.#settings = settings;
+    this.#deps = deps;
+  }
+
+  /** `location` is the pool's last known location, if it has one. */
+  checkTransport(pool: string, location: PoolLocation | undefined): HealthCheckTransport {
+    if (location !== undefined) return this.#transportForPool(location);
+    return parseCheckTransport(
+      resolveServerOptions(this.#config, pool, undefined, this.#deps.stateStore),
+    );
+  }
+
+  async render(
+    config: ParsedHaproxyConfig | undefined,
+    desired: DesiredState,
+    running: RunningState,
+  ): Promise<string> {
+    const { file, pools, template } = this.#config;
+    const { configs } = this.#deps;
+    const { services } = desired;
+    if (template !== undefined) {
+      const { renderTemplate } = await lazyImport(() => import("../../../blocks/template.js"));
+      const renderFor = (layout: readonly PoolLocation[]): Promise<string> => {
+        const lines = this.#renderPools(config, desired, running, layout);
+        return renderTemplate({ template, desired, lines });
+      };
+      let text = await renderFor(configs.locatePools(config));
+      // Only the output shows which pools the template has put into the same backend.
+      const locations = configs.locatePools(configs.parse(text));
+      if (new Set(locations.map(({ section }) => section)).size < locations.length)
+        text = await renderFor(locations);
+      // A template that writes its own server lines uses nominal weights.
+      for (const { pool, record } of locations) if (!record) this.#weightScales.delete(pool);
+      if (services === undefined) return text;
+      const found = configs.requirePools(configs.parse(text)).map(({ pool }) => pool);
+      requireServicePools(desired, found, template, "backend");
+      return text;
+    }
+    if (config === undefined) {
+      const [pool] = pools;
+      const [begin, end] = formatMarkers(pool?.name ?? servicesBlock);
+      throw new OperatorError(
+        `${file} does not exist; create an HAProxy config with the lines "${begin}" and "${end}"${pool ? " in a backend" : ""}, or set "template"`,
+      );
+    }
+    const prepared = services === undefined ? config : this.#declareServices(config, services);
+    const blocks = this.#renderPools(prepared, desired, running, configs.locatePools(prepared));
+    const configured = [...blocks].filter(([pool]) => !this.#isService(pool));
+    const text = replaceManagedBlocks(config.text, new Map(configured), { file });
+    // This call also validates the file: it throws if the markers are outside a backend.
+    configs.requirePools(config);
+    if (services === undefined) return text;
+    return replaceServiceBlocks(text, services, (pool) => blocks.get(pool) ?? []);
+  }
+
+  /**
+   * Returns `config` with a backend for each service. Each backend contains only the server lines
+   * that gossipd wrote. Declaring the backends first lets us render a new service's server lines
+   * using the `defaults` section that its backend will inherit from.
+   */
+  #declareServices(
+    config: ParsedHaproxyConfig,
+    services: readonly DesiredService[],
+  ): ParsedHaproxyConfig {
+    const { configs } = this.#deps;
+    requireServiceBlocks(config, this.#config.file);
+    const locations = configs.requirePools(config);
+    const isGenerated = (text: string): boolean =>
+      parseUnrecordedSlot(text) !== undefined ||
+      parseServerLines([text]).some((line) => hasGeneratedName(line));
+    const listOwnLines = (pool: string): readonly string[] =>
+      [...(findPoolLocation(locations, pool)?.lineNumbers ?? [])]
+        .map((number) => config.getLine(number).trim())
+        .filter(isGenerated);
+    return configs.parse(replaceServiceBlocks(config.text, services, listOwnLines));
+  }
+
+  /** Returns the server lines of each pool. `layout` determines which pools share a backend. */
+  #renderPools(
+    config: ParsedHaproxyConfig | undefined,
+    desired: DesiredState,
+    running: RunningState,
+    layout: readonly PoolLocation[],
+  ): ReadonlyMap<string, readonly string[]> {
+    const { configs, modes, log, stateStore } = this.#deps;
+    const served = groupBy(running.served ?? [], ({ pool }) => pool);
+    const backends = groupBy(layout, ({ section }) => section);
+    const generated = new Map<string, readonly ServerLine[]>();
+    const listSiblings = (pool: string) => {
+      const own = findPoolLocation(layout, pool);
+      const others = (own && backends.get(own.section)?.filter((other) => other !== own)) ?? [];
+      return others.length === 0
+        ? undefined
+        : others.flatMap((other) => [
+            ...(served.get(other.pool) ?? []),
+            ...(generated.get(other.pool) ?? []),
+          ]);
+    };
+    const blocks = new Map<string, readonly string[]>();
+    for (const pool of this.#weightScales.keys()) {
+      if (this.#isService(pool)) this.#weightScales.delete(pool);
+    }
+    for (const pool of desired.pools) {
+      const location = findPoolLocation(configs.locatePools(config), pool.name);
+      const block = renderPoolBlock(pool, {
+        config: this.#config,
+        location,
+        served: running.served && (served.get(pool.name) ?? []),
+        siblings: listSiblings(pool.name),
+        kind: modes.select(config, pool.name),
+        keptMode: config && location && modes.findKeptMode(config, location),
+        slots: this.#settings.slots,
+        canShrink: running.isReloadPending,
+        // The failover of an exclusive pool must not have to wait for a reload.
+        defersSlots: running.defersSlots && !findPoolConfig(this.#config, pool.name)?.exclusive,
+        stateStore,
+      });
+      generated.set(pool.name, block.generated);
+      const { lines, nodesWithoutSlot: nodes, record } = block;
+      if (nodes.length > 0) log.warn({ pool: pool.name, nodes }, "no free server slots");
+      // The block of the services is gossipd's as a whole, so they need no record in it.
+      const hasOwnBlock = !this.#isService(pool.name) || this.#config.template !== undefined;
+      blocks.set(pool.name, hasOwnBlock ? [...lines, ...record] : lines);
+      this.#weightScales.set(pool.name, block.toNominalWeight);
+    }
+    return blocks;
+  }
+
+  #isService(pool: string): boolean {
+    return getServiceName(this.#config, pool) !== undefined;
+  }
+
+  /** Returns `text` with its managed blocks copied from `source`. */
+  copy(text: string, source: string): string {
+    const { file, pools, services } = this.#config;
+    const names = pools.map(({ name }) => name);
+    if (services === undefined) return copyManagedBlocks(text, source, names, { file });
+    // The source may be older than the markers, and a rule is invalid without its backend.
+    const cleared = replaceServiceBlocks(text, [], () => []);
+    const optional = [servicesBlock, routesBlock];
+    return copyManagedBlocks(cleared, source, names, { file, optional });
+  }
+
+  /** Adds the nominal weight to each server that belongs to a member. */
+  addNominalWeights(servers: readonly LiveServer[]): readonly LiveServer[] {
+    return servers.map((server) => {
+      const convert = server.node === undefined ? undefined : this.#weightScales.get(server.pool);
+      // The new property comes first, because V8 in Node.js 20 creates a separate hidden class for
+      // every object that gains a property after a spread. That dominates the cost of a poll.
+      return convert === undefined ? server : { nominalWeight: convert(server), ...server };
+    });
+  }
+
+  listStaticServers(
+    config: ParsedHaproxyConfig,
+    pools: readonly DesiredPool[] = [],
+  ): ReadonlyMap<string, readonly StaticServer[]> {
+    if (this.#config.template !== undefined) return new Map();
+    const { configs, modes } = this.#deps;
+    const desired = new Map(pools.map((pool) => [pool.name, pool]));
+    const list = (location: PoolLocation): readonly StaticServer[] => {
+      const servers = listStaticServers(location);
+      const pool = desired.get(location.pool);
+      const settings = findPoolConfig(this.#config, location.pool);
+      if (!pool || !settings || modes.select(config, pool.name) !== "slots") return servers;
+      const slots = recognizeSlots(location, pool, settings);
+      return servers.map((server) =>
+        slots.has(server.line) ? { ...server, origin: "generated" } : server,
+      );
+    };
+    return new Map(configs.requirePools(config).map((location) => [location.pool, list(location)]));
+  }
+
+  /** Returns the config's text without the values that the runtime API can change. */
+  shape(config: ParsedHaproxyConfig): string {
+    return stripRuntimeSettingsFromConfig(config.text, this.#listModes(config));
+  }
+
+  hashShape(config: ParsedHaproxyConfig): ConfigShape {
+    const pools = this.#listModes(config);
+    const modes = pools.map(([, mode]) => mode).join();
+    const cached = this.#shapes.get(config);
+    if (cached?.modes === modes) return cached.hashes;
+    const entries = pools.flatMap(([location]) => listBlockEntries(location));
+    const shape = hashText(this.shape(config));
+    const hashes = {
+      shape,
+      adoptedShape: entries.some(isHandWritten)
+        ? hashText(stripRuntimeSettingsFromConfig(config.text, pools, true))
+        : shape,
+      statics: pools.flatMap(([location]) =>
+        listBlockEntries(location).flatMap((entry) =>
+          entry.kind === "static" ? computeShortHash(`${location.pool} ${entry.server.line}`) : [],
+        ),
+      ),
+    };
+    this.#shapes.set(config, { modes, hashes });
+    return hashes;
+  }
+
+  #listModes(config: ParsedHaproxyConfig): readonly PoolWithMode[] {
+    const { configs, modes } = this.#deps;
+    return configs.locatePools(config).map((found) => [found, modes.select(config, found.pool)]);
+  }
+}

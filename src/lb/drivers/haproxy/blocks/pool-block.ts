@@ -1,0 +1,287 @@
+import { formatBlockRecord, type KeptDefaults } from "../../../blocks/block-record.js";
+import type { BalancerConfig } from "../../../config/config.js";
+import { findPoolConfig, getServiceName } from "../../../config/service-pools.js";
+import { type DesiredPool, getServerKey, type LiveServer } from "../../../model/state.js";
+import type { StateStore } from "../../../model/state-store.js";
+import {
+  defaultWeight,
+  inferKeptWeight,
+  type ScaledPool,
+  scalePoolWeights,
+  type WeightContext,
+} from "../../../model/weights.js";
+import { resolveKeptDefaults } from "../../shared/kept-defaults.js";
+import { honoursDisabled } from "../config/backend-behavior.js";
+import { getPoolServerDefaults, listSectionServers } from "../config/declared-servers.js";
+import { formatOwnedNames } from "../config/owned-lines.js";
+import { findEffectiveDirective, type PoolLocation } from "../config/parsed-config.js";
+import {
+  buildNamedServerLines,
+  renderServerLine,
+  type ServerLine,
+  type ServerLineMode,
+  type TakenIdentifiers,
+} from "../config/server-lines.js";
+import {
+  getOptionValue,
+  joinOptions,
+  parseWeightOption,
+  removeOptions,
+  splitWords,
+} from "../config/server-options.js";
+import { adoptLines, vacateLine } from "./adopted-lines.js";
+import { type BlockEntry, isHandWritten, listBlockEntries } from "./block-entries.js";
+import { applyAdoptedWeights, getImplicitWeight, getWeightContext } from "./pool-weights.js";
+import { resolveServerOptions } from "./shared-options.js";
+import { assignSlots, findNodesWithoutSlot } from "./slots.js";
+import { takeOverSlots } from "./unrecorded-block.js";
+
+interface BackendServer {
+  readonly name: string;
+  readonly id?: number | undefined;
+}
+
+export interface PoolBlockRequest {
+  readonly config: BalancerConfig;
+  /** Undefined if the pool is not in the file yet. */
+  readonly location: PoolLocation | undefined;
+  /** The pool's live servers, or undefined if HAProxy is unreachable. */
+  readonly served: readonly (LiveServer & BackendServer)[] | undefined;
+  /** Set if other pools are in the same backend: their live servers and newly rendered lines. */
+  readonly siblings?: readonly BackendServer[] | undefined;
+  readonly kind: ServerLineMode;
+  /** The mode to record, if the pool keeps it from an earlier release. */
+  readonly keptMode?: string | undefined;
+  readonly slots: number;
+  /** Whether surplus slots may be removed. True only if a reload is already pending. */
+  readonly canShrink: boolean;
+  /** Whether a block of hand-written lines gets no slots until a member needs one. */
+  readonly defersSlots?: boolean;
+  readonly stateStore: StateStore;
+}
+
+export interface PoolBlock extends Pick<ScaledPool, "toNominalWeight"> {
+  /** The lines of the managed block, without its record. */
+  readonly lines: readonly string[];
+  readonly record: readonly string[];
+  readonly generated: readonly ServerLine[];
+  /** The members that got no line because the pool exceeds the slot limit. */
+  readonly nodesWithoutSlot: readonly string[];
+}
+
+/**
+ * Minimum time before a free slot is reassigned with `http-reuse never`, where client sessions can
+ * keep connections to its previous address for about this long.
+ */
+const slotCooldown = 60_000;
+
+const defaultSettings = { weight: defaultWeight, weightTag: "", serverOptions: undefined };
+
+/**
+ * Renders a pool's managed block. Static servers, adopted lines, comments and other directives stay
+ * where they are. The lines of all other members are generated according to the mode.
+ */
+export function renderPoolBlock(nominal: DesiredPool, request: PoolBlockRequest): PoolBlock {
+  const { config, location, siblings } = request;
+  const settings = findPoolConfig(config, nominal.name) ?? defaultSettings;
+  const entries = updateEntries(nominal, request, settings.serverOptions);
+  // The blocks of templates and services have no entries, because all their lines are generated.
+  const existing =
+    config.template === undefined && getServiceName(config, nominal.name) === undefined
+      ? entries.flatMap((entry) => (entry.kind === "generated" ? entry.line : []))
+      : (location?.lines ?? []);
+  const context = getWeightContext({ location, settings, sharesBackend: siblings !== undefined });
+  const pool = applyAdoptedWeights(nominal, entries);
+  const kept = resolveKeptDefaults(config, request.stateStore, pool.name, {
+    record: location?.record,
+    firstDefaults: { weight: defaultWeight },
+    infer: (recalled) => inferKeptDefaults(pool, existing, location, context, recalled),
+    select: ({ cookies }) => ({
+      mode: request.keptMode,
+      ...(needsCookies(location) && { cookies }),
+    }),
+  });
+  const scaled = scalePoolWeights(pool, { ...context, keptWeight: kept.weight });
+  const members = new Map(scaled.pool.servers.map((server) => [getServerKey(server), server]));
+  const configured = removeOptions(settings.serverOptions ?? "", ["weight"]);
+  const weighted = entries.map((entry) => {
+    if (entry.kind !== "adopted") return entry;
+    const key = getServerKey(entry.line);
+    const weight = members.get(key)?.weight ?? entry.line.weight;
+    members.delete(key);
+    const options = appendMissing(entry.line.options, configured);
+    return { ...entry, line: { ...entry.line, weight, options } };
+  });
+  const others = { ...scaled.pool, servers: [...members.values()] };
+  const generated = generateLines(others, weighted, existing, kept, request);
+  return {
+    lines: mergeLines(weighted, generated).flatMap(createLineFormatter(request)),
+    record: formatBlockRecord({ kept, owns: formatOwnedNames(generated), adopted: [] }),
+    generated,
+    nodesWithoutSlot: findNodesWithoutSlot(others, generated),
+    toNominalWeight: scaled.toNominalWeight,
+  };
+}
+
+/** Returns the defaults with which an earlier release has written the `existing` generated lines. */
+function inferKeptDefaults(
+  pool: DesiredPool,
+  existing: readonly ServerLine[],
+  location: PoolLocation | undefined,
+  context: WeightContext,
+  recalled: KeptDefaults,
+): KeptDefaults {
+  if (existing.length === 0) return recalled;
+  const adopted = location?.lines.filter((line) => line.adopted !== undefined) ?? [];
+  const written = [...existing, ...adopted].flatMap((line) => {
+    // HAProxy uses the last weight on a line, which may come from `server_options`.
+    const weight = parseWeightOption(line.options) ?? line.weight;
+    return weight === undefined ? [] : { ...line, weight };
+  });
+  const hasCookies = existing.some(({ options }) => getOptionValue(options, "cookie"));
+  return {
+    weight:
+      written.length === 0
+        ? recalled.weight
+        : inferKeptWeight(pool, context, written, adopted.length === 0),
+    cookies: hasCookies ? undefined : "off",
+  };
+}
+
+/** Returns true if the backend persists clients with a cookie whose values are on the server lines. */
+function needsCookies(location: PoolLocation | undefined): boolean {
+  const cookie = location && findEffectiveDirective(location.section, "cookie");
+  return cookie?.words.includes("dynamic", 2) === false;
+}
+
+function updateEntries(
+  pool: DesiredPool,
+  { config, kind, location, served }: PoolBlockRequest,
+  serverOptions: string | undefined,
+): readonly BlockEntry[] {
+  if (location === undefined || config.template !== undefined) return [];
+  const active = served?.filter(({ state, inUse }) => state !== "maint" || inUse > 0);
+  const busy = active && new Set(active.map(({ name }) => name));
+  const isBusy = (name: string): boolean => kind !== "named" && (busy?.has(name) ?? true);
+  const implicitWeight = getImplicitWeight(location, serverOptions);
+  return adoptLines({
+    pool,
+    location,
+    entries: kind === "slots" ? takeOverSlots(location, pool) : listBlockEntries(location),
+    implicitWeight,
+    isBusy,
+  });
+}
+
+/** Returns a function that renders a line so that HAProxy starts its server in the right state. */
+function createLineFormatter({ kind, location }: PoolBlockRequest) {
+  const defaults = location === undefined ? [] : splitWords(getPoolServerDefaults(location));
+  const enabled = defaults.includes("disabled") ? "enabled" : "";
+  return (line: ServerLine | string): string | [] => {
+    if (typeof line === "string") return line;
+    if (!line.disabled)
+      return renderServerLine({ ...line, options: joinOptions(line.options, enabled) });
+    if (kind !== "named" || location === undefined || honoursDisabled(location, line))
+      return renderServerLine(line);
+    // Without the runtime API, only removing the address keeps requests away from this server.
+    return line.adopted === undefined ? [] : renderServerLine(vacateLine(line));
+  };
+}
+
+/** Appends `added` unless `options` contain it and no later option overrides it. */
+function appendMissing(options: string, added: string): string {
+  const index = ` ${options} `.lastIndexOf(` ${added} `);
+  if (index < 0) return joinOptions(options, added);
+  const listKeywords = (text: string): readonly string[] =>
+    splitWords(text).flatMap((word) => (/^[a-z]/.test(word) ? word.replace(/^no-/, "") : []));
+  const later = listKeywords(options.slice(index + added.length));
+  const isOverridden = listKeywords(added).some((keyword) => later.includes(keyword));
+  return isOverridden ? joinOptions(options, added) : options;
+}
+
+/** Returns the slots or named lines for the members of `pool`. */
+function generateLines(
+  pool: DesiredPool,
+  entries: readonly BlockEntry[],
+  lines: readonly ServerLine[],
+  kept: KeptDefaults,
+  request: PoolBlockRequest,
+): readonly ServerLine[] {
+  const { canShrink, config, kind, location, served, slots, stateStore } = request;
+  const setting = (keyword: string) =>
+    location && findEffectiveDirective(location.section, keyword)?.words.slice(1);
+  const shared = resolveServerOptions(config, pool.name, location, stateStore);
+  const options = removeOptions(shared, ["weight"]);
+  const sticky =
+    needsCookies(location) &&
+    kept.cookies !== "off" &&
+    getOptionValue(options, "cookie") === undefined;
+  const taken = listTakenIdentifiers(entries, request);
+  if (kind === "slots") {
+    const needsNoSlots = lines.length + pool.servers.length === 0 && entries.some(isHandWritten);
+    if (request.defersSlots && needsNoSlots) return [];
+    const cooldown = setting("http-reuse")?.[0] === "never" ? slotCooldown : 0;
+    const layout = { slots, canShrink, cooldown, sticky, reserved: taken.names };
+    return assignSlots({ pool, lines, served, options, ...layout });
+  }
+  // Consistent hashing uses server IDs, so stable IDs give every balancer the same ring.
+  // `balance first` orders the servers by ID, which must then follow the order of the lines.
+  const isHashed =
+    setting("hash-type")?.[0] === "consistent" && setting("balance")?.[0] !== "first";
+  const withIds = kind === "dynamic" || isHashed;
+  // The options of a dynamic server cannot be changed, so new options must give it a new name.
+  const salt = kind === "dynamic" ? joinOptions(options, sticky ? "cookie" : "") : "";
+  return buildNamedServerLines(pool.servers, {
+    options,
+    withIds,
+    existing: lines,
+    salt,
+    sticky,
+    taken,
+  });
+}
+
+/**
+ * Returns the names and IDs that are in use in a pool's backend. A server whose line is gone keeps
+ * both until it has drained. The name of a slot is also its cookie, so cookies count as names.
+ */
+function listTakenIdentifiers(
+  entries: readonly BlockEntry[],
+  { kind, location, served = [], siblings = [] }: PoolBlockRequest,
+): TakenIdentifiers {
+  const declared = location ? listSectionServers(location.section) : [];
+  const neighbours = declared.filter(({ line }) => !location?.lineNumbers.has(line));
+  const inside = entries.flatMap((entry) => {
+    if (entry.kind === "static")
+      return { name: entry.declared.name, options: entry.server.options };
+    return entry.kind === "adopted" ? entry.line : [];
+  });
+  const names = new Set([
+    ...[...neighbours, ...siblings].map(({ name }) => name),
+    ...inside.flatMap(({ name, options }) => [name, getOptionValue(options, "cookie") ?? name]),
+  ]);
+  // A reload discards the pool's live servers, so their IDs matter only to `add server`.
+  const ids = [...(kind === "dynamic" ? served : []), ...siblings, ...declared].flatMap(
+    ({ id, name }) => (id === undefined ? [] : [[id, name] as const]),
+  );
+  return { names, ids: new Map(ids) };
+}
+
+/**
+ * Replaces the previously generated lines in place. Additional lines follow the last of them, or go
+ * at the end of the block if there are none.
+ */
+function mergeLines(
+  entries: readonly BlockEntry[],
+  generated: readonly ServerLine[],
+): readonly (ServerLine | string)[] {
+  const last = entries.findLastIndex(({ kind }) => kind === "generated");
+  let used = 0;
+  const lines = entries.flatMap((entry, index): readonly (ServerLine | string)[] => {
+    if (entry.kind === "static" || entry.kind === "other") return [entry.text];
+    if (entry.kind === "adopted") return [entry.line];
+    used += 1;
+    return generated.slice(used - 1, index === last ? undefined : used);
+  });
+  return last < 0 ? [...lines, ...generated] : lines;
+}

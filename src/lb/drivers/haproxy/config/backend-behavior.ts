@@ -1,0 +1,92 @@
+import { weakMemoize } from "../../../../base/collections.js";
+import { getPoolServerDefaults } from "./declared-servers.js";
+import {
+  type ConfigSection,
+  findDirectives,
+  findEffectiveDirective,
+  type ParsedHaproxyConfig,
+  type PoolLocation,
+} from "./parsed-config.js";
+import type { ServerLine } from "./server-lines.js";
+import { isOptionEnabled } from "./server-options.js";
+
+/** The settings of a backend that affect runtime updates, and that the runtime API does not report. */
+export interface BackendBehavior {
+  /**
+   * Whether the backend uses session persistence, so that a server in `drain` still gets requests.
+   */
+  readonly isSticky: boolean;
+  /** The directive that sends sticky clients even to a server in maintenance, if there is one. */
+  readonly forcedPersistence: string | undefined;
+  /** Whether `on-marked-down shutdown-sessions` is set, which also applies to maintenance. */
+  readonly closesSessionsInMaintenance: boolean;
+  readonly hasDynamicCookies: boolean;
+  /** Whether the server with the lowest ID is preferred, as with `balance first`. */
+  readonly prefersLowIds: boolean;
+  /** Whether the algorithm is `roundrobin`, which is assumed if the config names none. */
+  readonly isRoundRobin: boolean;
+}
+
+/** Returns the behaviour of the backend that contains a pool. */
+export const getBackendBehavior = weakMemoize((location: PoolLocation): BackendBehavior => {
+  const { section, lines } = location;
+  const find = (keyword: string) => findEffectiveDirective(section, keyword)?.words;
+  const options = [getPoolServerDefaults(location), ...lines.map((line) => line.options)];
+  const forced = find("force-persist") && "force-persist";
+  const algorithm = find("balance")?.[1] ?? "roundrobin";
+  return {
+    isSticky: ["cookie", "stick", "persist", "use-server"].some(find),
+    forcedPersistence: forced ?? (hasPersistOption(location) ? "option persist" : undefined),
+    // If the block has no server lines, the options of a server that is being removed are unknown.
+    closesSessionsInMaintenance:
+      lines.length === 0 || options.some((text) => /\bon-marked-down\s/.test(text)),
+    hasDynamicCookies: find("cookie")?.includes("dynamic") === true,
+    prefersLowIds: algorithm === "first",
+    isRoundRobin: algorithm === "roundrobin",
+  };
+});
+
+/**
+ * Returns true if `disabled` is enough to keep all requests away from a server. It is not if
+ * persistence is forced, or if the server has an agent check, which can enable it.
+ */
+export function honoursDisabled(location: PoolLocation, { options }: ServerLine): boolean {
+  const words = `${getPoolServerDefaults(location)} ${options}`.split(/\s+/);
+  return (
+    getBackendBehavior(location).forcedPersistence === undefined &&
+    !isOptionEnabled(words, "agent-check")
+  );
+}
+
+/** Returns false only if the config shows that `frontend` never sends a request to `backend`. */
+export function canRouteTo(
+  config: ParsedHaproxyConfig | undefined,
+  frontend: string,
+  backend: string,
+): boolean {
+  const section = config?.sections.find(
+    ({ keyword, name }) => name === frontend && (keyword === "frontend" || keyword === "listen"),
+  );
+  if (section === undefined || frontend === backend) return true;
+  return listRouteTargets(section).some((target) => target === backend || target.includes("%"));
+}
+
+/** Returns the names of the backends to which a section sends its clients, as they are written. */
+export function listRouteTargets(section: ConfigSection): readonly string[] {
+  const rules = [
+    ...findDirectives(section, "use_backend"),
+    findEffectiveDirective(section, "default_backend"),
+  ];
+  const targets = rules.flatMap((rule) => rule?.words[1] ?? []);
+  return section.keyword === "listen" ? [section.name, ...targets] : targets;
+}
+
+function hasPersistOption({ section }: PoolLocation): boolean {
+  for (let scope = section; ; scope = scope.defaults) {
+    const last = scope.directives.findLast(({ words }) =>
+      /^(no )?option persist$/.test(words.join(" ")),
+    );
+    if (last !== undefined) return last.words[0] !== "no";
+    if (scope.defaults === undefined) return false;
+  }
+}

@@ -1,0 +1,360 @@
+import { groupBy, weakMemoize } from "../../../base/collections.js";
+import { asOperatorErrorOrRethrow, runIgnoringOperatorError } from "../../../base/errors.js";
+import type { Instant } from "../../../base/units.js";
+import type { BalancerConfig, HaproxyConfig } from "../../config/config.js";
+import { CachedFile } from "../../file/disk.js";
+import type { HealthCheckTransport } from "../../health-check.js";
+import {
+  createFailedObservation,
+  type DesiredPool,
+  type DesiredState,
+  type LiveServer,
+  listServingPools,
+  type ProxyObservation,
+  type ProxyPlan,
+  type RuntimeStep,
+  type StaticServer,
+} from "../../model/state.js";
+import { type ProxyDriver, type ProxyDriverDeps, RuntimeFallbackError } from "../proxy-driver.js";
+import { isExclusivePool, isServerDown } from "../shared/removed-servers.js";
+import { isHandWritten, listBlockEntries } from "./blocks/block-entries.js";
+import { HaproxyConfigRenderer } from "./blocks/config-renderer.js";
+import { LineModeSelector } from "./blocks/line-mode.js";
+import { ReloadFallbacks } from "./blocks/reload-fallbacks.js";
+import { getBackendBehavior } from "./config/backend-behavior.js";
+import { findPoolLocation, HaproxyConfigCache } from "./config/config-cache.js";
+import { getPoolServerDefaults } from "./config/declared-servers.js";
+import type { ParsedHaproxyConfig, PoolLocation } from "./config/parsed-config.js";
+import { listReloadLosses, type ReloadLoss } from "./config/reload-losses.js";
+import { HaproxyConfigChecker } from "./process/config-checker.js";
+import { HaproxyEndpoints } from "./process/endpoints.js";
+import { HaproxyInspector } from "./process/inspector.js";
+import { HaproxyLaunchWatcher } from "./process/launch-watcher.js";
+import { LoadedConfigTracker } from "./process/loaded-config.js";
+import { planReloadHandover } from "./process/reload-handover.js";
+import { HaproxyReloader } from "./process/reloader.js";
+import { RuntimeExecutor } from "./runtime/executor.js";
+import {
+  type HaproxyObservation,
+  listManagedServers,
+  listSlotUsers,
+} from "./runtime/live-server.js";
+import type { HaproxyPoolLayout } from "./runtime/observe.js";
+import { HaproxyPlanner, type PoolsByUpdateMethod } from "./runtime/planner.js";
+import {
+  buildPoolLayouts,
+  listRetiredLayouts,
+  matchServerLinesToMembers,
+} from "./runtime/pool-layout.js";
+import type { PoolPlanInput } from "./runtime/server-slots.js";
+
+/** Proxy driver for HAProxy, managing one configuration file. */
+export class HaproxyDriver implements ProxyDriver {
+  readonly #config: BalancerConfig;
+  readonly #file: CachedFile;
+  readonly #launchWatcher: HaproxyLaunchWatcher;
+  readonly #configs: HaproxyConfigCache;
+  readonly #fallbacks: ReloadFallbacks;
+  readonly #modes: LineModeSelector;
+  readonly #renderer: HaproxyConfigRenderer;
+  readonly #loaded: LoadedConfigTracker;
+  readonly #running: HaproxyInspector;
+  readonly #checker: HaproxyConfigChecker;
+  readonly #planner = new HaproxyPlanner();
+  readonly #executor: RuntimeExecutor;
+  readonly #reloader: HaproxyReloader;
+  readonly #listReloadLosses: (config: ParsedHaproxyConfig) => readonly ReloadLoss[];
+  /** The config file as last read from disk. */
+  #diskConfig: ParsedHaproxyConfig | undefined;
+  /** The last known locations of the pools, and their layouts. */
+  #poolLocations: readonly PoolLocation[] = [];
+  #layouts: readonly HaproxyPoolLayout[] = [];
+  /** The services that are gone from the file, for as long as a worker may have their backends. */
+  #retiredLayouts: readonly HaproxyPoolLayout[] = [];
+  /** ID and HAProxy version of the last observed serving process. */
+  #process = "";
+  #version = "";
+
+  constructor(config: BalancerConfig, settings: HaproxyConfig, deps: ProxyDriverDeps) {
+    const { log, now, stateStore } = deps;
+    const launchWatcher = new HaproxyLaunchWatcher(config.file, now, settings);
+    const configs = new HaproxyConfigCache(config, launchWatcher);
+    const endpoints = new HaproxyEndpoints(settings, launchWatcher);
+    const fallbacks = new ReloadFallbacks(config, stateStore);
+    const modes = new LineModeSelector(settings, {
+      configs,
+      fallbacks,
+      stateStore,
+      hasRuntimeApi: (parsed) => endpoints.querySocket(parsed) !== undefined,
+      isRunning: () => launchWatcher.launch.process !== undefined,
+    });
+    const renderer = new HaproxyConfigRenderer(config, settings, {
+      log,
+      stateStore,
+      configs,
+      modes,
+    });
+    const loaded = new LoadedConfigTracker(stateStore, (parsed) => renderer.hashShape(parsed));
+    const running = new HaproxyInspector({
+      balancer: config,
+      log,
+      endpoints,
+      launchWatcher,
+      hasLoaded: (process, parsed) => loaded.has(process, parsed),
+    });
+    this.#config = config;
+    this.#file = new CachedFile(config.file);
+    this.#launchWatcher = launchWatcher;
+    this.#configs = configs;
+    this.#fallbacks = fallbacks;
+    this.#modes = modes;
+    this.#renderer = renderer;
+    this.#loaded = loaded;
+    this.#running = running;
+    this.#checker = new HaproxyConfigChecker(config, settings, {
+      configs,
+      endpoints,
+      launchWatcher,
+      running,
+    });
+    this.#executor = new RuntimeExecutor({
+      log,
+      oldWorkers: running.oldWorkers.tracker,
+      findAdminSocket: () => endpoints.findAdminSocket(this.#diskConfig),
+    });
+    this.#reloader = new HaproxyReloader(config, { log, now, endpoints });
+    this.#listReloadLosses = weakMemoize((parsed: ParsedHaproxyConfig) =>
+      listReloadLosses(parsed, {
+        stateFile: endpoints.findStateFile(parsed),
+        flags: launchWatcher.launch.flags,
+      }),
+    );
+  }
+
+  async observe(only?: "process"): Promise<ProxyObservation> {
+    try {
+      const config = await this.#readConfig();
+      const layouts = only === "process" ? [] : [...this.#layouts, ...this.#retiredLayouts];
+      const { version, ...observed } = await this.#running.observe(config, layouts);
+      const { process } = observed;
+      this.#process = process;
+      if (observed.error !== undefined || config === undefined) return observed;
+      if (version !== undefined) this.#fallbacks.prune(version, this.#poolLocations);
+      this.#version = version ?? "";
+      const isOutdated =
+        this.#loaded.get(process) === undefined &&
+        this.#loaded.adoptProcess(process, await this.#running.readLoadTime(process, config));
+      // Adding the markers has changed the file, but that is no reason for a harmful reload.
+      const isFirstContact = this.#loaded.isEmpty && this.#poolLocations.every(isUntouched);
+      if (isFirstContact && !observed.cannotListServers && this.#avoidsAdoptionReload(config))
+        this.#loaded.record(process, config);
+      this.#loaded.noteAdoptions(process, config);
+      if (this.#retiredLayouts.length > 0 && this.#isOnlyConfig(config, observed))
+        this.#retiredLayouts = [];
+      const reloadFallbacks = this.#modes.listFallbacks(config);
+      const servers = this.#renderer.addNominalWeights(observed.servers);
+      return {
+        ...observed,
+        servers,
+        isOutdated,
+        ...(reloadFallbacks.length > 0 && { reloadFallbacks }),
+      };
+    } catch (error) {
+      return createFailedObservation(asOperatorErrorOrRethrow(error).message);
+    }
+  }
+
+  checkTransport(pool: string): HealthCheckTransport {
+    return this.#renderer.checkTransport(pool, findPoolLocation(this.#poolLocations, pool));
+  }
+
+  async render(
+    current: string | undefined,
+    desired: DesiredState,
+    observed: ProxyObservation,
+  ): Promise<string> {
+    const config = current === undefined ? undefined : this.#configs.parse(current);
+    const served = observed.error === undefined ? listSlotUsers(observed.servers) : undefined;
+    const needsReload = (parsed: ParsedHaproxyConfig): boolean =>
+      this.#reloadReason(parsed, observed.process) !== undefined;
+    const running = { served, isReloadPending: config !== undefined && needsReload(config) };
+    const defersSlots = config !== undefined && this.#avoidsAdoptionReload(config);
+    let text = await this.#renderer.render(config, desired, { ...running, defersSlots });
+    // Spare slots are added with the first reload that is needed for another reason.
+    if (defersSlots && served !== undefined && needsReload(this.#configs.parse(text)))
+      text = await this.#renderer.render(config, desired, { ...running, defersSlots: false });
+    this.#loaded.renderedText = text;
+    return text;
+  }
+
+  listStaticServers(
+    text: string,
+    pools?: readonly DesiredPool[],
+  ): ReadonlyMap<string, readonly StaticServer[]> {
+    return this.#renderer.listStaticServers(this.#configs.parse(text), pools);
+  }
+
+  copyManagedBlocks(text: string, source: string): string {
+    return this.#renderer.copy(text, source);
+  }
+
+  shape(text: string): string {
+    return this.#renderer.shape(this.#configs.parse(text));
+  }
+
+  async check(staged: string, text: string, live: string | undefined): Promise<void> {
+    await this.#checker.check(staged, text, live, Number.parseInt(this.#process, 10));
+  }
+
+  plan(now: Instant, desired: DesiredState, text: string, observed: HaproxyObservation): ProxyPlan {
+    if (observed.error !== undefined) {
+      return { steps: [], reload: undefined, waits: [observed.error], recheckAfter: undefined };
+    }
+    const config = this.#configs.parse(text);
+    this.#running.owners.desired = desired;
+    const plan = this.#planner.plan(now, this.#planPools(config, desired), observed);
+    this.#executor.notePlan(observed.process, plan.steps);
+    const keepsStickTables = observed.isResyncing === true && !hasOfflinePool(desired, observed);
+    const warnings = this.#listReloadLosses(config).map(
+      (loss) => `${loss.summary}; ${loss.remedy}`,
+    );
+    return {
+      ...plan,
+      reload: this.#reloadReason(config, observed.process) ?? plan.reload,
+      ...(keepsStickTables && { reloadWaitsFor: "HAProxy to synchronise its stick tables" }),
+      ...(warnings.length > 0 && { warnings }),
+    };
+  }
+
+  async perform(steps: readonly RuntimeStep[]): Promise<void> {
+    if (steps.length === 0) return;
+    const config = this.#diskConfig;
+    const process = this.#process;
+    const failures = await this.#executor.perform(process, steps);
+    // A process with an outdated config may reject commands that the new config allows, and the
+    // pending reload applies the change anyway.
+    if (failures.size === 0 || config === undefined || !this.#loaded.has(process, config)) return;
+    for (const location of this.#poolLocations) {
+      const reason = failures.get(location.pool);
+      if (reason !== undefined) this.#fallbacks.add(config, location, this.#version, reason);
+    }
+    throw new RuntimeFallbackError(
+      [...failures].map(([pool, reason]) => `${pool}: ${reason}`).join("; "),
+    );
+  }
+
+  async closeConnections(server: LiveServer): Promise<undefined> {
+    const backend = this.#layouts.find(({ pool }) => pool === server.pool)?.backend ?? server.pool;
+    // Requests to a failed server are refused anyway, so old workers can keep their client
+    // connections.
+    const sharedScope = isServerDown(this.#running.owners.desired, server)
+      ? "connections"
+      : "clients";
+    const scope = isExclusivePool(this.#config, server.pool) ? "worker" : sharedScope;
+    await this.#executor.closeConnections(this.#process, backend, server, scope);
+  }
+
+  async reload(desired: DesiredState, text: string): Promise<void> {
+    await this.#launchWatcher.refresh();
+    const next = this.#configs.parse(text);
+    await this.#checker.revalidate(next, this.#loaded.get(this.#process)?.binds);
+    const pools = this.#planPools(next, desired, this.#configs.locatePools(next));
+    // This also records the outgoing worker's final servers, which cannot be queried later without
+    // a master socket.
+    const managed = listManagedServers((await this.observe()).servers, pools.reload);
+    const servers = groupBy(managed, ({ pool }) => pool);
+    const handovers = pools.reload.map((pool) =>
+      planReloadHandover(pool, servers.get(pool.pool) ?? []),
+    );
+    this.#running.recordReload(desired);
+    await this.#reloader.reload(next, [...pools.runtime, ...pools.reload], handovers);
+    const { process } = await this.#running.observe(next, []);
+    this.#loaded.record(process, next);
+  }
+
+  async #readConfig(): Promise<ParsedHaproxyConfig | undefined> {
+    await this.#launchWatcher.refresh();
+    const snapshot = await this.#file.read();
+    const config = snapshot && this.#configs.parse(snapshot.text);
+    this.#diskConfig = config;
+    if (snapshot === undefined || config === undefined) return undefined;
+    this.#loaded.noteFile(config, snapshot.modified);
+    const locations = runIgnoringOperatorError(() => this.#configs.requirePools(config));
+    // If the markers were removed from the file, HAProxy still serves what it loaded, so keep the
+    // previous locations.
+    if (locations !== undefined && locations !== this.#poolLocations) {
+      const previous = [...this.#layouts, ...this.#retiredLayouts];
+      this.#poolLocations = locations;
+      this.#layouts = buildPoolLayouts(locations, this.#config.template !== undefined);
+      this.#retiredLayouts = listRetiredLayouts(this.#config, previous, this.#layouts);
+    }
+    return config;
+  }
+
+  #planPools(
+    config: ParsedHaproxyConfig,
+    desired: DesiredState,
+    locations = this.#configs.requirePools(config),
+  ): PoolsByUpdateMethod {
+    const desiredPools = new Map(desired.pools.map((pool) => [pool.name, pool]));
+    const pools = { runtime: [] as PoolPlanInput[], reload: [] as PoolPlanInput[] };
+    for (const location of locations) {
+      const pool = desiredPools.get(location.pool);
+      if (pool === undefined) continue;
+      const mode = this.#modes.select(config, pool.name);
+      const serverDefaults = getPoolServerDefaults(location);
+      pools[mode === "named" ? "reload" : "runtime"].push({
+        pool: pool.name,
+        backend: location.section.name,
+        lines: matchServerLinesToMembers(location, pool),
+        desired: pool,
+        exclusive: isExclusivePool(this.#config, pool.name),
+        behavior: getBackendBehavior(location),
+        serverDefaults,
+        ...(mode === "dynamic" && { dynamic: { defaults: serverDefaults } }),
+      });
+    }
+    return pools;
+  }
+
+  /** Returns true if a block has only hand-written servers, and a reload would lose state. */
+  #avoidsAdoptionReload(config: ParsedHaproxyConfig): boolean {
+    const isHandWrittenBlock = (location: PoolLocation): boolean =>
+      listBlockEntries(location).some(isHandWritten) &&
+      location.lines.every(({ adopted }) => adopted);
+    return (
+      this.#config.template === undefined &&
+      this.#configs.locatePools(config).some(isHandWrittenBlock) &&
+      this.#listReloadLosses(config).length > 0
+    );
+  }
+
+  /** Returns why `process` needs a reload, or undefined if it has already loaded `config`. */
+  #reloadReason(config: ParsedHaproxyConfig, process: string): string | undefined {
+    const { failedReloads } = this.#running;
+    if (failedReloads > 0) {
+      return `the last reload failed (${failedReloads} in a row), and HAProxy will shut down if its current worker exits`;
+    }
+    if (this.#loaded.get(process) === undefined)
+      return `cannot determine which config was loaded by process ${process}`;
+    if (this.#loaded.has(process, config)) return undefined;
+    return "the config file has changes that cannot be applied through the runtime API";
+  }
+
+  /** Returns true if no worker has another config than `config`, the file's current contents. */
+  #isOnlyConfig(config: ParsedHaproxyConfig, { oldWorkers, process }: ProxyObservation): boolean {
+    return oldWorkers === 0 && config === this.#diskConfig && this.#loaded.has(process, config);
+  }
+}
+
+/** Returns true if gossipd has written nothing to a pool's block. */
+function isUntouched({ lines, record }: PoolLocation): boolean {
+  return record === undefined && lines.length === 0;
+}
+
+/** Returns true if a pool that should serve traffic has no live server that can. */
+function hasOfflinePool({ pools }: DesiredState, { servers }: ProxyObservation): boolean {
+  const usable = servers.filter(({ state, up }) => state === "ready" && up);
+  const online = new Set(usable.map(({ pool }) => pool));
+  return [...listServingPools(pools)].some((pool) => !online.has(pool));
+}

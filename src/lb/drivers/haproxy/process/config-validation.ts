@@ -1,0 +1,139 @@
+import { readFile } from "node:fs/promises";
+import { basename, dirname, join } from "node:path";
+import { OperatorError } from "../../../../base/errors.js";
+import { formatDuration } from "../../../../base/time/duration.js";
+import type { Millis } from "../../../../base/units.js";
+import {
+  readOpenFilesLimit,
+  readProcFile,
+  readProcStatusBitmask,
+} from "../../../../system/processes.js";
+import { nodeFileSystem, resolveSymlinks, toFileSystemError } from "../../../file/disk.js";
+import { describeValidatorContext } from "../../shared/process-locator.js";
+import { runProgram } from "../../shared/run-program.js";
+import { withScratchDirectory, writeScratchFile } from "../../shared/scratch-directory.js";
+import { listDeclaredServers } from "../config/declared-servers.js";
+import type { ParsedHaproxyConfig } from "../config/parsed-config.js";
+import {
+  getShowInfoField,
+  getValidationErrorCode,
+  summarizeHaproxyAlerts,
+} from "../runtime/responses.js";
+import type { HaproxyLaunchWatcher } from "./launch-watcher.js";
+
+/**
+ * Validates the `staged` file with `haproxy -c`, using the other files, flags, directory and
+ * environment of the running process. Throws OperatorError with HAProxy's output.
+ */
+export async function validateHaproxyConfig(
+  watcher: HaproxyLaunchWatcher,
+  binary: string,
+  staged: string,
+  timeout: Millis,
+): Promise<void> {
+  const { file } = watcher;
+  const { runAs } = watcher.launch;
+  try {
+    const isBesideFile =
+      staged === file || dirname(staged) === dirname(await resolveSymlinks(nodeFileSystem, file));
+    if (runAs === undefined || isBesideFile)
+      return await runConfigCheck(watcher, binary, staged, timeout);
+    // The file was staged in the state directory, which no other user can enter.
+    await withScratchDirectory(runAs, async (directory) => {
+      const copy = join(directory, basename(file));
+      await writeScratchFile(copy, await readFile(staged), runAs);
+      await runConfigCheck(watcher, binary, copy, timeout);
+    });
+  } catch (error) {
+    throw toFileSystemError(`cannot validate ${file}`, error);
+  }
+}
+
+async function runConfigCheck(
+  watcher: HaproxyLaunchWatcher,
+  binary: string,
+  staged: string,
+  timeout: Millis,
+): Promise<void> {
+  const { file } = watcher;
+  const { directory: cwd, flags, runAs: user, variables: env } = watcher.launch;
+  const files = watcher.filesWith(staged).flatMap((path) => ["-f", path]);
+  const argv = [binary, "-c", ...flags, ...files];
+  const result = await runProgram(argv, { timeout, cwd, env, user });
+  if (result.missing) {
+    throw new OperatorError(
+      `cannot validate ${file}: ${binary} not found; install HAProxy or set "binary" to its path`,
+    );
+  }
+  const alerts = summarizeHaproxyAlerts(result.output, staged, file);
+  if (result.timedOut) {
+    throw new OperatorError(
+      `cannot validate ${file}: ${binary} -c timed out after ${formatDuration(timeout)} (check for slow DNS lookups); ${alerts}`,
+      { code: getValidationErrorCode(alerts) },
+    );
+  }
+  if (result.code === 0) return;
+  const exitReason =
+    result.code === undefined ? (result.signal ?? "could not be started") : `status ${result.code}`;
+  const context = describeValidatorContext(watcher.launch);
+  throw new OperatorError(`HAProxy rejected ${file} (${exitReason}): ${alerts}${context}`, {
+    code: getValidationErrorCode(alerts),
+  });
+}
+
+/**
+ * Estimates the file descriptors that the `next` configuration needs, from the running process's
+ * `show info` plus the difference between the configurations. Each connection needs two, and each
+ * check or listener needs one.
+ *
+ * Returns undefined if `info` lacks the values, or if HAProxy will adapt to the available limit.
+ */
+export function estimateFileDescriptors(
+  info: string,
+  live: ParsedHaproxyConfig,
+  next: ParsedHaproxyConfig,
+) {
+  const { maxconn } = next;
+  const isStrict = !next.global("no").some(({ words }) => words[1] === "strict-limits");
+  if (maxconn === undefined || maxconn === 0 || !isStrict) return undefined;
+  const used = Number(getShowInfoField(info, "Ulimit-n"));
+  const moreConnections = maxconn - Number(getShowInfoField(info, "Maxconn"));
+  const needed =
+    used + 2 * moreConnections + countFixedDescriptors(next) - countFixedDescriptors(live);
+  return Number.isNaN(needed) ? undefined : needed;
+}
+
+function countFixedDescriptors(text: ParsedHaproxyConfig): number {
+  const checks = listDeclaredServers(text).flatMap(({ checked, agentChecked }) => [
+    checked,
+    agentChecked,
+  ]);
+  return checks.filter(Boolean).length + text.binds.length;
+}
+
+/** Bit mask of CAP_SYS_RESOURCE, which allows raising the hard limit up to the kernel maximum. */
+const capSysResource = 1n << 24n;
+
+/** Returns the maximum number of files that the master may open, or undefined if unknown. */
+export async function getFileDescriptorLimit(master: number): Promise<number | undefined> {
+  if (((readProcStatusBitmask(master, "CapEff") ?? 0n) & capSysResource) === 0n)
+    return readOpenFilesLimit(master)?.hard;
+  // If the kernel limit is unknown, HAProxy detects a shortage itself on reload.
+  const kernelLimit = await readProcFile("sys/fs/nr_open");
+  return kernelLimit === undefined ? undefined : Number(kernelLimit);
+}
+
+/**
+ * Throws OperatorError if `needed` exceeds `limit`, because HAProxy would fail to start with that
+ * file.
+ */
+export function checkFileDescriptorLimit(
+  needed: number | undefined,
+  limit: number | undefined,
+  file: string,
+): void {
+  if (needed === undefined || limit === undefined || needed <= limit) return;
+  throw new OperatorError(
+    `${file} needs about ${needed} file descriptors (2 per connection in maxconn, 1 per health-checked server), but HAProxy's limit is ${limit}; lower maxconn, or raise the limit (LimitNOFILE, ulimit -Hn) and restart HAProxy`,
+  );
+}

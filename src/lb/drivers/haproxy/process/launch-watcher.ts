@@ -1,0 +1,146 @@
+import { stat } from "node:fs/promises";
+import { isDeepStrictEqual } from "node:util";
+import { type Instant, minutes } from "../../../../base/units.js";
+import { findByInnerPid } from "../../../../system/namespaces.js";
+import { findUntrustedOwner } from "../../../../system/trust.js";
+import { CachedFile } from "../../../file/disk.js";
+import { ProcessLocator } from "../../shared/process-locator.js";
+import {
+  buildConditionScript,
+  findTakenBranches,
+  type TakenBranches,
+} from "../config/conditional-blocks.js";
+import { type HaproxyConfigContext, ParsedHaproxyConfig } from "../config/parsed-config.js";
+import {
+  createDefaultLaunchInfo,
+  findHaproxyLaunchInfo,
+  type HaproxyHandleSettings,
+  type HaproxyLaunchInfo,
+  listConfigFiles,
+  selectVariables,
+} from "./launch-discovery.js";
+
+interface Evaluation {
+  readonly texts: readonly string[];
+  readonly inputs: { readonly script: string | undefined };
+  readonly result: Promise<TakenBranches | undefined> | undefined;
+  /** Delay before a failed evaluation is retried. */
+  readonly retryAt: Instant;
+}
+
+/**
+ * Tracks how HAProxy was launched and which other config files it loads, and detects changes to
+ * either.
+ */
+export class HaproxyLaunchWatcher {
+  /** The launch details as of the last {@link refresh}. */
+  launch: HaproxyLaunchInfo;
+  /**
+   * The config context as of the last {@link refresh}. The object is replaced only when its
+   * contents change.
+   */
+  context: HaproxyConfigContext = { before: [], after: [], variables: process.env };
+  readonly file: string;
+  readonly #locator: ProcessLocator<HaproxyLaunchInfo>;
+  #files: readonly CachedFile[] = [];
+  #managedIndex = 0;
+  readonly #now: () => Instant;
+  readonly #binary: string | undefined;
+  /** The inputs and the result of the last evaluation of the conditional blocks. */
+  #evaluation: Evaluation | undefined;
+  /** When the config's socket and PID file were last changed. */
+  #handleTimes: readonly (number | undefined)[] = [];
+
+  constructor(
+    file: string,
+    now: () => Instant,
+    settings: HaproxyHandleSettings & { readonly binary?: string | undefined } = {},
+  ) {
+    this.file = file;
+    this.#now = now;
+    this.#binary = settings.binary;
+    this.#locator = new ProcessLocator(() => findHaproxyLaunchInfo(file, settings), now);
+    this.launch = createDefaultLaunchInfo(file);
+  }
+
+  /** Returns all config files in load order, with `staged` substituted for the managed file. */
+  filesWith(staged: string): readonly string[] {
+    return this.#files.map(({ path }, index) => (index === this.#managedIndex ? staged : path));
+  }
+
+  async refresh(): Promise<void> {
+    await this.#noteNewHandles();
+    const found = await this.#locator.find();
+    const { files, own } = await listConfigFiles(found, this.file);
+    // If the managed file was removed, keep its position in the list.
+    if (own >= 0 || this.#files.length === 0) {
+      this.#managedIndex = Math.max(own, 0);
+      const known = new Map(this.#files.map((cached) => [cached.path, cached]));
+      this.#files = files.map((path) => known.get(path) ?? new CachedFile(path));
+    }
+    // Unreadable files are ignored here, because `haproxy -c` reports them.
+    const readOrEmpty = async (cached: CachedFile) =>
+      (await cached.read().catch(() => undefined))?.text ?? "";
+    const contents = await Promise.all(this.#files.map(readOrEmpty));
+    // Without a process, the environment is our own, which another user must not see in full.
+    const owner = found.process === undefined ? await findUntrustedOwner([this.file]) : undefined;
+    const launch = owner
+      ? { ...found, runAs: owner, untrustedUid: owner.uid, hasUntrustedVariables: true }
+      : found;
+    this.launch = { ...launch, variables: selectVariables(launch, contents) };
+    const context = {
+      before: contents.slice(0, this.#managedIndex),
+      after: contents.slice(this.#managedIndex + 1),
+      variables: this.launch.variables,
+      directory: this.launch.directory,
+      branches: await this.#evaluateConditions(contents),
+    };
+    if (!isDeepStrictEqual(context, this.context)) this.context = context;
+  }
+
+  /**
+   * Call this when the serving process changes, with the PID that it reports. Unless it belongs to
+   * the known master, it may have been launched differently, so the search is repeated.
+   */
+  async noteServingProcess(pid: number): Promise<void> {
+    const master = this.launch.process;
+    if (master !== undefined && (await findByInnerPid(master.pid, pid))) return;
+    this.#locator.resetBackoff();
+    this.#locator.forget();
+    await this.refresh();
+  }
+
+  /**
+   * Allows an immediate search if the socket or PID file of an untrusted config has changed. They
+   * are not used until their process is found, so {@link noteServingProcess} cannot report its start.
+   */
+  async #noteNewHandles(): Promise<void> {
+    if (this.launch.process !== undefined || this.launch.untrustedUid === undefined) return;
+    const managed = await this.#files[this.#managedIndex]?.read().catch(() => undefined);
+    const { pidFile, statsSocket } = new ParsedHaproxyConfig(managed?.text ?? "", this.context);
+    const readTime = async (path = "") => (await stat(path).catch(() => undefined))?.ctimeMs;
+    const times = await Promise.all([pidFile, statsSocket].map(readTime));
+    if (!isDeepStrictEqual(times, this.#handleTimes)) this.#locator.resetBackoff();
+    this.#handleTimes = times;
+  }
+
+  /** Asks HAProxy which branches it takes, unless the conditions and the launch are unchanged. */
+  async #evaluateConditions(texts: readonly string[]): Promise<TakenBranches | undefined> {
+    const last = this.#evaluation;
+    const { directory: cwd, flags, program, runAs: user, variables: env } = this.launch;
+    const script = isDeepStrictEqual(last?.texts, texts)
+      ? last?.inputs.script
+      : buildConditionScript(texts);
+    const command = [this.#binary ?? program ?? "haproxy", "-c", ...flags];
+    const inputs = { script, command, cwd, env, user };
+    if (last !== undefined && isDeepStrictEqual(last.inputs, inputs)) {
+      this.#evaluation = { ...last, texts };
+      const result = await last.result;
+      if (result !== undefined || this.#now() < last.retryAt) return result;
+    }
+    const result =
+      script === undefined ? undefined : findTakenBranches(script, command, { cwd, env, user });
+    this.#evaluation = { texts, inputs, result, retryAt: this.#now() + minutes(1) };
+    return await result;
+  }
+}

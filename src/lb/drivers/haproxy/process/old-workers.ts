@@ -1,0 +1,214 @@
+import { weakMemoize } from "../../../../base/collections.js";
+import { ignoreOperatorError } from "../../../../base/errors.js";
+import { readInnerPid } from "../../../../system/namespaces.js";
+import type { ProcessEntry } from "../../../../system/processes.js";
+import type { BalancerConfig } from "../../../config/config.js";
+import { compareByPoolAndName, getPoolAddressKey } from "../../../model/state.js";
+import type { OldWorker, WorkerServer } from "../../shared/old-worker.js";
+import {
+  markMissingServers,
+  OldWorkerTracker,
+  type ServerUsage,
+  type WorkerGeneration,
+} from "../../shared/old-worker-tracker.js";
+import { isExclusivePool, selectCountedServers } from "../../shared/removed-servers.js";
+import { type ClientRules, openSocketWorkers } from "../../shared/socket-workers.js";
+import { canRouteTo } from "../config/backend-behavior.js";
+import { findEffectiveDirective, type ParsedHaproxyConfig } from "../config/parsed-config.js";
+import { freeSlotAddress } from "../config/server-lines.js";
+import type { HaproxyServer } from "../runtime/live-server.js";
+import type { HaproxyPoolLayout } from "../runtime/observe.js";
+import { type BackendServer, CliOldWorker, type WorkerRoutes } from "./old-worker-cli.js";
+import { findProcessTree } from "./process-table.js";
+
+/** What is known about the servers of a worker that cannot list them. */
+interface ServerSnapshot {
+  readonly servers: readonly HaproxyServer[];
+  /**
+   * False if the worker was never observed while it was serving. `servers` are then those that the
+   * current worker had when the old one was first seen.
+   */
+  readonly isObserved: boolean;
+}
+
+/** Adds the connections of old workers to the servers that are out of rotation. */
+export class HaproxyOldWorkers {
+  readonly tracker = new OldWorkerTracker(
+    'set "master_socket" and run gossipd as root on the same host, or limit the lifetime of old workers with "hard-stop-after"',
+  );
+  readonly #balancer: BalancerConfig;
+  /** The last known servers of each worker, in case it cannot be queried. Pruned when it exits. */
+  readonly #snapshots = new Map<string, ServerSnapshot>();
+  #pools: readonly HaproxyPoolLayout[] = [];
+  #config: ParsedHaproxyConfig | undefined;
+
+  constructor(balancer: BalancerConfig) {
+    this.#balancer = balancer;
+  }
+
+  /** Returns the routes of a worker that was first seen with `config`. */
+  getRoutes(config: ParsedHaproxyConfig | undefined): WorkerRoutes {
+    const countsBusyClients = (pool: string): boolean =>
+      isExclusivePool(this.#balancer, pool) && keepsIdleClients(config);
+    return {
+      getBackend: (pool) => this.#getBackend(pool),
+      canRouteTo: (frontend, backend) =>
+        [config, this.#config].some((parsed) => canRouteTo(parsed, frontend, backend)),
+      countsBusyClients,
+      needsClientList: () => this.#pools.some(({ pool }) => countsBusyClients(pool)),
+    };
+  }
+
+  /** Opens the workers of an HAProxy whose master CLI is not available. */
+  openProcesses(
+    processes: readonly ProcessEntry[],
+    config: ParsedHaproxyConfig | undefined,
+  ): readonly OldWorker[] {
+    const isHttp = (pool: string): boolean => isHttpBackend(config, this.#getBackend(pool));
+    const rules: ClientRules = {
+      // Any HTTP frontend accepts HTTP/2, but a request is forwarded at once unless it is buffered.
+      isMultiplexed: (pool) => buffersRequests(config) && isHttp(pool),
+      isPersistent: (pool, { pid }) =>
+        (isExclusivePool(this.#balancer, pool) || pid === undefined) &&
+        keepsIdleClients(config) &&
+        isHttp(pool),
+      canCloseClients: true,
+    };
+    return openSocketWorkers(
+      processes.map((process) => {
+        const id = String(readInnerPid(process.pid));
+        const isServing = async () =>
+          (await findProcessTree(process.pid))?.workers[0] === process.pid;
+        return { id, label: `old HAProxy worker ${id}`, process, rules, isServing };
+      }),
+    );
+  }
+
+  /**
+   * Merges the `servers` of the current worker `id` with the connections of the old `workers`.
+   * A server that only old workers have is listed as well.
+   */
+  async inspect(
+    id: string,
+    servers: readonly HaproxyServer[],
+    workers: readonly OldWorker[],
+    config: ParsedHaproxyConfig | undefined,
+    pools: readonly HaproxyPoolLayout[],
+  ): Promise<readonly HaproxyServer[]> {
+    this.#config = config;
+    this.#pools = pools;
+    for (const known of this.#snapshots.keys())
+      if (!workers.some((worker) => worker.id === known)) this.#snapshots.delete(known);
+    this.#snapshots.set(id, { servers, isObserved: true });
+    const generations: WorkerGeneration[] = [];
+    for (const worker of workers) {
+      const snapshot = this.#snapshots.get(worker.id) ?? { servers, isObserved: false };
+      this.#snapshots.set(worker.id, snapshot);
+      const listed =
+        worker instanceof CliOldWorker && (await worker.listServers().catch(ignoreOperatorError));
+      const known = listed
+        ? selectPoolServers(listed, pools)
+        : snapshot.servers.filter((it) => it.state !== "maint");
+      const countable = listed ? known : inferPoolServers(snapshot, servers, this.#balancer);
+      generations.push({ workers: [worker], servers: known, countable });
+    }
+    const usage = await this.tracker.inspect(generations, [id], servers);
+    const marked = markMissingServers(servers, usage);
+    return usage.servers.size === 0 ? marked : mergeUsage(marked, usage.servers);
+  }
+
+  #getBackend(pool: string): string {
+    return this.#pools.find((layout) => layout.pool === pool)?.backend ?? pool;
+  }
+}
+
+/** Returns the servers that belong to `pools`, which excludes free slots and unmanaged servers. */
+function selectPoolServers(
+  servers: readonly BackendServer[],
+  pools: readonly HaproxyPoolLayout[],
+): readonly WorkerServer[] {
+  return servers.flatMap((server) => {
+    const { backend, name, ip, port } = server;
+    if (ip === freeSlotAddress.ip && port === freeSlotAddress.port) return [];
+    const siblings = pools.filter((pool) => pool.backend === backend);
+    const hasLine = ({ lines }: HaproxyPoolLayout): boolean =>
+      lines.some((line) => line.ip === ip && line.port === port);
+    const owner = siblings.length > 1 ? siblings.find(hasLine) : undefined;
+    return (owner === undefined ? siblings : [owner])
+      .filter(({ statics, unmanaged }) => !unmanaged?.has(name) && !statics?.has(name))
+      .map(({ pool }) => ({ ...server, pool }));
+  });
+}
+
+/**
+ * Returns the servers to track in a worker that cannot list them. If the worker was never observed,
+ * it may also have sessions on any of the `current` worker's servers.
+ */
+export function inferPoolServers(
+  { servers, isObserved }: ServerSnapshot,
+  current: readonly HaproxyServer[],
+  config: BalancerConfig,
+): readonly WorkerServer[] {
+  const possible = isObserved ? [] : current.map((it) => ({ ...it, state: "maint" as const }));
+  const candidates = [...servers, ...possible]
+    .filter(({ node }) => node !== undefined)
+    .sort((a, b) => Number(a.state === "maint") - Number(b.state === "maint"));
+  return selectCountedServers(candidates, current, config).map(
+    ({ pool, name, ip, port, state }) => {
+      return { pool, name, ip, port, isInMaintenance: state === "maint", isGuessed: !isObserved };
+    },
+  );
+}
+
+function mergeUsage(
+  servers: readonly HaproxyServer[],
+  usage: ReadonlyMap<string, ServerUsage>,
+): readonly HaproxyServer[] {
+  const unmatched = new Map(usage);
+  const combine = (
+    server: HaproxyServer,
+    { canSend, connections, isUnknown }: ServerUsage,
+    current?: HaproxyServer,
+  ): HaproxyServer => ({
+    ...server,
+    state: canSend ? "drain" : server.state,
+    inUse: server.inUse + connections.size,
+    ...(isUnknown && { hasUncountedConnections: true }),
+    isOnlyInOldWorkers: current === undefined || current.state === "maint",
+    oldWorkers: { sessions: connections.size, canSend, current },
+  });
+  const merged = servers.map((server) => {
+    const key = getPoolAddressKey(server);
+    const used = unmatched.get(key);
+    unmatched.delete(key);
+    return used === undefined ? server : combine(server, used, server);
+  });
+  for (const used of unmatched.values()) {
+    const { pool, ip, port } = used.server;
+    const name = `${used.server.name}@${used.workerIds[0]}`;
+    const server = { pool, name, node: undefined, ip, port, weight: 0, up: true, inUse: 0 };
+    merged.push(combine({ ...server, state: "drain" }, used));
+  }
+  return merged.sort(compareByPoolAndName);
+}
+
+/** Returns the first two words of each directive in any section. */
+const listSettings = weakMemoize(
+  ({ sections }: ParsedHaproxyConfig) =>
+    new Set(sections.flatMap((it) => it.directives.map(({ words }) => `${words[0]} ${words[1]}`))),
+);
+
+/** Whether an old worker waits for another request from a client instead of closing it. */
+function keepsIdleClients(config: ParsedHaproxyConfig | undefined): boolean {
+  return config === undefined || listSettings(config).has("option idle-close-on-response");
+}
+
+function buffersRequests(config: ParsedHaproxyConfig | undefined): boolean {
+  const settings = ["option http-buffer-request", "http-request wait-for-body"];
+  return config === undefined || settings.some((setting) => listSettings(config).has(setting));
+}
+
+function isHttpBackend(config: ParsedHaproxyConfig | undefined, backend: string): boolean {
+  const section = config?.sections.find((it) => it.name === backend && it.keyword !== "frontend");
+  return section === undefined || findEffectiveDirective(section, "mode")?.words[1] === "http";
+}

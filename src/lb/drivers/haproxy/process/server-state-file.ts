@@ -1,0 +1,175 @@
+import { rm } from "node:fs/promises";
+import { normalizeIp } from "../../../../base/cluster/address.js";
+import {
+  nodeFileSystem,
+  readFileIfExists,
+  toFileSystemError,
+  writePrivateFile,
+} from "../../../file/disk.js";
+import { type AdminState, getServerKey } from "../../../model/state.js";
+import { type DeclaredServer, listDeclaredServers } from "../config/declared-servers.js";
+import type { ParsedHaproxyConfig } from "../config/parsed-config.js";
+import { adminStateBits, agentStateBits, maintenanceStateMask } from "../runtime/responses.js";
+import type { PoolPlanInput } from "../runtime/server-slots.js";
+
+/** A server in the new config file, with its desired admin state. */
+export interface ServerWithDesiredAdminState extends DeclaredServer {
+  /**
+   * The desired admin state, or undefined for an unmanaged server, whose runtime state is
+   * preserved.
+   */
+  readonly admission: AdminState | undefined;
+}
+
+/**
+ * Filters a `show servers state` dump down to the rows that the new process can safely load.
+ * Returns undefined if none remain.
+ *
+ * HAProxy 2.6 matches servers by backend and name only, and the state file overrides the new
+ * config. Without filtering, a server whose address changed would keep the old one, a newly
+ * `disabled` server would come back if it was enabled at run time, and an unchecked server that was
+ * in maintenance would stay DOWN forever. A row is therefore kept only if its address and port
+ * match the new file, and never overrides the admin state that the file gives a managed server.
+ */
+export function filterServerStates(
+  dump: string,
+  targets: readonly ServerWithDesiredAdminState[],
+): string | undefined {
+  const rows = matchRows(dump, targets).flatMap(({ cell, columns, target }) => {
+    const changes = computeOverrides(cell, target);
+    return changes === undefined
+      ? []
+      : columns.map((name) => changes[name] ?? cell(name)).join(" ");
+  });
+  return rows.length === 0 ? undefined : `${[...dump.split("\n", 2), ...rows].join("\n")}\n`;
+}
+
+/**
+ * Returns the commands that tell a new worker which of `targets` were failing their health checks
+ * according to the previous worker's `dump`. The checks bring them back up as usual.
+ */
+export function buildMarkDownCommands(
+  dump: string,
+  targets: readonly DeclaredServer[],
+): readonly string[] {
+  return matchRows(dump, targets).flatMap(({ cell, target }) => {
+    const isInMaintenance = (Number(cell("srv_admin_state")) & maintenanceStateMask) !== 0;
+    const isFailing = cell("srv_op_state") === "0" && !isInMaintenance && target.checked;
+    return isFailing ? `set server ${target.backend}/${target.name} health down` : [];
+  });
+}
+
+/** Returns the rows of a dump whose server is among `targets` with the same name and address. */
+function matchRows<Target extends DeclaredServer>(dump: string, targets: readonly Target[]) {
+  const [version, header = "", ...rows] = dump.split("\n");
+  if (version?.trim() !== "1" || !header.startsWith("# ")) return [];
+  const columns = header.slice(2).trim().split(" ");
+  const known = new Map(targets.map((target) => [`${target.backend}/${target.name}`, target]));
+  return rows.flatMap((row) => {
+    const cells = row.trim().split(" ");
+    if (cells.length !== columns.length) return [];
+    const cell: CellReader = (name) => cells[columns.indexOf(name)] ?? "";
+    const target = known.get(`${cell("be_name")}/${cell("srv_name")}`);
+    return target !== undefined && isSameServer(cell, target) ? { cell, columns, target } : [];
+  });
+}
+
+type CellReader = (name: string) => string;
+
+function isSameServer(cell: CellReader, { host, ip, port }: DeclaredServer): boolean {
+  if (Number(cell("srv_port")) !== port) return false;
+  if (ip === undefined) return cell("srv_fqdn") === host;
+  return normalizeIp(cell("srv_addr")) === ip;
+}
+
+/**
+ * Returns the cells to override, or undefined to drop the row so that the config alone determines
+ * the server's state.
+ */
+function computeOverrides(
+  cell: CellReader,
+  target: ServerWithDesiredAdminState,
+): Readonly<Record<string, string>> | undefined {
+  const admin = Number(cell("srv_admin_state"));
+  const isInMaintenance = (admin & maintenanceStateMask) !== 0;
+  const isDown = cell("srv_op_state") === "0";
+  const configuredWeight = target.weight?.toString();
+  const weight =
+    configuredWeight === undefined
+      ? {}
+      : { srv_uweight: configuredWeight, srv_iweight: configuredWeight };
+  switch (target.admission) {
+    case undefined:
+      return isDown && !isInMaintenance && !target.checked ? undefined : {};
+    case "ready":
+      if (target.disabled) return undefined;
+      if (target.agentChecked) {
+        // The agent check controls the state and the weight for as long as it is enabled.
+        const isAgentInControl = (Number(cell("srv_agent_state")) & agentStateBits.enabled) !== 0;
+        const wasLoadedDisabled = (admin & adminStateBits.disabledInConfig) !== 0;
+        if (!isAgentInControl || (isInMaintenance && wasLoadedDisabled)) return undefined;
+        return { srv_admin_state: String(admin & ~adminStateBits.disabledInConfig) };
+      }
+      if (isInMaintenance || (isDown && !target.checked)) return undefined;
+      return { srv_admin_state: "0", ...weight };
+    case "drain":
+      // The new process has no requests to finish, and `drain` would let sticky clients back in.
+      if (isInMaintenance || target.disabled) return undefined;
+      return { srv_admin_state: String(adminStateBits.forcedDrain), ...weight };
+    case "out":
+      return undefined;
+  }
+}
+
+/**
+ * Writes the server state file that HAProxy reads at startup. It mainly preserves health, so that
+ * servers known to be down get no requests after a reload. Throws OperatorError.
+ */
+export async function writeServerStateFile(
+  path: string,
+  states: string | undefined,
+): Promise<void> {
+  if (states === undefined) return removeServerStateFile(path);
+  await writePrivateFile(nodeFileSystem, path, Buffer.from(states)).catch(
+    async (error: unknown) => {
+      await removeServerStateFile(path);
+      throw toFileSystemError(`cannot write server state file ${path}`, error);
+    },
+  );
+}
+
+/**
+ * Removes the server state file, which must exist only during a reload. A later restart would
+ * otherwise load stale state, including addresses. Throws OperatorError if a non-empty file
+ * remains.
+ */
+export async function removeServerStateFile(path: string): Promise<void> {
+  await rm(path, { force: true }).catch(async (error: unknown) => {
+    const bytes = await readFileIfExists(nodeFileSystem, path).catch(() => undefined);
+    if (bytes?.length === 0) return;
+    const prefix = `cannot remove stale server state file ${path}, which HAProxy would load at its next start`;
+    throw toFileSystemError(prefix, error, "; grant this user write access to its directory");
+  });
+}
+
+/**
+ * Returns every server in the config with its desired admin state, for {@link filterServerStates}.
+ */
+export function listServersWithDesiredAdminState(
+  config: ParsedHaproxyConfig,
+  pools: readonly PoolPlanInput[],
+): ServerWithDesiredAdminState[] {
+  const stateByServer = new Map<string, AdminState>();
+  for (const { backend, desired, lines } of pools) {
+    const members = new Map(
+      desired.servers.map((server) => [getServerKey(server), server.admission]),
+    );
+    for (const line of lines) {
+      stateByServer.set(`${backend}/${line.name}`, members.get(getServerKey(line)) ?? "out");
+    }
+  }
+  return listDeclaredServers(config).map((server) => ({
+    ...server,
+    admission: stateByServer.get(`${server.backend}/${server.name}`),
+  }));
+}

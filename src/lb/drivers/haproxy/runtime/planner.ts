@@ -1,0 +1,118 @@
+import { type Instant, type Millis, seconds } from "../../../../base/units.js";
+import type { ProxyPlan } from "../../../model/state.js";
+import { describeMissingPools } from "../../shared/old-worker-tracker.js";
+import type { ServerLine } from "../config/server-lines.js";
+import {
+  type HaproxyObservation,
+  type HaproxyServer,
+  isIdle,
+  listManagedServers,
+} from "./live-server.js";
+import { type DrainStartTimes, planRuntimeUpdates } from "./runtime-plan.js";
+import type { PoolPlanInput } from "./server-slots.js";
+import { describeInFlight } from "./slot-action.js";
+
+/**
+ * Bounds of the polling interval while old workers use a server that is out of rotation. It grows
+ * with the wait, because an old worker can live for hours.
+ */
+const minOldWorkerPollInterval: Millis = 100;
+const maxOldWorkerPollInterval: Millis = seconds(5);
+
+/** Polling interval while waiting for in-flight requests to finish. */
+const drainPollInterval: Millis = 100;
+
+/** A balancer's pools, grouped by update method. */
+export interface PoolsByUpdateMethod {
+  readonly runtime: readonly PoolPlanInput[];
+  readonly reload: readonly PoolPlanInput[];
+}
+
+/** Combines the plans for the pools that use the runtime API and those that use reloads. */
+export class HaproxyPlanner {
+  #drains: DrainStartTimes = new Map();
+  #oldWorkerWaitStart: Instant | undefined;
+
+  plan(now: Instant, pools: PoolsByUpdateMethod, observed: HaproxyObservation): ProxyPlan {
+    const { servers } = observed;
+    const current = listManagedServers(servers, [...pools.runtime, ...pools.reload]);
+    // The runtime API cannot create a backend, so commands for a missing one would only be refused.
+    const missingBackends = new Set(observed.missingBackends);
+    const missing = pools.runtime.filter(({ backend }) => missingBackends.has(backend));
+    const present = pools.runtime.filter(({ backend }) => !missingBackends.has(backend));
+    const [creation] = missing.map(
+      ({ pool, backend }) => `${pool}: the running HAProxy has no backend ${backend}`,
+    );
+    const runtime = planRuntimeUpdates(now, present, current, this.#drains);
+    this.#drains = runtime.drains;
+    const reloads = planReloadOnlyUpdate(pools.reload, current);
+    const oldWorkerWaits = [
+      ...servers.flatMap(describeOldWorkerWait),
+      ...describeMissingPools(servers),
+    ];
+    const delays = [runtime, reloads].flatMap(({ recheckAfter }) => recheckAfter ?? []);
+    this.#oldWorkerWaitStart =
+      oldWorkerWaits.length > 0 ? (this.#oldWorkerWaitStart ?? now) : undefined;
+    if (this.#oldWorkerWaitStart !== undefined) {
+      const delay = Math.max((now - this.#oldWorkerWaitStart) / 20, minOldWorkerPollInterval);
+      delays.push(Math.min(delay, maxOldWorkerPollInterval));
+    }
+    return {
+      steps: runtime.steps,
+      reload: creation ?? runtime.reload ?? reloads.reload,
+      waits: [...new Set([...runtime.waits, ...reloads.waits, ...oldWorkerWaits])],
+      recheckAfter: delays.length === 0 ? undefined : Math.min(...delays),
+    };
+  }
+}
+
+function describeOldWorkerWait(server: HaproxyServer): readonly string[] {
+  const { pool, name, oldWorkers } = server;
+  if (oldWorkers === undefined) return [];
+  const reason =
+    oldWorkers.sessions === 0 && oldWorkers.canSend
+      ? "an old HAProxy worker still has client connections that may send requests to this server"
+      : describeInFlight(server);
+  return [`${pool}/${name}: ${reason}`];
+}
+
+/**
+ * Returns the plan for pools that are updated only through the config file, where any difference
+ * needs a reload. `servers` are those of the current worker.
+ */
+function planReloadOnlyUpdate(
+  pools: readonly PoolPlanInput[],
+  servers: readonly HaproxyServer[],
+): ProxyPlan {
+  const names = new Set(pools.map(({ pool }) => pool));
+  const own = servers.filter(({ pool }) => names.has(pool));
+  const served = new Map(own.map((server) => [`${server.pool}/${server.name}`, server]));
+  const [reload] = pools.flatMap(({ pool, lines }) =>
+    lines.flatMap((line) => {
+      const server = served.get(`${pool}/${line.name}`);
+      const difference = server === undefined ? undefined : describeDifference(line, server);
+      return difference === undefined ? [] : [`${pool}/${line.name} ${difference}`];
+    }),
+  );
+  const waits = own
+    .filter((server) => server.state !== "ready" && !isIdle(server))
+    .map((server) => `${server.pool}/${server.name}: ${describeInFlight(server)}`);
+  return {
+    steps: [],
+    reload,
+    waits,
+    recheckAfter: waits.length > 0 ? drainPollInterval : undefined,
+  };
+}
+
+function describeDifference(line: ServerLine, server: HaproxyServer): string | undefined {
+  if (server.ip !== line.ip || server.port !== line.port) {
+    return `is ${server.ip}:${server.port} in HAProxy but ${line.ip}:${line.port} in the config file`;
+  }
+  // A disabled server must not be left in `drain`, where sticky clients still reach it.
+  if (server.state !== (line.disabled ? "maint" : "ready")) {
+    return `is ${server.state} in HAProxy but ${line.disabled ? "disabled" : "enabled"} in the config file`;
+  }
+  if (line.weight === undefined || line.weight === server.weight) return undefined;
+  return `has weight ${server.weight} in HAProxy but ${line.weight} in the config file`;
+}

@@ -1,0 +1,237 @@
+// HAProxy reports its state, the results of commands and configuration errors as text. This module
+// interprets it, so that a change in HAProxy's wording has to be handled in one place only.
+import { normalizeIp } from "../../../../base/cluster/address.js";
+import { OperatorError, type OperatorErrorCode } from "../../../../base/errors.js";
+import { sanitizeLine } from "../../../model/validation.js";
+
+/** Returns a field from the output of `show info`. */
+export function getShowInfoField(info: string, name: string): string | undefined {
+  return new RegExp(`^${name}: (.*)$`, "m").exec(info)?.[1];
+}
+
+/**
+ * Returns `pid@start` from the output of `show info`. The value changes with every restart and
+ * reload. The start time distinguishes processes in containers, where the same low PIDs recur.
+ */
+export function parseHaproxyProcessId(info: string): string {
+  const pid = getShowInfoField(info, "Pid");
+  if (pid === undefined) {
+    throw new OperatorError(
+      `unexpected response from HAProxy to "show info": ${info.slice(0, 80)}`,
+    );
+  }
+  // HAProxy before 2.5 reports no start time, so the PID alone identifies the process.
+  return `${pid}@${getShowInfoField(info, "Start_time_sec") ?? ""}`;
+}
+
+/** The flags of a `peers` section that mark the end of its resync from the local and remote peers. */
+const resyncFinishedMask = 0x01 | 0x02;
+
+/** Returns true if `show peers` lists an enabled section that has not finished its resync. */
+export function hasUnfinishedResync(response: string): boolean {
+  const sections = response.matchAll(/^0x.* id=\S+ (?:disabled|state)=0 flags=(0x[\da-f]+)/gm);
+  return [...sections].some(
+    ([, flags]) => (Number(flags) & resyncFinishedMask) !== resyncFinishedMask,
+  );
+}
+
+/** Returns true if `show table` lists a table that is not empty. */
+export function hasStickTableEntries(response: string): boolean {
+  return /^# table: .*\bused:[1-9]/m.test(response);
+}
+
+/** The `srv_admin_state` bits that a command, an agent check or the config file sets. */
+export const adminStateBits = {
+  forcedMaintenance: 0x01,
+  disabledInConfig: 0x04,
+  forcedDrain: 0x08,
+} as const;
+
+/** The `srv_agent_state` bits. */
+export const agentStateBits = { configured: 0x02, enabled: 0x04 } as const;
+
+/**
+ * The `srv_admin_state` bits that mean maintenance: forced by a command (0x01), inherited from a
+ * tracked server (0x02), or caused by a missing address (0x20). 0x04 is excluded, because it only
+ * records `disabled` in the config and stays set after the server is enabled. 0x40 (no host name)
+ * is always accompanied by 0x20.
+ */
+export const maintenanceStateMask = 0x01 | 0x02 | 0x20;
+
+/** The `srv_admin_state` bits that mean drain: forced by a command (8) or inherited (16). */
+export const drainStateMask = 0x08 | 0x10;
+
+/** Parses the servers' addresses from `show servers state`. */
+export function parseServerAddresses(response: string) {
+  const columns = ["be_name", "srv_name", "srv_addr", "srv_admin_state", "srv_port"] as const;
+  return parseServerStateRows(response, columns).map((row) => ({
+    backend: row.be_name,
+    name: row.srv_name,
+    ip: normalizeIp(row.srv_addr) ?? "",
+    port: Number(row.srv_port),
+    isInMaintenance: (Number(row.srv_admin_state) & maintenanceStateMask) !== 0,
+  }));
+}
+
+/**
+ * Parses `show servers state`: a version line, a `#` header and space-separated rows. Throws
+ * OperatorError for any other output.
+ */
+export function parseServerStateRows<Column extends string>(
+  response: string,
+  wanted: readonly Column[],
+): readonly ResponseRow<Column>[] {
+  const [version, header = "", ...lines] = response.split("\n");
+  if (version?.trim() !== "1" || !header.startsWith("# ")) {
+    throw new OperatorError(
+      `unexpected response from HAProxy to "show servers state": ${response.slice(0, 80)}`,
+    );
+  }
+  return pickColumns(lines, header.slice(2), " ", wanted);
+}
+
+/**
+ * Parses the CSV output of `show stat`, which has a `#` header and may have quoted cells. Returns
+ * no rows for any other output.
+ */
+export function parseStatRows<Column extends string>(
+  response: string,
+  wanted: readonly Column[],
+): readonly ResponseRow<Column>[] {
+  const [header = "", ...lines] = response.split("\n");
+  if (!header.startsWith("# ")) return [];
+  return pickColumns(lines.map(unquoteCells), header.slice(2), ",", wanted);
+}
+
+/**
+ * Removes CSV quoting. Commas inside quotes are replaced with NUL, so that the caller can split the
+ * line on commas.
+ */
+function unquoteCells(line: string): string {
+  if (!line.includes('"')) return line;
+  return line.replace(/"((?:[^"]|"")*)"/g, (_, cell: string) =>
+    cell.replaceAll('""', '"').replaceAll(",", "\0"),
+  );
+}
+
+/** A row's cells by column name. Missing cells are empty strings. */
+type ResponseRow<Column extends string> = Readonly<Record<Column, string>>;
+
+/**
+ * Extracts the requested columns. Rows have up to a hundred cells and each poll needs only a few,
+ * so each cell is found by scanning from the nearer end of the line instead of splitting it.
+ */
+function pickColumns<Column extends string>(
+  lines: readonly string[],
+  header: string,
+  separator: string,
+  wanted: readonly Column[],
+): readonly ResponseRow<Column>[] {
+  const columns = header.split(separator).map((name) => wanted.find((column) => column === name));
+  const middle = columns.length >> 1;
+  const last = columns.findLastIndex((name, column) => name !== undefined && column < middle);
+  const first = columns.findIndex((name, column) => name !== undefined && column >= middle);
+  const empty = Object.fromEntries(wanted.map((name) => [name, ""])) as Record<Column, string>;
+  return lines.map((line) => {
+    const row = { ...empty };
+    for (let column = 0, start = 0; column <= last; column += 1) {
+      const next = line.indexOf(separator, start);
+      if (next < 0) break;
+      const name = columns[column];
+      if (name !== undefined) row[name] = restoreCommas(line.slice(start, next));
+      start = next + 1;
+    }
+    for (let column = columns.length - 1, end = line.length; column >= first; column -= 1) {
+      if (first < 0 || end <= 0) break;
+      const start = line.lastIndexOf(separator, end - 1) + 1;
+      const name = columns[column];
+      if (name !== undefined) row[name] = restoreCommas(line.slice(start, end));
+      end = start - 1;
+    }
+    return row;
+  });
+}
+
+function restoreCommas(text: string): string {
+  return text.replaceAll("\0", ",");
+}
+
+/** The first match wins, so a specific pattern precedes a general one. */
+const replyPatterns = [
+  ["server-added", /^New server registered\.$/m],
+  ["server-deleted", /^Server deleted\.$/],
+  ["server-busy", /^Server still has connections/],
+  ["backend-not-found", /^Can't find backend/],
+  ["worker-not-found", /Can't find the target PID/],
+  ["not-found", /^(Can't find|No such (server|backend))/],
+  ["reload-in-progress", /^Success=0.*\n?.*still in progress/m],
+  ["reload-failed", /^Success=0/m],
+] as const;
+
+type ReplyCode = (typeof replyPatterns)[number][0] | "other";
+
+/**
+ * Matches the success messages of `set server addr`. Up to 2.8 HAProxy reports both address and
+ * port, and later versions report only what changed: `IP changed from '10.0.0.1' to '10.0.0.2', no
+ * need to change the port by 'stats socket command'`. A no-op returns `nothing changed`.
+ */
+const addressReplyPattern =
+  /^(IP changed from|port changed from|no need to change the (addr|port)|nothing changed)\b/;
+
+/** Matches summary lines that add no detail. */
+const summaryLinePattern =
+  /^config : (Error\(s\) found in configuration file|Fatal errors found in configuration)/;
+
+/**
+ * Maximum number of validator lines to include in an error. Later lines are usually repetitions.
+ */
+const maxErrorLines = 3;
+
+/** Classifies a reply from the runtime API or the master CLI. */
+export function classifyHaproxyReply(reply: string): ReplyCode {
+  return replyPatterns.find(([, pattern]) => pattern.test(reply))?.[0] ?? "other";
+}
+
+/** Returns true if the reply says that the backend or server does not exist. */
+export function isNotFoundReply(reply: string): boolean {
+  const code = classifyHaproxyReply(reply);
+  return code === "not-found" || code === "backend-not-found";
+}
+
+/** Returns true if the reply to `set server addr` reports success. */
+export function isSetAddressSuccessReply(reply: string): boolean {
+  return reply.split(", ").every((clause) => addressReplyPattern.test(clause));
+}
+
+/**
+ * Summarises the alerts in the validator's output, replacing the staging path with the real file
+ * name.
+ */
+export function summarizeHaproxyAlerts(output: string, staged: string, file: string): string {
+  const lines = output.split("\n").filter((line) => line.trim() !== "");
+  const alerts = lines.flatMap((line) => {
+    const message = /^\[ALERT\]\s*\([^)]*\)\s*:\s*(.*)$/.exec(line)?.[1];
+    return message === undefined || summaryLinePattern.test(message) ? [] : [message];
+  });
+  const relevant = alerts.length > 0 ? alerts : lines;
+  if (relevant.length === 0) return "no output";
+  const shown = relevant.slice(0, maxErrorLines).map((line) => {
+    const plain = line.replaceAll(staged, file).replace(/^config : /, "");
+    return sanitizeLine(plain, 300);
+  });
+  const omitted = relevant.length - shown.length;
+  return shown.join("; ") + (omitted > 0 ? `; and ${omitted} more` : "");
+}
+
+/** Classifies the alerts of a failed `haproxy -c`. */
+export function getValidationErrorCode(alerts: string): OperatorErrorCode {
+  return /could not resolve address/.test(alerts)
+    ? "GOSSIPD_ERR_HOST_NOT_FOUND"
+    : "GOSSIPD_ERR_FAILED";
+}
+
+/** Returns the line number in an alert such as `parsing [haproxy.cfg:20] : unknown keyword`. */
+export function parseHaproxyErrorLine(alerts: string): number | undefined {
+  const [, line] = /:(\d+)\]/.exec(alerts) ?? [];
+  return line === undefined ? undefined : Number(line);
+}

@@ -1,0 +1,273 @@
+import { createConnection } from "node:net";
+import { createDeferred } from "../../../../base/deferred.js";
+import { assert, OperatorError } from "../../../../base/errors.js";
+import { getErrnoCode } from "../../../../base/system-errors.js";
+import { pluralize } from "../../../../base/text/format-text.js";
+import { formatDuration } from "../../../../base/time/duration.js";
+import type { Millis } from "../../../../base/units.js";
+import { scheduleTimeout } from "../../../../system/timers.js";
+import { classifyHaproxyReply } from "./responses.js";
+
+/** Thrown when the master has no such worker, which is the case once an old worker has exited. */
+export class WorkerNotFoundError extends OperatorError {}
+
+/** Hints for the errors caused by a missing socket or by insufficient permissions. */
+const hints = {
+  runtime: {
+    missing: 'start HAProxy, or set "socket" to the path in its "stats socket" line',
+    denied: 'grant this user access with "user", "group" or "mode" on the "stats socket" line',
+  },
+  master: {
+    missing: "start HAProxy with -W and pass this path to -S",
+    denied: "grant this user access, for example with -S PATH,group,haproxy,mode,660",
+  },
+};
+
+type SocketKind = keyof typeof hints;
+
+function isAccessDenied(error: unknown): boolean {
+  const code = getErrnoCode(error);
+  return code === "EACCES" || code === "EPERM";
+}
+
+function describeSocketError({ code, message }: NodeJS.ErrnoException, kind: SocketKind): string {
+  if (code === "ENOENT") return `not found; ${hints[kind].missing}`;
+  if (code === "EACCES" || code === "EPERM") return `permission denied; ${hints[kind].denied}`;
+  return code === "ECONNREFUSED" ? "connection refused; check that HAProxy is running" : message;
+}
+
+/**
+ * Opens a connection that is destroyed once the returned `outcome` promise settles.
+ * `describeMissing` describes the missing response for the timeout error.
+ */
+function connect(kind: SocketKind, path: string, timeout: Millis, describeMissing: () => string) {
+  const socket = createConnection({ path }).setEncoding("utf8");
+  const { promise, resolve, reject } = createDeferred();
+  const fail = (detail: string, cause?: unknown): void =>
+    reject(
+      new OperatorError(`${kind} socket ${path}: ${detail}`, {
+        cause,
+        code: isAccessDenied(cause) ? "GOSSIPD_ERR_PERMISSION_DENIED" : undefined,
+      }),
+    );
+  socket.once("error", (error) => fail(describeSocketError(error, kind), error));
+  const onTimeout = (): void =>
+    fail(`${describeMissing()} within ${formatDuration(timeout)}; HAProxy may be hung`);
+  const outcome = promise
+    .finally(scheduleTimeout(timeout, onTimeout))
+    .finally(() => socket.destroy());
+  return { socket, outcome, succeed: resolve, fail };
+}
+
+/**
+ * The delimiter that follows every response in interactive mode. No response line starts with it.
+ * The master's prompt shows its state, as in `master[ReloadFailed]> `.
+ */
+const prompts = { runtime: /\n> /g, master: /\nmaster(?:\[\w{1,32}\])?> /g };
+const maxPromptLength = 48;
+
+/** Extra time for each command that the master forwards, which takes a new internal connection. */
+const forwardingTime: Millis = 5;
+
+/** Maximum total size of the responses to one batch. 5,000 servers take about 3 MB. */
+const maxBatchResponseBytes = 64 * 1024 * 1024;
+
+/**
+ * Client for HAProxy's runtime API on the `stats socket`, or on the master socket, which forwards
+ * commands to a worker.
+ *
+ * Each batch uses a new connection. A connection that is kept across a reload stays with the old
+ * worker, where its commands are silently lost.
+ *
+ * Batches run in interactive mode (`prompt`), in which every response ends with a prompt. Responses
+ * cannot otherwise be delimited reliably: success is often empty, and some responses (`Server
+ * deleted.`) lack a trailing newline. Interactive mode also allows one command per line, which
+ * avoids the long lines that joining commands with `;` would produce.
+ */
+export class RuntimeSocket {
+  readonly path: string;
+  readonly #timeout: Millis;
+  readonly #workerPrefix: string | undefined;
+
+  /**
+   * `timeout` applies to a whole batch. If `path` is a master socket, `workerPrefix` selects the
+   * worker: `@1` for the current one, or `@!PID`.
+   */
+  constructor(path: string, timeout: Millis, workerPrefix?: string) {
+    this.path = path;
+    this.#timeout = timeout;
+    this.#workerPrefix = workerPrefix;
+  }
+
+  /**
+   * Runs `commands` in order and returns one trimmed response for each. Throws OperatorError if any
+   * response is missing.
+   */
+  async send(commands: readonly string[]): Promise<readonly string[]> {
+    if (commands.length === 0) return [];
+    for (const command of commands) assertSafeCommand(command);
+    const prefix = this.#workerPrefix;
+    const kind = prefix === undefined ? "runtime" : "master";
+    const prompt = prompts[kind];
+    const lines =
+      prefix === undefined ? commands : commands.map((command) => `${prefix} ${command}`);
+    const countPrompts = (text: string): number => text.match(prompt)?.length ?? 0;
+    // The master's first prompt is not preceded by a newline.
+    let received = "\n";
+    let promptCount = 0;
+    let tail = received;
+    let isWorkerMissing = false;
+    const progress = (): string =>
+      `${Math.max(0, promptCount - 1)} of ${pluralize(commands.length, "response")}`;
+    const describeMissing = (): string =>
+      socket.connecting ? "no connection" : `only ${progress()}`;
+    const { socket, outcome, succeed, fail } = connect(
+      kind,
+      this.path,
+      this.#timeout + (prefix === undefined ? 0 : forwardingTime * commands.length),
+      describeMissing,
+    );
+    socket.once("connect", () => socket.write(`prompt\n${lines.join("\n")}\n`));
+    socket.once("close", () =>
+      fail(`connection closed after ${progress()}; HAProxy may have stopped or reloaded`),
+    );
+    socket.on("data", (chunk: string) => {
+      received += chunk;
+      if (received.length > maxBatchResponseBytes)
+        fail(`responses exceed ${maxBatchResponseBytes} bytes`);
+      const recent = tail + chunk;
+      promptCount += countPrompts(recent) - countPrompts(tail);
+      tail = recent.slice(-maxPromptLength);
+      // The master does not respond to the rest of a batch once it has failed to find the worker.
+      isWorkerMissing ||=
+        prefix !== undefined && classifyHaproxyReply(recent) === "worker-not-found";
+      if (isWorkerMissing || promptCount > commands.length) succeed();
+    });
+    await outcome;
+    if (isWorkerMissing)
+      throw new WorkerNotFoundError(`master socket ${this.path}: HAProxy has no worker ${prefix}`);
+    const [, ...responses] = received.split(prompt);
+    if (responses.pop() !== "" || responses.length !== commands.length) {
+      const detail = `got ${pluralize(responses.length, "response")} to ${pluralize(commands.length, "command")}`;
+      throw new OperatorError(`${kind} socket ${this.path}: ${detail}`);
+    }
+    return responses.map((response) => response.trim());
+  }
+}
+
+export type RuntimeApi = Pick<RuntimeSocket, "path" | "send">;
+
+/** Returns true if `text` can be part of a command. */
+export function isSafeInCommand(text: string): boolean {
+  return /^[\x20-\x7e]+$/.test(text) && !/[;\\#]|<</.test(text);
+}
+
+/**
+ * Asserts that a command cannot inject further commands. This is defence in depth, because all
+ * values are validated on input.
+ */
+function assertSafeCommand(command: string): void {
+  assert(isSafeInCommand(command), `invalid socket command: ${JSON.stringify(command)}`);
+}
+
+/** The process state that HAProxy's master reports. */
+export interface HaproxyMasterState {
+  readonly master: number;
+  /** Total number of reloads, successful or not. */
+  readonly reloads: number;
+  /**
+   * Number of failed reloads since the last successful one. A non-zero value means that the master
+   * is in wait mode.
+   */
+  readonly failed: number;
+  /** PID of the current worker, or undefined in the brief moment when there is none. */
+  readonly worker: number | undefined;
+  /** PIDs of the old workers that are still finishing their connections. */
+  readonly oldWorkers: readonly number[];
+}
+
+/** Maximum size of one response from the master. */
+const maxMasterResponseBytes = 4 * 1024 * 1024;
+
+/**
+ * Client for HAProxy's master socket (`-S`). Each request uses a new connection, because a reload
+ * closes all of them.
+ */
+export class MasterSocket {
+  readonly path: string;
+  readonly #timeout: Millis;
+
+  constructor(path: string, timeout: Millis) {
+    this.path = path;
+    this.#timeout = timeout;
+  }
+
+  /** Returns the runtime API of the worker with the PID `pid`, or else of the current worker. */
+  worker(pid?: number): RuntimeSocket {
+    return new RuntimeSocket(this.path, this.#timeout, pid === undefined ? "@1" : `@!${pid}`);
+  }
+
+  /** Runs `show proc`. Throws OperatorError if the response is missing or malformed. */
+  async state(timeout = this.#timeout): Promise<HaproxyMasterState> {
+    const response = await this.send("show proc", timeout);
+    const state = parseShowProc(response);
+    if (state === undefined) {
+      throw new OperatorError(
+        `master socket ${this.path}: unexpected response to "show proc": ${JSON.stringify(response.slice(0, 80))}; "master_socket" must be the path passed to haproxy -W -S`,
+      );
+    }
+    return state;
+  }
+
+  /**
+   * Sends one command and returns everything received until the master closes the connection.
+   * Throws OperatorError.
+   */
+  async send(command: string, timeout = this.#timeout): Promise<string> {
+    assert(/^[\x20-\x7e]+$/.test(command), `invalid socket command: ${JSON.stringify(command)}`);
+    let response = "";
+    const describeMissing = (): string => "no response";
+    const { socket, outcome, succeed, fail } = connect(
+      "master",
+      this.path,
+      timeout,
+      describeMissing,
+    );
+    // Half-close the connection after the command, because the master otherwise keeps it open.
+    socket.once("connect", () => socket.end(`${command}\n`));
+    socket.once("end", succeed);
+    socket.on("data", (chunk: string) => {
+      response += chunk;
+      if (response.length > maxMasterResponseBytes)
+        fail(`response exceeds ${maxMasterResponseBytes} bytes`);
+    });
+    await outcome;
+    return response.trim();
+  }
+}
+
+/**
+ * Parses the output of `show proc`. Versions before 2.5 have an extra relative PID column and no
+ * failure count, which is then taken as 0.
+ */
+export function parseShowProc(response: string): HaproxyMasterState | undefined {
+  let section = "";
+  let master: Pick<HaproxyMasterState, "master" | "reloads" | "failed"> | undefined;
+  let worker: number | undefined;
+  const oldWorkers: number[] = [];
+  for (const line of response.split("\n")) {
+    if (line.startsWith("#")) section = line.replace(/^#\s*/, "").trim();
+    const [, id = "", type] = /^(\d+)\s+(\w+)\s/.exec(line) ?? [];
+    const pid = Number(id);
+    if (type === "master") {
+      const [failedMarker = "", failed = 0] = /\[failed: (\d+)\]/.exec(line) ?? [];
+      const cells = line.replace(failedMarker, "").trim().split(/\s+/);
+      master = { master: pid, reloads: Number(cells.at(-3)), failed: Number(failed) };
+    } else if (type === "worker" && section === "workers") worker = pid;
+    else if (type === "worker") oldWorkers.push(pid);
+    // A line that is not understood may be a worker.
+    else if (section.endsWith("workers") && /^[^#]/.test(line.trim())) return undefined;
+  }
+  if (master === undefined || !Number.isSafeInteger(master.reloads)) return undefined;
+  return { ...master, worker, oldWorkers };
+}

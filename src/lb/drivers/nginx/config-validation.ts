@@ -1,0 +1,133 @@
+import { chmod, mkdir, readdir, readFile, symlink } from "node:fs/promises";
+import { basename, dirname, join, resolve } from "node:path";
+import { OperatorError } from "../../../base/errors.js";
+import type { Millis } from "../../../base/units.js";
+import type { Environment } from "../../../system/process-group.js";
+import {
+  nodeFileSystem,
+  readFileIfExists,
+  resolveSymlinks,
+  toFileSystemError,
+} from "../../file/disk.js";
+import { describeValidatorContext } from "../shared/process-locator.js";
+import { runProgram } from "../shared/run-program.js";
+import { withScratchDirectory, writeScratchFile } from "../shared/scratch-directory.js";
+import { stripNginxLogMetadata } from "./error-messages.js";
+import { rewriteIncludes } from "./includes.js";
+import type { NginxCommand } from "./installation.js";
+
+/** Maximum number of entries in a parent of the config directory that are mirrored. */
+const maxMirroredEntries = 500;
+
+export interface NginxValidationOptions extends NginxCommand {
+  /** The live file. `staged` is its proposed replacement. */
+  readonly file: string;
+  readonly staged: string;
+  readonly timeout: Millis;
+}
+
+/**
+ * Runs `nginx -t` on the whole configuration with the staged file substituted for the live one,
+ * which is not modified. nginx runs with the options and working directory of its master.
+ *
+ * If the staged file is the main config file and is in the same directory as the live one, it is
+ * tested directly. Otherwise the main file is copied to a temporary directory with its includes
+ * rewritten to lead to the staged file, and its siblings are symlinked there so that relative paths
+ * resolve. Throws OperatorError with nginx's output.
+ */
+export async function validateNginxConfig(options: NginxValidationOptions): Promise<void> {
+  await testStaged(options).catch((error: NodeJS.ErrnoException) => {
+    throw toFileSystemError(
+      `cannot validate ${options.file}`,
+      error,
+      error.path && ` (${error.path})`,
+    );
+  });
+}
+
+async function testStaged(options: NginxValidationOptions): Promise<void> {
+  const file = await resolveSymlinks(nodeFileSystem, options.file);
+  const mainFile = await resolveSymlinks(nodeFileSystem, options.mainFile);
+  // nginx resolves relative paths against the directory in the path that it was given, even if the
+  // main file is a symlink to another directory.
+  const root = await resolveSymlinks(nodeFileSystem, dirname(options.mainFile));
+  const stagedDirectory = await resolveSymlinks(nodeFileSystem, dirname(options.staged));
+  if (file === mainFile && stagedDirectory === root) {
+    return await runConfigTest(options, options.staged);
+  }
+  await withScratchDirectory(options.runAs, async (directory) => {
+    const mirror = await mirrorDirectory(root, directory);
+    await runConfigTest(options, await createTestMainFile(options, mirror, file, mainFile));
+  });
+}
+
+/**
+ * Creates a directory in `target` from which relative paths lead to the same files as from `root`,
+ * including paths that start with `../`. Returns its path.
+ */
+async function mirrorDirectory(root: string, target: string): Promise<string> {
+  const name = basename(root);
+  const mirror = join(target, name);
+  await mkdir(mirror, { recursive: true });
+  // The umask may exclude the user as whom nginx runs.
+  if (name !== "") await chmod(mirror, 0o755);
+  for (const entry of await readdir(root)) await symlink(join(root, entry), join(mirror, entry));
+  const siblings = name === "" ? [] : await readdir(dirname(root)).catch(() => []);
+  for (const entry of siblings.slice(0, maxMirroredEntries)) {
+    if (entry !== name) await symlink(resolve(root, "..", entry), join(target, entry));
+  }
+  return mirror;
+}
+
+async function createTestMainFile(
+  { staged, runAs, mainFile: configuredMainFile }: NginxValidationOptions,
+  directory: string,
+  file: string,
+  mainFile: string,
+): Promise<string> {
+  const root = dirname(configuredMainFile);
+  let copies = 0;
+  const copy = (text: string | Buffer): Promise<string> => {
+    copies += 1;
+    return writeScratchFile(join(directory, `.gossipd-copy-${copies}`), text, runAs);
+  };
+  const bytes = await readFileIfExists(nodeFileSystem, file === mainFile ? staged : mainFile);
+  if (bytes === undefined) throw new OperatorError(`${configuredMainFile} does not exist`);
+  const text = bytes.toString("utf8");
+  if (file === mainFile) return copy(text);
+  // Another user cannot read a file that was staged in the state directory.
+  const isPrivate = runAs !== undefined && staged !== file && dirname(staged) !== dirname(file);
+  const replacement = isPrivate ? await copy(await readFile(staged)) : staged;
+  const main = await rewriteIncludes(text, { file, replacement, copy, root });
+  if (main === undefined) {
+    throw new OperatorError(
+      `${configuredMainFile} does not include ${file}, so nginx would never load it; add an include directive, or set "main_file"`,
+    );
+  }
+  return copy(main);
+}
+
+async function runConfigTest(options: NginxValidationOptions, mainFile: string): Promise<void> {
+  const { args = [], binary, cwd, timeout, staged, file, runAs: user } = options;
+  const argv = [binary, "-t", "-q", ...args, "-c", mainFile];
+  const { failure } = await runProgram(argv, {
+    timeout,
+    cwd,
+    user,
+    env: createNginxEnvironment(options),
+  });
+  if (failure === undefined) return;
+  // Report the real file name, because the staged file is deleted before the operator sees the
+  // error.
+  const detail = stripNginxLogMetadata(failure.replaceAll(staged, file));
+  throw new OperatorError(
+    `nginx rejected the config: ${detail}${describeValidatorContext(options)}`,
+  );
+}
+
+/** Returns the environment in which to run nginx. Another user must not see our variables. */
+function createNginxEnvironment({ runAs }: NginxCommand): Environment {
+  // nginx interprets this variable as the list of sockets that it inherits in a binary upgrade.
+  const { NGINX: _, ...env } = process.env;
+  return runAs === undefined ? env : {};
+}

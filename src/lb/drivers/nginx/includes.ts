@@ -1,0 +1,105 @@
+import { readdir } from "node:fs/promises";
+import { basename, dirname, join, resolve } from "node:path";
+import { OperatorError } from "../../../base/errors.js";
+import { nodeFileSystem, readFileIfExists, resolveSymlinks } from "../../file/disk.js";
+import { flattenDirectives, parseNginxConfig } from "./config-parser.js";
+
+// nginx has no option that substitutes one file for another. We therefore follow the `include`
+// directives on disk to validate a replacement for an included file, and to determine which of
+// several masters loads it.
+
+/** Maximum include depth. Also breaks include cycles. */
+export const maxIncludeDepth = 10;
+
+/** The file to substitute in an nginx include tree, and its replacement. */
+interface IncludeSubstitution {
+  /** The included file to replace. */
+  readonly file: string;
+  /** The file to include instead. */
+  readonly replacement: string;
+  /** Writes `text` to a temporary file and returns its path. */
+  copy(text: string): Promise<string>;
+  /** Directory of the main file. nginx resolves all relative includes against it. */
+  readonly root: string;
+}
+
+/**
+ * Rewrites every `include` that leads to `substitution.file` so that it leads to the replacement.
+ * Intermediate files are copied, and all others are included in place. Returns undefined if no
+ * include leads to the file.
+ */
+export async function rewriteIncludes(
+  text: string,
+  substitution: IncludeSubstitution,
+  depth = 0,
+): Promise<string | undefined> {
+  if (depth > maxIncludeDepth)
+    throw new OperatorError("include directives are nested more than 10 levels deep");
+  const parts: string[] = [];
+  let offset = 0;
+  for (const { name, args, start, end } of flattenDirectives(parseNginxConfig(text))) {
+    if (name !== "include" || args[0] === undefined) continue;
+    const files = await expandGlob(resolve(substitution.root, args[0]));
+    const replaced = await Promise.all(
+      files.map((path) => substitutePath(path, substitution, depth)),
+    );
+    if (replaced.every((path) => path === undefined)) continue;
+    const includes = files.map(
+      (path, index) => `include ${JSON.stringify(replaced[index] ?? path)};`,
+    );
+    parts.push(text.slice(offset, start), includes.join(" "));
+    offset = end;
+  }
+  return parts.length > 0 ? [...parts, text.slice(offset)].join("") : undefined;
+}
+
+async function substitutePath(path: string, substitution: IncludeSubstitution, depth: number) {
+  const real = await resolveSymlinks(nodeFileSystem, path);
+  if (real === substitution.file) return substitution.replacement;
+  const text = (await readFileIfExists(nodeFileSystem, real))?.toString("utf8");
+  const copy = text?.includes("include")
+    ? await rewriteIncludes(text, substitution, depth + 1)
+    : undefined;
+  return copy === undefined ? undefined : substitution.copy(copy);
+}
+
+/** Expands a glob(7) pattern. The result is sorted, and wildcards do not match dotfiles. */
+export async function expandGlob(pattern: string): Promise<readonly string[]> {
+  if (!/[*?[]/.test(pattern)) return [pattern];
+  const directories = await expandGlob(dirname(pattern));
+  const matches = globToRegExp(basename(pattern));
+  const paths = await Promise.all(
+    directories.map(async (directory) => {
+      const names = await readdir(directory).catch(() => []);
+      return names.filter((name) => matches.test(name)).map((name) => join(directory, name));
+    }),
+  );
+  return paths.flat().sort();
+}
+
+/** Converts a glob(7) pattern for a file name or a path. */
+export function globToRegExp(glob: string): RegExp {
+  const body = glob.replace(/\[!?[^\]]+\]|[\s\S]/g, (part) => {
+    if (part === "*") return "[^/]*";
+    if (part === "?") return "[^/]";
+    if (part.length > 1) return part.replace(/^\[!/, "[^").replaceAll("\\", "\\\\");
+    return part.replace(/[\\^$.|+(){}[\]]/g, "\\$&");
+  });
+  return new RegExp(`^${glob.startsWith(".") ? "" : "(?!\\.)"}${body}$`);
+}
+
+/** Returns true if `mainFile` is the `target` file or includes it. */
+export async function isFileLoadedBy(mainFile: string, target: string): Promise<boolean> {
+  const main = await resolveSymlinks(nodeFileSystem, mainFile);
+  if (main === target) return true;
+  const text = (await readFileIfExists(nodeFileSystem, main))?.toString("utf8") ?? "";
+  const copy = async () => "";
+  return (
+    (await rewriteIncludes(text, {
+      file: target,
+      replacement: "",
+      copy,
+      root: dirname(mainFile),
+    })) !== undefined
+  );
+}

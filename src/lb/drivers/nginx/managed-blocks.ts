@@ -1,0 +1,289 @@
+import { redactUrl } from "../../../base/cluster/address.js";
+import { OperatorError, runIgnoringOperatorError } from "../../../base/errors.js";
+import { sortEntriesByKey } from "../../../base/text/compare-strings.js";
+import type { Millis } from "../../../base/units.js";
+import { isRecordLine, stripBlockRecords } from "../../blocks/block-record.js";
+import {
+  copyManagedBlocks,
+  findManagedBlocks,
+  formatMarkers,
+  listBlockNames,
+  type ManagedBlock,
+  replaceManagedBlocks,
+} from "../../blocks/marker.js";
+import { findNamedBlocks, requireServicePools } from "../../blocks/service-markers.js";
+import { renderTemplate } from "../../blocks/template.js";
+import type { BalancerConfig } from "../../config/config.js";
+import { findPoolConfig, getServiceName } from "../../config/service-pools.js";
+import { servicesBlock } from "../../model/block-names.js";
+import type { DesiredPool, DesiredState, LiveServer, StaticServer } from "../../model/state.js";
+import type { StateStore } from "../../model/state-store.js";
+import { computeShortHash } from "../../model/text-hash.js";
+import { flattenDirectives, parseNginxConfig } from "./config-parser.js";
+import { listStaticServers, type PoolBlock, renderPoolBlock } from "./pool-block.js";
+import {
+  isMemberLine,
+  listPreservedLines,
+  ownLineSuffix,
+  parseServerLines,
+  parseUpstreamServers,
+} from "./server-lines.js";
+import { renderServicesBlock, requireServicesBlock } from "./service-block.js";
+import { extractUpstreamLines, type UpstreamNeighbours } from "./upstreams.js";
+
+/** Name of the managed block in the location that reports the live config generation. */
+const generationBlock = "generation";
+
+type BlockLines = ReadonlyMap<string, readonly string[]>;
+
+/**
+ * Returns the config generation: a hash of all server lines as 12 hex digits. nginx serves this
+ * value at the generation URL, which shows what it has loaded.
+ */
+export function computeConfigGeneration(lines: BlockLines): string {
+  return computeShortHash(JSON.stringify(sortEntriesByKey(lines)));
+}
+
+/** Reads and renders the parts of an nginx config file that one balancer manages. */
+export class NginxManagedBlocks {
+  /**
+   * When the blocks last changed, across all versions given to {@link noteVersion}. An edit outside
+   * them changes the file's timestamps, but not this time. It is on the wall clock, as they are.
+   */
+  unchangedSince: Millis = Number.POSITIVE_INFINITY;
+  #noted: { readonly text: string; readonly hash: string | undefined } | undefined;
+  readonly #config: BalancerConfig;
+  readonly #generationUrl: string | undefined;
+  readonly #pools: readonly string[];
+  /** The managed blocks other than those of the pools. */
+  readonly #otherBlocks: readonly string[];
+  readonly #stateStore: StateStore;
+  /** The weight scale with which each pool was last rendered. */
+  readonly #scales = new Map<string, PoolBlock["toNominalWeight"]>();
+
+  constructor(config: BalancerConfig, generationUrl: string | undefined, stateStore: StateStore) {
+    this.#config = config;
+    this.#generationUrl = generationUrl;
+    this.#pools = config.pools.map(({ name }) => name);
+    this.#otherBlocks = config.services ? [generationBlock, servicesBlock] : [generationBlock];
+    this.#stateStore = stateStore;
+  }
+
+  async render(
+    current: string | undefined,
+    desired: DesiredState,
+    getNeighbours: (pool: string) => UpstreamNeighbours,
+  ): Promise<string> {
+    const { file, template } = this.#config;
+    for (const pool of this.#scales.keys()) if (this.#isService(pool)) this.#scales.delete(pool);
+    const renderPools = (blocks: readonly ManagedBlock[] = []): BlockLines => {
+      const existing = trimBlocks(blocks);
+      return new Map(
+        desired.pools.map((pool) => [
+          pool.name,
+          this.#renderPool(pool, existing.get(pool.name) ?? [], getNeighbours(pool.name)),
+        ]),
+      );
+    };
+    if (template !== undefined) {
+      // The previous output has a block for each pool whose lines came from gossipd.
+      const options = { file, optional: this.#pools };
+      const blocks = runIgnoringOperatorError(() => findManagedBlocks(current ?? "", [], options));
+      return await this.#renderTemplate(template, desired, renderPools(blocks));
+    }
+    if (current === undefined) {
+      throw new OperatorError(
+        `${file} does not exist; create it (see handlers/lb/nginx.conf for a sample), or set "template"`,
+      );
+    }
+    this.#requireGeneration(current);
+    const lines = renderPools(findManagedBlocks(current, this.#pools, { file }));
+    const blocks = new Map([...lines].filter(([pool]) => !this.#isService(pool)));
+    if (desired.services !== undefined) {
+      requireServicesBlock(current, file);
+      blocks.set(
+        servicesBlock,
+        renderServicesBlock(desired, (pool) => lines.get(pool) ?? []),
+      );
+    }
+    const options = { file, optional: this.#otherBlocks };
+    const text = replaceManagedBlocks(current, blocks, options);
+    const generation = new Map([[generationBlock, [`return 200 "${this.hash(text)}\\n";`]]]);
+    return replaceManagedBlocks(text, generation, options);
+  }
+
+  async #renderTemplate(
+    template: string,
+    desired: DesiredState,
+    lines: BlockLines,
+  ): Promise<string> {
+    const { services } = desired;
+    const routes = services?.map(({ hosts, pool }) => [pool, ...hosts].join(" "));
+    const generation = computeConfigGeneration(
+      omitRecords(routes === undefined ? lines : new Map([...lines, [servicesBlock, routes]])),
+    );
+    const text = await renderTemplate({ template, desired, lines, generation });
+    // A template that formats its own server lines uses the nominal weights.
+    if (!text.includes(ownLineSuffix)) this.#scales.clear();
+    if (services !== undefined)
+      requireServicePools(desired, [...this.#readServicePools(text).keys()], template, "upstream");
+    return text;
+  }
+
+  listStaticServers(
+    text: string,
+    pools: readonly DesiredPool[] = [],
+  ): ReadonlyMap<string, readonly StaticServer[]> {
+    const { file, template } = this.#config;
+    if (template !== undefined) return new Map();
+    const blocks = trimBlocks(findManagedBlocks(text, this.#pools, { file }));
+    return new Map(
+      [...blocks].map(([name, lines]) => {
+        const pool = pools.find((candidate) => candidate.name === name);
+        return [name, listStaticServers(lines, pool, findPoolConfig(this.#config, name))];
+      }),
+    );
+  }
+
+  copy(text: string, source: string): string {
+    const { file } = this.#config;
+    return copyManagedBlocks(text, source, this.#pools, { file, optional: this.#otherBlocks });
+  }
+
+  /**
+   * Returns `text` with each block reduced to the parts that nginx could reject, which excludes the
+   * members' values.
+   */
+  shape(text: string): string {
+    if (this.#config.template !== undefined) return text;
+    const reduceBlock = (lines: readonly string[]): readonly string[] => {
+      const servers = parseServerLines(lines).map((line) =>
+        isMemberLine(line)
+          ? line.options.filter((option) => !option.startsWith("weight=")).join(" ")
+          : line.line,
+      );
+      const preserved = listPreservedLines(lines)
+        .map((line) => line.text)
+        .filter((line) => !line.startsWith("#"));
+      return [...preserved, ...new Set(servers.filter(Boolean).sort())];
+    };
+    const reduceFile = (): string => {
+      const pools = [...this.#readBlocks(text)].map(
+        ([pool, lines]) => [pool, reduceBlock(lines)] as const,
+      );
+      // The members of all services have the same options, and their upstreams are never empty.
+      const services = [...this.#readServicesBlock(text)].map(
+        ([name, lines]) => [name, lines.filter((line) => !line.endsWith(ownLineSuffix))] as const,
+      );
+      const blocks = new Map([...pools, ...services, [generationBlock, []]]);
+      return replaceManagedBlocks(text, blocks, { optional: this.#otherBlocks });
+    };
+    // Without valid markers there are no managed blocks to strip, so return the text unchanged.
+    return runIgnoringOperatorError(reduceFile) ?? text;
+  }
+
+  /**
+   * Returns a hash that identifies a configuration. In marker mode, it covers only the managed
+   * blocks.
+   */
+  hash(text: string): string {
+    if (this.#config.template !== undefined) return computeShortHash(stripBlockRecords(text));
+    return computeConfigGeneration(
+      new Map([...this.#readBlocks(text), ...this.#readServicesBlock(text)]),
+    );
+  }
+
+  /** Records a version of the file that gossipd has read or rendered. */
+  noteVersion(text: string): void {
+    if (text === this.#noted?.text) return;
+    const hash = runIgnoringOperatorError(() => this.hash(text));
+    if (hash !== this.#noted?.hash) this.unchangedSince = Date.now();
+    this.#noted = { text, hash };
+  }
+
+  /** Returns the servers in `text`, with their weights as written. */
+  parseServers(text: string): readonly LiveServer[] {
+    const services = this.#readServicePools(text);
+    if (this.#config.template === undefined) {
+      return [...this.#readBlocks(text), ...services].flatMap(([pool, lines]) =>
+        parseUpstreamServers(pool, lines, isMemberLine),
+      );
+    }
+    // A template can also output markers.
+    const hasMarkers = listBlockNames(text).some((name) => name !== "" && !services.has(name));
+    const blocks = hasMarkers ? this.#readBlocks(text) : undefined;
+    const pools = this.#pools.map(
+      (pool) => [pool, blocks?.get(pool) ?? extractUpstreamLines(text, pool)] as const,
+    );
+    return [...pools, ...services].flatMap(([pool, lines]) => parseUpstreamServers(pool, lines));
+  }
+
+  /** Adds the server's weight on the scale of the desired state. */
+  withNominalWeight(server: LiveServer): LiveServer {
+    const convert = this.#scales.get(server.pool);
+    return convert === undefined ? server : { ...server, nominalWeight: convert(server) };
+  }
+
+  #renderPool(
+    pool: DesiredPool,
+    current: readonly string[],
+    neighbours: UpstreamNeighbours,
+  ): readonly string[] {
+    const request = { config: this.#config, stateStore: this.#stateStore, neighbours, current };
+    const { lines, record, toNominalWeight } = renderPoolBlock(pool, request);
+    this.#scales.set(pool.name, toNominalWeight);
+    // Services came with today's defaults and have no hand-written lines, so they need no record.
+    return this.#isService(pool.name) ? lines : [...lines, ...record];
+  }
+
+  #readBlocks(text: string): BlockLines {
+    const blocks = findManagedBlocks(text, this.#pools, { file: this.#config.file });
+    return omitRecords(trimBlocks(blocks));
+  }
+
+  /** The result is empty if the balancer has no services or the block is missing. */
+  #readServicesBlock(text: string): BlockLines {
+    const { file, services } = this.#config;
+    return trimBlocks(services === undefined ? [] : findNamedBlocks(text, servicesBlock, file));
+  }
+
+  /** A service's pool is the upstream with its name, unless a template has output markers for it. */
+  #readServicePools(text: string): BlockLines {
+    const { file, services } = this.#config;
+    if (services === undefined) return new Map();
+    const config = parseNginxConfig(text);
+    const upstreams = flattenDirectives(config)
+      .flatMap(({ name, args: [pool = ""] }) => (name === "upstream" ? pool : []))
+      .filter((pool) => this.#isService(pool))
+      .map((pool) => [pool, extractUpstreamLines(text, pool, config)] as const);
+    const optional = listBlockNames(text).filter((name) => this.#isService(name));
+    return new Map([...upstreams, ...trimBlocks(findManagedBlocks(text, [], { file, optional }))]);
+  }
+
+  #isService(pool: string): boolean {
+    return getServiceName(this.#config, pool) !== undefined;
+  }
+
+  #requireGeneration(text: string): void {
+    const { file } = this.#config;
+    const url = this.#generationUrl;
+    if (url === undefined) return;
+    const blocks = findManagedBlocks(text, this.#pools, { file, optional: [generationBlock] });
+    if (blocks.some(({ name }) => name === generationBlock)) return;
+    const [begin, end] = formatMarkers(generationBlock);
+    throw new OperatorError(
+      `${file} has no generation block for ${redactUrl(url)}; add the lines "${begin}" and "${end}" to the location block that serves this URL`,
+    );
+  }
+}
+
+function trimBlocks(blocks: readonly ManagedBlock[]): BlockLines {
+  return new Map(blocks.map(({ name, lines }) => [name, lines.map((line) => line.trim())]));
+}
+
+/** A record means nothing to nginx, so a change to it must not cause a reload. */
+function omitRecords(blocks: BlockLines): BlockLines {
+  return new Map(
+    [...blocks].map(([name, lines]) => [name, lines.filter((line) => !isRecordLine(line))]),
+  );
+}

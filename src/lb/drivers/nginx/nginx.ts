@@ -1,0 +1,282 @@
+import { stat } from "node:fs/promises";
+import { asOperatorErrorOrRethrow } from "../../../base/errors.js";
+import type { StructuredLogger } from "../../../base/log.js";
+import type { Instant, Millis } from "../../../base/units.js";
+import { readProcessStartTime } from "../../../system/processes.js";
+import type { BalancerConfig, NginxConfig } from "../../config/config.js";
+import { CachedFile } from "../../file/disk.js";
+import { type HealthCheckTransport, plainTcpTransport } from "../../health-check.js";
+import {
+  compareByPoolAndName,
+  createFailedObservation,
+  type DesiredPool,
+  type DesiredState,
+  type LiveServer,
+  type ProxyObservation,
+  type ProxyPlan,
+  type StaticServer,
+} from "../../model/state.js";
+import { computeShortHash } from "../../model/text-hash.js";
+import type { ProxyDriver, ProxyDriverDeps } from "../proxy-driver.js";
+import { drainPollInterval } from "../shared/removed-servers.js";
+import { NginxConfigReader } from "./config-reader.js";
+import { validateNginxConfig } from "./config-validation.js";
+import { NginxInstanceLocator } from "./installation.js";
+import { NginxManagedBlocks } from "./managed-blocks.js";
+import { listOldWorkerWaits, NginxOldWorkers } from "./old-workers.js";
+import { isActiveWorker, type NginxProcesses } from "./processes.js";
+import { reloadNginx, reportsOtherGeneration, waitForConfigGeneration } from "./reload.js";
+import { detectNginxCheckTransport } from "./routes.js";
+import { createMemberAssigner } from "./server-lines.js";
+import { emptyServiceRule, lacksEmptyServiceRule } from "./service-block.js";
+import { findNeighbours } from "./upstreams.js";
+import { type NginxLoadedConfig, WorkerConfigTracker } from "./worker-config-tracker.js";
+
+interface NginxObservation extends ProxyObservation {
+  /** The config of the active workers. */
+  readonly loaded?: NginxLoadedConfig;
+}
+
+/** Tolerance when comparing file timestamps with process start times. */
+const clockSlack: Millis = 100;
+
+/** How far a process start time can be off, because /proc reports it in ticks of 10 ms. */
+const startTimeError: Millis = 30;
+
+/**
+ * Time for which a retry polls the `generation` URL. It is short, because no server can be removed
+ * in the meantime.
+ */
+const retryVerificationTimeout: Millis = 500;
+
+/** Proxy driver for nginx, where every change needs a file write and a reload. */
+export class NginxDriver implements ProxyDriver {
+  readonly #config: BalancerConfig;
+  readonly #nginx: NginxConfig;
+  readonly #log: StructuredLogger;
+  readonly #file: CachedFile;
+  readonly #blocks: NginxManagedBlocks;
+  readonly #reader: NginxConfigReader;
+  readonly #locator: NginxInstanceLocator;
+  readonly #workerConfigs: WorkerConfigTracker;
+  readonly #oldWorkers: NginxOldWorkers;
+  /** The servers of the active workers, as last observed or loaded. */
+  #served: readonly LiveServer[] = [];
+  /** The desired state of the latest plan. */
+  #desired: DesiredState | undefined;
+  /** Whether the config lacked {@link emptyServiceRule} at the last render, which has been logged. */
+  #lacksEmptyServiceRule = false;
+
+  constructor(config: BalancerConfig, nginx: NginxConfig, deps: ProxyDriverDeps) {
+    this.#config = config;
+    this.#nginx = nginx;
+    this.#log = deps.log;
+    this.#file = new CachedFile(config.file);
+    this.#blocks = new NginxManagedBlocks(config, nginx.generation, deps.stateStore);
+    this.#reader = new NginxConfigReader(config.file);
+    this.#locator = new NginxInstanceLocator(config, nginx, deps.now);
+    this.#workerConfigs = new WorkerConfigTracker(deps.stateStore);
+    this.#oldWorkers = new NginxOldWorkers(config, this.#reader);
+  }
+
+  async observe(): Promise<NginxObservation> {
+    let text: string | undefined;
+    try {
+      text = await this.#readFile();
+      const { installation, processes } = await this.#locator.findInstance(text);
+      const { workers } = processes;
+      const loaded = this.#workerConfigs.find(workers) ?? (await this.#infer(processes, text));
+      this.#served = loaded.servers;
+      const process = computeProcessId(processes, loaded);
+      await this.#reader.refreshFor(process, installation.mainFile);
+      // This follows the other files, so that no transport is derived from the managed one alone.
+      this.#reader.setManagedText(text);
+      const previous = this.#workerConfigs.listPrevious();
+      const servers = await this.#oldWorkers.observe(
+        workers,
+        previous,
+        loaded.servers,
+        this.#desired,
+      );
+      return {
+        error: undefined,
+        process,
+        isOutdated: loaded.isOutdated === true,
+        servers: servers.map((it) => this.#blocks.withNominalWeight(it)).sort(compareByPoolAndName),
+        oldWorkers: workers.filter((worker) => !isActiveWorker(worker)).length,
+        loaded,
+      };
+    } catch (error) {
+      if (text !== undefined) this.#reader.setManagedText(text);
+      return createFailedObservation(asOperatorErrorOrRethrow(error).message);
+    }
+  }
+
+  checkTransport(pool: string): HealthCheckTransport {
+    const config = this.#reader.getTree();
+    // A failed check is retried, whereas a TCP-only check could admit a hung server.
+    return config === undefined ? plainTcpTransport : detectNginxCheckTransport(config, pool);
+  }
+
+  async render(current: string | undefined, desired: DesiredState): Promise<string> {
+    if (current !== undefined) this.#reader.setManagedText(current);
+    const text = await this.#blocks.render(current, desired, (pool) =>
+      findNeighbours(this.#reader.getTree() ?? [], pool),
+    );
+    if (desired.services !== undefined && this.#config.template === undefined)
+      this.#checkServiceSetup();
+    return text;
+  }
+
+  listStaticServers(
+    text: string,
+    pools?: readonly DesiredPool[],
+  ): ReadonlyMap<string, readonly StaticServer[]> {
+    return this.#blocks.listStaticServers(text, pools);
+  }
+
+  copyManagedBlocks(text: string, source: string): string {
+    return this.#blocks.copy(text, source);
+  }
+
+  shape(text: string): string {
+    return this.#blocks.shape(text);
+  }
+
+  async check(staged: string, text: string): Promise<void> {
+    const { file, checkTimeout: timeout } = this.#config;
+    const installation = await this.#locator.findInstallation(text);
+    await validateNginxConfig({ ...installation, file, staged, timeout });
+  }
+
+  plan(_now: Instant, desired: DesiredState, text: string, observed: ProxyObservation): ProxyPlan {
+    this.#desired = desired;
+    this.#blocks.noteVersion(text);
+    const waits = listOldWorkerWaits(observed.servers);
+    const reload = this.#reloadReason(text, observed);
+    const recheckAfter = waits.length === 0 ? undefined : drainPollInterval;
+    return { steps: [], reload, waits, recheckAfter };
+  }
+
+  async closeConnections(server: LiveServer): Promise<number> {
+    return this.#oldWorkers.closeConnections(server, this.#desired);
+  }
+
+  async reload(desired: DesiredState, text: string): Promise<void> {
+    const deadline = performance.now() + this.#config.reloadTimeout;
+    const url = this.#nginx.generation;
+    const { installation, processes } = await this.#locator.findInstance(text);
+    const replaceWorkers = () =>
+      this.#replaceWorkers(processes, installation.errorLog, desired, text);
+    if (url === undefined) return await replaceWorkers();
+    const loaded = this.#workerConfigs.find(processes.workers);
+    const isRetry = loaded?.isUnverified === true && loaded.generation === this.#blocks.hash(text);
+    // After a failed verification, new workers help only if the current ones have another config.
+    if (!isRetry || (await reportsOtherGeneration(url, text))) await replaceWorkers();
+    const timeout = isRetry ? retryVerificationTimeout : Math.max(0, deadline - performance.now());
+    await waitForConfigGeneration(url, text, timeout);
+    this.#workerConfigs.markVerified();
+  }
+
+  async #replaceWorkers(
+    before: NginxProcesses,
+    errorLog: string | undefined,
+    desired: DesiredState,
+    text: string,
+  ): Promise<void> {
+    const ids = before.workers.map(({ id }) => id);
+    this.#oldWorkers.tracker.recordReload(desired, ids);
+    const after = await reloadNginx(before, errorLog, this.#config.reloadTimeout);
+    this.#recordLoaded(after, text, desired, this.#nginx.generation !== undefined);
+  }
+
+  /** Checks the operator's part of the config, which may be in any file. */
+  #checkServiceSetup(): void {
+    const lacksRule = lacksEmptyServiceRule(this.#reader.getTree() ?? []);
+    if (lacksRule && !this.#lacksEmptyServiceRule) {
+      this.#log.warn(
+        { balancer: this.#config.name, rule: emptyServiceRule },
+        "services without servers will answer 502; add this rule before proxy_pass to answer 503",
+      );
+    }
+    this.#lacksEmptyServiceRule = lacksRule;
+  }
+
+  #reloadReason(text: string, { error, loaded }: NginxObservation): string | undefined {
+    if (error !== undefined) return undefined;
+    if (loaded?.generation === undefined) return "cannot determine which config nginx has loaded";
+    if (loaded.generation !== this.#blocks.hash(text))
+      return "nginx is running an older version of the config file";
+    return loaded.isUnverified && this.#nginx.generation !== undefined
+      ? "the generation URL has not confirmed the last reload"
+      : undefined;
+  }
+
+  #recordLoaded(
+    { workers }: NginxProcesses,
+    text: string,
+    desired = this.#desired,
+    isUnverified = false,
+  ): NginxLoadedConfig {
+    const loaded = {
+      generation: this.#blocks.hash(text),
+      ...(isUnverified && { isUnverified }),
+      workers: workers.filter(isActiveWorker).map(({ id }) => id),
+      servers: this.#blocks.parseServers(text).map(createMemberAssigner(desired)),
+    };
+    const assumed = [...(this.#workerConfigs.last?.servers ?? loaded.servers), ...this.#served];
+    this.#workerConfigs.record(loaded, workers, assumed);
+    this.#served = loaded.servers;
+    return loaded;
+  }
+
+  /**
+   * Infers which config the workers loaded when gossipd did not start them. They are assumed to
+   * have the current file if it has not changed since they started.
+   */
+  async #infer(processes: NginxProcesses, text: string): Promise<NginxLoadedConfig> {
+    const starts = await Promise.all(
+      processes.workers.filter(isActiveWorker).map(({ pid }) => readProcessStartTime(pid)),
+    );
+    const first = Math.min(...starts.map((start) => start ?? 0));
+    // Use ctime, because a file that was renamed into place keeps its older mtime.
+    const { ctimeMs } = await stat(this.#config.file).catch(() => ({ ctimeMs: Number.NaN }));
+    // Workers can start seconds after the master read the file, because of DNS lookups,
+    // certificates or an occupied port. If the file differs from the last recorded config, require
+    // a larger margin before assuming that they loaded it.
+    const { last } = this.#workerConfigs;
+    const isUnchanged = last?.generation === this.#blocks.hash(text);
+    const slack = clockSlack + (isUnchanged ? 0 : this.#config.reloadTimeout);
+    // An operator who edits the file usually reloads right away, so the timestamps cannot show which
+    // version the workers have. That does not matter if the edit left the managed blocks alone.
+    // A file that was written after the workers started may have replaced a version that gossipd
+    // never saw.
+    const { unchangedSince } = this.#blocks;
+    const changedAt =
+      ctimeMs > first + startTimeError ? ctimeMs : Math.min(ctimeMs, unchangedSince);
+    if (starts.length > 0 && first > changedAt + slack) return this.#recordLoaded(processes, text);
+    // Without a record, the servers that were in the file when gossipd first read it are the best
+    // guess, because it may have written the file since.
+    const guess = this.#served.length > 0 ? this.#served : undefined;
+    const servers = last?.servers ?? guess ?? this.#blocks.parseServers(text);
+    const isOutdated = first > 0 && ctimeMs > first + clockSlack;
+    return { generation: undefined, workers: [], servers, isOutdated };
+  }
+
+  /** Returns the managed file's contents, or an empty string if it does not exist. */
+  async #readFile(): Promise<string> {
+    const text = (await this.#file.read())?.text ?? "";
+    this.#blocks.noteVersion(text);
+    return text;
+  }
+}
+
+/**
+ * Returns an ID that changes with every restart and reload, including external ones, but not when a
+ * crashed worker is respawned.
+ */
+function computeProcessId({ master, workers }: NginxProcesses, loaded: NginxLoadedConfig): string {
+  const present = workers.filter(isActiveWorker).map(({ id }) => id);
+  const ids = loaded.workers.length > 0 ? loaded.workers : present.sort();
+  return `${master.pid}-${computeShortHash([master.id, ...ids].join())}`;
+}

@@ -1,0 +1,162 @@
+import { constants, open, stat } from "node:fs/promises";
+import { setTimeout as sleep } from "node:timers/promises";
+import { redactUrl } from "../../../base/cluster/address.js";
+import { OperatorError } from "../../../base/errors.js";
+import { formatDuration } from "../../../base/time/duration.js";
+import type { Millis } from "../../../base/units.js";
+import { probeUrl } from "../../../system/probe.js";
+import { isStillRunning } from "../../../system/processes.js";
+import { toFileSystemError } from "../../file/disk.js";
+import { quoteUntrusted, sanitizeLine } from "../../model/validation.js";
+import { ConfigRejectedError } from "../proxy-driver.js";
+import { getEmergencyMessage, isEmergency, isFinalEmergency } from "./error-messages.js";
+import { findNginxProcesses, isActiveWorker, type NginxProcesses } from "./processes.js";
+
+/** Polling interval for the process table during a reload. */
+const pollInterval: Millis = 20;
+
+/** Maximum number of error log bytes to read after a reload. */
+const maxLogBytes = 64 * 1024;
+
+/**
+ * Number of consecutive matching responses required, because old and new workers briefly accept
+ * connections together.
+ */
+const requiredMatches = 5;
+
+/** Maximum size of a response from the generation location. */
+const maxResponseBytes = 4_096;
+
+/** Timeout of one request to the generation URL. */
+const requestTimeout: Millis = 1_000;
+const retryDelay: Millis = 20;
+
+/**
+ * Sends SIGHUP to the master, waits until all active workers are new, and returns the new
+ * processes.
+ *
+ * New workers are the only sign of success. If the file is invalid or an address is occupied, nginx
+ * only logs an error and keeps the old workers. Throws OperatorError with that log line.
+ */
+export async function reloadNginx(
+  before: NginxProcesses,
+  configuredLog: string | undefined,
+  timeout: Millis,
+): Promise<NginxProcesses> {
+  const { pid, id } = before.master;
+  // nginx redirects its stderr to the error log that it has open, wherever that is configured.
+  const stderr = `/proc/${pid}/fd/2`;
+  const errorLog = (await stat(stderr).catch(() => undefined))?.isFile() ? stderr : configuredLog;
+  // The log may not exist yet or may be unreadable.
+  const logged = errorLog === undefined ? undefined : await stat(errorLog).catch(() => undefined);
+  const readNewErrors = () => readEmergencyLines(errorLog, logged?.size).catch(() => []);
+  if (!isStillRunning(before.master)) throw new OperatorError("nginx exited before the reload");
+  try {
+    process.kill(pid, "SIGHUP");
+  } catch (error) {
+    throw toFileSystemError(`cannot signal nginx (process ${pid}) to reload`, error);
+  }
+  const errorSuffix = async () => formatEmergencies(await readNewErrors());
+  const old = new Set(before.workers.map((worker) => worker.id));
+  const deadline = performance.now() + timeout;
+  for (;;) {
+    await sleep(pollInterval);
+    const current = await findNginxProcesses(pid);
+    if (current === undefined || current.master.id !== id) {
+      throw new OperatorError(`nginx exited during the reload${await errorSuffix()}`);
+    }
+    const workers = current.workers.filter(isActiveWorker);
+    if (workers.length > 0 && workers.every((worker) => !old.has(worker.id))) return current;
+    const lines = await readNewErrors();
+    if (lines.some(isFinalEmergency)) {
+      throw new ConfigRejectedError(
+        `nginx failed to reload and is still running the old config${await errorSuffix()}`,
+      );
+    }
+    if (performance.now() > deadline) {
+      throw new OperatorError(
+        `nginx started no new workers within ${formatDuration(timeout)} and is still running the old config${await errorSuffix()}`,
+      );
+    }
+  }
+}
+
+/** Returns the `[emerg]` lines that nginx logged after byte offset `start`. */
+async function readEmergencyLines(path: string | undefined, start = 0): Promise<readonly string[]> {
+  if (path === undefined) return [];
+  // The path may lead to a FIFO, which would block.
+  const file = await open(path, constants.O_RDONLY | constants.O_NONBLOCK);
+  try {
+    const { size } = await file.stat();
+    // Start from the beginning if the log was rotated or truncated.
+    const position = size < start ? 0 : start;
+    const buffer = Buffer.alloc(Math.min(maxLogBytes, size - position));
+    const { bytesRead } = await file.read({ buffer, position });
+    const lines = buffer.toString("utf8", 0, bytesRead).split("\n");
+    return lines.filter(isEmergency);
+  } finally {
+    await file.close();
+  }
+}
+
+/** Formats the first and last `[emerg]` lines as a suffix for an error message. */
+function formatEmergencies(emergencies: readonly string[]): string {
+  const lines = emergencies.map(getEmergencyMessage);
+  if (lines.length === 0) return "; check the nginx error log";
+  return `: ${sanitizeLine([...new Set([lines[0], lines.at(-1)])].join(" | "), 400)}`;
+}
+
+/**
+ * Polls the generation URL over new connections until {@link requiredMatches} consecutive responses
+ * report the config generation in `text`. Throws OperatorError with the last mismatch after
+ * `timeout`.
+ */
+export async function waitForConfigGeneration(
+  url: string,
+  text: string,
+  timeout: Millis,
+): Promise<void> {
+  const deadline = performance.now() + timeout;
+  for (let matches = 0; matches < requiredMatches; ) {
+    const response = await fetchGeneration(url).catch((error: unknown) => error);
+    if (typeof response === "string" && matchesGeneration(text, response)) {
+      matches += 1;
+      continue;
+    }
+    matches = 0;
+    const last =
+      response instanceof Error ? sanitizeLine(response.message) : quoteUntrusted(String(response));
+    if (performance.now() > deadline) {
+      throw new OperatorError(
+        `nginx reloaded, but ${redactUrl(url)} did not return the new config generation (last result: ${last})`,
+      );
+    }
+    await sleep(retryDelay);
+  }
+}
+
+/** Returns true if the generation URL responds with a generation that is not the one in `text`. */
+export async function reportsOtherGeneration(url: string, text: string): Promise<boolean> {
+  const response = await fetchGeneration(url).catch(() => "");
+  return listGenerations(response).length > 0 && !matchesGeneration(text, response);
+}
+
+/** Returns true if `response` contains a generation that also occurs in `text`. */
+function matchesGeneration(text: string, response: string): boolean {
+  return listGenerations(response).some((generation) => text.includes(generation));
+}
+
+function listGenerations(response: string): readonly string[] {
+  return response.match(/\b[0-9a-f]{12}\b/g) ?? [];
+}
+
+function fetchGeneration(url: string): Promise<string> {
+  return probeUrl(url, requestTimeout, async (response) => {
+    let text = "";
+    for await (const chunk of response.setEncoding("utf8")) {
+      text += chunk;
+      if (text.length > maxResponseBytes) break;
+    }
+    return text;
+  });
+}

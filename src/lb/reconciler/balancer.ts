@@ -1,0 +1,297 @@
+import { catchOperatorError } from "../../base/errors.js";
+import { isObject } from "../../base/json/json-object.js";
+import type { Instant, Millis } from "../../base/units.js";
+import type { BalancerConfig } from "../config/config.js";
+import type { BalancerCommand, DrainResponse, ReconcilePreview } from "../host.js";
+import type { DesiredState, MembershipView } from "../model/state.js";
+import { BalancerPolicy } from "../policy/policy.js";
+import type { WarmUpConfig } from "../policy/warm-up.js";
+import { type BalancerStatus, createBalancerCounters } from "../report/status.js";
+import { type Coroutine, startCoroutine } from "./coroutine.js";
+import { DrainDeadlines } from "./drain-deadlines.js";
+import { HealthChecker } from "./health-checker.js";
+import { type BalancerContext, ReconcileLoop, type SharedBalancerDeps } from "./reconcile-loop.js";
+import { ReloadThrottle } from "./reload-throttle.js";
+import { noDeadline, Scheduler } from "./scheduler.js";
+
+/**
+ * Minimum interval between policy decisions. View updates that arrive within it are coalesced into
+ * one decision.
+ */
+const minDecisionInterval: Millis = 5;
+
+/**
+ * The cooldown after a decision is this multiple of its duration, so that very large pools do not
+ * starve the event loop.
+ */
+const decisionCooldownFactor = 4;
+
+/**
+ * Minimum interval between saves of the policy state. A change is saved at most this long after it
+ * occurs.
+ */
+const saveInterval: Millis = 250;
+
+/** Maximum time that a preview waits for health check results. */
+const previewTimeout: Millis = 2_000;
+
+const operatorCause = "operator command";
+
+/** The desired state before the first decision. */
+const initialDesiredState: DesiredState = {
+  pools: [],
+  version: "",
+  refused: [],
+  holds: [],
+  frozen: true,
+};
+
+/** The resources that belong to a single balancer. */
+export type BalancerResources = Pick<BalancerContext, "proxy" | "stateStore" | "execute">;
+
+/**
+ * The controller for one proxy. It computes the desired state and passes each decision to its
+ * {@link ReconcileLoop}.
+ *
+ * The class does no I/O. Its inputs are cluster views, operator commands, time and task results.
+ * Its outputs are tasks and its next wake-up time.
+ */
+export class Balancer {
+  readonly config: BalancerConfig;
+  readonly #shared: SharedBalancerDeps;
+  readonly #ctx: BalancerContext;
+  readonly #scheduler: Scheduler;
+  readonly #healthChecker: HealthChecker;
+  readonly #loop: ReconcileLoop;
+  #policy: BalancerPolicy;
+  #view: MembershipView | undefined;
+  #decidedView: MembershipView | undefined;
+  #decideAt = noDeadline;
+  /** Earliest time of the next decision. Operator commands bypass it. */
+  #cooldownUntil: Instant = Number.NEGATIVE_INFINITY;
+  /** The cause of a decision that is waiting for the cooldown to end, or undefined if none is. */
+  #deferredCause: string | undefined;
+  #saveAt = noDeadline;
+  #savedAt: Instant = Number.NEGATIVE_INFINITY;
+
+  constructor(config: BalancerConfig, shared: SharedBalancerDeps, resources: BalancerResources) {
+    this.config = config;
+    this.#shared = shared;
+    const { host } = shared;
+    const throttle = new ReloadThrottle(config.governor, config.name);
+    this.#ctx = {
+      ...resources,
+      config,
+      host,
+      throttle,
+      deadlines: new DrainDeadlines(),
+      counters: createBalancerCounters(),
+      desired: initialDesiredState,
+    };
+    this.#policy = this.#restorePolicy(shared.config);
+    this.#scheduler = new Scheduler(host);
+    this.#scheduler.add({ due: () => this.#decideAt, run: () => this.#onDecisionTimer() });
+    this.#scheduler.add({ due: () => this.#saveAt, run: () => this.#savePolicyState() });
+    this.#loop = new ReconcileLoop(this.#ctx, shared, this.#scheduler, () =>
+      this.#savePolicyState(),
+    );
+    this.#healthChecker = new HealthChecker({
+      now: () => host.now(),
+      timers: this.#scheduler,
+      execute: resources.execute,
+      canCheck: (pool) => resources.proxy.checkTransport?.(pool).protocol !== "udp",
+      onChange: () => this.#decideSoon("health check changed"),
+    });
+    this.#scheduler.reschedule();
+  }
+
+  /** Sets a new cluster view. `stagger` delays reloads so that other balancers go first. */
+  update(view: MembershipView, stagger: Millis): void {
+    this.#view = view;
+    this.#ctx.throttle.stagger = stagger;
+    this.#decideSoon("membership changed");
+  }
+
+  execute(command: BalancerCommand): string {
+    const { name } = this.config;
+    switch (command.kind) {
+      case "pause":
+        this.#loop.setPaused(true);
+        return `${name}: paused; no changes will be applied until it is resumed${this.#saveDecision()}`;
+      case "resume":
+        this.#loop.setPaused(false);
+        return `${name}: resumed${this.#saveDecision()}`;
+      case "apply":
+        this.#loop.reconciler.clearFailures();
+        this.#loop.requestReconcile(operatorCause);
+        return `${name}: sync ${this.#loop.isPaused ? "will start when the balancer is resumed" : "started"}`;
+      case "drain":
+        this.#loop.setDrainDeadline(command.node, command.deadline);
+        return `${name}: drain deadline set`;
+      default: {
+        const { adopter } = this.#loop.reconciler.file;
+        const removals = command.kind === "accept" ? adopter.accept(command.pool) : [];
+        const message = this.#policy.execute(this.#shared.host.now(), command, removals);
+        if (removals.length > 0) this.#loop.requestReconcile(operatorCause);
+        this.#decide(operatorCause);
+        return `${name}: ${message}`;
+      }
+    }
+  }
+
+  drainStatus(node: string): DrainResponse {
+    return this.#loop.drainStatus(node, { view: this.#view, decidedView: this.#decidedView });
+  }
+
+  /**
+   * Resolves when the proxy is in sync with `view`, a reconciliation fails, or `deadline` passes.
+   * A paused balancer only observes the proxy.
+   */
+  async reconcileOnce(view: MembershipView, deadline: Instant): Promise<void> {
+    const before = this.#loop.result;
+    this.#applyViewNow(view);
+    if (this.#loop.isPaused) {
+      const { updater } = this.#loop.reconciler;
+      return await this.#scheduler.waitUntil(deadline, () => updater.observed !== undefined);
+    }
+    this.#loop.reconcile();
+    await this.#scheduler.waitUntil(deadline, () => {
+      const { result, running, reconciler } = this.#loop;
+      if (result === undefined || result === before || running.has("reconcile")) return false;
+      const { isSearching, nextTrialAt } = reconciler.file.isolator;
+      if (result.kind === "failed") return !isSearching;
+      if (result.kind !== "confirmed") return result.kind === "dry run";
+      if (nextTrialAt <= this.#shared.host.now()) return false;
+      return result.waits.length === 0 && this.#isDecided && reconciler.isApplied;
+    });
+  }
+
+  /**
+   * Returns the changes that would be made for `view`. Rejects with OperatorError if the file
+   * cannot be rendered.
+   */
+  async preview(view: MembershipView): Promise<ReconcilePreview> {
+    const { reconciler } = this.#loop;
+    // Health checks wait for the first observation, and a read-only balancer makes none by itself.
+    await this.#run(reconciler.updater.observe());
+    this.#applyViewNow(view);
+    await this.#scheduler.waitUntil(
+      this.#shared.host.now() + previewTimeout,
+      () => this.#isDecided,
+    );
+    return await this.#run(reconciler.preview());
+  }
+
+  async stop(): Promise<void> {
+    this.#scheduler.stop();
+    this.#healthChecker.setTargets([]);
+    await this.#scheduler.waitUntil(noDeadline, () => this.#loop.running.size === 0);
+    this.#savePolicyState();
+  }
+
+  status(): BalancerStatus {
+    return this.#loop.status({ view: this.#view, decidedView: this.#decidedView }, this.#isDecided);
+  }
+
+  /** Whether the proxy serves all that the policy wants, or would in a dry run. */
+  get isInSync(): boolean {
+    const { reconciler } = this.#loop;
+    const isComplete = reconciler.isApplied && reconciler.file.isolator.nextTrialAt === noDeadline;
+    return this.status().ok && (this.config.dryRun || isComplete);
+  }
+
+  /**
+   * When the balancer next has something to do if the cluster does not change, not counting its
+   * periodic checks. Infinite if it has nothing to do.
+   */
+  get nextDeadline(): Instant {
+    if (this.#loop.isPaused || this.config.dryRun) return noDeadline;
+    const workAt = this.#loop.nextWorkAt(this.#shared.host.now());
+    return Math.min(this.#decideAt, this.#healthChecker.nextCheckAt, workAt);
+  }
+
+  /**
+   * Whether every health check has a result and the last policy decision took those results into
+   * account.
+   */
+  get #isDecided(): boolean {
+    return !this.#healthChecker.hasPendingChecks && this.#deferredCause === undefined;
+  }
+
+  /** Saves an operator's decision. Returns a warning to append to the response if that fails. */
+  #saveDecision(): string {
+    const error = catchOperatorError(() => this.#ctx.stateStore.flushSync?.());
+    return error === undefined ? "" : ` (warning: a restart will undo this: ${error.message})`;
+  }
+
+  #run<T>(coroutine: Coroutine<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      startCoroutine(coroutine, this.#ctx.execute, resolve, reject);
+    });
+  }
+
+  /** Applies a view without the warm-up. The caller guarantees that the view is complete. */
+  #applyViewNow(view: MembershipView): void {
+    const settled = { settleTime: 0, settleLimit: 0 };
+    if (this.#view === undefined) this.#policy = this.#restorePolicy(settled);
+    else this.#policy = new BalancerPolicy(this.config, settled, this.#policy.serialize());
+    this.#view = view;
+    this.#decide(operatorCause);
+  }
+
+  #decideSoon(cause: string): void {
+    if (this.#scheduler.isStopped || this.#deferredCause !== undefined) return;
+    if (this.#shared.host.now() >= this.#cooldownUntil) this.#decide(cause);
+    else {
+      this.#deferredCause = cause;
+      this.#decideAt = this.#cooldownUntil;
+      this.#scheduler.reschedule();
+    }
+  }
+
+  #onDecisionTimer(): void {
+    const { frozen } = this.#ctx.desired;
+    this.#decide(this.#deferredCause ?? (frozen ? "warm-up ended" : "timer expired"));
+  }
+
+  #decide(cause: string): void {
+    this.#deferredCause = undefined;
+    this.#decideAt = noDeadline;
+    if (this.#view === undefined) return;
+    const { onStatusChange, host } = this.#shared;
+    const now = host.now();
+    const decision = this.#policy.decide(now, this.#view, this.#healthChecker);
+    this.#decidedView = this.#view;
+    this.#decideAt = decision.deadline ?? noDeadline;
+    this.#healthChecker.setTargets(decision.checkTargets);
+    this.#loop.setDesired(now, decision, cause);
+    onStatusChange();
+    this.#cooldownUntil =
+      now + Math.max(minDecisionInterval, (1 + decisionCooldownFactor) * (host.now() - now));
+    this.#scheduler.reschedule();
+  }
+
+  /** Creates the policy from the state that an earlier process saved, if any. */
+  #restorePolicy(settle: WarmUpConfig): BalancerPolicy {
+    const saved = this.#ctx.stateStore.read("policy");
+    if (!isObject(saved) || typeof saved.at !== "string")
+      return new BalancerPolicy(this.config, settle);
+    const age = Date.parse(this.#shared.host.wallClock()) - Date.parse(saved.at);
+    return new BalancerPolicy(this.config, settle, saved.memory ?? undefined, age > 0 ? age : 0);
+  }
+
+  /**
+   * Saves the policy state, at most once per {@link saveInterval}. A throttled save is deferred,
+   * never dropped, because a restart with no reachable members would otherwise remove a server that
+   * was just added.
+   */
+  #savePolicyState(): void {
+    const { host } = this.#shared;
+    this.#saveAt = this.#savedAt + saveInterval;
+    if (host.now() < this.#saveAt && !this.#scheduler.isStopped) return;
+    this.#saveAt = noDeadline;
+    this.#savedAt = host.now();
+    const memory = this.#policy.serialize(host.now()) ?? null;
+    this.#ctx.stateStore.write("policy", { at: host.wallClock(), memory });
+  }
+}

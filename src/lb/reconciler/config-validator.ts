@@ -1,0 +1,89 @@
+import { setLruEntry } from "../../base/collections.js";
+import { type Instant, type Millis, seconds } from "../../base/units.js";
+import { ConfigRejectedError, type ProxyDriver } from "../drivers/proxy-driver.js";
+import { hashText } from "../model/text-hash.js";
+import { type Coroutine, runBalancerTask } from "./coroutine.js";
+import type { ReconcilerContext } from "./reconcile-run.js";
+import type { ReconcilerState } from "./reconciler-state.js";
+
+/** Time for which a config that a reload rejected is not tried again. */
+const rejectionTtl: Millis = seconds(60);
+
+/** Size of each LRU cache. */
+const maxCached = 20;
+
+/** Runs the proxy's validator, and remembers which configs the proxy has accepted or rejected. */
+export class ConfigValidator {
+  readonly #ctx: ReconcilerContext;
+  /** Hashes of the structures (see {@link ProxyDriver.shape}) that passed validation. */
+  readonly #validShapes = new Map<string, true>();
+  /** The configs that a reload rejected, by hash. */
+  readonly #rejections = new Map<string, { readonly until: Instant; readonly reason: string }>();
+  readonly #state: ReconcilerState;
+  #hasFailed = false;
+
+  constructor(ctx: ReconcilerContext, state: ReconcilerState) {
+    this.#ctx = ctx;
+    this.#state = state;
+  }
+
+  /** Whether the latest validation failed. */
+  get hasFailed(): boolean {
+    return this.#hasFailed;
+  }
+
+  /**
+   * Throws OperatorError unless `text` is valid. `current` is the text on disk. Texts with the same
+   * structure are validated only once.
+   */
+  *validate(text: string, current: string | undefined): Coroutine<void> {
+    const shape = this.#hashShape(text);
+    if (this.#validShapes.has(shape)) return;
+    const staged = yield* runBalancerTask("stage", text);
+    try {
+      yield* this.#state.during("validate", runBalancerTask("check", staged, text, current));
+      this.#hasFailed = false;
+      setLruEntry(this.#validShapes, shape, true, maxCached);
+    } catch (error) {
+      this.#hasFailed = true;
+      this.#ctx.counters.refusals += 1;
+      throw error;
+    } finally {
+      yield* runBalancerTask("discard");
+    }
+  }
+
+  /** Makes the next {@link validate} of `text` run the validator. */
+  invalidate(text: string): void {
+    this.#validShapes.delete(this.#hashShape(text));
+  }
+
+  /** Records that the proxy rejected `text` on reload. */
+  reject(text: string, reason: string): void {
+    const until = this.#ctx.host.now() + rejectionTtl;
+    setLruEntry(this.#rejections, hashText(text), { until, reason }, maxCached);
+    this.invalidate(text);
+  }
+
+  /** Throws ConfigRejectedError if a reload has recently rejected `text`. */
+  throwIfRejected(text: string): void {
+    const rejection = this.#rejections.get(hashText(text));
+    if (rejection !== undefined && this.#ctx.host.now() < rejection.until)
+      throw new ConfigRejectedError(rejection.reason);
+  }
+
+  /** Allows `text`, or every config if it is omitted, to be loaded again. */
+  forgetRejections(text?: string): void {
+    if (text === undefined) this.#rejections.clear();
+    else this.#rejections.delete(hashText(text));
+  }
+
+  forgetAll(): void {
+    this.#rejections.clear();
+    this.#validShapes.clear();
+  }
+
+  #hashShape(text: string): string {
+    return hashText(this.#ctx.proxy.shape(text));
+  }
+}

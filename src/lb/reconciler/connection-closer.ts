@@ -1,0 +1,145 @@
+import { formatHostPort } from "../../base/cluster/address.js";
+import { type Instant, type Millis, seconds } from "../../base/units.js";
+import { findPoolConfig } from "../config/service-pools.js";
+import type { DesiredState, ProxyObservation, ProxyPlan } from "../model/state.js";
+import { getAddressKey } from "../model/state.js";
+import { formatErrorLine } from "../model/validation.js";
+import { type Coroutine, runBalancerTask } from "./coroutine.js";
+import type { DrainTracker } from "./drain-tracker.js";
+import type { ReconcilerContext } from "./reconcile-run.js";
+import { listRemovals, type Removal } from "./removals.js";
+
+/** Maximum interval between checks of a drain. A new deadline takes effect within this time. */
+const pollInterval: Millis = 250;
+
+/** Delay between closing a server's connections and checking that they are gone. */
+const verifyDelay: Millis = 20;
+
+/** Delay before closing the connections again if some remain. */
+const repeatDelay: Millis = seconds(1);
+
+/** Delay before the next attempt if the connections could not be closed. */
+const retryDelay: Millis = seconds(5);
+
+/** A server that is out of rotation but still has connections. */
+interface ServerDrain {
+  readonly removal: Removal;
+  readonly removedAt: Instant;
+  nextAttemptAt: Instant;
+  /** When closing the connections was first attempted. */
+  firstAttemptAt?: Instant;
+  wasClosed: boolean;
+  /** The error of the last attempt to close the connections, if it failed. */
+  error: string | undefined;
+}
+
+/** Enforces drain deadlines by closing the connections that are still open when one passes. */
+export class ConnectionCloser {
+  readonly #ctx: ReconcilerContext;
+  readonly #tracker: DrainTracker;
+  /** The drains in progress, at most one per live server. */
+  #drains: ReadonlyMap<string, ServerDrain> = new Map();
+
+  constructor(ctx: ReconcilerContext, tracker: DrainTracker) {
+    this.#ctx = ctx;
+    this.#tracker = tracker;
+  }
+
+  get hasDrains(): boolean {
+    return this.#drains.size > 0;
+  }
+
+  /** Starts and ends drains according to a new observation. */
+  track(desired: DesiredState, { servers }: ProxyObservation): void {
+    const now = this.#ctx.host.now();
+    const started = { removedAt: now, nextAttemptAt: now, wasClosed: false, error: undefined };
+    const drains = new Map<string, ServerDrain>();
+    for (const removal of listRemovals(desired, servers)) {
+      const { live } = removal;
+      if (live.state === "ready") continue;
+      const key = `${live.pool} ${getAddressKey(live)} ${live.name}`;
+      const previous = this.#drains.get(key);
+      // A member that has left is no longer in the file, but its deadline still applies.
+      const node = removal.node ?? previous?.removal.node;
+      drains.set(key, { ...started, ...previous, removal: { ...removal, node } });
+    }
+    this.#drains = drains;
+  }
+
+  /**
+   * Closes the connections of the servers whose deadline has passed. Returns true if it closed any.
+   * Never throws.
+   */
+  *closeOverdue(): Coroutine<boolean> {
+    let hasClosed = false;
+    for (const drain of this.#drains.values()) {
+      if (this.#dueAt(drain) > this.#ctx.host.now()) continue;
+      yield* this.#close(drain);
+      hasClosed ||= drain.error === undefined;
+    }
+    return hasClosed;
+  }
+
+  /** Adds the drains in progress to a driver's plan, so that they are checked again in time. */
+  extendPlan(plan: ProxyPlan, hasClosed: boolean): ProxyPlan {
+    if (!this.hasDrains) return plan;
+    const now = this.#ctx.host.now();
+    const waits = [...plan.waits];
+    let delay = Math.min(plan.recheckAfter ?? pollInterval, hasClosed ? verifyDelay : pollInterval);
+    delay = Math.max(delay, this.#backoff(now));
+    for (const drain of this.#drains.values()) {
+      const { pool, name } = drain.removal.live;
+      if (drain.error !== undefined)
+        waits.push(`${pool}/${name}: cannot close connections: ${drain.error}`);
+      delay = Math.min(delay, Math.max(0, this.#dueAt(drain) - now));
+    }
+    return { ...plan, waits, recheckAfter: delay };
+  }
+
+  /**
+   * Returns the minimum delay between checks, which grows while the only remaining connections are
+   * those that could not be closed. They can stay open for hours. The delay never extends past the
+   * next attempt.
+   */
+  #backoff(now: Instant): Millis {
+    const attempts = [...this.#drains.values()].map(({ firstAttemptAt = now }) => firstAttemptAt);
+    return (now - attempts.reduce((a, b) => Math.max(a, b))) / 4;
+  }
+
+  #dueAt({ removal, removedAt, nextAttemptAt }: ServerDrain): Instant {
+    const { config, deadlines } = this.#ctx;
+    const pool = findPoolConfig(config, removal.pool.name);
+    if (pool === undefined) return Number.POSITIVE_INFINITY;
+    // Writes to a former primary are lost, so its connections must be closed at failover.
+    const hasSuccessor =
+      pool.exclusive !== undefined &&
+      removal.pool.servers.some(({ admission }) => admission === "ready");
+    if (hasSuccessor || removal.desired?.admission === "out") return nextAttemptAt;
+    return Math.max(nextAttemptAt, deadlines.closeAt(removal.node, removedAt, pool));
+  }
+
+  *#close(drain: ServerDrain): Coroutine<void> {
+    const { config, deadlines, desired, host } = this.#ctx;
+    const { live, node } = drain.removal;
+    const address = formatHostPort(live.ip, live.port);
+    const fields = { balancer: config.name, pool: live.pool, member: node, address };
+    drain.firstAttemptAt ??= host.now();
+    try {
+      const reported = yield* this.#tracker.trackChange(desired, runBalancerTask("close", live));
+      // A connection that is slow to disappear must not be counted again when the close is repeated.
+      const connections = reported ?? (drain.wasClosed ? 0 : live.inUse);
+      drain.wasClosed = true;
+      drain.error = undefined;
+      drain.nextAttemptAt = host.now() + repeatDelay;
+      if (connections === 0) return;
+      if (node !== undefined) deadlines.recordClosed(node, connections);
+      host.log.info({ ...fields, connections }, "closed connections to removed server");
+    } catch (cause) {
+      const error = formatErrorLine(cause);
+      if (drain.error === undefined)
+        host.log.warn({ ...fields, error }, "failed to close connections to removed server");
+      drain.error = error;
+      drain.nextAttemptAt = host.now() + retryDelay;
+    }
+  }
+}

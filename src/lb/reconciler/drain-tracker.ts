@@ -1,0 +1,253 @@
+import { groupBy, weakMemoize } from "../../base/collections.js";
+import {
+  type DesiredState,
+  getPoolAddressKey,
+  getServerKey,
+  type LiveServer,
+  type ProxyObservation,
+  receivesTraffic,
+} from "../model/state.js";
+import type { StateStore } from "../model/state-store.js";
+import { isActive } from "../model/verdict.js";
+import type { Coroutine } from "./coroutine.js";
+import { listRemovals } from "./removals.js";
+
+export interface ServerIdentity extends Pick<LiveServer, "pool" | "ip" | "port"> {
+  readonly node: string;
+}
+
+/** What the proxy serves, and what the file and the changes in progress can still do to it. */
+export interface ProxySnapshot {
+  readonly servers: readonly LiveServer[];
+  /** The servers that the file or a change in progress puts in rotation. */
+  readonly upcoming: readonly ServerIdentity[];
+  /**
+   * `isFileStuck` is set while the file cannot be updated. A change that the proxy has already taken
+   * then counts as complete, because a broken file must not block a deploy.
+   */
+  mayBeAdded(server: ServerIdentity, isFileStuck: boolean): boolean;
+  mayBeRemoved(server: ServerIdentity, isFileStuck: boolean): boolean;
+  /** Whether the server has ever passed the proxy's health check together with another server. */
+  hasSharedTraffic(server: ServerIdentity): boolean;
+}
+
+/** Servers by {@link getKey}. */
+type ServerSet = ReadonlyMap<string, ServerIdentity>;
+
+/** State store key for the servers that the file puts in rotation. */
+const writtenKey = "written-servers";
+
+/**
+ * Tracks which nodes may still receive requests, so that no node stops with requests in flight.
+ *
+ * The latest observation of the proxy is not sufficient for this. A change takes effect before it
+ * is observed, and the file can be ahead of the proxy.
+ */
+export class DrainTracker {
+  readonly #store: StateStore;
+  /** The desired state that the running reconciliation applies, if one is running. */
+  #planned: DesiredState | undefined;
+  /** The latest successful observation. `#isKnown` is false if a later observation failed. */
+  #last: ProxyObservation | undefined;
+  #isKnown = false;
+  /** Observations get a sequence number when they start, because they can complete out of order. */
+  #lastSeq = 0;
+  #newestRecordedSeq = 0;
+  /**
+   * Changes sent to the proxy that no observation has confirmed yet. Only an observation with a
+   * sequence number above `after` reflects a change.
+   */
+  #unobservedChanges: { readonly before: ServerSet; readonly goal: ServerSet; after: number }[] =
+    [];
+  /**
+   * The servers that the config file puts in rotation, if known. Any reload applies the file,
+   * including one that another program triggers, so they are kept across restarts.
+   */
+  #written: ServerSet | undefined;
+  /** Those of {@link #written} that the proxy has not been seen to serve. */
+  #unloaded: ServerSet = new Map();
+  /** The addresses for which `hasSharedTraffic` is true. Bounded by the proxy's server count. */
+  #sharing: ReadonlySet<string> = new Set();
+  /** Cleared whenever one of its inputs changes. */
+  #snapshot: ProxySnapshot | undefined;
+
+  constructor(store: StateStore) {
+    this.#store = store;
+    const saved = store.read(writtenKey);
+    if (!Array.isArray(saved)) return;
+    this.#written = new Map(saved.map(String).map((key) => [key, parseKey(key)]));
+    this.#unloaded = this.#written;
+  }
+
+  /** Runs `reconciliation`, which can add the servers of `planned` even if they are removed since. */
+  *trackPlan<T>(planned: DesiredState, reconciliation: Coroutine<T>): Coroutine<T> {
+    this.#planned = planned;
+    this.#snapshot = undefined;
+    try {
+      return yield* reconciliation;
+    } finally {
+      this.#planned = undefined;
+      this.#snapshot = undefined;
+    }
+  }
+
+  /** Whether the proxy has been changed since its servers were last observed. */
+  get hasUnobservedChanges(): boolean {
+    return this.#unobservedChanges.length > 0;
+  }
+
+  /**
+   * Runs `operation`, which moves the proxy towards `goal`, and tracks the change. A failed
+   * operation may have been applied in part.
+   */
+  *trackChange<T>(goal: DesiredState, operation: Coroutine<T>): Coroutine<T> {
+    const serving = indexServing(goal);
+    // During a reload, the proxy may report its new worker before it reports the previous one as
+    // old, so the servers of the previous worker count as in use until the reload has ended.
+    const before = indexOwned((this.#last?.servers ?? []).filter(isActive));
+    const change = { before, goal: serving, after: Number.POSITIVE_INFINITY };
+    this.#unobservedChanges.push(change);
+    this.#snapshot = undefined;
+    try {
+      return yield* operation;
+    } finally {
+      change.after = this.#lastSeq;
+    }
+  }
+
+  /** Records that the config file has been written for `desired`. */
+  recordWrite(desired: DesiredState): void {
+    const before = this.#written && [...this.#written.keys()];
+    this.#written = indexServing(desired);
+    const keys = [...this.#written.keys()];
+    if (keys.join() !== before?.join()) this.#store.write(writtenKey, keys);
+    this.#setUnloaded(this.#written);
+  }
+
+  /**
+   * Returns the sequence number for a new observation, to be passed to {@link recordObservation}.
+   */
+  startObservation(): number {
+    this.#lastSeq += 1;
+    return this.#lastSeq;
+  }
+
+  recordObservation(seq: number, observed: ProxyObservation): void {
+    if (seq < this.#newestRecordedSeq) return;
+    this.#newestRecordedSeq = seq;
+    this.#snapshot = undefined;
+    this.#unobservedChanges = this.#unobservedChanges.filter(({ after }) => after >= seq);
+    // The driver for `command` proxies reports no process during a reload, so keep the previous
+    // observation.
+    if (this.hasUnobservedChanges && observed.error === undefined && observed.process === "")
+      return;
+    this.#isKnown =
+      observed.error === undefined && observed.process !== "" && !observed.cannotListServers;
+    if (!this.#isKnown) return;
+    this.#last = observed;
+    this.#sharing = findSharingAddresses(observed.servers, this.#sharing);
+    if (this.#unloaded.size > 0) this.#setUnloaded(this.#unloaded);
+  }
+
+  /** Records that the proxy has loaded the file that was last written. */
+  confirm(): void {
+    this.#setUnloaded(new Map());
+  }
+
+  /**
+   * Returns the owner of each server that still receives new requests although `desired` takes it
+   * out of rotation. An unknown owner is undefined. If `admitsSticky` is set, a server in the
+   * `drain` state also counts, because sticky clients still reach it. A server that only old workers
+   * use does not count, because no reload can remove it from them.
+   */
+  listPendingRemovals(
+    desired: DesiredState,
+    admitsSticky: boolean,
+  ): readonly (string | undefined)[] {
+    if (this.#last === undefined || !this.#isKnown) return [];
+    const removals = listRemovals(desired, this.#last.servers);
+    return removals
+      .filter(({ live }) => !live.isOnlyInOldWorkers)
+      .filter(({ live }) => live.state === "ready" || (admitsSticky && live.state === "drain"))
+      .map(({ node }) => node);
+  }
+
+  /** Returns the same object until something changes, or undefined if the proxy's state is unknown. */
+  snapshot(): ProxySnapshot | undefined {
+    this.#snapshot ??= this.#createSnapshot();
+    return this.#snapshot;
+  }
+
+  #createSnapshot(): ProxySnapshot | undefined {
+    const observed = this.#last;
+    if (observed === undefined || !this.#isKnown) return undefined;
+    const goals: ServerSet[] = this.#unobservedChanges.map(({ goal }) => goal);
+    if (this.#planned?.frozen === false) goals.push(indexServing(this.#planned));
+    const additions = [
+      this.#unloaded,
+      ...goals,
+      ...this.#unobservedChanges.map(({ before }) => before),
+    ];
+    const upcoming = new Map(additions.flatMap((servers) => [...servers]));
+    const written = this.#written;
+    const sharing = this.#sharing;
+    return {
+      servers: observed.servers,
+      upcoming: [...upcoming.values(), ...(written?.values() ?? [])],
+      mayBeAdded: (server, isFileStuck) =>
+        [upcoming, isFileStuck ? undefined : written].some((set) => set?.has(getKey(server))),
+      mayBeRemoved: (server, isFileStuck) =>
+        [...goals, isFileStuck ? undefined : written].some(
+          (set) => set?.has(getKey(server)) === false,
+        ),
+      hasSharedTraffic: (server) => sharing.has(getPoolAddressKey(server)),
+    };
+  }
+
+  /** Records those of `servers` that the proxy does not serve as unloaded. */
+  #setUnloaded(servers: ServerSet): void {
+    const live = servers.size > 0 && this.#isKnown ? (this.#last?.servers ?? []) : [];
+    const loaded = indexOwned(live.filter(({ state }) => state === "ready"));
+    this.#unloaded = new Map([...servers].filter(([key]) => !loaded.has(key)));
+    this.#snapshot = undefined;
+  }
+}
+
+/** Returns the servers that a proxy has in rotation once it has loaded `desired`. */
+const indexServing = weakMemoize(({ pools }: DesiredState) =>
+  indexOwned(
+    pools.flatMap(({ name: pool, servers }) =>
+      servers.filter(receivesTraffic).map(({ node, ip, port }) => ({ pool, node, ip, port })),
+    ),
+  ),
+);
+
+/** Indexes the servers that belong to a member. */
+function indexOwned(servers: readonly Pick<LiveServer, keyof ServerIdentity>[]): ServerSet {
+  const owned = servers.filter((server): server is ServerIdentity => server.node !== undefined);
+  return new Map(owned.map((server) => [getKey(server), server]));
+}
+
+/** Returns the addresses of `servers` that are in `known` or that pass the check beside another. */
+function findSharingAddresses(
+  servers: readonly LiveServer[],
+  known: ReadonlySet<string>,
+): ReadonlySet<string> {
+  const passing = servers.filter(
+    ({ passesCheck, state, up }) => passesCheck && up && state === "ready",
+  );
+  const groups = [...groupBy(passing, ({ pool }) => pool).values()];
+  const sharing = groups.filter(({ length }) => length > 1).flat();
+  const remembered =
+    known.size === 0 ? [] : servers.map(getPoolAddressKey).filter((key) => known.has(key));
+  return new Set([...remembered, ...sharing.map(getPoolAddressKey)]);
+}
+
+function getKey(server: ServerIdentity): string {
+  return `${server.pool} ${getServerKey(server)}`;
+}
+
+function parseKey(key: string): ServerIdentity {
+  const [pool = "", node = "", ip = "", port] = key.split(" ");
+  return { pool, node, ip, port: Number(port) };
+}

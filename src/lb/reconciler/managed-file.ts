@@ -1,0 +1,270 @@
+import { getErrorMessage } from "../../base/errors.js";
+import { joinBlockLines } from "../blocks/block-contents.js";
+import type { DesiredState, ProxyObservation } from "../model/state.js";
+import { hashText } from "../model/text-hash.js";
+import { ChangeIsolator, type SelectedConfig } from "./change-isolator.js";
+import { ConfigValidator } from "./config-validator.js";
+import { type Coroutine, runBalancerTask } from "./coroutine.js";
+import type { ReconcileRecorder, ReconcilerContext } from "./reconcile-run.js";
+import type { ReconcilerState } from "./reconciler-state.js";
+import { StaticServerAdopter } from "./static-server-adopter.js";
+
+/** State store key for the hash of the managed blocks that were last written. */
+const blocksKey = "blocks";
+
+/**
+ * Manages the proxy's config file during reconciliation. Validates, replaces and restores the file
+ * and tracks its on-disk state.
+ */
+export class ManagedConfigFile {
+  readonly adopter: StaticServerAdopter;
+  readonly isolator: ChangeIsolator;
+  readonly validator: ConfigValidator;
+  /** The desired state version that the file was written for. */
+  version: string | undefined;
+  readonly #ctx: ReconcilerContext;
+  #text: string | undefined;
+  /** Hash of the contents that we last wrote or accepted unchanged. */
+  #managedHash: string | undefined;
+  /** Hash of the contents that the proxy was last confirmed to serve. */
+  #confirmedHash: string | undefined;
+  /** Whether the operator has changed the static servers since the last known good version. */
+  #hasStaticEdits = false;
+  /** Whether another program has changed any line of a managed block since the last confirmation. */
+  #hasBlockEdits = false;
+
+  constructor(ctx: ReconcilerContext, state: ReconcilerState) {
+    this.#ctx = ctx;
+    this.adopter = new StaticServerAdopter(ctx);
+    this.isolator = new ChangeIsolator(ctx);
+    this.validator = new ConfigValidator(ctx, state);
+    this.#managedHash = asString(ctx.stateStore.read("own"));
+    this.version = asString(ctx.stateStore.read("written"));
+  }
+
+  /** The file's contents as last read or written. */
+  get text(): string | undefined {
+    return this.#text;
+  }
+
+  /** Whether the proxy is confirmed to serve the current contents. */
+  get isConfirmed(): boolean {
+    return this.#managedHash === this.#confirmedHash;
+  }
+
+  /**
+   * Returns `desired` (by default the latest) without the changes that the proxy rejects, and
+   * combined with the file's static servers.
+   */
+  effectiveDesired(desired = this.#ctx.desired): DesiredState {
+    return this.adopter.apply(this.isolator.apply(desired));
+  }
+
+  /**
+   * Whether adoption or isolation has changed the server list since the last write. The version of
+   * the desired state does not show this, because it depends only on the members.
+   */
+  get hasPendingChanges(): boolean {
+    return !this.adopter.isWritten(this.effectiveDesired());
+  }
+
+  *read(): Coroutine<void> {
+    const text = yield* runBalancerTask("read");
+    if (text !== undefined && text !== this.#text) {
+      if (this.#changesBlocks(text)) this.#hasBlockEdits = true;
+      if (hashText(text) !== this.#managedHash) this.isolator.retryAll();
+    }
+    const before = this.adopter.staticLines;
+    this.#setText(text);
+    if (this.adopter.staticLines !== before) this.#hasStaticEdits = true;
+    yield* this.adopter.resolveHostNames();
+  }
+
+  /** Returns true if the managed blocks in `text` are known to differ from those last written. */
+  #changesBlocks(text: string): boolean {
+    const written = asString(this.#ctx.stateStore.read(blocksKey));
+    return written !== undefined && written !== this.#hashBlocks(text);
+  }
+
+  /** Returns null if the file is generated from a template or lacks a block. */
+  #hashBlocks(text: string): string | null {
+    const { pools, template } = this.#ctx.config;
+    const names = pools.map(({ name }) => name);
+    const lines = template === undefined ? joinBlockLines(text, names) : undefined;
+    return lines === undefined ? null : hashText(lines);
+  }
+
+  /**
+   * Renders and validates the config for as much of `desired` as the proxy accepts. Throws
+   * OperatorError if the error does not depend on the servers and services that have changed.
+   */
+  *select(desired: DesiredState, observed: ProxyObservation): Coroutine<SelectedConfig> {
+    const selected = yield* this.isolator.select(desired, this.text ?? "", (state, isRepeat) =>
+      this.#tryState(state, observed, isRepeat),
+    );
+    // Only a change to the template gives another text for the same state.
+    const isSameState = this.isConfirmed && this.isolator.hasAccepted(selected.state);
+    if (this.#ctx.config.template !== undefined && isSameState && selected.text !== this.text)
+      this.isolator.retryAll();
+    return selected;
+  }
+
+  *#tryState(
+    state: DesiredState,
+    observed: ProxyObservation,
+    isRepeat: boolean,
+  ): Coroutine<string> {
+    const text = yield* runBalancerTask("render", this.text, this.adopter.apply(state), observed);
+    if (isRepeat) this.validator.invalidate(text);
+    if (isRepeat || text !== this.text || this.validator.hasFailed)
+      yield* this.validator.validate(text, this.text);
+    return text;
+  }
+
+  /**
+   * Writes `text`, a result of {@link select}, unless the file already contains it. Throws if it
+   * cannot be written.
+   */
+  *write(run: ReconcileRecorder, desired: DesiredState, text: string): Coroutine<void> {
+    this.adopter.prepareWrite(desired);
+    if (text !== this.text) {
+      this.validator.throwIfRejected(text);
+      yield* runBalancerTask("stage", text);
+      yield* this.#backUpManualEdits();
+      yield* runBalancerTask("write");
+      run.recordWrite(this.#ctx.config.file);
+      this.#setText(text);
+    }
+    this.#recordWritten(text, desired.version);
+    this.adopter.finishWrite(desired);
+  }
+
+  /** Backs up manual edits in template mode, where rendering overwrites the whole file. */
+  *#backUpManualEdits(): Coroutine<void> {
+    const { config, host } = this.#ctx;
+    const text = this.text;
+    if (config.template === undefined || text === undefined || hashText(text) === this.#managedHash)
+      return;
+    try {
+      const copy = yield* runBalancerTask("keep", text);
+      host.log.warn(
+        { file: config.file, copy },
+        "config file was edited externally; saved a backup",
+      );
+    } catch (error) {
+      const fields = { file: config.file, error: getErrorMessage(error) };
+      host.log.warn(fields, "config file was edited externally; failed to save a backup");
+    }
+  }
+
+  /** Records that `process` serves the current contents, which were rendered from `state`. */
+  *confirm(process: string, state: DesiredState): Coroutine<void> {
+    // From now on, the isolator keeps the rejected changes out of the file.
+    if (this.isolator.isSearching) this.validator.forgetRejections();
+    this.isolator.accept(state);
+    this.#ctx.stateStore.write("process", process);
+    this.adopter.confirm();
+    if (this.isConfirmed) this.#hasBlockEdits = false;
+    else yield* this.#saveLastGood(this.#managedHash);
+  }
+
+  /**
+   * Assumes that a newly observed process has loaded the current file, and records the file as
+   * known good, whoever wrote it.
+   */
+  *acceptNewProcess(process: string): Coroutine<void> {
+    const { stateStore } = this.#ctx;
+    if (this.text === undefined || stateStore.read("process") === process) return;
+    stateStore.write("process", process);
+    this.validator.forgetRejections(this.text);
+    yield* this.#saveLastGood(hashText(this.text));
+  }
+
+  /**
+   * Saves the file as the last known good version. A failure is logged and does not fail the
+   * reconciliation.
+   */
+  *#saveLastGood(hash: string | undefined): Coroutine<void> {
+    try {
+      yield* runBalancerTask("confirm");
+      this.#confirmedHash = hash;
+      this.#hasStaticEdits = false;
+      this.#hasBlockEdits = false;
+    } catch (error) {
+      const fields = { balancer: this.#ctx.config.name, error: getErrorMessage(error) };
+      this.#ctx.host.log.warn(fields, "failed to back up last known-good config");
+    }
+  }
+
+  /**
+   * Rolls the managed blocks back to the last known good version and keeps unmanaged edits. Returns
+   * true if the whole file now equals that version. Does nothing if there is none, or if the operator has
+   * edited a block since. Throws on I/O errors.
+   */
+  *restore(): Coroutine<boolean> {
+    // The backup is older than the operator's edit, and restoring it would revert that edit.
+    if (this.#hasStaticEdits || this.#hasBlockEdits) return false;
+    const restored = yield* runBalancerTask("restore");
+    if (restored === undefined) return false;
+    this.#setText(restored.text);
+    this.#recordWritten(restored.text, undefined);
+    return restored.isWhole;
+  }
+
+  /**
+   * Returns a one-line description of external changes to the managed content, or undefined if
+   * there are none.
+   */
+  *detectDrift(
+    desired: DesiredState,
+    observed: ProxyObservation,
+    isSettled: boolean,
+  ): Coroutine<string | undefined> {
+    const { config, host } = this.#ctx;
+    const text = this.text;
+    if (this.#managedHash === undefined) return undefined;
+    if (text === undefined) return "the config file is missing";
+    if (hashText(text) === this.#managedHash) return undefined;
+    if (this.#hasStaticEdits) return "the static servers were edited";
+    if (config.template === undefined) {
+      if (!isSettled) return undefined;
+      if ((yield* this.#tryRender(text, desired, observed)) === text) {
+        host.log.info({ file: config.file }, "config file changed outside the managed blocks");
+        this.#recordWritten(text, this.version);
+        return undefined;
+      }
+    }
+    return "the config file was edited externally";
+  }
+
+  /** Returns undefined if rendering fails. The next reconciliation reports the error. */
+  *#tryRender(
+    text: string,
+    desired: DesiredState,
+    observed: ProxyObservation,
+  ): Coroutine<string | undefined> {
+    try {
+      return yield* runBalancerTask("render", text, desired, observed);
+    } catch {
+      return undefined;
+    }
+  }
+
+  #setText(text: string | undefined): void {
+    this.#text = text;
+    this.adopter.setText(text);
+  }
+
+  #recordWritten(text: string, version: string | undefined): void {
+    const hash = hashText(text);
+    if (hash !== this.#managedHash) this.#ctx.stateStore.write(blocksKey, this.#hashBlocks(text));
+    this.#managedHash = hash;
+    this.version = version;
+    this.#ctx.stateStore.write("own", this.#managedHash);
+    this.#ctx.stateStore.write("written", version ?? null);
+  }
+}
+
+function asString(value: unknown): string | undefined {
+  return typeof value === "string" ? value : undefined;
+}

@@ -1,0 +1,341 @@
+import type { Instant, Millis } from "../../base/units.js";
+import type { LbConfig } from "../config/config.js";
+import type { DrainResponse, LoadBalancerDeps } from "../host.js";
+import {
+  type DesiredState,
+  getServerKey,
+  hasStricterAdminState,
+  indexPoolServers,
+} from "../model/state.js";
+import type { PolicyDecision } from "../policy/decision.js";
+import type { AuditLog } from "../report/audit-log.js";
+import type { BalancerStatus } from "../report/status.js";
+import { BalancerReporter } from "./balancer-reporter.js";
+import { type Coroutine, startCoroutine, type TaskExecutor } from "./coroutine.js";
+import {
+  getResultError,
+  ReconcileRecorder,
+  type ReconcileResult,
+  type ReconcilerContext,
+  roundMillis,
+} from "./reconcile-run.js";
+import { Reconciler } from "./reconciler.js";
+import { noDeadline, type Scheduler } from "./scheduler.js";
+import type { MembershipViews } from "./verdict-table.js";
+
+/** Lower bound on the recheck delay that a driver can request. */
+const minRecheckDelay: Millis = 20;
+
+/** Recheck delay for pending operations if the driver requests none. */
+const defaultRecheckDelay: Millis = 500;
+
+/** State store key that is true while the operator has paused the balancer. */
+const pausedKey = "paused";
+
+/** Dependencies that all balancers in a process share. */
+export interface SharedBalancerDeps {
+  readonly config: LbConfig;
+  readonly host: Pick<LoadBalancerDeps, "after" | "log" | "onReconciled" | "now" | "wallClock">;
+  /** In "read-only" mode, the loop changes nothing and starts no jobs by itself. */
+  readonly mode: "manage" | "read-only";
+  readonly audit: Pick<AuditLog, "add">;
+  /** Called when the balancer's status changes. */
+  readonly onStatusChange: () => void;
+}
+
+/** State and dependencies that all components of one balancer share. */
+export interface BalancerContext extends ReconcilerContext {
+  readonly execute: TaskExecutor;
+}
+
+/**
+ * The kinds of job: reconciliation ("reconcile"), dead server eviction ("evict") and drift check
+ * ("drift-check"). Jobs of different kinds may overlap, but two of the same kind never do.
+ */
+type JobKind = "reconcile" | "evict" | "drift-check";
+
+/**
+ * Schedules a balancer's reconciliations, the evictions that run alongside them, and the drift
+ * checks between them.
+ */
+export class ReconcileLoop {
+  readonly reconciler: Reconciler;
+  readonly running = new Set<JobKind>();
+  readonly #ctx: BalancerContext;
+  readonly #shared: SharedBalancerDeps;
+  readonly #scheduler: Scheduler;
+  readonly #report: BalancerReporter;
+  readonly #onRunEnd: () => void;
+  /** The cause to record for the next reconciliation. */
+  #cause = "start";
+  #isEvictionPending = false;
+  /** When to recheck pending operations, such as drains. */
+  #recheckAt = noDeadline;
+  /** When to check for drift. */
+  #driftCheckAt: Instant;
+  /** When to run the next periodic reconciliation. */
+  #resyncAt: Instant;
+
+  /** `onRunEnd` is called after each reconciliation. */
+  constructor(
+    ctx: BalancerContext,
+    shared: SharedBalancerDeps,
+    scheduler: Scheduler,
+    onRunEnd: () => void,
+  ) {
+    const { audit, host, mode } = shared;
+    this.#ctx = ctx;
+    this.#shared = shared;
+    this.#scheduler = scheduler;
+    this.#onRunEnd = onRunEnd;
+    this.reconciler = new Reconciler(ctx);
+    this.#report = new BalancerReporter(ctx, this.reconciler, audit);
+    this.#driftCheckAt = mode === "read-only" ? noDeadline : host.now();
+    if (mode === "manage" && this.isPaused)
+      host.log.warn(
+        { balancer: ctx.config.name },
+        'balancer is paused until "gossipd lb resume" is run',
+      );
+    this.#resyncAt = this.#driftCheckAt;
+    scheduler.add({ due: (now) => this.#nextDueAt(now), run: (now) => this.#runDueJob(now) });
+  }
+
+  /** Whether the loop is paused. A pause that an operator requested persists across restarts. */
+  get isPaused(): boolean {
+    return this.#shared.mode === "read-only" || this.#ctx.stateStore.read(pausedKey) === true;
+  }
+
+  setPaused(isPaused: boolean): void {
+    this.#ctx.stateStore.write(pausedKey, isPaused);
+    if (isPaused) this.#scheduler.reschedule();
+    else this.requestReconcile("resumed");
+    this.#shared.onStatusChange();
+  }
+
+  /** The result of the last reconciliation. */
+  get result(): ReconcileResult | undefined {
+    return this.#report.result;
+  }
+
+  /**
+   * Applies a policy decision. Servers that lose traffic are evicted immediately, without waiting
+   * for the reconciliation.
+   */
+  setDesired(now: Instant, decision: PolicyDecision, cause: string): void {
+    const before = this.#ctx.desired;
+    const { desired } = decision;
+    this.#ctx.desired = desired;
+    this.#ctx.deadlines.forgetReadmitted(before, desired);
+    this.#report.recordDecision(decision);
+    if (getReconcileKey(before) === getReconcileKey(desired)) return;
+    this.reconciler.onDesiredChange();
+    const { servers, hasRemovals } = diffServers(before, desired);
+    this.#ctx.throttle.recordChange(now, servers);
+    this.#cause = cause;
+    if (hasRemovals && !desired.frozen) this.#evictDeadServers();
+  }
+
+  /** Requests a reconciliation, subject to the throttle's debounce. */
+  requestReconcile(cause: string): void {
+    this.#cause = cause;
+    this.#ctx.throttle.recordChange(this.#shared.host.now(), 0);
+    this.#scheduler.reschedule();
+  }
+
+  /** Sets the deadline of a node's drain, and reconsiders a reload that is being delayed. */
+  setDrainDeadline(node: string, deadline: Instant): void {
+    const now = this.#shared.host.now();
+    this.#ctx.deadlines.request(now, node, deadline);
+    if (this.result?.kind === "waiting") this.#recheckAt = now;
+    this.#scheduler.reschedule();
+  }
+
+  /** Starts a reconciliation unless one is already running. */
+  reconcile(cause = this.#cause): void {
+    if (this.running.has("reconcile")) return;
+    const { config, host } = this.#shared;
+    const run = new ReconcileRecorder(cause);
+    const startedAt = host.now();
+    this.#ctx.throttle.onRunStart();
+    // Schedule a recheck now, so that drains keep progressing even if config validation is slow.
+    this.#recheckAt = startedAt + defaultRecheckDelay;
+    const execute: TaskExecutor = (task, done) => {
+      const start = host.now();
+      this.#ctx.execute(task, (outcome) => {
+        run.recordDuration(task.do, host.now() - start);
+        done(outcome);
+      });
+    };
+    const finish = (result: ReconcileResult): void => {
+      const now = host.now();
+      run.durationMillis = roundMillis(now - startedAt);
+      const hasFailed = result.kind === "failed";
+      const isRemovalPending =
+        hasFailed && this.reconciler.updater.findRemovalDeadline() !== undefined;
+      this.#ctx.throttle.onRunEnd(now, !hasFailed, isRemovalPending);
+      this.#resyncAt = now + config.interval;
+      this.#driftCheckAt = now + config.watchInterval;
+      this.#recheckAt = this.#nextRecheck(now, result);
+      this.#report.recordRun(run, result);
+      this.#onRunEnd();
+      this.#shared.onStatusChange();
+    };
+    this.#start("reconcile", this.reconciler.reconcile(run), finish, execute);
+  }
+
+  drainStatus(node: string, views: MembershipViews): DrainResponse {
+    return this.#report.drainStatus(node, views);
+  }
+
+  status(views: MembershipViews, isDecided: boolean): BalancerStatus {
+    return this.#report.status(views, {
+      isDecided,
+      isPaused: this.isPaused,
+      isRunning: this.running.has("reconcile"),
+      recheckAt: this.#recheckAt,
+      reconcileAt: this.#resyncAt,
+    });
+  }
+
+  /** Returns when unfinished work continues, as opposed to the periodic checks. */
+  nextWorkAt(now: Instant): Instant {
+    if (this.running.has("reconcile")) return now;
+    return Math.min(
+      this.#ctx.throttle.nextRunAt(now) ?? noDeadline,
+      this.#recheckAt,
+      this.#trialAt,
+    );
+  }
+
+  #nextDueAt(now: Instant): Instant {
+    if (this.running.has("reconcile")) return this.#recheckAt;
+    if (this.isPaused) return this.#driftCheckAt;
+    return Math.min(this.nextWorkAt(now), this.#resyncAt, this.#driftCheckAt);
+  }
+
+  /** When to try a change that was left out. Any other result than "confirmed" has its own timer. */
+  get #trialAt(): Instant {
+    return this.result?.kind === "confirmed"
+      ? this.reconciler.file.isolator.nextTrialAt
+      : noDeadline;
+  }
+
+  /** Starts the most urgent job that is due. */
+  #runDueJob(now: Instant): void {
+    const isDue = (at = noDeadline): boolean => !this.isPaused && at <= now;
+    const last = this.result?.kind;
+    if (this.running.has("reconcile")) {
+      this.#recheckAt = now + defaultRecheckDelay;
+      if (this.reconciler.isBusy) this.#evictDeadServers();
+    } else if (isDue(this.#ctx.throttle.nextRunAt(now))) this.reconcile();
+    else if (isDue(this.#recheckAt) && last === "failed") {
+      // Advance pending drains directly, so that they do not wait for the backoff of a failed
+      // reconciliation.
+      this.#recheckAt = noDeadline;
+      this.#evictDeadServers();
+    } else if (isDue(this.#recheckAt)) {
+      this.reconcile(last === "waiting" ? this.#cause : "recheck of pending changes");
+    } else if (isDue(this.#trialAt)) this.reconcile("retry of rejected changes");
+    else if (isDue(this.#resyncAt)) {
+      this.reconcile(this.#ctx.desired.version === "" ? "start" : "periodic sync");
+    } else this.#checkDrift(now);
+  }
+
+  /**
+   * Starts taking dead servers out of rotation. Calls that arrive while this is running are
+   * coalesced into a single rerun.
+   */
+  #evictDeadServers(): void {
+    if (this.isPaused || this.#scheduler.isStopped) return;
+    this.#isEvictionPending = this.running.has("evict");
+    if (this.#isEvictionPending) return;
+    this.#start("evict", this.reconciler.updater.evictDeadServers(), (delay) => {
+      const recheckAt = this.#toRecheckTime(delay);
+      if (this.#isEvictionPending) this.#evictDeadServers();
+      else if (this.running.has("reconcile")) this.#recheckAt = recheckAt ?? this.#recheckAt;
+      else if (this.result?.kind === "failed") this.#recheckAt = recheckAt ?? noDeadline;
+    });
+  }
+
+  /** Checks for drift and requests a reconciliation if there is any. */
+  #checkDrift(now: Instant): void {
+    this.#driftCheckAt = now + this.#shared.config.watchInterval;
+    if (this.running.has("drift-check")) return;
+    const { file, updater } = this.reconciler;
+    const before = updater.observed;
+    const textBefore = file.text;
+    this.#start("drift-check", this.reconciler.detectDrift(), (drift) => {
+      const { observed } = updater;
+      const hasRecovered = before?.error !== undefined && observed?.error === undefined;
+      const isReloaded = observed?.error === undefined && observed?.process !== before?.process;
+      if (hasRecovered) this.requestReconcile("proxy reachable again");
+      else if (getResultError(this.result) === null) {
+        if (drift !== undefined) this.requestReconcile(`drift: ${drift}`);
+      } else if ((isReloaded || file.text !== textBefore) && !this.running.has("reconcile")) {
+        // The file was changed or the proxy was reloaded externally, which may have fixed the
+        // failure.
+        this.reconciler.clearFailures();
+        this.requestReconcile("external change after a failure");
+      }
+      if (drift !== undefined || observed !== before) this.#shared.onStatusChange();
+    });
+  }
+
+  #start<T>(
+    job: JobKind,
+    coroutine: Coroutine<T>,
+    onDone: (result: T) => void,
+    execute = this.#ctx.execute,
+  ): void {
+    this.running.add(job);
+    startCoroutine(coroutine, execute, (result) => {
+      this.running.delete(job);
+      onDone(result);
+      this.#scheduler.reschedule();
+    });
+  }
+
+  #toRecheckTime(delay: Millis | undefined): Instant | undefined {
+    if (delay === undefined) return undefined;
+    return this.#shared.host.now() + Math.max(minRecheckDelay, delay);
+  }
+
+  #nextRecheck(now: Instant, result: ReconcileResult): Instant {
+    if (result.kind === "frozen" || result.kind === "dry run") return noDeadline;
+    const soon = this.#toRecheckTime(result.recheckAfter) ?? noDeadline;
+    if (result.kind === "waiting") return Math.min(result.at, soon);
+    if (result.kind === "failed") return soon;
+    if (result.recheckAfter === undefined && result.waits.length === 0) return noDeadline;
+    return now + Math.max(minRecheckDelay, result.recheckAfter ?? defaultRecheckDelay);
+  }
+}
+
+/**
+ * Returns a key that is equal for two desired states if switching between them requires no work.
+ */
+function getReconcileKey({ frozen, pools, version }: DesiredState): string {
+  return [version, frozen, ...pools.map(({ isUnverified }) => isUnverified)].join();
+}
+
+/**
+ * Counts the servers that differ between two desired states, and reports whether any was removed or
+ * moved to a more restrictive admin state.
+ */
+function diffServers(before: DesiredState, after: DesiredState) {
+  let servers = 0;
+  let hasRemovals = false;
+  for (const pool of after.pools) {
+    const old = indexPoolServers(before, pool.name);
+    for (const server of pool.servers) {
+      const key = getServerKey(server);
+      const previous = old.get(key);
+      old.delete(key);
+      if (previous?.weight !== server.weight || previous.admission !== server.admission)
+        servers += 1;
+      if (previous !== undefined && hasStricterAdminState(server, previous)) hasRemovals = true;
+    }
+    servers += old.size;
+    if (old.size > 0) hasRemovals = true;
+  }
+  return { servers, hasRemovals };
+}

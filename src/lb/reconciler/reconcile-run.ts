@@ -1,0 +1,112 @@
+import type { Millis } from "../../base/units.js";
+import type { BalancerConfig } from "../config/config.js";
+import type { ProxyDriver } from "../drivers/proxy-driver.js";
+import type { LoadBalancerDeps } from "../host.js";
+import type { DesiredState, ProxyPlan, RuntimeStep } from "../model/state.js";
+import type { StateStore } from "../model/state-store.js";
+import type { BalancerCounters, ReconcileSummary } from "../report/status.js";
+import type { BalancerTask } from "./coroutine.js";
+import type { DrainDeadlines } from "./drain-deadlines.js";
+import type { ReloadDelay, ReloadThrottle } from "./reload-throttle.js";
+
+/** State and dependencies that the reconciliation components of one balancer share. */
+export interface ReconcilerContext {
+  readonly config: BalancerConfig;
+  /** The driver's methods that do no I/O. `perform` is only tested for presence. */
+  readonly proxy: Pick<
+    ProxyDriver,
+    "checkTransport" | "listStaticServers" | "perform" | "plan" | "shape"
+  >;
+  readonly deadlines: DrainDeadlines;
+  readonly throttle: ReloadThrottle;
+  readonly counters: BalancerCounters;
+  readonly host: Pick<LoadBalancerDeps, "log" | "onReconciled" | "now" | "wallClock">;
+  readonly stateStore: StateStore;
+  /** The latest desired state. Every decision replaces it, even during a reconciliation. */
+  desired: DesiredState;
+}
+
+interface PendingDrains {
+  /** Delay after which to recheck the drains, which continue while the file cannot be loaded. */
+  readonly recheckAfter?: Millis | undefined;
+}
+
+export interface PostponedReload extends ReloadDelay, PendingDrains {
+  /** The error of the previous attempt, if it failed. */
+  readonly error: string | undefined;
+}
+
+/** The outcome of one reconciliation. */
+export type ReconcileResult =
+  /** The warm-up has not finished, so nothing was changed. */
+  | { readonly kind: "frozen" }
+  /**
+   * The proxy is in sync. {@link waits} lists the operations, such as drains, that are still in
+   * progress.
+   */
+  | ({ readonly kind: "confirmed" } & Pick<ProxyPlan, "waits" | "recheckAfter">)
+  /** A reload is required but throttled. */
+  | ({ readonly kind: "waiting"; readonly action: string } & PostponedReload)
+  /** The balancer is in dry-run mode. `action` lists the changes that would be made. */
+  | { readonly kind: "dry run"; readonly action: readonly string[] }
+  | ({ readonly kind: "failed"; readonly reason: string } & PendingDrains);
+
+/** Returns the error that keeps the proxy from serving the desired state, or null if none does. */
+export function getResultError(result: ReconcileResult | undefined): string | null {
+  if (result?.kind === "failed") return result.reason;
+  return result?.kind === "waiting" ? (result.error ?? null) : null;
+}
+
+const maxSummaryLines = 20;
+
+/** Records the actions of one reconciliation for the status, the log and the audit log. */
+export class ReconcileRecorder {
+  readonly cause: string;
+  /** Descriptions of the actions taken, at most {@link maxSummaryLines}. */
+  readonly summary: string[] = [];
+  /** Time spent per task type, in milliseconds. */
+  readonly durations: Partial<Record<BalancerTask["do"], Millis>> = {};
+  durationMillis: Millis = 0;
+  version = "";
+  wrote = false;
+  /** The most disruptive method that was used to update the proxy. */
+  updateMethod: ReconcileSummary["way"] = "none";
+  rollback: string | undefined;
+
+  constructor(cause: string) {
+    this.cause = cause;
+  }
+
+  /** Whether the run changed the file or the proxy. */
+  get hasChanges(): boolean {
+    return this.wrote || this.updateMethod !== "none" || this.rollback !== undefined;
+  }
+
+  recordWrite(file: string): void {
+    this.wrote = true;
+    this.#addSummary(`wrote ${file}`);
+  }
+
+  recordSteps(steps: readonly RuntimeStep[]): void {
+    if (steps.length > 0 && this.updateMethod === "none") this.updateMethod = "runtime";
+    for (const { description } of steps) this.#addSummary(description);
+  }
+
+  recordReload(reason: string): void {
+    this.updateMethod = "reload";
+    this.#addSummary(`reload: ${reason}`);
+  }
+
+  recordDuration(task: BalancerTask["do"], duration: Millis): void {
+    this.durations[task] = roundMillis((this.durations[task] ?? 0) + duration);
+  }
+
+  #addSummary(line: string): void {
+    if (this.summary.length < maxSummaryLines) this.summary.push(line);
+  }
+}
+
+/** Rounds a duration to a tenth of a millisecond. */
+export function roundMillis(duration: Millis): Millis {
+  return Math.round(duration * 10) / 10;
+}

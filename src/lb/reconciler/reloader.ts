@@ -1,0 +1,173 @@
+import { getErrorMessage, OperatorError } from "../../base/errors.js";
+import { type Millis, seconds } from "../../base/units.js";
+import { ConfigRejectedError, ProxyBusyError } from "../drivers/proxy-driver.js";
+import { type DesiredState, listServingPools, type ProxyObservation } from "../model/state.js";
+import { formatErrorLine } from "../model/validation.js";
+import type { Coroutine } from "./coroutine.js";
+import type { ManagedConfigFile } from "./managed-file.js";
+import type { PostponedReload, ReconcileRecorder, ReconcilerContext } from "./reconcile-run.js";
+import type { ReloadDelay } from "./reload-throttle.js";
+import type { RuntimeUpdateResult, RuntimeUpdater } from "./runtime-updater.js";
+
+/** Delay before retrying when another reload is in progress. */
+const busyRetryDelay: Millis = seconds(1);
+
+/** Polling interval while the driver asks for a reload to wait. */
+const driverWaitPollInterval: Millis = 250;
+
+/** Reloads the proxy when the throttle allows it, and rolls back a file that the proxy rejects. */
+export class Reloader {
+  readonly #ctx: ReconcilerContext;
+  readonly #file: ManagedConfigFile;
+  readonly #updater: RuntimeUpdater;
+  /** The error of the last reload, until a reload succeeds or is no longer needed. */
+  #lastError: string | undefined;
+  /** The next step of an unfinished rollback. */
+  #pendingRollbackStep: "restore" | "reload" | undefined;
+
+  constructor(ctx: ReconcilerContext, file: ManagedConfigFile, updater: RuntimeUpdater) {
+    this.#ctx = ctx;
+    this.#file = file;
+    this.#updater = updater;
+  }
+
+  /**
+   * Reloads the proxy if the throttle allows it. Otherwise returns how long and why the reload must
+   * wait. `text` was rendered from `desired`.
+   */
+  *reload(
+    run: ReconcileRecorder,
+    update: RuntimeUpdateResult,
+    reason: string,
+    desired: DesiredState,
+    text: string,
+  ): Coroutine<PostponedReload | undefined> {
+    const { goal } = update;
+    const { config, counters, proxy, host } = this.#ctx;
+    const delay = this.#findDelay(update, desired);
+    const recheckAfter = this.#updater.getRecheckDelay(update);
+    if (delay !== undefined) return { ...delay, error: this.#lastError, recheckAfter };
+    // Another program may have written the file, in which case it has not been validated yet.
+    this.#file.validator.throwIfRejected(text);
+    yield* this.#file.validator.validate(text, this.#file.text);
+    run.recordReload(reason);
+    host.log.info({ balancer: config.name, reason }, "reloading proxy");
+    try {
+      // Only a proxy with a runtime API can carry newer removals over into its new process. Any
+      // other proxy serves exactly what the file says.
+      yield* this.#load(proxy.perform === undefined ? desired : goal, text);
+      counters.reloads += 1;
+      this.#lastError = undefined;
+      return undefined;
+    } catch (error) {
+      if (error instanceof ProxyBusyError)
+        return { at: host.now() + busyRetryDelay, reason: error.message, error: this.#lastError };
+      counters.reloadFailures += 1;
+      this.#lastError = formatErrorLine(error);
+      // Roll back only if the proxy explicitly rejected the file. If the proxy was unreachable or
+      // the reload could not be verified, the file may still be valid.
+      if (!(error instanceof ConfigRejectedError)) throw error;
+      if (yield* this.#rollBack(run, goal, text, getErrorMessage(error))) throw error;
+      // The previous file cannot be loaded either, so nothing shows that the new one is at fault.
+      throw new OperatorError(error.message, { cause: error });
+    }
+  }
+
+  /** Records that the proxy is in sync, so that no reload is needed any more. */
+  cancel(): void {
+    this.#ctx.throttle.cancelReload();
+    this.#lastError = undefined;
+  }
+
+  #findDelay(
+    { observed, plan, steps }: RuntimeUpdateResult,
+    desired: DesiredState,
+  ): ReloadDelay | undefined {
+    const { throttle, host } = this.#ctx;
+    // Runtime steps that were just applied may have made the removal already.
+    const removeBy = steps.length > 0 ? undefined : this.#updater.findRemovalDeadline(desired);
+    if (removeBy !== undefined) return throttle.removalDelay(host.now(), removeBy);
+    if (plan.reloadWaitsFor !== undefined)
+      return { at: host.now() + driverWaitPollInterval, reason: plan.reloadWaitsFor };
+    return hasOfflineService(desired, observed)
+      ? throttle.serviceDelay(host.now(), observed.oldWorkers)
+      : throttle.reloadDelay(host.now(), observed.oldWorkers);
+  }
+
+  *#load(desired: DesiredState, text: string): Coroutine<void> {
+    const { throttle, host } = this.#ctx;
+    throttle.onReloadStart(host.now());
+    try {
+      yield* this.#updater.reload(desired, text);
+      throttle.onReloadEnd(true);
+    } catch (error) {
+      throttle.onReloadEnd(error instanceof ProxyBusyError);
+      throw error;
+    }
+  }
+
+  /**
+   * Restores the managed blocks immediately, because a proxy whose reload failed may exit at any
+   * time. Errors in unmanaged lines are left for the operator to fix. Returns false if it fails.
+   */
+  *#rollBack(
+    run: ReconcileRecorder,
+    goal: DesiredState,
+    text: string,
+    reason: string,
+  ): Coroutine<boolean> {
+    const { counters, host, config } = this.#ctx;
+    this.#file.validator.reject(text, reason);
+    this.#pendingRollbackStep = "restore";
+    try {
+      yield* this.finishRollback(goal);
+      if (this.#file.text === text) return true;
+      counters.rollbacks += 1;
+      run.rollback = "restored and loaded";
+      host.log.error(
+        { balancer: config.name, reason },
+        "reload failed; rolled back managed blocks",
+      );
+      return true;
+    } catch (error) {
+      run.rollback = formatErrorLine(error);
+      host.log.error({ balancer: config.name, error: run.rollback }, "rollback failed");
+      return false;
+    }
+  }
+
+  /** Completes an unfinished rollback, if there is one. */
+  *finishRollback(desired: DesiredState): Coroutine<void> {
+    if (this.#pendingRollbackStep === "restore") {
+      this.#pendingRollbackStep = (yield* this.#file.restore()) ? "reload" : undefined;
+    }
+    const text = this.#file.text;
+    if (this.#pendingRollbackStep !== "reload" || text === undefined) return;
+    try {
+      yield* this.#load(desired, text);
+    } catch (error) {
+      if (error instanceof ConfigRejectedError) {
+        // The proxy also rejects the last good file, so the fault is elsewhere, for example in an
+        // included file. The newer file must be loaded as soon as the validator accepts it again.
+        this.#pendingRollbackStep = undefined;
+        this.#file.validator.forgetAll();
+      }
+      throw error;
+    }
+    this.#pendingRollbackStep = undefined;
+  }
+}
+
+/** Returns true if a service has a host and a ready server, but none of its servers is live. */
+function hasOfflineService(
+  { pools, services = [] }: DesiredState,
+  { servers }: ProxyObservation,
+): boolean {
+  const serving = listServingPools(pools);
+  return services.some(
+    ({ hosts, pool }) =>
+      hosts.length > 0 &&
+      serving.has(pool) &&
+      !servers.some((live) => live.pool === pool && live.state === "ready"),
+  );
+}

@@ -1,0 +1,54 @@
+import { normalizeIp } from "../../base/cluster/address.js";
+import { servicePoolPrefix } from "../config/service-pools.js";
+import type { DesiredPool, DesiredServer, DesiredState, LiveServer } from "../model/state.js";
+import { getAddressKey } from "../model/state.js";
+import { isActive } from "../model/verdict.js";
+
+/** A live server that must receive no requests in the desired state. */
+export interface Removal {
+  readonly live: LiveServer;
+  /** The member that owns the server, or undefined if it is not known. */
+  readonly node: string | undefined;
+  readonly pool: DesiredPool;
+  /** The server's entry in the desired state, or undefined if it is no longer listed. */
+  readonly desired: DesiredServer | undefined;
+}
+
+/**
+ * Returns the unfinished removals: the live servers that are unwanted but still receive requests or
+ * have connections. A server whose address is ready in the desired state is never included, even if
+ * the proxy itself has drained it, and neither is a static server that stays in its block.
+ */
+export function listRemovals(state: DesiredState, servers: readonly LiveServer[]): Removal[] {
+  const active = servers.filter(isActive);
+  return [...state.pools, ...listRetiredPools(state, active)].flatMap((pool) => {
+    const byAddress = new Map(pool.servers.map((server) => [getAddressKey(server), server]));
+    return active.flatMap((live) => {
+      if (live.pool !== pool.name) return [];
+      const desired = byAddress.get(getAddressKey(live));
+      const isWanted = desired ? desired.admission === "ready" : mayBeStaticServer(live, pool);
+      return isWanted ? [] : { live, node: live.node ?? desired?.node, pool, desired };
+    });
+  });
+}
+
+/** Returns an empty pool for each service that no longer exists but still has live servers. */
+function listRetiredPools(
+  { pools, services }: DesiredState,
+  servers: readonly LiveServer[],
+): readonly DesiredPool[] {
+  if (services === undefined) return [];
+  const names = new Set(servers.map(({ pool }) => pool));
+  for (const { name } of pools) names.delete(name);
+  const retired = [...names].filter((name) => name.startsWith(servicePoolPrefix));
+  return retired.map((name) => ({ name, servers: [] }));
+}
+
+/** A static line that has a host name instead of an IP address can match any live address. */
+function mayBeStaticServer(live: LiveServer, { staticServers = [] }: DesiredPool): boolean {
+  if (live.node !== undefined) return false;
+  return staticServers.some(
+    ({ host = "", port = live.port }) =>
+      port === live.port && (normalizeIp(host) ?? live.ip) === live.ip,
+  );
+}

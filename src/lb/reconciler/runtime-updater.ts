@@ -1,0 +1,290 @@
+import { getErrorMessage, OperatorError } from "../../base/errors.js";
+import { type Instant, type Millis, seconds } from "../../base/units.js";
+import { RuntimeFallbackError } from "../drivers/proxy-driver.js";
+import {
+  type DesiredState,
+  getServerKey,
+  hasStricterAdminState,
+  indexPoolServers,
+  type LiveServer,
+  type ProxyObservation,
+  type ProxyPlan,
+  type RuntimeStep,
+} from "../model/state.js";
+import { ConnectionCloser } from "./connection-closer.js";
+import { type Coroutine, Mutex, runBalancerTask } from "./coroutine.js";
+import { DrainTracker } from "./drain-tracker.js";
+import type { ManagedConfigFile } from "./managed-file.js";
+import type { ReconcileRecorder, ReconcilerContext } from "./reconcile-run.js";
+import type { ReconcilerState } from "./reconciler-state.js";
+
+/**
+ * Average number of servers per second that drift checks may fetch from the proxy. For example, a
+ * pool of 1,000 servers is fetched every ten seconds.
+ */
+const serversPerSecond = 100;
+
+/**
+ * The result of one observe, plan and apply cycle. `steps` are the planned steps that were applied.
+ */
+export interface RuntimeUpdateResult {
+  readonly goal: DesiredState;
+  readonly observed: ProxyObservation;
+  readonly plan: ProxyPlan;
+  readonly steps: readonly RuntimeStep[];
+}
+
+/**
+ * Observes the running proxy and updates it through its runtime API.
+ *
+ * Reconciliations and dead server evictions run concurrently. Each update takes a mutex, observes
+ * the proxy afresh and is clamped to the latest desired state, so neither can undo the other's
+ * changes.
+ */
+export class RuntimeUpdater {
+  /**
+   * The live state, or undefined before the first observation. The object is replaced only when the
+   * state changes.
+   */
+  observed: ProxyObservation | undefined;
+  readonly drainTracker: DrainTracker;
+  readonly closer: ConnectionCloser;
+  readonly #ctx: ReconcilerContext;
+  readonly #file: ManagedConfigFile;
+  readonly #state: ReconcilerState;
+  readonly #mutex = new Mutex();
+  #process: string | undefined;
+  #observedAt: Instant = 0;
+  /** Version of the desired state for which {@link evictDeadServers} last ran. */
+  #evictedVersion: string | undefined;
+
+  constructor(ctx: ReconcilerContext, file: ManagedConfigFile, state: ReconcilerState) {
+    this.#ctx = ctx;
+    this.#file = file;
+    this.#state = state;
+    this.drainTracker = new DrainTracker(ctx.stateStore);
+    this.closer = new ConnectionCloser(ctx, this.drainTracker);
+  }
+
+  /**
+   * The process that the last reconciliation observed. Undefined after startup and after our own
+   * reloads.
+   */
+  get process(): string | undefined {
+    return this.#process;
+  }
+
+  /**
+   * Applies the urgent runtime steps immediately, even while a reconciliation is running. During
+   * validation or after a failed reconciliation, applies every step that needs no file change. Does
+   * nothing if an eviction has already handled the version and process in `handled`. Returns the
+   * delay after which to recheck the pending drains, if there are any. Never throws.
+   */
+  *evictDeadServers(
+    run?: ReconcileRecorder,
+    handled?: { version: string; process: string },
+  ): Coroutine<Millis | undefined> {
+    const isDone = (): boolean =>
+      handled !== undefined &&
+      handled.version === this.#evictedVersion &&
+      handled.process === this.#process;
+    if (isDone() || this.#ctx.config.dryRun) return undefined;
+    if (this.#file.text === undefined || this.#file.effectiveDesired().frozen) return undefined;
+    return yield* this.#mutex.runExclusive(this.#evictLocked(run, isDone));
+  }
+
+  *#evictLocked(
+    run: ReconcileRecorder | undefined,
+    isDone: () => boolean,
+  ): Coroutine<Millis | undefined> {
+    if (isDone()) return undefined;
+    const { config, host } = this.#ctx;
+    const shouldApply = ({ urgent }: RuntimeStep): boolean =>
+      urgent || this.#state.isIn("validating", "recovering", "failed");
+    try {
+      const update = yield* this.#stepLocked(shouldApply, run);
+      this.#evictedVersion = update.goal.version;
+      return this.getRecheckDelay(update);
+    } catch (error) {
+      const fields = { balancer: config.name, error: getErrorMessage(error) };
+      // A failed reconciliation or an unreachable proxy has already been logged, and the
+      // reconciliation that follows handles a fallback to reloads.
+      const isAlreadyLogged =
+        this.#state.isIn("recovering", "failed") ||
+        this.observed?.error !== undefined ||
+        error instanceof RuntimeFallbackError;
+      host.log[isAlreadyLogged ? "debug" : "warn"](
+        fields,
+        "failed to remove server through the runtime API",
+      );
+      return undefined;
+    }
+  }
+
+  /**
+   * Runs one update cycle towards `planned`, the desired state that the reconciliation started
+   * with.
+   */
+  *step(run: ReconcileRecorder, planned: DesiredState): Coroutine<RuntimeUpdateResult> {
+    const update = yield* this.#mutex.runExclusive(this.#stepLocked(() => true, run, planned));
+    this.#process = update.observed.process;
+    return update;
+  }
+
+  /**
+   * Observes the proxy, plans against the current file, and applies the steps that `shouldApply`
+   * accepts. If there are none, the observation is still current, and overdue drains are ended.
+   */
+  *#stepLocked(
+    shouldApply: (step: RuntimeStep) => boolean,
+    run?: ReconcileRecorder,
+    planned?: DesiredState,
+  ): Coroutine<RuntimeUpdateResult> {
+    const observed = yield* this.observe();
+    if (observed.error !== undefined) throw new OperatorError(observed.error);
+    const text = this.#file.text;
+    if (text === undefined) throw new OperatorError("the config file is missing");
+    const newest = this.#file.effectiveDesired();
+    const goal = planned === undefined ? newest : clampToLatest(planned, newest);
+    const plan = this.plan(goal, text, observed);
+    const steps = plan.steps.filter(shouldApply);
+    this.closer.track(newest, observed);
+    const hasClosed = steps.length === 0 && (yield* this.closer.closeOverdue());
+    if (steps.length > 0) {
+      const { counters } = this.#ctx;
+      yield* this.drainTracker.trackChange(goal, runBalancerTask("perform", steps));
+      counters.runtimeSteps += steps.length;
+      counters.urgentSteps += steps.filter(({ urgent }) => urgent).length;
+      run?.recordSteps(steps);
+    }
+    return { goal, observed, plan: this.closer.extendPlan(plan, hasClosed), steps };
+  }
+
+  /**
+   * Returns undefined if no unwanted server still receives new requests. Otherwise returns the time
+   * by which a drain deadline needs the removal, which is infinite if there is no such deadline.
+   */
+  findRemovalDeadline(desired = this.#file.effectiveDesired()): Instant | undefined {
+    // Without a runtime API, `drain` only describes a server that old workers still have
+    // connections to.
+    const admitsSticky = this.#ctx.proxy.perform !== undefined;
+    const nodes = desired.frozen
+      ? []
+      : this.drainTracker.listPendingRemovals(desired, admitsSticky);
+    return nodes.length === 0
+      ? undefined
+      : this.#ctx.deadlines.removeBy(this.#ctx.host.now(), nodes);
+  }
+
+  plan(desired: DesiredState, text: string, observed: ProxyObservation): ProxyPlan {
+    return this.#ctx.proxy.plan(this.#ctx.host.now(), desired, text, observed);
+  }
+
+  /** Returns the delay until the next check. Steps that were just applied have to be verified. */
+  getRecheckDelay({ steps, plan }: RuntimeUpdateResult): Millis | undefined {
+    return steps.length > 0 ? this.#ctx.config.governor.quiet : plan.recheckAfter;
+  }
+
+  /** Reloads the proxy with `text`, after which any process is expected. */
+  *reload(desired: DesiredState, text: string): Coroutine<void> {
+    const reload = this.drainTracker.trackChange(desired, runBalancerTask("reload", desired, text));
+    try {
+      yield* this.#state.during("reload", reload);
+    } finally {
+      this.#process = undefined;
+    }
+  }
+
+  /**
+   * Observes the proxy for a drift check. For large pools, this usually only checks that the
+   * process is unchanged.
+   */
+  *poll(): Coroutine<ProxyObservation> {
+    if (this.#needsFullObservation()) return yield* this.observe();
+    const seq = this.drainTracker.startObservation();
+    const observation = yield* runBalancerTask("observe", "process");
+    if (observation.servers.length > 0) return this.#recordObservation(seq, observation);
+    const merged = { ...observation, servers: this.observed?.servers ?? [] };
+    return this.isLatest(merged) ? merged : yield* this.observe();
+  }
+
+  #needsFullObservation(): boolean {
+    const servers = this.observed?.servers ?? [];
+    if (servers.length <= serversPerSecond || this.drainTracker.hasUnobservedChanges) return true;
+    // Fetch the server list while any server is not ready, because a draining member may query its
+    // drain state and must not get a stale response.
+    if (servers.some(({ node, state }) => node !== undefined && state !== "ready")) return true;
+    return this.#ctx.host.now() >= this.#observedAt + seconds(servers.length / serversPerSecond);
+  }
+
+  *observe(): Coroutine<ProxyObservation> {
+    const seq = this.drainTracker.startObservation();
+    return this.#recordObservation(seq, yield* runBalancerTask("observe"));
+  }
+
+  /** Returns true if `observation` shows the same live state as the most recent one. */
+  isLatest(observation: ProxyObservation): boolean {
+    return this.observed !== undefined && isSameLiveState(this.observed, observation);
+  }
+
+  #recordObservation(seq: number, observation: ProxyObservation): ProxyObservation {
+    this.drainTracker.recordObservation(seq, observation);
+    this.#observedAt = this.#ctx.host.now();
+    if (!this.isLatest(observation)) this.observed = observation;
+    return observation;
+  }
+}
+
+/**
+ * Restricts `planned` to what `newest` still allows, so that a reconciliation in progress never
+ * re-enables a server that has been removed since it started. Adds no servers, and keeps the
+ * version of `planned` because the file was written for that version.
+ */
+function clampToLatest(planned: DesiredState, newest: DesiredState): DesiredState {
+  if (planned.version === newest.version) return planned;
+  const pools = planned.pools.map((pool) => {
+    const wanted = indexPoolServers(newest, pool.name);
+    const clamped = pool.servers.flatMap((server) => {
+      const latest = wanted.get(getServerKey(server));
+      if (latest === undefined) return [];
+      return hasStricterAdminState(latest, server) ? [latest] : [server];
+    });
+    return { ...pool, servers: clamped };
+  });
+  return { ...planned, pools };
+}
+
+/** The server fields that appear in the status or affect a drain. */
+const statusFields = [
+  "name",
+  "pool",
+  "node",
+  "ip",
+  "port",
+  "weight",
+  "hasUncountedConnections",
+  "isMissingInOldWorkers",
+  "state",
+  "up",
+  "inUse",
+] as const;
+
+/** Returns true if two observations are equal in all fields that the status shows. */
+function isSameLiveState(a: ProxyObservation, b: ProxyObservation): boolean {
+  return (
+    a.error === b.error &&
+    a.process === b.process &&
+    a.oldWorkers === b.oldWorkers &&
+    JSON.stringify(a.reloadFallbacks) === JSON.stringify(b.reloadFallbacks) &&
+    isSameServerList(a.servers, b.servers)
+  );
+}
+
+function isSameServerList(a: readonly LiveServer[], b: readonly LiveServer[]): boolean {
+  // Most polls of a large pool reuse the previous list.
+  if (a === b) return true;
+  return (
+    a.length === b.length &&
+    a.every((server, index) => statusFields.every((key) => server[key] === b[index]?.[key]))
+  );
+}
