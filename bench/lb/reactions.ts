@@ -2,7 +2,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { freshNet } from "#harness/loopback.js";
 import { timeUntil } from "#harness/waiting.js";
-import { LoadBalancer } from "#lb/balancer-group.js";
+import { BalancerGroup } from "#lb/balancer-group.js";
 import { readLbConfig } from "#lb/config/config-file.js";
 import type { LbMember } from "#lb/model/state.js";
 import { noopLogger } from "#sim/sim-process.js";
@@ -180,7 +180,7 @@ async function withBalancer(
     ip: net(1),
     renderConfig: (layout) => recommendedConfig(layout).replace(/^ *default-server.*\n/gm, ""),
   });
-  let loadBalancer: LoadBalancer | undefined;
+  let balancerGroup: BalancerGroup | undefined;
   const members = new Map<number, LbMember>();
   const serve: Serve = async (first, count) => {
     for (const [index, member] of members) members.set(index, { ...member, status: "left" });
@@ -193,7 +193,7 @@ async function withBalancer(
     }
     const startedAt = performance.now();
     const health = { isolated: false, awareness: 0 };
-    loadBalancer?.update({ self: "edge", members: [...members.values()], health, joined: true });
+    balancerGroup?.update({ self: "edge", members: [...members.values()], health, joined: true });
     await waitForServers(haproxy, addresses, { interval: 2 });
     return performance.now() - startedAt;
   };
@@ -201,7 +201,7 @@ async function withBalancer(
     const file = join(haproxy.layout.directory, "lb.json");
     const overrides = { balancer, pool: { probe: false, server_options: undefined, ...pool } };
     writeFileSync(file, JSON.stringify(lbConfig(haproxy.layout, overrides)));
-    loadBalancer = await LoadBalancer.open(readLbConfig(file), {
+    balancerGroup = await BalancerGroup.open(readLbConfig(file), {
       log: noopLogger,
       now: () => performance.now(),
       wallClock: () => new Date().toISOString(),
@@ -212,7 +212,7 @@ async function withBalancer(
     });
     return await measure(serve, haproxy);
   } finally {
-    await loadBalancer?.stop();
+    await balancerGroup?.stop();
     await haproxy.stop();
   }
 }

@@ -39,13 +39,13 @@ const lockRetryInterval: Millis = 50;
  */
 const maxStaggerSlots = 4;
 
-/** The state of one balancer after {@link LoadBalancer.reconcileOnce}. */
+/** The state of one balancer after {@link BalancerGroup.reconcileOnce}. */
 export interface OneShotResult extends Pick<Balancer, "isInSync" | "nextDeadline"> {
   readonly status: BalancerStatus;
 }
 
 /** Keeps the proxies of one configuration in sync with cluster membership. */
-export class LoadBalancer {
+export class BalancerGroup {
   readonly #config: LbConfig;
   readonly #host: LoadBalancerDeps;
   readonly #stateDir: StateDir;
@@ -107,7 +107,7 @@ export class LoadBalancer {
     host: LoadBalancerDeps,
     mode: "manage" | "read-only" = "manage",
     lockTimeout: Millis = 0,
-  ): Promise<LoadBalancer> {
+  ): Promise<BalancerGroup> {
     const { stateDir } = config;
     const isManaging = mode === "manage";
     const directory = isManaging
@@ -121,7 +121,7 @@ export class LoadBalancer {
           balancerConfig,
           await openBalancerResources(balancerConfig, host, directory, reloads),
         );
-      return new LoadBalancer(config, host, mode, directory, opened);
+      return new BalancerGroup(config, host, mode, directory, opened);
     } catch (error) {
       await directory.close();
       throw error;

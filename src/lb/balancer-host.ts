@@ -2,7 +2,7 @@ import { balancerTagName } from "../base/cluster/member.js";
 import { getErrorMessage, runIgnoringOperatorError } from "../base/errors.js";
 import type { Bytes, Millis } from "../base/units.js";
 import { scheduleTimeout } from "../system/timers.js";
-import { LoadBalancer } from "./balancer-group.js";
+import { BalancerGroup } from "./balancer-group.js";
 import { handleLbQuery, parseLbCommand } from "./cluster/queries.js";
 import type { LbConfig } from "./config/config.js";
 import type { LoadBalancerDeps, ReconcilePreview } from "./host.js";
@@ -33,7 +33,7 @@ export interface FollowedAgent {
 export interface BalancerHostOptions
   extends Pick<LoadBalancerDeps, "log" | "onReconciled" | "proxies">,
     Partial<Pick<LoadBalancerDeps, "after" | "now">> {
-  /** See {@link LoadBalancer.open}. The default is "manage". */
+  /** See {@link BalancerGroup.open}. The default is "manage". */
   readonly mode?: "manage" | "read-only";
   /** How long to wait for another process to release the state directory. */
   readonly lockTimeout?: Millis;
@@ -50,7 +50,7 @@ export interface BalancerHostOptions
  */
 export class BalancerHost {
   readonly config: LbConfig;
-  readonly #balancer: LoadBalancer;
+  readonly #balancer: BalancerGroup;
   readonly #deps: LoadBalancerDeps;
   readonly #agent: FollowedAgent | undefined;
   /** Whether the previous process acted on the last member list that it saw. */
@@ -81,14 +81,14 @@ export class BalancerHost {
     const previous = runIgnoringOperatorError(() =>
       readLbStatus(getStatusFilePath(config.stateDir)),
     );
-    const balancer = await LoadBalancer.open(config, deps, mode, lockTimeout);
+    const balancer = await BalancerGroup.open(config, deps, mode, lockTimeout);
     const host = new BalancerHost(config, balancer, deps, agent, previous?.joined === true);
     return host;
   }
 
   private constructor(
     config: LbConfig,
-    balancer: LoadBalancer,
+    balancer: BalancerGroup,
     deps: LoadBalancerDeps,
     agent: FollowedAgent | undefined,
     wasTrusted: boolean,
@@ -131,17 +131,17 @@ export class BalancerHost {
     this.#hold(this.#accepted, this.#accepted);
   }
 
-  /** See {@link LoadBalancer.reconcileOnce}. Rejects with {@link UntrustedMemberListError}. */
+  /** See {@link BalancerGroup.reconcileOnce}. Rejects with {@link UntrustedMemberListError}. */
   async reconcileOnce(
     report: AgentReport,
     timeout: Millis,
-  ): ReturnType<LoadBalancer["reconcileOnce"]> {
+  ): ReturnType<BalancerGroup["reconcileOnce"]> {
     const problem = this.#findProblem(report);
     if (problem !== undefined) throw new UntrustedMemberListError(problem);
     return await this.#balancer.reconcileOnce(toView(report, true), timeout);
   }
 
-  /** See {@link LoadBalancer.preview}. A preview changes nothing, so it accepts any member list. */
+  /** See {@link BalancerGroup.preview}. A preview changes nothing, so it accepts any member list. */
   async preview(report: AgentReport): Promise<readonly ReconcilePreview[]> {
     const problem = this.#findProblem(report);
     if (problem !== undefined) {

@@ -3,7 +3,7 @@ import { type AddressInfo, connect, createServer } from "node:net";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { LbSidecar, type LbSidecarDeps } from "../../src/cli/lb/watch.js";
-import { LoadBalancer } from "../../src/lb/balancer-group.js";
+import { BalancerGroup } from "../../src/lb/balancer-group.js";
 import { BalancerHost } from "../../src/lb/balancer-host.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
 import type { LbCommand } from "../../src/lb/host.js";
@@ -48,7 +48,7 @@ class SidecarHarness {
     const stopped = new Promise<void>((resolve) => {
       this.stop = resolve;
     });
-    const balancer: Partial<LoadBalancer> = {
+    const balancer: Partial<BalancerGroup> = {
       ...balancerProps,
       update: (view) => void this.views.push(view),
       drainStatus: (node) => {
@@ -69,7 +69,7 @@ class SidecarHarness {
         balancers: [],
       }),
     };
-    vi.spyOn(LoadBalancer, "open").mockResolvedValueOnce(balancer as LoadBalancer);
+    vi.spyOn(BalancerGroup, "open").mockResolvedValueOnce(balancer as BalancerGroup);
     const pools = [
       { name: "web", members: "!role", port: 80, include_self: balancerProps.includesSelf },
     ];

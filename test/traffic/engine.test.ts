@@ -16,7 +16,7 @@ import { packageRoot } from "#harness/agent-process.js";
 import { ManagedProcess } from "#harness/managed-process.js";
 import { timeUntil } from "#harness/waiting.js";
 import type { Millis } from "../../src/base/units.js";
-import { LoadBalancer } from "../../src/lb/balancer-group.js";
+import { BalancerGroup } from "../../src/lb/balancer-group.js";
 import { readLbConfig } from "../../src/lb/config/config-file.js";
 import type { LbMember } from "../../src/lb/model/state.js";
 import type { BalancerStatus } from "../../src/lb/report/status.js";
@@ -67,7 +67,7 @@ class BalancerFixture {
   readonly log = new RecordedLog();
   readonly #members = new Map<string, LbMember>();
   readonly #self: string;
-  #loadBalancer: LoadBalancer | undefined;
+  #balancerGroup: BalancerGroup | undefined;
   /** Time of each reload (`performance.now()`). */
   readonly reloads: number[] = [];
   /** Every `waitsFor` reason that the balancer reported when it set a timer. */
@@ -82,14 +82,14 @@ class BalancerFixture {
     { self = "lb1" }: BalancerFixtureOptions = {},
   ): Promise<BalancerFixture> {
     const balancer = new BalancerFixture(self);
-    balancer.#loadBalancer = await LoadBalancer.open(readLbConfig(path), {
+    balancer.#balancerGroup = await BalancerGroup.open(readLbConfig(path), {
       log: balancer.log,
       now: () => performance.now(),
       wallClock: () => new Date().toISOString(),
       after: (delay: Millis, run: () => void) => {
         const timer = setTimeout(run, delay);
         queueMicrotask(() =>
-          balancer.waits.add(balancer.#loadBalancer?.status().balancers[0]?.next?.waitsFor),
+          balancer.waits.add(balancer.#balancerGroup?.status().balancers[0]?.next?.waitsFor),
         );
         return () => clearTimeout(timer);
       },
@@ -101,18 +101,18 @@ class BalancerFixture {
     return balancer;
   }
 
-  get loadBalancer(): LoadBalancer {
-    if (this.#loadBalancer === undefined) throw new Error("it was stopped");
-    return this.#loadBalancer;
+  get balancerGroup(): BalancerGroup {
+    if (this.#balancerGroup === undefined) throw new Error("it was stopped");
+    return this.#balancerGroup;
   }
 
   async stop(): Promise<void> {
-    await this.#loadBalancer?.stop();
-    this.#loadBalancer = undefined;
+    await this.#balancerGroup?.stop();
+    this.#balancerGroup = undefined;
   }
 
   get status(): BalancerStatus {
-    const [status] = this.loadBalancer.status().balancers;
+    const [status] = this.balancerGroup.status().balancers;
     if (status === undefined) throw new Error("there is one balancer");
     return status;
   }
@@ -131,7 +131,7 @@ class BalancerFixture {
   }
 
   publish(): void {
-    this.loadBalancer.update({
+    this.balancerGroup.update({
       self: this.#self,
       members: [...this.#members.values()],
       health: { isolated: false, awareness: 0 },

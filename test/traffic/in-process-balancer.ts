@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
 import { timeUntil } from "#harness/waiting.js";
-import { LoadBalancer } from "../../src/lb/balancer-group.js";
+import { BalancerGroup } from "../../src/lb/balancer-group.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
 import type { LbMember } from "../../src/lb/model/state.js";
 import type { BalancerStatus } from "../../src/lb/report/status.js";
@@ -23,10 +23,10 @@ export interface NamedMember {
  * member list.
  */
 export class InProcessBalancer {
-  readonly balancer: LoadBalancer;
+  readonly balancer: BalancerGroup;
   readonly log: RecordedLog;
 
-  private constructor(balancer: LoadBalancer, log: RecordedLog) {
+  private constructor(balancer: BalancerGroup, log: RecordedLog) {
     this.balancer = balancer;
     this.log = log;
   }
@@ -51,7 +51,7 @@ export class InProcessBalancer {
       "test",
     );
     const log = new RecordedLog();
-    const balancer = await LoadBalancer.open(config, {
+    const balancer = await BalancerGroup.open(config, {
       log,
       now: () => performance.now(),
       wallClock: () => new Date().toISOString(),

@@ -7,7 +7,7 @@ import {
 import * as json from "../../base/json/json-schema.js";
 import { parseDuration } from "../../base/time/duration.js";
 import type { Bytes, Instant } from "../../base/units.js";
-import type { LoadBalancer } from "../balancer-group.js";
+import type { BalancerGroup } from "../balancer-group.js";
 import type { DrainResponse, LbCommand } from "../host.js";
 import { type AdminState, adminStates } from "../model/state.js";
 import { isInService, trafficStates, verdicts } from "../model/verdict.js";
@@ -69,7 +69,7 @@ export interface LbStatusResponse extends StatusLine {
 /** One JSON line in a response to `lb-drained` or `lb-status`. */
 type ResponseLine = DrainResponse | VirtualIpResponse | StatusLine;
 
-type QueryTarget = Pick<LoadBalancer, "drainStatus" | "execute" | "status">;
+type QueryTarget = Pick<BalancerGroup, "drainStatus" | "execute" | "status">;
 
 /** Prefix of the response to a command that failed. */
 export const lbCommandErrorPrefix = "error: ";

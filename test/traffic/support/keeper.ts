@@ -1,5 +1,5 @@
 import { readFileSync } from "node:fs";
-import { LoadBalancer } from "#lb/balancer-group.js";
+import { BalancerGroup } from "#lb/balancer-group.js";
 import { readLbConfig } from "#lb/config/config-file.js";
 import type { LbMember, MembershipView } from "#lb/model/state.js";
 
@@ -20,7 +20,7 @@ const writeLog = (fields: unknown, message: string): void => {
   process.stderr.write(`${message} ${JSON.stringify(fields)}\n`);
 };
 
-const balancer = await LoadBalancer.open(readLbConfig(config), {
+const balancer = await BalancerGroup.open(readLbConfig(config), {
   log: { trace: noop, debug: noop, info: writeLog, warn: writeLog, error: writeLog },
   now: () => performance.now(),
   wallClock: () => new Date().toISOString(),
