@@ -1,10 +1,10 @@
+import { getMsgpackLengthFieldBytes, isMsgpackStringTag } from "../base/msgpack-tags.js";
 import { compareByName } from "../base/text/compare-strings.js";
 import type { Bytes } from "../base/units.js";
 import { readUintBE } from "./bytes.js";
 import { DecodeError } from "./errors.js";
 import { bytesEqualAt, internBytes, internString } from "./intern.js";
 import { MsgpackScanner } from "./msgpack-scanner.js";
-import { getMsgpackLengthFieldBytes, isMsgpackStringTag } from "./msgpack-tags.js";
 import { decodeText } from "./text.js";
 
 export const maxU8 = 0xff;

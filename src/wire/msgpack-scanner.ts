@@ -1,12 +1,12 @@
-import type { Bytes } from "../base/units.js";
-import { readUintBE } from "./bytes.js";
-import { DecodeError } from "./errors.js";
 import {
   countMsgpackNestedValues,
   getMsgpackBodyBytes,
   getMsgpackLengthFieldBytes,
   neverUsedMsgpackTag,
-} from "./msgpack-tags.js";
+} from "../base/msgpack-tags.js";
+import type { Bytes } from "../base/units.js";
+import { readUintBE } from "./bytes.js";
+import { DecodeError } from "./errors.js";
 
 /**
  * Incrementally finds the end of one MessagePack value that may arrive in chunks. It handles any

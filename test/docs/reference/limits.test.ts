@@ -26,9 +26,9 @@ function readDocumentedValues(label: string): number[] {
 
 test.for<[label: string, file: string, constant: string]>([
   ["Encoded tags of a member", "wire/limits", "maxMetaBytes"],
-  ["Member name, with `validate_node_names`", "swim/member", "maxNodeNameLength"],
+  ["Member name, with `validate_node_names`", "swim/members/member", "maxNodeNameLength"],
   ["User event name and payload", "serf/user-events", "maxUserEventBytes"],
-  ["Regular expression in a query filter", "serf/pattern-cache", "maxExpressionLength"],
+  ["Regular expression in a query filter", "serf/queries/pattern-cache", "maxExpressionLength"],
   ["Regular expression in a member filter", "agent/member/member-list", "maxPatternLength"],
   ["Queued keyring operations", "serf/key-manager", "maxQueuedOperations"],
   ["Configuration, keyring, tags or `-lb` file", "system/read-text", "defaultMaxBytes"],
@@ -39,14 +39,14 @@ test.for<[label: string, file: string, constant: string]>([
   ["Pools per balancer", "lb/config/config-keys", "maxPools"],
   ["Servers per pool", "lb/config/config-keys", "serverLimit"],
   ["Proxy configuration file", "lb/file/disk", "maxFileBytes"],
-  ["Template", "lb/file/template", "parseLimit"],
-  ["Template", "lb/file/template", "maxTags"],
-  ["Tag value in a proxy configuration", "lb/validation", "maxTagLength"],
+  ["Template", "lb/blocks/template", "parseLimit"],
+  ["Template", "lb/blocks/template", "maxTags"],
+  ["Tag value in a proxy configuration", "lb/model/validation", "maxTagLength"],
   ["Inbound gossip connections", "agent/net/connection-limits", "gossip"],
-  ["Inbound connections with a partial message", "swim/stream-manager", "maxInboundReading"],
-  ["Inbound connections with a partial message", "swim/stream-manager", "maxInboundBytes"],
+  ["Inbound connections with a partial message", "swim/transport/stream-manager", "maxInboundReading"],
+  ["Inbound connections with a partial message", "swim/transport/stream-manager", "maxInboundBytes"],
   ["Outbound gossip connections", "agent/net/connection-limits", "dialled"],
-  ["Attempts to join missing seeds", "serf/seed-joiner", "maxAttemptsPerRound"],
+  ["Attempts to join missing seeds", "serf/extensions/seed-joiner", "maxAttemptsPerRound"],
   ["Members found by one mDNS lookup", "agent/net/mdns", "maxPeers"],
   ["RPC connections", "rpc/host", "connections"],
   ["RPC request", "rpc/host", "requestBytes"],
@@ -66,7 +66,7 @@ test.for<[label: string, file: string, constant: string]>([
   ["Concurrent handler runs", "handlers/dispatch/event-hub", "maxConcurrentRuns"],
   ["Captured handler output", "handlers/script/script-run", "maxOutputBytes"],
   ["Readiness checks of an application", "supervise/checks", "maxChecks"],
-  ["Log output waiting for a slow reader", "base/non-blocking-writer", "maxBufferedBytes"],
+  ["Log output waiting for a slow reader", "system/non-blocking-writer", "maxBufferedBytes"],
 ])("the documented limit %j matches src/%s.ts (%s)", ([label, file, constant]) => {
   expect(readDocumentedValues(label)).toContain(readConstant(file, constant));
 });
