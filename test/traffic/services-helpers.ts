@@ -64,5 +64,9 @@ export async function echo(socket: Socket, message: string): Promise<string | un
 /** Runs a command against the balancer's agent, and returns its output. */
 export async function runCli({ agent }: Edge, command: string, ...args: string[]): Promise<string> {
   const argv = [gossipdBin, command, `-rpc-addr=${agent.rpc}`, ...args];
-  return (await promisify(execFile)(process.execPath, argv)).stdout;
+  const { stdout } = await promisify(execFile)(process.execPath, argv).catch((error) => {
+    // The error's message has only stderr, but `wait` prints the unmet condition on stdout.
+    throw new Error(`${error.message}${error.stdout}`, { cause: error });
+  });
+  return stdout;
 }
