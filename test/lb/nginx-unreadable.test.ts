@@ -23,7 +23,7 @@ function createConfigFiles() {
 test("throws OperatorError for an unreadable main file", async () => {
   const { file, loop } = createConfigFiles();
   const launch = { process: undefined };
-  const found = findNginxInstallation({ binary, mainFile: loop }, file, "", launch, timeout);
+  const found = findNginxInstallation({ binary, mainFile: loop, file, timeout }, "", launch);
   await expect(found).rejects.toThrow(OperatorError);
   await expect(found).rejects.toThrow(`cannot read ${loop}: too many levels of symbolic links`);
 });

@@ -154,7 +154,7 @@ describe.skipIf(isUnavailable)("a proxy that runs as another user", () => {
     await addMember(files, { kind: "nginx", config, main_file: mainFile, binary });
     expect(files.read("web.conf")).toContain(`${files.ip}:9001`);
     expect(listUsers(files)).toEqual([`uid=${nobody}`]);
-    expect(await locateNginx({ mainFile }, config, 30_000)).toMatchObject({
+    expect(await locateNginx({ mainFile, file: config, timeout: 30_000 })).toMatchObject({
       program: findProgram("nginx"),
     });
   });
@@ -244,11 +244,12 @@ describe.skipIf(isUnavailable)(
       const text = `pid ${pidFile}; events {}`;
       const file = user.write("nginx.conf", text);
       chownSync(file, nobody, nobody);
-      const launch = await locateNginx({}, file, 30_000);
-      const installation = await findNginxInstallation({}, file, text, launch, 30_000);
+      const target = { file, timeout: 30_000 };
+      const launch = await locateNginx(target);
+      const installation = await findNginxInstallation(target, text, launch);
       expect(installation.runAs?.uid).toBe(nobody);
       await expect(requireNginxProcesses(installation)).rejects.toThrow("not known to load");
-      const named = await findNginxInstallation({ pidFile }, file, text, launch, 30_000);
+      const named = await findNginxInstallation({ ...target, pidFile }, text, launch);
       expect((await requireNginxProcesses(named)).master.pid).toBe(pid);
       expect(named.runAs?.uid).toBe(nobody);
     });
@@ -257,10 +258,10 @@ describe.skipIf(isUnavailable)(
       const files = new ProxyFiles();
       const file = files.writeNginxConfig();
       chownSync(file, nobody, nobody);
-      const settings = { mainFile: files.path("nginx.conf") };
-      const stopped = await locateNginx(settings, file, 30_000);
+      const target = { mainFile: files.path("nginx.conf"), file, timeout: 30_000 };
+      const stopped = await locateNginx(target);
       const pid = await startNginx(files);
-      const installation = await findNginxInstallation(settings, file, "", stopped, 30_000);
+      const installation = await findNginxInstallation(target, "", stopped);
       expect(installation.runAs).toBeUndefined();
       expect((await requireNginxProcesses(installation)).master.pid).toBe(pid);
     });

@@ -18,9 +18,9 @@ export async function createNginxInspector(
   text: string,
 ): Promise<ProxyInspector> {
   const { checkTimeout: timeout, file, pools, proxy } = context;
-  const start = await locateNginx(proxy, file, timeout);
+  const start = await locateNginx({ ...proxy, file, timeout });
   const locateInstallation = (binary?: string) =>
-    findNginxInstallation({ ...proxy, binary }, file, text, start, timeout);
+    findNginxInstallation({ ...proxy, binary, file, timeout }, text, start);
   return {
     program: start.program,
     validateConfig: async (binary) => {

@@ -1,5 +1,4 @@
 import { isDeepStrictEqual } from "node:util";
-import { formatHostPort } from "../../../base/cluster/address.js";
 import { asOperatorErrorOrRethrow, OperatorError } from "../../../base/errors.js";
 import { isObject } from "../../../base/json/json-object.js";
 import type { Millis } from "../../../base/units.js";
@@ -14,11 +13,8 @@ import {
 } from "../../model/state.js";
 import { computeShortHash } from "../../model/text-hash.js";
 import { ConfigRejectedError, type ProxyDriver, type ProxyDriverDeps } from "../proxy-driver.js";
-import {
-  describeDrainingServers,
-  drainPollInterval,
-  isServerDown,
-} from "../shared/removed-servers.js";
+import { parseStoredServers, planReload, toLiveServer } from "../shared/loaded-servers.js";
+import { isServerDown } from "../shared/removed-servers.js";
 import { runProgram } from "../shared/run-program.js";
 import { CommandBlockLines } from "./block-lines.js";
 import { CommandDrainMonitor } from "./drain-monitor.js";
@@ -49,11 +45,10 @@ export function createGenericProxyDriver(
   const { checkTimeout, file, reloadTimeout, template } = config;
   const { check, confirm, reload } = command;
   const { stateStore } = deps;
-  const initial = parseLastLoad(stateStore.read(lastLoadKey));
+  const readLastLoad = (): LastLoad => parseLastLoad(stateStore.read(lastLoadKey));
   const blockLines = new CommandBlockLines(config, command);
   const drains = new CommandDrainMonitor(config, command, deps.now);
-  const saved = stateStore.read(removedKey);
-  drains.recordReload(Array.isArray(saved) ? saved.filter(isLiveServer) : [], initial.servers);
+  drains.recordReload(parseStoredServers(stateStore.read(removedKey)), readLastLoad().servers);
   /**
    * The state that was loaded before a failed reload. A rollback reloads the same text, so it must
    * record the same servers again.
@@ -83,7 +78,7 @@ export function createGenericProxyDriver(
 
   return {
     async observe(): Promise<ProxyObservation> {
-      const { version, servers: loaded } = parseLastLoad(stateStore.read(lastLoadKey));
+      const { version, servers: loaded } = readLastLoad();
       const wasDraining = drains.servers.length > 0;
       const servers = [...loaded, ...(await drains.observe())];
       if (wasDraining && drains.servers.length === 0) stateStore.write(removedKey, []);
@@ -101,7 +96,7 @@ export function createGenericProxyDriver(
       const text = await renderText(current, desired);
       // The servers can change while the file stays the same, for example when a new member reuses
       // an address. No reload follows, so the record of the loaded servers is updated here.
-      const { version, servers: loaded } = parseLastLoad(stateStore.read(lastLoadKey));
+      const { version, servers: loaded } = readLastLoad();
       const servers = toLiveServers(desired);
       if (version === computeShortHash(text) && !isDeepStrictEqual(servers, loaded))
         recordLoad(loaded, { version, servers });
@@ -123,9 +118,7 @@ export function createGenericProxyDriver(
       const reason = isLoaded
         ? undefined
         : "the reload command has not been run successfully for the current config";
-      const waits = describeDrainingServers(observed.servers);
-      const recheckAfter = waits.length === 0 ? undefined : drainPollInterval;
-      return { steps: [], reload: reason, waits, recheckAfter };
+      return planReload(reason, observed.servers);
     },
 
     async closeConnections(server) {
@@ -138,7 +131,7 @@ export function createGenericProxyDriver(
       const version = computeShortHash(text);
       const servers =
         beforeFailure?.version === version ? beforeFailure.servers : toLiveServers(desired);
-      beforeFailure ??= parseLastLoad(stateStore.read(lastLoadKey));
+      beforeFailure ??= readLastLoad();
       // A failed reload may have been applied, and a member may have had a hand-written line.
       const before = [...beforeFailure.servers, ...attempted];
       if (beforeFailure.version === undefined)
@@ -175,10 +168,7 @@ function toLiveServers(
   isIncluded = receivesTraffic,
 ): readonly LiveServer[] {
   return pools.flatMap(({ name: pool, servers }) =>
-    servers.filter(isIncluded).map(({ node, ip, port, weight }) => {
-      const name = formatHostPort(ip, port);
-      return { pool, name, node, ip, port, weight, state: "ready", up: true, inUse: 0 } as const;
-    }),
+    servers.filter(isIncluded).flatMap((server) => toLiveServer({ ...server, pool }) ?? []),
   );
 }
 
@@ -189,11 +179,5 @@ function toLiveServers(
 function parseLastLoad(value: unknown): LastLoad {
   const { version, servers } = isObject(value) ? value : {};
   if (typeof version !== "string" || !Array.isArray(servers)) return { servers: [] };
-  return { version, servers: servers.filter(isLiveServer) };
-}
-
-function isLiveServer(value: unknown): value is LiveServer {
-  const { pool, name, node, ip, port } = isObject(value) ? value : {};
-  const hasStrings = [pool, name, node, ip].every((field) => typeof field === "string");
-  return hasStrings && typeof port === "number";
+  return { version, servers: parseStoredServers(servers) };
 }

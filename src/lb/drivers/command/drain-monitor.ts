@@ -27,8 +27,7 @@ const rules: ClientRules = {
   canCloseClients: false,
 };
 
-interface RemovedServer {
-  readonly server: LiveServer;
+interface Removal {
   readonly removedAt: Instant;
   /** Whether a connection to it was seen, which shows that the proxy's connections are visible. */
   wasSeen: boolean;
@@ -45,7 +44,7 @@ export class CommandDrainMonitor {
   readonly #config: BalancerConfig;
   readonly #command: GenericProxyConfig;
   readonly #now: () => Instant;
-  #removed: readonly RemovedServer[] = [];
+  #removed = new Map<LiveServer, Removal>();
 
   constructor(config: BalancerConfig, command: GenericProxyConfig, now: () => Instant) {
     this.#config = config;
@@ -55,41 +54,36 @@ export class CommandDrainMonitor {
 
   /** The servers that are being tracked. */
   get servers(): readonly LiveServer[] {
-    return this.#removed.map(({ server }) => server);
+    return [...this.#removed.keys()];
   }
 
   /** Records that the proxy has switched from the servers `before` to the servers `after`. */
   recordReload(before: readonly LiveServer[], after: readonly LiveServer[]): void {
-    const tracked = new Map(this.#removed.map((item) => [item.server, item]));
     const served = new Set(after.map(getPoolAddressKey));
-    const removed = [...before, ...tracked.keys()].filter(
-      (it) => !served.has(getPoolAddressKey(it)),
-    );
-    this.#removed = selectCountedServers(removed, after, this.#config)
-      .slice(0, maxRemovedServers)
-      .map((server) => tracked.get(server) ?? { server, removedAt: this.#now(), wasSeen: false });
+    const removed = [...before, ...this.servers].filter((it) => !served.has(getPoolAddressKey(it)));
+    const counted = selectCountedServers(removed, after, this.#config).slice(0, maxRemovedServers);
+    const getRemoval = (server: LiveServer): Removal =>
+      this.#removed.get(server) ?? { removedAt: this.#now(), wasSeen: false };
+    this.#removed = new Map(counted.map((server) => [server, getRemoval(server)]));
   }
 
   /** Returns the removed servers that may still be in use. Reads nothing if there are none. */
   async observe(): Promise<readonly LiveServer[]> {
-    const removed = this.#removed;
+    const removed = [...this.#removed];
     if (removed.length === 0) return [];
     const now = this.#now();
     const connections = await listForeignConnections();
     const { linger } = this.#command;
-    const finished = new Set<RemovedServer>();
-    const servers = removed.flatMap((item): LiveServer[] => {
-      const inUse = filterConnectionsTo(connections, item.server).length;
-      item.wasSeen ||= inUse > 0;
-      const wait = item.wasSeen ? Math.min(linger, reloadDelay) : linger;
-      const hasUncountedConnections = now < item.removedAt + wait;
+    return removed.flatMap(([server, removal]): LiveServer[] => {
+      const inUse = filterConnectionsTo(connections, server).length;
+      removal.wasSeen ||= inUse > 0;
+      const wait = removal.wasSeen ? Math.min(linger, reloadDelay) : linger;
+      const hasUncountedConnections = now < removal.removedAt + wait;
       if (inUse > 0 || hasUncountedConnections)
-        return [{ ...item.server, state: "drain", inUse, hasUncountedConnections }];
-      finished.add(item);
+        return [{ ...server, state: "drain", inUse, hasUncountedConnections }];
+      this.#removed.delete(server);
       return [];
     });
-    this.#removed = this.#removed.filter((item) => !finished.has(item));
-    return servers;
   }
 
   /**
@@ -106,7 +100,7 @@ export class CommandDrainMonitor {
       throw new OperatorError(
         `connections to ${server.name} are still open: ${failure}; run the agent with CAP_NET_ADMIN and permission to inspect the proxy's processes and install ss (iproute2), or shorten the proxy's timeouts`,
       );
-    this.#removed = this.#removed.filter((item) => item.server.name !== server.name);
+    for (const known of this.servers) if (known.name === server.name) this.#removed.delete(known);
     return closed;
   }
 

@@ -4,15 +4,18 @@ import type { Credentials } from "../../../system/trust.js";
 import { runProgram } from "../shared/run-program.js";
 
 /** The compile-time default paths of an nginx binary. A relative path starts at the prefix. */
-export interface BuildDefaults {
+interface BuildDefaults {
   readonly prefix: string;
   readonly mainFile: string;
   readonly pidFile: string;
   readonly errorLog: string;
 }
 
-/** Caches the result of `nginx -V`, with one entry for each nginx binary on this host. */
-const builds = new Map<string, Promise<BuildDefaults | undefined>>();
+/**
+ * Caches the result of `nginx -V`, with one entry for each nginx binary on this host. A failure is
+ * not cached, because nginx may be installed later or the host may have been overloaded.
+ */
+const builds = new Map<string, BuildDefaults>();
 
 /**
  * Returns the paths that `nginx -V` reports, or undefined if its output is unusable. Throws
@@ -23,28 +26,19 @@ export async function getBuildDefaults(
   timeout: Millis,
   user?: Credentials,
 ): Promise<BuildDefaults | undefined> {
-  const build = builds.get(binary) ?? readBuildDefaults(binary, timeout, user);
-  builds.set(binary, build);
-  // Do not cache a failure, because nginx may be installed later.
-  build.catch(() => builds.delete(binary));
-  return build;
-}
-
-async function readBuildDefaults(
-  binary: string,
-  timeout: Millis,
-  user: Credentials | undefined,
-): Promise<BuildDefaults | undefined> {
+  if (builds.has(binary)) return builds.get(binary);
   const result = await runProgram([binary, "-V"], { timeout, user });
   if (result.missing)
     throw new OperatorError(`${result.failure}; install nginx or set "binary" to its path`);
   if (result.failure !== undefined || !result.output.includes("nginx")) return undefined;
   const option = (name: string): string | undefined =>
     new RegExp(`--${name}=('[^']*'|\\S*)`).exec(result.output)?.[1]?.replaceAll("'", "");
-  return {
+  const build = {
     prefix: option("prefix") ?? "/usr/local/nginx",
     mainFile: option("conf-path") ?? "conf/nginx.conf",
     pidFile: option("pid-path") ?? "logs/nginx.pid",
     errorLog: option("error-log-path") ?? "logs/error.log",
   };
+  builds.set(binary, build);
+  return build;
 }

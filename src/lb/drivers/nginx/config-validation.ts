@@ -1,29 +1,21 @@
 import { chmod, mkdir, readdir, readFile, symlink } from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
 import { OperatorError } from "../../../base/errors.js";
-import type { Millis } from "../../../base/units.js";
-import type { Environment } from "../../../system/process-group.js";
-import {
-  nodeFileSystem,
-  readFileIfExists,
-  resolveSymlinks,
-  toFileSystemError,
-} from "../../file/disk.js";
+import { nodeFileSystem, resolveSymlinks, toFileSystemError } from "../../file/disk.js";
 import { describeValidatorContext } from "../shared/process-locator.js";
 import { runProgram } from "../shared/run-program.js";
 import { withScratchDirectory, writeScratchFile } from "../shared/scratch-directory.js";
 import { stripNginxLogMetadata } from "./error-messages.js";
-import { rewriteIncludes } from "./includes.js";
+import { substituteFile } from "./includes.js";
 import type { NginxCommand } from "./installation.js";
+import type { NginxTarget } from "./launch-info.js";
 
 /** Maximum number of entries in a parent of the config directory that are mirrored. */
 const maxMirroredEntries = 500;
 
-export interface NginxValidationOptions extends NginxCommand {
-  /** The live file. `staged` is its proposed replacement. */
-  readonly file: string;
+interface NginxValidationOptions extends NginxCommand, Pick<NginxTarget, "file" | "timeout"> {
+  /** The proposed replacement of the live `file`. */
   readonly staged: string;
-  readonly timeout: Millis;
 }
 
 /**
@@ -57,7 +49,10 @@ async function testStaged(options: NginxValidationOptions): Promise<void> {
   }
   await withScratchDirectory(options.runAs, async (directory) => {
     const mirror = await mirrorDirectory(root, directory);
-    await runConfigTest(options, await createTestMainFile(options, mirror, file, mainFile));
+    await runConfigTest(
+      options,
+      await createTestMainFile(options, mirror, file, file === mainFile),
+    );
   });
 }
 
@@ -80,42 +75,33 @@ async function mirrorDirectory(root: string, target: string): Promise<string> {
 }
 
 async function createTestMainFile(
-  { staged, runAs, mainFile: configuredMainFile }: NginxValidationOptions,
+  { staged, runAs, mainFile }: NginxValidationOptions,
   directory: string,
   file: string,
-  mainFile: string,
+  isMainFile: boolean,
 ): Promise<string> {
-  const root = dirname(configuredMainFile);
   let copies = 0;
   const copy = (text: string | Buffer): Promise<string> => {
     copies += 1;
     return writeScratchFile(join(directory, `.gossipd-copy-${copies}`), text, runAs);
   };
-  const bytes = await readFileIfExists(nodeFileSystem, file === mainFile ? staged : mainFile);
-  if (bytes === undefined) throw new OperatorError(`${configuredMainFile} does not exist`);
-  const text = bytes.toString("utf8");
-  if (file === mainFile) return copy(text);
   // Another user cannot read a file that was staged in the state directory.
   const isPrivate = runAs !== undefined && staged !== file && dirname(staged) !== dirname(file);
-  const replacement = isPrivate ? await copy(await readFile(staged)) : staged;
-  const main = await rewriteIncludes(text, { file, replacement, copy, root });
-  if (main === undefined) {
-    throw new OperatorError(
-      `${configuredMainFile} does not include ${file}, so nginx would never load it; add an include directive, or set "main_file"`,
-    );
-  }
-  return copy(main);
+  const replacement = isMainFile || isPrivate ? await copy(await readFile(staged)) : staged;
+  const main = await substituteFile(mainFile, { file, replacement, copy, root: dirname(mainFile) });
+  if (main !== undefined) return main;
+  throw new OperatorError(
+    `${mainFile} does not include ${file}, so nginx would never load it; add an include directive, or set "main_file"`,
+  );
 }
 
 async function runConfigTest(options: NginxValidationOptions, mainFile: string): Promise<void> {
   const { args = [], binary, cwd, timeout, staged, file, runAs: user } = options;
   const argv = [binary, "-t", "-q", ...args, "-c", mainFile];
-  const { failure } = await runProgram(argv, {
-    timeout,
-    cwd,
-    user,
-    env: createNginxEnvironment(options),
-  });
+  // nginx interprets this variable as the list of sockets that it inherits in a binary upgrade.
+  const { NGINX: _, ...env } = process.env;
+  // Another user must not see our variables.
+  const { failure } = await runProgram(argv, { timeout, cwd, user, env: user ? {} : env });
   if (failure === undefined) return;
   // Report the real file name, because the staged file is deleted before the operator sees the
   // error.
@@ -123,11 +109,4 @@ async function runConfigTest(options: NginxValidationOptions, mainFile: string):
   throw new OperatorError(
     `nginx rejected the config: ${detail}${describeValidatorContext(options)}`,
   );
-}
-
-/** Returns the environment in which to run nginx. Another user must not see our variables. */
-function createNginxEnvironment({ runAs }: NginxCommand): Environment {
-  // nginx interprets this variable as the list of sockets that it inherits in a binary upgrade.
-  const { NGINX: _, ...env } = process.env;
-  return runAs === undefined ? env : {};
 }

@@ -12,17 +12,12 @@ export function parseNginxErrorLine(message: string): number | undefined {
   return line === undefined ? undefined : Number(line);
 }
 
-/** Returns true for a log line at the `emerg` level, at which nginx reports a failed reload. */
-export function isEmergency(line: string): boolean {
-  return line.includes("[emerg]");
+/** Returns the messages at the `emerg` level, at which nginx reports a failed reload. */
+export function listEmergencies(log: string): readonly string[] {
+  return Array.from(log.matchAll(/\[emerg\] (?:\d+#\d+: )?(.*)/g), ([, message = ""]) => message);
 }
 
 /** Returns false for a bind failure, which nginx retries for a few seconds before it gives up. */
-export function isFinalEmergency(line: string): boolean {
-  return !/ bind\(\) to .* failed /.test(line);
-}
-
-/** Returns the message of an `emerg` log line, without the metadata and the level. */
-export function getEmergencyMessage(line: string): string {
-  return line.replace(/^.*?\[emerg\] (\d+#\d+: )?/, "");
+export function isFinalEmergency(message: string): boolean {
+  return !/^bind\(\) to .* failed /.test(message);
 }

@@ -24,15 +24,19 @@ interface IncludeSubstitution {
 }
 
 /**
- * Rewrites every `include` that leads to `substitution.file` so that it leads to the replacement.
- * Intermediate files are copied, and all others are included in place. Returns undefined if no
- * include leads to the file.
+ * Returns the path of a file that is like `path`, but leads to the replacement instead of
+ * `substitution.file`. The files in between are copied, and all others are included in place.
+ * Returns undefined if `path` does not lead to that file.
  */
-export async function rewriteIncludes(
-  text: string,
+export async function substituteFile(
+  path: string,
   substitution: IncludeSubstitution,
   depth = 0,
 ): Promise<string | undefined> {
+  const real = await resolveSymlinks(nodeFileSystem, path);
+  if (real === substitution.file) return substitution.replacement;
+  const text = (await readFileIfExists(nodeFileSystem, real))?.toString("utf8");
+  if (!text?.includes("include")) return undefined;
   if (depth > maxIncludeDepth)
     throw new OperatorError("include directives are nested more than 10 levels deep");
   const parts: string[] = [];
@@ -41,26 +45,16 @@ export async function rewriteIncludes(
     if (name !== "include" || args[0] === undefined) continue;
     const files = await expandGlob(resolve(substitution.root, args[0]));
     const replaced = await Promise.all(
-      files.map((path) => substitutePath(path, substitution, depth)),
+      files.map((match) => substituteFile(match, substitution, depth + 1)),
     );
-    if (replaced.every((path) => path === undefined)) continue;
+    if (replaced.every((match) => match === undefined)) continue;
     const includes = files.map(
-      (path, index) => `include ${JSON.stringify(replaced[index] ?? path)};`,
+      (match, index) => `include ${JSON.stringify(replaced[index] ?? match)};`,
     );
     parts.push(text.slice(offset, start), includes.join(" "));
     offset = end;
   }
-  return parts.length > 0 ? [...parts, text.slice(offset)].join("") : undefined;
-}
-
-async function substitutePath(path: string, substitution: IncludeSubstitution, depth: number) {
-  const real = await resolveSymlinks(nodeFileSystem, path);
-  if (real === substitution.file) return substitution.replacement;
-  const text = (await readFileIfExists(nodeFileSystem, real))?.toString("utf8");
-  const copy = text?.includes("include")
-    ? await rewriteIncludes(text, substitution, depth + 1)
-    : undefined;
-  return copy === undefined ? undefined : substitution.copy(copy);
+  return parts.length > 0 ? substitution.copy([...parts, text.slice(offset)].join("")) : undefined;
 }
 
 /** Expands a glob(7) pattern. The result is sorted, and wildcards do not match dotfiles. */
@@ -88,18 +82,8 @@ export function globToRegExp(glob: string): RegExp {
   return new RegExp(`^${glob.startsWith(".") ? "" : "(?!\\.)"}${body}$`);
 }
 
-/** Returns true if `mainFile` is the `target` file or includes it. */
-export async function isFileLoadedBy(mainFile: string, target: string): Promise<boolean> {
-  const main = await resolveSymlinks(nodeFileSystem, mainFile);
-  if (main === target) return true;
-  const text = (await readFileIfExists(nodeFileSystem, main))?.toString("utf8") ?? "";
-  const copy = async () => "";
-  return (
-    (await rewriteIncludes(text, {
-      file: target,
-      replacement: "",
-      copy,
-      root: dirname(mainFile),
-    })) !== undefined
-  );
+/** Returns true if `mainFile` is `file` or includes it. */
+export async function isFileLoadedBy(mainFile: string, file: string): Promise<boolean> {
+  const dryRun = { file, replacement: file, copy: async () => file, root: dirname(mainFile) };
+  return (await substituteFile(mainFile, dryRun)) !== undefined;
 }

@@ -1,11 +1,11 @@
 import { dirname, resolve } from "node:path";
 import { ignoreOperatorError, OperatorError } from "../../../base/errors.js";
-import type { Instant, Millis } from "../../../base/units.js";
+import type { Instant } from "../../../base/units.js";
 import type { ProcessEntry } from "../../../system/processes.js";
-import { type Credentials, findUntrustedOwner } from "../../../system/trust.js";
-import type { BalancerConfig, NginxConfig } from "../../config/config.js";
+import { findUntrustedOwner } from "../../../system/trust.js";
 import { CachedFile, ignoreMissingFile, toFileSystemError } from "../../file/disk.js";
 import {
+  findProxy,
   inspectProcess,
   type PidFile,
   ProcessLocator,
@@ -15,30 +15,26 @@ import {
 import { getBuildDefaults } from "./build-defaults.js";
 import { findArgument, parseNginxConfig } from "./config-parser.js";
 import {
-  findNginxLaunchInfo,
   type NginxLaunchInfo,
+  type NginxTarget,
+  nginxName,
   readLaunchInfoIfLoading,
   readNginxLaunchInfo,
 } from "./launch-info.js";
 import { findNginxProcesses, isActiveWorker, type NginxProcesses } from "./processes.js";
 
 /** How to run nginx so that it interprets a config file as the running master does. */
-export interface NginxCommand {
+export interface NginxCommand extends Pick<NginxLaunchInfo, "cwd" | "refusal" | "runAs"> {
   readonly binary: string;
   /** The master's `-p`, `-e` and `-g` options. */
   readonly args?: readonly string[];
-  readonly cwd?: string | undefined;
   readonly mainFile: string;
-  /** The user as whom to run nginx, or undefined for the user of this process. */
-  readonly runAs?: Credentials | undefined;
-  /** Why a process that may be the master was not used. */
-  readonly refusal?: string | undefined;
 }
 
 /** The paths and master process of an nginx installation. */
 export interface NginxInstallation extends NginxCommand {
-  /** PID of the master if it is visible, otherwise the path of its PID file. */
-  readonly master: number | string;
+  /** Path of the PID file that names the master, or undefined if {@link located} is the master. */
+  readonly pidFile?: string;
   /** The master that is known to load the managed file, if any. */
   readonly located: ProcessEntry | undefined;
   /** The untrusted owner of the config, unless the operator has named the PID file. */
@@ -46,8 +42,6 @@ export interface NginxInstallation extends NginxCommand {
   /** Path of the error log, or undefined if nginx does not log to a file. */
   readonly errorLog: string | undefined;
 }
-
-type NginxSettings = Partial<Omit<NginxConfig, "kind">>;
 
 /** A running nginx. */
 interface NginxInstance {
@@ -60,23 +54,18 @@ interface NginxInstance {
  * master is running, so that a poll only reads that master's processes.
  */
 export class NginxInstanceLocator {
-  readonly #config: BalancerConfig;
-  readonly #nginx: NginxConfig;
+  readonly #target: NginxTarget;
   readonly #search: ProcessLocator<NginxLaunchInfo>;
   #last: NginxInstance | undefined;
 
-  constructor(config: BalancerConfig, nginx: NginxConfig, now: () => Instant) {
-    this.#config = config;
-    this.#nginx = nginx;
-    const { checkTimeout, file } = config;
-    this.#search = new ProcessLocator(() => locateNginx(nginx, file, checkTimeout), now);
+  constructor(target: NginxTarget, now: () => Instant) {
+    this.#target = target;
+    this.#search = new ProcessLocator(() => locateNginx(target), now);
   }
 
   /** Returns the installation, whether or not nginx is running. `text` is the managed file. */
   async findInstallation(text: string): Promise<NginxInstallation> {
-    const { checkTimeout, file } = this.#config;
-    const launch = await this.#search.find();
-    return findNginxInstallation(this.#nginx, file, text, launch, checkTimeout);
+    return findNginxInstallation(this.#target, text, await this.#search.find());
   }
 
   /** Returns the running nginx. Throws OperatorError if there is none. */
@@ -96,102 +85,93 @@ export class NginxInstanceLocator {
   }
 }
 
-/** Finds the running nginx that loads `file`, starting with the PID file that its config names. */
-export async function locateNginx(
-  config: NginxSettings,
-  file: string,
-  timeout: Millis,
-): Promise<NginxLaunchInfo> {
+/**
+ * Finds the running nginx whose main file is the managed file or includes it, starting with the PID
+ * file that its config names.
+ */
+export async function locateNginx(target: NginxTarget): Promise<NginxLaunchInfo> {
   const findPidFile = async () => {
-    const text = (await new CachedFile(file).read())?.text ?? "";
-    return (await resolveInstallation(config, file, text, { process: undefined }, timeout)).master;
+    const text = (await new CachedFile(target.file).read())?.text ?? "";
+    return (await resolveInstallation(target, text, { process: undefined })).pidFile;
   };
-  const path = config.pidFile ?? (await findPidFile().catch(ignoreOperatorError));
-  const pidFile = typeof path === "string" && (await readPidFile(path).catch(() => undefined));
-  return findNginxLaunchInfo(file, pidFile ? [pidFile] : [], timeout);
+  const path = target.pidFile ?? (await findPidFile().catch(ignoreOperatorError));
+  const pidFile = path && (await readPidFile(path).catch(() => undefined));
+  const { launch, refusal } = await findProxy({
+    file: target.file,
+    handles: pidFile ? [pidFile] : [],
+    hasProxyName: ({ name }) => nginxName.test(name),
+    readLaunch: (process) => readLaunchInfoIfLoading(process, target),
+  });
+  return launch ?? { process: undefined, refusal };
 }
 
 /**
  * Finds the main file, the master and the error log. The sources, in order of precedence, are
  * gossipd's configuration, the running nginx's command line, the main file and the compile-time
- * defaults. `text` is the contents of `file`.
+ * defaults. `text` is the contents of the managed file.
  */
 export async function findNginxInstallation(
-  config: NginxSettings,
-  file: string,
+  target: NginxTarget,
   text: string,
   launch: NginxLaunchInfo,
-  timeout: Millis,
 ): Promise<NginxInstallation> {
-  const installation = await resolveInstallation(config, file, text, launch, timeout);
-  const { master, mainFile, pidFileChosenBy, runAs } = installation;
-  if (typeof master === "number") return installation;
+  const installation = await resolveInstallation(target, text, launch);
+  const { mainFile, pidFile, pidFileChosenBy, runAs } = installation;
   // The PID file may point to a master process that the process search missed. If so, resolve the
   // installation again with that master's command-line options.
-  const pidFile = await readPidFileIfExists(master);
+  const written = await readPidFileIfExists(pidFile);
   const entry =
-    pidFile && (await resolvePidFile(pidFile, launch.process).catch(ignoreOperatorError));
+    written && (await resolvePidFile(written, launch.process).catch(ignoreOperatorError));
   if (entry === undefined || entry.id === launch.process?.id) return installation;
   const process = await inspectProcess(entry);
   if (process === undefined) return installation;
   if (runAs !== undefined && runAs.uid !== process.uid) {
     // The file is validated with the privileges of another user's master only if that master loads
     // it anyway. This also applies if the operator has named the PID file.
-    const loading = await readLaunchInfoIfLoading(process, file, timeout).catch(
-      ignoreOperatorError,
-    );
-    return loading ? resolveInstallation(config, file, text, loading, timeout) : installation;
+    const loading = await readLaunchInfoIfLoading(process, target).catch(ignoreOperatorError);
+    return loading ? resolveInstallation(target, text, loading) : installation;
   }
-  const named = await readNginxLaunchInfo(process, file, timeout).catch(ignoreOperatorError);
+  const named = await readNginxLaunchInfo(process, target).catch(ignoreOperatorError);
   if (named === undefined) return installation;
-  const settings = { ...config, mainFile, pidFile: master };
-  return {
-    ...(await resolveInstallation(settings, file, text, named, timeout)),
-    located: launch.process,
-    pidFileChosenBy,
-  };
+  const resolved = await resolveInstallation({ ...target, mainFile, pidFile }, text, named);
+  return { ...resolved, located: launch.process, pidFileChosenBy };
 }
 
 /** Returns the processes of an installation. Throws OperatorError if nginx is not running. */
-export async function requireNginxProcesses({
-  located,
-  master,
-  pidFileChosenBy,
-  refusal,
-}: NginxInstallation): Promise<NginxProcesses> {
-  const pidFile = typeof master === "number" ? undefined : await readPidFileIfExists(master);
-  const pid =
-    typeof master === "number"
-      ? master
-      : pidFile && (await resolvePidFile(pidFile, located, pidFileChosenBy))?.pid;
-  const processes = pid === undefined ? undefined : await findNginxProcesses(pid);
+export async function requireNginxProcesses(
+  installation: NginxInstallation,
+): Promise<NginxProcesses> {
+  const { located, pidFile, pidFileChosenBy, refusal } = installation;
+  const written = await readPidFileIfExists(pidFile);
+  const named = written && (await resolvePidFile(written, located, pidFileChosenBy));
+  const master = pidFile === undefined ? located : named;
+  const processes = master && (await findNginxProcesses(master.pid));
   if (processes !== undefined) return processes;
   if (process.platform !== "linux") {
     throw new OperatorError('kind "nginx" requires Linux; use kind "command" on this platform');
   }
   if (refusal !== undefined) throw new OperatorError(`cannot manage nginx: ${refusal}`);
-  if (typeof master === "number")
-    throw new OperatorError(`nginx is not running: process ${master} has exited`);
-  const problem = pidFile?.text
-    ? `${master} refers to process ${pidFile.text.slice(0, 10)}, which is not nginx`
-    : `no PID found in ${master}`;
+  if (pidFile === undefined)
+    throw new OperatorError(`nginx is not running: process ${master?.pid} has exited`);
+  const problem = written?.text
+    ? `${pidFile} refers to process ${written.text.slice(0, 10)}, which is not nginx`
+    : `no PID found in ${pidFile}`;
   throw new OperatorError(
     `nginx is not running: ${problem}; if it runs in another container, share its PID namespace with the agent, because only a signal can reload nginx`,
   );
 }
 
 async function resolveInstallation(
-  config: NginxSettings,
-  file: string,
+  target: NginxTarget,
   text: string,
   launch: NginxLaunchInfo,
-  timeout: Millis,
 ): Promise<NginxInstallation> {
-  const binary = config.binary ?? launch.program ?? "nginx";
+  const { file, timeout } = target;
+  const binary = target.binary ?? launch.program ?? "nginx";
   const build = await getBuildDefaults(binary, timeout, launch.runAs);
   const isMain = /^[^#\n]*\bevents\s*\{/m.test(text);
   const defaultMainFile = isMain ? file : build && resolve(build.prefix, build.mainFile);
-  const mainFile = config.mainFile ?? launch.mainFile ?? defaultMainFile;
+  const mainFile = target.mainFile ?? launch.mainFile ?? defaultMainFile;
   if (mainFile === undefined) {
     throw new OperatorError(
       `cannot find nginx's main config file: ${file} has no events block and ${binary} does not report a path; set "main_file"`,
@@ -209,23 +189,22 @@ async function resolveInstallation(
   const { cwd, process: located, refusal } = launch;
   const runAs = located === undefined ? await findUntrustedOwner([file, mainFile]) : launch.runAs;
   const paths = { binary, args, cwd, mainFile, errorLog, located, refusal, runAs };
-  if (config.pidFile === undefined && launch.process !== undefined)
-    return { ...paths, master: launch.process.pid };
-  const pidFile = config.pidFile ?? findArgument(directives, "pid") ?? build?.pidFile;
+  if (target.pidFile === undefined && located !== undefined) return paths;
+  const pidFile = target.pidFile ?? findArgument(directives, "pid") ?? build?.pidFile;
   if (pidFile === undefined) {
     throw new OperatorError(`${mainFile} has no pid directive; set "pid_file"`);
   }
-  const pidFileChosenBy = config.pidFile === undefined ? runAs?.uid : undefined;
-  return { ...paths, master: resolve(prefix, pidFile), pidFileChosenBy };
+  const pidFileChosenBy = target.pidFile === undefined ? runAs?.uid : undefined;
+  return { ...paths, pidFile: resolve(prefix, pidFile), pidFileChosenBy };
 }
 
 function isServing({ workers }: NginxProcesses): boolean {
   return workers.some(isActiveWorker);
 }
 
-async function readPidFileIfExists(path: string): Promise<PidFile | undefined> {
+async function readPidFileIfExists(path: string | undefined): Promise<PidFile | undefined> {
   try {
-    return await readPidFile(path).catch(ignoreMissingFile);
+    return path === undefined ? undefined : await readPidFile(path).catch(ignoreMissingFile);
   } catch (error) {
     throw toFileSystemError(`cannot read ${path}`, error);
   }

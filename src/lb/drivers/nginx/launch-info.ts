@@ -5,18 +5,21 @@ import { seesSameFile } from "../../../system/namespaces.js";
 import { getPathKind } from "../../../system/paths.js";
 import type { ProcessEntry } from "../../../system/processes.js";
 import type { Credentials } from "../../../system/trust.js";
+import type { NginxConfig } from "../../config/config.js";
 import { nodeFileSystem, resolveSymlinks } from "../../file/disk.js";
-import {
-  acceptPath,
-  acceptProgram,
-  findProxy,
-  type ProxyHandle,
-  type ProxyProcess,
-} from "../shared/process-locator.js";
+import { acceptPath, acceptProgram, type ProxyProcess } from "../shared/process-locator.js";
 import { getBuildDefaults } from "./build-defaults.js";
 import { parseNginxConfig } from "./config-parser.js";
 import { isFileLoadedBy } from "./includes.js";
 import { findNginxProcesses, isActiveWorker, masterTitlePrefix } from "./processes.js";
+
+/** The nginx to find: the one that loads `file`, as far as the operator's settings do not differ. */
+export interface NginxTarget extends Partial<Omit<NginxConfig, "kind">> {
+  /** The managed file. */
+  readonly file: string;
+  /** Maximum duration of each run of nginx. */
+  readonly timeout: Millis;
+}
 
 /**
  * The launch details of a running nginx that affect how its config is interpreted. A detail that is
@@ -46,30 +49,17 @@ export interface NginxLaunchInfo {
 /** The program and the option values in a master's process title. */
 type MasterCommandLine = Partial<Record<"program" | "c" | "e" | "g" | "p", string>>;
 
-const nginxName = /^(nginx|openresty)/;
+export const nginxName = /^(nginx|openresty)/;
 
 /** The global directives that neither load code nor make `nginx -t` create or change a file. */
 const harmlessDirective = /^(daemon|master_process|worker_\w+)$/;
 
-/** Finds the running nginx whose main file is `file` or includes it. */
-export async function findNginxLaunchInfo(
-  file: string,
-  handles: readonly ProxyHandle[],
-  timeout: Millis,
-): Promise<NginxLaunchInfo> {
-  const readLaunch = (process: ProxyProcess) => readLaunchInfoIfLoading(process, file, timeout);
-  const hasProxyName = ({ name }: ProcessEntry): boolean => nginxName.test(name);
-  const { launch, refusal } = await findProxy({ file, handles, hasProxyName, readLaunch });
-  return launch ?? { process: undefined, refusal };
-}
-
-/** Like {@link readNginxLaunchInfo}, but returns undefined unless the master is serving `file`. */
+/** Like {@link readNginxLaunchInfo}, but returns undefined unless the master serves the file. */
 export async function readLaunchInfoIfLoading(
   process: ProxyProcess,
-  file: string,
-  timeout: Millis,
+  target: NginxTarget,
 ): Promise<NginxLaunchInfo | undefined> {
-  const wanted = await resolveSymlinks(nodeFileSystem, file);
+  const wanted = await resolveSymlinks(nodeFileSystem, target.file);
   const { pid } = process.entry;
   // The includes are followed in our file system, so nginx must have the file at the same path.
   if (process.sharesRoot !== undefined && !(await seesSameFile(pid, wanted))) {
@@ -78,7 +68,7 @@ export async function readLaunchInfoIfLoading(
   // A master that is shutting down keeps running until its last connection closes, but cannot
   // reload.
   if (!(await findNginxProcesses(pid))?.workers.some(isActiveWorker)) return undefined;
-  const launch = await readNginxLaunchInfo(process, file, timeout);
+  const launch = await readNginxLaunchInfo(process, target);
   if (launch?.mainFile === undefined) return undefined;
   return (await isFileLoadedBy(launch.mainFile, wanted).catch(() => false)) ? launch : undefined;
 }
@@ -89,8 +79,7 @@ export async function readLaunchInfoIfLoading(
  */
 export async function readNginxLaunchInfo(
   process: ProxyProcess,
-  file: string,
-  timeout: Millis,
+  { file, timeout }: NginxTarget,
 ): Promise<NginxLaunchInfo | undefined> {
   const args = parseMasterTitle(process.args.join(" "));
   if (args === undefined) return undefined;
@@ -108,12 +97,8 @@ export async function readNginxLaunchInfo(
   const isUnrestricted = isTrusted || runAs !== undefined;
   const selectGlobals = async (globals: string): Promise<string> => {
     const kept: string[] = [];
-    for (const {
-      name,
-      args: [path = ""],
-      start,
-      end,
-    } of parseNginxConfig(globals)) {
+    for (const { name, args: values, start, end } of parseNginxConfig(globals)) {
+      const [path = ""] = values;
       const isSafeModule =
         name === "load_module" && isAbsolute(path) && (await accept(path)) === path;
       if (isSafeModule || harmlessDirective.test(name)) kept.push(globals.slice(start, end));

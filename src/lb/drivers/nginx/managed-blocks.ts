@@ -40,8 +40,13 @@ type BlockLines = ReadonlyMap<string, readonly string[]>;
  * Returns the config generation: a hash of all server lines as 12 hex digits. nginx serves this
  * value at the generation URL, which shows what it has loaded.
  */
-export function computeConfigGeneration(lines: BlockLines): string {
-  return computeShortHash(JSON.stringify(sortEntriesByKey(lines)));
+export function computeConfigGeneration(blocks: BlockLines): string {
+  // A record means nothing to nginx, so a change to it must not cause a reload.
+  const entries = sortEntriesByKey(blocks).map(([name, lines]) => [
+    name,
+    lines.filter((line) => !isRecordLine(line)),
+  ]);
+  return computeShortHash(JSON.stringify(entries));
 }
 
 /** Reads and renders the parts of an nginx config file that one balancer manages. */
@@ -120,7 +125,7 @@ export class NginxManagedBlocks {
     const { services } = desired;
     const routes = services?.map(({ hosts, pool }) => [pool, ...hosts].join(" "));
     const generation = computeConfigGeneration(
-      omitRecords(routes === undefined ? lines : new Map([...lines, [servicesBlock, routes]])),
+      routes === undefined ? lines : new Map([...lines, [servicesBlock, routes]]),
     );
     const text = await renderTemplate({ template, desired, lines, generation });
     // A template that formats its own server lines uses the nominal weights.
@@ -134,11 +139,9 @@ export class NginxManagedBlocks {
     text: string,
     pools: readonly DesiredPool[] = [],
   ): ReadonlyMap<string, readonly StaticServer[]> {
-    const { file, template } = this.#config;
-    if (template !== undefined) return new Map();
-    const blocks = trimBlocks(findManagedBlocks(text, this.#pools, { file }));
+    if (this.#config.template !== undefined) return new Map();
     return new Map(
-      [...blocks].map(([name, lines]) => {
+      [...this.#readBlocks(text)].map(([name, lines]) => {
         const pool = pools.find((candidate) => candidate.name === name);
         return [name, listStaticServers(lines, pool, findPoolConfig(this.#config, name))];
       }),
@@ -237,8 +240,7 @@ export class NginxManagedBlocks {
   }
 
   #readBlocks(text: string): BlockLines {
-    const blocks = findManagedBlocks(text, this.#pools, { file: this.#config.file });
-    return omitRecords(trimBlocks(blocks));
+    return trimBlocks(findManagedBlocks(text, this.#pools, { file: this.#config.file }));
   }
 
   /** The result is empty if the balancer has no services or the block is missing. */
@@ -279,11 +281,4 @@ export class NginxManagedBlocks {
 
 function trimBlocks(blocks: readonly ManagedBlock[]): BlockLines {
   return new Map(blocks.map(({ name, lines }) => [name, lines.map((line) => line.trim())]));
-}
-
-/** A record means nothing to nginx, so a change to it must not cause a reload. */
-function omitRecords(blocks: BlockLines): BlockLines {
-  return new Map(
-    [...blocks].map(([name, lines]) => [name, lines.filter((line) => !isRecordLine(line))]),
-  );
 }

@@ -18,7 +18,7 @@ import {
 } from "../../model/state.js";
 import { computeShortHash } from "../../model/text-hash.js";
 import type { ProxyDriver, ProxyDriverDeps } from "../proxy-driver.js";
-import { drainPollInterval } from "../shared/removed-servers.js";
+import { planReload } from "../shared/loaded-servers.js";
 import { NginxConfigReader } from "./config-reader.js";
 import { validateNginxConfig } from "./config-validation.js";
 import { NginxInstanceLocator } from "./installation.js";
@@ -68,13 +68,14 @@ export class NginxDriver implements ProxyDriver {
   #lacksEmptyServiceRule = false;
 
   constructor(config: BalancerConfig, nginx: NginxConfig, deps: ProxyDriverDeps) {
+    const { file, checkTimeout: timeout } = config;
     this.#config = config;
     this.#nginx = nginx;
     this.#log = deps.log;
-    this.#file = new CachedFile(config.file);
+    this.#file = new CachedFile(file);
     this.#blocks = new NginxManagedBlocks(config, nginx.generation, deps.stateStore);
-    this.#reader = new NginxConfigReader(config.file);
-    this.#locator = new NginxInstanceLocator(config, nginx, deps.now);
+    this.#reader = new NginxConfigReader(file);
+    this.#locator = new NginxInstanceLocator({ ...nginx, file, timeout }, deps.now);
     this.#workerConfigs = new WorkerConfigTracker(deps.stateStore);
     this.#oldWorkers = new NginxOldWorkers(config, this.#reader);
   }
@@ -82,7 +83,8 @@ export class NginxDriver implements ProxyDriver {
   async observe(): Promise<NginxObservation> {
     let text: string | undefined;
     try {
-      text = await this.#readFile();
+      text = (await this.#file.read())?.text ?? "";
+      this.#blocks.noteVersion(text);
       const { installation, processes } = await this.#locator.findInstance(text);
       const { workers } = processes;
       const loaded = this.#workerConfigs.find(workers) ?? (await this.#infer(processes, text));
@@ -153,9 +155,7 @@ export class NginxDriver implements ProxyDriver {
     this.#desired = desired;
     this.#blocks.noteVersion(text);
     const waits = listOldWorkerWaits(observed.servers);
-    const reload = this.#reloadReason(text, observed);
-    const recheckAfter = waits.length === 0 ? undefined : drainPollInterval;
-    return { steps: [], reload, waits, recheckAfter };
+    return planReload(this.#reloadReason(text, observed), observed.servers, waits);
   }
 
   async closeConnections(server: LiveServer): Promise<number> {
@@ -166,28 +166,19 @@ export class NginxDriver implements ProxyDriver {
     const deadline = performance.now() + this.#config.reloadTimeout;
     const url = this.#nginx.generation;
     const { installation, processes } = await this.#locator.findInstance(text);
-    const replaceWorkers = () =>
-      this.#replaceWorkers(processes, installation.errorLog, desired, text);
-    if (url === undefined) return await replaceWorkers();
     const loaded = this.#workerConfigs.find(processes.workers);
     const isRetry = loaded?.isUnverified === true && loaded.generation === this.#blocks.hash(text);
     // After a failed verification, new workers help only if the current ones have another config.
-    if (!isRetry || (await reportsOtherGeneration(url, text))) await replaceWorkers();
+    if (url === undefined || !isRetry || (await reportsOtherGeneration(url, text))) {
+      const ids = processes.workers.map(({ id }) => id);
+      this.#oldWorkers.tracker.recordReload(desired, ids);
+      const after = await reloadNginx(processes, installation.errorLog, this.#config.reloadTimeout);
+      this.#recordLoaded(after, text, desired, url !== undefined);
+    }
+    if (url === undefined) return;
     const timeout = isRetry ? retryVerificationTimeout : Math.max(0, deadline - performance.now());
     await waitForConfigGeneration(url, text, timeout);
     this.#workerConfigs.markVerified();
-  }
-
-  async #replaceWorkers(
-    before: NginxProcesses,
-    errorLog: string | undefined,
-    desired: DesiredState,
-    text: string,
-  ): Promise<void> {
-    const ids = before.workers.map(({ id }) => id);
-    this.#oldWorkers.tracker.recordReload(desired, ids);
-    const after = await reloadNginx(before, errorLog, this.#config.reloadTimeout);
-    this.#recordLoaded(after, text, desired, this.#nginx.generation !== undefined);
   }
 
   /** Checks the operator's part of the config, which may be in any file. */
@@ -261,13 +252,6 @@ export class NginxDriver implements ProxyDriver {
     const servers = last?.servers ?? guess ?? this.#blocks.parseServers(text);
     const isOutdated = first > 0 && ctimeMs > first + clockSlack;
     return { generation: undefined, workers: [], servers, isOutdated };
-  }
-
-  /** Returns the managed file's contents, or an empty string if it does not exist. */
-  async #readFile(): Promise<string> {
-    const text = (await this.#file.read())?.text ?? "";
-    this.#blocks.noteVersion(text);
-    return text;
   }
 }
 

@@ -3,7 +3,7 @@
 // An old worker closes its idle connections to servers, so each remaining one carries a request. It
 // may also have a client whose request it has not forwarded yet, such as a slow upload that it is
 // buffering. That request can still go to any server of the worker's config.
-import { asOperatorErrorOrRethrow } from "../../../base/errors.js";
+import { ignoreOperatorError } from "../../../base/errors.js";
 import type { BalancerConfig } from "../../config/config.js";
 import type { DesiredState, LiveServer } from "../../model/state.js";
 import {
@@ -11,12 +11,7 @@ import {
   markMissingServers,
   OldWorkerTracker,
 } from "../shared/old-worker-tracker.js";
-import {
-  describeDrainingServers,
-  isExclusivePool,
-  isServerDown,
-  selectCountedServers,
-} from "../shared/removed-servers.js";
+import { isExclusivePool, isServerDown, selectCountedServers } from "../shared/removed-servers.js";
 import { type ClientRules, openSocketWorkers } from "../shared/socket-workers.js";
 import type { Directive } from "./config-parser.js";
 import type { NginxConfigReader } from "./config-reader.js";
@@ -97,12 +92,10 @@ export class NginxOldWorkers {
       const isPersistent = trees.some((it) => this.#findListeners(it, server.pool)?.isPersistent);
       return this.tracker.close(server, isPersistent ? "clients" : "requests");
     }
-    return this.tracker.close(server, "connections").catch((error: unknown) => {
-      // Requests to a dead server fail anyway.
-      asOperatorErrorOrRethrow(error);
-      this.tracker.forget(server);
-      return 0;
-    });
+    // Requests to a dead server fail anyway.
+    const closed = await this.tracker.close(server, "connections").catch(ignoreOperatorError);
+    this.tracker.forget(server);
+    return closed ?? 0;
   }
 
   #getClientRules(worker: NginxWorker): ClientRules {
@@ -130,7 +123,7 @@ export class NginxOldWorkers {
   }
 }
 
-/** Returns the {@link ProxyPlan.waits} for the observed `servers`. */
+/** Returns the {@link ProxyPlan.waits} for the observed `servers`, other than their drains. */
 export function listOldWorkerWaits(servers: readonly LiveServer[]): readonly string[] {
   const overlap = servers
     .filter(({ state, isOnlyInOldWorkers }) => state === "ready" && isOnlyInOldWorkers)
@@ -138,5 +131,5 @@ export function listOldWorkerWaits(servers: readonly LiveServer[]): readonly str
       ({ pool, name, node }) =>
         `${pool}/${node ?? name}: a second nginx master still uses this server; finish the binary upgrade by sending SIGQUIT to that master`,
     );
-  return [...describeDrainingServers(servers), ...describeMissingPools(servers), ...overlap];
+  return [...describeMissingPools(servers), ...overlap];
 }

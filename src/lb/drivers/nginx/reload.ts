@@ -9,10 +9,10 @@ import { isStillRunning } from "../../../system/processes.js";
 import { toFileSystemError } from "../../file/disk.js";
 import { quoteUntrusted, sanitizeLine } from "../../model/validation.js";
 import { ConfigRejectedError } from "../proxy-driver.js";
-import { getEmergencyMessage, isEmergency, isFinalEmergency } from "./error-messages.js";
+import { isFinalEmergency, listEmergencies } from "./error-messages.js";
 import { findNginxProcesses, isActiveWorker, type NginxProcesses } from "./processes.js";
 
-/** Polling interval for the process table during a reload. */
+/** Polling interval for the process table and the generation URL during a reload. */
 const pollInterval: Millis = 20;
 
 /** Maximum number of error log bytes to read after a reload. */
@@ -29,7 +29,6 @@ const maxResponseBytes = 4_096;
 
 /** Timeout of one request to the generation URL. */
 const requestTimeout: Millis = 1_000;
-const retryDelay: Millis = 20;
 
 /**
  * Sends SIGHUP to the master, waits until all active workers are new, and returns the new
@@ -49,41 +48,38 @@ export async function reloadNginx(
   const errorLog = (await stat(stderr).catch(() => undefined))?.isFile() ? stderr : configuredLog;
   // The log may not exist yet or may be unreadable.
   const logged = errorLog === undefined ? undefined : await stat(errorLog).catch(() => undefined);
-  const readNewErrors = () => readEmergencyLines(errorLog, logged?.size).catch(() => []);
   if (!isStillRunning(before.master)) throw new OperatorError("nginx exited before the reload");
   try {
     process.kill(pid, "SIGHUP");
   } catch (error) {
     throw toFileSystemError(`cannot signal nginx (process ${pid}) to reload`, error);
   }
-  const errorSuffix = async () => formatEmergencies(await readNewErrors());
   const old = new Set(before.workers.map((worker) => worker.id));
   const deadline = performance.now() + timeout;
   for (;;) {
     await sleep(pollInterval);
     const current = await findNginxProcesses(pid);
-    if (current === undefined || current.master.id !== id) {
-      throw new OperatorError(`nginx exited during the reload${await errorSuffix()}`);
-    }
-    const workers = current.workers.filter(isActiveWorker);
-    if (workers.length > 0 && workers.every((worker) => !old.has(worker.id))) return current;
-    const lines = await readNewErrors();
-    if (lines.some(isFinalEmergency)) {
-      throw new ConfigRejectedError(
-        `nginx failed to reload and is still running the old config${await errorSuffix()}`,
-      );
-    }
+    const isRunning = current?.master.id === id;
+    const workers = current?.workers.filter(isActiveWorker) ?? [];
+    if (isRunning && workers.length > 0 && !workers.some((worker) => old.has(worker.id)))
+      return current;
+    const errors = listEmergencies(await readLog(errorLog, logged?.size).catch(() => ""));
+    const suffix = formatEmergencies(errors);
+    if (!isRunning) throw new OperatorError(`nginx exited during the reload${suffix}`);
+    const outcome = `is still running the old config${suffix}`;
+    if (errors.some(isFinalEmergency))
+      throw new ConfigRejectedError(`nginx failed to reload and ${outcome}`);
     if (performance.now() > deadline) {
       throw new OperatorError(
-        `nginx started no new workers within ${formatDuration(timeout)} and is still running the old config${await errorSuffix()}`,
+        `nginx started no new workers within ${formatDuration(timeout)} and ${outcome}`,
       );
     }
   }
 }
 
-/** Returns the `[emerg]` lines that nginx logged after byte offset `start`. */
-async function readEmergencyLines(path: string | undefined, start = 0): Promise<readonly string[]> {
-  if (path === undefined) return [];
+/** Returns what nginx has logged after byte offset `start`. */
+async function readLog(path: string | undefined, start = 0): Promise<string> {
+  if (path === undefined) return "";
   // The path may lead to a FIFO, which would block.
   const file = await open(path, constants.O_RDONLY | constants.O_NONBLOCK);
   try {
@@ -92,16 +88,14 @@ async function readEmergencyLines(path: string | undefined, start = 0): Promise<
     const position = size < start ? 0 : start;
     const buffer = Buffer.alloc(Math.min(maxLogBytes, size - position));
     const { bytesRead } = await file.read({ buffer, position });
-    const lines = buffer.toString("utf8", 0, bytesRead).split("\n");
-    return lines.filter(isEmergency);
+    return buffer.toString("utf8", 0, bytesRead);
   } finally {
     await file.close();
   }
 }
 
 /** Formats the first and last `[emerg]` lines as a suffix for an error message. */
-function formatEmergencies(emergencies: readonly string[]): string {
-  const lines = emergencies.map(getEmergencyMessage);
+function formatEmergencies(lines: readonly string[]): string {
   if (lines.length === 0) return "; check the nginx error log";
   return `: ${sanitizeLine([...new Set([lines[0], lines.at(-1)])].join(" | "), 400)}`;
 }
@@ -131,7 +125,7 @@ export async function waitForConfigGeneration(
         `nginx reloaded, but ${redactUrl(url)} did not return the new config generation (last result: ${last})`,
       );
     }
-    await sleep(retryDelay);
+    await sleep(pollInterval);
   }
 }
 

@@ -1,6 +1,6 @@
-import { formatHostPort } from "../../../base/cluster/address.js";
 import type { DesiredState, LiveServer, StaticServer } from "../../model/state.js";
-import { validateIp, validateNodeName, validatePort } from "../../model/validation.js";
+import { validateIp, validateNodeName } from "../../model/validation.js";
+import { toLiveServer } from "../shared/loaded-servers.js";
 import { parseNginxConfig } from "./config-parser.js";
 
 /** A `server` directive in an upstream. */
@@ -121,7 +121,7 @@ export function parseUpstreamServers(
   return parseServerLines(lines).flatMap((line) => {
     const node = hasMember(line) ? getCommentNode(line) : undefined;
     const weight = parseWeight(line.options) ?? 1;
-    return toLiveServer(pool, { ip: line.host, port: line.port, weight, node }) ?? [];
+    return toLiveServer({ pool, ip: line.host, port: line.port, weight, node }) ?? [];
   });
 }
 
@@ -141,21 +141,4 @@ export function createMemberAssigner(
     const { pool, ip, port, node = nodes.get(`${pool} ${ip} ${port}`) } = server;
     return { ...server, node };
   };
-}
-
-/**
- * Builds a {@link LiveServer} whose name is its address, because nginx servers have no names.
- * Returns undefined if any value is invalid.
- */
-export function toLiveServer(
-  pool: string,
-  values: Readonly<Record<string, unknown>>,
-): LiveServer | undefined {
-  const ip = validateIp(String(values.ip)).value;
-  const port = validatePort(String(values.port)).value;
-  const weight = Number(values.weight);
-  if (ip === undefined || port === undefined || !Number.isSafeInteger(weight)) return undefined;
-  const node = validateNodeName(String(values.node)).value;
-  const name = formatHostPort(ip, port);
-  return { pool, name, ip, port, weight, node, state: "ready", up: true, inUse: 0 };
 }

@@ -2,8 +2,8 @@ import { isObject } from "../../../base/json/json-object.js";
 import { isStillRunning } from "../../../system/processes.js";
 import { getPoolAddressKey, type LiveServer } from "../../model/state.js";
 import type { StateStore } from "../../model/state-store.js";
+import { parseStoredServers } from "../shared/loaded-servers.js";
 import { isActiveWorker, type NginxWorker } from "./processes.js";
-import { toLiveServer } from "./server-lines.js";
 
 /** The configuration that one generation of workers has loaded. */
 export interface NginxLoadedConfig {
@@ -89,9 +89,7 @@ export class WorkerConfigTracker {
 
   /** Records that the `generation` URL has reported the most recent configuration. */
   markVerified(): void {
-    if (this.last === undefined) return;
-    this.last = { ...this.last, isUnverified: false };
-    this.#save();
+    if (this.last !== undefined) this.record({ ...this.last, isUnverified: false });
   }
 
   /** Returns the configurations that old workers still run, and forgets the others. */
@@ -133,8 +131,6 @@ function parseLoadedConfig(value: unknown): NginxLoadedConfig | undefined {
     generation: typeof generation === "string" ? generation : undefined,
     ...(isUnverified === true && { isUnverified }),
     workers: workers.filter((id): id is string => typeof id === "string"),
-    servers: servers.flatMap((item: unknown) =>
-      isObject(item) && typeof item.pool === "string" ? (toLiveServer(item.pool, item) ?? []) : [],
-    ),
+    servers: parseStoredServers(servers),
   };
 }

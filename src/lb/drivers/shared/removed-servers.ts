@@ -1,11 +1,11 @@
-import { formatHostPort } from "../../../base/cluster/address.js";
-import type { Millis } from "../../../base/units.js";
 import type { BalancerConfig } from "../../config/config.js";
 import { findPoolConfig } from "../../config/service-pools.js";
-import { type DesiredState, getPoolAddressKey, type LiveServer } from "../../model/state.js";
-
-/** Interval at which a removed server's connections are counted. */
-export const drainPollInterval: Millis = 200;
+import {
+  type DesiredState,
+  getAddressKey,
+  getPoolAddressKey,
+  type LiveServer,
+} from "../../model/state.js";
 
 /**
  * Selects the servers of an earlier config whose connections must be counted, for proxies whose
@@ -22,7 +22,6 @@ export function selectCountedServers<Server extends LiveServer>(
   served: readonly LiveServer[],
   config: BalancerConfig,
 ): readonly Server[] {
-  const getAddressKey = ({ ip, port }: LiveServer): string => formatHostPort(ip, port);
   const isPrimary = ({ pool, state }: Server) => state !== "maint" && isExclusivePool(config, pool);
   const primaries = new Map(candidates.filter(isPrimary).map((it) => [getPoolAddressKey(it), it]));
   const ready = served.filter(({ state }) => state === "ready");
@@ -46,14 +45,4 @@ export function isServerDown(desired: DesiredState | undefined, server: LiveServ
   return wanted.some(
     ({ admission, ip, port }) => admission === "out" && ip === server.ip && port === server.port,
   );
-}
-
-/** Returns the {@link ProxyPlan.waits} for the removed servers in an observation. */
-export function describeDrainingServers(servers: readonly LiveServer[]): readonly string[] {
-  return servers
-    .filter(({ state }) => state === "drain")
-    .map(({ pool, name, node, inUse }) => {
-      const open = inUse === 1 ? "1 connection is open" : `${inUse} connections are open`;
-      return `${pool}/${node ?? name}: ${inUse === 0 ? "requests may be in flight" : open}`;
-    });
 }
