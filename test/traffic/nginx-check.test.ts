@@ -1,7 +1,6 @@
 import { chmodSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { packageRoot } from "#harness/agent-process.js";
 import { validateNginxConfig } from "../../src/lb/drivers/nginx/config-validation.js";
 import { tempDir } from "../agent/temp-dir.js";
@@ -42,7 +41,8 @@ async function validate(
   }
   const path = join(directory, dirname(file), `.staged`);
   writeFileSync(path, staged);
-  const before = new Set(readdirSync(tmpdir()).filter((name) => name.startsWith("gossipd-nginx-")));
+  const scratch = tempDir();
+  vi.stubEnv("TMPDIR", scratch);
   try {
     await validateNginxConfig({
       binary: "nginx",
@@ -52,11 +52,11 @@ async function validate(
       timeout,
     });
   } finally {
+    vi.unstubAllEnvs();
     for (const [name, text] of Object.entries(all)) {
       expect(readFileSync(join(directory, name), "utf8")).toBe(text);
     }
-    const after = readdirSync(tmpdir()).filter((name) => name.startsWith("gossipd-nginx-check-"));
-    expect(after.filter((name) => !before.has(name))).toEqual([]);
+    expect(readdirSync(scratch)).toEqual([]);
   }
 }
 
