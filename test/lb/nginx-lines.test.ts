@@ -1,8 +1,12 @@
 import { expect, test } from "vitest";
-import { computeConfigGeneration } from "../../src/lb/drivers/nginx/managed-blocks.js";
+import {
+  computeConfigGeneration,
+  NginxManagedBlocks,
+} from "../../src/lb/drivers/nginx/managed-blocks.js";
 import { renderUpstreamLines } from "../../src/lb/drivers/nginx/pool-lines.js";
 import { parseServerLines, parseUpstreamServers } from "../../src/lb/drivers/nginx/server-lines.js";
 import type { DesiredServer } from "../../src/lb/model/state.js";
+import { createMemoryStore, sampleBalancer } from "./support/samples.js";
 
 function server(node: string, overrides: Partial<DesiredServer> = {}): DesiredServer {
   const defaults = {
@@ -192,4 +196,23 @@ test("the config generation depends only on the server lines, not on the order o
   expect(computeConfigGeneration(new Map([["web", ["a", "b"]]]))).not.toBe(
     computeConfigGeneration(lines),
   );
+});
+
+test("finds the servers in a template's output in which only one of two pools has markers", () => {
+  const pools = sampleBalancer().pools.flatMap((web) => [web, { ...web, name: "api" }]);
+  const config = sampleBalancer({ pools, template: "nginx.liquid" });
+  const text = `upstream web {
+    # gossipd begin web
+    server 10.0.0.1:80; # web1 (gossipd)
+    # gossipd end web
+    server 10.0.0.9:80;
+  }
+  upstream api {
+    server 10.0.0.2:80; # api1
+  }`;
+  const blocks = new NginxManagedBlocks(config, undefined, createMemoryStore());
+  expect(blocks.parseServers(text)).toMatchObject([
+    { pool: "web", node: "web1", ip: "10.0.0.1" },
+    { pool: "api", node: "api1", ip: "10.0.0.2" },
+  ]);
 });

@@ -131,7 +131,7 @@ export class NginxManagedBlocks {
     // A template that formats its own server lines uses the nominal weights.
     if (!text.includes(ownLineSuffix)) this.#scales.clear();
     if (services !== undefined)
-      requireServicePools(desired, [...this.#readServicePools(text).keys()], template, "upstream");
+      requireServicePools(desired, [...this.#readPools(text).keys()], template, "upstream");
     return text;
   }
 
@@ -206,19 +206,11 @@ export class NginxManagedBlocks {
 
   /** Returns the servers in `text`, with their weights as written. */
   parseServers(text: string): readonly LiveServer[] {
-    const services = this.#readServicePools(text);
-    if (this.#config.template === undefined) {
-      return [...this.#readBlocks(text), ...services].flatMap(([pool, lines]) =>
-        parseUpstreamServers(pool, lines, isMemberLine),
-      );
-    }
-    // A template can also output markers.
-    const hasMarkers = listBlockNames(text).some((name) => name !== "" && !services.has(name));
-    const blocks = hasMarkers ? this.#readBlocks(text) : undefined;
-    const pools = this.#pools.map(
-      (pool) => [pool, blocks?.get(pool) ?? extractUpstreamLines(text, pool)] as const,
+    // A template can name the member in a line of its own.
+    const hasMember = this.#config.template === undefined ? isMemberLine : () => true;
+    return [...this.#readPools(text)].flatMap(([pool, lines]) =>
+      parseUpstreamServers(pool, lines, hasMember),
     );
-    return [...pools, ...services].flatMap(([pool, lines]) => parseUpstreamServers(pool, lines));
   }
 
   /** Adds the server's weight on the scale of the desired state. */
@@ -249,17 +241,21 @@ export class NginxManagedBlocks {
     return trimBlocks(services === undefined ? [] : findNamedBlocks(text, servicesBlock, file));
   }
 
-  /** A service's pool is the upstream with its name, unless a template has output markers for it. */
-  #readServicePools(text: string): BlockLines {
-    const { file, services } = this.#config;
-    if (services === undefined) return new Map();
+  /**
+   * Returns the lines of the configured pools and of the services in `text`. Those of a service, or
+   * of a pool in the output of a template, are its whole upstream unless they have markers.
+   */
+  #readPools(text: string): BlockLines {
+    const { file, template } = this.#config;
     const config = parseNginxConfig(text);
-    const upstreams = flattenDirectives(config)
-      .flatMap(({ name, args: [pool = ""] }) => (name === "upstream" ? pool : []))
-      .filter((pool) => this.#isService(pool))
-      .map((pool) => [pool, extractUpstreamLines(text, pool, config)] as const);
-    const optional = listBlockNames(text).filter((name) => this.#isService(name));
-    return new Map([...upstreams, ...trimBlocks(findManagedBlocks(text, [], { file, optional }))]);
+    const upstreams = flattenDirectives(config).filter(({ name }) => name === "upstream");
+    const names = [...upstreams.map(({ args }) => args[0] ?? ""), ...listBlockNames(text)];
+    const pools = [...this.#pools, ...new Set(names.filter((name) => this.#isService(name)))];
+    const required = template === undefined ? this.#pools : [];
+    const blocks = trimBlocks(findManagedBlocks(text, required, { file, optional: pools }));
+    return new Map(
+      pools.map((pool) => [pool, blocks.get(pool) ?? extractUpstreamLines(text, pool, config)]),
+    );
   }
 
   #isService(pool: string): boolean {

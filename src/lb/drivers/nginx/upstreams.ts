@@ -81,7 +81,7 @@ export function findNeighbours(config: readonly Directive[], pool: string): Upst
 export function extractUpstreamLines(
   text: string,
   pool: string,
-  config = parseNginxConfig(text),
+  config: readonly Directive[],
 ): readonly string[] {
   const children = findPoolUpstream(config, pool)?.upstream.children ?? [];
   const [first, last] = [children[0], children.at(-1)];
