@@ -29,11 +29,8 @@ interface NginxValidationOptions extends NginxCommand, Pick<NginxTarget, "file" 
  */
 export async function validateNginxConfig(options: NginxValidationOptions): Promise<void> {
   await testStaged(options).catch((error: NodeJS.ErrnoException) => {
-    throw toFileSystemError(
-      `cannot validate ${options.file}`,
-      error,
-      error.path && ` (${error.path})`,
-    );
+    const suffix = error.path && ` (${error.path})`;
+    throw toFileSystemError(`cannot validate ${options.file}`, error, suffix);
   });
 }
 
@@ -49,10 +46,8 @@ async function testStaged(options: NginxValidationOptions): Promise<void> {
   }
   await withScratchDirectory(options.runAs, async (directory) => {
     const mirror = await mirrorDirectory(root, directory);
-    await runConfigTest(
-      options,
-      await createTestMainFile(options, mirror, file, file === mainFile),
-    );
+    const copy = await createTestMainFile(options, mirror, file, file === mainFile);
+    await runConfigTest(options, copy);
   });
 }
 

@@ -60,8 +60,11 @@ export class NginxDriver implements ProxyDriver {
   readonly #locator: NginxInstanceLocator;
   readonly #workerConfigs: WorkerConfigTracker;
   readonly #oldWorkers: NginxOldWorkers;
-  /** The servers of the active workers, as last observed or loaded. */
-  #served: readonly LiveServer[] = [];
+  /**
+   * The servers that were in the file when gossipd first found any. Until a config is recorded, they
+   * are the best guess for the workers, because gossipd may have written the file since.
+   */
+  #firstServers: readonly LiveServer[] = [];
   /** The desired state of the latest plan. */
   #desired: DesiredState | undefined;
   /** Whether the config lacked {@link emptyServiceRule} at the last render, which has been logged. */
@@ -88,7 +91,6 @@ export class NginxDriver implements ProxyDriver {
       const { installation, processes } = await this.#locator.findInstance(text);
       const { workers } = processes;
       const loaded = this.#workerConfigs.find(workers) ?? (await this.#infer(processes, text));
-      this.#served = loaded.servers;
       const process = computeProcessId(processes, loaded);
       await this.#reader.refreshFor(process, installation.mainFile);
       // This follows the other files, so that no transport is derived from the managed one alone.
@@ -215,9 +217,8 @@ export class NginxDriver implements ProxyDriver {
       workers: workers.filter(isActiveWorker).map(({ id }) => id),
       servers: this.#blocks.parseServers(text).map(createMemberAssigner(desired)),
     };
-    const assumed = [...(this.#workerConfigs.last?.servers ?? loaded.servers), ...this.#served];
+    const assumed = this.#workerConfigs.last?.servers ?? [...loaded.servers, ...this.#firstServers];
     this.#workerConfigs.record(loaded, workers, assumed);
-    this.#served = loaded.servers;
     return loaded;
   }
 
@@ -246,10 +247,9 @@ export class NginxDriver implements ProxyDriver {
     const changedAt =
       ctimeMs > first + startTimeError ? ctimeMs : Math.min(ctimeMs, unchangedSince);
     if (starts.length > 0 && first > changedAt + slack) return this.#recordLoaded(processes, text);
-    // Without a record, the servers that were in the file when gossipd first read it are the best
-    // guess, because it may have written the file since.
-    const guess = this.#served.length > 0 ? this.#served : undefined;
-    const servers = last?.servers ?? guess ?? this.#blocks.parseServers(text);
+    if (last === undefined && this.#firstServers.length === 0)
+      this.#firstServers = this.#blocks.parseServers(text);
+    const servers = last?.servers ?? this.#firstServers;
     const isOutdated = first > 0 && ctimeMs > first + clockSlack;
     return { generation: undefined, workers: [], servers, isOutdated };
   }
