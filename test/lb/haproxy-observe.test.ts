@@ -153,5 +153,5 @@ test.for([
   ["a permission error", "show servers state web", "Permission denied"],
 ] as const)("reports an error for %s", async ([, failing, response]) => {
   const socket = createSocket((command) => (command === failing ? response : undefined));
-  expect((await observeHaproxy(socket, [pool])).error).toContain("unexpected response");
+  await expect(observeHaproxy(socket, [pool])).rejects.toThrow("unexpected response");
 });

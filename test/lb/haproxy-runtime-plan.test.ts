@@ -389,7 +389,7 @@ class ModelReconciler {
         {
           ...{ pool: "web", backend: "be", lines: assigned, desired },
           ...{ exclusive: this.#exclusive },
-          ...(this.#dynamic ? { dynamic: { defaults: "" } } : {}),
+          mode: this.#dynamic ? "dynamic" : "slots",
         },
       ],
       observed,
@@ -546,7 +546,8 @@ describe("planRuntimeUpdates: dynamic servers", () => {
     const { members = [], lines = [], served = [] } = scenario;
     const pool: PoolPlanInput = {
       ...{ pool: "web", backend: "be", lines: parseServerLines(lines), exclusive: false },
-      ...{ dynamic: { defaults } },
+      mode: "dynamic",
+      serverDefaults: defaults,
       desired: { name: "web", servers: members.map(member) },
     };
     return planRuntimeUpdates(0, [pool], served.map(liveServer), scenario.drains ?? new Map());

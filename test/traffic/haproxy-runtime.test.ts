@@ -3,7 +3,7 @@ import { connect } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { freshNet } from "#harness/loopback.js";
 import { timeUntil } from "#harness/waiting.js";
-import { isRuntimeSuccessReply } from "../../src/lb/drivers/haproxy/runtime/executor.js";
+import { isSuccessReply } from "../../src/lb/drivers/haproxy/runtime/responses.js";
 import { RuntimeSocket } from "../../src/lb/drivers/haproxy/runtime/sockets.js";
 import type { DesiredServer } from "../../src/lb/model/state.js";
 import { missingPrograms } from "../support/programs.js";
@@ -147,8 +147,8 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("HAProxy runtime socket",
       expect(replies[index], command).toMatch(expected);
     }
     // The commands whose replies count as success.
-    const successful = Object.keys(commands).filter((command, index) =>
-      isRuntimeSuccessReply(command, replies[index] ?? "?"),
+    const successful = Object.keys(commands).filter((_, index) =>
+      isSuccessReply(replies[index] ?? "?"),
     );
     expect(successful).toEqual([
       "set server web/s01 addr 127.0.0.9 port 80",

@@ -20,11 +20,12 @@ import {
 } from "../../src/lb/drivers/haproxy/runtime/runtime-plan.js";
 import type { PoolPlanInput } from "../../src/lb/drivers/haproxy/runtime/server-slots.js";
 import { RuntimeSocket } from "../../src/lb/drivers/haproxy/runtime/sockets.js";
-import type {
-  AdminState,
-  AdminStateCause,
-  DesiredServer,
-  ProxyObservation,
+import {
+  type AdminState,
+  type AdminStateCause,
+  createFailedObservation,
+  type DesiredServer,
+  type ProxyObservation,
 } from "../../src/lb/model/state.js";
 import { type Haproxy, parseShowProc, sendSocketCommand } from "./support/haproxy.js";
 
@@ -62,7 +63,9 @@ export class SlotRunner {
   }
 
   observe(): Promise<ProxyObservation> {
-    return observeHaproxy(this.socket, [this.#pool()]);
+    return observeHaproxy(this.socket, [this.#pool()]).catch((error: Error) =>
+      createFailedObservation(error.message),
+    );
   }
 
   /** Observes the proxy, writes the file and performs the next steps. Returns the plan. */

@@ -2,7 +2,7 @@ import {
   freeSlotAddress,
   type ServerLine,
 } from "../../../src/lb/drivers/haproxy/config/server-lines.js";
-import { isRuntimeSuccessReply } from "../../../src/lb/drivers/haproxy/runtime/executor.js";
+import { isSuccessReply } from "../../../src/lb/drivers/haproxy/runtime/responses.js";
 import type { LiveServer } from "../../../src/lb/model/state.js";
 
 interface ModelServer {
@@ -56,8 +56,7 @@ export class HaproxyModel {
   run(commands: readonly string[]): void {
     for (const command of commands) {
       const response = this.#respond(command);
-      if (!isRuntimeSuccessReply(command, response))
-        this.violations.push(`${command}: ${response}`);
+      if (!isSuccessReply(response)) this.violations.push(`${command}: ${response}`);
       this.usableCounts.push(this.usable().length);
     }
   }

@@ -1,6 +1,11 @@
-import { groupBy, weakMemoize } from "../../../base/collections.js";
-import { asOperatorErrorOrRethrow, runIgnoringOperatorError } from "../../../base/errors.js";
+import { weakMemoize } from "../../../base/collections.js";
+import {
+  asOperatorErrorOrRethrow,
+  ignoreOperatorError,
+  runIgnoringOperatorError,
+} from "../../../base/errors.js";
 import type { Instant } from "../../../base/units.js";
+import { listProcessTreeListeners } from "../../../system/listening-sockets.js";
 import type { BalancerConfig, HaproxyConfig } from "../../config/config.js";
 import { CachedFile } from "../../file/disk.js";
 import type { HealthCheckTransport } from "../../health-check.js";
@@ -22,25 +27,25 @@ import { HaproxyConfigRenderer } from "./blocks/config-renderer.js";
 import { LineModeSelector } from "./blocks/line-mode.js";
 import { ReloadFallbacks } from "./blocks/reload-fallbacks.js";
 import { getBackendBehavior } from "./config/backend-behavior.js";
+import { computeEffectiveBinds, parseBindKey, rejectBindChanges } from "./config/binds.js";
 import { findPoolLocation, HaproxyConfigCache } from "./config/config-cache.js";
 import { getPoolServerDefaults } from "./config/declared-servers.js";
 import type { ParsedHaproxyConfig, PoolLocation } from "./config/parsed-config.js";
 import { listReloadLosses, type ReloadLoss } from "./config/reload-losses.js";
-import { HaproxyConfigChecker } from "./process/config-checker.js";
+import {
+  validateHaproxyConfig,
+  verifyFileDescriptors,
+  verifyNewBinds,
+} from "./process/config-validation.js";
 import { HaproxyEndpoints } from "./process/endpoints.js";
 import { HaproxyInspector } from "./process/inspector.js";
 import { HaproxyLaunchWatcher } from "./process/launch-watcher.js";
 import { LoadedConfigTracker } from "./process/loaded-config.js";
-import { planReloadHandover } from "./process/reload-handover.js";
-import { HaproxyReloader } from "./process/reloader.js";
+import { prepareAndReload } from "./process/reloader.js";
 import { RuntimeExecutor } from "./runtime/executor.js";
-import {
-  type HaproxyObservation,
-  listManagedServers,
-  listSlotUsers,
-} from "./runtime/live-server.js";
+import { type HaproxyObservation, listSlotUsers } from "./runtime/live-server.js";
 import type { HaproxyPoolLayout } from "./runtime/observe.js";
-import { HaproxyPlanner, type PoolsByUpdateMethod } from "./runtime/planner.js";
+import { HaproxyPlanner } from "./runtime/planner.js";
 import {
   buildPoolLayouts,
   listRetiredLayouts,
@@ -51,18 +56,19 @@ import type { PoolPlanInput } from "./runtime/server-slots.js";
 /** Proxy driver for HAProxy, managing one configuration file. */
 export class HaproxyDriver implements ProxyDriver {
   readonly #config: BalancerConfig;
+  readonly #settings: HaproxyConfig;
+  readonly #deps: ProxyDriverDeps;
   readonly #file: CachedFile;
   readonly #launchWatcher: HaproxyLaunchWatcher;
+  readonly #endpoints: HaproxyEndpoints;
   readonly #configs: HaproxyConfigCache;
   readonly #fallbacks: ReloadFallbacks;
   readonly #modes: LineModeSelector;
   readonly #renderer: HaproxyConfigRenderer;
   readonly #loaded: LoadedConfigTracker;
   readonly #running: HaproxyInspector;
-  readonly #checker: HaproxyConfigChecker;
   readonly #planner = new HaproxyPlanner();
   readonly #executor: RuntimeExecutor;
-  readonly #reloader: HaproxyReloader;
   readonly #listReloadLosses: (config: ParsedHaproxyConfig) => readonly ReloadLoss[];
   /** The config file as last read from disk. */
   #diskConfig: ParsedHaproxyConfig | undefined;
@@ -77,56 +83,46 @@ export class HaproxyDriver implements ProxyDriver {
 
   constructor(config: BalancerConfig, settings: HaproxyConfig, deps: ProxyDriverDeps) {
     const { log, now, stateStore } = deps;
-    const launchWatcher = new HaproxyLaunchWatcher(config.file, now, settings);
-    const configs = new HaproxyConfigCache(config, launchWatcher);
-    const endpoints = new HaproxyEndpoints(settings, launchWatcher);
-    const fallbacks = new ReloadFallbacks(config, stateStore);
-    const modes = new LineModeSelector(settings, {
-      configs,
-      fallbacks,
+    this.#config = config;
+    this.#settings = settings;
+    this.#deps = deps;
+    this.#file = new CachedFile(config.file);
+    this.#launchWatcher = new HaproxyLaunchWatcher(config.file, now, settings);
+    this.#endpoints = new HaproxyEndpoints(settings, this.#launchWatcher);
+    this.#configs = new HaproxyConfigCache(config, this.#launchWatcher);
+    this.#fallbacks = new ReloadFallbacks(config, stateStore);
+    this.#modes = new LineModeSelector(settings, {
+      configs: this.#configs,
+      fallbacks: this.#fallbacks,
       stateStore,
-      hasRuntimeApi: (parsed) => endpoints.querySocket(parsed) !== undefined,
-      isRunning: () => launchWatcher.launch.process !== undefined,
+      hasRuntimeApi: (parsed) => this.#endpoints.querySocket(parsed) !== undefined,
+      isRunning: () => this.#launchWatcher.launch.process !== undefined,
     });
-    const renderer = new HaproxyConfigRenderer(config, settings, {
+    this.#renderer = new HaproxyConfigRenderer(config, settings, {
       log,
       stateStore,
-      configs,
-      modes,
+      configs: this.#configs,
+      modes: this.#modes,
     });
-    const loaded = new LoadedConfigTracker(stateStore, (parsed) => renderer.hashShape(parsed));
-    const running = new HaproxyInspector({
+    this.#loaded = new LoadedConfigTracker(stateStore, (parsed) =>
+      this.#renderer.hashShape(parsed),
+    );
+    this.#running = new HaproxyInspector({
       balancer: config,
       log,
-      endpoints,
-      launchWatcher,
-      hasLoaded: (process, parsed) => loaded.has(process, parsed),
-    });
-    this.#config = config;
-    this.#file = new CachedFile(config.file);
-    this.#launchWatcher = launchWatcher;
-    this.#configs = configs;
-    this.#fallbacks = fallbacks;
-    this.#modes = modes;
-    this.#renderer = renderer;
-    this.#loaded = loaded;
-    this.#running = running;
-    this.#checker = new HaproxyConfigChecker(config, settings, {
-      configs,
-      endpoints,
-      launchWatcher,
-      running,
+      endpoints: this.#endpoints,
+      launchWatcher: this.#launchWatcher,
+      hasLoaded: (process, parsed) => this.#loaded.has(process, parsed),
     });
     this.#executor = new RuntimeExecutor({
       log,
-      oldWorkers: running.oldWorkers.tracker,
-      findAdminSocket: () => endpoints.findAdminSocket(this.#diskConfig),
+      oldWorkers: this.#running.oldWorkers.tracker,
+      findAdminSocket: () => this.#endpoints.findAdminSocket(this.#diskConfig),
     });
-    this.#reloader = new HaproxyReloader(config, { log, now, endpoints });
     this.#listReloadLosses = weakMemoize((parsed: ParsedHaproxyConfig) =>
       listReloadLosses(parsed, {
-        stateFile: endpoints.findStateFile(parsed),
-        flags: launchWatcher.launch.flags,
+        stateFile: this.#endpoints.findStateFile(parsed),
+        flags: this.#launchWatcher.launch.flags,
       }),
     );
   }
@@ -138,7 +134,7 @@ export class HaproxyDriver implements ProxyDriver {
       const { version, ...observed } = await this.#running.observe(config, layouts);
       const { process } = observed;
       this.#process = process;
-      if (observed.error !== undefined || config === undefined) return observed;
+      if (config === undefined) return observed;
       if (version !== undefined) this.#fallbacks.prune(version, this.#poolLocations);
       this.#version = version ?? "";
       const isOutdated =
@@ -160,6 +156,7 @@ export class HaproxyDriver implements ProxyDriver {
         ...(reloadFallbacks.length > 0 && { reloadFallbacks }),
       };
     } catch (error) {
+      this.#process = "";
       return createFailedObservation(asOperatorErrorOrRethrow(error).message);
     }
   }
@@ -203,7 +200,23 @@ export class HaproxyDriver implements ProxyDriver {
   }
 
   async check(staged: string, text: string, live: string | undefined): Promise<void> {
-    await this.#checker.check(staged, text, live, Number.parseInt(this.#process, 10));
+    const { checkTimeout, file } = this.#config;
+    const watcher = this.#launchWatcher;
+    await watcher.refresh();
+    const next = this.#configs.parse(text);
+    this.#configs.requirePools(next);
+    const binary = this.#settings.binary ?? watcher.launch.program ?? "haproxy";
+    if (live === undefined)
+      return await validateHaproxyConfig(watcher, binary, staged, checkTimeout);
+    const before = this.#configs.parse(live);
+    const worker = await this.#endpoints.findProcess(Number.parseInt(this.#process, 10), before);
+    const listeners = worker && (await listProcessTreeListeners(worker.pid));
+    const ports = listeners && new Set(listeners.map(({ port }) => port));
+    const binds = computeEffectiveBinds(before.binds, next.binds, ports);
+    if (!this.#settings.allowBindChanges) rejectBindChanges(next.binds, binds, file);
+    await validateHaproxyConfig(watcher, binary, staged, checkTimeout);
+    await verifyNewBinds(watcher, next.binds, binds);
+    await verifyFileDescriptors(this.#endpoints, file, before, next);
   }
 
   plan(now: Instant, desired: DesiredState, text: string, observed: HaproxyObservation): ProxyPlan {
@@ -257,19 +270,20 @@ export class HaproxyDriver implements ProxyDriver {
   async reload(desired: DesiredState, text: string): Promise<void> {
     await this.#launchWatcher.refresh();
     const next = this.#configs.parse(text);
-    await this.#checker.revalidate(next, this.#loaded.get(this.#process)?.binds);
+    // Another program may have written new `bind` lines, and the changed file no longer shows where
+    // HAProxy listens.
+    const loadedBinds = this.#loaded.get(this.#process)?.binds.map(parseBindKey);
+    if (loadedBinds !== undefined)
+      await verifyNewBinds(this.#launchWatcher, next.binds, loadedBinds);
     const pools = this.#planPools(next, desired, this.#configs.locatePools(next));
     // This also records the outgoing worker's final servers, which cannot be queried later without
     // a master socket.
-    const managed = listManagedServers((await this.observe()).servers, pools.reload);
-    const servers = groupBy(managed, ({ pool }) => pool);
-    const handovers = pools.reload.map((pool) =>
-      planReloadHandover(pool, servers.get(pool.pool) ?? []),
-    );
-    this.#running.recordReload(desired);
-    await this.#reloader.reload(next, [...pools.runtime, ...pools.reload], handovers);
-    const { process } = await this.#running.observe(next, []);
-    this.#loaded.record(process, next);
+    const { servers } = await this.observe();
+    this.#running.oldWorkers.recordReload(desired);
+    const deps = { ...this.#deps, config: this.#config, endpoints: this.#endpoints };
+    await prepareAndReload(deps, next, pools, servers);
+    const reloaded = await this.#running.observe(next, []).catch(ignoreOperatorError);
+    this.#loaded.record(reloaded?.process ?? "", next);
   }
 
   async #readConfig(): Promise<ParsedHaproxyConfig | undefined> {
@@ -295,26 +309,22 @@ export class HaproxyDriver implements ProxyDriver {
     config: ParsedHaproxyConfig,
     desired: DesiredState,
     locations = this.#configs.requirePools(config),
-  ): PoolsByUpdateMethod {
+  ): readonly PoolPlanInput[] {
     const desiredPools = new Map(desired.pools.map((pool) => [pool.name, pool]));
-    const pools = { runtime: [] as PoolPlanInput[], reload: [] as PoolPlanInput[] };
-    for (const location of locations) {
+    return locations.flatMap((location) => {
       const pool = desiredPools.get(location.pool);
-      if (pool === undefined) continue;
-      const mode = this.#modes.select(config, pool.name);
-      const serverDefaults = getPoolServerDefaults(location);
-      pools[mode === "named" ? "reload" : "runtime"].push({
+      if (pool === undefined) return [];
+      return {
         pool: pool.name,
         backend: location.section.name,
         lines: matchServerLinesToMembers(location, pool),
         desired: pool,
         exclusive: isExclusivePool(this.#config, pool.name),
         behavior: getBackendBehavior(location),
-        serverDefaults,
-        ...(mode === "dynamic" && { dynamic: { defaults: serverDefaults } }),
-      });
-    }
-    return pools;
+        serverDefaults: getPoolServerDefaults(location),
+        mode: this.#modes.select(config, pool.name),
+      };
+    });
   }
 
   /** Returns true if a block has only hand-written servers, and a reload would lose state. */

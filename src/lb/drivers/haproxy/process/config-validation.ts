@@ -1,8 +1,11 @@
+// Checks that the running HAProxy can load a config, before it is written and before a reload.
 import { readFile } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
-import { OperatorError } from "../../../../base/errors.js";
+import { ignoreOperatorError, OperatorError } from "../../../../base/errors.js";
 import { formatDuration } from "../../../../base/time/duration.js";
 import type { Millis } from "../../../../base/units.js";
+import { readListeningSockets } from "../../../../system/listening-sockets.js";
+import { sharesNetwork } from "../../../../system/namespaces.js";
 import {
   readOpenFilesLimit,
   readProcFile,
@@ -12,6 +15,12 @@ import { nodeFileSystem, resolveSymlinks, toFileSystemError } from "../../../fil
 import { describeValidatorContext } from "../../shared/process-locator.js";
 import { runProgram } from "../../shared/run-program.js";
 import { withScratchDirectory, writeScratchFile } from "../../shared/scratch-directory.js";
+import {
+  type BindDirectives,
+  excludeBindDirectives,
+  parseBindAddresses,
+  verifyNewBindsAvailable,
+} from "../config/binds.js";
 import { listDeclaredServers } from "../config/declared-servers.js";
 import type { ParsedHaproxyConfig } from "../config/parsed-config.js";
 import {
@@ -19,7 +28,9 @@ import {
   getValidationErrorCode,
   summarizeHaproxyAlerts,
 } from "../runtime/responses.js";
+import type { HaproxyEndpoints } from "./endpoints.js";
 import type { HaproxyLaunchWatcher } from "./launch-watcher.js";
+import { findMaster } from "./process-table.js";
 
 /**
  * Validates the `staged` file with `haproxy -c`, using the other files, flags, directory and
@@ -31,54 +42,78 @@ export async function validateHaproxyConfig(
   staged: string,
   timeout: Millis,
 ): Promise<void> {
-  const { file } = watcher;
-  const { runAs } = watcher.launch;
+  const { file, launch } = watcher;
+  const { directory: cwd, flags, runAs: user, variables: env } = launch;
+  const check = async (path: string): Promise<void> => {
+    const files = watcher.filesWith(path).flatMap((name) => ["-f", name]);
+    const result = await runProgram([binary, "-c", ...flags, ...files], {
+      timeout,
+      cwd,
+      env,
+      user,
+    });
+    if (result.failure === undefined) return;
+    if (result.missing) {
+      throw new OperatorError(
+        `cannot validate ${file}: ${binary} not found; install HAProxy or set "binary" to its path`,
+      );
+    }
+    const alerts = summarizeHaproxyAlerts(result.output, path, file);
+    const exitReason =
+      result.code === undefined
+        ? (result.signal ?? "could not be started")
+        : `status ${result.code}`;
+    const message = result.timedOut
+      ? `cannot validate ${file}: ${binary} -c timed out after ${formatDuration(timeout)} (check for slow DNS lookups); ${alerts}`
+      : `HAProxy rejected ${file} (${exitReason}): ${alerts}${describeValidatorContext(launch)}`;
+    throw new OperatorError(message, { code: getValidationErrorCode(alerts) });
+  };
   try {
     const isBesideFile =
       staged === file || dirname(staged) === dirname(await resolveSymlinks(nodeFileSystem, file));
-    if (runAs === undefined || isBesideFile)
-      return await runConfigCheck(watcher, binary, staged, timeout);
+    if (user === undefined || isBesideFile) return await check(staged);
     // The file was staged in the state directory, which no other user can enter.
-    await withScratchDirectory(runAs, async (directory) => {
-      const copy = join(directory, basename(file));
-      await writeScratchFile(copy, await readFile(staged), runAs);
-      await runConfigCheck(watcher, binary, copy, timeout);
+    await withScratchDirectory(user, async (directory) => {
+      await check(
+        await writeScratchFile(join(directory, basename(file)), await readFile(staged), user),
+      );
     });
   } catch (error) {
     throw toFileSystemError(`cannot validate ${file}`, error);
   }
 }
 
-async function runConfigCheck(
-  watcher: HaproxyLaunchWatcher,
-  binary: string,
-  staged: string,
-  timeout: Millis,
+/** Tests the new addresses, unless HAProxy is in another network namespace, where we cannot. */
+export async function verifyNewBinds(
+  { file, launch: { process } }: HaproxyLaunchWatcher,
+  next: BindDirectives,
+  live: BindDirectives,
 ): Promise<void> {
-  const { file } = watcher;
-  const { directory: cwd, flags, runAs: user, variables: env } = watcher.launch;
-  const files = watcher.filesWith(staged).flatMap((path) => ["-f", path]);
-  const argv = [binary, "-c", ...flags, ...files];
-  const result = await runProgram(argv, { timeout, cwd, env, user });
-  if (result.missing) {
-    throw new OperatorError(
-      `cannot validate ${file}: ${binary} not found; install HAProxy or set "binary" to its path`,
-    );
-  }
-  const alerts = summarizeHaproxyAlerts(result.output, staged, file);
-  if (result.timedOut) {
-    throw new OperatorError(
-      `cannot validate ${file}: ${binary} -c timed out after ${formatDuration(timeout)} (check for slow DNS lookups); ${alerts}`,
-      { code: getValidationErrorCode(alerts) },
-    );
-  }
-  if (result.code === 0) return;
-  const exitReason =
-    result.code === undefined ? (result.signal ?? "could not be started") : `status ${result.code}`;
-  const context = describeValidatorContext(watcher.launch);
-  throw new OperatorError(`HAProxy rejected ${file} (${exitReason}): ${alerts}${context}`, {
-    code: getValidationErrorCode(alerts),
-  });
+  if (excludeBindDirectives(next, live).length === 0) return;
+  const isLocal = (process && (await sharesNetwork(process.pid))) ?? (await areBoundHere(live));
+  if (isLocal) await verifyNewBindsAvailable(next, live, file);
+}
+
+/** Returns false if the directives have TCP ports, and this network namespace listens on none. */
+async function areBoundHere(binds: BindDirectives): Promise<boolean> {
+  const ports = binds.flatMap(parseBindAddresses).map(({ port }) => port);
+  const listeners = await readListeningSockets();
+  return ports.length === 0 || (listeners?.some(({ port }) => ports.includes(port)) ?? true);
+}
+
+/** Throws OperatorError if the `next` version of `file` would exceed the file descriptor limit. */
+export async function verifyFileDescriptors(
+  endpoints: HaproxyEndpoints,
+  file: string,
+  live: ParsedHaproxyConfig,
+  next: ParsedHaproxyConfig,
+): Promise<void> {
+  const request = endpoints.querySocket(live)?.send(["show info"]);
+  const [info = ""] = (await request?.catch(ignoreOperatorError)) ?? [];
+  const worker = await endpoints.findProcess(Number(getShowInfoField(info, "Pid")), live);
+  const master = worker && (await findMaster(worker));
+  const limit = master && (await getFileDescriptorLimit(master.pid));
+  checkFileDescriptorLimit(estimateFileDescriptors(info, live, next), limit, file);
 }
 
 /**
@@ -115,7 +150,7 @@ function countFixedDescriptors(text: ParsedHaproxyConfig): number {
 const capSysResource = 1n << 24n;
 
 /** Returns the maximum number of files that the master may open, or undefined if unknown. */
-export async function getFileDescriptorLimit(master: number): Promise<number | undefined> {
+async function getFileDescriptorLimit(master: number): Promise<number | undefined> {
   if (((readProcStatusBitmask(master, "CapEff") ?? 0n) & capSysResource) === 0n)
     return readOpenFilesLimit(master)?.hard;
   // If the kernel limit is unknown, HAProxy detects a shortage itself on reload.

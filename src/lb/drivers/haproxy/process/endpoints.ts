@@ -66,10 +66,7 @@ export class HaproxyEndpoints {
     if (master === undefined || master.path === socket.path) return socket;
     const [level] = await socket.send(["show cli level"]);
     if (level === "admin") return socket;
-    const isMasterUsable = await master.state().then(
-      () => true,
-      () => false,
-    );
+    const isMasterUsable = (await master.state().catch(ignoreOperatorError)) !== undefined;
     return isMasterUsable ? master.worker() : socket;
   }
 

@@ -94,17 +94,14 @@ export async function findHaproxyLaunchInfo(
   const debian = await readDebianLaunchInfo();
   const isDebian = (await listConfigFiles(debian, file)).own >= 0;
   const fallback = isDebian ? debian : createDefaultLaunchInfo(file);
-  const config = new ParsedHaproxyConfig(await readConfigText(file), fallback);
+  const config = new ParsedHaproxyConfig(await readConfigText(new CachedFile(file)), fallback);
   const { launch, refusal } = await findProxy({
     file,
     handles: await readHaproxyHandles(settings, config, fallback.pidFile),
     hasProxyName: isHaproxyProcess,
     listUsers: async (process) => {
       // Only the operator's files count, because the process can name files of its own.
-      const files = (await listProcessFiles(process, file)) ?? [];
-      const isProtected = await Promise.all(files.map((path) => isProtectedPath(path)));
-      const trusted = files.filter((_, index) => isProtected[index]);
-      const before = await Promise.all(trusted.map(readConfigText));
+      const before = await readProtectedFiles((await listProcessFiles(process, file)) ?? []);
       return listConfiguredUsers(new ParsedHaproxyConfig(config.text, { before }));
     },
     readLaunch: (process) => readLaunchInfo(process, file),
@@ -211,15 +208,23 @@ async function readLaunchInfo(
  * belongs to a user who may be unable to read the keys that it loaded as root.
  */
 async function dropsPrivileges(files: readonly string[]): Promise<boolean> {
-  const isProtected = await Promise.all(files.map((path) => isProtectedPath(path)));
-  const texts = isProtected.includes(false) ? [] : await Promise.all(files.map(readConfigText));
+  const texts = await readProtectedFiles(files);
+  if (texts.length < files.length) return false;
   const config = new ParsedHaproxyConfig("", { before: texts });
   return config.global("user").length + config.global("uid").length > 0;
 }
 
+/** Returns the contents of those `files` that no untrusted user can change. */
+async function readProtectedFiles(files: readonly string[]): Promise<readonly string[]> {
+  const texts: string[] = [];
+  for (const path of files)
+    if (await isProtectedPath(path)) texts.push(await readConfigText(new CachedFile(path)));
+  return texts;
+}
+
 /** Unreadable files count as empty, because `haproxy -c` reports them. */
-async function readConfigText(path: string): Promise<string> {
-  return (await new CachedFile(path).read().catch(ignoreOperatorError))?.text ?? "";
+export async function readConfigText(file: CachedFile): Promise<string> {
+  return (await file.read().catch(ignoreOperatorError))?.text ?? "";
 }
 
 async function readDebianLaunchInfo(): Promise<HaproxyLaunchInfo> {

@@ -17,13 +17,13 @@ import {
   type HaproxyHandleSettings,
   type HaproxyLaunchInfo,
   listConfigFiles,
+  readConfigText,
   selectVariables,
 } from "./launch-discovery.js";
 
 interface Evaluation {
-  readonly texts: readonly string[];
-  readonly inputs: { readonly script: string | undefined };
-  readonly result: Promise<TakenBranches | undefined> | undefined;
+  readonly inputs: object;
+  readonly result: Promise<TakenBranches | undefined>;
   /** Delay before a failed evaluation is retried. */
   readonly retryAt: Instant;
 }
@@ -78,10 +78,7 @@ export class HaproxyLaunchWatcher {
       const known = new Map(this.#files.map((cached) => [cached.path, cached]));
       this.#files = files.map((path) => known.get(path) ?? new CachedFile(path));
     }
-    // Unreadable files are ignored here, because `haproxy -c` reports them.
-    const readOrEmpty = async (cached: CachedFile) =>
-      (await cached.read().catch(() => undefined))?.text ?? "";
-    const contents = await Promise.all(this.#files.map(readOrEmpty));
+    const contents = await Promise.all(this.#files.map(readConfigText));
     // Without a process, the environment is our own, which another user must not see in full.
     const owner = found.process === undefined ? await findUntrustedOwner([this.file]) : undefined;
     const launch = owner
@@ -126,21 +123,18 @@ export class HaproxyLaunchWatcher {
 
   /** Asks HAProxy which branches it takes, unless the conditions and the launch are unchanged. */
   async #evaluateConditions(texts: readonly string[]): Promise<TakenBranches | undefined> {
+    const script = buildConditionScript(texts);
+    if (script === undefined) return undefined;
     const last = this.#evaluation;
     const { directory: cwd, flags, program, runAs: user, variables: env } = this.launch;
-    const script = isDeepStrictEqual(last?.texts, texts)
-      ? last?.inputs.script
-      : buildConditionScript(texts);
     const command = [this.#binary ?? program ?? "haproxy", "-c", ...flags];
     const inputs = { script, command, cwd, env, user };
     if (last !== undefined && isDeepStrictEqual(last.inputs, inputs)) {
-      this.#evaluation = { ...last, texts };
       const result = await last.result;
       if (result !== undefined || this.#now() < last.retryAt) return result;
     }
-    const result =
-      script === undefined ? undefined : findTakenBranches(script, command, { cwd, env, user });
-    this.#evaluation = { texts, inputs, result, retryAt: this.#now() + minutes(1) };
+    const result = findTakenBranches(script, command, { cwd, env, user });
+    this.#evaluation = { inputs, result, retryAt: this.#now() + minutes(1) };
     return await result;
   }
 }

@@ -1,9 +1,13 @@
 import { weakMemoize } from "../../../../base/collections.js";
 import { ignoreOperatorError } from "../../../../base/errors.js";
 import { readInnerPid } from "../../../../system/namespaces.js";
-import type { ProcessEntry } from "../../../../system/processes.js";
+import { isStillRunning, type ProcessEntry } from "../../../../system/processes.js";
 import type { BalancerConfig } from "../../../config/config.js";
-import { compareByPoolAndName, getPoolAddressKey } from "../../../model/state.js";
+import {
+  compareByPoolAndName,
+  type DesiredState,
+  getPoolAddressKey,
+} from "../../../model/state.js";
 import type { OldWorker, WorkerServer } from "../../shared/old-worker.js";
 import {
   markMissingServers,
@@ -18,8 +22,11 @@ import { findEffectiveDirective, type ParsedHaproxyConfig } from "../config/pars
 import { freeSlotAddress } from "../config/server-lines.js";
 import type { HaproxyServer } from "../runtime/live-server.js";
 import type { HaproxyPoolLayout } from "../runtime/observe.js";
+import { getShowInfoField } from "../runtime/responses.js";
+import type { HaproxyMasterState, MasterSocket } from "../runtime/sockets.js";
+import type { HaproxyEndpoints } from "./endpoints.js";
 import { type BackendServer, CliOldWorker, type WorkerRoutes } from "./old-worker-cli.js";
-import { findProcessTree } from "./process-table.js";
+import { findMaster, listWorkers } from "./process-table.js";
 
 /** What is known about the servers of a worker that cannot list them. */
 interface ServerSnapshot {
@@ -31,71 +38,62 @@ interface ServerSnapshot {
   readonly isObserved: boolean;
 }
 
-/** Adds the connections of old workers to the servers that are out of rotation. */
+/** Finds the old workers, and adds their connections to the servers that are out of rotation. */
 export class HaproxyOldWorkers {
   readonly tracker = new OldWorkerTracker(
     'set "master_socket" and run gossipd as root on the same host, or limit the lifetime of old workers with "hard-stop-after"',
   );
   readonly #balancer: BalancerConfig;
+  readonly #endpoints: HaproxyEndpoints;
   /** The last known servers of each worker, in case it cannot be queried. Pruned when it exits. */
   readonly #snapshots = new Map<string, ServerSnapshot>();
   #pools: readonly HaproxyPoolLayout[] = [];
   #config: ParsedHaproxyConfig | undefined;
+  /** The ID of the last observed worker, and the other workers at that time, newest first. */
+  #currentId = "";
+  #workers: readonly OldWorker[] = [];
+  /** The running processes that were observed serving without a master, newest first. */
+  #standalone: readonly ProcessEntry[] = [];
 
-  constructor(balancer: BalancerConfig) {
+  constructor(balancer: BalancerConfig, endpoints: HaproxyEndpoints) {
     this.#balancer = balancer;
-  }
-
-  /** Returns the routes of a worker that was first seen with `config`. */
-  getRoutes(config: ParsedHaproxyConfig | undefined): WorkerRoutes {
-    const countsBusyClients = (pool: string): boolean =>
-      isExclusivePool(this.#balancer, pool) && keepsIdleClients(config);
-    return {
-      getBackend: (pool) => this.#getBackend(pool),
-      canRouteTo: (frontend, backend) =>
-        [config, this.#config].some((parsed) => canRouteTo(parsed, frontend, backend)),
-      countsBusyClients,
-      needsClientList: () => this.#pools.some(({ pool }) => countsBusyClients(pool)),
-    };
-  }
-
-  /** Opens the workers of an HAProxy whose master CLI is not available. */
-  openProcesses(
-    processes: readonly ProcessEntry[],
-    config: ParsedHaproxyConfig | undefined,
-  ): readonly OldWorker[] {
-    const isHttp = (pool: string): boolean => isHttpBackend(config, this.#getBackend(pool));
-    const rules: ClientRules = {
-      // Any HTTP frontend accepts HTTP/2, but a request is forwarded at once unless it is buffered.
-      isMultiplexed: (pool) => buffersRequests(config) && isHttp(pool),
-      isPersistent: (pool, { pid }) =>
-        (isExclusivePool(this.#balancer, pool) || pid === undefined) &&
-        keepsIdleClients(config) &&
-        isHttp(pool),
-      canCloseClients: true,
-    };
-    return openSocketWorkers(
-      processes.map((process) => {
-        const id = String(readInnerPid(process.pid));
-        const isServing = async () =>
-          (await findProcessTree(process.pid))?.workers[0] === process.pid;
-        return { id, label: `old HAProxy worker ${id}`, process, rules, isServing };
-      }),
-    );
+    this.#endpoints = endpoints;
   }
 
   /**
-   * Merges the `servers` of the current worker `id` with the connections of the old `workers`.
-   * A server that only old workers have is listed as well.
+   * Finds all workers other than `current`, and returns their number. During a reload, `current`
+   * may be the outgoing worker. Its successor is then included, so that its connections are counted.
+   */
+  async refresh(
+    current: number,
+    state: HaproxyMasterState | undefined,
+    config: ParsedHaproxyConfig | undefined,
+  ): Promise<number> {
+    this.#config = config;
+    const { master } = this.#endpoints;
+    this.#workers =
+      state && master
+        ? await this.#findThroughMaster(current, master, state)
+        : await this.#findInProcessTable(current);
+    this.#currentId = String(current);
+    return this.#workers.length;
+  }
+
+  /** Records that the last observed workers are about to be replaced by one that has `desired`. */
+  recordReload(desired: DesiredState): void {
+    this.tracker.recordReload(desired, this.#listKnownIds());
+  }
+
+  /**
+   * Merges the `servers` of the current worker with the connections of the old workers. A server
+   * that only old workers have is listed as well.
    */
   async inspect(
-    id: string,
     servers: readonly HaproxyServer[],
-    workers: readonly OldWorker[],
-    config: ParsedHaproxyConfig | undefined,
     pools: readonly HaproxyPoolLayout[],
   ): Promise<readonly HaproxyServer[]> {
-    this.#config = config;
+    const id = this.#currentId;
+    const workers = this.#workers;
     this.#pools = pools;
     for (const known of this.#snapshots.keys())
       if (!workers.some((worker) => worker.id === known)) this.#snapshots.delete(known);
@@ -117,9 +115,87 @@ export class HaproxyOldWorkers {
     return usage.servers.size === 0 ? marked : mergeUsage(marked, usage.servers);
   }
 
+  async #findThroughMaster(current: number, master: MasterSocket, state: HaproxyMasterState) {
+    const config = this.#config;
+    const open = (pid: number): OldWorker =>
+      this.#workers.find((worker) => worker instanceof CliOldWorker && worker.id === String(pid)) ??
+      new CliOldWorker(pid, master, this.#getRoutes(config), () =>
+        this.#endpoints.findProcess(pid, config),
+      );
+    // During a reload, the master may still name the previous worker as the current one.
+    const pids = [state.worker ?? [], ...state.oldWorkers].flat();
+    // The master's list may be incomplete, so a worker is dropped only once it no longer responds.
+    for (const pid of this.#listKnownIds().map(Number)) {
+      if (pid === current || pids.includes(pid)) continue;
+      const [info] =
+        (await master.worker(pid).send(["show info"]).catch(ignoreOperatorError)) ?? [];
+      if (getShowInfoField(info ?? "", "Pid") === String(pid)) pids.push(pid);
+    }
+    return pids.filter((pid) => pid !== current).map(open);
+  }
+
+  async #findInProcessTable(current: number): Promise<readonly OldWorker[]> {
+    const serving = await this.#endpoints.findProcess(current, this.#config);
+    // While the master is unreachable, do not assume that workers in another container have exited.
+    if (serving === undefined) return this.#workers.filter((it) => it instanceof CliOldWorker);
+    const siblings = await listSiblings(serving);
+    if (siblings) return this.#openProcesses(siblings.filter(({ id }) => id !== serving.id));
+    // Without a master, a process that was replaced with -sf is known only because it was observed
+    // earlier. It can still respond after its successor has, so do not list the successor as old.
+    const running = this.#standalone.filter(isStillRunning);
+    const others = running.slice(running.findIndex(({ id }) => id === serving.id) + 1);
+    this.#standalone = [serving, ...others];
+    return this.#openProcesses(others);
+  }
+
+  #listKnownIds(): readonly string[] {
+    return [this.#currentId, ...this.#workers.map(({ id }) => id)].filter((id) => id !== "");
+  }
+
+  /** Returns the routes of a worker that was first seen with `config`. */
+  #getRoutes(config: ParsedHaproxyConfig | undefined): WorkerRoutes {
+    const countsBusyClients = (pool: string): boolean =>
+      isExclusivePool(this.#balancer, pool) && keepsIdleClients(config);
+    return {
+      getBackend: (pool) => this.#getBackend(pool),
+      canRouteTo: (frontend, backend) =>
+        [config, this.#config].some((parsed) => canRouteTo(parsed, frontend, backend)),
+      countsBusyClients,
+      needsClientList: () => this.#pools.some(({ pool }) => countsBusyClients(pool)),
+    };
+  }
+
+  /** Opens the workers of an HAProxy whose master CLI is not available. */
+  #openProcesses(processes: readonly ProcessEntry[]): readonly OldWorker[] {
+    const config = this.#config;
+    const isHttp = (pool: string): boolean => isHttpBackend(config, this.#getBackend(pool));
+    const rules: ClientRules = {
+      // Any HTTP frontend accepts HTTP/2, but a request is forwarded at once unless it is buffered.
+      isMultiplexed: (pool) => buffersRequests(config) && isHttp(pool),
+      isPersistent: (pool, { pid }) =>
+        (isExclusivePool(this.#balancer, pool) || pid === undefined) &&
+        keepsIdleClients(config) &&
+        isHttp(pool),
+      canCloseClients: true,
+    };
+    return openSocketWorkers(
+      processes.map((process) => {
+        const id = String(readInnerPid(process.pid));
+        const isServing = async () => (await listSiblings(process))?.[0]?.pid === process.pid;
+        return { id, label: `old HAProxy worker ${id}`, process, rules, isServing };
+      }),
+    );
+  }
+
   #getBackend(pool: string): string {
     return this.#pools.find((layout) => layout.pool === pool)?.backend ?? pool;
   }
+}
+
+/** Returns all workers of a worker's master, newest first, or undefined if there is no master. */
+async function listSiblings(worker: ProcessEntry): Promise<readonly ProcessEntry[] | undefined> {
+  const master = await findMaster(worker);
+  return master && listWorkers(master.pid);
 }
 
 /** Returns the servers that belong to `pools`, which excludes free slots and unmanaged servers. */

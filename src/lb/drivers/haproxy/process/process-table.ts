@@ -6,30 +6,18 @@ import {
 } from "../../../../system/processes.js";
 import { readPidFile, resolvePidFile } from "../../shared/process-locator.js";
 
-/**
- * An HAProxy master and its workers according to the process table. Used when there is no master
- * socket.
- */
-export interface HaproxyProcessTree {
-  readonly master: number;
-  /**
-   * Worker PIDs, newest first. The newest worker is the serving one, except during a failing
-   * reload.
-   */
-  readonly workers: readonly number[];
+/** Returns a worker's master, or undefined if it is not visible or HAProxy runs without one. */
+export async function findMaster(worker: ProcessEntry): Promise<ProcessEntry | undefined> {
+  const parent = await readProcessEntry(worker.ppid);
+  return parent !== undefined && isHaproxyProcess(parent) ? parent : undefined;
 }
 
 /**
- * Returns the process tree that contains `pid`, or undefined if it is unavailable or HAProxy runs
- * without a master.
+ * Returns a master's workers, newest first. The newest worker is the serving one, except during a
+ * failing reload.
  */
-export async function findProcessTree(pid: number): Promise<HaproxyProcessTree | undefined> {
-  const entry = await readProcessEntry(pid);
-  if (entry === undefined || !isHaproxyProcess(entry)) return undefined;
-  const parent = await readProcessEntry(entry.ppid);
-  const master = parent !== undefined && isHaproxyProcess(parent) ? entry.ppid : pid;
-  const workers = await listWorkers(master);
-  return workers.length === 0 ? undefined : { master, workers };
+export async function listWorkers(master: number): Promise<readonly ProcessEntry[]> {
+  return (await listChildProcesses(master)).filter(isHaproxyProcess).reverse();
 }
 
 /**
@@ -80,12 +68,6 @@ export async function requireHaproxyMaster(
     );
   }
   return pid;
-}
-
-/** Returns the PIDs of a master's workers, newest first. */
-async function listWorkers(master: number): Promise<readonly number[]> {
-  const workers = (await listChildProcesses(master)).filter(isHaproxyProcess);
-  return workers.map(({ pid }) => pid).reverse();
 }
 
 /** Returns true if the process is named `haproxy` or has a versioned name such as `haproxy-2.8`. */

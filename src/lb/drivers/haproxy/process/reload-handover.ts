@@ -1,46 +1,50 @@
-import { getPoolAddressKey, getServerKey } from "../../../model/state.js";
-import type { HaproxyServer } from "../runtime/live-server.js";
-import type { PoolPlanInput } from "../runtime/server-slots.js";
+import { groupBy } from "../../../../base/collections.js";
+import { getAddressKey, getServerKey } from "../../../model/state.js";
+import { type HaproxyServer, listManagedServers } from "../runtime/live-server.js";
+import { indexMembers, type PoolPlanInput } from "../runtime/server-slots.js";
 
-export interface ReloadHandover {
+interface ReloadHandover {
   readonly commands: readonly string[];
   readonly undo: readonly string[];
 }
 
 /**
- * Returns the commands that take a pool's leaving servers out of rotation in the worker that a
+ * Returns the commands that take the leaving servers out of rotation in the worker that a
  * reload is about to replace, and those that undo this if the reload fails. Once the worker is old,
  * it refuses such commands, but it can still receive requests on the connections that it has.
+ * Pools that use the runtime API have already been changed.
  */
 export function planReloadHandover(
-  { pool, backend, lines, desired, exclusive, behavior }: PoolPlanInput,
-  servers: readonly HaproxyServer[],
+  pools: readonly PoolPlanInput[],
+  observed: readonly HaproxyServer[],
 ): ReloadHandover {
-  const enabled = lines.filter(({ disabled }) => !disabled);
-  const staying = new Set(enabled.map((line) => getPoolAddressKey({ ...line, pool })));
-  const ready = servers.filter((server) => server.pool === pool && server.state === "ready");
-  const stays = (server: HaproxyServer): boolean => staying.has(getPoolAddressKey(server));
-  const isFailover = exclusive && enabled.length > 0;
-  // The worker accepts connections until the new one is ready, so it needs a server for them.
-  if (!isFailover && !ready.some((server) => stays(server) && server.up && server.weight > 0))
-    return { commands: [], undo: [] };
-  const out = new Set(
-    desired.servers.filter(({ admission }) => admission === "out").map(getServerKey),
-  );
+  const reloadPools = pools.filter(({ mode }) => mode === "named");
+  const servers = groupBy(listManagedServers(observed, reloadPools), ({ pool }) => pool);
   const commands: string[] = [];
   const undo: string[] = [];
-  for (const server of ready) {
-    if (server.node === undefined || stays(server)) continue;
-    const name = `${backend}/${server.name}`;
-    if (server.agent !== undefined) commands.push(`disable agent ${name}`);
-    if (isFailover || out.has(getServerKey(server))) {
-      commands.push(`set server ${name} state maint`, `shutdown sessions server ${name}`);
+  for (const pool of reloadPools) {
+    const enabled = pool.lines.filter(({ disabled }) => !disabled);
+    const staying = new Set(enabled.map(getAddressKey));
+    const ready = (servers.get(pool.pool) ?? []).filter(({ state }) => state === "ready");
+    const stays = (server: HaproxyServer): boolean => staying.has(getAddressKey(server));
+    const isFailover = pool.exclusive && enabled.length > 0;
+    // The worker accepts connections until the new one is ready, so it needs a server for them.
+    if (!isFailover && !ready.some((server) => stays(server) && server.up && server.weight > 0))
       continue;
+    const members = indexMembers(pool);
+    for (const server of ready) {
+      if (server.node === undefined || stays(server)) continue;
+      const path = `${pool.backend}/${server.name}`;
+      if (server.agent !== undefined) commands.push(`disable agent ${path}`);
+      if (isFailover || members.get(getServerKey(server))?.admission === "out") {
+        commands.push(`set server ${path} state maint`, `shutdown sessions server ${path}`);
+        continue;
+      }
+      const state = pool.behavior?.closesSessionsInMaintenance ? "drain" : "maint";
+      commands.push(`set server ${path} state ${state}`);
+      undo.push(`set server ${path} state ready`);
+      if (server.agent !== undefined) undo.push(`enable agent ${path}`);
     }
-    const state = behavior?.closesSessionsInMaintenance ? "drain" : "maint";
-    commands.push(`set server ${name} state ${state}`);
-    undo.push(`set server ${name} state ready`);
-    if (server.agent !== undefined) undo.push(`enable agent ${name}`);
   }
   return { commands, undo };
 }

@@ -21,13 +21,14 @@ import { ConfigRejectedError, ProxyBusyError, type ProxyDriverDeps } from "../..
 import { listSectionServers } from "../config/declared-servers.js";
 import type { ParsedHaproxyConfig } from "../config/parsed-config.js";
 import { listBackendsWithoutSavedHealth } from "../config/reload-losses.js";
+import type { HaproxyServer } from "../runtime/live-server.js";
 import { observeHaproxy } from "../runtime/observe.js";
-import { classifyHaproxyReply, summarizeHaproxyAlerts } from "../runtime/responses.js";
+import { failureReplies, summarizeHaproxyAlerts } from "../runtime/responses.js";
 import type { PoolPlanInput } from "../runtime/server-slots.js";
 import type { HaproxyMasterState, MasterSocket, RuntimeApi } from "../runtime/sockets.js";
 import type { HaproxyEndpoints } from "./endpoints.js";
-import { findProcessTree } from "./process-table.js";
-import type { ReloadHandover } from "./reload-handover.js";
+import { listWorkers } from "./process-table.js";
+import { planReloadHandover } from "./reload-handover.js";
 import {
   buildMarkDownCommands,
   filterServerStates,
@@ -37,6 +38,7 @@ import {
 } from "./server-state-file.js";
 
 interface ReloaderDeps extends Pick<ProxyDriverDeps, "log" | "now"> {
+  readonly config: BalancerConfig;
   readonly endpoints: HaproxyEndpoints;
 }
 
@@ -63,86 +65,52 @@ const masterGrace: Millis = 500;
  */
 const requestTimeout: Millis = 500;
 
-/** Prepares the outgoing worker and the server state file, and then reloads HAProxy. */
-export class HaproxyReloader {
-  readonly #config: BalancerConfig;
-  readonly #deps: ReloaderDeps;
-
-  constructor(config: BalancerConfig, deps: ReloaderDeps) {
-    this.#config = config;
-    this.#deps = deps;
-  }
-
-  /** Makes HAProxy load `next`, which contains `pools`. Throws as `ProxyDriver.reload` does. */
-  async reload(
-    next: ParsedHaproxyConfig,
-    pools: readonly PoolPlanInput[],
-    handovers: readonly ReloadHandover[],
-  ): Promise<void> {
-    const { endpoints, log, now } = this.#deps;
-    const { file, reloadTimeout: timeout } = this.#config;
-    const master = endpoints.master ?? (await endpoints.findMasterPid(next));
-    const stateFile = endpoints.findStateFile(next);
-    const unsaved = listBackendsWithoutSavedHealth(next, stateFile).flatMap(listSectionServers);
-    try {
-      const states = stateFile === undefined && unsaved.length === 0 ? "" : await this.#dump(next);
-      if (stateFile !== undefined) await this.#saveServerStates(stateFile, states, next, pools);
-      await this.#trySend(
-        next,
-        handovers.flatMap(({ commands }) => commands),
-      );
-      await reloadHaproxy({ file, master, stats: endpoints.querySocket(next), timeout, now });
-      // The first check of a server can be a whole interval away, and until then it gets traffic.
-      await this.#trySend(next, buildMarkDownCommands(states, unsaved));
-    } catch (error) {
-      await this.#trySend(
-        next,
-        handovers.flatMap(({ undo }) => undo),
-      );
-      throw error;
-    } finally {
-      const logError = (error: unknown) =>
-        log.error({ error: getErrorMessage(error) }, "failed to remove server state file");
-      if (stateFile !== undefined) await removeServerStateFile(stateFile).catch(logError);
-    }
-  }
-
+/**
+ * Prepares the outgoing worker, which has `servers`, and the server state file, and then makes
+ * HAProxy load `next`, which contains `pools`. Throws as `ProxyDriver.reload` does.
+ */
+export async function prepareAndReload(
+  { config: { file, reloadTimeout: timeout }, endpoints, log, now }: ReloaderDeps,
+  next: ParsedHaproxyConfig,
+  pools: readonly PoolPlanInput[],
+  servers: readonly HaproxyServer[],
+): Promise<void> {
   /** Sends commands on a best-effort basis. The reload is still correct if HAProxy rejects them. */
-  async #trySend(config: ParsedHaproxyConfig, commands: readonly string[]): Promise<void> {
-    if (commands.length === 0) return;
+  const trySend = async (commands: readonly string[]): Promise<void> => {
     try {
-      await (await this.#deps.endpoints.findAdminSocket(config)).send(commands);
+      if (commands.length > 0) await (await endpoints.findAdminSocket(next)).send(commands);
     } catch (error) {
       const fields = { error: asOperatorErrorOrRethrow(error).message };
-      this.#deps.log.debug(fields, "failed to update server states around a reload");
+      log.debug(fields, "failed to update server states around a reload");
     }
-  }
-
-  /** Returns the output of `show servers state`. A failure does not block the reload. */
-  async #dump(config: ParsedHaproxyConfig): Promise<string> {
-    const responses = await this.#deps.endpoints
-      .querySocket(config)
-      ?.send(["show servers state"])
-      .catch((error: unknown) => this.#warnOfLostStates(error));
-    return responses?.[0] ?? "";
-  }
-
-  async #saveServerStates(
-    path: string,
-    states: string,
-    next: ParsedHaproxyConfig,
-    pools: readonly PoolPlanInput[],
-  ): Promise<void> {
-    const targets = listServersWithDesiredAdminState(next, pools);
-    await writeServerStateFile(path, filterServerStates(states, targets)).catch(async (error) => {
-      this.#warnOfLostStates(error);
-      await removeServerStateFile(path);
-    });
-  }
-
-  #warnOfLostStates(error: unknown): undefined {
+  };
+  const warnOfLostStates = (error: unknown): undefined => {
     const fields = { error: asOperatorErrorOrRethrow(error).message };
-    this.#deps.log.warn(fields, "failed to save server state before reload");
+    log.warn(fields, "failed to save server state before reload");
+  };
+  const master = endpoints.master ?? (await endpoints.findMasterPid(next));
+  const stats = endpoints.querySocket(next);
+  const stateFile = endpoints.findStateFile(next);
+  const unsaved = listBackendsWithoutSavedHealth(next, stateFile).flatMap(listSectionServers);
+  const handover = planReloadHandover(pools, servers);
+  try {
+    const queries = stateFile === undefined && unsaved.length === 0 ? [] : ["show servers state"];
+    const [states = ""] = (await stats?.send(queries).catch(warnOfLostStates)) ?? [];
+    if (stateFile !== undefined) {
+      const kept = filterServerStates(states, listServersWithDesiredAdminState(next, pools));
+      await writeServerStateFile(stateFile, kept, warnOfLostStates);
+    }
+    await trySend(handover.commands);
+    await reloadHaproxy({ file, master, stats, timeout, now });
+    // The first check of a server can be a whole interval away, and until then it gets traffic.
+    await trySend(buildMarkDownCommands(states, unsaved));
+  } catch (error) {
+    await trySend(handover.undo);
+    throw error;
+  } finally {
+    const logError = (error: unknown) =>
+      log.error({ error: getErrorMessage(error) }, "failed to remove server state file");
+    if (stateFile !== undefined) await removeServerStateFile(stateFile).catch(logError);
   }
 }
 
@@ -161,18 +129,17 @@ export async function reloadHaproxy(options: ReloadOptions): Promise<void> {
   if (stats === undefined) return;
   // Wait until the new worker responds on the runtime socket. Connections may briefly still reach
   // the old worker.
-  for (;;) {
-    const { process, error } = await observeHaproxy(stats, []);
-    if (process.startsWith(`${worker}@`)) return;
-    if (now() >= deadline) {
-      const detail = error ?? `process ${process} responded instead`;
-      throw createUnverifiedError(
-        options,
-        `cannot reach new worker ${worker} at ${stats.path}: ${detail}`,
-      );
-    }
-    await sleep(pollInterval);
-  }
+  await retryUntil(deadline, now, async () => {
+    const { process } = await observeHaproxy(stats, []);
+    if (!process.startsWith(`${worker}@`))
+      throw new OperatorError(`process ${process} responded instead`);
+  }).catch((error: unknown) => {
+    const { message } = asOperatorErrorOrRethrow(error);
+    throw createUnverifiedError(
+      options,
+      `cannot reach new worker ${worker} at ${stats.path}: ${message}`,
+    );
+  });
 }
 
 async function reloadViaMasterSocket(
@@ -180,59 +147,43 @@ async function reloadViaMasterSocket(
   master: MasterSocket,
   deadline: Instant,
 ): Promise<number> {
-  const before = await awaitMasterState(
-    options,
-    master,
-    Math.min(deadline, options.now() + masterGrace),
-  );
+  const { file, now, timeout } = options;
+  // The master is briefly unreachable after every reload, including external ones.
+  const graceEnd = Math.min(deadline, now() + masterGrace);
+  const before = await retryUntil(graceEnd, now, () => master.state());
   // Before 2.7 the master sends no response and may reset the connection, so rely on the polling
   // below.
-  const response = await master.send("reload", options.timeout).catch(() => "");
-  const reply = classifyHaproxyReply(response);
-  if (reply === "reload-in-progress") {
-    throw new ProxyBusyError(
-      `HAProxy is already reloading; ${options.file} will be loaded afterwards`,
-    );
-  }
-  if (reply === "reload-failed")
-    throw createRejectedError(
-      options,
-      summarizeHaproxyAlerts(response, options.file, options.file),
-    );
-  let lastState: HaproxyMasterState | undefined;
-  let lastError = "";
+  const response = await master.send("reload", timeout).catch(() => "");
+  if (failureReplies.reloadInProgress.test(response))
+    throw new ProxyBusyError(`HAProxy is already reloading; ${file} will be loaded afterwards`);
+  if (failureReplies.reloadFailed.test(response))
+    throw createRejectedError(options, summarizeHaproxyAlerts(response, file, file));
+  let detail: string | undefined;
   do {
-    const state = await master
-      .state(Math.min(requestTimeout, options.timeout))
-      .catch(getErrorMessage);
-    if (typeof state === "string") lastError = state;
+    const state = await master.state(Math.min(requestTimeout, timeout)).catch(getErrorMessage);
+    if (typeof state === "string") detail ??= state;
     else {
-      lastState = state;
+      detail = `worker ${state.worker ?? "?"} is still active`;
       if (state.reloads !== before.reloads || state.master !== before.master) {
         if (state.failed > 0) throw createRejectedError(options, describeWaitMode(state));
         if (state.worker !== undefined && state.worker !== before.worker) return state.worker;
       }
     }
     await sleep(pollInterval);
-  } while (options.now() < deadline);
-  const detail =
-    lastState === undefined ? lastError : `worker ${lastState.worker ?? "?"} is still active`;
+  } while (now() < deadline);
   throw createUnverifiedError(
     options,
-    `no new worker started within ${formatDuration(options.timeout)}: ${detail}`,
+    `no new worker started within ${formatDuration(timeout)}: ${detail}`,
   );
 }
 
-/**
- * Returns the master's state, retrying until `deadline`, because the master is briefly unreachable
- * after every reload, including external ones.
- */
-async function awaitMasterState(options: ReloadOptions, master: MasterSocket, deadline: Instant) {
+/** Repeats `attempt` until it succeeds. Throws its error once `deadline` has passed. */
+async function retryUntil<T>(deadline: Instant, now: () => Instant, attempt: () => Promise<T>) {
   for (;;) {
     try {
-      return await master.state();
+      return await attempt();
     } catch (error) {
-      if (options.now() >= deadline) throw error;
+      if (now() >= deadline) throw error;
     }
     await sleep(pollInterval);
   }
@@ -252,7 +203,8 @@ async function reloadViaSignal(
   // The master ignores the signal while it re-executes, for example when a rollback follows a
   // failed reload.
   while (ignoresSignal(master, "SIGUSR2") && options.now() < deadline) await sleep(pollInterval);
-  const before = (await findProcessTree(master))?.workers ?? [];
+  const listPids = async () => (await listWorkers(master)).map(({ pid }) => pid);
+  const before = await listPids();
   const initialWaitState = await readWaitState(master);
   if (entry === undefined || !isStillRunning(entry))
     throw new OperatorError(`cannot reload HAProxy: process ${master} has exited`);
@@ -270,7 +222,7 @@ async function reloadViaSignal(
     // Read the wait state before the workers. A master that is waiting again has already forked any
     // new worker.
     const waiting = await readWaitState(master);
-    const workers = (await findProcessTree(master))?.workers ?? [];
+    const workers = await listPids();
     const newWorker = workers.find((pid) => !before.includes(pid));
     const old = workers.filter((pid) => before.includes(pid));
     if (newWorker !== undefined && (await haveStoppedListening(old, newWorker)))

@@ -10,7 +10,7 @@ import { type AdminState, getServerKey } from "../../../model/state.js";
 import { type DeclaredServer, listDeclaredServers } from "../config/declared-servers.js";
 import type { ParsedHaproxyConfig } from "../config/parsed-config.js";
 import { adminStateBits, agentStateBits, maintenanceStateMask } from "../runtime/responses.js";
-import type { PoolPlanInput } from "../runtime/server-slots.js";
+import { indexMembers, type PoolPlanInput } from "../runtime/server-slots.js";
 
 /** A server in the new config file, with its desired admin state. */
 export interface ServerWithDesiredAdminState extends DeclaredServer {
@@ -20,6 +20,9 @@ export interface ServerWithDesiredAdminState extends DeclaredServer {
    */
   readonly admission: AdminState | undefined;
 }
+
+/** A row of `show servers state` by column name, in the order of the columns. */
+type StateRow = Readonly<Record<string, string | undefined>>;
 
 /**
  * Filters a `show servers state` dump down to the rows that the new process can safely load.
@@ -35,11 +38,9 @@ export function filterServerStates(
   dump: string,
   targets: readonly ServerWithDesiredAdminState[],
 ): string | undefined {
-  const rows = matchRows(dump, targets).flatMap(({ cell, columns, target }) => {
-    const changes = computeOverrides(cell, target);
-    return changes === undefined
-      ? []
-      : columns.map((name) => changes[name] ?? cell(name)).join(" ");
+  const rows = matchRows(dump, targets).flatMap(({ row, target }) => {
+    const changes = computeOverrides(row, target);
+    return changes === undefined ? [] : Object.values({ ...row, ...changes }).join(" ");
   });
   return rows.length === 0 ? undefined : `${[...dump.split("\n", 2), ...rows].join("\n")}\n`;
 }
@@ -52,34 +53,32 @@ export function buildMarkDownCommands(
   dump: string,
   targets: readonly DeclaredServer[],
 ): readonly string[] {
-  return matchRows(dump, targets).flatMap(({ cell, target }) => {
-    const isInMaintenance = (Number(cell("srv_admin_state")) & maintenanceStateMask) !== 0;
-    const isFailing = cell("srv_op_state") === "0" && !isInMaintenance && target.checked;
+  return matchRows(dump, targets).flatMap(({ row, target }) => {
+    const isInMaintenance = (Number(row.srv_admin_state) & maintenanceStateMask) !== 0;
+    const isFailing = row.srv_op_state === "0" && !isInMaintenance && target.checked;
     return isFailing ? `set server ${target.backend}/${target.name} health down` : [];
   });
 }
 
 /** Returns the rows of a dump whose server is among `targets` with the same name and address. */
 function matchRows<Target extends DeclaredServer>(dump: string, targets: readonly Target[]) {
-  const [version, header = "", ...rows] = dump.split("\n");
+  const [version, header = "", ...lines] = dump.split("\n");
   if (version?.trim() !== "1" || !header.startsWith("# ")) return [];
   const columns = header.slice(2).trim().split(" ");
   const known = new Map(targets.map((target) => [`${target.backend}/${target.name}`, target]));
-  return rows.flatMap((row) => {
-    const cells = row.trim().split(" ");
+  return lines.flatMap((line) => {
+    const cells = line.trim().split(" ");
     if (cells.length !== columns.length) return [];
-    const cell: CellReader = (name) => cells[columns.indexOf(name)] ?? "";
-    const target = known.get(`${cell("be_name")}/${cell("srv_name")}`);
-    return target !== undefined && isSameServer(cell, target) ? { cell, columns, target } : [];
+    const row: StateRow = Object.fromEntries(columns.map((name, index) => [name, cells[index]]));
+    const target = known.get(`${row.be_name}/${row.srv_name}`);
+    return target !== undefined && isSameServer(row, target) ? { row, target } : [];
   });
 }
 
-type CellReader = (name: string) => string;
-
-function isSameServer(cell: CellReader, { host, ip, port }: DeclaredServer): boolean {
-  if (Number(cell("srv_port")) !== port) return false;
-  if (ip === undefined) return cell("srv_fqdn") === host;
-  return normalizeIp(cell("srv_addr")) === ip;
+function isSameServer(row: StateRow, { host, ip, port }: DeclaredServer): boolean {
+  if (Number(row.srv_port) !== port) return false;
+  if (ip === undefined) return row.srv_fqdn === host;
+  return normalizeIp(row.srv_addr ?? "") === ip;
 }
 
 /**
@@ -87,17 +86,14 @@ function isSameServer(cell: CellReader, { host, ip, port }: DeclaredServer): boo
  * the server's state.
  */
 function computeOverrides(
-  cell: CellReader,
+  row: StateRow,
   target: ServerWithDesiredAdminState,
-): Readonly<Record<string, string>> | undefined {
-  const admin = Number(cell("srv_admin_state"));
+): StateRow | undefined {
+  const admin = Number(row.srv_admin_state);
   const isInMaintenance = (admin & maintenanceStateMask) !== 0;
-  const isDown = cell("srv_op_state") === "0";
-  const configuredWeight = target.weight?.toString();
-  const weight =
-    configuredWeight === undefined
-      ? {}
-      : { srv_uweight: configuredWeight, srv_iweight: configuredWeight };
+  const isDown = row.srv_op_state === "0";
+  const configured = target.weight?.toString();
+  const weight = configured && { srv_uweight: configured, srv_iweight: configured };
   switch (target.admission) {
     case undefined:
       return isDown && !isInMaintenance && !target.checked ? undefined : {};
@@ -105,7 +101,7 @@ function computeOverrides(
       if (target.disabled) return undefined;
       if (target.agentChecked) {
         // The agent check controls the state and the weight for as long as it is enabled.
-        const isAgentInControl = (Number(cell("srv_agent_state")) & agentStateBits.enabled) !== 0;
+        const isAgentInControl = (Number(row.srv_agent_state) & agentStateBits.enabled) !== 0;
         const wasLoadedDisabled = (admin & adminStateBits.disabledInConfig) !== 0;
         if (!isAgentInControl || (isInMaintenance && wasLoadedDisabled)) return undefined;
         return { srv_admin_state: String(admin & ~adminStateBits.disabledInConfig) };
@@ -123,19 +119,19 @@ function computeOverrides(
 
 /**
  * Writes the server state file that HAProxy reads at startup. It mainly preserves health, so that
- * servers known to be down get no requests after a reload. Throws OperatorError.
+ * servers known to be down get no requests after a reload. If it cannot be written, `warn` is
+ * called and the file is removed. Throws OperatorError if that fails too.
  */
 export async function writeServerStateFile(
   path: string,
   states: string | undefined,
+  warn: (error: unknown) => void,
 ): Promise<void> {
   if (states === undefined) return removeServerStateFile(path);
-  await writePrivateFile(nodeFileSystem, path, Buffer.from(states)).catch(
-    async (error: unknown) => {
-      await removeServerStateFile(path);
-      throw toFileSystemError(`cannot write server state file ${path}`, error);
-    },
-  );
+  await writePrivateFile(nodeFileSystem, path, Buffer.from(states)).catch((error: unknown) => {
+    warn(toFileSystemError(`cannot write server state file ${path}`, error));
+    return removeServerStateFile(path);
+  });
 }
 
 /**
@@ -160,12 +156,11 @@ export function listServersWithDesiredAdminState(
   pools: readonly PoolPlanInput[],
 ): ServerWithDesiredAdminState[] {
   const stateByServer = new Map<string, AdminState>();
-  for (const { backend, desired, lines } of pools) {
-    const members = new Map(
-      desired.servers.map((server) => [getServerKey(server), server.admission]),
-    );
-    for (const line of lines) {
-      stateByServer.set(`${backend}/${line.name}`, members.get(getServerKey(line)) ?? "out");
+  for (const pool of pools) {
+    const members = indexMembers(pool);
+    for (const line of pool.lines) {
+      const admission = members.get(getServerKey(line))?.admission ?? "out";
+      stateByServer.set(`${pool.backend}/${line.name}`, admission);
     }
   }
   return listDeclaredServers(config).map((server) => ({

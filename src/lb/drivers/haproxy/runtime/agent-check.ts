@@ -16,10 +16,10 @@ export class AgentCheckTracker {
    */
   readonly #changed = new Set<string>();
 
-  apply(observation: HaproxyObservation): HaproxyObservation {
-    if (observation.process !== this.#process) this.#changed.clear();
-    this.#process = observation.process;
-    return { ...observation, servers: observation.servers.map((server) => this.#apply(server)) };
+  apply({ process, servers }: HaproxyObservation): readonly HaproxyServer[] {
+    if (process !== this.#process) this.#changed.clear();
+    this.#process = process;
+    return servers.map((server) => this.#apply(server));
   }
 
   #apply(server: HaproxyServer): HaproxyServer {

@@ -11,10 +11,9 @@ import {
   toCurrentWorkerServer,
 } from "./live-server.js";
 import {
-  classifyHaproxyReply,
+  failureReplies,
   getShowInfoField,
-  isNotFoundReply,
-  isSetAddressSuccessReply,
+  isSuccessReply,
   parseHaproxyProcessId,
   parseServerAddresses,
 } from "./responses.js";
@@ -77,7 +76,7 @@ export class RuntimeExecutor {
     // An error about a server that was just deleted externally is not a runtime API failure. Of the
     // other errors, report the first for each pool, because it causes the rest.
     for (const refusal of refusals.toReversed()) {
-      if (!isNotFoundReply(refusal.response))
+      if (!failureReplies.notFound.test(refusal.response))
         failures.set(refusal.step.pool ?? "", describeRefusal(refusal));
     }
     return failures;
@@ -198,7 +197,7 @@ async function sendCommands(
   const responses = await socket.send(commands.map(({ command }) => command));
   return commands.flatMap(({ step, command }, index) => {
     const response = responses[index] ?? "";
-    if (isRuntimeSuccessReply(command, response)) return [];
+    if (isSuccessReply(response)) return [];
     const [line = ""] = response.split("\n", 1);
     return { step, command, response: line.slice(0, 200) };
   });
@@ -224,7 +223,7 @@ async function awaitAddressChanges(
   const deadline = performance.now() + addressChangeTimeout;
   for (;;) {
     const servers = (await socket.send(stateCommands))
-      .filter((response) => !isNotFoundReply(response))
+      .filter((response) => !failureReplies.notFound.test(response))
       .flatMap(parseServerAddresses);
     const applied = new Set(
       servers.map(({ backend, name, ip, port }) =>
@@ -235,21 +234,4 @@ async function awaitAddressChanges(
     if (waiting.length === 0 || performance.now() > deadline) return waiting;
     await sleep(1);
   }
-}
-
-/**
- * Returns true if `response` indicates success. Most commands succeed with an empty response, and a
- * few print a confirmation.
- */
-export function isRuntimeSuccessReply(command: string, response: string): boolean {
-  if (response === "") return true;
-  if (isSetAddress(command)) return isSetAddressSuccessReply(response);
-  if (isAddServer(command)) return classifyHaproxyReply(response) === "server-added";
-  // A `del server` that fails because the server still has connections is not treated as an error.
-  // It is retried for as long as the server exists.
-  if (command.startsWith("del server ")) {
-    const code = classifyHaproxyReply(response);
-    return code === "server-deleted" || code === "server-busy";
-  }
-  return false;
 }

@@ -52,6 +52,13 @@ export interface HaproxyStep extends RuntimeStep {
   readonly formerPrimary?: HaproxyServer;
 }
 
+/** Describes the idle server that a line defines, for a worker that has not reported it. */
+export function createLineServer(pool: string, line: ServerLine): HaproxyServer {
+  const { name, node, ip, port, weight = 1 } = line;
+  const state = line.disabled ? "maint" : "ready";
+  return { pool, name, node, ip, port, weight, state, up: true, inUse: 0 };
+}
+
 /**
  * Returns the servers that commands may change, as the current worker reports them. They
  * include the static servers that are adopted in `pools`, which may not have been written yet.

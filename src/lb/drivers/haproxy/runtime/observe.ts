@@ -1,15 +1,14 @@
 import { normalizeIp } from "../../../../base/cluster/address.js";
 import { groupBy } from "../../../../base/collections.js";
-import { asOperatorErrorOrRethrow } from "../../../../base/errors.js";
 import { seconds } from "../../../../base/units.js";
-import { compareByPoolAndName, createFailedObservation } from "../../../model/state.js";
+import { compareByPoolAndName } from "../../../model/state.js";
 import type { ServerLine } from "../config/server-lines.js";
 import type { HaproxyObservation, HaproxyServer } from "./live-server.js";
 import {
   adminStateBits,
   agentStateBits,
-  classifyHaproxyReply,
   drainStateMask,
+  failureReplies,
   getShowInfoField,
   maintenanceStateMask,
   parseHaproxyProcessId,
@@ -31,22 +30,8 @@ export interface HaproxyPoolLayout {
   readonly statics?: ReadonlySet<string>;
 }
 
-/**
- * Reads the live state of `pools` from the runtime API. Socket and parse errors are returned in the
- * observation instead of being thrown.
- */
+/** Reads the live state of `pools` from the runtime API. Throws OperatorError. */
 export async function observeHaproxy(
-  socket: Pick<RuntimeSocket, "send">,
-  pools: readonly HaproxyPoolLayout[],
-): Promise<HaproxyObservation> {
-  try {
-    return await readObservation(socket, pools);
-  } catch (error) {
-    return createFailedObservation(asOperatorErrorOrRethrow(error).message);
-  }
-}
-
-async function readObservation(
   socket: Pick<RuntimeSocket, "send">,
   pools: readonly HaproxyPoolLayout[],
 ): Promise<HaproxyObservation> {
@@ -56,7 +41,7 @@ async function readObservation(
     ...names.map((name) => `show servers state ${name}`),
   ]);
   const process = parseHaproxyProcessId(info);
-  const isMissing = (state = ""): boolean => classifyHaproxyReply(state) === "backend-not-found";
+  const isMissing = (state = ""): boolean => failureReplies.backendNotFound.test(state);
   const missingBackends = names.filter((_, index) => isMissing(states[index]));
   const backends = states.flatMap((state) => {
     const rows = isMissing(state) ? [] : parseServerStateRows(state, stateColumns);
@@ -93,23 +78,7 @@ async function readObservation(
   });
   servers.sort(compareByPoolAndName);
   const version = getShowInfoField(info, "Version");
-  const observation = { error: undefined, process, version, servers, oldWorkers: 0 };
-  return missingBackends.length === 0 ? observation : { ...observation, missingBackends };
-}
-
-/**
- * Cache of canonical IP addresses, which rarely change between polls. Bounded by {@link
- * maxCachedAddresses}.
- */
-const addressCache = new Map<string, string | undefined>();
-const maxCachedAddresses = 10_000;
-
-function cachedIp(text: string): string | undefined {
-  if (addressCache.has(text)) return addressCache.get(text);
-  if (addressCache.size >= maxCachedAddresses) addressCache.clear();
-  const ip = normalizeIp(text);
-  addressCache.set(text, ip);
-  return ip;
+  return { error: undefined, process, version, servers, oldWorkers: 0, missingBackends };
 }
 
 const stateColumns = [
@@ -152,7 +121,7 @@ function parseServers(
   const stats = new Map(statRows.map((row) => [row.svname, row]));
   return rows.flatMap((row): HaproxyServer | [] => {
     const name = row.srv_name;
-    const ip = cachedIp(row.srv_addr);
+    const ip = normalizeIp(row.srv_addr);
     if (name === "" || ip === undefined) return [];
     const admin = Number(row.srv_admin_state);
     // No command can change a state that is inherited from a tracked server, so it is reported as a

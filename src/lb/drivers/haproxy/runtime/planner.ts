@@ -22,30 +22,25 @@ const maxOldWorkerPollInterval: Millis = seconds(5);
 /** Polling interval while waiting for in-flight requests to finish. */
 const drainPollInterval: Millis = 100;
 
-/** A balancer's pools, grouped by update method. */
-export interface PoolsByUpdateMethod {
-  readonly runtime: readonly PoolPlanInput[];
-  readonly reload: readonly PoolPlanInput[];
-}
-
 /** Combines the plans for the pools that use the runtime API and those that use reloads. */
 export class HaproxyPlanner {
   #drains: DrainStartTimes = new Map();
   #oldWorkerWaitStart: Instant | undefined;
 
-  plan(now: Instant, pools: PoolsByUpdateMethod, observed: HaproxyObservation): ProxyPlan {
+  plan(now: Instant, pools: readonly PoolPlanInput[], observed: HaproxyObservation): ProxyPlan {
     const { servers } = observed;
-    const current = listManagedServers(servers, [...pools.runtime, ...pools.reload]);
+    const current = listManagedServers(servers, pools);
+    const runtimePools = pools.filter(({ mode }) => mode !== "named");
+    const reloadPools = pools.filter(({ mode }) => mode === "named");
     // The runtime API cannot create a backend, so commands for a missing one would only be refused.
     const missingBackends = new Set(observed.missingBackends);
-    const missing = pools.runtime.filter(({ backend }) => missingBackends.has(backend));
-    const present = pools.runtime.filter(({ backend }) => !missingBackends.has(backend));
-    const [creation] = missing.map(
-      ({ pool, backend }) => `${pool}: the running HAProxy has no backend ${backend}`,
-    );
+    const missing = runtimePools.find(({ backend }) => missingBackends.has(backend));
+    const present = runtimePools.filter(({ backend }) => !missingBackends.has(backend));
+    const creation =
+      missing && `${missing.pool}: the running HAProxy has no backend ${missing.backend}`;
     const runtime = planRuntimeUpdates(now, present, current, this.#drains);
     this.#drains = runtime.drains;
-    const reloads = planReloadOnlyUpdate(pools.reload, current);
+    const reloads = planReloadOnlyUpdate(reloadPools, current);
     const oldWorkerWaits = [
       ...servers.flatMap(describeOldWorkerWait),
       ...describeMissingPools(servers),
@@ -88,11 +83,7 @@ function planReloadOnlyUpdate(
   const own = servers.filter(({ pool }) => names.has(pool));
   const served = new Map(own.map((server) => [`${server.pool}/${server.name}`, server]));
   const [reload] = pools.flatMap(({ pool, lines }) =>
-    lines.flatMap((line) => {
-      const server = served.get(`${pool}/${line.name}`);
-      const difference = server === undefined ? undefined : describeDifference(line, server);
-      return difference === undefined ? [] : [`${pool}/${line.name} ${difference}`];
-    }),
+    lines.flatMap((line) => describeDifference(line, served.get(`${pool}/${line.name}`)) ?? []),
   );
   const waits = own
     .filter((server) => server.state !== "ready" && !isIdle(server))
@@ -105,14 +96,16 @@ function planReloadOnlyUpdate(
   };
 }
 
-function describeDifference(line: ServerLine, server: HaproxyServer): string | undefined {
+function describeDifference(line: ServerLine, server?: HaproxyServer): string | undefined {
+  if (server === undefined) return undefined;
+  const name = `${server.pool}/${server.name}`;
   if (server.ip !== line.ip || server.port !== line.port) {
-    return `is ${server.ip}:${server.port} in HAProxy but ${line.ip}:${line.port} in the config file`;
+    return `${name} is ${server.ip}:${server.port} in HAProxy but ${line.ip}:${line.port} in the config file`;
   }
   // A disabled server must not be left in `drain`, where sticky clients still reach it.
   if (server.state !== (line.disabled ? "maint" : "ready")) {
-    return `is ${server.state} in HAProxy but ${line.disabled ? "disabled" : "enabled"} in the config file`;
+    return `${name} is ${server.state} in HAProxy but ${line.disabled ? "disabled" : "enabled"} in the config file`;
   }
   if (line.weight === undefined || line.weight === server.weight) return undefined;
-  return `has weight ${server.weight} in HAProxy but ${line.weight} in the config file`;
+  return `${name} has weight ${server.weight} in HAProxy but ${line.weight} in the config file`;
 }

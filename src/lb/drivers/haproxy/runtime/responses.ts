@@ -100,18 +100,7 @@ export function parseStatRows<Column extends string>(
 ): readonly ResponseRow<Column>[] {
   const [header = "", ...lines] = response.split("\n");
   if (!header.startsWith("# ")) return [];
-  return pickColumns(lines.map(unquoteCells), header.slice(2), ",", wanted);
-}
-
-/**
- * Removes CSV quoting. Commas inside quotes are replaced with NUL, so that the caller can split the
- * line on commas.
- */
-function unquoteCells(line: string): string {
-  if (!line.includes('"')) return line;
-  return line.replace(/"((?:[^"]|"")*)"/g, (_, cell: string) =>
-    cell.replaceAll('""', '"').replaceAll(",", "\0"),
-  );
+  return pickColumns(lines, header.slice(2), ",", wanted);
 }
 
 /** A row's cells by column name. Missing cells are empty strings. */
@@ -119,7 +108,7 @@ type ResponseRow<Column extends string> = Readonly<Record<Column, string>>;
 
 /**
  * Extracts the requested columns. Rows have up to a hundred cells and each poll needs only a few,
- * so each cell is found by scanning from the nearer end of the line instead of splitting it.
+ * so a pattern that is built from the header captures those instead of splitting the whole line.
  */
 function pickColumns<Column extends string>(
   lines: readonly string[],
@@ -128,47 +117,39 @@ function pickColumns<Column extends string>(
   wanted: readonly Column[],
 ): readonly ResponseRow<Column>[] {
   const columns = header.split(separator).map((name) => wanted.find((column) => column === name));
-  const middle = columns.length >> 1;
-  const last = columns.findLastIndex((name, column) => name !== undefined && column < middle);
-  const first = columns.findIndex((name, column) => name !== undefined && column >= middle);
+  const captured = columns.filter((name) => name !== undefined);
+  const cell = `"(?:[^"]|"")*"|[^"${separator}]*`;
+  const cells = columns.map((name) => (name === undefined ? `(?:${cell})` : `(${cell})`));
+  const needed = cells.slice(0, columns.findLastIndex((name) => name !== undefined) + 1);
+  const pattern = new RegExp(`^${needed.join(separator)}`);
   const empty = Object.fromEntries(wanted.map((name) => [name, ""])) as Record<Column, string>;
   return lines.map((line) => {
     const row = { ...empty };
-    for (let column = 0, start = 0; column <= last; column += 1) {
-      const next = line.indexOf(separator, start);
-      if (next < 0) break;
-      const name = columns[column];
-      if (name !== undefined) row[name] = restoreCommas(line.slice(start, next));
-      start = next + 1;
-    }
-    for (let column = columns.length - 1, end = line.length; column >= first; column -= 1) {
-      if (first < 0 || end <= 0) break;
-      const start = line.lastIndexOf(separator, end - 1) + 1;
-      const name = columns[column];
-      if (name !== undefined) row[name] = restoreCommas(line.slice(start, end));
-      end = start - 1;
-    }
+    const match = pattern.exec(line);
+    for (const [index, name] of captured.entries()) row[name] = unquote(match?.[index + 1] ?? "");
     return row;
   });
 }
 
-function restoreCommas(text: string): string {
-  return text.replaceAll("\0", ",");
+function unquote(cell: string): string {
+  return cell.startsWith('"') ? cell.slice(1, -1).replaceAll('""', '"') : cell;
 }
 
-/** The first match wins, so a specific pattern precedes a general one. */
-const replyPatterns = [
-  ["server-added", /^New server registered\.$/m],
-  ["server-deleted", /^Server deleted\.$/],
-  ["server-busy", /^Server still has connections/],
-  ["backend-not-found", /^Can't find backend/],
-  ["worker-not-found", /Can't find the target PID/],
-  ["not-found", /^(Can't find|No such (server|backend))/],
-  ["reload-in-progress", /^Success=0.*\n?.*still in progress/m],
-  ["reload-failed", /^Success=0/m],
-] as const;
+/** The failures that the runtime API and the master CLI report. A reply can match several. */
+export const failureReplies = {
+  notFound: /^(Can't find|No such (server|backend))/,
+  backendNotFound: /^Can't find backend/,
+  workerNotFound: /Can't find the target PID/,
+  reloadFailed: /^Success=0/m,
+  reloadInProgress: /^Success=0.*\n?.*still in progress/m,
+} as const;
 
-type ReplyCode = (typeof replyPatterns)[number][0] | "other";
+/**
+ * Matches the replies of `add server` and `del server` that are not errors. A deletion that fails
+ * because the server still has connections is retried for as long as the server exists.
+ */
+const serverReplyPattern =
+  /^(New server registered\.$|Server deleted\.$|Server still has connections)/m;
 
 /**
  * Matches the success messages of `set server addr`. Up to 2.8 HAProxy reports both address and
@@ -187,19 +168,9 @@ const summaryLinePattern =
  */
 const maxErrorLines = 3;
 
-/** Classifies a reply from the runtime API or the master CLI. */
-export function classifyHaproxyReply(reply: string): ReplyCode {
-  return replyPatterns.find(([, pattern]) => pattern.test(reply))?.[0] ?? "other";
-}
-
-/** Returns true if the reply says that the backend or server does not exist. */
-export function isNotFoundReply(reply: string): boolean {
-  const code = classifyHaproxyReply(reply);
-  return code === "not-found" || code === "backend-not-found";
-}
-
-/** Returns true if the reply to `set server addr` reports success. */
-export function isSetAddressSuccessReply(reply: string): boolean {
+/** Most commands succeed with an empty reply, and a few print a confirmation. */
+export function isSuccessReply(reply: string): boolean {
+  if (reply === "" || serverReplyPattern.test(reply)) return true;
   return reply.split(", ").every((clause) => addressReplyPattern.test(clause));
 }
 

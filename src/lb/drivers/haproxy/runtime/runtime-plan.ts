@@ -2,11 +2,10 @@ import { groupBy } from "../../../../base/collections.js";
 import { pluralize } from "../../../../base/text/format-text.js";
 import type { Instant, Millis } from "../../../../base/units.js";
 import { getPoolAddressKey, type ProxyPlan, receivesTraffic } from "../../../model/state.js";
-import type { ServerLine } from "../config/server-lines.js";
 import type { HaproxyServer, HaproxyStep } from "./live-server.js";
 import { addRequeueCommands } from "./round-robin.js";
 import { buildServerSlots, type PoolPlanInput, type ServerSlot } from "./server-slots.js";
-import { isSlotDraining, planNextSlotAction, type SlotAction } from "./slot-action.js";
+import { actionOrder, isSlotDraining, planNextSlotAction, type SlotAction } from "./slot-action.js";
 
 /**
  * The time at which each server started draining or last had its sessions closed, keyed by
@@ -65,9 +64,9 @@ function planPool(
   let recheckAfter = Number.POSITIVE_INFINITY;
   for (const slot of slots) {
     const key = drainKey(slot.live);
-    const startedAt = drains.get(key);
-    const since = startedAt ?? now;
-    const decision = planNextSlotAction(pool, slot, now - since, startedAt !== undefined);
+    const since = drains.get(key) ?? now;
+    const age = drains.has(key) ? now - since : Number.POSITIVE_INFINITY;
+    const decision = planNextSlotAction(pool, slot, age);
     if (isSlotDraining(slot)) drainStarts.set(key, since);
     if (decision.kind === "delete" || decision.kind === "close-sessions") drainStarts.set(key, now);
     if (decision.kind === "wait") {
@@ -93,18 +92,8 @@ function planPool(
       ...(pool.exclusive && kind === "remove" && { formerPrimary: slot.live }),
     }),
   );
-  const running = new Set(served.map((server) => server.name));
-  const missing = pool.lines.filter((line) => !running.has(line.name));
-  const added = new Set(slots.map(({ live }) => live.name));
-  const missingReason =
-    pool.dynamic === undefined
-      ? describeMissingSlots(pool, missing)
-      : describeMissingServer(
-          pool,
-          missing.find(({ name }) => !added.has(name)),
-        );
   const deadlock = deferred.size > 0 ? describeDeadlock(pool, slots) : undefined;
-  const reload = missingReason ?? deadlock ?? reloadReasons[0];
+  const reload = describeMissingLines(pool, slots) ?? deadlock ?? reloadReasons[0];
   return { steps, reload, waits, recheckAfter, drains: [...drainStarts] };
 }
 
@@ -124,36 +113,19 @@ function findDeferredDrains(
 }
 
 /**
- * Sorts the actions into execution order. Additions precede removals so that the pool is never
- * empty. In an exclusive pool removals come first, so that there are never two primaries. Urgent
- * steps run before the file is written, so any action that must precede an urgent removal is marked
- * urgent too.
+ * Sorts the actions into execution order. In an exclusive pool removals come first, so that there
+ * are never two primaries. Urgent steps run before the file is written, so any action that must
+ * precede an urgent removal is marked urgent too.
  */
 function orderActions(
   pool: PoolPlanInput,
   slots: readonly ServerSlot[],
   actions: readonly SlotAction[],
 ): readonly SlotAction[] {
-  const ranks: Readonly<Record<SlotAction["kind"], number>> = pool.exclusive
-    ? {
-        remove: 0,
-        "stop-traffic": 1,
-        admit: 2,
-        weight: 3,
-        "close-sessions": 4,
-        maintain: 5,
-        delete: 6,
-      }
-    : {
-        admit: 0,
-        weight: 1,
-        remove: 2,
-        "stop-traffic": 3,
-        "close-sessions": 4,
-        maintain: 5,
-        delete: 6,
-      };
-  const sorted = [...actions].sort((a, b) => ranks[a.kind] - ranks[b.kind]);
+  const rank = (action: SlotAction): number =>
+    actionOrder.indexOf(action.kind) -
+    (pool.exclusive && isRemoval(action) ? actionOrder.length : 0);
+  const sorted = actions.toSorted((a, b) => rank(a) - rank(b));
   const removals = sorted.filter((action) => action.urgent && isRemoval(action));
   if (removals.length === 0 || (!pool.exclusive && hasServerAfter(removals, slots))) return sorted;
   return sorted.map((action) => ({
@@ -177,25 +149,20 @@ function describeDeadlock(
   return `${pool}: a reload is required because all ready servers are changing address`;
 }
 
-/** Returns a reload reason if the file has slots that the running process lacks. */
-function describeMissingSlots(
-  { pool, lines }: PoolPlanInput,
-  missing: readonly ServerLine[],
+/** Returns a reload reason if the file has lines that the process lacks and cannot be given. */
+function describeMissingLines(
+  { pool, lines, mode }: PoolPlanInput,
+  slots: readonly ServerSlot[],
 ): string | undefined {
+  const present = new Set(slots.map(({ live }) => live.name));
+  const missing = lines.filter(({ name }) => !present.has(name));
+  if (missing[0] === undefined) return undefined;
+  if (mode === "dynamic")
+    return `${pool}: server ${missing[0].name} cannot be added through the runtime API`;
   const unassigned = missing.filter((line) => line.node !== undefined && !line.disabled).length;
-  if (unassigned > 0) {
-    return `${pool}: the running HAProxy has no free slot for ${pluralize(unassigned, "server")}`;
-  }
-  if (missing.length === 0) return undefined;
-  return `${pool}: the running HAProxy process is missing ${missing.length} of the ${pluralize(lines.length, "slot")} defined in the config file`;
-}
-
-/** Returns the reload reason for a line that no `add server` command can express. */
-function describeMissingServer(
-  { pool }: PoolPlanInput,
-  line: ServerLine | undefined,
-): string | undefined {
-  return line && `${pool}: server ${line.name} cannot be added through the runtime API`;
+  return unassigned > 0
+    ? `${pool}: the running HAProxy has no free slot for ${pluralize(unassigned, "server")}`
+    : `${pool}: the running HAProxy process is missing ${missing.length} of the ${pluralize(lines.length, "slot")} defined in the config file`;
 }
 
 function addsCapacity({ kind, slot: { target } }: SlotAction): boolean {

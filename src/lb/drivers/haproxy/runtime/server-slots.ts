@@ -6,9 +6,10 @@ import {
   generatedServerNamePattern,
   parseSlotNumber,
   type ServerLine,
+  type ServerLineMode,
 } from "../config/server-lines.js";
 import { isOptionEnabled } from "../config/server-options.js";
-import type { HaproxyServer } from "./live-server.js";
+import { createLineServer, type HaproxyServer } from "./live-server.js";
 import type { HaproxyPoolLayout } from "./observe.js";
 import { isSafeInCommand } from "./sockets.js";
 
@@ -24,11 +25,8 @@ export interface PoolPlanInput extends HaproxyPoolLayout {
   readonly behavior?: BackendBehavior;
   /** The `default-server` options that apply to the servers in the file. */
   readonly serverDefaults?: string;
-  /** Set if servers are managed with `add server` and `del server`. Undefined in slot mode. */
-  readonly dynamic?: {
-    /** The `default-server` options that apply to the servers in the file. */
-    readonly defaults: string;
-  };
+  /** How the servers are updated. The default is slot mode. */
+  readonly mode?: ServerLineMode;
 }
 
 /**
@@ -42,6 +40,8 @@ type SlotTarget =
 /** A live server, or a server that is about to be added, together with its target state. */
 export interface ServerSlot {
   readonly live: HaproxyServer;
+  /** The name by which commands refer to the server, `BACKEND/NAME`. */
+  readonly path: string;
   /** The server's line in the file, if it has one. */
   readonly line: ServerLine | undefined;
   /**
@@ -67,49 +67,49 @@ export function buildServerSlots(
   liveServers: readonly HaproxyServer[],
 ): readonly ServerSlot[] {
   const lines = new Map(pool.lines.map((line) => [line.name, line]));
-  const members = new Map(pool.desired.servers.map((server) => [getServerKey(server), server]));
-  const hasSuccessor = hasReadyLine(pool);
-  const { dynamic } = pool;
+  const members = indexMembers(pool);
+  const hasSuccessor = pool.lines.some(
+    (line) => !line.disabled && members.get(getServerKey(line))?.admission === "ready",
+  );
+  const isDynamic = pool.mode === "dynamic";
   const isManaged = (name: string): boolean =>
     lines.has(name) ||
     parseSlotNumber(name) !== undefined ||
-    (dynamic !== undefined && generatedServerNamePattern.test(name));
+    (isDynamic && generatedServerNamePattern.test(name));
   const running = liveServers.filter(({ name }) => isManaged(name));
-  const toSlot = (server: HaproxyServer, addCommands?: readonly string[]): ServerSlot => {
-    const line = lines.get(server.name);
+  const toSlot = (live: HaproxyServer, addCommands?: readonly string[]): ServerSlot => {
+    const line = lines.get(live.name);
     const member = line === undefined ? undefined : members.get(getServerKey(line));
     const target = resolveSlotTarget(line, member);
     const isExclusiveDrain = pool.exclusive && target.kind === "drain";
     // In an exclusive pool only the primary may have sessions, because writes to a former primary
     // are lost.
     const mustCloseSessions = isExclusiveDrain && (hasSuccessor || member === undefined);
-    const { ip, port } = line ?? (server.state === "maint" ? server : freeSlotAddress);
-    const label = line?.node ?? server.node ?? `${server.ip}:${server.port}`;
-    const matchesFile = line?.ip === server.ip && line.port === server.port;
-    const deleteAfterDrain = dynamic !== undefined && !matchesFile && !line?.adopted;
-    const slot = { live: server, line, addCommands, deleteAfterDrain, target, ip, port, label };
+    const { ip, port } = line ?? (live.state === "maint" ? live : freeSlotAddress);
+    const label = line?.node ?? live.node ?? `${live.ip}:${live.port}`;
+    const matchesFile = line?.ip === live.ip && line.port === live.port;
+    const deleteAfterDrain = isDynamic && !matchesFile && !line?.adopted;
+    const path = `${pool.backend}/${live.name}`;
+    const slot = { live, path, line, addCommands, deleteAfterDrain, target, ip, port, label };
     return mustCloseSessions ? { ...slot, target: { ...target, kind: "out" } } : slot;
   };
   const slots = running.map((server) => toSlot(server));
-  if (dynamic === undefined) return slots;
+  if (!isDynamic) return slots;
   const names = new Set(running.map(({ name }) => name));
-  const additions = pool.lines
-    .filter((line) => !names.has(line.name) && !line.adopted && canBeAdded(line, dynamic.defaults))
-    .map((line) =>
-      toSlot(
-        toAddedServer(pool.pool, line, dynamic.defaults),
-        buildAddCommands(pool.backend, line, dynamic.defaults, pool.behavior?.hasDynamicCookies),
-      ),
-    );
+  const additions = pool.lines.flatMap((line) => {
+    if (names.has(line.name) || line.adopted) return [];
+    // `add server` does not inherit the `default-server` options. A default weight has no effect,
+    // because the line's weight comes after it.
+    const options = `${pool.serverDefaults ?? ""} ${line.options}`.split(/\s+/).filter(Boolean);
+    if (!options.every(isCommandWord)) return [];
+    return toSlot(toAddedServer(pool.pool, line, options), buildAddCommands(pool, line, options));
+  });
   return [...additions, ...slots];
 }
 
-/** Returns true if the file has an enabled line for a member that is ready. */
-function hasReadyLine({ lines, desired }: PoolPlanInput): boolean {
-  const ready = new Set(
-    desired.servers.filter(({ admission }) => admission === "ready").map(getServerKey),
-  );
-  return lines.some((line) => !line.disabled && ready.has(getServerKey(line)));
+/** Indexes a pool's desired servers by {@link getServerKey}. */
+export function indexMembers({ desired }: PoolPlanInput): ReadonlyMap<string, DesiredServer> {
+  return new Map(desired.servers.map((server) => [getServerKey(server), server]));
 }
 
 function resolveSlotTarget(
@@ -141,50 +141,33 @@ const poolingOptions = [
 ] as const;
 
 /**
- * Returns true if a line's options can be written in a command, which has no quoting. Whether
- * HAProxy supports them in `add server` is left to HAProxy.
+ * Returns true if an option can be written in a command, which has no quoting. Whether
+ * HAProxy supports it in `add server` is left to HAProxy.
  */
-function canBeAdded(line: ServerLine, defaults: string): boolean {
-  return splitOptions(line, defaults).every((word) => isSafeInCommand(word) && !/["']/.test(word));
+function isCommandWord(word: string): boolean {
+  return isSafeInCommand(word) && !/["']/.test(word);
 }
 
 /** Describes the server that {@link buildAddCommands} creates. */
-function toAddedServer(pool: string, line: ServerLine, defaults: string): HaproxyServer {
-  const { name, node, ip, port, weight = 1 } = line;
-  const server = {
-    pool,
-    name,
-    node,
-    ip,
-    port,
-    weight,
-    state: "maint",
-    up: true,
-    inUse: 0,
-  } as const;
-  if (!isOptionEnabled(splitOptions(line, defaults), "agent-check")) return server;
-  return {
-    ...server,
-    agent: { isEnabled: false, wasLoadedDisabled: false, initialWeight: weight },
-  };
+function toAddedServer(pool: string, line: ServerLine, options: readonly string[]): HaproxyServer {
+  const server: HaproxyServer = { ...createLineServer(pool, line), state: "maint" };
+  const agent = { isEnabled: false, wasLoadedDisabled: false, initialWeight: server.weight };
+  return isOptionEnabled(options, "agent-check") ? { ...server, agent } : server;
 }
 
 /**
- * Returns the commands that add a server in maintenance with its health check enabled. `defaults`
- * are the `default-server` options, which `add server` does not inherit.
+ * Returns the commands that add a server in maintenance with its health check enabled.
  *
  * The ID is set explicitly, because HAProxy up to 2.8 places a server on the consistent hash ring
  * before assigning an ID. The check is enabled before the server becomes ready, because HAProxy
  * otherwise initialises its health counter to a negative value.
  */
 function buildAddCommands(
-  backend: string,
+  { backend, behavior }: PoolPlanInput,
   line: ServerLine,
-  defaults: string,
-  hasDynamicCookies = false,
+  options: readonly string[],
 ): readonly string[] {
   const name = `${backend}/${line.name}`;
-  const options = splitOptions(line, defaults);
   const missing = poolingOptions.filter(([keyword]) => !options.includes(keyword)).flat();
   const id = line.id === undefined ? [] : ["id", `${line.id}`];
   const weight = line.weight === undefined ? [] : ["weight", `${line.weight}`];
@@ -194,14 +177,6 @@ function buildAddCommands(
   ];
   if (isOptionEnabled(options, "check")) commands.push(`enable health ${name}`);
   // HAProxy 2.6 does not compute the cookie of an added server until a command makes it recompute all.
-  if (hasDynamicCookies) commands.push(`enable dynamic-cookie backend ${backend}`);
+  if (behavior?.hasDynamicCookies) commands.push(`enable dynamic-cookie backend ${backend}`);
   return commands;
-}
-
-/**
- * Returns the default options followed by the line's own. A default weight has no effect, because
- * the line's weight comes after it.
- */
-function splitOptions({ options }: ServerLine, defaults: string): readonly string[] {
-  return `${defaults} ${options}`.split(/\s+/).filter((word) => word !== "");
 }

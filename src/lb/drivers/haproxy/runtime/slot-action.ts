@@ -6,20 +6,24 @@ import { formatSetAddressCommand } from "./executor.js";
 import { isIdle } from "./live-server.js";
 import type { PoolPlanInput, ServerSlot } from "./server-slots.js";
 
+/** The kinds of action in execution order. Additions come first, so that a pool is never empty. */
+export const actionOrder = [
+  "admit",
+  "weight",
+  "remove",
+  "stop-traffic",
+  "close-sessions",
+  "maintain",
+  "delete",
+] as const;
+
 /**
  * The next action for a slot. `admit` starts sending it traffic, `stop-traffic` stops new requests,
  * and `remove` also closes its sessions. Two actions apply to a server that is already out of
  * rotation: `close-sessions` closes its remaining sessions, and `maintain` makes any other change.
  */
 export interface SlotAction {
-  readonly kind:
-    | "admit"
-    | "weight"
-    | "stop-traffic"
-    | "remove"
-    | "close-sessions"
-    | "maintain"
-    | "delete";
+  readonly kind: (typeof actionOrder)[number];
   readonly slot: ServerSlot;
   readonly description: string;
   readonly commands: readonly string[];
@@ -44,17 +48,15 @@ const shutdownRetryDelay: Millis = seconds(1);
 const quietPeriod: Millis = seconds(5);
 
 /**
- * Returns the next action for a slot that has been draining for `age`. `wasDraining` is true if the
- * drain started in an earlier plan.
+ * Returns the next action for a slot. `age` is the time since it started draining or last had its
+ * connections closed, and is infinite if no earlier plan has seen it drain.
  */
 export function planNextSlotAction(
   pool: PoolPlanInput,
   slot: ServerSlot,
   age: Millis,
-  wasDraining: boolean,
 ): SlotDecision {
-  const { live, target } = slot;
-  const name = `${pool.backend}/${live.name}`;
+  const { live, path, target } = slot;
   if (target.kind === "ready" && hasTargetAddress(slot) && live.agent?.isInControl) {
     if (live.agent.initialWeight === target.weight) return { kind: "done" };
     const reason = "changing the weight of a server that has an agent check requires a reload";
@@ -63,10 +65,10 @@ export function planNextSlotAction(
   const isFree = live.state === "maint" && isIdle(live) && !slot.deleteAfterDrain;
   const isAgentEnabled = live.agent?.isEnabled === true;
   const canAdmit = target.kind === "ready" && (hasTargetAddress(slot) || isFree);
-  if (canAdmit && !isAgentEnabled) return planAdmission(pool, name, slot, target);
-  const decision = canAdmit ? undefined : planRemoval(pool, name, slot, age, wasDraining);
+  if (canAdmit && !isAgentEnabled) return planAdmission(pool, slot, target);
+  const decision = canAdmit ? undefined : planRemoval(pool, slot, age);
   if (decision !== undefined && !isAgentEnabled) return decision;
-  const disableAgent = `disable agent ${name}`;
+  const disableAgent = `disable agent ${path}`;
   return decision !== undefined && "commands" in decision
     ? { ...decision, commands: [disableAgent, ...decision.commands] }
     : createAction("maintain", slot, `disable agent check (${slot.label})`, [disableAgent]);
@@ -89,22 +91,21 @@ export function describeInFlight({ inUse }: LiveServer): string {
 
 function planAdmission(
   pool: PoolPlanInput,
-  name: string,
   slot: ServerSlot,
   { server: { cause }, weight }: ReadyTarget,
 ): SlotDecision {
-  const { live, line } = slot;
+  const { live, line, path } = slot;
   // Always set an absolute weight. HAProxy applies a percentage to the initial weight, which may be
   // 0 for a slot.
-  const setWeight = live.weight === weight ? [] : [`set server ${name} weight ${weight}`];
+  const setWeight = live.weight === weight ? [] : [`set server ${path} weight ${weight}`];
   const detail = `${slot.label}, ${cause}`;
   if (live.state !== "ready" || live.agent !== undefined) {
     const setup = hasTargetAddress(slot)
       ? (slot.addCommands ?? [])
-      : [formatSetAddressCommand(name, slot.ip, slot.port)];
+      : [formatSetAddressCommand(path, slot.ip, slot.port)];
     const options = `${pool.serverDefaults ?? ""} ${line?.options ?? ""}`;
-    const handover = live.agent === undefined ? [] : buildAgentHandoverCommands(name, options);
-    const commands = [...setup, ...setWeight, `set server ${name} state ready`, ...handover];
+    const handover = live.agent === undefined ? [] : buildAgentHandoverCommands(path, options);
+    const commands = [...setup, ...setWeight, `set server ${path} state ready`, ...handover];
     return createAction("admit", slot, `ready (${detail})`, commands);
   }
   if (setWeight.length === 0) return { kind: "done" };
@@ -115,41 +116,35 @@ function planAdmission(
 }
 
 /** Plans the next step towards an idle server in maintenance, at the address given in the file. */
-function planRemoval(
-  pool: PoolPlanInput,
-  name: string,
-  slot: ServerSlot,
-  age: Millis,
-  wasDraining: boolean,
-): SlotDecision {
-  const { live, target, label } = slot;
+function planRemoval(pool: PoolPlanInput, slot: ServerSlot, age: Millis): SlotDecision {
+  const { live, path, target, label } = slot;
   const reason = target.kind === "ready" ? `moving to ${slot.ip}:${slot.port}` : target.reason;
   const urgent = target.kind !== "ready" && target.urgent;
-  const shutdownSessions = `shutdown sessions server ${name}`;
+  const shutdownSessions = `shutdown sessions server ${path}`;
   if (live.state !== "maint" && target.kind === "out") {
-    const commands = [`set server ${name} state maint`, shutdownSessions];
+    const commands = [`set server ${path} state maint`, shutdownSessions];
     return createAction("remove", slot, `out (${label}, ${reason})`, commands, urgent);
   }
   if (live.state === "ready") {
-    const commands = [`set server ${name} state drain`];
+    const commands = [`set server ${path} state drain`];
     return createAction("stop-traffic", slot, `drain (${label}, ${reason})`, commands, urgent);
   }
-  if (live.state === "drain") return planMaintenance(pool, name, slot, urgent);
+  if (live.state === "drain") return planMaintenance(pool, slot, urgent);
   if (!isIdle(live)) {
     const inFlight = describeInFlight(live);
-    if (target.kind !== "out" || (wasDraining && age < shutdownRetryDelay))
+    if (target.kind !== "out" || age < shutdownRetryDelay)
       return { kind: "wait", reason: inFlight };
     const description = `close sessions (${label}, ${inFlight})`;
     return createAction("close-sessions", slot, description, [shutdownSessions]);
   }
   if (slot.addCommands !== undefined)
     return createAction("maintain", slot, `add (${label})`, slot.addCommands);
-  if (slot.deleteAfterDrain) return planDeletion(name, slot, age, wasDraining);
+  if (slot.deleteAfterDrain) return planDeletion(slot, age);
   if (hasTargetAddress(slot)) return { kind: "done" };
   // HAProxy closes a server's idle connections when its address changes in maintenance, so no
   // connection to the old address remains.
   return createAction("maintain", slot, `address ${slot.ip}:${slot.port} (${reason})`, [
-    formatSetAddressCommand(name, slot.ip, slot.port),
+    formatSetAddressCommand(path, slot.ip, slot.port),
   ]);
 }
 
@@ -163,14 +158,13 @@ function planRemoval(
  */
 function planMaintenance(
   { behavior }: PoolPlanInput,
-  name: string,
   slot: ServerSlot,
   isSuspect: boolean,
 ): SlotDecision {
-  const { live, line, label, target } = slot;
+  const { live, line, label, path, target } = slot;
   const toMaintenance = (detail: string): SlotAction =>
     createAction("maintain", slot, `maint (${label}, ${detail})`, [
-      `set server ${name} state maint`,
+      `set server ${path} state maint`,
     ]);
   const wait = { kind: "wait", reason: describeInFlight(live) } as const;
   const mustMoveClients = behavior?.isSticky === true && !isSuspect;
@@ -190,16 +184,11 @@ function planMaintenance(
  * closes idle connections only shortly after a transition into maintenance. Any that remain are
  * purged by repeating that transition.
  */
-function planDeletion(
-  name: string,
-  slot: ServerSlot,
-  age: Millis,
-  wasDraining: boolean,
-): SlotDecision {
-  if (wasDraining && age < deleteRetryDelay) return { kind: "wait", reason: "deletion pending" };
-  const state = `set server ${name} state`;
+function planDeletion(slot: ServerSlot, age: Millis): SlotDecision {
+  if (age < deleteRetryDelay) return { kind: "wait", reason: "deletion pending" };
+  const state = `set server ${slot.path} state`;
   const purge = (slot.live.idle ?? 0) > 0;
-  const commands = purge ? [`${state} drain`, `${state} maint`] : [`del server ${name}`];
+  const commands = purge ? [`${state} drain`, `${state} maint`] : [`del server ${slot.path}`];
   const description = purge ? "close idle connections" : "delete";
   return createAction("delete", slot, `${description} (${slot.label})`, commands);
 }

@@ -1,12 +1,11 @@
 import { createConnection } from "node:net";
 import { createDeferred } from "../../../../base/deferred.js";
-import { assert, OperatorError } from "../../../../base/errors.js";
-import { getErrnoCode } from "../../../../base/system-errors.js";
+import { assert, OperatorError, type OperatorErrorCode } from "../../../../base/errors.js";
 import { pluralize } from "../../../../base/text/format-text.js";
 import { formatDuration } from "../../../../base/time/duration.js";
 import type { Millis } from "../../../../base/units.js";
 import { scheduleTimeout } from "../../../../system/timers.js";
-import { classifyHaproxyReply } from "./responses.js";
+import { failureReplies } from "./responses.js";
 
 /** Thrown when the master has no such worker, which is the case once an old worker has exited. */
 export class WorkerNotFoundError extends OperatorError {}
@@ -25,38 +24,39 @@ const hints = {
 
 type SocketKind = keyof typeof hints;
 
-function isAccessDenied(error: unknown): boolean {
-  const code = getErrnoCode(error);
-  return code === "EACCES" || code === "EPERM";
-}
-
-function describeSocketError({ code, message }: NodeJS.ErrnoException, kind: SocketKind): string {
-  if (code === "ENOENT") return `not found; ${hints[kind].missing}`;
-  if (code === "EACCES" || code === "EPERM") return `permission denied; ${hints[kind].denied}`;
-  return code === "ECONNREFUSED" ? "connection refused; check that HAProxy is running" : message;
-}
+/** Maximum total size of the responses on one connection. 5,000 servers take about 3 MB. */
+const maxResponseBytes = 64 * 1024 * 1024;
 
 /**
- * Opens a connection that is destroyed once the returned `outcome` promise settles.
- * `describeMissing` describes the missing response for the timeout error.
+ * Opens a connection and collects what it receives. `outcome` resolves with that text once `succeed`
+ * is called, and the connection is then destroyed. `describeMissing` describes the missing response
+ * for the timeout error.
  */
 function connect(kind: SocketKind, path: string, timeout: Millis, describeMissing: () => string) {
   const socket = createConnection({ path }).setEncoding("utf8");
-  const { promise, resolve, reject } = createDeferred();
-  const fail = (detail: string, cause?: unknown): void =>
-    reject(
-      new OperatorError(`${kind} socket ${path}: ${detail}`, {
-        cause,
-        code: isAccessDenied(cause) ? "GOSSIPD_ERR_PERMISSION_DENIED" : undefined,
-      }),
-    );
-  socket.once("error", (error) => fail(describeSocketError(error, kind), error));
+  const { promise, resolve, reject } = createDeferred<string>();
+  const fail = (detail: string, cause?: unknown, code?: OperatorErrorCode): void =>
+    reject(new OperatorError(`${kind} socket ${path}: ${detail}`, { cause, code }));
+  let received = "";
+  socket.on("data", (chunk: string) => {
+    received += chunk;
+    if (received.length > maxResponseBytes) fail(`responses exceed ${maxResponseBytes} bytes`);
+  });
+  socket.once("error", (error: NodeJS.ErrnoException) => {
+    const { code, message } = error;
+    if (code === "EACCES" || code === "EPERM")
+      fail(`permission denied; ${hints[kind].denied}`, error, "GOSSIPD_ERR_PERMISSION_DENIED");
+    else if (code === "ENOENT") fail(`not found; ${hints[kind].missing}`, error);
+    else if (code === "ECONNREFUSED")
+      fail("connection refused; check that HAProxy is running", error);
+    else fail(message, error);
+  });
   const onTimeout = (): void =>
     fail(`${describeMissing()} within ${formatDuration(timeout)}; HAProxy may be hung`);
   const outcome = promise
     .finally(scheduleTimeout(timeout, onTimeout))
     .finally(() => socket.destroy());
-  return { socket, outcome, succeed: resolve, fail };
+  return { socket, outcome, succeed: () => resolve(received), fail };
 }
 
 /**
@@ -68,9 +68,6 @@ const maxPromptLength = 48;
 
 /** Extra time for each command that the master forwards, which takes a new internal connection. */
 const forwardingTime: Millis = 5;
-
-/** Maximum total size of the responses to one batch. 5,000 servers take about 3 MB. */
-const maxBatchResponseBytes = 64 * 1024 * 1024;
 
 /**
  * Client for HAProxy's runtime API on the `stats socket`, or on the master socket, which forwards
@@ -111,12 +108,12 @@ export class RuntimeSocket {
     const prompt = prompts[kind];
     const lines =
       prefix === undefined ? commands : commands.map((command) => `${prefix} ${command}`);
+    const isWorkerMissing = (text: string): boolean =>
+      prefix !== undefined && failureReplies.workerNotFound.test(text);
     const countPrompts = (text: string): number => text.match(prompt)?.length ?? 0;
     // The master's first prompt is not preceded by a newline.
-    let received = "\n";
+    let tail = "\n";
     let promptCount = 0;
-    let tail = received;
-    let isWorkerMissing = false;
     const progress = (): string =>
       `${Math.max(0, promptCount - 1)} of ${pluralize(commands.length, "response")}`;
     const describeMissing = (): string =>
@@ -132,19 +129,14 @@ export class RuntimeSocket {
       fail(`connection closed after ${progress()}; HAProxy may have stopped or reloaded`),
     );
     socket.on("data", (chunk: string) => {
-      received += chunk;
-      if (received.length > maxBatchResponseBytes)
-        fail(`responses exceed ${maxBatchResponseBytes} bytes`);
       const recent = tail + chunk;
       promptCount += countPrompts(recent) - countPrompts(tail);
       tail = recent.slice(-maxPromptLength);
       // The master does not respond to the rest of a batch once it has failed to find the worker.
-      isWorkerMissing ||=
-        prefix !== undefined && classifyHaproxyReply(recent) === "worker-not-found";
-      if (isWorkerMissing || promptCount > commands.length) succeed();
+      if (isWorkerMissing(recent) || promptCount > commands.length) succeed();
     });
-    await outcome;
-    if (isWorkerMissing)
+    const received = `\n${await outcome}`;
+    if (isWorkerMissing(received))
       throw new WorkerNotFoundError(`master socket ${this.path}: HAProxy has no worker ${prefix}`);
     const [, ...responses] = received.split(prompt);
     if (responses.pop() !== "" || responses.length !== commands.length) {
@@ -186,9 +178,6 @@ export interface HaproxyMasterState {
   readonly oldWorkers: readonly number[];
 }
 
-/** Maximum size of one response from the master. */
-const maxMasterResponseBytes = 4 * 1024 * 1024;
-
 /**
  * Client for HAProxy's master socket (`-S`). Each request uses a new connection, because a reload
  * closes all of them.
@@ -224,25 +213,12 @@ export class MasterSocket {
    * Throws OperatorError.
    */
   async send(command: string, timeout = this.#timeout): Promise<string> {
-    assert(/^[\x20-\x7e]+$/.test(command), `invalid socket command: ${JSON.stringify(command)}`);
-    let response = "";
-    const describeMissing = (): string => "no response";
-    const { socket, outcome, succeed, fail } = connect(
-      "master",
-      this.path,
-      timeout,
-      describeMissing,
-    );
+    assertSafeCommand(command);
+    const { socket, outcome, succeed } = connect("master", this.path, timeout, () => "no response");
     // Half-close the connection after the command, because the master otherwise keeps it open.
     socket.once("connect", () => socket.end(`${command}\n`));
     socket.once("end", succeed);
-    socket.on("data", (chunk: string) => {
-      response += chunk;
-      if (response.length > maxMasterResponseBytes)
-        fail(`response exceeds ${maxMasterResponseBytes} bytes`);
-    });
-    await outcome;
-    return response.trim();
+    return (await outcome).trim();
   }
 }
 
