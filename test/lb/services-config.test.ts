@@ -2,7 +2,6 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { formatMarkers } from "../../src/lb/blocks/marker.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
-import { findLbConfigMistakes } from "../../src/lb/config/config-mistakes.js";
 import { findPoolConfig } from "../../src/lb/config/service-pools.js";
 import { findProxyFileProblem } from "../../src/lb/proxy-file-problem.js";
 import { tempDir } from "../agent/temp-dir.js";
@@ -59,10 +58,11 @@ test("requires a template for the services of a command balancer", () => {
 });
 
 test("warns about a name_tag that is written as a selector", () => {
-  const balancers = [servicesBalancer({ name_tag: "role=api" })];
-  expect(findLbConfigMistakes({ balancers })).toEqual([
-    expect.stringContaining('balancers[0].services.name_tag: "role=api"'),
-  ]);
+  const services = { members: "public=true", hosts: ["*.example.com"], name_tag: "role=api" };
+  const balancers = [{ config: "missing-haproxy.cfg", services }];
+  const warnings: string[] = [];
+  decodeLbConfig({ balancers }, "lb.json", tempDir(), (line) => warnings.push(line));
+  expect(warnings).toEqual([expect.stringContaining('balancers[0].services.name_tag: "role=api"')]);
 });
 
 test.for([

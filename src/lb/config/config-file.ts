@@ -7,36 +7,29 @@ import type { WarningCallback } from "../../base/json/trailing-data.js";
 import { pluralize } from "../../base/text/format-text.js";
 import { readTextFile } from "../../system/read-text.js";
 import { routesBlock, servicesBlock } from "../model/block-names.js";
-import type {
-  BalancerConfig,
-  HealthCheckConfig,
-  LbConfig,
-  PoolConfig,
-  ProxyConfig,
-  ProxyKind,
-  ServicesConfig,
-} from "./config.js";
+import type { BalancerConfig, LbConfig, PoolConfig, ProxyConfig, ProxyKind } from "./config.js";
 import {
   balancerConfigSchema,
   configSchemaByProxyKind,
   lbTopLevelConfigSchema,
   maxBalancers,
   type poolConfigSchema,
-  type servicesConfigSchema,
 } from "./config-keys.js";
-import { findLbConfigMistakes } from "./config-mistakes.js";
 import {
   ConfigLocation,
   type DecodeResult,
-  type Decoder,
   decodeFields,
   formatValueForError,
+  guardDecoder,
   type InferConfig,
   invalidValue,
   type JsonObject,
   listDecoder,
   listJsonKeyNames,
-  rejectUnknownKeys,
+  objectDecoder,
+  refineDecoder,
+  rejectUnknownKey,
+  requiredKey,
 } from "./decode.js";
 import { enumDecoder, isIdentifier } from "./decoders.js";
 import { findMistypedMarkers, tryReadProxyFile } from "./proxy-file-warnings.js";
@@ -46,13 +39,22 @@ import { servicePoolPrefix } from "./service-pools.js";
 const maxErrors = 50;
 
 type PoolKeys = InferConfig<typeof poolConfigSchema>;
-type ServicesKeys = InferConfig<typeof servicesConfigSchema>;
 type CommonKeys = InferConfig<typeof balancerConfigSchema>;
 
 const proxyKinds = Object.keys(configSchemaByProxyKind) as ProxyKind[];
 
 /** The key that holds the load balancer configuration in an agent config file. */
 const agentSectionKey = "load_balancer";
+
+const balancerDecoder = refineDecoder(guardDecoder("an object", isObject), decodeBalancer);
+
+const lbConfigSchema = {
+  ...lbTopLevelConfigSchema,
+  balancers: requiredKey({
+    ...listDecoder(balancerDecoder, 1, maxBalancers),
+    expects: "a list of at least one balancer",
+  }).describe("The balancers, one for each proxy."),
+};
 
 /**
  * Reads the file passed to `-lb`. It contains one JSON object, either on its own or as the
@@ -63,11 +65,7 @@ const agentSectionKey = "load_balancer";
 export function readLbConfig(path: string, warn?: WarningCallback): LbConfig {
   const errorPrefix = `Cannot read load balancer config ${path}`;
   const text = withErrorPrefix(errorPrefix, () => readTextFile(path));
-  const knownKeys = new Set([
-    ...listJsonKeyNames(lbTopLevelConfigSchema),
-    "balancers",
-    agentSectionKey,
-  ]);
+  const knownKeys = new Set([...listJsonKeyNames(lbConfigSchema), agentSectionKey]);
   warnAboutIgnoredJson({ path, text, knownKeys }, warn);
   const value = withErrorPrefix(path, () => parseFirstJsonValue(text));
   const baseDir = dirname(resolve(path));
@@ -93,11 +91,12 @@ export function decodeLbConfig(
 ): LbConfig {
   const errors: string[] = [];
   const warnings: string[] = [];
-  const config = decodeTopLevel(value, new ConfigLocation("", baseDir, errors, warnings));
-  // These warnings also come before errors, because a misread path may be the cause of an error.
+  const config = decodeTopLevel(value, new ConfigLocation("", { baseDir, errors, warnings }));
+  // These warnings also come before errors, because a misread value may be the cause of an error.
   for (const warning of warnings.slice(0, maxErrors)) warn?.(`Warning: ${source}: ${warning}`);
   if (config !== invalidValue && errors.length === 0) {
-    if (warn !== undefined) reportMistakes(config, source, warn);
+    const markers = warn === undefined ? [] : config.balancers.flatMap(findMistypedMarkers);
+    for (const mistake of markers) warn?.(`Warning: ${mistake}`);
     return config;
   }
   const lines = errors.slice(0, maxErrors).map((message) => `${source}: ${message}`);
@@ -106,33 +105,15 @@ export function decodeLbConfig(
   throw new OperatorError(lines.join("\n"));
 }
 
-function reportMistakes(config: LbConfig, source: string, warn: WarningCallback): void {
-  const values = findLbConfigMistakes(config).slice(0, maxErrors);
-  for (const mistake of values) warn(`Warning: ${source}: ${mistake}`);
-  for (const mistake of config.balancers.flatMap(findMistypedMarkers)) warn(`Warning: ${mistake}`);
-}
-
 function decodeTopLevel(value: unknown, location: ConfigLocation): DecodeResult<LbConfig> {
-  if (!isObject(value))
-    return location.reject(
-      `expected an object such as {"balancers": [...]}, got ${formatValueForError(value)}`,
-    );
-  rejectUnknownKeys(value, [...listJsonKeyNames(lbTopLevelConfigSchema), "balancers"], location);
-  const top = decodeFields(lbTopLevelConfigSchema, value, location);
-  const raw = getJsonField(value, "balancers");
-  const balancersLocation = location.key("balancers");
-  if (raw === undefined)
-    return balancersLocation.reject(
-      "required key is missing (expected a list of at least one balancer)",
-    );
-  const balancers = listDecoder(balancerDecoder, 1, maxBalancers).decode(raw, balancersLocation);
-  if (top === invalidValue || balancers === invalidValue) return invalidValue;
-  if (top.settleTime > top.settleLimit) {
-    return location.key("settle_time").reject("must not be longer than settle_limit");
-  }
-  rejectDuplicates(balancers, "name", balancersLocation);
-  rejectDuplicates(balancers, "file", balancersLocation);
-  return { ...top, balancers };
+  const decoder = objectDecoder(lbConfigSchema, 'an object such as {"balancers": [...]}');
+  const config = decoder.decode(value, location);
+  if (config === invalidValue) return invalidValue;
+  if (config.settleTime > config.settleLimit)
+    location.key("settle_time").reject("must not be longer than settle_limit");
+  rejectDuplicates(config.balancers, "name", location.key("balancers"));
+  rejectDuplicates(config.balancers, "file", location.key("balancers"));
+  return config;
 }
 
 /**
@@ -154,32 +135,16 @@ function rejectDuplicates<Field extends string>(
   }
 }
 
-const balancerDecoder: Decoder<BalancerConfig> = {
-  expects:
-    'an object such as {"config": "/etc/haproxy/haproxy.cfg", "pools": [{"members": "role=web"}]}',
-  decode: (value, location) => {
-    if (!isObject(value))
-      return location.reject(`expected an object, got ${formatValueForError(value)}`);
-    const common = decodeFields(balancerConfigSchema, value, location);
-    requirePoolsOrServices(value, location);
-    const kind = resolveProxyKind(value, location);
-    if (kind === invalidValue) {
-      const all = proxyKinds.flatMap((proxyKind) =>
-        listJsonKeyNames<unknown>(configSchemaByProxyKind[proxyKind]),
-      );
-      rejectUnknownKeys(
-        value,
-        ["kind", ...listJsonKeyNames(balancerConfigSchema), ...all],
-        location,
-      );
-      return invalidValue;
-    }
-    rejectInvalidKeys(value, kind, location);
-    const specific = decodeFields<object>(configSchemaByProxyKind[kind], value, location);
-    if (common === invalidValue || specific === invalidValue) return invalidValue;
-    return buildBalancerConfig(common, { ...specific, kind } as ProxyConfig, location);
-  },
-};
+function decodeBalancer(value: JsonObject, location: ConfigLocation): DecodeResult<BalancerConfig> {
+  const common = decodeFields(balancerConfigSchema, value, location);
+  requirePoolsOrServices(value, location);
+  const kind = resolveProxyKind(value, location);
+  rejectInvalidKeys(value, kind === invalidValue ? undefined : kind, location);
+  if (kind === invalidValue) return invalidValue;
+  const specific = decodeFields<object>(configSchemaByProxyKind[kind], value, location);
+  if (common === invalidValue || specific === invalidValue) return invalidValue;
+  return buildBalancerConfig(common, { ...specific, kind } as ProxyConfig, location);
+}
 
 function requirePoolsOrServices(value: JsonObject, location: ConfigLocation): void {
   if (getJsonField(value, "services") !== undefined) return;
@@ -201,7 +166,7 @@ function resolveProxyKind(value: JsonObject, location: ConfigLocation): DecodeRe
   const file = getJsonField(value, "config");
   if (typeof file !== "string") return invalidValue;
   const choice = proxyKinds.map((kind) => `"${kind}"`).join(", ");
-  const path = resolve(location.baseDir, file);
+  const path = location.resolvePath(file);
   const kind = detectProxyKind(path);
   if (kind !== undefined) return kind;
   const text = tryReadProxyFile(path);
@@ -210,25 +175,24 @@ function resolveProxyKind(value: JsonObject, location: ConfigLocation): DecodeRe
   return location.key("kind").reject(message);
 }
 
-/** Reports unknown keys and keys that belong to another kind of proxy. */
-function rejectInvalidKeys(value: JsonObject, kind: ProxyKind, location: ConfigLocation): void {
-  const allowed = [
-    "kind",
-    ...listJsonKeyNames(balancerConfigSchema),
-    ...listJsonKeyNames<unknown>(configSchemaByProxyKind[kind]),
-  ];
-  const rest: Record<string, unknown> = {};
-  for (const [key, item] of Object.entries(value)) {
-    const owners = proxyKinds.filter((candidate) =>
-      listJsonKeyNames<unknown>(configSchemaByProxyKind[candidate]).includes(key),
-    );
-    if (allowed.includes(key) || owners.length === 0) rest[key] = item;
-    else if (item !== null)
-      location
-        .key(key)
-        .reject(`only applies to kind ${owners.join(" or ")}, but this balancer's kind is ${kind}`);
+/** Reports unknown keys and, if `kind` is known, keys that belong to another kind of proxy. */
+function rejectInvalidKeys(
+  value: JsonObject,
+  kind: ProxyKind | undefined,
+  location: ConfigLocation,
+): void {
+  const proxyKeys = (kind === undefined ? proxyKinds : [kind]).flatMap(listProxyKeys);
+  const allowed = ["kind", ...listJsonKeyNames(balancerConfigSchema), ...proxyKeys];
+  for (const key of Object.keys(value).filter((name) => !allowed.includes(name))) {
+    const owners = proxyKinds.filter((candidate) => listProxyKeys(candidate).includes(key));
+    const message = `only applies to kind ${owners.join(" or ")}, but this balancer's kind is ${kind}`;
+    if (owners.length === 0) rejectUnknownKey(key, allowed, location);
+    else if (value[key] !== null) location.key(key).reject(message);
   }
-  rejectUnknownKeys(rest, allowed, location);
+}
+
+function listProxyKeys(kind: ProxyKind): string[] {
+  return listJsonKeyNames<unknown>(configSchemaByProxyKind[kind]);
 }
 
 function buildBalancerConfig(
@@ -236,8 +200,7 @@ function buildBalancerConfig(
   proxy: ProxyConfig,
   location: ConfigLocation,
 ): DecodeResult<BalancerConfig> {
-  const { pools: poolKeys = [], services, ...settings } = common;
-  const { governor, damping } = settings;
+  const { damping, governor, name = proxy.kind, pools: poolKeys = [], services, template } = common;
   const poolsLocation = location.key("pools");
   const pools = poolKeys.map((pool, index) => buildPoolConfig(pool, poolsLocation.item(index)));
   if (governor.quiet > governor.maxDelay) {
@@ -255,14 +218,12 @@ function buildBalancerConfig(
   }
   if (!pools.every((pool) => pool !== invalidValue)) return invalidValue;
   rejectDuplicates(pools, "name", poolsLocation);
-  const balancer: BalancerConfig = { ...settings, name: settings.name ?? proxy.kind, proxy, pools };
-  if (services === undefined) return balancer;
-  rejectReservedPoolNames(pools, poolsLocation);
-  if (proxy.kind === "command" && settings.template === undefined) {
+  if (services !== undefined) rejectReservedPoolNames(pools, poolsLocation);
+  if (services !== undefined && proxy.kind === "command" && template === undefined) {
     const message = `requires "template" for kind command, because gossipd cannot write routes in this proxy's syntax; see the Caddy and Traefik examples in handlers/lb`;
     location.key("services").reject(message);
   }
-  return { ...balancer, services: buildServicesConfig(services) };
+  return { ...common, name, proxy, pools };
 }
 
 function rejectReservedPoolNames(pools: readonly PoolConfig[], location: ConfigLocation): void {
@@ -274,13 +235,8 @@ function rejectReservedPoolNames(pools: readonly PoolConfig[], location: ConfigL
   }
 }
 
-function buildServicesConfig(keys: ServicesKeys): ServicesConfig {
-  const { hosts, maxServices, nameTag, ...pool } = keys;
-  return { hosts, maxServices, nameTag, pool: { ...pool, probe: buildHealthCheck(pool.probe) } };
-}
-
 function buildPoolConfig(pool: PoolKeys, location: ConfigLocation): DecodeResult<PoolConfig> {
-  const { probe, select } = pool;
+  const { select } = pool;
   // The default name comes from the first non-negated selector term: its value, or its tag if it
   // has no value.
   const terms = select.terms.filter(({ negated }) => !negated);
@@ -290,13 +246,7 @@ function buildPoolConfig(pool: PoolKeys, location: ConfigLocation): DecodeResult
     const message = `cannot derive a pool name from the selector ${formatValueForError(select.text)}; set "name", or use a KEY=VALUE selector such as "role=web"`;
     return location.key("name").reject(message);
   }
-  return { ...pool, name, probe: buildHealthCheck(probe) };
-}
-
-function buildHealthCheck(probe: PoolKeys["probe"]): HealthCheckConfig | undefined {
-  if (probe === undefined) return undefined;
-  const { path, timeout, tries, type } = probe;
-  return { path: type === "tcp" ? undefined : path, timeout, tries };
+  return { ...pool, name };
 }
 
 /**

@@ -1,11 +1,12 @@
 import { minutes, seconds } from "../../base/units.js";
 import {
-  type ConfigSchema,
   keyWithDefault,
   listDecoder,
   objectDecoder,
   optionalKey,
+  refineDecoder,
   requiredKey,
+  sectionKey,
 } from "./decode.js";
 import {
   allowFalseAsDisabled,
@@ -23,8 +24,10 @@ import {
   ipv4CidrDecoder,
   numberDecoder,
   selectorDecoder,
+  serverLineDecoder,
   serverOptionsDecoder,
   singleLineDecoder,
+  tagNameDecoder,
   urlPathDecoder,
   withBooleanToggle,
 } from "./decoders.js";
@@ -41,7 +44,6 @@ export const maxPools = 256;
  */
 const serverLimit = 10_000;
 
-const tag = singleLineDecoder("a tag name");
 const fraction = numberDecoder("a fraction of the pool", 0, 1);
 
 /** Health check keys. `path` applies only if `type` is "http". */
@@ -58,8 +60,14 @@ export const healthCheckConfigSchema = {
   ),
 };
 
+/** A TCP check is represented as a check without a path. */
+const healthCheckDecoder = refineDecoder(
+  objectDecoder(healthCheckConfigSchema),
+  ({ path, type, ...limits }) => ({ path: type === "tcp" ? undefined : path, ...limits }),
+);
+
 export const exclusivePoolConfigSchema = {
-  epochTag: keyWithDefault(tag, "role_epoch").describe(
+  epochTag: keyWithDefault(tagNameDecoder, "role_epoch").describe(
     "Name of the tag that contains the primary's epoch. If several members match, the one with the highest epoch receives traffic. If the epochs are tied or missing, the current primary is kept.",
   ),
   noPrimary: keyWithDefault(enumDecoder("hold", "refuse"), "refuse").describe(
@@ -81,19 +89,19 @@ export const poolConfigSchema = {
   ).describe(
     "Default service port. Used for members that do not have the tag specified by `port_tag`.",
   ),
-  portTag: keyWithDefault(tag, "port").describe(
+  portTag: keyWithDefault(tagNameDecoder, "port").describe(
     "Name of the tag that contains a member's service port.",
   ),
-  addressTag: keyWithDefault(tag, "lb_addr").describe(
+  addressTag: keyWithDefault(tagNameDecoder, "lb_addr").describe(
     "Name of the tag that contains a member's service IP address. If a member does not have this tag, its gossip address is used.",
   ),
   weight: optionalKey(integerDecoder("a weight", 0, 256), "the proxy's default weight").describe(
     "Default server weight. Used for members that do not have the tag specified by `weight_tag`. If this key is not set, these members get the proxy's default server weight, and weight tags are scaled so that 100 corresponds to that default. If this key is set, all weights are written to the proxy's config without scaling.",
   ),
-  weightTag: keyWithDefault(tag, "weight").describe(
+  weightTag: keyWithDefault(tagNameDecoder, "weight").describe(
     "Name of the tag that contains a member's weight (0 to 256).",
   ),
-  requiredTags: keyWithDefault(listDecoder(tag, 0, 32), []).describe(
+  requiredTags: keyWithDefault(listDecoder(tagNameDecoder, 0, 32), []).describe(
     "Tags that every member of the pool must have. A member is rejected if any of these tags is missing, is longer than 256 characters, or contains whitespace, quotes or other unsafe characters. List every tag that your template uses, so that a single misconfigured member cannot cause rendering to fail for the whole pool.",
   ),
   includeSelf: keyWithDefault(booleanDecoder, false).describe(
@@ -118,10 +126,7 @@ export const poolConfigSchema = {
   maxSuspects: keyWithDefault(fraction, 0.25).describe(
     "Maximum fraction of the pool that can be taken out of rotation because members are suspected. At least one server always remains in rotation.",
   ),
-  probe: keyWithDefault(
-    allowFalseAsDisabled(objectDecoder(healthCheckConfigSchema)),
-    collectDefaults(healthCheckConfigSchema),
-  ).describe(
+  probe: sectionKey(allowFalseAsDisabled(healthCheckDecoder)).describe(
     "Health check that the balancer runs before it adds a server, and to confirm that a suspected or failed member is down. The server of such a member is removed only if its service also fails this check. Set to `false` to rely on gossip alone.",
   ),
   drainLimit: optionalKey(
@@ -132,9 +137,14 @@ export const poolConfigSchema = {
   ),
 };
 
-/** The keys of `services` that pools do not have. */
-export const serviceRoutingConfigSchema = {
-  nameTag: keyWithDefault(tag, "role").describe(
+const { name: _name, select: _select, ...poolSettingsSchema } = poolConfigSchema;
+
+export const servicesConfigSchema = {
+  select: requiredKey(selectorDecoder).describe(
+    "Tag selector that determines which members may announce a service, for example `public=true`.",
+    "members",
+  ),
+  nameTag: keyWithDefault(tagNameDecoder, "role").describe(
     "Name of the tag that contains a member's service name. Each distinct value becomes a pool named `gossipd_NAME`. The value must be one lower-case DNS label.",
   ),
   hosts: requiredKey(listDecoder(hostPatternDecoder, 1, 64)).describe(
@@ -143,18 +153,14 @@ export const serviceRoutingConfigSchema = {
   maxServices: keyWithDefault(integerDecoder("an integer", 1, maxPools), 64).describe(
     "Maximum number of services. Existing services are never displaced, and new ones are added in alphabetical order.",
   ),
-};
-
-const { name: _name, select: _select, ...poolSettingsSchema } = poolConfigSchema;
-
-export const servicesConfigSchema = {
-  select: requiredKey(selectorDecoder).describe(
-    "Tag selector that determines which members may announce a service, for example `public=true`.",
-    "members",
-  ),
-  ...serviceRoutingConfigSchema,
   ...poolSettingsSchema,
 };
+
+/** Separates the routing keys from `pool`, the settings that the pools of all services share. */
+const servicesDecoder = refineDecoder(
+  objectDecoder(servicesConfigSchema),
+  ({ hosts, maxServices, nameTag, ...pool }) => ({ hosts, maxServices, nameTag, pool }),
+);
 
 export const reloadThrottleConfigSchema = {
   quiet: keyWithDefault(durationDecoder(0, minutes(10)), 50).describe(
@@ -213,11 +219,6 @@ export const flapDampingConfigSchema = {
   ),
 };
 
-function collectDefaults<T>(shape: ConfigSchema<T>): T {
-  const pairs = Object.entries<ConfigSchema<T>[keyof T]>(shape);
-  return Object.fromEntries(pairs.map(([field, key]) => [field, key.fallback?.()])) as T;
-}
-
 /** Keys that are common to all kinds of proxy. */
 export const balancerConfigSchema = {
   name: optionalKey(identifierDecoder("a name"), "the value of `kind`").describe(
@@ -235,21 +236,18 @@ export const balancerConfigSchema = {
     listDecoder(objectDecoder(poolConfigSchema), 0, maxPools),
     "none (`services` is then required)",
   ).describe("Server pools to manage in the config file."),
-  services: optionalKey(objectDecoder(servicesConfigSchema), "none").describe(
+  services: optionalKey(servicesDecoder, "none").describe(
     "Creates a pool and a route for each service that members announce with their tags.",
   ),
-  governor: keyWithDefault(
-    objectDecoder(reloadThrottleConfigSchema),
-    collectDefaults(reloadThrottleConfigSchema),
-  ).describe("Settings for debouncing changes and throttling reloads."),
-  guard: keyWithDefault(
-    objectDecoder(poolSafeguardConfigSchema),
-    collectDefaults(poolSafeguardConfigSchema),
-  ).describe("Safeguards against removing too many servers."),
-  damping: keyWithDefault(
-    allowFalseAsDisabled(objectDecoder(flapDampingConfigSchema)),
-    collectDefaults(flapDampingConfigSchema),
-  ).describe("Flap damping settings, or `false` to disable damping."),
+  governor: sectionKey(objectDecoder(reloadThrottleConfigSchema)).describe(
+    "Settings for debouncing changes and throttling reloads.",
+  ),
+  guard: sectionKey(objectDecoder(poolSafeguardConfigSchema)).describe(
+    "Safeguards against removing too many servers.",
+  ),
+  damping: sectionKey(allowFalseAsDisabled(objectDecoder(flapDampingConfigSchema))).describe(
+    "Flap damping settings, or `false` to disable damping.",
+  ),
   checkTimeout: keyWithDefault(durationDecoder(100, minutes(10)), seconds(10)).describe(
     "Timeout for config validation. If the timeout expires, the validation command is killed and the validation is treated as failed.",
   ),
@@ -335,7 +333,7 @@ const commandKeys = {
   confirm: optionalKey(commandLineDecoder, "only the exit status of `reload` is checked").describe(
     "Command that confirms a reload. It must exit with status 0 once the proxy is running the new config.",
   ),
-  line: keyWithDefault(singleLineDecoder("a server line"), "server %n %h weight %w").describe(
+  line: keyWithDefault(serverLineDecoder, "server %n %h weight %w").describe(
     "Format of each server line in the managed block. The supported placeholders are `%n` (member name), `%a` (address), `%p` (port), `%w` (weight) and `%h` (address:port).",
   ),
   emptyLine: keyWithDefault(singleLineDecoder("a line", { empty: true }), "").describe(

@@ -2,14 +2,8 @@ import { type Millis, seconds } from "../../base/units.js";
 import type {
   balancerConfigSchema,
   configSchemaByProxyKind,
-  flapDampingConfigSchema,
-  healthCheckConfigSchema,
   lbTopLevelConfigSchema,
   poolConfigSchema,
-  poolSafeguardConfigSchema,
-  reloadThrottleConfigSchema,
-  serviceRoutingConfigSchema,
-  virtualIpConfigSchema,
 } from "./config-keys.js";
 import type { InferConfig } from "./decode.js";
 
@@ -23,7 +17,7 @@ export type LbConfig = InferConfig<typeof lbTopLevelConfigSchema> & {
 };
 
 /** Configuration of a virtual IP, whose holder the balancers elect through gossip. */
-export type VirtualIpConfig = InferConfig<typeof virtualIpConfigSchema>;
+export type VirtualIpConfig = NonNullable<LbConfig["virtualIp"]>;
 
 /** Returns the virtual IP without its prefix length. */
 export function stripPrefixLength({ address }: Pick<VirtualIpConfig, "address">): string {
@@ -31,22 +25,15 @@ export function stripPrefixLength({ address }: Pick<VirtualIpConfig, "address">)
 }
 
 /** Configuration of one balancer, which manages one config file of one proxy. */
-export type BalancerConfig = Omit<
-  InferConfig<typeof balancerConfigSchema>,
-  "name" | "pools" | "services"
-> & {
+export type BalancerConfig = Omit<InferConfig<typeof balancerConfigSchema>, "name" | "pools"> & {
   readonly name: string;
   readonly proxy: ProxyConfig;
   /** The configured pools, which exclude those of services. Empty if there is only `services`. */
   readonly pools: readonly PoolConfig[];
-  readonly services?: ServicesConfig;
 };
 
 /** Configuration of the services that members announce with their tags. */
-export type ServicesConfig = InferConfig<typeof serviceRoutingConfigSchema> & {
-  /** The settings that the pools of all services share. Its selector matches all their members. */
-  readonly pool: Omit<PoolConfig, "name">;
-};
+export type ServicesConfig = NonNullable<BalancerConfig["services"]>;
 
 export type ProxyKind = keyof typeof configSchemaByProxyKind;
 type ProxyConfigOfKind<Kind extends ProxyKind> = InferConfig<
@@ -60,24 +47,16 @@ export type NginxConfig = ProxyConfigOfKind<"nginx">;
 export type GenericProxyConfig = ProxyConfigOfKind<"command">;
 export type ProxyConfig = HaproxyConfig | NginxConfig | GenericProxyConfig;
 
-export type PoolConfig = Omit<InferConfig<typeof poolConfigSchema>, "name" | "probe"> & {
-  readonly name: string;
-  readonly probe: HealthCheckConfig | undefined;
-};
+export type PoolConfig = InferConfig<typeof poolConfigSchema> & { readonly name: string };
 
 /** Returns how long a server may drain if no deadline was requested for it. */
 export function getDrainLimit({ drainLimit }: PoolConfig): Millis {
   return drainLimit ?? seconds(10);
 }
 
-export type HealthCheckConfig = Omit<
-  InferConfig<typeof healthCheckConfigSchema>,
-  "path" | "type"
-> & {
-  /** Path of the HTTP check, or undefined for a TCP check. */
-  readonly path: string | undefined;
-};
+/** The settings of a health check. `path` is undefined for a TCP check. */
+export type HealthCheckConfig = NonNullable<PoolConfig["probe"]>;
 
-export type ReloadThrottleConfig = InferConfig<typeof reloadThrottleConfigSchema>;
-export type PoolSafeguardConfig = InferConfig<typeof poolSafeguardConfigSchema>;
-export type FlapDampingConfig = InferConfig<typeof flapDampingConfigSchema>;
+export type ReloadThrottleConfig = BalancerConfig["governor"];
+export type PoolSafeguardConfig = BalancerConfig["guard"];
+export type FlapDampingConfig = NonNullable<BalancerConfig["damping"]>;

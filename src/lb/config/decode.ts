@@ -1,3 +1,4 @@
+import { resolve } from "node:path";
 import { findClosestMatch } from "../../base/input/suggest.js";
 import { getJsonField, isObject } from "../../base/json/json-object.js";
 
@@ -8,44 +9,48 @@ export type DecodeResult<T> = T | typeof invalidValue;
 
 export type JsonObject = Readonly<Record<string, unknown>>;
 
-/** The position of a value in the configuration. Also collects the errors and warnings. */
+/** What the decoders of one configuration share. */
+interface DecodeContext {
+  /** Directory against which relative paths are resolved. */
+  readonly baseDir: string;
+  readonly errors: string[];
+  readonly warnings: string[];
+}
+
+/** The position of a value in the configuration, at which errors and warnings are recorded. */
 export class ConfigLocation {
   /** JSON path, such as `balancers[0].pools`. Empty for the root. */
   readonly path: string;
-  /** Directory against which relative paths are resolved. */
-  readonly baseDir: string;
-  readonly #errors: string[];
-  readonly #warnings: string[];
+  readonly #context: DecodeContext;
 
-  constructor(path: string, baseDir: string, errors: string[], warnings: string[] = []) {
+  constructor(path: string, context: DecodeContext) {
     this.path = path;
-    this.baseDir = baseDir;
-    this.#errors = errors;
-    this.#warnings = warnings;
+    this.#context = context;
   }
 
   key(key: string): ConfigLocation {
     const segment = /^[\w-]+$/.test(key) ? key : formatValueForError(key);
-    return this.#child(this.path === "" ? segment : `${this.path}.${segment}`);
+    const path = this.path === "" ? segment : `${this.path}.${segment}`;
+    return new ConfigLocation(path, this.#context);
   }
 
   item(index: number): ConfigLocation {
-    return this.#child(`${this.path}[${index}]`);
+    return new ConfigLocation(`${this.path}[${index}]`, this.#context);
+  }
+
+  resolvePath(path: string): string {
+    return resolve(this.#context.baseDir, path);
   }
 
   /** Records a one-line validation error at this location and returns `invalidValue`. */
   reject(message: string): typeof invalidValue {
-    this.#errors.push(this.path === "" ? message : `${this.path}: ${message}`);
+    this.#context.errors.push(this.path === "" ? message : `${this.path}: ${message}`);
     return invalidValue;
   }
 
   /** Records that the value at this location is accepted but probably misread. */
   warn(message: string): void {
-    this.#warnings.push(`${this.path}: ${message}`);
-  }
-
-  #child(path: string): ConfigLocation {
-    return new ConfigLocation(path, this.baseDir, this.#errors, this.#warnings);
+    this.#context.warnings.push(`${this.path}: ${message}`);
   }
 }
 
@@ -100,6 +105,12 @@ export function keyWithDefault<T>(decoder: Decoder<T>, value: T): KeyBuilder<T> 
   return createKeyBuilder({ decoder, fallback: () => value });
 }
 
+/** Defines a key whose value is an object. If it is absent, all of the object's keys are too. */
+export function sectionKey<T>(decoder: Decoder<T>): KeyBuilder<T> {
+  const location = new ConfigLocation("", { baseDir: "/", errors: [], warnings: [] });
+  return keyWithDefault(decoder, decoder.decode({}, location) as T);
+}
+
 /**
  * Defines an optional key without a default. `whenOmitted` documents the behaviour in its absence.
  */
@@ -142,38 +153,43 @@ export function decodeFields<T>(
   return Object.values(fields).includes(invalidValue) ? invalidValue : (fields as T);
 }
 
-/**
- * Records a validation error for every key that is not in `known`, with a spelling suggestion.
- * Returns true if any key was unknown.
- */
-export function rejectUnknownKeys(
-  object: JsonObject,
+/** Records a validation error for a key that is not in `known`, with a spelling suggestion. */
+export function rejectUnknownKey(
+  key: string,
   known: readonly string[],
   location: ConfigLocation,
-): boolean {
-  const unknown = Object.keys(object).filter((key) => !known.includes(key));
-  for (const key of unknown) {
-    const suggestion = findClosestMatch(key.slice(0, 100), known);
-    const hint =
-      suggestion === undefined
-        ? `; valid keys are ${known.join(", ")}`
-        : `, did you mean "${suggestion}"?`;
-    location.key(key).reject(`unknown key${hint}`);
-  }
-  return unknown.length > 0;
+): void {
+  const suggestion = findClosestMatch(key.slice(0, 100), known);
+  const hint =
+    suggestion === undefined
+      ? `; valid keys are ${known.join(", ")}`
+      : `, did you mean "${suggestion}"?`;
+  location.key(key).reject(`unknown key${hint}`);
+}
+
+/** Accepts the values that satisfy `isValid` as they are. */
+export function guardDecoder<T>(
+  expects: string,
+  isValid: (value: unknown) => value is T,
+): Decoder<T> {
+  return {
+    expects,
+    decode: (value, location) =>
+      isValid(value)
+        ? value
+        : location.reject(`expected ${expects}, got ${formatValueForError(value)}`),
+  };
 }
 
 /** Decodes an object that has only the keys in `schema`. */
-export function objectDecoder<T>(schema: ConfigSchema<T>): Decoder<T> {
-  return {
-    expects: "an object",
-    decode: (value, location) => {
-      if (!isObject(value))
-        return location.reject(`expected an object, got ${formatValueForError(value)}`);
-      const fields = decodeFields(schema, value, location);
-      return rejectUnknownKeys(value, listJsonKeyNames(schema), location) ? invalidValue : fields;
-    },
-  };
+export function objectDecoder<T>(schema: ConfigSchema<T>, expects = "an object"): Decoder<T> {
+  const known = listJsonKeyNames(schema);
+  return refineDecoder(guardDecoder(expects, isObject), (object, location) => {
+    const fields = decodeFields(schema, object, location);
+    const unknown = Object.keys(object).filter((key) => !known.includes(key));
+    for (const key of unknown) rejectUnknownKey(key, known, location);
+    return unknown.length > 0 ? invalidValue : fields;
+  });
 }
 
 /** Decodes an array of `min` to `max` items. */

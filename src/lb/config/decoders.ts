@@ -1,4 +1,3 @@
-import { resolve } from "node:path";
 import { catchOperatorError, runIgnoringOperatorError } from "../../base/errors.js";
 import {
   findMistake,
@@ -6,6 +5,7 @@ import {
   pathRules,
   quoteValue,
 } from "../../base/input/input-mistakes.js";
+import { findSelectorMistake, findTagNameMistake } from "../../base/input/tag-mistakes.js";
 import { formatDuration, parseDuration } from "../../base/time/duration.js";
 import { type Millis, maxTimerDelay } from "../../base/units.js";
 import { isHostPattern, toLowerCaseHost } from "../model/host-names.js";
@@ -14,6 +14,7 @@ import { parseSelector } from "../model/selector.js";
 import {
   type Decoder,
   formatValueForError,
+  guardDecoder,
   invalidValue,
   listDecoder,
   refineDecoder,
@@ -60,25 +61,13 @@ export function numberDecoder(
   };
 }
 
-export const booleanDecoder: Decoder<boolean> = {
-  expects: "true or false",
-  decode: (value, location) =>
-    typeof value === "boolean"
-      ? value
-      : location.reject(`expected true or false, got ${formatValueForError(value)}`),
-};
+export const booleanDecoder = guardDecoder("true or false", (value) => typeof value === "boolean");
 
 /** Decodes one of a fixed set of strings. */
 export function enumDecoder<T extends string>(...choices: readonly T[]): Decoder<T> {
   const quoted = choices.map((choice) => `"${choice}"`);
   const expects = `${quoted.slice(0, -1).join(", ")} or ${quoted.at(-1)}`;
-  return {
-    expects,
-    decode: (value, location) => {
-      const match = choices.find((choice) => choice === value);
-      return match ?? location.reject(`expected ${expects}, got ${formatValueForError(value)}`);
-    },
-  };
+  return guardDecoder(expects, (value): value is T => choices.includes(value as T));
 }
 
 /** Decodes a duration in Go syntax, such as "1.5s". */
@@ -149,6 +138,33 @@ function withValidation(
   );
 }
 
+/** Extends a string decoder to warn about a value that is valid but probably misread. */
+function withWarning(
+  decoder: Decoder<string>,
+  describeMistake: (text: string) => string | undefined,
+): Decoder<string> {
+  return refineDecoder(decoder, (value, location) => {
+    const mistake = describeMistake(value);
+    if (mistake !== undefined) location.warn(`${quoteValue(value)} ${mistake}`);
+    return value;
+  });
+}
+
+export const tagNameDecoder = withWarning(singleLineDecoder("a tag name"), (name) =>
+  /^[\d.]+$/.test(name)
+    ? "looks like a tag value; specify a tag name instead"
+    : findTagNameMistake(name),
+);
+
+const serverLineRules: readonly MistakeRule[] = [
+  [/%[^napwh]/, "has an unknown placeholder; use %n, %a, %p, %w, %h or %%"],
+  [/^(?!.*%[nah])/, "would generate the same line for every server; include %h, or %a and %p"],
+];
+
+export const serverLineDecoder = withWarning(singleLineDecoder("a server line"), (line) =>
+  findMistake(serverLineRules, line.replaceAll("%%", "")),
+);
+
 /** Decodes an identifier that is safe in proxy configs, file names and tags. */
 export function identifierDecoder(label: string): Decoder<string> {
   const expects = `${label} of up to 64 letters, digits, ".", "_" or "-"`;
@@ -174,22 +190,18 @@ const filePathRules: readonly MistakeRule[] = [
 
 /** Decodes a path as it is written, and warns about syntax that paths do not support. */
 function rawPathDecoder(expects: string): Decoder<string> {
-  return refineDecoder(singleLineDecoder(expects), (name, location) => {
-    const mistake = findMistake(filePathRules, name);
-    if (mistake !== undefined) location.warn(`${quoteValue(name)} ${mistake}`);
-    return name;
-  });
+  return withWarning(singleLineDecoder(expects), (name) => findMistake(filePathRules, name));
 }
 
 /** Decodes a path. Relative paths are resolved against the directory of the config file. */
 export function filePathDecoder(expects: string): Decoder<string> {
-  return refineDecoder(rawPathDecoder(expects), (name, { baseDir }) => resolve(baseDir, name));
+  return refineDecoder(rawPathDecoder(expects), (name, location) => location.resolvePath(name));
 }
 
 /** Decodes the path of an executable, or a bare name to look up in PATH. */
 export function executableDecoder(expects: string): Decoder<string> {
-  return refineDecoder(rawPathDecoder(expects), (name, { baseDir }) =>
-    name.includes("/") ? resolve(baseDir, name) : name,
+  return refineDecoder(rawPathDecoder(expects), (name, location) =>
+    name.includes("/") ? location.resolvePath(name) : name,
   );
 }
 
@@ -207,10 +219,24 @@ export const commandLineDecoder: Decoder<readonly string[]> = {
       location,
     );
     if (args === invalidValue) return invalidValue;
+    const mistake = findCommandMistake(args);
+    if (mistake !== undefined) location.warn(mistake);
     const first = executableDecoder("a program").decode(args[0], location.item(0));
     return first === invalidValue ? invalidValue : [first, ...args.slice(1)];
   },
 };
+
+const shellSyntaxPattern = /^(&&|\|\|?|;|\d?>>?(&\d)?)$|^\$\(.*\)$/;
+
+/** Shows only the program and shell operators, because other arguments may be secrets. */
+function findCommandMistake([program = "", ...args]: readonly string[]): string | undefined {
+  const [firstWord = ""] = program.split(" ");
+  if (/ -/.test(program) || /^[^/ ]+ /.test(program))
+    return `${quoteValue(`${firstWord} ...`)} is treated as a single program name; specify each argument as a separate item in the array`;
+  const operator = args.find((argument) => shellSyntaxPattern.test(argument));
+  if (operator === undefined || args.includes("-c")) return undefined;
+  return `${quoteValue(operator)} is shell syntax, but no shell is used; to run a shell, use ["sh", "-c", "COMMAND"]`;
+}
 
 /** Decodes a `[min, max]` pair of durations. */
 export function durationRangeDecoder(decoder: Decoder<Millis>): Decoder<readonly [Millis, Millis]> {
@@ -223,7 +249,7 @@ export function durationRangeDecoder(decoder: Decoder<Millis>): Decoder<readonly
 }
 
 export const selectorDecoder = refineDecoder(
-  singleLineDecoder('a selector such as "role=web"'),
+  withWarning(singleLineDecoder('a selector such as "role=web"'), findSelectorMistake),
   (value, location) => {
     const parsed = catchOperatorError(() => parseSelector(value));
     return parsed instanceof Error ? location.reject(parsed.message) : parsed;
