@@ -2,13 +2,12 @@ import { join } from "node:path";
 import { balancerTagName, isDrainingOrInMaintenance } from "../base/cluster/member.js";
 import { catchOperatorError, getErrorMessage, OperatorError } from "../base/errors.js";
 import { lazyImport } from "../base/lazy-import.js";
-import type { Instant, Millis } from "../base/units.js";
+import type { Millis } from "../base/units.js";
 import type { BalancerConfig, LbConfig } from "./config/config.js";
-import { listPoolSettings } from "./config/service-pools.js";
 import type { ProxyDriver, ProxyDriverDeps } from "./drivers/proxy-driver.js";
 import { createBalancerTaskExecutor, ReloadQueue } from "./executor.js";
 import { ConfigStore } from "./file/config-store.js";
-import { StateDir, StateDirLockedError } from "./file/state-dir.js";
+import { StateDir } from "./file/state-dir.js";
 import type { DrainResponse, LbCommand, LoadBalancerDeps, ReconcilePreview } from "./host.js";
 import type { LbMember, MembershipView } from "./model/state.js";
 import { Balancer, type BalancerResources } from "./reconciler/balancer.js";
@@ -26,12 +25,9 @@ import { VirtualIpController } from "./vip/virtual-ip.js";
 
 /**
  * Reload delay that is added for each balancer ahead of this one in the reload order (see {@link
- * computeStaggerRank}).
+ * listReloadOrder}).
  */
 const staggerStep: Millis = 500;
-
-/** Polling interval while waiting for the state directory lock at startup. */
-const lockRetryInterval: Millis = 50;
 
 /**
  * Number of distinct stagger delays. If there are more balancers than this, several share a delay,
@@ -111,7 +107,7 @@ export class BalancerGroup {
     const { stateDir } = config;
     const isManaging = mode === "manage";
     const directory = isManaging
-      ? await lockStateDir(stateDir, host, host.now() + lockTimeout)
+      ? await StateDir.open(stateDir, host.log, lockTimeout)
       : StateDir.openReadOnly(stateDir, host.log);
     try {
       const opened = new Map<BalancerConfig, BalancerResources>();
@@ -137,20 +133,12 @@ export class BalancerGroup {
     return active.map(({ name }) => name);
   }
 
-  /**
-   * Whether any pool can include the local member. If so, the load balancer can have a server to
-   * configure even in a single-node cluster.
-   */
-  get includesSelf(): boolean {
-    return this.#config.balancers.flatMap(listPoolSettings).some((pool) => pool.includeSelf);
-  }
-
   /** Passes the current cluster view to all balancers. Does not wait for them to reconcile. */
   update(view: MembershipView): void {
     this.#view = view;
-    const names = this.#config.balancers.map(({ name }) => name);
+    const order = listReloadOrder(view, this.#config);
     for (const balancer of this.#balancers) {
-      const rank = computeStaggerRank(view, names, balancer.config.name);
+      const rank = order.indexOf(`${view.self}\n${balancer.config.name}`);
       balancer.update(view, (rank % maxStaggerSlots) * staggerStep);
     }
     this.#updateTrackFile();
@@ -285,23 +273,6 @@ export class BalancerGroup {
   }
 }
 
-async function lockStateDir(
-  path: string,
-  host: LoadBalancerDeps,
-  deadline: Instant,
-): Promise<StateDir> {
-  for (;;) {
-    try {
-      return await StateDir.open(path, host.log);
-    } catch (error) {
-      if (!(error instanceof StateDirLockedError) || host.now() >= deadline) throw error;
-    }
-    await new Promise<void>((resolve) => {
-      host.after(lockRetryInterval, resolve);
-    });
-  }
-}
-
 /**
  * Opens the driver, state store and executor of one balancer. Without `reloads`, the balancer is
  * read-only.
@@ -332,21 +303,17 @@ async function openBalancerResources(
 }
 
 /**
- * Returns the number of balancers that reload before this one when all need to reload at once.
+ * Returns the order in which the cluster's balancers reload when all need to reload at once. Each
+ * entry is a member's name and a balancer's name, separated by a newline.
+ *
  * Every node derives the same order from the member names and `balancer` tags. Staggering avoids
  * disrupting all proxies together, and the first balancer acts as a canary for a bad file.
  */
-function computeStaggerRank(
-  view: MembershipView,
-  localNames: readonly string[],
-  name: string,
-): number {
-  const known = view.members
+function listReloadOrder({ members, self }: MembershipView, { balancers }: LbConfig): string[] {
+  const known = members
     .filter(({ status, tags }) => status === "alive" && tags.has(balancerTagName))
     .flatMap((member) => parseBalancerTag(member).map((balancer) => `${member.name}\n${balancer}`));
-  const all = new Set([...known, ...localNames.map((balancer) => `${view.self}\n${balancer}`)]);
-  const localKey = `${view.self}\n${name}`;
-  return [...all].filter((key) => key < localKey).length;
+  return [...new Set([...known, ...balancers.map(({ name }) => `${self}\n${name}`)])].sort();
 }
 
 function parseBalancerTag(member: LbMember): readonly string[] {

@@ -5,6 +5,7 @@ import { scheduleTimeout } from "../system/timers.js";
 import { BalancerGroup } from "./balancer-group.js";
 import { handleLbQuery, parseLbCommand } from "./cluster/queries.js";
 import type { LbConfig } from "./config/config.js";
+import { listPoolSettings } from "./config/service-pools.js";
 import type { LoadBalancerDeps, ReconcilePreview } from "./host.js";
 import {
   type AgentReport,
@@ -19,7 +20,6 @@ import type { MembershipView } from "./model/state.js";
 import { vipClaimTag } from "./model/vip-claim.js";
 import { WarmUpGate } from "./policy/warm-up.js";
 import { getStatusFilePath, readLbStatus } from "./report/read-status.js";
-import type { LbStatus } from "./report/status.js";
 import { selectWatchedMembers } from "./watched-members.js";
 
 /** The agent that a long-running host follows, in the same process or over RPC. */
@@ -50,7 +50,7 @@ export interface BalancerHostOptions
  */
 export class BalancerHost {
   readonly config: LbConfig;
-  readonly #balancer: BalancerGroup;
+  readonly group: BalancerGroup;
   readonly #deps: LoadBalancerDeps;
   readonly #agent: FollowedAgent | undefined;
   /** Whether the previous process acted on the last member list that it saw. */
@@ -81,28 +81,23 @@ export class BalancerHost {
     const previous = runIgnoringOperatorError(() =>
       readLbStatus(getStatusFilePath(config.stateDir)),
     );
-    const balancer = await BalancerGroup.open(config, deps, mode, lockTimeout);
-    const host = new BalancerHost(config, balancer, deps, agent, previous?.joined === true);
+    const group = await BalancerGroup.open(config, deps, mode, lockTimeout);
+    const host = new BalancerHost(config, group, deps, agent, previous?.joined === true);
     return host;
   }
 
   private constructor(
     config: LbConfig,
-    balancer: BalancerGroup,
+    group: BalancerGroup,
     deps: LoadBalancerDeps,
     agent: FollowedAgent | undefined,
     wasTrusted: boolean,
   ) {
     this.config = config;
-    this.#balancer = balancer;
+    this.group = group;
     this.#deps = deps;
     this.#agent = agent;
     this.#wasTrusted = wasTrusted;
-  }
-
-  /** Names of the managed balancers, excluding those in dry-run mode. */
-  get names(): readonly string[] {
-    return this.#balancer.names;
   }
 
   /** Passes the agent's current report to the balancers. Does not wait for them to reconcile. */
@@ -120,7 +115,7 @@ export class BalancerHost {
     if (accepted !== undefined && this.#recovery !== undefined) this.#hold(accepted, report);
     else {
       if (problem === undefined) this.#accepted = report;
-      this.#balancer.update(toView(report, problem === undefined));
+      this.group.update(toView(report, problem === undefined));
     }
   }
 
@@ -138,7 +133,7 @@ export class BalancerHost {
   ): ReturnType<BalancerGroup["reconcileOnce"]> {
     const problem = this.#findProblem(report);
     if (problem !== undefined) throw new UntrustedMemberListError(problem);
-    return await this.#balancer.reconcileOnce(toView(report, true), timeout);
+    return await this.group.reconcileOnce(toView(report, true), timeout);
   }
 
   /** See {@link BalancerGroup.preview}. A preview changes nothing, so it accepts any member list. */
@@ -148,13 +143,13 @@ export class BalancerHost {
       const reason = memberListProblemDescriptions[problem];
       this.#deps.log.warn({ reason }, "member list may be incomplete; a sync would not apply it");
     }
-    return await this.#balancer.preview(toView(report, true));
+    return await this.group.preview(toView(report, true));
   }
 
   /** Sets the host's tags on the agent, except for those that `current` already contains. */
   async advertise(current?: ReadonlyMap<string, string>): Promise<void> {
     for (const [tag, value] of this.#listTags()) {
-      if (current?.get(tag) !== value) await this.#setTag(tag, value);
+      if (value !== "" && current?.get(tag) !== value) await this.#setTag(tag, value);
     }
   }
 
@@ -163,27 +158,26 @@ export class BalancerHost {
    * virtual IP. Tags that `successor` will set are kept, which avoids a needless failover.
    */
   async withdraw(successor?: BalancerHost): Promise<void> {
-    const tags = this.#listTags();
-    if (successor?.config.virtualIp !== undefined) tags.delete(vipClaimTag);
-    else if (this.config.virtualIp !== undefined) tags.set(vipClaimTag, "");
-    if (successor !== undefined && successor.names.length > 0) tags.delete(balancerTagName);
-    await Promise.all(Array.from(tags.keys(), (tag) => this.#setTag(tag, "")));
+    const kept = successor === undefined ? undefined : successor.#listTags();
+    const removed = [...this.#listTags().keys()].filter((tag) => !kept?.has(tag));
+    await Promise.all(removed.map((tag) => this.#setTag(tag, "")));
   }
 
   /** Returns the response to a load balancing query, or undefined for any other query. */
   handleQuery(name: string, payload: Bytes): string | undefined {
-    return handleLbQuery(this.#balancer, name, payload, this.#deps.now());
+    return handleLbQuery(this.group, name, payload, this.#deps.now());
   }
 
   /** Executes a JSON-encoded command and returns a one-line summary. Throws `OperatorError`. */
   runCommand(json: string): string {
-    return this.#balancer.execute(parseLbCommand(json, this.#deps.now()));
+    return this.group.execute(parseLbCommand(json, this.#deps.now()));
   }
 
   /** Whether one of the balancers routes requests to the local member, which is named `self`. */
   routesToSelf(self: string): boolean {
-    if (!this.#balancer.includesSelf) return false;
-    return this.#balancer.drainStatus(self).some(({ state }) => state !== "out");
+    const pools = this.config.balancers.flatMap(listPoolSettings);
+    if (!pools.some(({ includeSelf }) => includeSelf)) return false;
+    return this.group.drainStatus(self).some(({ state }) => state !== "out");
   }
 
   /** Returns the names of the members that the agent should watch directly. */
@@ -191,14 +185,10 @@ export class BalancerHost {
     return selectWatchedMembers(this.config, members);
   }
 
-  status(): LbStatus {
-    return this.#balancer.status();
-  }
-
   /** Stops reconciling and releases the state directory. The proxies keep their servers. */
   async stop(): Promise<void> {
     this.#cancelRecoveryTimer();
-    await this.#balancer.stop({ isOneShot: this.#agent === undefined });
+    await this.group.stop({ isOneShot: this.#agent === undefined });
   }
 
   #findProblem(report: AgentReport): MemberListProblem | undefined {
@@ -222,7 +212,7 @@ export class BalancerHost {
   /** Passes on the peers of `accepted`. An agent is always right about itself. */
   #hold(accepted: AgentReport, { members, self }: AgentReport): void {
     const peers = listPeers(accepted).filter(({ name }) => name !== self);
-    this.#balancer.update({
+    this.group.update({
       self,
       members: [...members.filter(({ name }) => name === self), ...peers],
       health: { isolated: peers.length > 0, awareness: 0 },
@@ -230,12 +220,12 @@ export class BalancerHost {
     });
   }
 
+  /** Returns the tags that this host is responsible for. */
   #listTags(): Map<string, string> {
-    const tags = new Map([
-      [balancerTagName, this.names.join(",")],
-      [vipClaimTag, this.#claim],
-    ]);
-    return new Map([...tags].filter(([, value]) => value !== ""));
+    const tags = new Map<string, string>();
+    if (this.group.names.length > 0) tags.set(balancerTagName, this.group.names.join(","));
+    if (this.config.virtualIp !== undefined) tags.set(vipClaimTag, this.#claim);
+    return tags;
   }
 
   #publishClaim(claim: string): void {

@@ -48,13 +48,10 @@ export class ReloadQueue {
   }
 
   run(reload: () => Promise<void>): Promise<void> {
-    const previous = withTimeout(
-      this.#last,
-      reloadQueueTimeout,
-      "waiting for another reload",
-      this.#host,
+    const previous = raceTimeout(reloadQueueTimeout, this.#last, (delay, run) =>
+      this.#host.after(delay, run),
     );
-    const result = previous.catch(() => {}).then(reload);
+    const result = previous.then(reload);
     this.#last = result.catch(() => {});
     return result;
   }
@@ -100,7 +97,7 @@ export function createBalancerTaskExecutor(
       await firstObservation.promise;
       return await probe(target, proxy.checkTransport?.(target.pool ?? ""));
     },
-    resolve: host.resolveHosts ?? resolveHosts,
+    resolve: resolveHosts,
     ...(writeAccess && createWriteHandlers(config, proxy, writeAccess, host)),
   };
   return (task, done) => {

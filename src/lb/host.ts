@@ -7,7 +7,6 @@ import type { runHealthCheck } from "./health-check.js";
 import type { DesiredState, ProxyObservation, ProxyPlan } from "./model/state.js";
 import type { TrafficState, Verdict } from "./model/verdict.js";
 import type { PolicyCommand } from "./policy/decision.js";
-import type { resolveHosts } from "./resolve-hosts.js";
 
 /** The services that the load balancer needs from its host process. */
 export interface LoadBalancerDeps {
@@ -29,8 +28,6 @@ export interface LoadBalancerDeps {
   readonly proxies?: (config: BalancerConfig, deps: ProxyDriverDeps) => ProxyDriver;
   /** Replaces {@link runHealthCheck} in tests. */
   readonly probe?: typeof runHealthCheck;
-  /** Replaces {@link resolveHosts} in tests. */
-  readonly resolveHosts?: typeof resolveHosts;
   /** Called after each task, so that crash tests can kill the process between tasks. */
   readonly checkpoint?: (name: string) => void;
 }

@@ -49,7 +49,7 @@ class SidecarHarness {
       this.stop = resolve;
     });
     const balancer: Partial<BalancerGroup> = {
-      ...balancerProps,
+      names: balancerProps.names,
       update: (view) => void this.views.push(view),
       drainStatus: (node) => {
         const known = this.lastView?.members.find(({ name }) => name === node);

@@ -136,12 +136,12 @@ export class LbComponent {
 
   /** Names of the managed balancers, excluding those in dry-run mode. */
   get names(): readonly string[] {
-    return this.#host?.names ?? [];
+    return this.#host?.group.names ?? [];
   }
 
   /** The load balancer's status, or undefined if load balancing is not configured. */
   get status(): LbStatus | undefined {
-    return this.#host?.status();
+    return this.#host?.group.status();
   }
 
   /**

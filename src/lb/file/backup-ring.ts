@@ -14,20 +14,14 @@ export class BackupRing {
   readonly #capacity: number;
   readonly #disk: FileSystemOps;
   /** File names of the backups, oldest first. */
-  #names: readonly string[];
+  #names: readonly string[] = [];
   /** The last known good contents. They are cached, because every reconciliation reads them. */
   lastGood: Buffer | undefined;
 
-  private constructor(
-    directory: string,
-    capacity: number,
-    disk: FileSystemOps,
-    names: readonly string[],
-  ) {
+  private constructor(directory: string, capacity: number, disk: FileSystemOps) {
     this.#directory = directory;
-    this.#capacity = Math.max(1, capacity);
+    this.#capacity = capacity;
     this.#disk = disk;
-    this.#names = names;
   }
 
   static async open(directory: string, capacity: number, disk: FileSystemOps): Promise<BackupRing> {
@@ -38,7 +32,8 @@ export class BackupRing {
     }
     const names = entries.filter((entry) => /^\d{6,}-(good|found)$/.test(entry));
     names.sort((a, b) => Number.parseInt(a, 10) - Number.parseInt(b, 10));
-    const ring = new BackupRing(directory, capacity, disk, names);
+    const ring = new BackupRing(directory, capacity, disk);
+    ring.#names = names;
     ring.lastGood = await ring.#readBackup(names.findLast(isGood));
     return ring;
   }

@@ -1,19 +1,19 @@
 import { link, mkdir, readdir, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { getErrorMessage, OperatorError } from "../../base/errors.js";
-import { isNonNegativeInteger, isObject, tryParseJsonObject } from "../../base/json/json-object.js";
-import { parseFirstJsonValue } from "../../base/json/json-value.js";
+import { setTimeout as sleep } from "node:timers/promises";
+import { OperatorError } from "../../base/errors.js";
+import { isNonNegativeInteger, tryParseJsonObject } from "../../base/json/json-object.js";
 import type { StructuredLogger } from "../../base/log.js";
-import { formatSystemError } from "../../base/system-errors.js";
+import type { Instant, Millis } from "../../base/units.js";
 import { isPidRunning } from "../../system/process-group.js";
 import { readProcessIdentity } from "../../system/processes.js";
 import type { StateStore } from "../model/state-store.js";
 import { computeShortHash } from "../model/text-hash.js";
 import { ignoreErrorCode, nodeFileSystem, readFileIfExists, toFileSystemError } from "./disk.js";
-import { StateFileWriter } from "./state-file-writer.js";
+import { readStateFile, StateFile } from "./state-file.js";
 
-/** Format version of the state files. Files in any other format are discarded and rebuilt. */
-const format = 1;
+/** Polling interval while another process holds the lock. */
+const lockRetryInterval: Millis = 50;
 
 /**
  * The directory that holds the load balancer's persistent state, locked by one process at a time.
@@ -24,7 +24,7 @@ export class StateDir {
   /** Releases the lock. Undefined in read-only mode. */
   readonly #unlock: (() => Promise<void>) | undefined;
   readonly #log: StructuredLogger;
-  readonly #writers: StateFileWriter[] = [];
+  readonly #files: StateFile[] = [];
 
   private constructor(path: string, log: StructuredLogger, unlock?: () => Promise<void>) {
     this.path = path;
@@ -33,13 +33,17 @@ export class StateDir {
   }
 
   /**
-   * Creates the directory with mode 0700 and locks it. Throws StateDirLockedError if another
-   * process holds the lock, and OperatorError on I/O errors.
+   * Creates the directory with mode 0700 and locks it. Throws OperatorError on I/O errors, or if
+   * another process still holds the lock after `lockTimeout`.
    */
-  static async open(path: string, log: StructuredLogger): Promise<StateDir> {
+  static async open(
+    path: string,
+    log: StructuredLogger,
+    lockTimeout: Millis = 0,
+  ): Promise<StateDir> {
     try {
       await mkdir(path, { recursive: true, mode: 0o700 });
-      return new StateDir(path, log, await lockDirectory(path));
+      return new StateDir(path, log, await lockDirectory(path, performance.now() + lockTimeout));
     } catch (error) {
       const prefix = `cannot use state directory ${path}`;
       throw toFileSystemError(prefix, error, '; set "state_dir" to a writable directory');
@@ -75,66 +79,22 @@ export class StateDir {
     return first;
   }
 
-  /**
-   * Loads a value saved by an earlier run. Returns undefined if the file is missing or unreadable.
-   */
-  async #load(path: string): Promise<unknown> {
-    try {
-      const bytes = await readFileIfExists(nodeFileSystem, path);
-      if (bytes === undefined) return undefined;
-      const stored: unknown = parseFirstJsonValue(bytes.toString("utf8"));
-      if (isObject(stored) && stored.format === format) return stored.value;
-      this.#log.warn({ path }, "ignoring state file in an unsupported format");
-    } catch (error) {
-      this.#log.warn({ path, error: getErrorMessage(error) }, "ignoring unreadable state file");
-    }
-    return undefined;
-  }
-
-  /** Opens a write-behind state store. Failures of its background writes are only logged. */
   async openStore(name: string): Promise<StateStore> {
     const path = join(this.path, `${name}.json`);
-    const stored = await this.#load(path);
-    const values = new Map(
-      typeof stored === "object" && stored !== null ? Object.entries(stored) : [],
-    );
-    const writer =
-      this.#unlock &&
-      new StateFileWriter(
-        path,
-        () => `${JSON.stringify({ format, value: Object.fromEntries(values) })}\n`,
-        (cause) => {
-          const error = `cannot write ${path}: ${formatSystemError(cause)}`;
-          this.#log.warn({ error }, "failed to save balancer state");
-        },
-      );
-    if (writer !== undefined) this.#writers.push(writer);
-    return {
-      read: (key) => values.get(key),
-      write: (key, value) => {
-        if (JSON.stringify(values.get(key)) === JSON.stringify(value)) return;
-        values.set(key, value);
-        writer?.markChanged();
-      },
-      flushSync: () => {
-        try {
-          writer?.flushSync();
-        } catch (error) {
-          throw toFileSystemError(`cannot write ${path}`, error);
-        }
-      },
-    };
+    const values = await readStateFile(path, this.#log);
+    if (this.#unlock === undefined)
+      return { read: (key) => values.get(key), write: (key, value) => values.set(key, value) };
+    const file = new StateFile(path, values, this.#log);
+    this.#files.push(file);
+    return file;
   }
 
   /** Flushes pending writes and releases the lock. */
   async close(): Promise<void> {
-    for (const writer of this.#writers) await writer.waitForWrites();
+    for (const file of this.#files) await file.writing;
     await this.#unlock?.();
   }
 }
-
-/** Thrown when another process holds the lock on the state directory. */
-export class StateDirLockedError extends OperatorError {}
 
 /** Maximum number of lock attempts. Each concurrent contender can make one attempt fail. */
 const maxLockAttempts = 100;
@@ -149,20 +109,20 @@ let lockCounter = 0;
  * creating the next file and only then removes the older ones, so it never removes a lock that is
  * newer than its own.
  *
- * Returns a function that releases the lock. Throws {@link StateDirLockedError} if a running
- * process holds it.
+ * Returns a function that releases the lock. Throws OperatorError if a running process still holds
+ * it at `deadline`.
  */
-async function lockDirectory(directory: string): Promise<() => Promise<void>> {
+async function lockDirectory(directory: string, deadline: Instant): Promise<() => Promise<void>> {
   lockCounter += 1;
   // Write the contents first and hard-link the file into place, because an empty lock file would
   // look released.
   const tempPath = join(directory, `.lock-${process.pid}-${lockCounter}`);
   const started = (await readProcessIdentity(process.pid)) ?? "";
-  await writeFile(tempPath, JSON.stringify({ pid: process.pid, started }), { mode: 0o600 });
   try {
     for (let attempt = 0; attempt < maxLockAttempts; attempt += 1) {
-      const number = await nextLockNumber(directory);
+      const number = await nextLockNumber(directory, deadline);
       const path = join(directory, `lock-${number}`);
+      await writeFile(tempPath, JSON.stringify({ pid: process.pid, started }), { mode: 0o600 });
       const isLinked = await link(tempPath, path).then(() => true, ignoreErrorCode("EEXIST"));
       if (!isLinked) continue;
       const lockNumbers = await listLockNumbers(directory);
@@ -188,18 +148,18 @@ async function lockDirectory(directory: string): Promise<() => Promise<void>> {
   );
 }
 
-/**
- * Returns the next lock number. Throws StateDirLockedError if the owner of the newest lock is still
- * running.
- */
-async function nextLockNumber(directory: string): Promise<number> {
-  const newest = Math.max(0, ...(await listLockNumbers(directory)));
-  const bytes = await readFileIfExists(nodeFileSystem, join(directory, `lock-${newest}`));
-  const { pid, started } = tryParseJsonObject(bytes?.toString("utf8") ?? "") ?? {};
-  if (!isNonNegativeInteger(pid) || pid === 0 || !(await isOwnerRunning(pid, started)))
-    return newest + 1;
-  const message = `${directory} is in use by process ${pid}; use a separate state_dir for each process`;
-  throw new StateDirLockedError(message);
+/** Waits until the owner of the newest lock has released it or exited, and returns the next number. */
+async function nextLockNumber(directory: string, deadline: Instant): Promise<number> {
+  for (;;) {
+    const newest = Math.max(0, ...(await listLockNumbers(directory)));
+    const bytes = await readFileIfExists(nodeFileSystem, join(directory, `lock-${newest}`));
+    const { pid, started } = tryParseJsonObject(bytes?.toString("utf8") ?? "") ?? {};
+    if (!isNonNegativeInteger(pid) || pid === 0 || !(await isOwnerRunning(pid, started)))
+      return newest + 1;
+    const message = `${directory} is in use by process ${pid}; use a separate state_dir for each process`;
+    if (performance.now() >= deadline) throw new OperatorError(message);
+    await sleep(lockRetryInterval);
+  }
 }
 
 async function listLockNumbers(directory: string): Promise<number[]> {

@@ -224,12 +224,11 @@ export class VirtualIpElection {
     const term = getNextElectionTerm([this.#term, ...peers.map((peer) => peer.term)]);
     if (now < this.#preferredUntil)
       return { state: "taking", term, reason: 'this node was selected with "gossipd lb prefer"' };
-    const holdDownUntil = this.#holdDownUntil();
-    const claimState = now < holdDownUntil ? "held" : "ready";
+    const claimState = now < this.#holdDownUntil() ? "held" : "ready";
     const vacancy = this.#checkVacancy(input, peers, claimState);
-    if (vacancy.reason === undefined) {
+    if (!vacancy.isVacant) {
       this.#vacantSince = undefined;
-      return this.#decision(claimState, vacancy.instead);
+      return this.#decision(claimState, vacancy.reason);
     }
     this.#vacantSince ??= now;
     const rank = this.#rank(input.view.self, claimState, peers);
@@ -253,41 +252,34 @@ export class VirtualIpElection {
     return last + computeBackoff([holdDown, maxHoldDown], this.#losses.length - 1);
   }
 
-  /**
-   * Checks whether the virtual IP can be taken over. If so, returns the `reason` for the takeover.
-   * If not, `reason` is undefined and `instead` explains why.
-   */
+  /** Checks whether the virtual IP can be taken over, and explains why or why not. */
   #checkVacancy(
     { failedChecks, holderFailedChecks }: ElectionInput,
     peers: readonly Claimant[],
     claimState: "ready" | "held",
-  ): { readonly reason: string } | { readonly reason: undefined; readonly instead: string } {
+  ): { readonly isVacant: boolean; readonly reason: string } {
     const holder = this.holder;
-    const occupied = (instead: string) => ({ reason: undefined, instead });
+    const vacant = (reason: string) => ({ isVacant: true, reason });
+    const occupied = (reason: string) => ({ isVacant: false, reason });
     const isUnreachable = failedChecks !== undefined && failedChecks >= failureThreshold;
     if (holder === undefined) {
       // The last holder has released the address, so there is no need to wait for failed checks.
       const last = peers.toSorted(compareVipClaims)[0];
-      if (last !== undefined && last.term > this.#term && last.status === "alive") {
-        return { reason: `${last.name} released the address` };
-      }
-      return isUnreachable
-        ? { reason: "the virtual IP is not assigned to any member" }
-        : occupied(
-            failedChecks === 0
-              ? "the virtual IP is in use, but no member has claimed it"
-              : "checking whether the virtual IP is in use",
-          );
+      if (last !== undefined && last.term > this.#term && last.status === "alive")
+        return vacant(`${last.name} released the address`);
+      if (isUnreachable) return vacant("the virtual IP is not assigned to any member");
+      if (failedChecks !== 0) return occupied("checking whether the virtual IP is in use");
+      return occupied("the virtual IP is in use, but no member has claimed it");
     }
     const { name, status, suspected } = holder;
-    if (holder.state === "yields") return { reason: `${name} is handing over the virtual IP` };
+    if (holder.state === "yields") return vacant(`${name} is handing over the virtual IP`);
     if (!isUnreachable) {
       if (!isSuspectOrDown(holder)) return occupied(`${name} holds the virtual IP`);
       return occupied(
         `${name} is ${suspected ? "suspect" : status}, but the virtual IP is still responding`,
       );
     }
-    if (isSuspectOrDown(holder)) return { reason: `${name} is down` };
+    if (isSuspectOrDown(holder)) return vacant(`${name} is down`);
     if (holderFailedChecks < failureThreshold)
       return occupied(`${name} holds the virtual IP but is unreachable from this node`);
     // Do not take over during hold-down. If only this node cannot reach the holder, the address
@@ -296,7 +288,7 @@ export class VirtualIpElection {
       return occupied(
         `${name} is not responding, but this node recently lost the virtual IP and must wait before taking over`,
       );
-    return { reason: `${name} is not responding` };
+    return vacant(`${name} is not responding`);
   }
 
   /**

@@ -36,7 +36,11 @@ export class VirtualIpController {
   readonly #ip: string;
   readonly #election: VirtualIpElection;
   #view: MembershipView | undefined;
-  #decision: ElectionDecision | undefined;
+  #decision: ElectionDecision = {
+    state: "waiting",
+    reason: "waiting for the member list",
+    term: 0,
+  };
   #error: string | undefined;
   #publishedClaim = "";
   #since: string;
@@ -82,8 +86,8 @@ export class VirtualIpController {
       holderFailedChecks: this.#holderFailedChecks,
     });
     const { state, reason, term } = decision;
-    const isStateChange = state !== (this.#decision?.state ?? "waiting");
-    const isChanged = isStateChange || reason !== this.#decision?.reason;
+    const isStateChange = state !== this.#decision.state;
+    const isChanged = isStateChange || reason !== this.#decision.reason;
     this.#decision = decision;
     if (isStateChange) this.#since = this.#deps.host.wallClock();
     if (isChanged) this.#deps.onStatusChange();
@@ -96,17 +100,14 @@ export class VirtualIpController {
    * preference.
    */
   prefer(node: string | undefined): string {
-    const self = this.#view?.self;
-    const isLocal = node === self;
-    if (node === undefined) {
-      this.#election.prefer(this.#deps.host.now(), "none");
-      return `preference for ${this.#ip} cleared`;
-    }
-    this.#election.prefer(this.#deps.host.now(), isLocal ? "local" : "peer");
+    const isLocal = node === this.#view?.self;
+    const holder = isLocal ? "local" : "peer";
+    this.#election.prefer(this.#deps.host.now(), node === undefined ? "none" : holder);
+    if (node === undefined) return `preference for ${this.#ip} cleared`;
     if (!isLocal) return `yielding ${this.#ip} to ${node}`;
     if (this.#deps.address.isAssigned()) return `already holds ${this.#ip}`;
     this.evaluate();
-    const { state, reason = "waits" } = this.#decision ?? {};
+    const { state, reason } = this.#decision;
     if (state === "taking") return `taking over ${this.#ip}`;
     throw new OperatorError(`cannot take over ${this.#ip}: ${reason}`);
   }
@@ -116,7 +117,7 @@ export class VirtualIpController {
    * already doing so.
    */
   isTakingOverFrom(node: string): boolean {
-    const isEligible = ["ready", "held", "taking", "holds"].includes(this.#decision?.state ?? "");
+    const isEligible = ["ready", "held", "taking", "holds"].includes(this.#decision.state);
     const peer = this.#peerClaimants().find(({ name }) => name === node);
     return (
       isEligible && peer !== undefined && holdsVirtualIp(peer.state) && peer.status !== "failed"
@@ -124,11 +125,7 @@ export class VirtualIpController {
   }
 
   status(): VirtualIpStatus {
-    const {
-      state = "waiting",
-      reason = "waiting for the member list",
-      term,
-    } = this.#decision ?? {};
+    const { state, reason, term } = this.#decision;
     const holds = holdsVirtualIp(state);
     const peer = this.#election.holder;
     const local = { name: this.#view?.self, term: holds ? term : undefined };
