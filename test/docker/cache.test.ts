@@ -125,7 +125,8 @@ test("doctor on the balancer host reports each node's problem and a suggested fi
     }
   }
   expect(report).toContain("HAProxy returns 503");
-  expect(report).toContain("no member is ready: cache1 (starting)");
+  // The balancer has verdicts only once its warm-up has ended.
+  expect(report).toMatch(/no member is (serving: cache1 is pending|ready: cache1 \(starting\))/);
   recordResult({
     stack: "cache",
     scenario: "All four nodes misconfigured",

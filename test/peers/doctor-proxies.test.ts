@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { freshIp, freshNet } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
+import { createHaproxyInspector } from "../../src/doctor/balancer/haproxy.js";
 import { Agent, runCli, waitForMemberStatuses } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 import { Haproxy } from "../traffic/support/haproxy.js";
@@ -140,6 +141,29 @@ describe.skipIf(missing.length > 0)("doctor with a managed HAProxy", () => {
     );
   });
 
+  test("leaves the live servers of a managed backend to a balancer that is in sync", async () => {
+    const { config: file } = haproxy.layout;
+    const text = readFileSync(file, "utf8").replace(
+      /^backend web$/m,
+      "$&\n  server extra 127.0.0.1:1 disabled",
+    );
+    const copy = join(directory, "drifted.cfg");
+    writeFileSync(copy, text);
+    const context = {
+      file: copy,
+      proxy: { kind: "haproxy" },
+      pools: ["web"],
+      reloadRemedy: "",
+    } as const;
+    const findDrift = async (isInSync: boolean): Promise<string | undefined> => {
+      const inspector = await createHaproxyInspector({ ...context, isInSync }, text);
+      const findings = await inspector.checkProcess(undefined);
+      return findings.find(({ check }) => check === "reload")?.found;
+    };
+    expect(await findDrift(false)).toContain("web/extra is on disk but not loaded");
+    expect(await findDrift(true)).toBe("the live servers match the file");
+  });
+
   test("names the host whose service is not listening", async () => {
     await web.child.kill();
     try {
@@ -202,7 +226,9 @@ describe.skipIf(missing.length > 0)("doctor with a managed HAProxy", () => {
   test("suggests running 'gossipd ready' when the last member of a pool is drained", async () => {
     await web1.cli(["tags", "-set", "state=draining"]);
     await eventually("it is drained", async () =>
-      formatFindings(await diagnoseRunning()).includes("web1 (draining)"),
+      formatFindings(await diagnoseRunning()).includes(
+        "no member is serving: web1 is out (drain requested)",
+      ),
     );
     expect(formatFindings(await diagnoseRunning())).toContain(
       `gossipd ready -rpc-addr=${lb.rpc} web1`,

@@ -149,9 +149,6 @@ async function checkBalancerProxy(
 ): Promise<readonly Finding[]> {
   const { file, name, proxy, template } = balancer;
   if (proxy.kind !== "command") {
-    const pools = template === undefined ? balancer.pools.map((pool) => pool.name) : [];
-    const hasServices = balancer.services !== undefined;
-    const needsServiceBlocks = hasServices && template === undefined;
     const reload = "check the pending reload: gossipd lb status";
     const emptyCause =
       "gossipd has not added any servers; see the pool and member checks for this balancer";
@@ -163,9 +160,8 @@ async function checkBalancerProxy(
         untrustedSources,
         isInSync,
         isGenerated: template !== undefined,
-        pools,
-        hasServices,
-        needsServiceBlocks,
+        pools: balancer.pools.map((pool) => pool.name),
+        hasServices: balancer.services !== undefined,
         reloadRemedy: reload,
         emptyCause,
       },

@@ -1,6 +1,6 @@
 import { stat } from "node:fs/promises";
 import { normalizeIp } from "../../base/cluster/address.js";
-import { asOperatorErrorOrRethrow } from "../../base/errors.js";
+import { asOperatorErrorOrRethrow, runIgnoringOperatorError } from "../../base/errors.js";
 import { requireServiceBlocks } from "../../lb/drivers/haproxy/blocks/service-blocks.js";
 import { parseBindAddresses } from "../../lb/drivers/haproxy/config/binds.js";
 import {
@@ -161,10 +161,9 @@ function checkServerDrift(
   live: Map<string, string>,
 ): readonly Finding[] {
   const { file, loaded, parsed, reloadRemedy } = context;
-  const onDisk = new Map(
-    listDeclaredServers(parsed).map((server) => [`${server.backend}/${server.name}`, server]),
-  );
-  const backends = new Set(parsed.backends.map(({ name }) => name));
+  const backends = listUnconfirmedBackends(context);
+  const declared = listDeclaredServers(parsed).filter(({ backend }) => backends.has(backend));
+  const onDisk = new Map(declared.map((server) => [`${server.backend}/${server.name}`, server]));
   const differences = [
     ...[...onDisk.keys()]
       .filter((name) => !live.has(name))
@@ -182,6 +181,21 @@ function checkServerDrift(
     cause: "HAProxy was not reloaded after the file changed, or the reload failed",
     remedy: [reloadRemedy, "if the reload has no effect, check HAProxy's log"],
   });
+}
+
+/**
+ * Returns the backends for which no balancer has confirmed the live servers. Those of a managed
+ * backend may differ from the file on purpose, for example while a removed server drains.
+ */
+function listUnconfirmedBackends(context: ProcessCheckContext): ReadonlySet<string> {
+  const { file, hasServices, isGenerated, isInSync, parsed, pools } = context;
+  const names = parsed.backends.map(({ name }) => name);
+  if (!isInSync) return new Set(names);
+  const locations = runIgnoringOperatorError(() =>
+    parsed.locatePools(pools, file, isGenerated, hasServices),
+  );
+  const managed = new Set(locations?.map(({ section }) => section.name));
+  return new Set(names.filter((name) => !managed.has(name)));
 }
 
 async function checkMasterSocket(
@@ -220,6 +234,8 @@ async function checkWithoutSocket(context: ProcessCheckContext): Promise<void> {
     running.skip("not checked: the configuration has no stats socket", { remedy: hint });
   } else if (proxies[0] !== undefined) {
     running.ok(`running (PID ${proxies[0].pid})`);
+    // The driver knows which changes to the file need a reload.
+    if (isInSync) return;
     const { mtimeMs: modifiedAt } = await stat(file);
     const startTimes = await Promise.all(proxies.map(({ pid }) => readProcessStartTime(pid)));
     const newest = Math.max(...startTimes.map((time) => time ?? 0));

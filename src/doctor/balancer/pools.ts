@@ -1,15 +1,15 @@
-import { pluralize } from "../../base/text/format-text.js";
+import { formatTruncatedList, pluralize } from "../../base/text/format-text.js";
 import { shellQuoteIfNeeded } from "../../base/text/shell-words.js";
 import type { BalancerConfig, PoolConfig } from "../../lb/config/config.js";
 import { matchesSelector } from "../../lb/model/selector.js";
 import type { MembershipView } from "../../lb/model/state.js";
-import { summarizeVerdicts } from "../../lb/model/verdict.js";
+import { formatVerdict, summarizeVerdicts } from "../../lb/model/verdict.js";
 import {
   indexMembersByName,
   type PoolCandidate,
   PoolCandidates,
 } from "../../lb/policy/candidates.js";
-import type { BalancerStatus } from "../../lb/report/status.js";
+import { type BalancerStatus, listMembersWithoutServer } from "../../lb/report/status.js";
 import {
   createHostRemediationStep,
   type Finding,
@@ -24,8 +24,8 @@ const restartRemedy =
   "restart them, for example with docker start, docker compose up -d or systemctl start";
 
 /**
- * Checks that the pool has at least one ready member, and reports why members were rejected. `status`
- * has the verdicts of a running balancer. Without it, only the members' tags can be checked.
+ * Checks that a member serves the pool, and reports why members were rejected. `status` has the
+ * verdicts of a running balancer. Without verdicts, only the members' tags can be checked.
  */
 export async function checkPool(
   balancer: BalancerConfig,
@@ -61,20 +61,39 @@ export async function checkPool(
   const applicationFindings = await Promise.all(
     starting.map(({ node }) => deps.applications.reportOnce(node)),
   );
-  if (ready.length === 0) {
-    const states = poolMembers
-      .map(({ node, requestedState }) => `${node} (${requestedState})`)
-      .join(", ");
-    findings.fail(
-      `no member is ready: ${states}`,
-      explainNotReady(poolMembers, applicationFindings),
-    );
+  const details =
+    ready.length > 0
+      ? { remedy: "gossipd lb status" }
+      : explainNotReady(poolMembers, applicationFindings);
+  // A balancer puts nothing in rotation during its warm-up or in a dry run.
+  if (status !== undefined && status.version !== null && !status.dryRun)
+    reportVerdicts(pool.name, status, details, findings);
+  else if (ready.length > 0) findings.okIfNoProblems(`${pluralize(ready.length, "member")} ready`);
+  else {
+    const states = poolMembers.map(({ node, requestedState }) => `${node} (${requestedState})`);
+    findings.fail(`no member is ready: ${states.join(", ")}`, details);
   }
-  const servers = status?.pools.find(({ name }) => name === pool.name)?.servers;
-  const summary = servers
-    ? summarizeVerdicts(servers)
-    : `${pluralize(ready.length, "member")} ready`;
-  return [...applicationFindings.flat(), ...findings.okIfNoProblems(summary)];
+  return [...applicationFindings.flat(), ...findings.all];
+}
+
+/** Fails with `details` unless the balancer's verdict for one of the pool's members is "serving". */
+function reportVerdicts(
+  pool: string,
+  status: BalancerStatus,
+  details: FindingDetails,
+  findings: FindingCollector,
+): readonly Finding[] {
+  const members = [
+    ...(status.pools.find(({ name }) => name === pool)?.servers ?? []),
+    ...listMembersWithoutServer(status).filter((member) => member.pool === pool),
+  ];
+  if (members.some(({ verdict }) => verdict === "serving"))
+    return findings.okIfNoProblems(summarizeVerdicts(members));
+  // The checks of the proxy and the balancer report why nothing is known.
+  if (members.every(({ verdict }) => verdict === "unknown"))
+    return findings.skip("the balancer does not know whether a member is serving");
+  const list = members.map((member) => `${member.node} is ${formatVerdict(member)}`);
+  return findings.fail(`no member is serving: ${formatTruncatedList(list, 8)}`, details);
 }
 
 /**

@@ -17,14 +17,12 @@ export interface ProxyCheckContext {
    */
   readonly untrustedSources?: readonly string[] | undefined;
   readonly checkTimeout: number;
-  /** Pools that need a managed block in the file. Empty if no markers are required. */
+  /** The pools of the managing balancer. Each needs a managed block, unless the file is generated. */
   readonly pools: readonly string[];
   /** Whether the whole file is generated from a template. */
   readonly isGenerated?: boolean;
   /** Whether the balancer has the `services` key. */
   readonly hasServices?: boolean;
-  /** Whether the file needs the managed blocks of the `services` key. */
-  readonly needsServiceBlocks?: boolean;
   /** Reload instruction to show in remedies. */
   readonly reloadRemedy: string;
   /** Cause to report if a pool that should have been populated has no servers. */

@@ -184,11 +184,12 @@ function explainValidationError(
 function checkMarkers(
   inspection: ProxyInspector,
   text: string,
-  { needsServiceBlocks, pools, proxy }: ProxyCheckContext,
+  { hasServices, isGenerated, pools, proxy }: ProxyCheckContext,
   findings: FindingCollector,
 ): void {
   const { group } = proxyKinds[proxy.kind];
-  const markerError = pools.length > 0 && catchOperatorError(inspection.validateMarkers);
+  const needsPoolBlocks = pools.length > 0 && !isGenerated;
+  const markerError = needsPoolBlocks && catchOperatorError(inspection.validateMarkers);
   if (markerError instanceof Error) {
     findings.fail(markerError.message, {
       cause: "gossipd only edits the block between the begin and end markers",
@@ -198,6 +199,7 @@ function checkMarkers(
       ),
     });
   }
+  const needsServiceBlocks = hasServices && !isGenerated;
   const serviceError = needsServiceBlocks && catchOperatorError(inspection.validateServiceBlocks);
   if (serviceError instanceof Error) {
     findings.fail(serviceError.message, {
@@ -205,7 +207,7 @@ function checkMarkers(
       remedy: "correct the markers in the file; the balancer retries automatically",
     });
   }
-  if (pools.length > 0 || needsServiceBlocks) return;
+  if (needsPoolBlocks || needsServiceBlocks) return;
   const countMarkers = (word: string): number =>
     text.match(new RegExp(`^[ \\t]*# gossipd ${word}\\b`, "gm"))?.length ?? 0;
   const [begins, ends] = [countMarkers("begin"), countMarkers("end")];
