@@ -166,7 +166,6 @@ export class BalancerGroup {
    * rendered.
    */
   async preview(view: MembershipView): Promise<readonly ReconcilePreview[]> {
-    this.#view = view;
     const previews = [];
     for (const balancer of this.#balancers) previews.push(await balancer.preview(view));
     return previews;

@@ -1,4 +1,4 @@
-import { link, mkdir, readdir, rename, rm, writeFile } from "node:fs/promises";
+import { link, mkdir, readdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { OperatorError } from "../../base/errors.js";
@@ -9,7 +9,13 @@ import { isPidRunning } from "../../system/process-group.js";
 import { readProcessIdentity } from "../../system/processes.js";
 import type { StateStore } from "../model/state-store.js";
 import { computeShortHash } from "../model/text-hash.js";
-import { ignoreErrorCode, nodeFileSystem, readFileIfExists, toFileSystemError } from "./disk.js";
+import {
+  ignoreErrorCode,
+  nodeFileSystem,
+  readFileIfExists,
+  renameIntoPlace,
+  toFileSystemError,
+} from "./disk.js";
 import { readStateFile, StateFile } from "./state-file.js";
 
 /** Polling interval while another process holds the lock. */
@@ -133,12 +139,10 @@ async function lockDirectory(directory: string, deadline: Instant): Promise<() =
       for (const older of lockNumbers.filter((candidate) => candidate < number)) {
         await rm(join(directory, `lock-${older}`), { force: true });
       }
-      return async () => {
-        // Release the lock by emptying the file instead of deleting it, so that its number is never
-        // reused.
-        await writeFile(tempPath, "{}", { mode: 0o600 });
-        await rename(tempPath, path);
-      };
+      // Release the lock by emptying the file instead of deleting it, so that its number is never
+      // reused.
+      const writeReleased = (temporary: string) => writeFile(temporary, "{}", { mode: 0o600 });
+      return () => renameIntoPlace(nodeFileSystem, path, writeReleased);
     }
   } finally {
     await rm(tempPath, { force: true });
