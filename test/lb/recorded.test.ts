@@ -1,13 +1,12 @@
 import { expect, test } from "vitest";
-import { seconds } from "../../src/base/units.js";
-import { ChaosScenario } from "./support/chaos-scenario.js";
-import { createSyncedBalancer, type VirtualBalancer } from "./support/virtual-balancer.js";
-
-/** Members that never change. They are recorded only when they are not alive. */
-const stableMembers = ["web1", "web2", "web3"];
+import { History } from "./support/history.js";
+import { createChaosProfile } from "./support/history-profiles.js";
+import type { VirtualBalancer } from "./support/virtual-balancer.js";
 
 /** Records the balancer's decisions and its changes to the file and the proxy, with timestamps. */
 function record(harness: VirtualBalancer): string[] {
+  // The initial members never change, and are recorded only when they are not alive.
+  const stableMembers = [...harness.members.keys()];
   const lines: string[] = [];
   const startedAt = harness.host.now();
   const append = (entry: string): void => {
@@ -57,12 +56,11 @@ test.for([
 ])(
   "the balancer's actions in a seeded chaos scenario match the snapshot file (SEED=$seed)",
   async ({ seed, runtime }) => {
-    const harness = await createSyncedBalancer(stableMembers, {}, runtime);
-    const lines = record(harness);
-    const history = new ChaosScenario(harness, seed, seconds(60));
+    const history = await History.start(createChaosProfile(runtime), seed);
+    const lines = record(history.world.harness);
     for (let step = 0; step < 80; step += 1) {
-      await history.step();
-      lines.push(`# ${history.steps.splice(0).join(", ")}`);
+      const description = await history.step();
+      lines.push(`# ${description}`);
     }
     await expect(`${lines.join("\n")}\n`).toMatchFileSnapshot(`recorded/${seed}.txt`);
   },

@@ -2,7 +2,9 @@ import { SeededRandom } from "../../src/base/random.js";
 import { type Millis, seconds } from "../../src/base/units.js";
 import type { SimProcess } from "../../src/sim/engine/sim-process.js";
 import { timingProfiles } from "../../src/swim/config.js";
-import { BalancerSimulation } from "./balancer-simulation.js";
+import type { GossipCluster } from "../lb/support/gossip-cluster.js";
+import { enableProbes, listWebServers } from "../lb/support/history-profiles.js";
+import { World } from "../lb/support/world.js";
 
 export interface IsolationScenario {
   readonly seed: number;
@@ -34,23 +36,26 @@ export interface IsolationOutcome {
 const observationTime: Millis = seconds(45);
 
 /** Isolates one host from a healthy cluster with a balancer, reconnects it, and reports the damage. */
-export function runIsolation(scenario: IsolationScenario): IsolationOutcome {
+export async function runIsolation(scenario: IsolationScenario): Promise<IsolationOutcome> {
   const { seed, profile, duration, servers = 4, probe = false, stagger = 0, crash } = scenario;
   const random = new SeededRandom(seed, 0x150);
-  const config = { timing: timingProfiles[profile], isolation: true, compression: false };
-  const sim = new BalancerSimulation(seed, servers, { config, probe });
-  const { proxy, world } = sim;
-  world.run(seconds(10 + 30 * random.next()));
+  const gossip = { timing: timingProfiles[profile], isolation: true, compression: false };
+  const config = probe ? enableProbes() : {};
+  const world = await World.start(seed, { members: listWebServers(1, servers), gossip, config });
+  const cluster = world.cluster as GossipCluster;
+  const { simulator } = cluster;
+  const { proxy } = world.harness;
+  await world.advance(seconds(30 * random.next()));
 
-  const webNodes = world.nodes.slice(1);
-  const victim = crash === true ? world.node(1) : undefined;
-  const isolated = world.node(scenario.isolated === "balancer" ? 0 : servers);
+  const webNodes = simulator.nodes.slice(1);
+  const victim = crash === true ? simulator.node(1) : undefined;
+  const isolated = simulator.node(scenario.isolated === "balancer" ? 0 : servers);
   const survivors = webNodes.filter((node) => node !== victim).map(({ name }) => name);
   const healthy = survivors.filter((name) => name !== isolated.name);
   const accused = new Set<string>();
   const drained = new Set<string>();
-  const { observer } = world;
-  world.observer = {
+  const { observer } = simulator;
+  simulator.observer = {
     onStep: (process) => {
       observer?.onStep?.(process);
       if (process.name === isolated.name) return;
@@ -63,24 +68,26 @@ export function runIsolation(scenario: IsolationScenario): IsolationOutcome {
     for (const name of healthy) if (!proxy.ready.includes(name)) drained.add(name);
   };
 
-  const peers = world.nodes.filter((node) => node !== isolated);
-  const reconnects = peers.map((peer) => sim.disconnect(isolated, peer));
-  world.run(duration / 2);
-  if (victim !== undefined) sim.crash(victim, true);
-  world.run(duration / 2 + seconds(random.next()));
+  const peers = simulator.nodes.filter((node) => node !== isolated);
+  const reconnects = peers.map((peer) => cluster.disconnect(isolated, peer));
+  await world.advance(duration / 2);
+  if (victim !== undefined) cluster.crash(victim, true);
+  await world.advance(duration / 2 + seconds(random.next()));
   for (const reconnect of reconnects) {
     reconnect();
-    world.run(stagger);
+    await world.advance(stagger);
   }
 
   const expected = ["lb1", ...survivors].sort().join();
   const isConverged = (): boolean =>
     proxy.ready.join() === survivors.toSorted().join() &&
-    world.nodes.every(({ process }) => process?.up !== true || aliveNames(process) === expected);
+    simulator.nodes.every(
+      ({ process }) => process?.up !== true || aliveNames(process) === expected,
+    );
   let convergedAfter: Millis | undefined;
   for (let elapsed = 0; elapsed < observationTime; elapsed += 250) {
     convergedAfter = isConverged() ? (convergedAfter ?? elapsed) : undefined;
-    world.run(250);
+    await world.advance(250);
   }
   return { accused: [...accused].sort(), drained: [...drained].sort(), convergedAfter };
 }

@@ -47,15 +47,18 @@ const scenarios: readonly Row[] = [
   },
 ];
 
-test.for(scenarios)("no healthy server is suspected or drained after isolating $title", (row) => {
-  for (const seed of seeds(row.runs ?? 6)) {
-    expect(runIsolation({ ...row, seed }), `SEED=${seed}`).toEqual({
-      accused: [],
-      drained: [],
-      convergedAfter: expect.any(Number),
-    });
-  }
-});
+test.for(scenarios)(
+  "no healthy server is suspected or drained after isolating $title",
+  async (row) => {
+    for (const seed of seeds(row.runs ?? 6)) {
+      expect(await runIsolation({ ...row, seed }), `SEED=${seed}`).toEqual({
+        accused: [],
+        drained: [],
+        convergedAfter: expect.any(Number),
+      });
+    }
+  },
+);
 
 const options = { isolation: true, timing: timingProfiles.local };
 

@@ -119,10 +119,7 @@ export class FakeProxy implements ProxyDriver {
     return this.observeNow();
   }
 
-  /**
-   * Synchronous form of `observe`. Like the other `…Now` methods, it is for simulations that add
-   * their own delays.
-   */
+  /** Synchronous form of `observe`. Like the other `…Now` methods, it ignores injected faults. */
   observeNow(): ProxyObservation {
     if (this.isDown) {
       return { error: "the socket refuses", process: "", servers: [], oldWorkers: 0 };

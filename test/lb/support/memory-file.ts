@@ -8,6 +8,9 @@ export class MemoryFile implements ConfigFileStore {
   /** Every version that was written through the store. */
   readonly history: string[] = [];
   readonly failures = new Set<"read" | "stage" | "commit" | "confirm" | "restore">();
+  /** Whether a commit fails if the file was edited since it was read, as with a real file. */
+  detectsEdits = false;
+  #lastSeen: string | undefined;
   #staged: string | undefined;
   #good: string | undefined;
   #before: string | undefined;
@@ -18,6 +21,7 @@ export class MemoryFile implements ConfigFileStore {
 
   async read(): Promise<string | undefined> {
     this.#failIf("read");
+    this.#lastSeen = this.text;
     return this.text;
   }
 
@@ -33,6 +37,8 @@ export class MemoryFile implements ConfigFileStore {
 
   async commit(): Promise<void> {
     this.#failIf("commit");
+    if (this.detectsEdits && this.text !== this.#lastSeen)
+      throw new OperatorError("the file was changed by another program");
     this.#before ??= this.text;
     if (this.#staged !== undefined) this.#write(this.#staged);
   }
@@ -54,11 +60,13 @@ export class MemoryFile implements ConfigFileStore {
     if (good === undefined) return undefined;
     const text = this.text === undefined ? good : merge(this.text, good);
     if (text !== this.text) this.#write(text);
+    this.#lastSeen = text;
     return text;
   }
 
   #write(text: string): void {
     this.text = text;
+    this.#lastSeen = text;
     this.history.push(text);
   }
 

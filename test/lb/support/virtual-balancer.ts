@@ -5,6 +5,7 @@ import { createBalancerTaskExecutor, ReloadQueue } from "../../../src/lb/executo
 import type { LbMember } from "../../../src/lb/model/state.js";
 import type { HealthCheckTarget } from "../../../src/lb/policy/decision.js";
 import { Balancer } from "../../../src/lb/reconciler/balancer.js";
+import type { TaskExecutor } from "../../../src/lb/reconciler/coroutine.js";
 import type { AuditEntry } from "../../../src/lb/report/audit-log.js";
 import type { BalancerStatus } from "../../../src/lb/report/status.js";
 import type { BalancerReconciledEvent } from "../../../src/observe/agent-event.js";
@@ -16,6 +17,14 @@ import { VirtualHost } from "./virtual-host.js";
 const initialConfig = "global one\n";
 
 export const settleTime: Millis = 1_000;
+
+export interface VirtualBalancerOptions {
+  readonly intervals?: Pick<LbConfig, "interval" | "watchInterval">;
+  /** Returns the result of a health check, instead of `unhealthyIps`. */
+  readonly probe?: (target: HealthCheckTarget) => string | undefined;
+  /** Called for each new balancer instance, to intercept its tasks. */
+  readonly wrapExecutor?: (execute: TaskExecutor) => TaskExecutor;
+}
 
 /** A complete balancer with an in-memory proxy and file, running in virtual time. */
 export class VirtualBalancer {
@@ -35,13 +44,22 @@ export class VirtualBalancer {
   onChange: () => void = () => {};
   /** The error with which flushing the state store fails, if any. */
   flushError: string | undefined;
+  /** The agent's health, as the next view reports it. */
+  health = { isolated: false, awareness: 0 };
+  joined = true;
   readonly config: BalancerConfig;
+  readonly #options: VirtualBalancerOptions;
   readonly #storedState = new Map<string, unknown>();
   /** Incremented on each restart, so that writes from a killed balancer are ignored. */
   #incarnation = 0;
   balancer: Balancer;
 
-  constructor(changes: Partial<BalancerConfig> = {}, runtime = true) {
+  constructor(
+    changes: Partial<BalancerConfig> = {},
+    runtime = true,
+    options: VirtualBalancerOptions = {},
+  ) {
+    this.#options = options;
     this.config = sampleBalancer(changes);
     this.proxy = new FakeProxy(this.host, initialConfig, runtime);
     this.balancer = this.open();
@@ -53,6 +71,7 @@ export class VirtualBalancer {
       stateDir: "/state",
       interval: 30_000,
       watchInterval: 2_000,
+      ...this.#options.intervals,
       settleTime,
       settleLimit: 10_000,
       trackFile: undefined,
@@ -65,10 +84,11 @@ export class VirtualBalancer {
       wallClock: () => this.host.wallClock(),
       after: (delay: Millis, run: () => void) => this.host.after(delay, run),
       onReconciled: (event: BalancerReconciledEvent) => this.appliedEvents.push(event),
-      probe: async ({ ip }: HealthCheckTarget) => {
-        this.checkedIps.push(ip);
+      probe: async (target: HealthCheckTarget) => {
+        this.checkedIps.push(target.ip);
         if (this.checkDuration > 0) await this.host.sleep(this.checkDuration);
-        return this.unhealthyIps.has(ip) ? undefined : "";
+        if (this.#options.probe !== undefined) return this.#options.probe(target);
+        return this.unhealthyIps.has(target.ip) ? undefined : "";
       },
     };
     const shared = {
@@ -95,7 +115,8 @@ export class VirtualBalancer {
       directory: "/state/edge",
       reloads: new ReloadQueue(host),
     };
-    const execute = createBalancerTaskExecutor(this.config, this.proxy, writeAccess, host);
+    const executor = createBalancerTaskExecutor(this.config, this.proxy, writeAccess, host);
+    const execute = this.#options.wrapExecutor?.(executor) ?? executor;
     this.balancer = new Balancer(this.config, shared, { proxy: this.proxy, stateStore, execute });
     return this.balancer;
   }
@@ -126,9 +147,9 @@ export class VirtualBalancer {
   }
 
   pushView(): void {
-    const health = { isolated: false, awareness: 0 };
+    const { health, joined } = this;
     const members = [...this.members.values()];
-    this.balancer.update({ self: "lb1", members, health, joined: true }, 0);
+    this.balancer.update({ self: "lb1", members, health, joined }, 0);
   }
 
   get status(): BalancerStatus {

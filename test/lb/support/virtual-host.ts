@@ -18,6 +18,11 @@ export class VirtualHost {
     return this.#now;
   }
 
+  /** When the next timer is due, or Infinity if there is none. */
+  get nextTimerAt(): Instant {
+    return Math.min(...this.#timers.map(({ at }) => at));
+  }
+
   wallClock(): string {
     return new Date(1_700_000_000_000 + this.#now).toISOString();
   }
