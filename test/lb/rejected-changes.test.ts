@@ -290,6 +290,15 @@ describe("the cost of a rejected change", () => {
   });
 });
 
+test("gives every member whose host is left out the verdict rejected, however many there are", async () => {
+  const harness = await createBalancer("check", false, "deny ^route blog.apps.test");
+  const names = Array.from({ length: 120 }, (_, index) => `blog${100 + index}`);
+  for (const name of names) harness.announce(name);
+  await harness.host.advance(20_000);
+  const verdicts = names.map((name) => harness.balancer.drainStatus(name).verdict);
+  expect(new Set(verdicts)).toEqual(new Set(["rejected"]));
+});
+
 describe("a removal that the proxy rejects", () => {
   const rule = "need ^server web .* ready";
 

@@ -1,12 +1,11 @@
 import { setLruEntry } from "../../base/collections.js";
-import { OperatorError } from "../../base/errors.js";
+import { ignoreOperatorError, OperatorError } from "../../base/errors.js";
+import * as json from "../../base/json/json-schema.js";
 import { type BackoffRange, computeBackoff } from "../../base/time/backoff.js";
 import { type Instant, type Millis, minutes } from "../../base/units.js";
 import { type DesiredState, getServerKey, type LiveServer } from "../model/state.js";
 import { formatErrorLine, sanitizeLine } from "../model/validation.js";
 import { inferRouting, parseRouting, serializeRouting } from "../policy/accepted-routing.js";
-import { limitRejections } from "../policy/candidates.js";
-import { parseSavedObjectList } from "../policy/saved-state.js";
 import {
   changeKinds,
   getChangeKey,
@@ -38,27 +37,30 @@ const maxRemembered = 10_000;
 const acceptedKey = "accepted";
 const withheldKey = "withheld";
 
-type Stage = "validation" | "reload";
-
-interface WithheldChange extends StateChange {
+const withheldChange = json.object({
+  kind: json.oneOf(...changeKinds),
+  pool: json.string,
+  id: json.string,
   /** See {@link StateDiff.hashValues}. A change whose values differ is new, and is not withheld. */
-  readonly hash: string;
-}
+  hash: json.string,
+});
 
 /** Changes that are left out of the config until they are tried together. */
-interface WithheldGroup {
-  readonly changes: readonly WithheldChange[];
-  readonly stage: Stage;
-  /** Why the group's only change was rejected, or undefined if the group has not been tried. */
-  readonly error: string | undefined;
-  readonly tryAt: Instant;
-}
+type WithheldGroup = json.Infer<typeof withheldGroup>;
+const withheldGroup = json.object({
+  changes: json.lenientArray(withheldChange, maxRemembered),
+  stage: json.oneOf("validation", "reload"),
+  /** Why the group's only change was rejected. Absent if the group has not been tried. */
+  error: json.string.transform((text) => sanitizeLine(text, 600)).optional,
+  /** An {@link Instant}, which is saved as Unix time in milliseconds. */
+  tryAt: json.number,
+});
 
 /**
  * Renders and validates the config for a state, and throws OperatorError if it is rejected. If
  * `isRepeat` is set, an earlier validation does not count.
  */
-type ConfigTrial = (state: DesiredState, isRepeat: boolean) => Coroutine<string>;
+export type ConfigTrial = (state: DesiredState, isRepeat: boolean) => Coroutine<string>;
 
 /** A valid config, and the part of the desired state that it contains. */
 export interface SelectedConfig {
@@ -119,12 +121,9 @@ export class ChangeIsolator {
       const isCertain = error !== undefined && !(this.#isInDoubt && stage === "reload");
       return change && isCertain ? diff.describe(change, error) : [];
     });
-    const unique = [...new Map(rejections.map((each) => [`${each.pool} ${each.node}`, each]))];
-    const limited = limitRejections(
-      rejections[0]?.pool ?? "",
-      unique.map(([, rejection]) => rejection),
-    );
-    const result = { ...diff.omit(omitted), refused: [...desired.refused, ...limited] };
+    // Every affected member needs a rejection, or its verdict would not show the missing change.
+    const byMember = new Map(rejections.map((each) => [`${each.pool} ${each.node}`, each]));
+    const result = { ...diff.omit(omitted), refused: [...desired.refused, ...byMember.values()] };
     this.#cache.set(desired, result);
     return result;
   }
@@ -148,7 +147,7 @@ export class ChangeIsolator {
       } catch (error) {
         if (!(error instanceof OperatorError)) throw error;
         const suspects = this.#listSuspects(state, passed);
-        if (suspects.length > 0) passed ??= yield* this.#tryWithout(state, suspects, trial);
+        if (suspects.length > 0) passed ??= yield* retest(this.#diff(state).omit(suspects), trial);
         if (suspects.length === 0 || passed === undefined) {
           this.#releaseAll();
           throw error;
@@ -208,22 +207,6 @@ export class ChangeIsolator {
     this.#setGroups(this.#groups.map((group) => ({ ...group, tryAt: now })));
   }
 
-  /** Returns `state` without `suspects` if that passes `trial`. */
-  *#tryWithout(
-    state: DesiredState,
-    suspects: readonly StateChange[],
-    trial: ConfigTrial,
-  ): Coroutine<DesiredState | undefined> {
-    const base = this.#diff(state).omit(suspects);
-    try {
-      yield* trial(base, true);
-      return base;
-    } catch (error) {
-      if (error instanceof OperatorError) return undefined;
-      throw error;
-    }
-  }
-
   /** Returns the changes from `base` to `state`, except those that are withheld already. */
   #listSuspects(state: DesiredState, base?: Routing): readonly StateChange[] {
     const withheld = new Set(this.#groups.flatMap(({ changes }) => changes.map(getChangeKey)));
@@ -234,7 +217,7 @@ export class ChangeIsolator {
   #withhold(
     desired: DesiredState,
     suspects: readonly StateChange[],
-    stage: Stage,
+    stage: WithheldGroup["stage"],
     cause: OperatorError,
   ): void {
     const diff = this.#diff(desired);
@@ -242,7 +225,6 @@ export class ChangeIsolator {
     const createGroup = (changes: readonly StateChange[]): WithheldGroup => ({
       changes: changes.map((change) => ({ ...change, hash: diff.hashValues(change) })),
       stage,
-      error: undefined,
       tryAt: now,
     });
     const [change, ...others] = suspects;
@@ -317,22 +299,23 @@ export class ChangeIsolator {
   /** A validation is harmless, so a new process repeats it at once. A reload keeps its backoff. */
   #restoreGroups(): readonly WithheldGroup[] {
     const { host, stateStore } = this.#ctx;
-    return parseSavedObjectList(stateStore.read(withheldKey), maxRemembered).map((saved) => {
-      const stage = saved.stage === "reload" ? "reload" : "validation";
-      const remaining = Number(saved.tryAt) - Date.parse(host.wallClock());
-      const delay = stage === "reload" && remaining > 0 ? Math.min(remaining, reloadBackoff[1]) : 0;
-      return {
-        changes: parseSavedObjectList(saved.changes, maxRemembered).flatMap(parseChange),
-        stage,
-        error: typeof saved.error === "string" ? sanitizeLine(saved.error, 600) : undefined,
-        tryAt: host.now() + delay,
-      };
+    const saved = json
+      .lenientArray(withheldGroup, maxRemembered)
+      .parse(stateStore.read(withheldKey));
+    return (saved ?? []).map((group) => {
+      const remaining = Math.max(0, group.tryAt - Date.parse(host.wallClock()));
+      const delay = group.stage === "reload" ? Math.min(remaining, reloadBackoff[1]) : 0;
+      return { ...group, tryAt: host.now() + delay };
     });
   }
 }
 
-function parseChange(saved: Readonly<Record<string, unknown>>): readonly WithheldChange[] {
-  const kind = changeKinds.find((known) => known === saved.kind);
-  const { pool, id, hash } = saved;
-  return kind ? [{ kind, pool: String(pool), id: String(id), hash: String(hash) }] : [];
+/** Returns `state` if it passes `trial`, regardless of any earlier validation. */
+function* retest(state: DesiredState, trial: ConfigTrial): Coroutine<DesiredState | undefined> {
+  try {
+    yield* trial(state, true);
+    return state;
+  } catch (error) {
+    return ignoreOperatorError(error);
+  }
 }
