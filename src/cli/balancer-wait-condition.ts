@@ -60,20 +60,14 @@ function listReports(
   payload: Uint8Array = new Uint8Array(),
 ): readonly BalancerReport[] {
   const lines = parseStatusResponses(payload);
-  const tagged = tags.get(balancerTagName)?.split(",") ?? [];
   // Lines are sorted by severity, so those that follow a healthy one would have reported nothing.
   const last = lines.at(-1);
   const omitted = last && isSettled(last) && mayBeTruncated(payload) ? last : undefined;
-  return selectBalancers(
-    tagged,
-    lines.map(({ balancer }) => balancer),
-  ).map((balancer) => {
-    return {
-      member: name,
-      balancer,
-      status: lines.find((line) => line.balancer === balancer) ?? omitted,
-    };
-  });
+  return selectBalancers(tags, lines).map((balancer) => ({
+    member: name,
+    balancer,
+    status: lines.find((line) => line.balancer === balancer) ?? omitted,
+  }));
 }
 
 /** Returns true if the balancer is in sync and no member is missing from its pools. */

@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import { balancerTagName, isDrainingOrInMaintenance } from "../base/cluster/member.js";
+import { isDrainingOrInMaintenance, listBalancerNames } from "../base/cluster/member.js";
 import { catchOperatorError, getErrorMessage, OperatorError } from "../base/errors.js";
 import { lazyImport } from "../base/lazy-import.js";
 import type { Millis } from "../base/units.js";
@@ -8,12 +8,12 @@ import type { ProxyDriver, ProxyDriverDeps } from "./drivers/proxy-driver.js";
 import { createBalancerTaskExecutor, ReloadQueue } from "./executor.js";
 import { ConfigStore } from "./file/config-store.js";
 import { StateDir } from "./file/state-dir.js";
-import type { DrainResponse, LbCommand, LoadBalancerDeps, ReconcilePreview } from "./host.js";
-import type { LbMember, MembershipView } from "./model/state.js";
+import type { LbCommand, LoadBalancerDeps, ReconcilePreview } from "./host.js";
+import type { MembershipView } from "./model/state.js";
 import { Balancer, type BalancerResources } from "./reconciler/balancer.js";
 import { AuditLog } from "./report/audit-log.js";
 import { getStatusFilePath } from "./report/read-status.js";
-import type { BalancerStatus, LbStatus } from "./report/status.js";
+import type { BalancerStatus, DrainResponse, LbStatus } from "./report/status.js";
 import { StatusFile } from "./report/status-file.js";
 import {
   areProxiesReachable,
@@ -310,13 +310,9 @@ async function openBalancerResources(
  */
 function listReloadOrder({ members, self }: MembershipView, { balancers }: LbConfig): string[] {
   const known = members
-    .filter(({ status, tags }) => status === "alive" && tags.has(balancerTagName))
-    .flatMap((member) => parseBalancerTag(member).map((balancer) => `${member.name}\n${balancer}`));
+    .filter(({ status }) => status === "alive")
+    .flatMap(({ name, tags }) => listBalancerNames(tags).map((balancer) => `${name}\n${balancer}`));
   return [...new Set([...known, ...balancers.map(({ name }) => `${self}\n${name}`)])].sort();
-}
-
-function parseBalancerTag(member: LbMember): readonly string[] {
-  return (member.tags.get(balancerTagName) ?? "").split(",").filter((name) => name !== "");
 }
 
 /** Opens the driver for a balancer's proxy. Each driver module is loaded on demand. */

@@ -5,7 +5,6 @@ import type { BalancerConfig } from "./config/config.js";
 import type { ProxyDriver, ProxyDriverDeps } from "./drivers/proxy-driver.js";
 import type { runHealthCheck } from "./health-check.js";
 import type { DesiredState, ProxyObservation, ProxyPlan } from "./model/state.js";
-import type { TrafficState, Verdict } from "./model/verdict.js";
 import type { PolicyCommand } from "./policy/decision.js";
 
 /** The services that the load balancer needs from its host process. */
@@ -59,27 +58,4 @@ export interface ReconcilePreview {
   readonly desired: DesiredState;
   readonly plan: ProxyPlan;
   readonly observation: ProxyObservation;
-}
-
-/** One balancer's verdicts for a node, combined over all of its pools. */
-export interface DrainResponse {
-  readonly balancer: string;
-  readonly node: string;
-  readonly state: TrafficState;
-  /** The most severe verdict, preferring the pools from which the node is {@link missing}. */
-  readonly verdict: Verdict;
-  readonly reason?: string;
-  /** Number of in-flight requests or sessions on the node. */
-  readonly inUse: number;
-  /**
-   * Whether the balancer has received a deadline for the drain in progress. Absent if there is no
-   * such drain or the responder does not support deadlines.
-   */
-  readonly hasDeadline?: boolean;
-  /** Number of connections that were closed because they outlasted the drain, if any. */
-  readonly closed?: number;
-  /** The pools that have no server in rotation without the node, if any. */
-  readonly emptied?: readonly string[];
-  /** True if a pool selects the node, but the node is neither serving nor on standby there. */
-  readonly missing?: boolean;
 }

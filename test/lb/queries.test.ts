@@ -7,8 +7,8 @@ import {
   parseLbCommand,
   parseStatusResponses,
 } from "../../src/lb/cluster/queries.js";
-import type { DrainResponse, LbCommand } from "../../src/lb/host.js";
-import type { BalancerStatus } from "../../src/lb/report/status.js";
+import type { LbCommand } from "../../src/lb/host.js";
+import type { BalancerStatus, DrainResponse } from "../../src/lb/report/status.js";
 
 const bytes = (text: string): Buffer => Buffer.from(text);
 
@@ -201,8 +201,8 @@ describe("lb-order", () => {
       error:
         "invalid kind (expected one of: accept, apply, drain, forgive, override, pause, prefer, resume)",
     },
-    { text: '{"kind":"forgive"}', error: "node is missing" },
-    { text: '{"kind":"forgive","node":1}', error: "node must be a string" },
+    { text: '{"kind":"forgive"}', error: "node is missing (expected a non-empty string)" },
+    { text: '{"kind":"forgive","node":1}', error: "node must be a non-empty string" },
     {
       text: '{"kind":"override","node":"a","admission":"gone"}',
       error: "admission must be ready, drain, out or none",

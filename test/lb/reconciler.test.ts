@@ -82,7 +82,7 @@ class ReconcilerHarness {
       applied,
       holds: file.effectiveDesired().holds,
       evictDeadServers: () => this.#run(updater.evictDeadServers()),
-      onDesiredChange: () => this.#reconciler.onDesiredChange(),
+      onDesiredChange: () => this.#reconciler.state.dispatch("change"),
       detectDrift: () => this.#run(this.#reconciler.detectDrift()),
     };
   }
@@ -90,7 +90,7 @@ class ReconcilerHarness {
   /** Starts a reconciliation, which proceeds as virtual time advances. */
   start(state: DesiredState): Promise<ReconcileResult> {
     this.desiredState = state;
-    return this.#run(this.#reconciler.reconcile(new ReconcileRecorder("test")));
+    return this.#run(this.#reconciler.reconcile(new ReconcileRecorder("test", state.version)));
   }
 
   /** Runs one reconciliation to completion, advancing virtual time as needed. */

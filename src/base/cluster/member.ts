@@ -38,6 +38,11 @@ export const stateTagName = "state";
 /** The tag that lists the balancers running on a member, separated by commas. */
 export const balancerTagName = "balancer";
 
+/** Returns the names in a member's {@link balancerTagName} tag. */
+export function listBalancerNames(tags: ReadonlyMap<string, string>): readonly string[] {
+  return (tags.get(balancerTagName) ?? "").split(",").filter((name) => name !== "");
+}
+
 export type MemberServiceState = "ready" | "draining" | "maintenance" | "starting";
 
 /**

@@ -1,8 +1,8 @@
-import { balancerTagName } from "../../base/cluster/member.js";
+import { balancerTagName, listBalancerNames } from "../../base/cluster/member.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
-import type { DrainResponse } from "../host.js";
 import type { LbMember } from "../model/state.js";
 import { isInService } from "../model/verdict.js";
+import type { DrainResponse } from "../report/status.js";
 import { lbCommandErrorPrefix, parseDrainResponses, type WireLbCommand } from "./queries.js";
 
 /**
@@ -12,6 +12,9 @@ import { lbCommandErrorPrefix, parseDrainResponses, type WireLbCommand } from ".
 export type DrainTargetState = "out" | "serving";
 
 type BalancerMember = Pick<LbMember, "name" | "tags">;
+
+/** `since` is the time at which the balancer first reported its current state. */
+type TimedResponse = DrainResponse & { readonly since: Instant };
 
 /** The most recent drain state that one balancer reported for the node. */
 export interface BalancerDrainAck extends Omit<DrainResponse, "node" | "state" | "verdict"> {
@@ -94,14 +97,17 @@ export async function waitForBalancerDrainAcks(
   onChange: (state: readonly BalancerDrainAck[]) => void = () => {},
 ): Promise<readonly BalancerDrainAck[]> {
   const deadline = cluster.now() + timeout;
-  let members: QueriedMembers = new Map();
-  const listPending = () => collectAcks(members, target, cluster.now()).filter(({ done }) => !done);
+  let members: readonly BalancerMember[] = [];
+  /** The latest responses by member name. */
+  const latest = new Map<string, readonly TimedResponse[]>();
+  const listAcks = () => collectAcks(members, latest, target, cluster.now());
+  const listPending = () => listAcks().filter(({ done }) => !done);
   /** The members that have accepted the deadline of this drain. */
   const informed = new Set<string>();
   let interval = minQueryInterval;
   let lastReported = "[]";
   const reportChanges = (): readonly BalancerDrainAck[] => {
-    const state = collectAcks(members, target, cluster.now());
+    const state = listAcks();
     const text = JSON.stringify(state);
     if (text !== lastReported) onChange(state);
     lastReported = text;
@@ -109,7 +115,9 @@ export async function waitForBalancerDrainAcks(
   };
   for (;;) {
     const queriedAt = cluster.now();
-    members = refreshMembers(members, await cluster.balancers());
+    members = (await cluster.balancers()).filter(({ tags }) => listBalancerNames(tags).length > 0);
+    for (const member of latest.keys())
+      if (!members.some(({ name }) => name === member)) latest.delete(member);
     const pending = listPending();
     const isClosing = target === "out" && pending.every(willCloseConnections);
     const remaining = deadline + (isClosing ? closeTimeout : 0) - queriedAt;
@@ -118,10 +126,12 @@ export async function waitForBalancerDrainAcks(
     const query = createDrainQuery("lb-drained", node, awaited, Math.min(queryTimeout, remaining));
     await cluster.query(query, ({ from, payload }) => {
       if (payload === undefined) return;
-      const member = members.get(from);
       const responses = parseDrainResponses(payload).filter((response) => response.node === node);
-      if (member && responses.length > 0)
-        member.latest = timestampResponses(responses, member.latest, cluster.now());
+      const timed = responses.map((response) => {
+        const last = latest.get(from)?.find(({ balancer }) => balancer === response.balancer);
+        return { ...response, since: last?.state === response.state ? last.since : cluster.now() };
+      });
+      if (timed.length > 0) latest.set(from, timed);
       reportChanges();
     });
     if (listPending().length === 0) return reportChanges();
@@ -168,16 +178,17 @@ export async function sendDrainDeadline(
 
 /**
  * Returns the balancers of one member whose responses count. These are the ones in its tag, because
- * the others carry no traffic. If none of the responses uses a `tagged` name, as can happen when a
+ * the others carry no traffic. If none of the responses uses such a name, as can happen when a
  * handler script responds, the names that responded count instead.
  */
 export function selectBalancers(
-  tagged: readonly string[],
-  responded: readonly string[],
+  tags: LbMember["tags"],
+  responses: readonly { readonly balancer: string }[],
 ): readonly string[] {
-  return responded.length === 0 || tagged.some((name) => responded.includes(name))
-    ? tagged
-    : responded;
+  const tagged = listBalancerNames(tags);
+  const responded = [...new Set(responses.map(({ balancer }) => balancer))];
+  const usesTaggedName = responded.some((name) => tagged.includes(name));
+  return usesTaggedName || responded.length === 0 ? tagged : responded;
 }
 
 function willCloseConnections({ hasDeadline, state }: BalancerDrainAck): boolean {
@@ -188,60 +199,19 @@ function listMembers(acks: readonly BalancerDrainAck[]): readonly string[] {
   return [...new Set(acks.map(({ member }) => member))];
 }
 
-/**
- * The latest response from each balancer on one member. `since` is the time at which the balancer
- * first reported its current state.
- */
-type ResponsesByBalancer = ReadonlyMap<string, DrainResponse & { readonly since: Instant }>;
-
-/** The queried members, by name. `names` lists the balancers in the member's tag. */
-type QueriedMembers = Map<
-  string,
-  { readonly names: readonly string[]; latest: ResponsesByBalancer }
->;
-
-function refreshMembers(
-  previous: QueriedMembers,
-  present: readonly BalancerMember[],
-): QueriedMembers {
-  const members: QueriedMembers = new Map();
-  for (const { name, tags } of present) {
-    const names = (tags.get(balancerTagName) ?? "")
-      .split(",")
-      .filter((balancer) => balancer !== "");
-    if (names.length > 0)
-      members.set(name, { names, latest: previous.get(name)?.latest ?? new Map() });
-  }
-  return members;
-}
-
-function timestampResponses(
-  responses: readonly DrainResponse[],
-  previous: ResponsesByBalancer,
-  now: Instant,
-): ResponsesByBalancer {
-  const unchangedSince = ({ balancer, state }: DrainResponse): Instant => {
-    const last = previous.get(balancer);
-    return last?.state === state ? last.since : now;
-  };
-  return new Map(
-    responses.map((response) => [
-      response.balancer,
-      { ...response, since: unchangedSince(response) },
-    ]),
-  );
-}
-
 function collectAcks(
-  members: QueriedMembers,
+  members: readonly BalancerMember[],
+  latest: ReadonlyMap<string, readonly TimedResponse[]>,
   target: DrainTargetState,
   now: Instant,
 ): BalancerDrainAck[] {
-  const responses = [...members.values()].flatMap(({ latest }) => [...latest.values()]);
-  const isServed = responses.some(({ verdict }) => isInService(verdict));
-  return [...members].flatMap(([member, { names, latest }]) => {
-    return selectBalancers(names, [...latest.keys()]).map((balancer) => {
-      const response = latest.get(balancer);
+  const isServed = members.some(({ name }) =>
+    latest.get(name)?.some(({ verdict }) => isInService(verdict)),
+  );
+  return members.flatMap(({ name: member, tags }) => {
+    const responses = latest.get(member) ?? [];
+    return selectBalancers(tags, responses).map((balancer) => {
+      const response = responses.find((candidate) => candidate.balancer === balancer);
       if (response === undefined)
         return { member, balancer, state: undefined, inUse: 0, done: false };
       const { node: _node, since, ...ack } = response;

@@ -1,20 +1,18 @@
 import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
-import {
-  getJsonField,
-  isNonNegativeInteger,
-  tryParseJsonObject,
-} from "../../base/json/json-object.js";
+import { tryParseJsonObject } from "../../base/json/json-object.js";
 import * as json from "../../base/json/json-schema.js";
 import { parseDuration } from "../../base/time/duration.js";
 import type { Bytes, Instant } from "../../base/units.js";
 import type { BalancerGroup } from "../balancer-group.js";
-import type { DrainResponse, LbCommand } from "../host.js";
+import type { LbCommand } from "../host.js";
 import { type AdminState, adminStates } from "../model/state.js";
-import { isInService, trafficStates, verdicts } from "../model/verdict.js";
+import { isInService, trafficStates } from "../model/verdict.js";
 import { holdsVirtualIp } from "../model/vip-claim.js";
 import {
   type BalancerStatus,
   balancerConditions,
+  type DrainResponse,
+  drainResponseSchema,
   type LbStatus,
   type VirtualIpStatus,
 } from "../report/status.js";
@@ -43,6 +41,11 @@ const statusLine = json.object({
   unserved: json.count.orUndefined,
   /** The names of all those members, or undefined if they are unknown or too many to send. */
   missing: json.array(json.unknown.transform(String)).orUndefined,
+  /**
+   * Revision of the algorithm that computes `version`, or undefined for the first revision. Versions
+   * from different revisions are not comparable.
+   */
+  v: json.integer.orUndefined,
 });
 
 /** The virtual IP entry in a response to `lb-status`. */
@@ -55,19 +58,11 @@ const virtualIpLine = json.object({
   holder: json.string.orElse(""),
 });
 
-type StatusLine = json.Infer<typeof statusLine>;
+export type LbStatusResponse = json.Infer<typeof statusLine>;
 type VirtualIpResponse = json.Infer<typeof virtualIpLine>;
 
-export interface LbStatusResponse extends StatusLine {
-  /**
-   * Revision of the algorithm that computes `version` (`v` on the wire), or undefined for the first
-   * revision. Versions from different revisions are not comparable.
-   */
-  readonly form?: number | undefined;
-}
-
 /** One JSON line in a response to `lb-drained` or `lb-status`. */
-type ResponseLine = DrainResponse | VirtualIpResponse | StatusLine;
+type ResponseLine = DrainResponse | VirtualIpResponse | LbStatusResponse;
 
 type QueryTarget = Pick<BalancerGroup, "drainStatus" | "execute" | "status">;
 
@@ -92,8 +87,10 @@ export function handleLbQuery(
       return formatDrainResponse(balancer.drainStatus(text.trim()));
     case "lb-status":
       return formatStatusResponse(balancer.status());
-    case "lb-order":
-      return executeCommand(balancer, text, now);
+    case "lb-order": {
+      const result = executeCommand(balancer, text, now);
+      return result && truncate(result, maxResponseBytes);
+    }
     default:
       return undefined;
   }
@@ -104,12 +101,11 @@ function formatDrainResponse(responses: readonly DrainResponse[]): string | unde
   const sorted = trafficStates.flatMap((state) =>
     responses.filter((response) => response.state === state),
   );
-  const full = sorted.map((response) =>
-    response.reason === undefined
-      ? response
-      : { ...response, reason: truncate(response.reason, 400) },
-  );
-  if (fitsInResponse(full)) return serializeLines(full);
+  const lines = sorted.map((line) => ({
+    ...line,
+    reason: line.reason && truncate(line.reason, 400),
+  }));
+  if (fitsInResponse(lines)) return serializeLines(lines);
   // The caller needs a line from every balancer, so drop the details that decide nothing first.
   return serializeLines(sorted.map(({ reason, emptied, closed, ...essentials }) => essentials));
 }
@@ -128,7 +124,7 @@ function formatStatusResponse({ balancers, virtualIp }: LbStatus): string | unde
   return serializeLines([...first, ...lines.map(({ missing, ...line }) => line)]);
 }
 
-function toStatusLine(status: BalancerStatus, maxReasonLength: number): StatusLine {
+function toStatusLine(status: BalancerStatus, maxReasonLength: number): LbStatusResponse {
   const { name, version, applied, ok, reason, condition, pools } = status;
   const missing = [...new Set(status.unserved.map(({ node }) => node))];
   // Static servers remain throughout a host-by-host rollout, so a pool that already serves members
@@ -185,12 +181,9 @@ function executeCommand(balancer: QueryTarget, text: string, now: Instant): stri
     const { balancer: name } = command;
     const isLocal = balancer.status().balancers.some((status) => status.name === name);
     if (name !== undefined && !isLocal) return undefined;
-    return truncate(balancer.execute(command), maxResponseBytes);
+    return balancer.execute(command);
   } catch (error) {
-    return truncate(
-      `${lbCommandErrorPrefix}${asOperatorErrorOrRethrow(error).message}`,
-      maxResponseBytes,
-    );
+    return `${lbCommandErrorPrefix}${asOperatorErrorOrRethrow(error).message}`;
   }
 }
 
@@ -203,48 +196,52 @@ export type WireLbCommand = (
   | { readonly kind: "drain"; readonly node: string; readonly balancer?: string | undefined }
 ) & { readonly until?: never; readonly for?: string };
 
+const nameField = json.nonEmptyString;
+const durationField = json.string
+  .refine(Boolean, 'a duration such as "30s"')
+  .transform(parseDuration);
+const admissionField = json.oneOf(...adminStates, "none");
+
 /** Returns true if `value` is a valid override: an admin state, or "none" to clear the override. */
 export function isAdminOverrideValue(value: unknown): value is AdminState | "none" {
-  return value === "none" || adminStates.some((state) => state === value);
+  return admissionField.parse(value) !== undefined;
 }
 
 /** Parses a {@link WireLbCommand}. Throws OperatorError if it is invalid. */
 export function parseLbCommand(text: string, now: Instant): LbCommand {
   const value = tryParseJsonObject(text);
   if (value === undefined) throw new OperatorError("the command must be a JSON object");
-  return { ...decodeCommand(value, now), balancer: readStringField(value, "balancer") };
-}
-
-function decodeCommand(value: Readonly<Record<string, unknown>>, now: Instant): LbCommand {
-  const kind = value.kind;
+  const read = <F extends json.Fields>(fields: F): json.InferFields<F> =>
+    json.parseFields(fields, value, (key, expected) => {
+      if (Object.hasOwn(value, key)) return new OperatorError(`${key} must be ${expected}`);
+      return new OperatorError(`${key} is missing (expected ${expected})`);
+    });
+  const { kind } = value;
+  const balancer = nameField.optional;
   switch (kind) {
     case "pause":
     case "resume":
     case "apply":
-      return { kind };
+      return { kind, ...read({ balancer }) };
     case "accept":
-      return { kind, pool: readStringField(value, "pool") };
+      return { kind, ...read({ balancer, pool: nameField.optional }) };
     case "drain": {
-      const duration = readStringField(value, "for");
-      if (duration === undefined)
-        throw new OperatorError('for is missing (expected a duration such as "30s")');
-      const deadline = now + Math.max(0, parseDuration(duration));
-      return { kind, node: requireNodeField(value), deadline };
+      const { for: timeLeft, ...target } = read({ balancer, node: nameField, for: durationField });
+      return { kind, ...target, deadline: now + Math.max(0, timeLeft) };
     }
     case "forgive":
-      return { kind, node: requireNodeField(value) };
+      return { kind, ...read({ balancer, node: nameField }) };
     case "prefer":
-      return { kind, node: readStringField(value, "node") };
+      return { kind, node: undefined, ...read({ balancer, node: nameField.optional }) };
     case "override": {
-      const { admission: adminState } = value;
-      if (!isAdminOverrideValue(adminState)) {
-        throw new OperatorError("admission must be ready, drain, out or none");
-      }
-      const command = { kind, node: requireNodeField(value), admission: adminState } as const;
-      const duration = readStringField(value, "for");
-      return duration === undefined
-        ? command
-        : { ...command, until: now + parseDuration(duration) };
+      const fields = {
+        balancer,
+        admission: admissionField,
+        node: nameField,
+        for: durationField.optional,
+      };
+      const { for: lifetime, ...target } = read(fields);
+      return { kind, ...target, ...(lifetime !== undefined && { until: now + lifetime }) };
     }
     default:
       throw new OperatorError(
@@ -253,61 +250,25 @@ function decodeCommand(value: Readonly<Record<string, unknown>>, now: Instant): 
   }
 }
 
-function requireNodeField(value: Readonly<Record<string, unknown>>): string {
-  const node = readStringField(value, "node");
-  if (node === undefined) throw new OperatorError("node is missing");
-  return node;
-}
-
-function readStringField(
-  value: Readonly<Record<string, unknown>>,
-  key: string,
-): string | undefined {
-  const text = getJsonField(value, key);
-  if (text === undefined || (typeof text === "string" && text !== "")) return text;
-  throw new OperatorError(`${key} must be a string`);
-}
-
 /** Parses a response to `lb-drained`, skipping malformed lines. */
 export function parseDrainResponses(payload: Bytes): DrainResponse[] {
-  return parseJsonLines(payload).flatMap((line) => {
-    const { balancer, node, inUse, hasDeadline, closed, emptied, missing, reason } = line;
-    const state = trafficStates.find((candidate) => candidate === line.state);
-    if (typeof balancer !== "string" || typeof node !== "string" || state === undefined) return [];
-    return {
-      balancer,
-      node,
-      state,
-      // Earlier releases and handler scripts send no verdict.
-      verdict:
-        verdicts.find((candidate) => candidate === line.verdict) ??
-        (missing === true && state !== "unknown" ? "pending" : state),
-      ...(typeof reason === "string" && { reason }),
-      inUse: Number.isSafeInteger(inUse) ? Number(inUse) : 0,
-      ...(typeof hasDeadline === "boolean" && { hasDeadline }),
-      ...(isNonNegativeInteger(closed) && { closed }),
-      ...(Array.isArray(emptied) && {
-        emptied: emptied.filter((pool) => typeof pool === "string"),
-      }),
-      ...(missing === true && { missing }),
-    };
+  return parseLines(payload, drainResponseSchema).map((line) => {
+    const implied = line.missing && line.state !== "unknown" ? "pending" : line.state;
+    return { ...line, verdict: line.verdict ?? implied };
   });
 }
 
 /** Parses the balancer entries in a response to `lb-status`, skipping other lines. */
 export function parseStatusResponses(payload: Bytes): LbStatusResponse[] {
-  return parseJsonLines(payload).flatMap((line) => {
-    const status = statusLine.parse(line);
-    return status === undefined ? [] : { ...status, form: json.integer.parse(line.v) };
-  });
+  return parseLines(payload, statusLine);
 }
 
 /** Parses the virtual IP entry in a response to `lb-status`. Returns undefined if there is none. */
 export function parseVirtualIpResponse(payload: Bytes): VirtualIpResponse | undefined {
-  return parseJsonLines(payload).flatMap((line) => virtualIpLine.parse(line) ?? [])[0];
+  return parseLines(payload, virtualIpLine)[0];
 }
 
-function parseJsonLines(payload: Bytes): Readonly<Record<string, unknown>>[] {
+function parseLines<Line>(payload: Bytes, schema: json.Schema<Line>): Line[] {
   const lines = new TextDecoder().decode(payload).split("\n");
-  return lines.map(tryParseJsonObject).filter((value) => value !== undefined);
+  return lines.map((line) => schema.parseText(line)).filter((line) => line !== undefined);
 }

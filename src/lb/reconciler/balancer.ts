@@ -2,11 +2,16 @@ import { catchOperatorError } from "../../base/errors.js";
 import { isObject } from "../../base/json/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { BalancerConfig } from "../config/config.js";
-import type { BalancerCommand, DrainResponse, ReconcilePreview } from "../host.js";
+import type { BalancerCommand, ReconcilePreview } from "../host.js";
 import type { DesiredState, MembershipView } from "../model/state.js";
 import { BalancerPolicy } from "../policy/policy.js";
 import type { WarmUpConfig } from "../policy/warm-up.js";
-import { type BalancerStatus, createBalancerCounters } from "../report/status.js";
+import {
+  type BalancerStatus,
+  createBalancerCounters,
+  type DrainResponse,
+} from "../report/status.js";
+import { BalancerReporter } from "./balancer-reporter.js";
 import { type Coroutine, startCoroutine } from "./coroutine.js";
 import { DrainDeadlines } from "./drain-deadlines.js";
 import { HealthChecker } from "./health-checker.js";
@@ -63,9 +68,9 @@ export class Balancer {
   readonly #scheduler: Scheduler;
   readonly #healthChecker: HealthChecker;
   readonly #loop: ReconcileLoop;
+  readonly #reporter: BalancerReporter;
   #policy: BalancerPolicy;
   #view: MembershipView | undefined;
-  #decidedView: MembershipView | undefined;
   #decideAt = noDeadline;
   /** Earliest time of the next decision. Operator commands bypass it. */
   #cooldownUntil: Instant = Number.NEGATIVE_INFINITY;
@@ -92,9 +97,12 @@ export class Balancer {
     this.#scheduler = new Scheduler(host);
     this.#scheduler.add({ due: () => this.#decideAt, run: () => this.#onDecisionTimer() });
     this.#scheduler.add({ due: () => this.#saveAt, run: () => this.#savePolicyState() });
-    this.#loop = new ReconcileLoop(this.#ctx, shared, this.#scheduler, () =>
-      this.#savePolicyState(),
-    );
+    this.#loop = new ReconcileLoop(this.#ctx, shared, this.#scheduler, (run, result, duration) => {
+      this.#reporter.recordRun(run, result, duration);
+      this.#savePolicyState();
+      shared.onStatusChange();
+    });
+    this.#reporter = new BalancerReporter(this.#ctx, this.#loop, shared.audit);
     this.#healthChecker = new HealthChecker({
       now: () => host.now(),
       timers: this.#scheduler,
@@ -140,7 +148,7 @@ export class Balancer {
   }
 
   drainStatus(node: string): DrainResponse {
-    return this.#loop.drainStatus(node, { view: this.#view, decidedView: this.#decidedView });
+    return this.#reporter.drainStatus(node, this.#view);
   }
 
   /**
@@ -190,7 +198,7 @@ export class Balancer {
   }
 
   status(): BalancerStatus {
-    return this.#loop.status({ view: this.#view, decidedView: this.#decidedView }, this.#isDecided);
+    return this.#reporter.status(this.#view, this.#isDecided);
   }
 
   /** Whether the proxy serves all that the policy wants, or would in a dry run. */
@@ -261,10 +269,10 @@ export class Balancer {
     const { onStatusChange, host } = this.#shared;
     const now = host.now();
     const decision = this.#policy.decide(now, this.#view, this.#healthChecker);
-    this.#decidedView = this.#view;
     this.#decideAt = decision.deadline ?? noDeadline;
     this.#healthChecker.setTargets(decision.checkTargets);
-    this.#loop.setDesired(now, decision, cause);
+    this.#loop.setDesired(now, decision.desired, cause);
+    this.#reporter.recordDecision(this.#view, decision);
     onStatusChange();
     this.#cooldownUntil =
       now + Math.max(minDecisionInterval, (1 + decisionCooldownFactor) * (host.now() - now));

@@ -45,10 +45,6 @@ export class ConnectionCloser {
     this.#tracker = tracker;
   }
 
-  get hasDrains(): boolean {
-    return this.#drains.size > 0;
-  }
-
   /** Starts and ends drains according to a new observation. */
   track(desired: DesiredState, { servers }: ProxyObservation): void {
     const now = this.#ctx.host.now();
@@ -82,7 +78,7 @@ export class ConnectionCloser {
 
   /** Adds the drains in progress to a driver's plan, so that they are checked again in time. */
   extendPlan(plan: ProxyPlan, hasClosed: boolean): ProxyPlan {
-    if (!this.hasDrains) return plan;
+    if (this.#drains.size === 0) return plan;
     const now = this.#ctx.host.now();
     const waits = [...plan.waits];
     let delay = Math.min(plan.recheckAfter ?? pollInterval, hasClosed ? verifyDelay : pollInterval);

@@ -31,8 +31,8 @@ export interface ProxySnapshot {
   hasSharedTraffic(server: ServerIdentity): boolean;
 }
 
-/** Servers by {@link getKey}. */
-type ServerSet = ReadonlyMap<string, ServerIdentity>;
+/** A set of servers, each identified by {@link getKey}. */
+type ServerSet = ReadonlySet<string>;
 
 /** State store key for the servers that the file puts in rotation. */
 const writtenKey = "written-servers";
@@ -47,8 +47,8 @@ export class DrainTracker {
   readonly #store: StateStore;
   /** The desired state that the running reconciliation applies, if one is running. */
   #planned: DesiredState | undefined;
-  /** The latest successful observation. `#isKnown` is false if a later observation failed. */
-  #last: ProxyObservation | undefined;
+  /** The servers of the latest successful observation. `#isKnown` is false if a later one failed. */
+  #servers: readonly LiveServer[] = [];
   #isKnown = false;
   /** Observations get a sequence number when they start, because they can complete out of order. */
   #lastSeq = 0;
@@ -65,7 +65,7 @@ export class DrainTracker {
    */
   #written: ServerSet | undefined;
   /** Those of {@link #written} that the proxy has not been seen to serve. */
-  #unloaded: ServerSet = new Map();
+  #unloaded: ServerSet = new Set();
   /** The addresses for which `hasSharedTraffic` is true. Bounded by the proxy's server count. */
   #sharing: ReadonlySet<string> = new Set();
   /** Cleared whenever one of its inputs changes. */
@@ -75,7 +75,7 @@ export class DrainTracker {
     this.#store = store;
     const saved = store.read(writtenKey);
     if (!Array.isArray(saved)) return;
-    this.#written = new Map(saved.map(String).map((key) => [key, parseKey(key)]));
+    this.#written = new Set(saved.map(String));
     this.#unloaded = this.#written;
   }
 
@@ -101,11 +101,10 @@ export class DrainTracker {
    * operation may have been applied in part.
    */
   *trackChange<T>(goal: DesiredState, operation: Coroutine<T>): Coroutine<T> {
-    const serving = indexServing(goal);
     // During a reload, the proxy may report its new worker before it reports the previous one as
     // old, so the servers of the previous worker count as in use until the reload has ended.
-    const before = indexOwned((this.#last?.servers ?? []).filter(isActive));
-    const change = { before, goal: serving, after: Number.POSITIVE_INFINITY };
+    const before = indexOwned(this.#servers.filter(isActive));
+    const change = { before, goal: indexServing(goal), after: Number.POSITIVE_INFINITY };
     this.#unobservedChanges.push(change);
     this.#snapshot = undefined;
     try {
@@ -117,11 +116,11 @@ export class DrainTracker {
 
   /** Records that the config file has been written for `desired`. */
   recordWrite(desired: DesiredState): void {
-    const before = this.#written && [...this.#written.keys()];
-    this.#written = indexServing(desired);
-    const keys = [...this.#written.keys()];
-    if (keys.join() !== before?.join()) this.#store.write(writtenKey, keys);
-    this.#setUnloaded(this.#written);
+    const written = indexServing(desired);
+    if (this.#written === undefined || [...written].join() !== [...this.#written].join())
+      this.#store.write(writtenKey, [...written]);
+    this.#written = written;
+    this.#setUnloaded(written);
   }
 
   /**
@@ -144,14 +143,14 @@ export class DrainTracker {
     this.#isKnown =
       observed.error === undefined && observed.process !== "" && !observed.cannotListServers;
     if (!this.#isKnown) return;
-    this.#last = observed;
+    this.#servers = observed.servers;
     this.#sharing = findSharingAddresses(observed.servers, this.#sharing);
     if (this.#unloaded.size > 0) this.#setUnloaded(this.#unloaded);
   }
 
   /** Records that the proxy has loaded the file that was last written. */
   confirm(): void {
-    this.#setUnloaded(new Map());
+    this.#setUnloaded(new Set());
   }
 
   /**
@@ -164,9 +163,8 @@ export class DrainTracker {
     desired: DesiredState,
     admitsSticky: boolean,
   ): readonly (string | undefined)[] {
-    if (this.#last === undefined || !this.#isKnown) return [];
-    const removals = listRemovals(desired, this.#last.servers);
-    return removals
+    if (!this.#isKnown) return [];
+    return listRemovals(desired, this.#servers)
       .filter(({ live }) => !live.isOnlyInOldWorkers)
       .filter(({ live }) => live.state === "ready" || (admitsSticky && live.state === "drain"))
       .map(({ node }) => node);
@@ -174,58 +172,49 @@ export class DrainTracker {
 
   /** Returns the same object until something changes, or undefined if the proxy's state is unknown. */
   snapshot(): ProxySnapshot | undefined {
+    if (!this.#isKnown) return undefined;
     this.#snapshot ??= this.#createSnapshot();
     return this.#snapshot;
   }
 
-  #createSnapshot(): ProxySnapshot | undefined {
-    const observed = this.#last;
-    if (observed === undefined || !this.#isKnown) return undefined;
-    const goals: ServerSet[] = this.#unobservedChanges.map(({ goal }) => goal);
+  #createSnapshot(): ProxySnapshot {
+    const goals = this.#unobservedChanges.map(({ goal }) => goal);
     if (this.#planned?.frozen === false) goals.push(indexServing(this.#planned));
-    const additions = [
-      this.#unloaded,
-      ...goals,
-      ...this.#unobservedChanges.map(({ before }) => before),
-    ];
-    const upcoming = new Map(additions.flatMap((servers) => [...servers]));
-    const written = this.#written;
+    const previous = this.#unobservedChanges.map(({ before }) => before);
+    const additions = [this.#unloaded, ...goals, ...previous];
+    const written = this.#written === undefined ? [] : [this.#written];
     const sharing = this.#sharing;
     return {
-      servers: observed.servers,
-      upcoming: [...upcoming.values(), ...(written?.values() ?? [])],
+      servers: this.#servers,
+      upcoming: [...new Set([...additions, ...written].flatMap((set) => [...set]))].map(parseKey),
       mayBeAdded: (server, isFileStuck) =>
-        [upcoming, isFileStuck ? undefined : written].some((set) => set?.has(getKey(server))),
+        [...additions, ...(isFileStuck ? [] : written)].some((set) => set.has(getKey(server))),
       mayBeRemoved: (server, isFileStuck) =>
-        [...goals, isFileStuck ? undefined : written].some(
-          (set) => set?.has(getKey(server)) === false,
-        ),
+        [...goals, ...(isFileStuck ? [] : written)].some((set) => !set.has(getKey(server))),
       hasSharedTraffic: (server) => sharing.has(getPoolAddressKey(server)),
     };
   }
 
   /** Records those of `servers` that the proxy does not serve as unloaded. */
   #setUnloaded(servers: ServerSet): void {
-    const live = servers.size > 0 && this.#isKnown ? (this.#last?.servers ?? []) : [];
+    const live = servers.size > 0 && this.#isKnown ? this.#servers : [];
     const loaded = indexOwned(live.filter(({ state }) => state === "ready"));
-    this.#unloaded = new Map([...servers].filter(([key]) => !loaded.has(key)));
+    this.#unloaded = new Set([...servers].filter((key) => !loaded.has(key)));
     this.#snapshot = undefined;
   }
 }
 
 /** Returns the servers that a proxy has in rotation once it has loaded `desired`. */
-const indexServing = weakMemoize(({ pools }: DesiredState) =>
-  indexOwned(
-    pools.flatMap(({ name: pool, servers }) =>
-      servers.filter(receivesTraffic).map(({ node, ip, port }) => ({ pool, node, ip, port })),
-    ),
-  ),
-);
+const indexServing = weakMemoize(({ pools }: DesiredState): ServerSet => {
+  const keys = pools.flatMap(({ name: pool, servers }) =>
+    servers.filter(receivesTraffic).map(({ node, ip, port }) => getKey({ pool, node, ip, port })),
+  );
+  return new Set(keys);
+});
 
-/** Indexes the servers that belong to a member. */
-function indexOwned(servers: readonly Pick<LiveServer, keyof ServerIdentity>[]): ServerSet {
-  const owned = servers.filter((server): server is ServerIdentity => server.node !== undefined);
-  return new Map(owned.map((server) => [getKey(server), server]));
+/** Returns those of `servers` that belong to a member. */
+function indexOwned(servers: readonly LiveServer[]): ServerSet {
+  return new Set(servers.filter(({ node }) => node !== undefined).map(getKey));
 }
 
 /** Returns the addresses of `servers` that are in `known` or that pass the check beside another. */
@@ -243,7 +232,7 @@ function findSharingAddresses(
   return new Set([...remembered, ...sharing.map(getPoolAddressKey)]);
 }
 
-function getKey(server: ServerIdentity): string {
+function getKey(server: Pick<LiveServer, keyof ServerIdentity>): string {
   return `${server.pool} ${getServerKey(server)}`;
 }
 

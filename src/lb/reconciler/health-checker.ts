@@ -37,9 +37,8 @@ interface CheckedService {
   fingerprint: string;
   checkedAt: Instant;
   isWatched: boolean;
-  /** Number of consecutive checks that have passed or failed since the service became watched. */
-  successes: number;
-  failures: number;
+  /** Number of consecutive checks with the current result since the service became watched. */
+  streak: number;
   /** Time at which the next check is due. */
   nextCheckAt: Instant;
 }
@@ -48,8 +47,7 @@ const initialCheckState = {
   result: "unknown",
   fingerprint: "",
   isWatched: false,
-  successes: 0,
-  failures: 0,
+  streak: 0,
 } as const;
 
 export interface HealthCheckerDeps {
@@ -128,8 +126,7 @@ export class HealthChecker implements HealthCheckResults {
     if (service.isWatched) return;
     if (!this.#isResultValid(service)) service.result = "unknown";
     service.isWatched = true;
-    service.successes = 0;
-    service.failures = 0;
+    service.streak = 0;
     this.#startCheck(service);
   }
 
@@ -166,13 +163,10 @@ export class HealthChecker implements HealthCheckResults {
     const before = service.result;
     service.result = isHealthy ? "yes" : "no";
     if (!service.isWatched) return;
-    service.nextCheckAt =
-      service.checkedAt +
-      (isHealthy
-        ? computeBackoff(healthyBackoff, service.successes)
-        : computeBackoff(unhealthyBackoff, service.failures));
-    service.successes = isHealthy ? service.successes + 1 : 0;
-    service.failures = isHealthy ? 0 : service.failures + 1;
+    if (service.result !== before) service.streak = 0;
+    const backoff = isHealthy ? healthyBackoff : unhealthyBackoff;
+    service.nextCheckAt = service.checkedAt + computeBackoff(backoff, service.streak);
+    service.streak += 1;
     // Call `onChange` before setting the timer. Setting it resolves the scheduler's waiters, which
     // must see the policy decision that `onChange` triggers.
     if (service.result !== before) onChange();

@@ -1,8 +1,9 @@
+import { weakMemoize } from "../../base/collections.js";
 import { getErrorMessage } from "../../base/errors.js";
 import { joinBlockLines } from "../blocks/block-contents.js";
 import type { DesiredState, ProxyObservation } from "../model/state.js";
-import { hashText } from "../model/text-hash.js";
-import { ChangeIsolator, type SelectedConfig } from "./change-isolator.js";
+import { computeShortHash, hashText } from "../model/text-hash.js";
+import { ChangeIsolator, type ConfigTrial, type SelectedConfig } from "./change-isolator.js";
 import { ConfigValidator } from "./config-validator.js";
 import { type Coroutine, runBalancerTask } from "./coroutine.js";
 import type { ReconcileRecorder, ReconcilerContext } from "./reconcile-run.js";
@@ -24,6 +25,8 @@ export class ManagedConfigFile {
   version: string | undefined;
   readonly #ctx: ReconcilerContext;
   #text: string | undefined;
+  /** Hash of the server list that was last written. */
+  #listed: string | undefined;
   /** Hash of the contents that we last wrote or accepted unchanged. */
   #managedHash: string | undefined;
   /** Hash of the contents that the proxy was last confirmed to serve. */
@@ -61,29 +64,24 @@ export class ManagedConfigFile {
   }
 
   /**
-   * Whether adoption or isolation has changed the server list since the last write. The version of
-   * the desired state does not show this, because it depends only on the members.
+   * Returns true if the file was written for `desired`, a result of {@link effectiveDesired}. The
+   * version does not show changes by adoption or isolation, because it depends only on the members.
    */
-  get hasPendingChanges(): boolean {
-    return !this.adopter.isWritten(this.effectiveDesired());
+  isWrittenFor(desired: DesiredState): boolean {
+    return this.version === desired.version && this.#listed === hashListedServers(desired).hash;
   }
 
   *read(): Coroutine<void> {
     const text = yield* runBalancerTask("read");
     if (text !== undefined && text !== this.#text) {
-      if (this.#changesBlocks(text)) this.#hasBlockEdits = true;
+      const written = asString(this.#ctx.stateStore.read(blocksKey));
+      if (written !== undefined && written !== this.#hashBlocks(text)) this.#hasBlockEdits = true;
       if (hashText(text) !== this.#managedHash) this.isolator.retryAll();
     }
     const before = this.adopter.staticLines;
     this.#setText(text);
     if (this.adopter.staticLines !== before) this.#hasStaticEdits = true;
     yield* this.adopter.resolveHostNames();
-  }
-
-  /** Returns true if the managed blocks in `text` are known to differ from those last written. */
-  #changesBlocks(text: string): boolean {
-    const written = asString(this.#ctx.stateStore.read(blocksKey));
-    return written !== undefined && written !== this.#hashBlocks(text);
   }
 
   /** Returns null if the file is generated from a template or lacks a block. */
@@ -99,9 +97,8 @@ export class ManagedConfigFile {
    * OperatorError if the error does not depend on the servers and services that have changed.
    */
   *select(desired: DesiredState, observed: ProxyObservation): Coroutine<SelectedConfig> {
-    const selected = yield* this.isolator.select(desired, this.text ?? "", (state, isRepeat) =>
-      this.#tryState(state, observed, isRepeat),
-    );
+    const trial: ConfigTrial = (state, isRepeat) => this.#tryState(state, observed, isRepeat);
+    const selected = yield* this.isolator.select(desired, this.text ?? "", trial);
     // Only a change to the template gives another text for the same state.
     const isSameState = this.isConfirmed && this.isolator.hasAccepted(selected.state);
     if (this.#ctx.config.template !== undefined && isSameState && selected.text !== this.text)
@@ -136,7 +133,7 @@ export class ManagedConfigFile {
       this.#setText(text);
     }
     this.#recordWritten(text, desired.version);
-    this.adopter.finishWrite(desired);
+    this.#listed = hashListedServers(desired).hash;
   }
 
   /** Backs up manual edits in template mode, where rendering overwrites the whole file. */
@@ -226,28 +223,13 @@ export class ManagedConfigFile {
     if (text === undefined) return "the config file is missing";
     if (hashText(text) === this.#managedHash) return undefined;
     if (this.#hasStaticEdits) return "the static servers were edited";
-    if (config.template === undefined) {
-      if (!isSettled) return undefined;
-      if ((yield* this.#tryRender(text, desired, observed)) === text) {
-        host.log.info({ file: config.file }, "config file changed outside the managed blocks");
-        this.#recordWritten(text, this.version);
-        return undefined;
-      }
-    }
-    return "the config file was edited externally";
-  }
-
-  /** Returns undefined if rendering fails. The next reconciliation reports the error. */
-  *#tryRender(
-    text: string,
-    desired: DesiredState,
-    observed: ProxyObservation,
-  ): Coroutine<string | undefined> {
-    try {
-      return yield* runBalancerTask("render", text, desired, observed);
-    } catch {
-      return undefined;
-    }
+    if (config.template === undefined && !isSettled) return undefined;
+    // Without a template, rendering changes only the managed blocks.
+    if (config.template !== undefined || !(yield* isRenderedFrom(text, desired, observed)))
+      return "the config file was edited externally";
+    host.log.info({ file: config.file }, "config file changed outside the managed blocks");
+    this.#recordWritten(text, this.version);
+    return undefined;
   }
 
   #setText(text: string | undefined): void {
@@ -265,6 +247,29 @@ export class ManagedConfigFile {
   }
 }
 
+/** Returns false if rendering fails. The next reconciliation reports the error. */
+function* isRenderedFrom(
+  text: string,
+  desired: DesiredState,
+  observed: ProxyObservation,
+): Coroutine<boolean> {
+  try {
+    return text === (yield* runBalancerTask("render", text, desired, observed));
+  } catch {
+    return false;
+  }
+}
+
 function asString(value: unknown): string | undefined {
   return typeof value === "string" ? value : undefined;
 }
+
+/** Hashes the parts of a desired state that adoption and isolation determine. */
+const hashListedServers = weakMemoize(({ pools }: DesiredState) => {
+  const listed = pools.map(({ name, servers, staticServers }) => [
+    name,
+    servers.map(({ node, inheritedOptions }) => [node, inheritedOptions]),
+    staticServers?.map(({ line }) => line),
+  ]);
+  return { hash: computeShortHash(JSON.stringify(listed)) };
+});

@@ -1,16 +1,14 @@
 import type { Instant, Millis } from "../../base/units.js";
 import type { LbConfig } from "../config/config.js";
-import type { DrainResponse, LoadBalancerDeps } from "../host.js";
+import type { LoadBalancerDeps } from "../host.js";
 import {
   type DesiredState,
   getServerKey,
   hasStricterAdminState,
   indexPoolServers,
 } from "../model/state.js";
-import type { PolicyDecision } from "../policy/decision.js";
 import type { AuditLog } from "../report/audit-log.js";
-import type { BalancerStatus } from "../report/status.js";
-import { BalancerReporter } from "./balancer-reporter.js";
+import type { NextBalancerAction } from "../report/status.js";
 import { type Coroutine, startCoroutine, type TaskExecutor } from "./coroutine.js";
 import {
   getResultError,
@@ -21,7 +19,6 @@ import {
 } from "./reconcile-run.js";
 import { Reconciler } from "./reconciler.js";
 import { noDeadline, type Scheduler } from "./scheduler.js";
-import type { MembershipViews } from "./verdict-table.js";
 
 /** Lower bound on the recheck delay that a driver can request. */
 const minRecheckDelay: Millis = 20;
@@ -54,6 +51,11 @@ export interface BalancerContext extends ReconcilerContext {
  */
 type JobKind = "reconcile" | "evict" | "drift-check";
 
+type NextAction = Omit<NextBalancerAction, "at"> & { readonly at?: Instant | undefined };
+
+/** Called after each reconciliation. */
+type RunListener = (run: ReconcileRecorder, result: ReconcileResult, duration: Millis) => void;
+
 /**
  * Schedules a balancer's reconciliations, the evictions that run alongside them, and the drift
  * checks between them.
@@ -61,11 +63,12 @@ type JobKind = "reconcile" | "evict" | "drift-check";
 export class ReconcileLoop {
   readonly reconciler: Reconciler;
   readonly running = new Set<JobKind>();
+  /** The result of the last reconciliation. */
+  result: ReconcileResult | undefined;
   readonly #ctx: BalancerContext;
   readonly #shared: SharedBalancerDeps;
   readonly #scheduler: Scheduler;
-  readonly #report: BalancerReporter;
-  readonly #onRunEnd: () => void;
+  readonly #onRunEnd: RunListener;
   /** The cause to record for the next reconciliation. */
   #cause = "start";
   #isEvictionPending = false;
@@ -76,20 +79,18 @@ export class ReconcileLoop {
   /** When to run the next periodic reconciliation. */
   #resyncAt: Instant;
 
-  /** `onRunEnd` is called after each reconciliation. */
   constructor(
     ctx: BalancerContext,
     shared: SharedBalancerDeps,
     scheduler: Scheduler,
-    onRunEnd: () => void,
+    onRunEnd: RunListener,
   ) {
-    const { audit, host, mode } = shared;
+    const { host, mode } = shared;
     this.#ctx = ctx;
     this.#shared = shared;
     this.#scheduler = scheduler;
     this.#onRunEnd = onRunEnd;
     this.reconciler = new Reconciler(ctx);
-    this.#report = new BalancerReporter(ctx, this.reconciler, audit);
     this.#driftCheckAt = mode === "read-only" ? noDeadline : host.now();
     if (mode === "manage" && this.isPaused)
       host.log.warn(
@@ -112,23 +113,16 @@ export class ReconcileLoop {
     this.#shared.onStatusChange();
   }
 
-  /** The result of the last reconciliation. */
-  get result(): ReconcileResult | undefined {
-    return this.#report.result;
-  }
-
   /**
    * Applies a policy decision. Servers that lose traffic are evicted immediately, without waiting
    * for the reconciliation.
    */
-  setDesired(now: Instant, decision: PolicyDecision, cause: string): void {
+  setDesired(now: Instant, desired: DesiredState, cause: string): void {
     const before = this.#ctx.desired;
-    const { desired } = decision;
     this.#ctx.desired = desired;
     this.#ctx.deadlines.forgetReadmitted(before, desired);
-    this.#report.recordDecision(decision);
     if (getReconcileKey(before) === getReconcileKey(desired)) return;
-    this.reconciler.onDesiredChange();
+    this.reconciler.state.dispatch("change");
     const { servers, hasRemovals } = diffServers(before, desired);
     this.#ctx.throttle.recordChange(now, servers);
     this.#cause = cause;
@@ -154,7 +148,7 @@ export class ReconcileLoop {
   reconcile(cause = this.#cause): void {
     if (this.running.has("reconcile")) return;
     const { config, host } = this.#shared;
-    const run = new ReconcileRecorder(cause);
+    const run = new ReconcileRecorder(cause, this.#ctx.desired.version);
     const startedAt = host.now();
     this.#ctx.throttle.onRunStart();
     // Schedule a recheck now, so that drains keep progressing even if config validation is slow.
@@ -168,33 +162,42 @@ export class ReconcileLoop {
     };
     const finish = (result: ReconcileResult): void => {
       const now = host.now();
-      run.durationMillis = roundMillis(now - startedAt);
       const hasFailed = result.kind === "failed";
       const isRemovalPending =
         hasFailed && this.reconciler.updater.findRemovalDeadline() !== undefined;
       this.#ctx.throttle.onRunEnd(now, !hasFailed, isRemovalPending);
       this.#resyncAt = now + config.interval;
       this.#driftCheckAt = now + config.watchInterval;
-      this.#recheckAt = this.#nextRecheck(now, result);
-      this.#report.recordRun(run, result);
-      this.#onRunEnd();
-      this.#shared.onStatusChange();
+      this.#recheckAt = this.#nextRecheck(result);
+      this.result = result;
+      this.#onRunEnd(run, result, roundMillis(now - startedAt));
     };
     this.#start("reconcile", this.reconciler.reconcile(run), finish, execute);
   }
 
-  drainStatus(node: string, views: MembershipViews): DrainResponse {
-    return this.#report.drainStatus(node, views);
-  }
-
-  status(views: MembershipViews, isDecided: boolean): BalancerStatus {
-    return this.#report.status(views, {
-      isDecided,
-      isPaused: this.isPaused,
-      isRunning: this.running.has("reconcile"),
-      recheckAt: this.#recheckAt,
-      reconcileAt: this.#resyncAt,
-    });
+  describeNextAction(now: Instant): NextAction {
+    const { result } = this;
+    const nextRunAt = this.#ctx.throttle.nextRunAt(now);
+    if (this.isPaused) return { what: "none while paused", waitsFor: "gossipd lb resume" };
+    if (this.running.has("reconcile"))
+      return { what: "finish the current sync", waitsFor: "the proxy" };
+    if (result?.kind === "waiting")
+      return { what: result.action, waitsFor: result.reason, at: result.at };
+    if (result?.kind === "failed")
+      return { what: "retry", waitsFor: "the retry backoff", at: nextRunAt };
+    if (nextRunAt !== undefined)
+      return { what: "sync", waitsFor: "changes to settle", at: nextRunAt };
+    if (result?.kind === "dry run" && result.action.length > 0) {
+      const what = `would apply: ${result.action.slice(0, 5).join("; ")}`;
+      return { what, waitsFor: "dry_run to be disabled" };
+    }
+    if (result?.kind === "confirmed" && result.waits.length > 0)
+      return {
+        what: "recheck",
+        waitsFor: result.waits.slice(0, 3).join("; "),
+        at: this.#recheckAt,
+      };
+    return { what: "periodic sync", waitsFor: "the sync interval", at: this.#resyncAt };
   }
 
   /** Returns when unfinished work continues, as opposed to the periodic checks. */
@@ -226,7 +229,8 @@ export class ReconcileLoop {
     const last = this.result?.kind;
     if (this.running.has("reconcile")) {
       this.#recheckAt = now + defaultRecheckDelay;
-      if (this.reconciler.isBusy) this.#evictDeadServers();
+      // These phases are slow, and the reconciliation makes no runtime updates during them.
+      if (this.reconciler.state.isIn("validating", "reloading")) this.#evictDeadServers();
     } else if (isDue(this.#ctx.throttle.nextRunAt(now))) this.reconcile();
     else if (isDue(this.#recheckAt) && last === "failed") {
       // Advance pending drains directly, so that they do not wait for the backoff of a failed
@@ -250,10 +254,9 @@ export class ReconcileLoop {
     this.#isEvictionPending = this.running.has("evict");
     if (this.#isEvictionPending) return;
     this.#start("evict", this.reconciler.updater.evictDeadServers(), (delay) => {
-      const recheckAt = this.#toRecheckTime(delay);
       if (this.#isEvictionPending) this.#evictDeadServers();
-      else if (this.running.has("reconcile")) this.#recheckAt = recheckAt ?? this.#recheckAt;
-      else if (this.result?.kind === "failed") this.#recheckAt = recheckAt ?? noDeadline;
+      else if (this.running.has("reconcile") ? delay !== undefined : this.result?.kind === "failed")
+        this.#recheckAt = this.#toRecheckTime(delay);
     });
   }
 
@@ -295,18 +298,16 @@ export class ReconcileLoop {
     });
   }
 
-  #toRecheckTime(delay: Millis | undefined): Instant | undefined {
-    if (delay === undefined) return undefined;
+  #toRecheckTime(delay: Millis = Number.POSITIVE_INFINITY): Instant {
     return this.#shared.host.now() + Math.max(minRecheckDelay, delay);
   }
 
-  #nextRecheck(now: Instant, result: ReconcileResult): Instant {
+  #nextRecheck(result: ReconcileResult): Instant {
     if (result.kind === "frozen" || result.kind === "dry run") return noDeadline;
-    const soon = this.#toRecheckTime(result.recheckAfter) ?? noDeadline;
-    if (result.kind === "waiting") return Math.min(result.at, soon);
-    if (result.kind === "failed") return soon;
-    if (result.recheckAfter === undefined && result.waits.length === 0) return noDeadline;
-    return now + Math.max(minRecheckDelay, result.recheckAfter ?? defaultRecheckDelay);
+    if (result.kind === "confirmed" && result.waits.length > 0)
+      return this.#toRecheckTime(result.recheckAfter ?? defaultRecheckDelay);
+    const recheckAt = this.#toRecheckTime(result.recheckAfter);
+    return result.kind === "waiting" ? Math.min(result.at, recheckAt) : recheckAt;
   }
 }
 

@@ -26,14 +26,11 @@ export interface ReconcilerContext {
   desired: DesiredState;
 }
 
-interface PendingDrains {
-  /** Delay after which to recheck the drains, which continue while the file cannot be loaded. */
-  readonly recheckAfter?: Millis | undefined;
-}
-
-export interface PostponedReload extends ReloadDelay, PendingDrains {
+export interface PostponedReload extends ReloadDelay {
   /** The error of the previous attempt, if it failed. */
   readonly error: string | undefined;
+  /** Delay after which to recheck the drains, which continue while the file cannot be loaded. */
+  readonly recheckAfter?: Millis | undefined;
 }
 
 /** The outcome of one reconciliation. */
@@ -49,7 +46,7 @@ export type ReconcileResult =
   | ({ readonly kind: "waiting"; readonly action: string } & PostponedReload)
   /** The balancer is in dry-run mode. `action` lists the changes that would be made. */
   | { readonly kind: "dry run"; readonly action: readonly string[] }
-  | ({ readonly kind: "failed"; readonly reason: string } & PendingDrains);
+  | { readonly kind: "failed"; readonly reason: string; readonly recheckAfter: Millis | undefined };
 
 /** Returns the error that keeps the proxy from serving the desired state, or null if none does. */
 export function getResultError(result: ReconcileResult | undefined): string | null {
@@ -62,19 +59,20 @@ const maxSummaryLines = 20;
 /** Records the actions of one reconciliation for the status, the log and the audit log. */
 export class ReconcileRecorder {
   readonly cause: string;
+  /** The version of the desired state that the run applies. */
+  readonly version: string;
   /** Descriptions of the actions taken, at most {@link maxSummaryLines}. */
   readonly summary: string[] = [];
   /** Time spent per task type, in milliseconds. */
   readonly durations: Partial<Record<BalancerTask["do"], Millis>> = {};
-  durationMillis: Millis = 0;
-  version = "";
   wrote = false;
   /** The most disruptive method that was used to update the proxy. */
   updateMethod: ReconcileSummary["way"] = "none";
   rollback: string | undefined;
 
-  constructor(cause: string) {
+  constructor(cause: string, version: string) {
     this.cause = cause;
+    this.version = version;
   }
 
   /** Whether the run changed the file or the proxy. */

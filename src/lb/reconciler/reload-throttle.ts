@@ -38,9 +38,6 @@ const serviceReloadBurst = 10;
 /** Polling interval while a reload waits for old workers to exit. */
 const oldWorkerPollInterval: Millis = 500;
 
-/** Number of buckets in the sliding window that counts changes. */
-const maxBuckets = 50;
-
 const longAgo: Instant = Number.NEGATIVE_INFINITY;
 
 /** The time until which a reload is delayed, with a one-line reason. */
@@ -83,8 +80,8 @@ export class ReloadThrottle {
   /** Number of consecutive reconciliations in which a reload failed. */
   #failedReloadRuns = 0;
   #reloadRequestedAt: Instant | undefined;
-  /** Change counts within the storm window, in at most {@link maxBuckets} buckets. */
-  #changeBuckets: { readonly at: Instant; count: number }[] = [];
+  /** Times of the latest server changes. Only the last {@link stormThreshold} + 1 are kept. */
+  #changeTimes: readonly Instant[] = [];
 
   constructor(config: ReloadThrottleConfig, name: string) {
     this.#config = config;
@@ -106,7 +103,9 @@ export class ReloadThrottle {
     const { quiet } = this.#config;
     const isLeadingEdge = !this.#isRunning && now >= this.#lastRunEndedAt + quiet;
     this.#pending = { first: now, isLeadingEdge, ...this.#pending, last: now };
-    this.#countChanges(now, servers);
+    this.#changeTimes = [...this.#changeTimes, ...Array(servers).fill(now)].slice(
+      -stormThreshold - 1,
+    );
   }
 
   /** Called when a reconciliation starts. It consumes all pending changes. */
@@ -205,7 +204,8 @@ export class ReloadThrottle {
     const stretched = reloadGap * (1 + this.#jitter) * 2 ** this.#reloadFailures;
     const gap = Math.max(reloadGap, Math.min(stretched, Math.max(retry[1], reloadGap * 1.2)));
     const afterLast = last + gap;
-    const isStorm = this.#changesSince(now - this.#window) > stormThreshold;
+    const isStorm =
+      this.#changeTimes.filter((at) => at >= now - this.#window).length > stormThreshold;
     const afterWindow = isStorm ? secondLast + this.#window : longAgo;
     if (afterWindow > afterLast)
       return { at: afterWindow, reason: "the rate of changes to decrease" };
@@ -218,22 +218,6 @@ export class ReloadThrottle {
 
   get #window(): Millis {
     return this.#config.reloadGap * stormWindowFactor;
-  }
-
-  #countChanges(now: Instant, servers: number): void {
-    const newest = this.#changeBuckets.at(-1);
-    if (newest !== undefined && now - newest.at < this.#window / maxBuckets) {
-      newest.count += servers;
-      return;
-    }
-    this.#changeBuckets = this.#changeBuckets
-      .filter(({ at }) => at > now - this.#window)
-      .slice(1 - maxBuckets);
-    this.#changeBuckets.push({ at: now, count: servers });
-  }
-
-  #changesSince(start: Instant): number {
-    return this.#changeBuckets.reduce((sum, { at, count }) => (at >= start ? sum + count : sum), 0);
   }
 }
 

@@ -67,37 +67,31 @@ export class RuntimeUpdater {
   }
 
   /**
-   * The process that the last reconciliation observed. Undefined after startup and after our own
-   * reloads.
+   * Returns true if `process` has replaced the one that the last reconciliation observed. Any
+   * process is expected after startup and after our own reloads.
    */
-  get process(): string | undefined {
-    return this.#process;
+  isUnexpected(process: string): boolean {
+    return this.#process !== undefined && process !== this.#process;
   }
 
   /**
    * Applies the urgent runtime steps immediately, even while a reconciliation is running. During
-   * validation or after a failed reconciliation, applies every step that needs no file change. Does
-   * nothing if an eviction has already handled the version and process in `handled`. Returns the
-   * delay after which to recheck the pending drains, if there are any. Never throws.
+   * validation or after a failed reconciliation, applies every step that needs no file change.
+   * Returns the delay after which to recheck the pending drains, if there are any. Never throws.
    */
-  *evictDeadServers(
-    run?: ReconcileRecorder,
-    handled?: { version: string; process: string },
-  ): Coroutine<Millis | undefined> {
-    const isDone = (): boolean =>
-      handled !== undefined &&
-      handled.version === this.#evictedVersion &&
-      handled.process === this.#process;
-    if (isDone() || this.#ctx.config.dryRun) return undefined;
-    if (this.#file.text === undefined || this.#file.effectiveDesired().frozen) return undefined;
-    return yield* this.#mutex.runExclusive(this.#evictLocked(run, isDone));
+  *evictDeadServers(run?: ReconcileRecorder): Coroutine<Millis | undefined> {
+    return yield* this.#mutex.runExclusive(this.#evictLocked(run));
   }
 
-  *#evictLocked(
-    run: ReconcileRecorder | undefined,
-    isDone: () => boolean,
-  ): Coroutine<Millis | undefined> {
-    if (isDone()) return undefined;
+  /** Like {@link evictDeadServers}, unless an eviction has handled this version and process. */
+  *evictUnlessDone(version: string, process: string): Coroutine<void> {
+    const isDone = (): boolean => version === this.#evictedVersion && process === this.#process;
+    if (!isDone()) yield* this.#mutex.runExclusive(this.#evictLocked(undefined, isDone));
+  }
+
+  *#evictLocked(run?: ReconcileRecorder, isDone?: () => boolean): Coroutine<Millis | undefined> {
+    if (isDone?.() || this.#ctx.config.dryRun) return undefined;
+    if (this.#file.text === undefined || this.#ctx.desired.frozen) return undefined;
     const { config, host } = this.#ctx;
     const shouldApply = ({ urgent }: RuntimeStep): boolean =>
       urgent || this.#state.isIn("validating", "recovering", "failed");
@@ -165,15 +159,12 @@ export class RuntimeUpdater {
    * by which a drain deadline needs the removal, which is infinite if there is no such deadline.
    */
   findRemovalDeadline(desired = this.#file.effectiveDesired()): Instant | undefined {
+    const { deadlines, host, proxy } = this.#ctx;
     // Without a runtime API, `drain` only describes a server that old workers still have
     // connections to.
-    const admitsSticky = this.#ctx.proxy.perform !== undefined;
-    const nodes = desired.frozen
-      ? []
-      : this.drainTracker.listPendingRemovals(desired, admitsSticky);
-    return nodes.length === 0
-      ? undefined
-      : this.#ctx.deadlines.removeBy(this.#ctx.host.now(), nodes);
+    const nodes = this.drainTracker.listPendingRemovals(desired, proxy.perform !== undefined);
+    if (desired.frozen || nodes.length === 0) return undefined;
+    return deadlines.removeBy(host.now(), nodes);
   }
 
   plan(desired: DesiredState, text: string, observed: ProxyObservation): ProxyPlan {
@@ -262,6 +253,7 @@ const statusFields = [
   "ip",
   "port",
   "weight",
+  "nominalWeight",
   "hasUncountedConnections",
   "isMissingInOldWorkers",
   "state",
@@ -271,20 +263,15 @@ const statusFields = [
 
 /** Returns true if two observations are equal in all fields that the status shows. */
 function isSameLiveState(a: ProxyObservation, b: ProxyObservation): boolean {
+  const isSameServer = (server: LiveServer, index: number): boolean =>
+    statusFields.every((key) => server[key] === b.servers[index]?.[key]);
   return (
     a.error === b.error &&
     a.process === b.process &&
     a.oldWorkers === b.oldWorkers &&
     JSON.stringify(a.reloadFallbacks) === JSON.stringify(b.reloadFallbacks) &&
-    isSameServerList(a.servers, b.servers)
-  );
-}
-
-function isSameServerList(a: readonly LiveServer[], b: readonly LiveServer[]): boolean {
-  // Most polls of a large pool reuse the previous list.
-  if (a === b) return true;
-  return (
-    a.length === b.length &&
-    a.every((server, index) => statusFields.every((key) => server[key] === b[index]?.[key]))
+    a.servers.length === b.servers.length &&
+    // Most polls of a large pool reuse the previous list.
+    (a.servers === b.servers || a.servers.every(isSameServer))
   );
 }

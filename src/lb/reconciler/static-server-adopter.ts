@@ -1,12 +1,10 @@
 import { formatHostPort } from "../../base/cluster/address.js";
-import { weakMemoize } from "../../base/collections.js";
 import { runIgnoringOperatorError } from "../../base/errors.js";
 import { pluralize } from "../../base/text/format-text.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { listBlockWords } from "../blocks/block-contents.js";
 import { getServiceName } from "../config/service-pools.js";
 import type { DesiredPool, DesiredServer, DesiredState, StaticServer } from "../model/state.js";
-import { computeShortHash } from "../model/text-hash.js";
 import { type Adoption, adoptStaticServers, formatStaticServers } from "../policy/adoption.js";
 import {
   type AdoptionRecord,
@@ -21,13 +19,6 @@ import type { ReconcilerContext } from "./reconcile-run.js";
 /** Time after which the host names of static servers are resolved again. */
 const resolveInterval: Millis = seconds(30);
 
-/** The result of combining one desired state with the static servers. */
-interface AdoptedState {
-  readonly desired: DesiredState;
-  /** The pools that are to be written. */
-  readonly adoptions: readonly Adoption[];
-}
-
 /**
  * Applies {@link adoptStaticServers} to a balancer's pools. It supplies the static servers of the
  * current file and their addresses, and persists the state that is still needed after their lines
@@ -40,14 +31,13 @@ export class StaticServerAdopter {
   /** The records of the pools that have been written, by pool name. */
   readonly #records = new Map<string, AdoptionRecord>();
   #text: string | undefined;
-  #writtenHash: string | undefined;
   #statics: ReadonlyMap<string, readonly StaticServer[]> = new Map();
   /** The addresses of the host names in {@link #statics}. */
   #resolved: ResolvedHosts = new Map();
   /** The host names and member addresses that were known at the last lookup. */
   #lookup: { readonly known: ReadonlySet<string>; readonly expiresAt: Instant } | undefined;
   /** Replaced whenever an input changes. Callers rely on identity to detect an unchanged state. */
-  #cache = new WeakMap<DesiredState, AdoptedState>();
+  #cache = new WeakMap<DesiredState, DesiredState>();
   /**
    * The adoptions that produced each result of {@link apply}. A result may be written after the
    * inputs have changed.
@@ -60,11 +50,6 @@ export class StaticServerAdopter {
       const record = parseAdoptionRecord(ctx.stateStore.read(getAdoptionRecordKey(name)));
       if (record !== undefined) this.#records.set(name, record);
     }
-  }
-
-  /** Returns true if the last write had the servers of `desired`, a result of {@link apply}. */
-  isWritten(desired: DesiredState): boolean {
-    return hashListedServers(desired).hash === this.#writtenHash;
   }
 
   /** Sets the current contents of the file. */
@@ -108,7 +93,26 @@ export class StaticServerAdopter {
 
   /** Returns `desired` with its static servers, inherited options and their safeguards. */
   apply(desired: DesiredState): DesiredState {
-    return this.#adopt(desired).desired;
+    if (desired.frozen) return desired;
+    const cached = this.#cache.get(desired);
+    if (cached !== undefined) return cached;
+    // Service blocks are entirely generated, so they have no static servers.
+    const isService = (pool: string) => getServiceName(this.#ctx.config, pool) !== undefined;
+    const configured = desired.pools.filter(({ name }) => !isService(name));
+    const isAdopting = ({ name }: DesiredPool): boolean =>
+      !this.#records.has(name) || this.#listStatics(name).length > 0;
+    const statics = configured.some(isAdopting) ? this.#readStatics(configured) : this.#statics;
+    const all = configured.map((pool) => this.#adoptPool(desired, pool, statics.get(pool.name)));
+    const adoptions = all.filter(({ pool }) => !this.#isUntouched(pool));
+    const pools = adoptions.map(({ pool }) => pool);
+    pools.push(...desired.pools.filter(({ name }) => isService(name)));
+    const holds = all.flatMap((adoption) => adoption.holds);
+    holds.push(...desired.holds.filter(({ pool }) => isService(pool)));
+    const undrainedNodes = all.flatMap((adoption) => adoption.undrainedNodes);
+    const result = { ...desired, pools, holds, undrainedNodes };
+    this.#cache.set(desired, result);
+    this.#adoptionsByResult.set(result, adoptions);
+    return result;
   }
 
   /**
@@ -121,11 +125,6 @@ export class StaticServerAdopter {
       const { accepted } = this.#records.get(pool.name) ?? record;
       this.#store(pool.name, { ...record, accepted });
     }
-  }
-
-  /** Records that the file was written for `desired`, a result of {@link apply}. */
-  finishWrite(desired: DesiredState): void {
-    this.#writtenHash = hashListedServers(desired).hash;
   }
 
   /** Deletes the records of removed lines. Call this once the proxy has loaded the current file. */
@@ -149,30 +148,6 @@ export class StaticServerAdopter {
       const count = pluralize(statics.length, "static server");
       return `${name}: removing ${count} (${formatStaticServers(statics)})`;
     });
-  }
-
-  #adopt(desired: DesiredState): AdoptedState {
-    if (desired.frozen) return { desired, adoptions: [] };
-    const cached = this.#cache.get(desired);
-    if (cached !== undefined) return cached;
-    // Service blocks are entirely generated, so they have no static servers.
-    const isService = (pool: string) => getServiceName(this.#ctx.config, pool) !== undefined;
-    const configured = desired.pools.filter(({ name }) => !isService(name));
-    const isAdopting = ({ name }: DesiredPool): boolean =>
-      !this.#records.has(name) || this.#listStatics(name).length > 0;
-    const statics = configured.some(isAdopting) ? this.#readStatics(configured) : this.#statics;
-    const all = configured.map((pool) => this.#adoptPool(desired, pool, statics.get(pool.name)));
-    const adoptions = all.filter(({ pool }) => !this.#isUntouched(pool));
-    const pools = adoptions.map(({ pool }) => pool);
-    pools.push(...desired.pools.filter(({ name }) => isService(name)));
-    const holds = all.flatMap((adoption) => adoption.holds);
-    holds.push(...desired.holds.filter(({ pool }) => isService(pool)));
-    const undrainedNodes = all.flatMap((adoption) => adoption.undrainedNodes);
-    const result = { ...desired, pools, holds, undrainedNodes };
-    const state = { desired: result, adoptions };
-    this.#cache.set(desired, state);
-    this.#adoptionsByResult.set(result, adoptions);
-    return state;
   }
 
   #adoptPool(
@@ -227,13 +202,3 @@ export class StaticServerAdopter {
     this.#cache = new WeakMap();
   }
 }
-
-/** Hashes the parts of a desired state that adoption determines. */
-const hashListedServers = weakMemoize(({ pools }: DesiredState) => {
-  const listed = pools.map(({ name, servers, staticServers }) => [
-    name,
-    servers.map(({ node, inheritedOptions }) => [node, inheritedOptions]),
-    staticServers?.map(({ line }) => line),
-  ]);
-  return { hash: computeShortHash(JSON.stringify(listed)) };
-});

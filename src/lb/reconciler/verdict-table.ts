@@ -27,17 +27,15 @@ import {
   type TrafficState,
   trafficStates,
 } from "../model/verdict.js";
-import type { PoolStatus, ServerStatus } from "../report/status.js";
+import type { DrainResponse, PoolStatus, ServerStatus } from "../report/status.js";
+import type { DrainDeadlines } from "./drain-deadlines.js";
 import type { ProxySnapshot, ServerIdentity } from "./drain-tracker.js";
 
-export interface MembershipViews {
+/** Everything that the verdicts depend on. Each value is replaced when it changes. */
+interface VerdictInputs {
   readonly view: MembershipView | undefined;
   /** The view of the last policy decision, which briefly lags behind {@link view}. */
   readonly decidedView: MembershipView | undefined;
-}
-
-/** Everything that the verdicts depend on. Each value is replaced when it changes. */
-export interface VerdictInputs extends MembershipViews {
   /** The desired state of all members, including those that are served through a static server. */
   readonly desired: DesiredState;
   /** The same state combined with the static servers. */
@@ -69,6 +67,7 @@ export interface Verdicts {
   readonly memberships: readonly PoolMembership[];
   /** The memberships that are missing although the member has not asked to be drained. */
   readonly unserved: readonly MemberVerdict[];
+  readonly inputs: VerdictInputs;
 }
 
 /** One address of one member in one pool. */
@@ -83,12 +82,15 @@ type Selection = Map<string, { readonly member: LbMember; readonly rejection: st
 /** Each server's state signature and the time at which it last changed. */
 type ChangeTimes = Map<string, { readonly signature: string; readonly since: string }>;
 
+/** Maximum number of emptied pools in a response, which must fit in one packet. */
+const maxEmptiedPools = 3;
+
 const awaitingProbe: Judgement = { verdict: "pending", reason: "waiting for its first probe" };
 
 /** Collects the facts about each member in each pool, and holds the resulting verdicts. */
 export class VerdictTable {
   readonly #config: BalancerConfig;
-  #cached: { readonly inputs: VerdictInputs; readonly verdicts: Verdicts } | undefined;
+  #cached: Verdicts | undefined;
   #changeTimes: ChangeTimes = new Map();
   #addresses: ReadonlySet<string> = new Set();
 
@@ -100,11 +102,10 @@ export class VerdictTable {
   evaluate(at: string, inputs: VerdictInputs): Verdicts {
     const cached = this.#cached;
     const keys = Object.keys(inputs) as (keyof VerdictInputs)[];
-    if (cached && keys.every((key) => inputs[key] === cached.inputs[key])) return cached.verdicts;
+    if (cached && keys.every((key) => inputs[key] === cached.inputs[key])) return cached;
     if (inputs.text !== cached?.inputs.text) this.#addresses = extractEndpoints(inputs.text ?? "");
-    const verdicts = this.#compute(at, inputs);
-    this.#cached = { inputs, verdicts };
-    return verdicts;
+    this.#cached = this.#compute(at, inputs);
+    return this.#cached;
   }
 
   #compute(at: string, inputs: VerdictInputs): Verdicts {
@@ -144,7 +145,7 @@ export class VerdictTable {
         free: poolSlots.filter(({ node, isStatic }) => node === undefined && !isStatic).length,
       });
     }
-    return { pools, memberships, unserved };
+    return { pools, memberships, unserved, inputs };
   }
 
   #toServerStatuses(
@@ -177,6 +178,44 @@ export class VerdictTable {
       };
     });
   }
+}
+
+/**
+ * Combines the verdicts for `node` in all pools into a response to `lb-drained`. Fields that do not
+ * apply are omitted.
+ */
+export function combineVerdicts(
+  node: string,
+  { inputs, memberships }: Verdicts,
+  deadlines: DrainDeadlines,
+): Omit<DrainResponse, "balancer" | "node"> {
+  const own = memberships
+    .filter((membership) => membership.node === node)
+    .sort((a, b) => Number(b.isMissing) - Number(a.isMissing) || compareBySeverity(a, b));
+  const absent = inputs.proxy === undefined ? "unknown" : "out";
+  const state = trafficStates.find((name) => own.some((item) => item.state === name)) ?? absent;
+  const { verdict = absent, reason = null, isMissing = false } = own[0] ?? {};
+  const removedFrom = own.filter(({ isRemoved }) => isRemoved).map(({ pool }) => pool);
+  const isDraining = removedFrom.length > 0 && (state === "serving" || state === "draining");
+  const closed = deadlines.countClosed(node);
+  const emptied = inputs.effective.pools
+    .filter(({ name, staticServers }) => removedFrom.includes(name) && !staticServers?.length)
+    .map(({ name }) => name)
+    .filter(
+      (pool) =>
+        !memberships.some((other) => other.pool === pool && other.node !== node && other.isUsable),
+    );
+  return {
+    state,
+    inUse: own.reduce((sum, { inUse }) => sum + inUse, 0),
+    ...(isDraining && { hasDeadline: deadlines.hasDeadline(node) }),
+    ...(closed > 0 && { closed }),
+    ...(emptied.length > 0 && { emptied: emptied.slice(0, maxEmptiedPools) }),
+    ...(isMissing && { missing: true }),
+    // These come last, because scripts may match the earlier fields as one string.
+    verdict,
+    ...(reason !== null && { reason }),
+  };
 }
 
 /**

@@ -1,6 +1,12 @@
 import * as json from "../../base/json/json-schema.js";
 import { adminStateCauses, adminStates, safeguardKinds } from "../model/state.js";
-import { type MemberVerdict, needsAttention, verdicts } from "../model/verdict.js";
+import {
+  type MemberVerdict,
+  needsAttention,
+  trafficStates,
+  type Verdict,
+  verdicts,
+} from "../model/verdict.js";
 
 export type LbStatus = json.Infer<typeof lbStatusSchema>;
 export type VirtualIpStatus = json.Infer<typeof virtualIp>;
@@ -9,6 +15,7 @@ export type ReconcileSummary = NonNullable<BalancerStatus["last"]>;
 export type NextBalancerAction = NonNullable<BalancerStatus["next"]>;
 export type PoolStatus = BalancerStatus["pools"][number];
 export type ServerStatus = json.Infer<typeof server>;
+export type DrainResponse = json.Infer<typeof drainResponseSchema> & { readonly verdict: Verdict };
 
 /**
  * The overall condition of a balancer.
@@ -216,6 +223,32 @@ export const lbStatusSchema = json.component("LbStatus", "The status of all bala
   virtualIp: virtualIp.nullable.describe("The virtual IP, or null if none is configured."),
   /** The balancers, in configuration order. */
   balancers: json.array(balancer),
+});
+
+/** One balancer's verdicts for a node, combined over all of its pools, as sent for `lb-drained`. */
+export const drainResponseSchema = json.object({
+  balancer: json.string,
+  node: json.string,
+  state: json.oneOf(...trafficStates),
+  /**
+   * The most severe verdict, preferring the pools from which the node is missing. Earlier releases
+   * and handler scripts send none.
+   */
+  verdict: json.oneOf(...verdicts).orUndefined,
+  reason: json.string.orUndefined,
+  /** Number of in-flight requests or sessions on the node. */
+  inUse: json.integer.orElse(0),
+  /**
+   * Whether the balancer has received a deadline for the drain in progress. Absent if there is no
+   * such drain or the responder does not support deadlines.
+   */
+  hasDeadline: json.boolean.orUndefined,
+  /** Number of connections that were closed because they outlasted the drain, if any. */
+  closed: json.count.orUndefined,
+  /** The pools that have no server in rotation without the node, if any. */
+  emptied: json.lenientArray(json.string).orUndefined,
+  /** True if a pool selects the node, but the node is neither serving nor on standby there. */
+  missing: json.onlyTrue.orUndefined,
 });
 
 /** Returns the verdicts of the members that have no entry in the table of their pool. */
