@@ -167,6 +167,15 @@ describe("drain responses", () => {
     expect(emptied).toEqual([undefined, ["web"]]);
   });
 
+  test("names at most three emptied pools, so that the response fits in a packet", async () => {
+    const [pool] = sampleBalancer().pools;
+    const pools = ["a", "b", "c", "d"].map((name) => ({ ...pool, name }));
+    const harness = await createSyncedBalancer(["web1"], { pools });
+    harness.setMember("web1", draining);
+    await harness.host.advance(500);
+    expect(harness.balancer.drainStatus("web1").emptied).toEqual(["a", "b", "c"]);
+  });
+
   test("reports the pool as empty if its other servers are failing the proxy's health checks", async () => {
     const harness = await createSyncedBalancer(["web1", "web2"]);
     harness.proxy.observe = async () => {

@@ -30,6 +30,24 @@ test("has no snapshot when the proxy's loaded configuration is unknown", () => {
   expect(tracker.snapshot()).toBeUndefined();
 });
 
+test("lists no pending removals while the proxy's state is unknown", () => {
+  const tracker = createTracker();
+  tracker.recordObservation(tracker.startObservation(), serving);
+  expect(tracker.listPendingRemovals(draining, false)).toEqual(["web1"]);
+  tracker.recordObservation(tracker.startObservation(), { ...serving, error: "unreachable" });
+  expect(tracker.listPendingRemovals(draining, false)).toEqual([]);
+});
+
+test("stops expecting a written server once the proxy is seen to serve it", () => {
+  const tracker = createTracker();
+  const server = { pool: "web", node: "web1", ip: "10.0.0.1", port: 80 };
+  tracker.recordObservation(tracker.startObservation(), { ...serving, servers: [] });
+  tracker.recordWrite(sampleDesiredState({ web1: "ready" }));
+  expect(tracker.snapshot()?.mayBeAdded(server, true)).toBe(true);
+  tracker.recordObservation(tracker.startObservation(), serving);
+  expect(tracker.snapshot()?.mayBeAdded(server, true)).toBe(false);
+});
+
 test("reports what the running reconciliation is about to add or remove", () => {
   const tracker = createTracker();
   tracker.recordObservation(tracker.startObservation(), { ...serving, servers: [] });

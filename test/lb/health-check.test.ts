@@ -114,6 +114,34 @@ describe("HealthChecker", () => {
     expect(checker.result(target)).toBe("no");
   });
 
+  test("does not start extra checks when the same targets are set again", async () => {
+    const host = new VirtualHost();
+    let checks = 0;
+    const checker = createChecker(host, async () => {
+      checks += 1;
+      return true;
+    });
+    for (let repeat = 0; repeat < 3; repeat += 1) {
+      checker.setTargets([target]);
+      await host.advance(1);
+    }
+    expect(checks).toBe(1);
+  });
+
+  test("forgets a service ten seconds after the last check once it is no longer watched", async () => {
+    const host = new VirtualHost();
+    const checker = createChecker(host, async () => true);
+    checker.setTargets([target]);
+    await host.advance(0);
+    const fingerprints = [];
+    for (const delay of [0, 10_000, 1]) {
+      await host.advance(delay);
+      checker.setTargets([]);
+      fingerprints.push(checker.fingerprint(target));
+    }
+    expect(fingerprints).toEqual(["", "", undefined]);
+  });
+
   test("runs at most 50 checks concurrently and completes all of them", async () => {
     const host = new VirtualHost();
     let running = 0;

@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import { randomIntBelow, SeededRandom } from "../../src/base/random.js";
+import { minutes } from "../../src/base/units.js";
 import type { BalancerConfig } from "../../src/lb/config/config.js";
 import { ConfigRejectedError } from "../../src/lb/drivers/proxy-driver.js";
 import type { DesiredState } from "../../src/lb/model/state.js";
@@ -272,6 +273,15 @@ describe("the cost of a rejected change", () => {
     await harness.host.advance(100);
     expect(harness.proxy.ready).toContain("web4");
     expect(harness.count("check")).toBe(1);
+  });
+
+  test("is one trial every ten minutes in the end if only a reload rejects it", async () => {
+    const harness = await createBalancer("reload", false, "deny web137");
+    harness.setMember("web137");
+    await harness.host.advance(minutes(16));
+    const before = harness.status.counters.reloadFailures;
+    await harness.host.advance(minutes(20));
+    expect(harness.status.counters.reloadFailures - before).toBe(2);
   });
 
   test("does not delay a good change while many changes are rejected", async () => {

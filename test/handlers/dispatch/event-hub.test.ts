@@ -1,10 +1,14 @@
-import { expect, test } from "vitest";
+import { join } from "node:path";
+import { describe, expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
+import type { Member } from "../../../src/base/cluster/member.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import { parseEventHandlerSpec } from "../../../src/handlers/dispatch/handler-spec.js";
 import type { SerfEvent } from "../../../src/serf/events.js";
+import { tempDir } from "../../agent/temp-dir.js";
 import { member, memberEvent, query, userEvent } from "../handler-events.js";
 import { createTestHub } from "../handler-scripts.js";
+import { createTestJournal } from "../journal/journal-fixture.js";
 
 test("delivers each matching event to a subscriber once, and none after it unsubscribes", () => {
   const { hub } = createTestHub([]);
@@ -12,13 +16,13 @@ test("delivers each matching event to a subscriber once, and none after it unsub
   const unsubscribe = hub.subscribe("member-join,member-join,user:deploy", (event) =>
     seen.push(event),
   );
-  const join = memberEvent("member-join", member("a"));
+  const joined = memberEvent("member-join", member("a"));
   const deploy = userEvent("deploy");
-  for (const event of [join, userEvent("other"), query("deploy"), deploy]) hub.dispatch(event);
-  expect(seen).toEqual([join, deploy]);
+  for (const event of [joined, userEvent("other"), query("deploy"), deploy]) hub.dispatch(event);
+  expect(seen).toEqual([joined, deploy]);
   unsubscribe();
   unsubscribe();
-  hub.dispatch(join);
+  hub.dispatch(joined);
   expect(seen).toHaveLength(2);
 });
 
@@ -119,4 +123,93 @@ test("does not run a script as an event handler while it is running as a state h
   await release();
   await waitForRuns(3);
   expect(started()).toEqual(["state", "user:deploy"]);
+});
+
+test.for([
+  { handler: "user=a", retries: false, coversAllMemberEvents: false },
+  { handler: "retry:user=a", retries: true, coversAllMemberEvents: false },
+  { handler: "state=a", retries: true, coversAllMemberEvents: false },
+  { handler: "a", retries: false, coversAllMemberEvents: true },
+])(
+  "reports whether the handler $handler retries and sees all members",
+  ({ handler, ...expected }) => {
+    expect(createTestHub([handler]).hub.scripts()).toMatchObject([expected]);
+  },
+);
+
+test("lists a retry: filter with its prefix, and other filters without it", () => {
+  const { hub } = createTestHub(["retry:user=a", "query=a"]);
+  expect(hub.scripts()).toMatchObject([{ filters: ["retry:user", "query"] }]);
+});
+
+describe("rerun", () => {
+  const replay = (event: SerfEvent) => ({ event, cause: "rerun", originalRunId: 0 }) as const;
+
+  test("runs only the named script, even if another one shares its worker", async () => {
+    const { hub } = createTestHub(["member-join=true", "member-join=:"]);
+    const id = await hub.rerun(":", replay(memberEvent("member-join", member("a"))));
+    expect(hub.journal.runs()).toMatchObject([{ id, script: ":", cause: "rerun", attempt: 1 }]);
+  });
+
+  test("rejects an event that the script no longer handles", async () => {
+    const { hub } = createTestHub(["user:deploy=true", "user=:"]);
+    await expect(hub.rerun("true", replay(userEvent("other")))).rejects.toThrow(
+      "handler 'true' is no longer configured for this event",
+    );
+  });
+});
+
+describe("after a restart that interrupted a run", () => {
+  const failed = member("a", { status: "failed" });
+
+  function restart(handlers: readonly string[], event: SerfEvent, members: readonly Member[]) {
+    const path = join(tempDir(), "journal");
+    const previous = createTestJournal({ path });
+    previous.begin("true", event, true);
+    previous.journal.close();
+    const { journal } = createTestJournal({ path });
+    const fixture = createTestHub(handlers, { journal, members: () => members });
+    fixture.hub.onMembersChanged();
+    return fixture;
+  }
+
+  test("replays the event once for a retry: handler", async () => {
+    const event = memberEvent("member-failed", failed);
+    const { hub, lines, waitForRuns } = restart(["retry:member-failed=true"], event, [failed]);
+    await waitForRuns(1);
+    hub.onMembersChanged();
+    expect(hub.journal.runs().slice(1)).toMatchObject([
+      { cause: "recovery", event: "member-failed", names: ["a"] },
+    ]);
+    expect(lines("INFO")).toEqual([
+      'replaying interrupted handler run {"run":1,"script":"true","event":"member-failed"}',
+    ]);
+  });
+
+  test.for([
+    { reason: "has no retry:", handlers: ["member-failed=true"] },
+    { reason: "was replaced", handlers: ["retry:member-failed=:"] },
+    { reason: "has another filter now", handlers: ["retry:user=true", "member-failed=:"] },
+  ])("replays nothing if the handler $reason", async ({ handlers }) => {
+    const { advance, hub, log } = restart(handlers, memberEvent("member-failed", failed), [failed]);
+    await advance(0);
+    expect(log.lines).toEqual([]);
+    expect(hub.journal.runs()).toHaveLength(1);
+  });
+
+  test("does not replay a join, which the new agent delivers anyway", async () => {
+    const event = memberEvent("member-join", member("a"));
+    const { advance, log } = restart(["retry:member-join=true"], event, [member("a")]);
+    await advance(0);
+    expect(log.lines).toEqual([]);
+  });
+
+  test("skips the failure of a member that has rejoined, and logs why", async () => {
+    const event = memberEvent("member-failed", failed);
+    const { advance, log } = restart(["retry:member-failed=true"], event, [member("a")]);
+    await advance(0);
+    expect(log.lines).toEqual([
+      'INFO skipping replay of interrupted handler run {"run":1,"script":"true","reason":"all members in the event have rejoined"}',
+    ]);
+  });
 });

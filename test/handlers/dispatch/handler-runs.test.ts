@@ -1,4 +1,5 @@
 import { existsSync, readdirSync, writeFileSync } from "node:fs";
+import { constants as osConstants } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
@@ -78,6 +79,7 @@ describe("script completion", () => {
     { script: "exit 3", failure: "exit status 3" },
     { script: "kill -KILL $$", failure: "signal: killed" },
     { script: "kill -TERM $$", failure: "signal: terminated" },
+    { script: "kill -USR1 $$", failure: `signal: signal ${osConstants.signals.SIGUSR1}` },
     { script: "/no/such/handler.sh", failure: "exit status 127" },
     { script: "if", failure: "exit status 2" },
   ])(

@@ -1,3 +1,4 @@
+import { setImmediate as setImmediatePromise } from "node:timers/promises";
 import { describe, expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import type { Member } from "../../../src/base/cluster/member.js";
@@ -62,6 +63,7 @@ function createHarness(...specTexts: string[]) {
   let now: Instant = 0;
   let members: readonly Member[] | undefined = [];
   const runs: { text: string; end: (succeeded: boolean) => void; isFinished: boolean }[] = [];
+  const origins: string[] = [];
   const spec = (text: string) => parseStateHandlerSpec(text) as StateHandlerSpec;
   const context: HandlerWorkerContext = {
     log,
@@ -79,8 +81,9 @@ function createHarness(...specTexts: string[]) {
     },
     runner: {
       giveUp: () => expect.unreachable(),
-      run: (script, event) =>
+      run: (script, event, { attempt, cause }) =>
         new Promise((resolve) => {
+          origins.push(`${cause} ${attempt}`);
           const state = "members" in event ? event.members : [];
           const run = {
             text: `${script}: ${state.map(({ name }) => name).join(" ")}`,
@@ -101,6 +104,8 @@ function createHarness(...specTexts: string[]) {
   return {
     handlers,
     log,
+    /** The cause and the attempt number of each run. */
+    origins,
     replace: (...specTexts: string[]) => handlers.replace(specTexts.map(spec)),
     setMembers: (...state: Member[]) => {
       members = state;
@@ -296,6 +301,47 @@ describe("StateHandlerRunner", () => {
     await finish();
     expect(started()).toEqual(["x: a", "x: c"]);
   });
+
+  test("counts attempts per member list, and reports the pending retry", async () => {
+    const { advance, finish, handlers, origins, setMembers } = createHarness("state=x");
+    await advance(50);
+    await finish(false);
+    expect(handlers.getBackoff("x")).toMatchObject({ run: 1, attempt: 2, until: 1_050 });
+    expect(handlers.getBackoff("y")).toBeUndefined();
+    await advance(1_000);
+    expect(handlers.getBackoff("x")).toBeUndefined();
+    await finish(false);
+    setMembers(web("a"));
+    await advance(50);
+    expect(origins).toEqual(["event 1", "retry 2", "event 1"]);
+  });
+
+  test("reruns only the named script for an unchanged list, and returns the run's ID", async () => {
+    const { advance, finish, handlers, origins } = createHarness("state=x");
+    await advance(50);
+    await finish();
+    expect(await handlers.rerun("y")).toBeUndefined();
+    const rerun = handlers.rerun("x");
+    await setImmediatePromise();
+    expect(origins).toEqual(["event 1", "rerun 1"]);
+    await finish();
+    expect(await rerun).toBe(2);
+  });
+
+  test.for(["the member list is incomplete", "a reload has removed the handler"])(
+    "ends a waiting rerun without a run when %s",
+    async (reason) => {
+      const { advance, clearMembers, finish, handlers, replace, started } =
+        createHarness("state=x");
+      await advance(50);
+      const rerun = handlers.rerun("x");
+      if (reason.includes("reload")) replace();
+      else clearMembers();
+      await finish();
+      expect(await Promise.race([rerun, setImmediatePromise("still waiting")])).toBeUndefined();
+      expect(started()).toHaveLength(1);
+    },
+  );
 
   test("runs different scripts concurrently", async () => {
     const { started, advance } = createHarness("state=x", "state=y");

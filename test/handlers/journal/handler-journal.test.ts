@@ -109,6 +109,15 @@ test("evicts runs of the most frequently run script first when the journal is fu
   expect(summaries().at(-1)).toBe("2001 often query:load : ok");
 });
 
+test("keeps the statistics of a handler across a reload unless the reload removes it", () => {
+  const { begin, end, journal } = createTestJournal();
+  journal.setHandlers([catchAllHandler("a"), catchAllHandler("b")]);
+  for (const script of ["a", "b"]) end(begin(script, joined("x")));
+  journal.setHandlers([catchAllHandler("a")]);
+  const countRuns = (script: string) => journal.getStats({ script, kind: "event" }).counts.runs;
+  expect(["a", "b"].map(countRuns)).toEqual([1, 0]);
+});
+
 test("keeps separate statistics for a script's event and state handlers", () => {
   const path = journalPath();
   const { begin, end, journal, runs } = createTestJournal({ path });

@@ -1,4 +1,4 @@
-import { statSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { JournalFile } from "../../../src/handlers/journal/journal-file.js";
@@ -22,3 +22,36 @@ test.for([
     expect(sizes).toEqual([limit, 0, 1]);
   },
 );
+
+test("rewrites the journal from memory five seconds after a failed write, and not earlier", () => {
+  const directory = join(tempDir(), "state");
+  const path = join(directory, "journal");
+  mkdirSync(directory);
+  let now = 0;
+  let content = "old\n";
+  const log = createRecordingLog();
+  const file = new JournalFile({ path, log, now: () => now, serialize: () => content });
+  rmSync(directory, { recursive: true });
+  writeFileSync(directory, "");
+  // This line is long enough to cause a compaction, which fails.
+  file.append("x".repeat(2_000_000));
+  rmSync(directory);
+  mkdirSync(directory);
+  content = "new\n";
+  now = 4_999;
+  file.append("line\n");
+  expect(existsSync(path)).toBe(false);
+  now = 5_000;
+  file.append("line\n");
+  expect(readFileSync(path, "utf8")).toBe("new\n");
+  file.close();
+});
+
+test("ignores a line that is appended after the journal is closed", () => {
+  const path = join(tempDir(), "journal");
+  const log = createRecordingLog();
+  const file = new JournalFile({ path, log, now: () => 0, serialize: () => "head\n" });
+  file.close();
+  file.append("line\n");
+  expect([readFileSync(path, "utf8"), log.lines]).toEqual(["head\n", []]);
+});

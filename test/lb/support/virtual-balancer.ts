@@ -20,6 +20,7 @@ export const settleTime: Millis = 1_000;
 
 export interface VirtualBalancerOptions {
   readonly intervals?: Pick<LbConfig, "interval" | "watchInterval">;
+  readonly mode?: "manage" | "read-only";
   /** Returns the result of a health check, instead of `unhealthyIps`. */
   readonly probe?: (target: HealthCheckTarget) => string | undefined;
   /** Called for each new balancer instance, to intercept its tasks. */
@@ -94,7 +95,7 @@ export class VirtualBalancer {
     const shared = {
       config,
       host,
-      mode: "manage" as const,
+      mode: this.#options.mode ?? "manage",
       audit: { add: (entry: AuditEntry) => this.audit.push(entry) },
       onStatusChange: () => this.onChange(),
     };

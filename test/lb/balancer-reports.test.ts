@@ -1,0 +1,145 @@
+import { describe, expect, test } from "vitest";
+import { createSyncedBalancer, VirtualBalancer } from "./support/virtual-balancer.js";
+
+describe("the next action in the status", () => {
+  test("is the periodic sync when there is nothing to do", async () => {
+    const { status } = await createSyncedBalancer(["web1"]);
+    const at = new Date(Date.parse(status.last?.at ?? "") + 30_000).toISOString();
+    expect(status.next).toEqual({ what: "periodic sync", waitsFor: "the sync interval", at });
+  });
+
+  test("is a sync while a change is debounced, and its end while it runs", async () => {
+    const harness = await createSyncedBalancer(["web1"]);
+    harness.proxy.delays.set("render", 500);
+    harness.setMember("web2");
+    await harness.host.advance(100);
+    expect(harness.status).toMatchObject({
+      condition: "working",
+      next: { what: "finish the current sync", waitsFor: "the proxy", at: null },
+    });
+    harness.proxy.delays.clear();
+    await harness.host.until("in step", () => harness.isInSync);
+    harness.setMember("web3");
+    await harness.host.until("a pending sync", () => harness.status.next?.what === "sync", 100);
+    expect(harness.status.next?.waitsFor).toBe("changes to settle");
+  });
+
+  test("is a recheck that names at most three unfinished drains", async () => {
+    const nodes = ["web1", "web2", "web3", "web4"];
+    const harness = await createSyncedBalancer([...nodes, "web5"]);
+    for (const node of nodes) {
+      harness.proxy.server(node).inUse = 1;
+      harness.setMember(node, { tag: ["state", "draining"] });
+    }
+    await harness.host.advance(1_000);
+    const { condition, next, waits } = harness.status;
+    expect(waits).toHaveLength(4);
+    expect(condition).toBe("waiting");
+    expect(next).toMatchObject({ what: "recheck", waitsFor: waits.slice(0, 3).join("; ") });
+  });
+
+  test("is the reload while the throttle delays it", async () => {
+    const harness = await createSyncedBalancer(["web1"], {}, false);
+    harness.setMember("web2");
+    await harness.host.until("the first reload", () => harness.proxy.has("web2"));
+    harness.setMember("web3");
+    await harness.host.advance(600);
+    expect(harness.status).toMatchObject({
+      condition: "waiting",
+      ok: true,
+      last: { result: "waiting" },
+      next: { what: "reload: the file is another" },
+    });
+  });
+
+  test.for([
+    { members: 0, what: /^periodic sync$/ },
+    { members: 6, what: /^would apply: write the config file; [^;]+(; [^;]+){3}$/ },
+  ])("lists at most five changes of a dry run with $members members", async ({ members, what }) => {
+    const harness = new VirtualBalancer({ dryRun: true });
+    for (let index = 1; index <= members; index += 1) harness.setMember(`web${index}`);
+    harness.pushView();
+    await harness.host.advance(15_000);
+    expect(harness.status.next?.what).toMatch(what);
+    expect(harness.audit).toEqual([]);
+  });
+
+  test("names a single change of a dry run", async () => {
+    const harness = new VirtualBalancer({ dryRun: true });
+    harness.setMember("web1", { tag: ["state", "maint"] });
+    harness.file.text = "global one\nserver web web9 10.0.0.9 80 100 out\n";
+    await harness.host.advance(15_000);
+    expect(harness.status.next).toEqual({
+      what: "would apply: write the config file",
+      waitsFor: "dry_run to be disabled",
+      at: null,
+    });
+  });
+});
+
+describe("the results in the status and the log", () => {
+  test("a first sync without changes sets appliedAt and reports no recovery", async () => {
+    const harness = await createSyncedBalancer(["web1"]);
+    await harness.crashAndRestart();
+    const entries = harness.audit.length;
+    harness.pushView();
+    await harness.host.until("in step", () => harness.isInSync);
+    const { appliedAt, last } = harness.status;
+    expect(last).toMatchObject({ at: appliedAt, result: "nothing to do", failedAt: null });
+    expect(harness.audit).toHaveLength(entries);
+    expect(harness.host.log.messagesAt("info")).not.toContain("balancer recovered");
+  });
+
+  test("a periodic sync changes neither appliedAt nor since", async () => {
+    const harness = await createSyncedBalancer(["web1"]);
+    const { appliedAt, since } = harness.status;
+    await harness.host.advance(31_000);
+    expect(harness.status).toMatchObject({ appliedAt, since, last: { cause: "periodic sync" } });
+  });
+
+  test("a repeated failure is logged once, and stays in the status after the recovery", async () => {
+    const harness = await createSyncedBalancer(["web1"]);
+    const { host, proxy } = harness;
+    proxy.failures.set("render", "no template");
+    harness.setMember("web2");
+    await host.until("three failures", () => harness.status.counters.failures === 3);
+    const failedAt = harness.status.last?.at;
+    expect(harness.status).toMatchObject({
+      condition: "failed",
+      last: { result: "failed", error: "no template", failedAt },
+      next: { what: "retry", waitsFor: "the retry backoff" },
+    });
+    expect(harness.status.since < (failedAt ?? "")).toBe(true);
+    expect((harness.status.next?.at ?? "") > host.wallClock()).toBe(true);
+    proxy.failures.clear();
+    await host.until("in step", () => harness.isInSync);
+    expect(harness.status.last).toMatchObject({ error: null, failedAt, lastError: "no template" });
+    expect(host.log.messagesAt("error")).toEqual(["sync failed"]);
+    expect(host.log.messagesAt("info").slice(-2)).toEqual([
+      "balancer recovered",
+      "balancer applied a change",
+    ]);
+    expect(harness.appliedEvents.slice(-2)).toMatchObject([
+      { failure: "no template", nodes: [] },
+      { version: harness.status.version, nodes: ["web2"], count: 1 },
+    ]);
+  });
+});
+
+test("reports a status change when a drift check finds that a paused proxy is unreachable", async () => {
+  const harness = await createSyncedBalancer(["web1"]);
+  harness.balancer.execute({ kind: "pause" });
+  const reasons: unknown[] = [];
+  harness.onChange = () => reasons.push(harness.status.reason);
+  harness.proxy.isDown = true;
+  await harness.host.advance(2_000);
+  expect(reasons).toContain("the socket refuses");
+});
+
+test("a read-only balancer reports that it is paused, and leaves the proxy alone", async () => {
+  const harness = new VirtualBalancer({}, true, { mode: "read-only" });
+  harness.setMember("web1");
+  await harness.host.advance(60_000);
+  expect(harness.status.next?.what).toBe("none while paused");
+  expect([harness.proxy.calls, harness.file.history]).toEqual([[], []]);
+});
