@@ -115,26 +115,18 @@ interface MarkerPair {
   readonly end: Marker;
 }
 
-const markerLine = /^([ \t]*)# gossipd (begin|end)(?:[ \t]+(\S+))?[ \t]*$/;
+/** Matches each marker with its line ending. Unlike for `^` and `$`, only "\n" ends a line. */
+const markerLines = /(?<=^|\n)([ \t]*)# gossipd (begin|end)(?:[ \t]+(\S+))?[ \t]*(?:\r?\n|$)/g;
 
-/**
- * Yields the markers in `text`. Only candidate lines are parsed, because a file can be megabytes
- * long.
- */
+/** Yields the markers in `text` without splitting it, because a file can be megabytes long. */
 function* scanMarkers(text: string): Generator<Marker> {
-  let lineNumber = 1;
+  let line = 1;
   let counted = 0;
-  for (let next = 0; ; ) {
-    const at = text.indexOf("# gossipd ", next);
-    if (at < 0) return;
-    const start = at === 0 ? 0 : text.lastIndexOf("\n", at - 1) + 1;
-    const stop = text.indexOf("\n", at);
-    next = stop < 0 ? text.length : stop + 1;
-    const match = markerLine.exec(text.slice(start, next).replace(/\r?\n$/, ""));
-    if (match === null) continue;
-    const [, indent = "", kind, name = ""] = match;
-    for (; counted < start; lineNumber += 1) counted = text.indexOf("\n", counted) + 1;
-    yield { isBegin: kind === "begin", name, indent, line: lineNumber, start, next };
+  for (const match of text.matchAll(markerLines)) {
+    const [all, indent = "", kind, name = ""] = match;
+    const start = match.index;
+    for (; counted < start; line += 1) counted = text.indexOf("\n", counted) + 1;
+    yield { isBegin: kind === "begin", name, indent, line, start, next: start + all.length };
   }
 }
 
@@ -198,25 +190,18 @@ function locateBlocks(
   options: MarkerOptions,
 ): MarkerPair[] {
   const { file = "the file", optional = [] } = options;
-  const pairsByName = pairMarkers(
-    text,
-    file,
-    pools.includes(routesBlock) ? undefined : routesBlock,
-  );
-  const picked: MarkerPair[] = [];
-  const missing: string[] = [];
-  for (const name of pools) {
-    const named = pairsByName.get(name)?.[0];
-    const unnamed = pools.length === 1 ? pairsByName.get("")?.[0] : undefined;
-    if (named !== undefined && unnamed !== undefined) {
-      throw new OperatorError(
-        `${file} has two managed blocks for pool ${name}, a named one on line ${named.begin.line} and an unnamed one on line ${unnamed.begin.line}; remove one`,
-      );
-    }
-    const block = named ?? unnamed;
-    if (block === undefined) missing.push(name);
-    else picked.push({ ...block, name });
-  }
+  const repeatable = pools.includes(routesBlock) ? undefined : routesBlock;
+  const pairsByName = pairMarkers(text, file, repeatable);
+  const unnamed = pools.length === 1 ? pairsByName.get("")?.[0] : undefined;
+  const picked = pools.flatMap((name) => {
+    const [block = unnamed] = pairsByName.get(name) ?? [];
+    if (block === undefined) return [];
+    if (unnamed === undefined || block === unnamed) return { ...block, name };
+    throw new OperatorError(
+      `${file} has two managed blocks for pool ${name}, a named one on line ${block.begin.line} and an unnamed one on line ${unnamed.begin.line}; remove one`,
+    );
+  });
+  const missing = unnamed ? [] : pools.filter((name) => !pairsByName.has(name));
   if (missing.length > 0) {
     const pairs = missing.map((name) => quoteMarkers(name).join(" and "));
     throw new OperatorError(
@@ -235,7 +220,7 @@ function locateBlocks(
  * boundaries, so the next update would overwrite unmanaged lines.
  */
 function validateBlockLine(name: string, line: string): void {
-  if (!/[\r\n]/.test(line) && !markerLine.test(line)) return;
+  if (!/[\r\n]/.test(line) && line.search(markerLines) < 0) return;
   throw new OperatorError(
     `invalid line generated for ${name} (must be a single line and not a marker): ${JSON.stringify(line.slice(0, 100))}`,
   );

@@ -65,7 +65,7 @@ const maxTags = 10_000;
  * Throws OperatorError with the line number in the template.
  */
 export async function renderTemplate(request: TemplateRenderRequest): Promise<string> {
-  const { template } = request;
+  const { desired, template } = request;
   const text = readTemplate(template);
   const files = new Map([[text, template]]);
   const engine = await createEngine(request, files);
@@ -82,20 +82,12 @@ export async function renderTemplate(request: TemplateRenderRequest): Promise<st
       "Maximum call stack size exceeded",
       "the template is recursive or nested too deeply",
     );
-    throw new OperatorError(
-      `${problem}${formatMissingTagHint(request.desired, getLiquidMessage(error))}`,
-      {
-        cause: error,
-      },
-    );
+    const hint = formatMissingTagHint(desired, getLiquidMessage(error));
+    throw new OperatorError(`${problem}${hint}`, { cause: error });
   }
   const rendered = String(output);
   validateOutput(rendered, template);
-  if (
-    request.desired.services !== undefined &&
-    !hasReadServices &&
-    !refersToServices(engine, files)
-  ) {
+  if (desired.services !== undefined && !hasReadServices && !refersToServices(engine, files)) {
     throw new OperatorError(
       `template ${template} does not use the "services" variable, so no service would get a route; add a loop over "services", or remove the "services" key from the balancer`,
     );
@@ -272,17 +264,11 @@ function toTemplatePool({ name, servers }: DesiredPool) {
   };
 }
 
-function toTemplateServer({
-  node,
-  ip: addr,
-  port,
-  weight,
-  admission: adminState,
-  tags: all,
-}: DesiredServer) {
-  const state = adminState === "out" ? "maint" : adminState;
-  const tags = Object.fromEntries(filterSafeMemberTags(all));
-  return { name: node, node, addr, port, weight, state, tags };
+function toTemplateServer(server: DesiredServer) {
+  const { node, ip, port, weight, admission } = server;
+  const state = admission === "out" ? "maint" : admission;
+  const tags = Object.fromEntries(filterSafeMemberTags(server.tags));
+  return { name: node, node, addr: ip, port, weight, state, tags };
 }
 
 /**
@@ -364,26 +350,13 @@ function extractServerAddress(code: string): string | undefined {
 function findAddressProblem(address: string): string | undefined {
   const bare = address.replace(/^(ipv[46]|tcp[46]?|udp[46]?|stream\+\w+)@/, "");
   if (/^(unix:|unix@|uxst@|abns@|fd@|sockpair@|\/|\$|"\$)/.test(bare)) return undefined;
-  const { host, port } = splitHostPort(bare);
+  // HAProxy also accepts IPv6 without brackets, with the port after the last colon.
+  const [, bracketed, plain = "", port] = /^(?:\[([^\]]*)\]|(.*?))(?::([^:]*))?$/.exec(bare) ?? [];
+  const host = bracketed ?? plain;
   if (host === "") return "a server without an address";
   const isPort = port === undefined || /^[+-]\d{1,5}$/.test(port) || !validatePort(port).error;
   if (!isPort) return "an invalid port";
   const literal = host.includes(":") || /^[\d.]+$/.test(host);
   if (literal && validateIp(host).error !== undefined) return "an invalid address";
   return /^[\w.:-]+$/.test(host) ? undefined : "an invalid address";
-}
-
-/**
- * Splits an address into host and port. HAProxy also accepts IPv6 without brackets, with the port
- * after the last colon.
- */
-function splitHostPort(address: string): {
-  readonly host: string;
-  readonly port: string | undefined;
-} {
-  const [, bracketed, port] = /^\[([^\]]*)\](?::(.*))?$/.exec(address) ?? [];
-  if (bracketed !== undefined) return { host: bracketed, port };
-  const colon = address.lastIndexOf(":");
-  if (colon < 0) return { host: address, port: undefined };
-  return { host: address.slice(0, colon), port: address.slice(colon + 1) };
 }

@@ -1,21 +1,18 @@
-import {
-  formatBlockRecord,
-  isRecordLine,
-  type KeptDefaults,
-  parseBlockRecord,
-} from "../../blocks/block-record.js";
+import { formatHostPort } from "../../../base/cluster/address.js";
+import { compareStrings } from "../../../base/text/compare-strings.js";
+import { formatBlockRecord, isRecordLine, parseBlockRecord } from "../../blocks/block-record.js";
 import type { BalancerConfig, PoolConfig } from "../../config/config.js";
 import { findPoolConfig } from "../../config/service-pools.js";
-import { type DesiredPool, receivesTraffic, type StaticServer } from "../../model/state.js";
-import type { StateStore } from "../../model/state-store.js";
 import {
-  defaultWeight,
-  inferKeptWeight,
-  type ScaledPool,
-  scalePoolWeights,
-  type WeightContext,
-} from "../../model/weights.js";
-import { resolveKeptDefaults } from "../shared/kept-defaults.js";
+  type DesiredPool,
+  getServerKey,
+  receivesTraffic,
+  type StaticServer,
+} from "../../model/state.js";
+import type { StateStore } from "../../model/state-store.js";
+import { matchLinesToMembers, type WrittenServer } from "../../model/unrecorded-lines.js";
+import type { ScaledPool } from "../../model/weights.js";
+import { applyKeptDefaults, type EarlierLines } from "../shared/kept-defaults.js";
 import { renderUpstreamLines } from "./pool-lines.js";
 import {
   getCommentNode,
@@ -25,17 +22,13 @@ import {
   type ServerLine,
   splitOptions,
 } from "./server-lines.js";
-import {
-  firstDefaultOptions,
-  getSharedOptions,
-  hasAdoptedLines,
-  listFirstFormatLines,
-  recognizeFirstLines,
-  toWrittenServer,
-} from "./unrecorded-block.js";
 import type { UpstreamNeighbours } from "./upstreams.js";
 
-type PoolSettings = Pick<PoolConfig, "serverOptions" | "weight" | "weightTag">;
+// Releases before 0.3 wrote no block record. Version 0.2 marked its lines, but kept the list of
+// adopted ones in the state directory. Version 0.1 did not mark them, so they cannot be told from
+// hand-written lines and are static until the members that they name claim them.
+
+type PoolSettings = Pick<PoolConfig, "serverOptions" | "weightTag">;
 
 interface PoolBlockRequest {
   readonly config: BalancerConfig;
@@ -51,39 +44,35 @@ export interface PoolBlock extends Pick<ScaledPool, "toNominalWeight"> {
   readonly record: readonly string[];
 }
 
-const defaultSettings = { weight: defaultWeight, weightTag: "", serverOptions: undefined };
-
 /** nginx has no limit on weights. This one only keeps their sum far from overflowing. */
 const maxWeight = 1_000_000;
+
+/** The options that version 0.1 wrote if the pool had no `server_options`. */
+const firstDefaultOptions: readonly string[] = ["max_fails=1", "fail_timeout=2s"];
 
 /** Renders a pool's managed block. */
 export function renderPoolBlock(pool: DesiredPool, request: PoolBlockRequest): PoolBlock {
   const { config, current, neighbours } = request;
-  const settings = findPoolConfig(config, pool.name) ?? defaultSettings;
-  const { serverOptions = "" } = settings;
-  // Scaling each of several pools in one upstream would change their shares of the traffic.
-  const weight = settings.weight ?? (neighbours.hasOtherPools ? defaultWeight : undefined);
-  const context: WeightContext = {
-    settings: { ...settings, weight },
-    implicitWeight: 1,
-    neighbourWeights: neighbours.weights,
-    maxWeight,
-    parseWeight: (options) => parseWeight(splitOptions(options)),
-  };
+  const serverOptions = findPoolConfig(config, pool.name)?.serverOptions ?? "";
   const previous = parseBlockRecord(current);
-  const kept = resolveKeptDefaults(config, request.stateStore, pool.name, {
+  const parseOptionsWeight = (options: string) => parseWeight(splitOptions(options));
+  const { kept, ...scaled } = applyKeptDefaults(config, request.stateStore, pool, {
     record: previous,
-    firstDefaults: { weight: defaultWeight, options: firstDefaultOptions },
-    infer: (recalled) => inferKeptDefaults(pool, current, settings, context) ?? recalled,
+    hasOtherPools: neighbours.hasOtherPools,
+    neighbourWeights: neighbours.weights,
+    implicitWeight: 1,
+    maxWeight,
+    parseWeight: parseOptionsWeight,
+    firstOptions: firstDefaultOptions,
+    readEarlierLines: () => readEarlierLines(current, pool, serverOptions),
     select: ({ options }) => (serverOptions === "" ? { options } : {}),
   });
-  const scaled = scalePoolWeights(pool, { ...context, keptWeight: kept.weight });
   // A template writes the whole file, so no present line is preserved.
   const preserved = config.template === undefined ? current.filter((it) => !isRecordLine(it)) : [];
   const members = pool.servers.filter(receivesTraffic);
   const adopted = members.flatMap(({ inheritedOptions, node }) => {
     if (inheritedOptions === undefined) return [];
-    const inherited = context.parseWeight(inheritedOptions);
+    const inherited = parseOptionsWeight(inheritedOptions);
     return inherited === undefined ? node : `${node}/${inherited}`;
   });
   // A block in which gossipd has no line yet stays as it is.
@@ -102,19 +91,21 @@ export function renderPoolBlock(pool: DesiredPool, request: PoolBlockRequest): P
 export function listStaticServers(
   block: readonly string[],
   pool: DesiredPool | undefined,
-  settings: PoolSettings = defaultSettings,
+  settings: PoolSettings = { weightTag: "", serverOptions: undefined },
 ): readonly StaticServer[] {
   const record = parseBlockRecord(block);
   const lines = parseServerLines(block);
   const own = lines.filter(isMemberLine);
   const unrecorded = record === undefined ? pool : undefined;
-  const generated = new Set(unrecorded && recognizeFirstLines(lines, unrecorded, settings));
+  const first = listFirstFormatLines(lines, settings.serverOptions).map(toWrittenServer);
+  const generated = unrecorded ? matchLinesToMembers(first, unrecorded, settings.weightTag) : [];
+  const generatedLines = new Set(generated.map(({ source }) => source));
   const statics = lines
     .filter((line) => !isMemberLine(line))
     .map((line): StaticServer => {
       const { host, port, options } = line;
       const server = { line: line.line, host, port, options: options.join(" ") };
-      return generated.has(line) ? { ...server, origin: "generated" } : server;
+      return generatedLines.has(line) ? { ...server, origin: "generated" } : server;
     });
   // The weight that each adopted line had, by member. It is empty if the line had none.
   const weights = new Map<string | undefined, string>(
@@ -142,26 +133,75 @@ function restoreAdoptedLine(line: ServerLine, weight: string, serverOptions = ""
   return { line: text, host, port, options: options.join(" "), origin: "adopted" };
 }
 
-/** Returns the defaults with which an earlier release has written the block's lines. */
-function inferKeptDefaults(
+/** Describes the lines that an earlier release has generated in a block, if there are any. */
+function readEarlierLines(
+  block: readonly string[],
   pool: DesiredPool,
-  current: readonly string[],
-  settings: PoolSettings,
-  context: WeightContext,
-): KeptDefaults | undefined {
-  const lines = parseServerLines(current);
+  serverOptions: string,
+): EarlierLines | undefined {
+  const lines = parseServerLines(block);
   const handWritten = new Set([
     ...(pool.staticServers ?? []).map(({ line }) => line),
     ...pool.servers.map(({ inheritedLine }) => inheritedLine),
   ]);
-  const first = listFirstFormatLines(lines, settings).filter(({ line }) => !handWritten.has(line));
+  const first = listFirstFormatLines(lines, serverOptions).filter(
+    ({ line }) => !handWritten.has(line),
+  );
   const written = [...first, ...lines.filter(isMemberLine)].map(toWrittenServer);
   if (written.length === 0) return undefined;
-  const hasFirstOptions = first.some(
-    (line) => getSharedOptions(line) === firstDefaultOptions.join(" "),
+  const hasFirstOptions = first.map(getSharedOptions).includes(firstDefaultOptions.join(" "));
+  const options = hasFirstOptions ? firstDefaultOptions : undefined;
+  return { written, mayBeNominal: first.length > 0, options };
+}
+
+/** Returns the unmarked lines that have the format of version 0.1 and are in its order. */
+function listFirstFormatLines(lines: readonly ServerLine[], serverOptions = ""): ServerLine[] {
+  const formats = [firstDefaultOptions, splitOptions(serverOptions)].map((all) => all.join(" "));
+  const matching = lines.filter((line) => {
+    const options = getSharedOptions(line);
+    return !isMemberLine(line) && isRegular(line) && options !== "" && formats.includes(options);
+  });
+  return isSortedByNode(matching) ? matching : [];
+}
+
+/**
+ * Returns true if the member lines of version 0.2 differ in a way that only adoption explains: in
+ * their weights, their options or their order.
+ */
+function hasAdoptedLines(
+  lines: readonly ServerLine[],
+  pool: DesiredPool,
+  { serverOptions = "", weightTag }: PoolSettings,
+): boolean {
+  const options = new Set(lines.map(getSharedOptions));
+  if (serverOptions !== "") options.add(splitOptions(serverOptions).join(" "));
+  const members = new Set(pool.servers.map(getServerKey));
+  const known = lines.map(toWrittenServer).filter((line) => members.has(getServerKey(line)));
+  return (
+    options.size > 1 ||
+    !lines.every(isRegular) ||
+    !isSortedByNode(lines) ||
+    matchLinesToMembers(known, pool, weightTag).length < known.length
   );
-  return {
-    weight: inferKeptWeight(pool, context, written, first.length > 0),
-    options: hasFirstOptions ? firstDefaultOptions : undefined,
-  };
+}
+
+function toWrittenServer(line: ServerLine): WrittenServer & { readonly source: ServerLine } {
+  const { host: ip = "", port = 0, options } = line;
+  return { node: getCommentNode(line), ip, port, weight: parseWeight(options) ?? 1, source: line };
+}
+
+/** Returns the options that follow the weight. */
+function getSharedOptions({ options }: ServerLine): string {
+  return options.join(" ").replace(/^weight=\d+ ?/, "");
+}
+
+/** Whether the line names a member, and has an address in the form that gossipd generates. */
+function isRegular(line: ServerLine): boolean {
+  const { node, ip, port } = toWrittenServer(line);
+  return node !== undefined && line.address === formatHostPort(ip, port);
+}
+
+function isSortedByNode(lines: readonly ServerLine[]): boolean {
+  const nodes = lines.map((line) => getCommentNode(line) ?? "");
+  return nodes.every((node, index) => compareStrings(nodes[index - 1] ?? "", node) <= 0);
 }

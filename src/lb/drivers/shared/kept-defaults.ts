@@ -7,7 +7,16 @@ import {
 } from "../../blocks/block-record.js";
 import type { BalancerConfig } from "../../config/config.js";
 import { findPoolConfig, getServiceName } from "../../config/service-pools.js";
+import type { DesiredPool } from "../../model/state.js";
 import type { StateStore } from "../../model/state-store.js";
+import type { WrittenServer } from "../../model/unrecorded-lines.js";
+import {
+  defaultWeight,
+  inferKeptWeight,
+  type ScaledPool,
+  scalePoolWeights,
+  type WeightContext,
+} from "../../model/weights.js";
 import { getAdoptionRecordKey } from "../../policy/adoption-record.js";
 
 // An upgrade leaves a pool as the previous release left it, so new defaults apply only to new pools.
@@ -15,33 +24,55 @@ import { getAdoptionRecordKey } from "../../policy/adoption-record.js";
 // record. The state directory has a copy for the one case in which the block says nothing: it is
 // empty, for example because configuration management has reinstalled the file.
 
-/** What a driver knows about the defaults of one pool. */
-interface KeptDefaultsSource {
+/** What the lines that an earlier release has generated show about its defaults. */
+export interface EarlierLines extends Omit<KeptDefaults, "weight"> {
+  readonly written: readonly WrittenServer[];
+  /** Whether the lines may be from version 0.1, which wrote nominal weights. */
+  readonly mayBeNominal: boolean;
+}
+
+/** What a driver knows about one pool's block and the backend or upstream around it. */
+interface BlockFacts extends Omit<WeightContext, "settings" | "keptWeight"> {
   readonly record: BlockRecord | undefined;
-  /** The defaults of version 0.1. */
-  readonly firstDefaults: KeptDefaults;
-  /** Returns the defaults with which the block's lines were written, or else `recalled`. */
-  infer(recalled: KeptDefaults): KeptDefaults;
+  /** Whether another pool is in the same backend or upstream. */
+  readonly hasOtherPools: boolean;
+  /** The options that version 0.1 wrote by default. */
+  readonly firstOptions?: readonly string[];
+  /** Reads a block without a record. Returns undefined if it has no generated lines. */
+  readEarlierLines(): EarlierLines | undefined;
   /** Returns those of the driver's own defaults that still apply. */
   select(found: KeptDefaults): KeptDefaults;
 }
 
-/** Returns the defaults that a pool keeps, from its record, its lines or the saved state. */
-export function resolveKeptDefaults(
+/**
+ * Finds the defaults that a pool keeps in its record, its lines or the saved state, and converts its
+ * weights to the proxy's scale with them.
+ */
+export function applyKeptDefaults(
   config: BalancerConfig,
   store: StateStore,
-  pool: string,
-  { record, firstDefaults, infer, select }: KeptDefaultsSource,
-): KeptDefaults {
+  pool: DesiredPool,
+  block: BlockFacts,
+): ScaledPool & { readonly kept: KeptDefaults } {
+  const { weight, weightTag = "" } = findPoolConfig(config, pool.name) ?? {};
+  // Scaling each of several pools in one backend would change their shares of the traffic.
+  const fixedWeight = weight ?? (block.hasOtherPools ? defaultWeight : undefined);
+  const context = { ...block, settings: { weight: fixedWeight, weightTag } };
+  const inferDefaults = (): KeptDefaults => {
+    const firstDefaults = { weight: defaultWeight, options: block.firstOptions };
+    const recalled = recallKeptDefaults(store, pool.name, firstDefaults);
+    const lines = block.readEarlierLines();
+    if (lines === undefined) return recalled;
+    if (lines.written.length === 0) return { ...lines, weight: recalled.weight };
+    return { ...lines, weight: inferKeptWeight(pool, context, lines.written, lines.mayBeNominal) };
+  };
   // Services came with today's defaults.
-  const isService = getServiceName(config, pool) !== undefined;
-  const found =
-    record?.kept ?? (isService ? {} : infer(recallKeptDefaults(store, pool, firstDefaults)));
-  const hasWeight = findPoolConfig(config, pool)?.weight !== undefined;
-  const kept = { weight: hasWeight ? undefined : found.weight, ...select(found) };
+  const isService = getServiceName(config, pool.name) !== undefined;
+  const found = block.record?.kept ?? (isService ? {} : inferDefaults());
+  const kept = { weight: weight === undefined ? found.weight : undefined, ...block.select(found) };
   const [line] = formatBlockRecord({ kept, owns: [], adopted: [] });
-  if (!isService && store.read(getKey(pool)) !== line) store.write(getKey(pool), line);
-  return kept;
+  if (!isService && store.read(getKey(pool.name)) !== line) store.write(getKey(pool.name), line);
+  return { ...scalePoolWeights(pool, { ...context, keptWeight: kept.weight }), kept };
 }
 
 /**

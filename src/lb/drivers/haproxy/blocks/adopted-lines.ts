@@ -2,19 +2,29 @@ import { groupBy, weakMemoize } from "../../../../base/collections.js";
 import { type DesiredPool, type DesiredServer, getServerKey } from "../../../model/state.js";
 import { computeShortHash } from "../../../model/text-hash.js";
 import {
-  type ConfigSection,
-  findEffectiveDirective,
+  getSetting,
+  type ParsedHaproxyConfig,
   type PoolLocation,
 } from "../config/parsed-config.js";
 import {
-  appendCookieOption,
   buildNamedServerLines,
-  freeSlotAddress,
   type ServerLine,
   toServerLine,
+  vacancy,
 } from "../config/server-lines.js";
-import { getOptionValue, parseWeightOption, removeOptions } from "../config/server-options.js";
-import { type BlockEntry, isHandWritten, type StaticEntry } from "./block-entries.js";
+import {
+  getOptionValue,
+  joinOptions,
+  parseWeightOption,
+  removeOptions,
+  stateFlags,
+} from "../config/server-options.js";
+import {
+  type BlockEntry,
+  isHandWritten,
+  listGeneratedLines,
+  type StaticEntry,
+} from "./block-entries.js";
 
 // A member that has the address of a static server takes over that server's line. The line keeps
 // its name, position and options, because clients can observe all three: `use-server`, `track` and
@@ -22,7 +32,7 @@ import { type BlockEntry, isHandWritten, type StaticEntry } from "./block-entrie
 // hash. For the same reason, the line stays when its member is gone. It is then disabled until the
 // member returns or the operator deletes it.
 
-export interface AdoptionRequest {
+interface AdoptionRequest {
   readonly pool: DesiredPool;
   readonly location: PoolLocation;
   readonly entries: readonly BlockEntry[];
@@ -39,10 +49,10 @@ export interface AdoptionRequest {
 export function adoptLines(request: AdoptionRequest): readonly BlockEntry[] {
   const { pool, implicitWeight } = request;
   const kept = new Set(pool.staticServers?.map(({ line }) => line));
-  const entries = appendMissingLines(request, kept);
-  const owners = assignOwners(pool, entries, kept);
-  const lastOwned = entries.findLastIndex((entry) => owners.has(entry));
-  return entries.flatMap((entry, index): BlockEntry | [] => {
+  const owners = assignOwners(pool, request.entries, kept);
+  const added = createMissingLines(request, new Set(owners.values()));
+  const lastOwned = request.entries.findLastIndex((entry) => owners.has(entry));
+  const updated = request.entries.flatMap((entry, index): BlockEntry | [] => {
     const owner = owners.get(entry);
     if (entry.kind === "adopted") {
       const line = owner ? assignLine(entry.line, owner) : releaseLine(entry.line, request);
@@ -52,9 +62,32 @@ export function adoptLines(request: AdoptionRequest): readonly BlockEntry[] {
     const line = toAdoptedLine(entry, implicitWeight);
     if (owner !== undefined) return { kind: "adopted", line: assignLine(line, owner) };
     if (kept.has(entry.server.line) || (entry.declared.disabled && kept.size > 0)) return entry;
-    const isNeeded = !entry.isTemplate && isLineNeeded(line.name, request, index < lastOwned);
+    const precedesOwned = index < lastOwned || added.length > 0;
+    const isNeeded = !entry.isTemplate && isLineNeeded(line.name, request, precedesOwned);
     return isNeeded ? { kind: "adopted", line } : [];
   });
+  return [...updated, ...added];
+}
+
+/** Returns `pool` with the inherited weights that the file records, which need no saved state. */
+export function applyAdoptedWeights(
+  pool: DesiredPool,
+  entries: readonly BlockEntry[],
+): DesiredPool {
+  const inherited = new Map(
+    entries.flatMap((entry) => {
+      if (entry.kind !== "adopted") return [];
+      const weight = entry.line.adopted?.weight;
+      return [[getServerKey(entry.line), weight === undefined ? "" : `weight ${weight}`] as const];
+    }),
+  );
+  const servers = pool.servers.map((server) => {
+    const inheritedOptions = inherited.get(getServerKey(server));
+    return inheritedOptions === undefined ? server : { ...server, inheritedOptions };
+  });
+  const known = pool.handWrittenOptions ?? [];
+  const handWrittenOptions = known.length > 0 ? known : [...inherited.values()];
+  return { ...pool, servers, handWrittenOptions };
 }
 
 /** Returns the member that each adopted or newly claimed line belongs to. */
@@ -65,13 +98,13 @@ function assignOwners(
 ): ReadonlyMap<BlockEntry, DesiredServer> {
   const owners = new Map<BlockEntry, DesiredServer>();
   if (!entries.some(isHandWritten)) return owners;
-  const unassigned = new Set(servers);
-  const positions = new Map(servers.map((server, index) => [server, index]));
+  /** The members without a line, and their positions in the pool. */
+  const unassigned = new Map(servers.map((server, index) => [server, index]));
   /** Gives `entry` to the first member of the pool that is among `candidates` and has no line. */
   const assign = (entry: BlockEntry, candidates: readonly DesiredServer[]): void => {
     const [owner] = candidates
       .filter((server) => unassigned.has(server))
-      .sort((a, b) => (positions.get(a) ?? 0) - (positions.get(b) ?? 0));
+      .sort((a, b) => (unassigned.get(a) ?? 0) - (unassigned.get(b) ?? 0));
     if (owner === undefined || owners.has(entry)) return;
     owners.set(entry, owner);
     unassigned.delete(owner);
@@ -86,37 +119,30 @@ function assignOwners(
   const withIp = indexBy(({ ip }) => ip);
   const withLine = indexBy(({ inheritedLine }) => inheritedLine);
   const withLineName = indexBy(({ inheritedLine }) => inheritedLine?.split(/\s+/)[1]);
-  const withOwnLine = new Set(
-    entries.flatMap((entry) => (entry.kind === "generated" ? getServerKey(entry.line) : [])),
-  );
+  const withOwnLine = new Set(listGeneratedLines(entries).map(getServerKey));
   for (const entry of entries) {
     if (entry.kind === "adopted") assign(entry, withKey(getServerKey(entry.line)));
   }
   for (const entry of entries) {
     if (entry.kind === "static" && !kept.has(entry.server.line)) {
       const candidates = [...withLine(entry.server.line), ...withIp(entry.server.host)];
-      assign(
-        entry,
-        candidates.filter((server) => hasClaimed(server, entry)),
-      );
+      const claimants = candidates.filter((server) => hasClaimed(server, entry));
+      assign(entry, claimants);
     }
     if (entry.kind !== "adopted") continue;
     const { name, node, previousOwner } = entry.line;
     const formerOwners = [...withNode(node ?? previousOwner), ...withLineName(name)];
-    assign(
-      entry,
-      formerOwners.filter((server) => !withOwnLine.has(getServerKey(server))),
-    );
+    const returning = formerOwners.filter((server) => !withOwnLine.has(getServerKey(server)));
+    assign(entry, returning);
   }
   return owners;
 }
 
-/** Adds a line for each member that has inherited options from a line that no longer exists. */
-function appendMissingLines(
+/** Returns a line for each member that has inherited options from a line that no longer exists. */
+function createMissingLines(
   { entries, pool }: AdoptionRequest,
-  kept: ReadonlySet<string>,
+  owned: ReadonlySet<DesiredServer>,
 ): readonly BlockEntry[] {
-  const owned = new Set(assignOwners(pool, entries, kept).values());
   const inheritors = pool.servers.filter(
     (server) => server.inheritedOptions !== undefined && !owned.has(server),
   );
@@ -126,7 +152,7 @@ function appendMissingLines(
       (entry) => entry.kind === "adopted" && getOptionValue(entry.line.options, "cookie"),
     ),
   );
-  const added = buildNamedServerLines(inheritors, { salt: "adopted" }).map((line, index) => {
+  return buildNamedServerLines(inheritors, { salt: "adopted" }).map((line, index) => {
     const inherited = inheritors[index]?.inheritedOptions ?? "";
     // Several members inherit from a line whose host name has several addresses. Each of them needs
     // its own ID and cookie.
@@ -134,14 +160,11 @@ function appendMissingLines(
     const cookie = getOptionValue(inherited, "cookie");
     const isTaken = cookies.has(cookie) || ownedOptions.has(inherited);
     cookies.add(cookie);
-    const options =
-      cookie === undefined
-        ? shared
-        : appendCookieOption(shared, isTaken ? computeShortHash(line.name) : cookie);
+    const ownCookie = isTaken ? computeShortHash(line.name) : cookie;
+    const options = cookie === undefined ? shared : joinOptions(shared, `cookie ${ownCookie}`);
     const adopted = { weight: parseWeightOption(inherited) };
-    return { kind: "adopted", line: { ...line, options, adopted } } as const;
+    return { kind: "adopted", line: { ...line, options, adopted } };
   });
-  return [...entries, ...added];
 }
 
 function hasClaimed(member: DesiredServer, { server }: StaticEntry): boolean {
@@ -150,9 +173,6 @@ function hasClaimed(member: DesiredServer, { server }: StaticEntry): boolean {
   return hasAddress && member.inheritedOptions !== undefined;
 }
 
-/** The options that gossipd sets according to the member's state. */
-const stateFlags = ["disabled", "enabled"];
-
 /** Converts a static line to an adopted line that has no member. */
 function toAdoptedLine({ declared, server }: StaticEntry, implicitWeight: number): ServerLine {
   // A `default-server` line inside the block can give this line a weight that later lines lack.
@@ -160,11 +180,9 @@ function toAdoptedLine({ declared, server }: StaticEntry, implicitWeight: number
   const id = Number(getOptionValue(server.options, "id")) || undefined;
   const hasOwnWeight =
     weight !== implicitWeight || getOptionValue(server.options, "weight") !== undefined;
-  return {
-    ...{ name: declared.name, ...freeSlotAddress, id, weight: undefined },
-    options: removeOptions(server.options, id ? ["id", "weight"] : ["weight"], stateFlags),
-    ...{ disabled: true, node: undefined, adopted: { weight: hasOwnWeight ? weight : undefined } },
-  };
+  const options = removeOptions(server.options, id ? ["id", "weight"] : ["weight"], stateFlags);
+  const adopted = { weight: hasOwnWeight ? weight : undefined };
+  return { name: declared.name, id, options, adopted, ...vacancy };
 }
 
 function assignLine(line: ServerLine, owner: DesiredServer): ServerLine {
@@ -179,9 +197,7 @@ function releaseLine(line: ServerLine, { isBusy }: AdoptionRequest): ServerLine 
 
 /** Removes the member and its address from an adopted line. */
 export function vacateLine(line: ServerLine): ServerLine {
-  const previousOwner = line.node ?? line.previousOwner;
-  const unowned = { weight: undefined, disabled: true, node: undefined, previousOwner };
-  return { ...line, ...freeSlotAddress, ...unowned };
+  return { ...line, ...vacancy, previousOwner: line.node ?? line.previousOwner };
 }
 
 /**
@@ -189,14 +205,13 @@ export function vacateLine(line: ServerLine): ServerLine {
  * servers on a consistent hash ring.
  */
 function isLineNeeded(name: string, { location }: AdoptionRequest, precedesOwned: boolean) {
-  const { section, allSections } = location;
-  if (precedesOwned && findEffectiveDirective(section, "hash-type")?.words[1] === "consistent")
-    return true;
-  return listReferencedServers(allSections).has(`${section.name}/${name}`);
+  const { config, section } = location;
+  if (precedesOwned && getSetting(section, "hash-type") === "consistent") return true;
+  return listReferencedServers(config).has(`${section.name}/${name}`);
 }
 
 /** Returns the `BACKEND/SERVER` of each server that a directive refers to. */
-const listReferencedServers = weakMemoize((sections: readonly ConfigSection[]) => {
+const listReferencedServers = weakMemoize(({ sections }: ParsedHaproxyConfig) => {
   const targets = sections.flatMap(({ name, directives }) =>
     directives
       .flatMap(({ words }) => listServerReferences(words))

@@ -1,11 +1,23 @@
 import { groupBy, weakMemoize } from "../../../../base/collections.js";
-import type { StaticServer } from "../../../model/state.js";
+import type { PoolConfig } from "../../../config/config.js";
+import { type DesiredPool, getServerKey, type StaticServer } from "../../../model/state.js";
+import { matchLinesToMembers } from "../../../model/unrecorded-lines.js";
 import { listRouteTargets } from "../config/backend-behavior.js";
 import { parseBindAddresses } from "../config/binds.js";
 import { type DeclaredServer, listSectionServers } from "../config/declared-servers.js";
-import { type ConfigSection, findDirectives, type PoolLocation } from "../config/parsed-config.js";
-import { parseServerLine, type ServerLine } from "../config/server-lines.js";
-import { splitWords, stripComment } from "../config/server-options.js";
+import { getSlotOptions, parseUnrecordedSlot } from "../config/owned-lines.js";
+import {
+  findDirectives,
+  type ParsedHaproxyConfig,
+  type PoolLocation,
+} from "../config/parsed-config.js";
+import {
+  minSlots,
+  parseServerLine,
+  parseSlotNumber,
+  type ServerLine,
+} from "../config/server-lines.js";
+import { getOptionValue, splitWords, stripComment } from "../config/server-options.js";
 
 /** A `server` or `server-template` line that the operator wrote. */
 export interface StaticEntry {
@@ -55,11 +67,61 @@ export function listStaticServers(location: PoolLocation): readonly StaticServer
   );
 }
 
-/** Returns the options of the block's static and adopted lines. */
-export function listHandWrittenOptions(location: PoolLocation): readonly string[] {
-  return listBlockEntries(location).flatMap((entry) => {
-    if (entry.kind === "static") return entry.server.options;
-    return entry.kind === "adopted" ? entry.line.options : [];
+export function listGeneratedLines(entries: readonly BlockEntry[]): readonly ServerLine[] {
+  return entries.flatMap((entry) => (entry.kind === "generated" ? entry.line : []));
+}
+
+/** Returns the names and options of the static and adopted lines. */
+export function listHandWrittenServers(
+  entries: readonly BlockEntry[],
+): readonly Pick<ServerLine, "name" | "options">[] {
+  return entries.flatMap((entry) => {
+    if (entry.kind === "static")
+      return { name: entry.declared.name, options: entry.server.options };
+    return entry.kind === "adopted" ? entry.line : [];
+  });
+}
+
+// A block of slots from a release before 0.3 has no record. If it also has no free slot, it cannot be
+// told from a hand-written block, so its lines are static until the members that they name claim them.
+
+/** Returns the {@link StaticServer.line} of each static server that is a slot of an earlier release. */
+export function recognizeSlots(
+  location: PoolLocation,
+  pool: DesiredPool,
+  { serverOptions, weightTag }: Pick<PoolConfig, "serverOptions" | "weightTag">,
+): ReadonlySet<StaticServer["line"]> {
+  const slots = listBlockEntries(location).flatMap((entry) => {
+    if (entry.kind !== "static" || location.record !== undefined) return [];
+    const line = parseUnrecordedSlot(entry.text);
+    return line ? { ...line, weight: line.weight ?? 0, text: entry.server.line } : [];
+  });
+  const [first] = slots;
+  if (first === undefined || slots.length < minSlots) return new Set();
+  const numbers = slots.map(({ name }) => parseSlotNumber(name) ?? 0);
+  const options = serverOptions ?? getSlotOptions(first);
+  const isRegular = slots.every(
+    (slot, index) =>
+      (numbers[index] ?? 0) > (numbers[index - 1] ?? 0) &&
+      getSlotOptions(slot) === options &&
+      (getOptionValue(slot.options, "cookie") ?? slot.name) === slot.name,
+  );
+  return new Set(
+    isRegular ? matchLinesToMembers(slots, pool, weightTag).map(({ text }) => text) : [],
+  );
+}
+
+/** Turns the static lines that members have claimed without inheriting from them into slots. */
+export function takeOverSlots(location: PoolLocation, pool: DesiredPool): readonly BlockEntry[] {
+  const entries = listBlockEntries(location);
+  if (location.record !== undefined) return entries;
+  const kept = new Set(pool.staticServers?.map(({ line }) => line));
+  const owners = pool.servers.filter(({ inheritedOptions }) => inheritedOptions === undefined);
+  const keys = new Set(owners.map(getServerKey));
+  return entries.map((entry) => {
+    if (entry.kind !== "static" || kept.has(entry.server.line)) return entry;
+    const line = parseUnrecordedSlot(entry.text);
+    return line && keys.has(getServerKey(line)) ? { kind: "generated", line } : entry;
   });
 }
 
@@ -73,40 +135,29 @@ function toStaticEntry(
   const isTemplate = words[0] === "server-template";
   // Unix sockets and other address families cannot be the address of a member.
   const hasHost = !isTemplate && !/^$|[/@]/.test(declared.host);
+  const isMultiPort = listMultiPortBackends(location.config).has(location.section.name);
   const server = {
     line: text.trim(),
     host: hasHost ? (declared.ip ?? declared.host) : undefined,
     port: hasHost && declared.port > 0 ? declared.port : undefined,
     options: words.slice(isTemplate ? 4 : 3).join(" "),
     ...(count > 1 && { count }),
-    ...(hasHost &&
-      declared.port === 0 &&
-      listMultiPortBackends(location.allSections).has(location.section.name) && {
-        hasSeveralPorts: true,
-      }),
+    ...(hasHost && declared.port === 0 && isMultiPort && { hasSeveralPorts: true }),
   };
   return { kind: "static", text, server, declared, isTemplate };
 }
 
 /** Returns the names of the backends that clients reach through more than one port. */
-const listMultiPortBackends = weakMemoize(
-  (sections: readonly ConfigSection[]): ReadonlySet<string> => {
-    const firstPorts = new Map<string, number>();
-    const names = new Set<string>();
-    for (const section of sections) {
-      // Without their options, transparent binds are parsed too.
-      const addresses = findDirectives(section, "bind").flatMap(({ line, words }) =>
-        parseBindAddresses({ line, words: words.slice(0, 2) }),
-      );
-      // Two different ports are enough to decide.
-      const ports = [...new Set(addresses.map(({ port }) => port))].slice(0, 2);
-      for (const backend of listRouteTargets(section)) {
-        for (const port of ports) {
-          if ((firstPorts.get(backend) ?? port) !== port) names.add(backend);
-          else firstPorts.set(backend, port);
-        }
-      }
-    }
-    return names;
-  },
-);
+const listMultiPortBackends = weakMemoize(({ sections }: ParsedHaproxyConfig) => {
+  const routes = sections.flatMap((section) => {
+    // Without their options, transparent binds are parsed too.
+    const addresses = findDirectives(section, "bind").flatMap(({ line, words }) =>
+      parseBindAddresses({ line, words: words.slice(0, 2) }),
+    );
+    // Two different ports are enough to decide.
+    const ports = [...new Set(addresses.map(({ port }) => port))].slice(0, 2);
+    return listRouteTargets(section).flatMap((name) => ports.map((port) => ({ name, port })));
+  });
+  const lastPorts = new Map(routes.map(({ name, port }) => [name, port]));
+  return new Set(routes.flatMap(({ name, port }) => (lastPorts.get(name) === port ? [] : name)));
+});

@@ -1,9 +1,9 @@
 import { isDeepStrictEqual } from "node:util";
 import { connectOnlyTransport, type HealthCheckTransport } from "../../../health-check.js";
 import { getPoolServerDefaults } from "../config/declared-servers.js";
-import { findEffectiveDirective, type PoolLocation } from "../config/parsed-config.js";
+import { getSetting, type PoolLocation } from "../config/parsed-config.js";
 import { getOptionValue, isOptionEnabled } from "../config/server-options.js";
-import { listHandWrittenOptions } from "./block-entries.js";
+import { listBlockEntries, listHandWrittenServers } from "./block-entries.js";
 
 /**
  * Returns the transport that HAProxy uses for a pool whose members have the given `options`. Health
@@ -12,12 +12,12 @@ import { listHandWrittenOptions } from "./block-entries.js";
 export function detectPoolTransport(location: PoolLocation, options: string): HealthCheckTransport {
   const defaults = getPoolServerDefaults(location);
   const transport = parseCheckTransport(`${defaults} ${options}`);
-  const isUniform = listHandWrittenOptions(location).every((own) =>
-    isDeepStrictEqual(parseCheckTransport(`${defaults} ${own}`), transport),
+  const isUniform = listHandWrittenServers(listBlockEntries(location)).every((own) =>
+    isDeepStrictEqual(parseCheckTransport(`${defaults} ${own.options}`), transport),
   );
   if (!isUniform) return connectOnlyTransport;
-  const setting = (keyword: string) => findEffectiveDirective(location.section, keyword)?.words[1];
-  const isHttp = setting("mode") === "http" && setting("use-fcgi-app") === undefined;
+  const { section } = location;
+  const isHttp = getSetting(section, "mode") === "http" && !getSetting(section, "use-fcgi-app");
   return isHttp ? transport : { ...transport, protocol: "tcp" };
 }
 

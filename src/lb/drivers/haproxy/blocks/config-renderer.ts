@@ -17,21 +17,29 @@ import type {
 import { computeShortHash, hashText } from "../../../model/text-hash.js";
 import type { ProxyDriverDeps } from "../../proxy-driver.js";
 import { findPoolLocation, type HaproxyConfigCache } from "../config/config-cache.js";
-import { parseUnrecordedSlot } from "../config/owned-lines.js";
-import type { ParsedHaproxyConfig, PoolLocation } from "../config/parsed-config.js";
-import { hasGeneratedName, parseServerLines, type ServerLine } from "../config/server-lines.js";
-import { isHandWritten, listBlockEntries, listStaticServers } from "./block-entries.js";
+import { isGeneratedText } from "../config/owned-lines.js";
+import {
+  findDirectives,
+  type ParsedHaproxyConfig,
+  type PoolLocation,
+} from "../config/parsed-config.js";
+import type { ServerLine } from "../config/server-lines.js";
+import {
+  isHandWritten,
+  listBlockEntries,
+  listStaticServers,
+  recognizeSlots,
+} from "./block-entries.js";
 import { detectPoolTransport, parseCheckTransport } from "./check-transport.js";
 import { type PoolWithMode, stripRuntimeSettingsFromConfig } from "./config-shape.js";
 import type { LineModeSelector } from "./line-mode.js";
 import { type PoolBlock, renderPoolBlock } from "./pool-block.js";
 import { replaceServiceBlocks, requireServiceBlocks } from "./service-blocks.js";
 import { resolveServerOptions } from "./shared-options.js";
-import { recognizeSlots } from "./unrecorded-block.js";
 
 interface RendererDeps extends Pick<ProxyDriverDeps, "log" | "stateStore"> {
   readonly configs: HaproxyConfigCache;
-  readonly modes: Pick<LineModeSelector, "select" | "findKeptMode">;
+  readonly modes: Pick<LineModeSelector, "select" | "findKept">;
 }
 
 /** The state of the running HAProxy that affects how slots are assigned. */
@@ -64,15 +72,9 @@ export class HaproxyConfigRenderer {
    * Returns a pool's health check transport. Memoised, because it is needed for every health check
    * of every member.
    */
-  readonly #transportForPool = weakMemoize((location: PoolLocation) => {
-    const options = resolveServerOptions(
-      this.#config,
-      location.pool,
-      location,
-      this.#deps.stateStore,
-    );
-    return detectPoolTransport(location, options);
-  });
+  readonly #transportForPool = weakMemoize((location: PoolLocation) =>
+    detectPoolTransport(location, this.#resolveOptions(location.pool, location)),
+  );
   /** The conversions to nominal weights that the last render used, by pool. */
   readonly #weightScales = new Map<string, PoolBlock["toNominalWeight"]>();
 
@@ -85,9 +87,11 @@ export class HaproxyConfigRenderer {
   /** `location` is the pool's last known location, if it has one. */
   checkTransport(pool: string, location: PoolLocation | undefined): HealthCheckTransport {
     if (location !== undefined) return this.#transportForPool(location);
-    return parseCheckTransport(
-      resolveServerOptions(this.#config, pool, undefined, this.#deps.stateStore),
-    );
+    return parseCheckTransport(this.#resolveOptions(pool));
+  }
+
+  #resolveOptions(pool: string, location?: PoolLocation): string {
+    return resolveServerOptions(this.#config, pool, location, this.#deps.stateStore);
   }
 
   async render(
@@ -145,13 +149,10 @@ export class HaproxyConfigRenderer {
     const { configs } = this.#deps;
     requireServiceBlocks(config, this.#config.file);
     const locations = configs.requirePools(config);
-    const isGenerated = (text: string): boolean =>
-      parseUnrecordedSlot(text) !== undefined ||
-      parseServerLines([text]).some((line) => hasGeneratedName(line));
     const listOwnLines = (pool: string): readonly string[] =>
-      [...(findPoolLocation(locations, pool)?.lineNumbers ?? [])]
-        .map((number) => config.getLine(number).trim())
-        .filter(isGenerated);
+      findDirectives(findPoolLocation(locations, pool)?.section, "server")
+        .map(({ text }) => text.trim())
+        .filter(isGeneratedText);
     return configs.parse(replaceServiceBlocks(config.text, services, listOwnLines));
   }
 
@@ -166,29 +167,25 @@ export class HaproxyConfigRenderer {
     const served = groupBy(running.served ?? [], ({ pool }) => pool);
     const backends = groupBy(layout, ({ section }) => section);
     const generated = new Map<string, readonly ServerLine[]>();
-    const listSiblings = (pool: string) => {
-      const own = findPoolLocation(layout, pool);
-      const others = (own && backends.get(own.section)?.filter((other) => other !== own)) ?? [];
-      return others.length === 0
-        ? undefined
-        : others.flatMap((other) => [
-            ...(served.get(other.pool) ?? []),
-            ...(generated.get(other.pool) ?? []),
-          ]);
-    };
+    const listServers = ({ pool }: PoolLocation) => [
+      ...(served.get(pool) ?? []),
+      ...(generated.get(pool) ?? []),
+    ];
     const blocks = new Map<string, readonly string[]>();
     for (const pool of this.#weightScales.keys()) {
       if (this.#isService(pool)) this.#weightScales.delete(pool);
     }
     for (const pool of desired.pools) {
       const location = findPoolLocation(configs.locatePools(config), pool.name);
+      const own = findPoolLocation(layout, pool.name);
+      const others = (own && backends.get(own.section)?.filter((other) => other !== own)) ?? [];
       const block = renderPoolBlock(pool, {
         config: this.#config,
         location,
         served: running.served && (served.get(pool.name) ?? []),
-        siblings: listSiblings(pool.name),
+        siblings: others.length === 0 ? undefined : others.flatMap(listServers),
         kind: modes.select(config, pool.name),
-        keptMode: config && location && modes.findKeptMode(config, location),
+        keptMode: location && modes.findKept(location).mode,
         slots: this.#settings.slots,
         canShrink: running.isReloadPending,
         // The failover of an exclusive pool must not have to wait for a reload.
@@ -261,19 +258,16 @@ export class HaproxyConfigRenderer {
     const modes = pools.map(([, mode]) => mode).join();
     const cached = this.#shapes.get(config);
     if (cached?.modes === modes) return cached.hashes;
-    const entries = pools.flatMap(([location]) => listBlockEntries(location));
-    const shape = hashText(this.shape(config));
-    const hashes = {
-      shape,
-      adoptedShape: entries.some(isHandWritten)
-        ? hashText(stripRuntimeSettingsFromConfig(config.text, pools, true))
-        : shape,
-      statics: pools.flatMap(([location]) =>
-        listBlockEntries(location).flatMap((entry) =>
-          entry.kind === "static" ? computeShortHash(`${location.pool} ${entry.server.line}`) : [],
-        ),
+    const shape = hashText(stripRuntimeSettingsFromConfig(config.text, pools));
+    const adoptedShape = pools.some(([location]) => listBlockEntries(location).some(isHandWritten))
+      ? hashText(stripRuntimeSettingsFromConfig(config.text, pools, true))
+      : shape;
+    const statics = pools.flatMap(([location]) =>
+      listBlockEntries(location).flatMap((entry) =>
+        entry.kind === "static" ? computeShortHash(`${location.pool} ${entry.server.line}`) : [],
       ),
-    };
+    );
+    const hashes = { shape, adoptedShape, statics };
     this.#shapes.set(config, { modes, hashes });
     return hashes;
   }

@@ -1,20 +1,14 @@
-import { formatBlockRecord, type KeptDefaults } from "../../../blocks/block-record.js";
+import { formatBlockRecord } from "../../../blocks/block-record.js";
 import type { BalancerConfig } from "../../../config/config.js";
-import { findPoolConfig, getServiceName } from "../../../config/service-pools.js";
+import { findPoolConfig } from "../../../config/service-pools.js";
 import { type DesiredPool, getServerKey, type LiveServer } from "../../../model/state.js";
 import type { StateStore } from "../../../model/state-store.js";
-import {
-  defaultWeight,
-  inferKeptWeight,
-  type ScaledPool,
-  scalePoolWeights,
-  type WeightContext,
-} from "../../../model/weights.js";
-import { resolveKeptDefaults } from "../../shared/kept-defaults.js";
+import type { ScaledPool } from "../../../model/weights.js";
+import { applyKeptDefaults, type EarlierLines } from "../../shared/kept-defaults.js";
 import { honoursDisabled } from "../config/backend-behavior.js";
 import { getPoolServerDefaults, listSectionServers } from "../config/declared-servers.js";
 import { formatOwnedNames } from "../config/owned-lines.js";
-import { findEffectiveDirective, type PoolLocation } from "../config/parsed-config.js";
+import { findEffectiveDirective, getSetting, type PoolLocation } from "../config/parsed-config.js";
 import {
   buildNamedServerLines,
   renderServerLine,
@@ -29,12 +23,17 @@ import {
   removeOptions,
   splitWords,
 } from "../config/server-options.js";
-import { adoptLines, vacateLine } from "./adopted-lines.js";
-import { type BlockEntry, isHandWritten, listBlockEntries } from "./block-entries.js";
-import { applyAdoptedWeights, getImplicitWeight, getWeightContext } from "./pool-weights.js";
+import { adoptLines, applyAdoptedWeights, vacateLine } from "./adopted-lines.js";
+import {
+  type BlockEntry,
+  isHandWritten,
+  listBlockEntries,
+  listGeneratedLines,
+  listHandWrittenServers,
+  takeOverSlots,
+} from "./block-entries.js";
 import { resolveServerOptions } from "./shared-options.js";
 import { assignSlots, findNodesWithoutSlot } from "./slots.js";
-import { takeOverSlots } from "./unrecorded-block.js";
 
 interface BackendServer {
   readonly name: string;
@@ -75,35 +74,35 @@ export interface PoolBlock extends Pick<ScaledPool, "toNominalWeight"> {
  */
 const slotCooldown = 60_000;
 
-const defaultSettings = { weight: defaultWeight, weightTag: "", serverOptions: undefined };
+/** The largest weight that HAProxy accepts. */
+const maxWeight = 256;
 
 /**
  * Renders a pool's managed block. Static servers, adopted lines, comments and other directives stay
  * where they are. The lines of all other members are generated according to the mode.
  */
 export function renderPoolBlock(nominal: DesiredPool, request: PoolBlockRequest): PoolBlock {
-  const { config, location, siblings } = request;
-  const settings = findPoolConfig(config, nominal.name) ?? defaultSettings;
-  const entries = updateEntries(nominal, request, settings.serverOptions);
-  // The blocks of templates and services have no entries, because all their lines are generated.
-  const existing =
-    config.template === undefined && getServiceName(config, nominal.name) === undefined
-      ? entries.flatMap((entry) => (entry.kind === "generated" ? entry.line : []))
-      : (location?.lines ?? []);
-  const context = getWeightContext({ location, settings, sharesBackend: siblings !== undefined });
+  const { config, location, siblings, stateStore } = request;
+  const serverOptions = findPoolConfig(config, nominal.name)?.serverOptions ?? "";
+  const defaults = location ? getPoolServerDefaults(location) : "";
+  const implicitWeight = parseWeightOption(`${defaults} ${serverOptions}`) ?? 1;
+  const entries = updateEntries(nominal, request, implicitWeight);
   const pool = applyAdoptedWeights(nominal, entries);
-  const kept = resolveKeptDefaults(config, request.stateStore, pool.name, {
+  const { kept, ...scaled } = applyKeptDefaults(config, stateStore, pool, {
     record: location?.record,
-    firstDefaults: { weight: defaultWeight },
-    infer: (recalled) => inferKeptDefaults(pool, existing, location, context, recalled),
+    hasOtherPools: siblings !== undefined,
+    neighbourWeights: location ? listNeighbourWeights(location) : [],
+    implicitWeight,
+    maxWeight,
+    parseWeight: parseWeightOption,
+    readEarlierLines: () => readEarlierLines(listGeneratedLines(entries), location),
     select: ({ cookies }) => ({
       mode: request.keptMode,
       ...(needsCookies(location) && { cookies }),
     }),
   });
-  const scaled = scalePoolWeights(pool, { ...context, keptWeight: kept.weight });
   const members = new Map(scaled.pool.servers.map((server) => [getServerKey(server), server]));
-  const configured = removeOptions(settings.serverOptions ?? "", ["weight"]);
+  const configured = removeOptions(serverOptions, ["weight"]);
   const weighted = entries.map((entry) => {
     if (entry.kind !== "adopted") return entry;
     const key = getServerKey(entry.line);
@@ -113,9 +112,9 @@ export function renderPoolBlock(nominal: DesiredPool, request: PoolBlockRequest)
     return { ...entry, line: { ...entry.line, weight, options } };
   });
   const others = { ...scaled.pool, servers: [...members.values()] };
-  const generated = generateLines(others, weighted, existing, kept, request);
+  const generated = generateLines(others, weighted, kept.cookies !== "off", request);
   return {
-    lines: mergeLines(weighted, generated).flatMap(createLineFormatter(request)),
+    lines: mergeLines(weighted, generated).flatMap(createLineFormatter(request, defaults)),
     record: formatBlockRecord({ kept, owns: formatOwnedNames(generated), adopted: [] }),
     generated,
     nodesWithoutSlot: findNodesWithoutSlot(others, generated),
@@ -123,15 +122,19 @@ export function renderPoolBlock(nominal: DesiredPool, request: PoolBlockRequest)
   };
 }
 
-/** Returns the defaults with which an earlier release has written the `existing` generated lines. */
-function inferKeptDefaults(
-  pool: DesiredPool,
+function listNeighbourWeights({ blockLines, lines, section }: PoolLocation): readonly number[] {
+  const managed = new Set(lines.map(({ name }) => name));
+  return listSectionServers(section)
+    .filter(({ line, name }) => !blockLines.has(line) && !managed.has(name))
+    .map(({ weight = 1 }) => weight);
+}
+
+/** Describes the `existing` lines that an earlier release has generated, if there are any. */
+function readEarlierLines(
   existing: readonly ServerLine[],
   location: PoolLocation | undefined,
-  context: WeightContext,
-  recalled: KeptDefaults,
-): KeptDefaults {
-  if (existing.length === 0) return recalled;
+): EarlierLines | undefined {
+  if (existing.length === 0) return undefined;
   const adopted = location?.lines.filter((line) => line.adopted !== undefined) ?? [];
   const written = [...existing, ...adopted].flatMap((line) => {
     // HAProxy uses the last weight on a line, which may come from `server_options`.
@@ -139,44 +142,32 @@ function inferKeptDefaults(
     return weight === undefined ? [] : { ...line, weight };
   });
   const hasCookies = existing.some(({ options }) => getOptionValue(options, "cookie"));
-  return {
-    weight:
-      written.length === 0
-        ? recalled.weight
-        : inferKeptWeight(pool, context, written, adopted.length === 0),
-    cookies: hasCookies ? undefined : "off",
-  };
+  return { written, mayBeNominal: adopted.length === 0, cookies: hasCookies ? undefined : "off" };
 }
 
 /** Returns true if the backend persists clients with a cookie whose values are on the server lines. */
 function needsCookies(location: PoolLocation | undefined): boolean {
-  const cookie = location && findEffectiveDirective(location.section, "cookie");
+  const cookie = findEffectiveDirective(location?.section, "cookie");
   return cookie?.words.includes("dynamic", 2) === false;
 }
 
 function updateEntries(
   pool: DesiredPool,
-  { config, kind, location, served }: PoolBlockRequest,
-  serverOptions: string | undefined,
+  { kind, location, served }: PoolBlockRequest,
+  implicitWeight: number,
 ): readonly BlockEntry[] {
-  if (location === undefined || config.template !== undefined) return [];
+  if (location === undefined) return [];
+  if (location.isGenerated) return location.lines.map((line) => ({ kind: "generated", line }));
   const active = served?.filter(({ state, inUse }) => state !== "maint" || inUse > 0);
   const busy = active && new Set(active.map(({ name }) => name));
   const isBusy = (name: string): boolean => kind !== "named" && (busy?.has(name) ?? true);
-  const implicitWeight = getImplicitWeight(location, serverOptions);
-  return adoptLines({
-    pool,
-    location,
-    entries: kind === "slots" ? takeOverSlots(location, pool) : listBlockEntries(location),
-    implicitWeight,
-    isBusy,
-  });
+  const entries = kind === "slots" ? takeOverSlots(location, pool) : listBlockEntries(location);
+  return adoptLines({ pool, location, entries, implicitWeight, isBusy });
 }
 
 /** Returns a function that renders a line so that HAProxy starts its server in the right state. */
-function createLineFormatter({ kind, location }: PoolBlockRequest) {
-  const defaults = location === undefined ? [] : splitWords(getPoolServerDefaults(location));
-  const enabled = defaults.includes("disabled") ? "enabled" : "";
+function createLineFormatter({ kind, location }: PoolBlockRequest, defaults: string) {
+  const enabled = splitWords(defaults).includes("disabled") ? "enabled" : "";
   return (line: ServerLine | string): string | [] => {
     if (typeof line === "string") return line;
     if (!line.disabled)
@@ -203,42 +194,32 @@ function appendMissing(options: string, added: string): string {
 function generateLines(
   pool: DesiredPool,
   entries: readonly BlockEntry[],
-  lines: readonly ServerLine[],
-  kept: KeptDefaults,
+  allowsCookies: boolean,
   request: PoolBlockRequest,
 ): readonly ServerLine[] {
   const { canShrink, config, kind, location, served, slots, stateStore } = request;
-  const setting = (keyword: string) =>
-    location && findEffectiveDirective(location.section, keyword)?.words.slice(1);
+  const section = location?.section;
+  const existing = listGeneratedLines(entries);
   const shared = resolveServerOptions(config, pool.name, location, stateStore);
   const options = removeOptions(shared, ["weight"]);
   const sticky =
-    needsCookies(location) &&
-    kept.cookies !== "off" &&
-    getOptionValue(options, "cookie") === undefined;
+    needsCookies(location) && allowsCookies && getOptionValue(options, "cookie") === undefined;
   const taken = listTakenIdentifiers(entries, request);
   if (kind === "slots") {
-    const needsNoSlots = lines.length + pool.servers.length === 0 && entries.some(isHandWritten);
+    const needsNoSlots = existing.length + pool.servers.length === 0 && entries.some(isHandWritten);
     if (request.defersSlots && needsNoSlots) return [];
-    const cooldown = setting("http-reuse")?.[0] === "never" ? slotCooldown : 0;
+    const cooldown = getSetting(section, "http-reuse") === "never" ? slotCooldown : 0;
     const layout = { slots, canShrink, cooldown, sticky, reserved: taken.names };
-    return assignSlots({ pool, lines, served, options, ...layout });
+    return assignSlots({ pool, lines: existing, served, options, ...layout });
   }
   // Consistent hashing uses server IDs, so stable IDs give every balancer the same ring.
   // `balance first` orders the servers by ID, which must then follow the order of the lines.
   const isHashed =
-    setting("hash-type")?.[0] === "consistent" && setting("balance")?.[0] !== "first";
+    getSetting(section, "hash-type") === "consistent" && getSetting(section, "balance") !== "first";
   const withIds = kind === "dynamic" || isHashed;
   // The options of a dynamic server cannot be changed, so new options must give it a new name.
   const salt = kind === "dynamic" ? joinOptions(options, sticky ? "cookie" : "") : "";
-  return buildNamedServerLines(pool.servers, {
-    options,
-    withIds,
-    existing: lines,
-    salt,
-    sticky,
-    taken,
-  });
+  return buildNamedServerLines(pool.servers, { options, withIds, existing, salt, sticky, taken });
 }
 
 /**
@@ -251,11 +232,7 @@ function listTakenIdentifiers(
 ): TakenIdentifiers {
   const declared = location ? listSectionServers(location.section) : [];
   const neighbours = declared.filter(({ line }) => !location?.lineNumbers.has(line));
-  const inside = entries.flatMap((entry) => {
-    if (entry.kind === "static")
-      return { name: entry.declared.name, options: entry.server.options };
-    return entry.kind === "adopted" ? entry.line : [];
-  });
+  const inside = listHandWrittenServers(entries);
   const names = new Set([
     ...[...neighbours, ...siblings].map(({ name }) => name),
     ...inside.flatMap(({ name, options }) => [name, getOptionValue(options, "cookie") ?? name]),

@@ -1,10 +1,13 @@
-import { weakMemoize } from "../../../../base/collections.js";
 import * as json from "../../../../base/json/json-schema.js";
 import type { BalancerConfig } from "../../../config/config.js";
 import { findPoolConfig } from "../../../config/service-pools.js";
 import type { StateStore } from "../../../model/state-store.js";
 import { hashText } from "../../../model/text-hash.js";
-import type { ConfigSection, ParsedHaproxyConfig, PoolLocation } from "../config/parsed-config.js";
+import {
+  listScopes,
+  type ParsedHaproxyConfig,
+  type PoolLocation,
+} from "../config/parsed-config.js";
 
 type Fallback = json.Infer<typeof fallbackSchema>;
 
@@ -23,9 +26,8 @@ const fallbackSchema = json.object({
 export class ReloadFallbacks {
   readonly #config: BalancerConfig;
   readonly #store: StateStore;
-  /** The stored records, with one entry per pool that has been looked up. */
-  readonly #records = new Map<string, Fallback | undefined>();
-  readonly #getHashes = weakMemoize((_: ParsedHaproxyConfig) => new Map<string, string>());
+  /** The pools that the file had at the last call of {@link prune}. */
+  #pools: ReadonlySet<string> = new Set();
 
   constructor(config: BalancerConfig, store: StateStore) {
     this.#config = config;
@@ -33,14 +35,14 @@ export class ReloadFallbacks {
   }
 
   /** Returns why the runtime API has failed for a pool, or undefined if it has not. */
-  getReason(config: ParsedHaproxyConfig, location: PoolLocation): string | undefined {
+  getReason(location: PoolLocation): string | undefined {
     const record = this.#read(location.pool);
-    if (record === undefined) return undefined;
-    return record.settings === this.#hashSettings(config, location) ? record.reason : undefined;
+    return record && record.settings === this.#hashSettings(location) ? record.reason : undefined;
   }
 
-  add(config: ParsedHaproxyConfig, location: PoolLocation, version: string, reason: string): void {
-    this.#write(location.pool, { reason, settings: this.#hashSettings(config, location), version });
+  add(_: ParsedHaproxyConfig, location: PoolLocation, version: string, reason: string): void {
+    const fallback: Fallback = { reason, settings: this.#hashSettings(location), version };
+    this.#store.write(getKey(location.pool), fallback);
   }
 
   /**
@@ -48,43 +50,28 @@ export class ReloadFallbacks {
    */
   prune(version: string, locations: readonly PoolLocation[]): void {
     const pools = new Set(locations.map(({ pool }) => pool));
-    for (const pool of new Set([...pools, ...this.#records.keys()])) {
+    for (const pool of new Set([...pools, ...this.#pools])) {
       const record = this.#read(pool);
       if (record !== undefined && (record.version !== version || !pools.has(pool)))
-        this.#write(pool, undefined);
-      if (!pools.has(pool)) this.#records.delete(pool);
+        this.#store.write(getKey(pool), null);
     }
+    this.#pools = pools;
   }
 
   #read(pool: string): Fallback | undefined {
-    if (!this.#records.has(pool))
-      this.#records.set(pool, fallbackSchema.parse(this.#store.read(getKey(pool))));
-    return this.#records.get(pool);
-  }
-
-  #write(pool: string, fallback: Fallback | undefined): void {
-    this.#records.set(pool, fallback);
-    this.#store.write(getKey(pool), fallback ?? null);
+    return fallbackSchema.parse(this.#store.read(getKey(pool)));
   }
 
   /**
    * Hashes the balancer's settings, the `global` sections, and the backend with its defaults. Server
    * lines are left out, because they change with the members.
    */
-  #hashSettings(config: ParsedHaproxyConfig, { pool, section }: PoolLocation): string {
-    const hashes = this.#getHashes(config);
-    const cached = hashes.get(pool);
-    if (cached !== undefined) return cached;
-    const sections = [...config.listSections("global")];
-    for (let scope: ConfigSection | undefined = section; scope; scope = scope.defaults)
-      sections.push(scope);
-    const directives = sections
+  #hashSettings({ config, pool, section }: PoolLocation): string {
+    const directives = [...config.listSections("global"), ...listScopes(section)]
       .flatMap((scope) => scope.directives.map(({ words }) => words))
       .filter(([keyword]) => keyword !== "server");
     const options = findPoolConfig(this.#config, pool)?.serverOptions;
-    const hash = hashText(JSON.stringify([this.#config.proxy, options, directives]));
-    hashes.set(pool, hash);
-    return hash;
+    return hashText(JSON.stringify([this.#config.proxy, options, directives]));
   }
 }
 

@@ -1,6 +1,6 @@
 import { groupBy } from "../../../../base/collections.js";
 import type { BalancerConfig } from "../../../config/config.js";
-import { findPoolConfig, getServiceName } from "../../../config/service-pools.js";
+import { findPoolConfig } from "../../../config/service-pools.js";
 import type { StateStore } from "../../../model/state-store.js";
 import { findDirectives, type PoolLocation } from "../config/parsed-config.js";
 import {
@@ -8,8 +8,9 @@ import {
   isOptionEnabled,
   removeOptions,
   splitWords,
+  stateFlags,
 } from "../config/server-options.js";
-import { listBlockEntries, listHandWrittenOptions } from "./block-entries.js";
+import { listBlockEntries, listGeneratedLines, listHandWrittenServers } from "./block-entries.js";
 
 /** Options that must be unique to each server, or that gossipd sets for each member. */
 const individualOptions = ["cookie", "guid", "id", "weight"];
@@ -30,8 +31,8 @@ export function resolveServerOptions(
 ): string {
   const configured = findPoolConfig(config, pool)?.serverOptions;
   // A template supplies any other options, and the backend of a service has no hand-written lines.
-  const isGenerated = config.template !== undefined || getServiceName(config, pool) !== undefined;
-  if (configured !== undefined || isGenerated || location === undefined) return configured ?? "";
+  if (configured !== undefined) return configured;
+  if (location === undefined || location.isGenerated) return "";
   const key = `options of ${pool}`;
   const stored = stateStore.read(key);
   const options = inferBlockOptions(location);
@@ -43,11 +44,10 @@ export function resolveServerOptions(
 
 /** Returns the options of the block's servers, or undefined if it has none. */
 function inferBlockOptions(location: PoolLocation): string | undefined {
-  const generated = listBlockEntries(location).flatMap((entry) =>
-    entry.kind === "generated" ? entry.line.options : [],
-  );
+  const entries = listBlockEntries(location);
+  const generated = listGeneratedLines(entries).map(({ options }) => options);
   if (generated.length > 0) return pickCommon(generated);
-  const handWritten = listHandWrittenOptions(location);
+  const handWritten = listHandWrittenServers(entries).map(({ options }) => options);
   const active = handWritten.filter((options) => !isBackup(options));
   if (active.length > 0) return pickCommon(active);
   // If the block contains only backup servers, members become backups only if the backend has other
@@ -66,7 +66,7 @@ function pickCommon(lines: readonly string[]): string | undefined {
     (keyword) => new Set(distinct.map((options) => getOptionValue(options, keyword))).size > 1,
   );
   const shared = lines.map((options) =>
-    removeOptions(options, [...individualOptions, ...differing], ["disabled", "enabled"]),
+    removeOptions(options, [...individualOptions, ...differing], stateFlags),
   );
   const groups = [...groupBy(shared, (options) => options).values()];
   const countWords = ([options]: readonly string[]): number => splitWords(options ?? "").length;

@@ -8,15 +8,16 @@ import {
   type LiveServer,
 } from "../../../model/state.js";
 import {
-  appendCookieOption,
   formatSlotName,
-  freeSlotAddress,
+  hasFreeSlotAddress,
   maxSlots,
   minSlots,
   parseSlotNumber,
   type ServerLine,
   toServerLine,
+  vacancy,
 } from "../config/server-lines.js";
+import { joinOptions } from "../config/server-options.js";
 
 export interface SlotAssignmentRequest {
   readonly pool: DesiredPool;
@@ -58,70 +59,47 @@ export interface SlotAssignmentRequest {
 export function assignSlots(request: SlotAssignmentRequest): readonly ServerLine[] {
   const { pool, options, sticky = false, reserved = new Set() } = request;
   const slots = collectSlots(request).filter(({ number }) => !reserved.has(formatSlotName(number)));
-  const wanted = new Set(pool.servers.map(getServerKey));
-  const assignments = new Map<string, number>();
-  for (const slot of slots) {
-    const identity = getServerKey(slot);
-    if (wanted.has(identity) && !assignments.has(identity)) assignments.set(identity, slot.number);
-  }
-  const assignedNumbers = new Set(assignments.values());
-  const unused = slots.filter((slot) => !assignedNumbers.has(slot.number));
+  const owners = new Map<number, DesiredServer>();
+  const unassigned = new Map(pool.servers.map((server) => [getServerKey(server), server]));
+  const assign = (number: number | undefined, server: DesiredServer | undefined): void => {
+    if (number === undefined || server === undefined || owners.has(number)) return;
+    owners.set(number, server);
+    unassigned.delete(getServerKey(server));
+  };
+  for (const slot of slots) assign(slot.number, unassigned.get(getServerKey(slot)));
+  const unused = slots.filter(({ number }) => !owners.has(number));
   const free = unused.filter((slot) => slot.free).sort(compareByIdleTime);
-  if (sticky) free.sort((a, b) => Number(hasLastOwner(a)) - Number(hasLastOwner(b)));
+  // The slots that had a member are used last, because it may rejoin and reclaim its slot.
+  if (sticky) free.sort((a, b) => (a.lastOwner ? 1 : 0) - (b.lastOwner ? 1 : 0));
   // If HAProxy is unreachable, treat the slots of removed servers as free, or the slot count would
   // grow without bound. This is safe, because the runtime plan drains a slot before changing its
   // address.
   if (request.served === undefined) free.push(...unused.filter((slot) => !slot.free));
-  const unassigned = pool.servers.filter((server) => !assignments.has(getServerKey(server)));
-  const numbers = new Set(slots.map((slot) => slot.number));
+  const before = new Map(slots.map((slot) => [slot.number, slot]));
+  const numbers = new Set(before.keys());
   const busy = unused.filter((slot) => !slot.free).map((slot) => slot.number);
   const count = pool.servers.length;
   // The target size leaves spare slots beyond the current servers.
   const targetCount = Math.max(request.slots, withSpares(count));
   if (slots.length === 0) grow(numbers, targetCount, reserved);
-  else if (unassigned.length > free.length) {
+  else if (unassigned.size > free.length) {
     grow(numbers, Math.max(withSpares(slots.length), count + busy.length), reserved);
   }
-  const before = new Map(slots.map((slot) => [slot.number, slot]));
-  const added = [...numbers].filter((number) => !before.has(number));
   const reclaimable = groupBy(sticky ? free : [], ({ lastOwner }) => lastOwner);
-  const reclaimed = new Set<number>();
-  const newcomers: DesiredServer[] = [];
-  for (const server of unassigned) {
-    const previousSlot = reclaimable.get(server.node)?.[0].number;
-    if (previousSlot !== undefined && !reclaimed.has(previousSlot)) {
-      reclaimed.add(previousSlot);
-      assignments.set(getServerKey(server), previousSlot);
-    } else newcomers.push(server);
-  }
-  const available = [...free.map((slot) => slot.number), ...added.sort(ascending)].filter(
-    (number) => !reclaimed.has(number),
-  );
-  for (const [index, server] of newcomers.entries()) {
-    const slotToUse = available[index];
-    if (slotToUse !== undefined) assignments.set(getServerKey(server), slotToUse);
-  }
-  if (request.canShrink) shrink(numbers, targetCount, new Set([...assignments.values(), ...busy]));
-  const owners = new Map(
-    pool.servers.map((server) => [assignments.get(getServerKey(server)), server]),
-  );
+  for (const server of unassigned.values())
+    assign(reclaimable.get(server.node)?.[0].number, server);
+  const added = [...numbers].filter((number) => !before.has(number));
+  const available = [...free.map(({ number }) => number), ...added].filter((it) => !owners.has(it));
+  for (const [index, server] of [...unassigned.values()].entries())
+    assign(available[index], server);
+  if (request.canShrink) shrink(numbers, targetCount, new Set([...owners.keys(), ...busy]));
   return [...numbers].sort(ascending).map((number): ServerLine => {
     const name = formatSlotName(number);
-    const base = {
-      name,
-      id: undefined,
-      options: sticky ? appendCookieOption(options, name) : options,
-    };
+    const slotOptions = sticky ? joinOptions(options, `cookie ${name}`) : options;
+    const empty = { name, id: undefined, options: slotOptions, ...vacancy };
     const owner = owners.get(number);
-    if (owner !== undefined) return toServerLine(owner, base);
+    if (owner !== undefined) return toServerLine(owner, empty);
     const slot = before.get(number);
-    const empty = {
-      ...base,
-      ...freeSlotAddress,
-      weight: undefined,
-      disabled: true,
-      node: undefined,
-    };
     if (slot === undefined) return empty;
     if (slot.free) return sticky ? { ...empty, previousOwner: slot.lastOwner } : empty;
     const { ip, port, weight, node } = slot;
@@ -146,47 +124,32 @@ interface KnownSlot extends Pick<ServerLine, "ip" | "port" | "weight" | "node"> 
   readonly lastOwner: string | undefined;
   /** Whether the slot can be assigned to another server. */
   readonly free: boolean;
-  readonly unchangedFor: Millis;
+  readonly unchangedFor?: Millis | undefined;
 }
 
 /** Returns the slots in the file, plus those that exist only in the running process. */
-function collectSlots({
-  pool,
-  lines,
-  served,
-  cooldown,
-}: SlotAssignmentRequest): readonly KnownSlot[] {
+function collectSlots(request: SlotAssignmentRequest): readonly KnownSlot[] {
+  const { pool, lines, served, cooldown } = request;
   const running = new Map(served?.map((server) => [server.name, server]));
   const slots = new Map<number, KnownSlot>();
   for (const line of lines) {
     const number = parseSlotNumber(line.name);
     if (number === undefined) continue;
     const server = running.get(line.name);
-    const { ip, port, weight, node } = line;
-    const unchangedFor = server?.unchangedFor ?? Number.POSITIVE_INFINITY;
-    const isPlaceholder = ip === freeSlotAddress.ip && port === freeSlotAddress.port;
-    const free = server ? isUnused(server, cooldown) : served !== undefined || isPlaceholder;
-    const lastOwner = node ?? line.previousOwner;
-    slots.set(number, { number, ip, port, weight, node, lastOwner, free, unchangedFor });
+    const free = server
+      ? isUnused(server, cooldown)
+      : served !== undefined || hasFreeSlotAddress(line);
+    const lastOwner = line.node ?? line.previousOwner;
+    slots.set(number, { number, lastOwner, free, unchangedFor: server?.unchangedFor, ...line });
   }
   const members = groupBy(pool.servers, getAddressKey);
   for (const server of served ?? []) {
     const number = parseSlotNumber(server.name);
     if (number === undefined || slots.has(number)) continue;
-    const { ip, port, weight, unchangedFor = Number.POSITIVE_INFINITY } = server;
-    const node = members.get(getAddressKey({ ip, port }))?.[0].node;
+    const node = members.get(getAddressKey(server))?.[0].node;
     // Skip idle slots without an owner, which may have been removed from the file on purpose.
     if (node === undefined && isUnused(server, 0)) continue;
-    slots.set(number, {
-      number,
-      ip,
-      port,
-      weight,
-      node,
-      lastOwner: node,
-      free: false,
-      unchangedFor,
-    });
+    slots.set(number, { ...server, number, node, lastOwner: node, free: false });
   }
   return [...slots.values()].sort((a, b) => ascending(a.number, b.number));
 }
@@ -196,17 +159,9 @@ function isUnused(server: LiveServer, cooldown: Millis): boolean {
   return state === "maint" && inUse === 0 && unchangedFor >= cooldown;
 }
 
-/** Sorts the longest unused slot first, then by slot number. */
+/** Sorts the longest unused slot first. A slot that HAProxy does not have has never been used. */
 function compareByIdleTime(a: KnownSlot, b: KnownSlot): number {
-  if (a.unchangedFor !== b.unchangedFor) return a.unchangedFor > b.unchangedFor ? -1 : 1;
-  return ascending(a.number, b.number);
-}
-
-/**
- * Returns true if the slot was previously assigned to a member, which may rejoin and reclaim it.
- */
-function hasLastOwner({ lastOwner }: KnownSlot): boolean {
-  return lastOwner !== undefined;
+  return (b.unchangedFor ?? Number.MAX_VALUE) - (a.unchangedFor ?? Number.MAX_VALUE);
 }
 
 /** Adds the lowest unused slot numbers until there are `size`. */

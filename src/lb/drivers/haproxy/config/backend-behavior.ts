@@ -4,6 +4,7 @@ import {
   type ConfigSection,
   findDirectives,
   findEffectiveDirective,
+  listScopes,
   type ParsedHaproxyConfig,
   type PoolLocation,
 } from "./parsed-config.js";
@@ -82,11 +83,8 @@ export function listRouteTargets(section: ConfigSection): readonly string[] {
 }
 
 function hasPersistOption({ section }: PoolLocation): boolean {
-  for (let scope = section; ; scope = scope.defaults) {
-    const last = scope.directives.findLast(({ words }) =>
-      /^(no )?option persist$/.test(words.join(" ")),
-    );
-    if (last !== undefined) return last.words[0] !== "no";
-    if (scope.defaults === undefined) return false;
-  }
+  const last = listScopes(section)
+    .flatMap(({ directives }) => directives.toReversed())
+    .find(({ words }) => /^(no )?option persist$/.test(words.join(" ")));
+  return last?.words[0] === "option";
 }

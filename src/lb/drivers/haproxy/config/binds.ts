@@ -4,8 +4,10 @@ import { OperatorError } from "../../../../base/errors.js";
 import { tryListen } from "../../../../system/listening-sockets.js";
 import type { ConfigDirective } from "./parsed-config.js";
 
+type BindDirective = Pick<ConfigDirective, "line" | "words">;
+
 /** A list of `bind` directives in file order. */
-export type BindDirectives = readonly ConfigDirective[];
+export type BindDirectives = readonly BindDirective[];
 
 /** One TCP address of a `bind` line. */
 export interface ListenAddress {
@@ -20,24 +22,23 @@ export interface ListenAddress {
 /** Maximum number of ports that are tested per port range. */
 const maxPortsPerRange = 256;
 
+/** Matches the optional family, the host and the port range of a TCP address. */
+const tcpAddress = /^(?:(ipv[46]|tcp[46]?)@)?(.*):(.*)$/;
+
 /** Address families and `bind` options that cannot be tested with a plain TCP listen. */
 const nonTcpAddress = /^(unix|abns|abnsz|fd|sockpair|udp[46]?|quic[46]|uxst|rhttp)@|^\//;
 const untestableOptions = ["transparent", "interface", "namespace"];
 
 /** Returns the testable TCP addresses of a `bind` directive. */
-export function parseBindAddresses({ words, line }: ConfigDirective): readonly ListenAddress[] {
+export function parseBindAddresses({ words, line }: BindDirective): readonly ListenAddress[] {
   if (words.slice(2).some((word) => untestableOptions.includes(word))) return [];
   const ipv6Only = !words.includes("v4v6");
   return (words[1] ?? "").split(",").flatMap((spec) => {
-    if (spec === "" || nonTcpAddress.test(spec)) return [];
-    const isIpv6 = /^(ipv6|tcp6)@/.test(spec);
-    const text = spec.replace(/^(ipv4|ipv6|tcp|tcp4|tcp6)@/, "");
-    const end = text.lastIndexOf(":");
-    const range = text.slice(end + 1);
-    const [first = Number.NaN, last = first] = range.split("-").map(Number);
-    if (end < 0 || !(first >= 1 && last >= first && last <= 65_535)) return [];
-    const named = text.slice(0, end);
-    const wildcard = isIpv6 ? "::" : "0.0.0.0";
+    if (nonTcpAddress.test(spec)) return [];
+    const [, family = "", named = "", range = ""] = tcpAddress.exec(spec) ?? [];
+    const [first = 0, last = first] = range.split("-").map(Number);
+    if (!(first >= 1 && last >= first && last <= 65_535)) return [];
+    const wildcard = family.endsWith("6") ? "::" : "0.0.0.0";
     const host = named === "" || named === "*" ? wildcard : (normalizeIp(named) ?? named);
     const length = Math.min(last - first + 1, maxPortsPerRange);
     return Array.from({ length }, (_, index) => ({ host, port: first + index, line, ipv6Only }));
@@ -48,7 +49,7 @@ export function parseBindAddresses({ words, line }: ConfigDirective): readonly L
  * Returns a position-independent key for a `bind` directive. Directives with equal keys listen
  * identically.
  */
-export function formatBindKey({ words }: ConfigDirective): string {
+export function formatBindKey({ words }: BindDirective): string {
   return words.join(" ");
 }
 
@@ -56,7 +57,7 @@ export function formatBindKey({ words }: ConfigDirective): string {
  * Converts a key from {@link formatBindKey} back to a directive. The original line number is not
  * preserved.
  */
-export function parseBindKey(key: string): ConfigDirective {
+export function parseBindKey(key: string): BindDirective {
   return { line: 0, words: key.split(" ") };
 }
 
@@ -87,10 +88,10 @@ export function computeEffectiveBinds(
   next: BindDirectives,
   listeningPorts?: ReadonlySet<number>,
 ): BindDirectives {
-  const listPorts = (bind: ConfigDirective): readonly number[] =>
+  const listPorts = (bind: BindDirective): readonly number[] =>
     parseBindAddresses(bind).map(({ port }) => port);
   const before = new Set(live.flatMap(listPorts));
-  const allPortsMatch = (bind: ConfigDirective, predicate: (port: number) => boolean): boolean =>
+  const allPortsMatch = (bind: BindDirective, predicate: (port: number) => boolean): boolean =>
     listPorts(bind).length > 0 && listPorts(bind).every(predicate);
   return [
     ...live.filter((bind) => !allPortsMatch(bind, (port) => listeningPorts?.has(port) === false)),
@@ -119,7 +120,7 @@ export function rejectBindChanges(next: BindDirectives, live: BindDirectives, fi
   );
 }
 
-function quoteBind(bind: ConfigDirective): string {
+function quoteBind(bind: BindDirective): string {
   return JSON.stringify(formatBindKey(bind).slice(0, 120));
 }
 

@@ -1,7 +1,7 @@
 import type { BlockRecord } from "../../../blocks/block-record.js";
 import {
   formatSlotName,
-  freeSlotAddress,
+  hasFreeSlotAddress,
   hasGeneratedName,
   minSlots,
   parseServerLine,
@@ -12,8 +12,8 @@ import {
 import { removeOptions } from "./server-options.js";
 
 // gossipd owns the lines that the block's record lists, and the lines whose comment says that they
-// were adopted or whose name ends with gossipd's hash. The shape of a line proves nothing, because operators also name their servers `s01`
-// and put a word in a comment.
+// were adopted or whose name ends with gossipd's hash. The shape of a line proves nothing, because
+// operators also name their servers `s01` and put a word in a comment.
 
 /** Returns the lines of a managed block that gossipd owns. */
 export function listOwnLines(
@@ -48,13 +48,19 @@ export function parseUnrecordedSlot(text: string): ServerLine | undefined {
   return isFreeSlot(line) || format.test(text) ? line : undefined;
 }
 
+/** Recognises gossipd's lines in the services block, which has no record. */
+export function isGeneratedText(text: string): boolean {
+  const line = parseServerLine(text);
+  return parseUnrecordedSlot(text) !== undefined || (line !== undefined && hasGeneratedName(line));
+}
+
 /** Returns the options of a slot without its cookie, which leaves those that all slots share. */
 export function getSlotOptions({ options }: ServerLine): string {
   return removeOptions(options, ["cookie"]);
 }
 
-function isFreeSlot({ disabled, ip, port }: ServerLine): boolean {
-  return disabled && ip === freeSlotAddress.ip && port === freeSlotAddress.port;
+function isFreeSlot(line: ServerLine): boolean {
+  return line.disabled && hasFreeSlotAddress(line);
 }
 
 function expandSlotRange(item: string): readonly string[] {

@@ -18,6 +18,8 @@ export interface ConfigDirective {
   readonly line: number;
   /** The tokens of the line (at least one), with quotes and variables resolved. */
   readonly words: readonly string[];
+  /** The line as it is written. */
+  readonly text: string;
 }
 
 export interface ConfigSection {
@@ -37,8 +39,9 @@ export interface ConfigSection {
 export interface PoolLocation {
   readonly pool: string;
   readonly section: ConfigSection;
-  /** The sections of all files, which may refer to the pool's servers. */
-  readonly allSections: readonly ConfigSection[];
+  readonly config: ParsedHaproxyConfig;
+  /** Whether a template or the services block has written the pool, which has no static servers. */
+  readonly isGenerated: boolean;
   /** The pool's servers. In a managed block, static servers are not among them. */
   readonly lines: readonly ServerLine[];
   /** What gossipd has recorded in the pool's managed block, if anything. */
@@ -92,7 +95,6 @@ export class ParsedHaproxyConfig {
   readonly #skippedLines = new Set<number>();
   readonly #sectionsByKeyword: ReadonlyMap<string, readonly ConfigSection[]>;
   readonly #managedSections: readonly ConfigSection[];
-  #textLines: readonly string[] | undefined;
 
   /**
    * By default, assumes that HAProxy loads only this text, with the environment of this process.
@@ -150,12 +152,6 @@ export class ParsedHaproxyConfig {
     return this.#sectionsByKeyword.get(keyword) ?? [];
   }
 
-  /** Returns a line of the managed file by its 1-based number. */
-  getLine(number: number): string {
-    this.#textLines ??= this.text.split(/\r?\n/);
-    return this.#textLines[number - 1] ?? "";
-  }
-
   /**
    * Locates each pool by its markers or, in a file without markers, as the whole backend of the
    * same name. Throws OperatorError if a pool is missing or lies outside a backend. A file that
@@ -172,9 +168,18 @@ export class ParsedHaproxyConfig {
     const services = hasServices ? this.#findServicePools(file, isFromTemplate) : [];
     const serviceNames = new Set(services.map(({ pool }) => pool));
     const hasMarkers = listBlockNames(this.text).some((name) => !serviceNames.has(name));
-    const configured = hasMarkers
-      ? this.#locateBlocks(pools, file, isFromTemplate)
-      : this.#locateByBackendNames(pools, file);
+    const blocks = hasMarkers ? findManagedBlocks(this.text, pools, { file }) : [];
+    const blocksByName = new Map(blocks.map((block) => [block.name, block]));
+    const backends = groupBy(this.#managedSections.filter(isBackend), ({ name }) => name);
+    const configured = pools.map((pool) => {
+      const block = blocksByName.get(pool);
+      if (block !== undefined) return this.#locateBlock(block, file, isFromTemplate);
+      const [section] = backends.get(pool) ?? [];
+      if (section !== undefined) return this.#locateBackend(section, isFromTemplate);
+      throw new OperatorError(
+        `${file} has no markers or backend for pool ${pool}; add the lines "# gossipd begin ${pool}" and "# gossipd end ${pool}" around its servers`,
+      );
+    });
     return [...configured, ...services];
   }
 
@@ -205,19 +210,8 @@ export class ParsedHaproxyConfig {
       .filter((section) => isBackend(section) && isService(section.name))
       .filter(({ line }) => !own || (line > own.line && line <= own.line + own.lines.length))
       .filter(({ name }) => !markedNames.has(name))
-      .map((section) => ({ ...this.#locateBackend(section), marked: !isFromTemplate }));
+      .map((section) => ({ ...this.#locateBackend(section, true), marked: !isFromTemplate }));
     return [...marked, ...backends];
-  }
-
-  /** Returns the locations in the order of `pools`. */
-  #locateBlocks(pools: readonly string[], file: string, isFromTemplate: boolean): PoolLocation[] {
-    const locations = new Map(
-      findManagedBlocks(this.text, pools, { file }).map((block) => [
-        block.name,
-        this.#locateBlock(block, file, isFromTemplate),
-      ]),
-    );
-    return pools.flatMap((pool) => locations.get(pool) ?? []);
   }
 
   /** Returns the directives in the `global` sections that start with `keyword`. */
@@ -230,7 +224,7 @@ export class ParsedHaproxyConfig {
     return path === undefined || directory === undefined ? path : resolve(directory, path);
   }
 
-  #locateBlock(block: ManagedBlock, file: string, isFromTemplate: boolean): PoolLocation {
+  #locateBlock(block: ManagedBlock, file: string, isGenerated: boolean): PoolLocation {
     const { indent, line: begin, name: pool } = block;
     const section = this.#sectionAt(begin, pool, file);
     const blockLines = new Map(
@@ -242,11 +236,11 @@ export class ParsedHaproxyConfig {
     for (const [number, text] of blockLines) if (isRecordLine(text)) blockLines.delete(number);
     const record = parseBlockRecord(block.lines);
     const active = block.lines.filter((_, index) => !this.#skippedLines.has(begin + 1 + index));
-    const lines = isFromTemplate ? parseServerLines(active) : listOwnLines(active, record);
+    const lines = isGenerated ? parseServerLines(active) : listOwnLines(active, record);
     const lastGenerated = lines.findLast(({ adopted }) => adopted === undefined)?.name;
     const last = findDirectives(section, "server").find(({ words }) => words[1] === lastGenerated);
     return {
-      ...{ pool, section, allSections: this.sections, lines, record, blockLines, marked: true },
+      ...{ pool, section, config: this, isGenerated, lines, record, blockLines, marked: true },
       insertionLine: last?.line ?? begin + 1 + block.lines.length,
       lineNumbers: new Set(blockLines.keys()),
     };
@@ -267,25 +261,14 @@ export class ParsedHaproxyConfig {
     );
   }
 
-  #locateByBackendNames(pools: readonly string[], file: string): PoolLocation[] {
-    const backends = groupBy(this.#managedSections.filter(isBackend), ({ name }) => name);
-    return pools.map((pool) => {
-      const [section] = backends.get(pool) ?? [];
-      if (section !== undefined) return this.#locateBackend(section);
-      throw new OperatorError(
-        `${file} has no markers or backend for pool ${pool}; add the lines "# gossipd begin ${pool}" and "# gossipd end ${pool}" around its servers`,
-      );
-    });
-  }
-
-  #locateBackend(section: ConfigSection): PoolLocation {
+  #locateBackend(section: ConfigSection, isGenerated: boolean): PoolLocation {
     const pool = section.name;
-    const numbers = findDirectives(section, "server").map(({ line }) => line);
-    const lines = parseServerLines(numbers.map((line) => this.getLine(line)));
+    const servers = findDirectives(section, "server");
+    const lines = parseServerLines(servers.map(({ text }) => text));
     return {
-      ...{ pool, section, allSections: this.sections, lines, blockLines: new Map(), marked: false },
-      insertionLine: numbers.at(-1) ?? Number.POSITIVE_INFINITY,
-      lineNumbers: new Set(numbers),
+      ...{ pool, section, config: this, isGenerated, lines, blockLines: new Map(), marked: false },
+      insertionLine: servers.at(-1)?.line ?? Number.POSITIVE_INFINITY,
+      lineNumbers: new Set(servers.map(({ line }) => line)),
     };
   }
 }
@@ -311,11 +294,26 @@ const indexDirectives = weakMemoize(({ directives }: ConfigSection) =>
  * that it inherits from.
  */
 export function findEffectiveDirective(
-  section: ConfigSection,
+  section: ConfigSection | undefined,
   keyword: string,
 ): ConfigDirective | undefined {
-  const own = findDirectives(section, keyword).at(-1);
-  return own ?? (section.defaults && findEffectiveDirective(section.defaults, keyword));
+  if (section === undefined) return undefined;
+  return (
+    findDirectives(section, keyword).at(-1) ?? findEffectiveDirective(section.defaults, keyword)
+  );
+}
+
+/** Returns a section, followed by the `defaults` sections that it inherits from. */
+export function listScopes(section: ConfigSection | undefined): readonly ConfigSection[] {
+  return section === undefined ? [] : [section, ...listScopes(section.defaults)];
+}
+
+/** Returns the first argument of the directive that {@link findEffectiveDirective} finds. */
+export function getSetting(
+  section: ConfigSection | undefined,
+  keyword: string,
+): string | undefined {
+  return findEffectiveDirective(section, keyword)?.words[1];
 }
 
 export function formatSectionHeader({ keyword, name }: ConfigSection): string {
@@ -364,7 +362,7 @@ function parseSections(
         lastDefaults = section;
         namedDefaults.set(name, section);
       } else if (directives !== undefined) {
-        directives.push({ line: index + 1, words });
+        directives.push({ line: index + 1, words, text: line });
         if (sections.at(-1)?.keyword === "global") setVariable(words, env);
       }
     }

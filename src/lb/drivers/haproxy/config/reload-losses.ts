@@ -1,9 +1,10 @@
 import { hostname } from "node:os";
+import { formatTruncatedList } from "../../../../base/text/format-text.js";
 import { listSectionServers } from "./declared-servers.js";
 import {
   type ConfigSection,
   findDirectives,
-  findEffectiveDirective,
+  getSetting,
   type ParsedHaproxyConfig,
 } from "./parsed-config.js";
 
@@ -54,8 +55,7 @@ export function listBackendsWithoutSavedHealth(
   stateFile: string | undefined,
 ): readonly ConfigSection[] {
   const loadsState = (section: ConfigSection): boolean =>
-    stateFile !== undefined &&
-    findEffectiveDirective(section, "load-server-state-from-file")?.words[1] === "global";
+    stateFile !== undefined && getSetting(section, "load-server-state-from-file") === "global";
   return config.backends.filter(
     (section) => !loadsState(section) && listSectionServers(section).some(({ checked }) => checked),
   );
@@ -75,12 +75,8 @@ function listUnsharedTables(
         keyword === "bind" ||
         ((keyword === "peer" || keyword === "server") && localNames.includes(name)),
     );
-  const shared = new Set(
-    config
-      .listSections("peers")
-      .filter(hasLocalPeer)
-      .map(({ name }) => name),
-  );
+  const sharing = config.listSections("peers").filter(hasLocalPeer);
+  const shared = new Set(sharing.map(({ name }) => name));
   return config.sections.filter((section) => {
     if (section.keyword === "peers")
       return !shared.has(section.name) && findDirectives(section, "table").length > 0;
@@ -105,7 +101,6 @@ function listLocalPeerNames(
 }
 
 function formatNames(sections: readonly ConfigSection[]): string {
-  const names = sections.slice(0, maxListedSections).map(({ name }) => name);
-  const omitted = sections.length - names.length;
-  return names.join(", ") + (omitted > 0 ? ` and ${omitted} more` : "");
+  const names = sections.map(({ name }) => name);
+  return formatTruncatedList(names, maxListedSections);
 }

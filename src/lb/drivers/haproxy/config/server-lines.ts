@@ -5,7 +5,14 @@ import { assert } from "../../../../base/errors.js";
 import { type DesiredServer, getServerKey } from "../../../model/state.js";
 import { computeShortHash } from "../../../model/text-hash.js";
 import { validateNodeName, validatePort, validateWeight } from "../../../model/validation.js";
-import { getOptionValue, joinOptions, splitWords, stripComment } from "./server-options.js";
+import {
+  getOptionValue,
+  isOptionEnabled,
+  joinOptions,
+  splitWords,
+  stateFlags,
+  stripComment,
+} from "./server-options.js";
 
 /**
  * How members are represented in the config file. In `slots` mode they fill pre-allocated server
@@ -34,7 +41,7 @@ export interface ServerLine {
   /** The previous owner of a free slot. Tracked only for sticky backends and adopted lines. */
   readonly previousOwner?: string | undefined;
   /** Set if the line was written by hand. `weight` is the weight that it had, if it had its own. */
-  readonly adopted?: { readonly weight: number | undefined };
+  readonly adopted?: { readonly weight: number | undefined } | undefined;
 }
 
 /**
@@ -42,6 +49,9 @@ export interface ServerLine {
  * As a further safeguard, only a privileged process can listen on port 1.
  */
 export const freeSlotAddress = { ip: "127.0.0.1", port: 1 } as const;
+
+/** The fields of a line that has no member. */
+export const vacancy = { ...freeSlotAddress, weight: undefined, disabled: true, node: undefined };
 
 /** Maximum number of slots per pool. Slots cost memory: 5,000 free ones take 37 MB. */
 export const maxSlots = 5_000;
@@ -87,42 +97,29 @@ export function parseServerLine(text: string): ServerLine | undefined {
   if (text.length > maxLineLength) return undefined;
   const code = stripComment(text);
   const comment = text.slice(code.length + 1);
-  const [keyword, name, addressText, ...rest] = splitWords(code);
-  if (keyword !== "server" || name === undefined || addressText === undefined) return undefined;
-  const address = parseIpAndPort(addressText);
+  const [keyword, name = "", addressText = "", ...rest] = splitWords(code);
+  const address = keyword === "server" ? parseIpAndPort(addressText) : undefined;
   if (address === undefined) return undefined;
-  const options: string[] = [];
-  let id: number | undefined;
-  let weight: number | undefined;
-  let disabled = false;
-  for (let word = rest.shift(); word !== undefined; word = rest.shift()) {
-    const [value = ""] = rest;
-    if (word === "disabled" || word === "enabled") disabled = word === "disabled";
-    else if (
-      word === "weight" &&
-      weight === undefined &&
-      validateWeight(value).error === undefined
-    ) {
-      weight = Number(rest.shift());
-    } else if (word === "id" && id === undefined && /^[1-9]\d{0,9}$/.test(value)) {
-      id = Number(rest.shift());
-    } else options.push(word);
-  }
+  /** Removes the first valid occurrence of a numeric option from `rest`, and returns its value. */
+  const takeNumber = (option: string, isValid: (value: string) => boolean): number | undefined => {
+    const index = rest.findIndex((word, at) => word === option && isValid(rest[at + 1] ?? ""));
+    return index < 0 ? undefined : Number(rest.splice(index, 2)[1]);
+  };
+  const weight = takeNumber("weight", (value) => validateWeight(value).error === undefined);
+  const id = takeNumber("id", (value) => /^[1-9]\d{0,9}$/.test(value));
   const [, previousOwner = ""] = /^\s*\((\S+)\)/.exec(comment) ?? [];
   const node = comment.trim().split(/\s+/)[0] ?? "";
   const [note, ownWeight] = adoptionNote.exec(comment) ?? [];
   return {
-    ...(note === undefined
-      ? {}
-      : { adopted: { weight: ownWeight ? Number(ownWeight) : undefined } }),
+    adopted: note ? { weight: ownWeight ? Number(ownWeight) : undefined } : undefined,
     name,
     ...address,
     id,
     weight,
-    options: options.join(" "),
-    disabled,
+    options: rest.filter((word) => !stateFlags.includes(word)).join(" "),
+    disabled: isOptionEnabled(rest, "disabled", "enabled"),
     node: validateNodeName(node).value,
-    ...(validateNodeName(previousOwner).error === undefined ? { previousOwner } : {}),
+    previousOwner: validateNodeName(previousOwner).value,
   };
 }
 
@@ -141,6 +138,10 @@ export function stripRuntimeSettingsFromServerLine(line: ServerLine): string {
   return joinOptions(`server ${line.name}`, id, line.options);
 }
 
+export function hasFreeSlotAddress({ ip, port }: Pick<ServerLine, "ip" | "port">): boolean {
+  return ip === freeSlotAddress.ip && port === freeSlotAddress.port;
+}
+
 export function formatSlotName(number: number): string {
   return `s${String(number).padStart(2, "0")}`;
 }
@@ -151,9 +152,8 @@ export function parseSlotNumber(name: string): number | undefined {
   return number >= 1 && number <= maxSlots && formatSlotName(number) === name ? number : undefined;
 }
 
-/** Appends a persistence cookie with `value` to server options. */
-export function appendCookieOption(options: string, value: string): string {
-  return `${options} cookie ${value}`.trimStart();
+export function isSlot({ name }: Pick<ServerLine, "name">): boolean {
+  return parseSlotNumber(name) !== undefined;
 }
 
 /** Builds the server line for a member in the given slot or under the given name. */
@@ -161,8 +161,8 @@ export function toServerLine(
   server: DesiredServer,
   slot: Pick<ServerLine, "name" | "id" | "options">,
 ): ServerLine {
-  const { ip, port, weight, node, admission: adminState } = server;
-  return { ...slot, ip, port, weight, disabled: adminState !== "ready", node };
+  const { ip, port, weight, node, admission } = server;
+  return { ...slot, ip, port, weight, disabled: admission !== "ready", node };
 }
 
 /** The server names and IDs of a backend, which HAProxy requires to be unique across its pools. */
@@ -217,7 +217,7 @@ export function buildNamedServerLines(
     // node name to clients.
     const cookie =
       getOptionValue(previous?.options ?? "", "cookie") ?? computeShortHash(server.node);
-    const lineOptions = sticky ? appendCookieOption(options, cookie) : options;
+    const lineOptions = sticky ? joinOptions(options, `cookie ${cookie}`) : options;
     return toServerLine(server, { name, id, options: lineOptions });
   });
 }
@@ -235,8 +235,12 @@ export function hasGeneratedName(
   return salts.some((salt) => formatFullName(server, salt).startsWith(line.name));
 }
 
+export function isDynamicLine(line: ServerLine): boolean {
+  return line.id !== undefined && hasGeneratedName(line, listDynamicSalts(line));
+}
+
 /** Returns the salts that the name of a dynamic server may have: its options, less a cookie's value. */
-export function listDynamicSalts({ options }: ServerLine): string[] {
+function listDynamicSalts({ options }: ServerLine): string[] {
   return [options, options.replace(/(?<=\bcookie) \S+$/, "")];
 }
 
@@ -267,11 +271,9 @@ function chooseServerId(node: string, name: string, ids: ReadonlyMap<number, str
   return id;
 }
 
-function parseIpAndPort(addressText: string): { ip: string; port: number } | undefined {
-  const end = addressText.lastIndexOf(":");
-  if (end < 0) return undefined;
-  const host = addressText.slice(0, end).replace(/^ipv[46]@/, "");
+function parseIpAndPort(address: string): Pick<ServerLine, "ip" | "port"> | undefined {
+  const [, host = "", portText = ""] = /^(?:ipv[46]@)?(.*):(.*)$/.exec(address) ?? [];
   const ip = normalizeIp(host);
-  const port = validatePort(addressText.slice(end + 1));
-  return ip === undefined || port.error !== undefined ? undefined : { ip, port: port.value };
+  const port = validatePort(portText).value;
+  return ip === undefined || port === undefined ? undefined : { ip, port };
 }

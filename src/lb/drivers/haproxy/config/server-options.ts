@@ -8,6 +8,9 @@ const word = /(?:\\.|'[^']*'?|"(?:\\.|[^"])*"?|\S)+/gs;
  */
 const beforeComment = /^(?:\\.|'[^']*'?|"(?:\\.|[^"])*"?|[^#])*/s;
 
+/** The options that gossipd sets according to the member's state. */
+export const stateFlags: readonly string[] = ["disabled", "enabled"];
+
 export function stripComment(line: string): string {
   return beforeComment.exec(line)?.[0] ?? line;
 }
