@@ -8,17 +8,23 @@ export function findNamedBlocks(text: string, name: string, file: string): reado
 }
 
 /**
- * Returns the blocks called `name`, or throws OperatorError if there is none. `position` is the
- * part of the error message that describes where to add the markers.
+ * Throws OperatorError unless there is a block called `name`, and `findProblem` accepts each one.
+ * `position` is the part of the error message that describes where to add the markers.
  */
 export function requireNamedBlocks(
   text: string,
   name: string,
   file: string,
   position: string,
-): readonly [ManagedBlock, ...ManagedBlock[]] {
-  const [first, ...others] = findNamedBlocks(text, name, file);
-  if (first !== undefined) return [first, ...others];
+  findProblem?: (block: ManagedBlock) => string | undefined,
+): void {
+  const blocks = findNamedBlocks(text, name, file);
+  for (const block of blocks) {
+    const problem = findProblem?.(block);
+    if (problem !== undefined)
+      throw new OperatorError(`${file}, line ${block.line}: the ${name} block ${problem}`);
+  }
+  if (blocks.length > 0) return;
   const [begin, end] = formatMarkers(name);
   throw new OperatorError(
     `${file} has no ${name} block, which the "services" key requires; add the lines "${begin}" and "${end}" ${position}`,

@@ -29,8 +29,6 @@ const individualOptions = [...uninheritedOptions, "backup", "drain", "route", "s
 /** A line of the new block. */
 interface RenderedLine {
   readonly text: string;
-  /** True for a server that is not a backup. */
-  readonly isPrimary: boolean;
   /** Determines the order of the lines. Lines with the same position keep their order. */
   readonly position: number;
 }
@@ -82,28 +80,25 @@ export function renderUpstreamLines(
       : (findInheritedPosition(server) ?? groupPosition - 1);
   const inheritors = pool.servers.filter(({ inheritedLine }) => inheritedLine !== undefined);
   const positionComments = new Set(inheritors.map(formatPositionComment));
+  const rendered = members.map((server) => ({
+    ...renderMember(server, defaults),
+    position: getMemberPosition(server),
+  }));
   const lines: RenderedLine[] = [
     ...preserved
       .filter(({ text }) => !positionComments.has(text))
-      .map(({ text, start }) => ({ text, isPrimary: false, position: start })),
+      .map(({ text, start }) => ({ text, position: start })),
     ...inheritors.flatMap((server) => {
       const position = receivesTraffic(server) ? undefined : findInheritedPosition(server);
       if (position === undefined) return [];
-      return { text: formatPositionComment(server), isPrimary: false, position };
+      return { text: formatPositionComment(server), position };
     }),
-    ...staticLines.map(({ line, options }) => ({
-      text: line,
-      isPrimary: !options.includes("backup"),
-      position: byLine.get(line) ?? end,
-    })),
-    ...members.map((server) => ({
-      ...renderMember(server, defaults),
-      position: getMemberPosition(server),
-    })),
+    ...staticLines.map(({ line }) => ({ text: line, position: byLine.get(line) ?? end })),
+    ...rendered,
   ];
-  if (!lines.some(({ isPrimary }) => isPrimary)) {
+  if ([...staticLines, ...rendered].every(({ options }) => options.includes("backup"))) {
     const first = parseAllServerLines(current).find((line) => !isDownByOperator(line));
-    lines.unshift({ text: placeholderLine, isPrimary: true, position: first?.start ?? end - 1 });
+    lines.unshift({ text: placeholderLine, position: first?.start ?? end - 1 });
   }
   return lines.sort((a, b) => a.position - b.position).map(({ text }) => text);
 }
@@ -117,7 +112,7 @@ function formatPositionComment({ inheritedLine, node }: DesiredServer): string {
 function renderMember(
   { inheritedLine, inheritedOptions = "", ip, node, port, weight }: DesiredServer,
   defaults: readonly string[],
-): Omit<RenderedLine, "position"> {
+): { readonly text: string; readonly options: readonly string[] } {
   const inherited = omitOptions(splitOptions(inheritedOptions), uninheritedOptions);
   const options = [...inherited, ...omitOptions(defaults, inherited.map(getOptionName))];
   const [previous] = inheritedLine === undefined ? [] : parseServerLines([inheritedLine]);
@@ -125,8 +120,7 @@ function renderMember(
   const isSameAddress = previous?.host === ip && previous.port === port;
   const address = isSameAddress ? previous.address : formatHostPort(ip, port);
   const words = [address, ...(weight === 1 ? [] : [`weight=${weight}`]), ...options];
-  const text = `server ${words.join(" ")}; # ${node}${ownLineSuffix}`;
-  return { text, isPrimary: !options.includes("backup") };
+  return { text: `server ${words.join(" ")}; # ${node}${ownLineSuffix}`, options };
 }
 
 /**

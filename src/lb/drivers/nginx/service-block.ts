@@ -1,4 +1,3 @@
-import { OperatorError } from "../../../base/errors.js";
 import { listServicesInRotation, requireNamedBlocks } from "../../blocks/service-markers.js";
 import { servicePoolPrefix } from "../../config/service-pools.js";
 import { servicesBlock } from "../../model/block-names.js";
@@ -59,10 +58,8 @@ export function renderServicesBlock(
  * included file, that contains nothing of the operator's.
  */
 export function requireServicesBlock(text: string, file: string): void {
-  const [{ line }] = requireNamedBlocks(text, servicesBlock, file, position);
-  const problem = findPositionProblem(parseNginxConfig(text));
-  if (problem !== undefined)
-    throw new OperatorError(`${file}, line ${line}: the services block ${problem}`);
+  const findProblem = () => findPositionProblem(parseNginxConfig(text));
+  requireNamedBlocks(text, servicesBlock, file, position, findProblem);
 }
 
 /**

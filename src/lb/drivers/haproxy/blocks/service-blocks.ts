@@ -1,4 +1,3 @@
-import { OperatorError } from "../../../../base/errors.js";
 import { listBlockNames, type ManagedBlock, replaceManagedBlocks } from "../../../blocks/marker.js";
 import { requireNamedBlocks } from "../../../blocks/service-markers.js";
 import { servicePoolPrefix } from "../../../config/service-pools.js";
@@ -6,8 +5,8 @@ import { routesBlock, servicesBlock } from "../../../model/block-names.js";
 import type { DesiredService } from "../../../model/state.js";
 import {
   type ConfigSection,
-  findEffectiveDirective,
   formatSectionHeader,
+  getSetting,
   type ParsedHaproxyConfig,
 } from "../config/parsed-config.js";
 
@@ -19,13 +18,9 @@ const routesPosition = "in the HTTP frontend that receives the services' request
  * positions where any set of services is valid and leaves the operator's own sections as they are.
  */
 export function requireServiceBlocks(config: ParsedHaproxyConfig, file: string): void {
-  const [services] = requireNamedBlocks(config.text, servicesBlock, file, servicesPosition);
-  const routes = requireNamedBlocks(config.text, routesBlock, file, routesPosition);
-  for (const block of [services, ...routes]) {
-    const problem = findPositionProblem(config, block);
-    if (problem !== undefined)
-      throw new OperatorError(`${file}, line ${block.line}: the ${block.name} block ${problem}`);
-  }
+  const findProblem = (block: ManagedBlock) => findPositionProblem(config, block);
+  requireNamedBlocks(config.text, servicesBlock, file, servicesPosition, findProblem);
+  requireNamedBlocks(config.text, routesBlock, file, routesPosition, findProblem);
 }
 
 function findPositionProblem(config: ParsedHaproxyConfig, block: ManagedBlock): string | undefined {
@@ -70,7 +65,7 @@ function findRoutesProblem(config: ParsedHaproxyConfig, block: ManagedBlock): st
   const header = formatSectionHeader(section);
   if (section.keyword !== "frontend" && section.keyword !== "listen")
     return `is in "${header}"; put it ${routesPosition}`;
-  if (findEffectiveDirective(section, "mode")?.words[1] === "http") return undefined;
+  if (getSetting(section, "mode") === "http") return undefined;
   return `is in "${header}", which cannot route by host in TCP mode; add "mode http" to that section`;
 }
 
