@@ -11,7 +11,7 @@ import {
   type ManagedBlock,
   replaceManagedBlocks,
 } from "../../blocks/marker.js";
-import { findNamedBlocks, requireServicePools } from "../../blocks/service-markers.js";
+import { requireServicePools } from "../../blocks/service-markers.js";
 import { renderTemplate } from "../../blocks/template.js";
 import type { BalancerConfig } from "../../config/config.js";
 import { findPoolConfig, getServiceName } from "../../config/service-pools.js";
@@ -81,28 +81,32 @@ export class NginxManagedBlocks {
   ): Promise<string> {
     const { file, template } = this.#config;
     for (const pool of this.#scales.keys()) if (this.#isService(pool)) this.#scales.delete(pool);
-    const renderPools = (blocks: readonly ManagedBlock[] = []): BlockLines => {
-      const existing = trimBlocks(blocks);
-      return new Map(
+    const renderPools = (existing: BlockLines): BlockLines =>
+      new Map(
         desired.pools.map((pool) => [
           pool.name,
           this.#renderPool(pool, existing.get(pool.name) ?? [], getNeighbours(pool.name)),
         ]),
       );
-    };
     if (template !== undefined) {
       // The previous output has a block for each pool whose lines came from gossipd.
       const options = { file, optional: this.#pools };
       const blocks = runIgnoringOperatorError(() => findManagedBlocks(current ?? "", [], options));
-      return await this.#renderTemplate(template, desired, renderPools(blocks));
+      return await this.#renderTemplate(template, desired, renderPools(trimBlocks(blocks ?? [])));
     }
     if (current === undefined) {
       throw new OperatorError(
         `${file} does not exist; create it (see handlers/lb/nginx.conf for a sample), or set "template"`,
       );
     }
-    this.#requireGeneration(current);
-    const lines = renderPools(findManagedBlocks(current, this.#pools, { file }));
+    const existing = this.#readBlocks(current);
+    if (this.#generationUrl !== undefined && !existing.has(generationBlock)) {
+      const [begin, end] = formatMarkers(generationBlock);
+      throw new OperatorError(
+        `${file} has no generation block for ${redactUrl(this.#generationUrl)}; add the lines "${begin}" and "${end}" to the location block that serves this URL`,
+      );
+    }
+    const lines = renderPools(existing);
     const blocks = new Map([...lines].filter(([pool]) => !this.#isService(pool)));
     if (desired.services !== undefined) {
       requireServicesBlock(current, file);
@@ -141,7 +145,7 @@ export class NginxManagedBlocks {
   ): ReadonlyMap<string, readonly StaticServer[]> {
     if (this.#config.template !== undefined) return new Map();
     return new Map(
-      [...this.#readBlocks(text)].map(([name, lines]) => {
+      [...this.#readBlocks(text, [])].map(([name, lines]) => {
         const pool = pools.find((candidate) => candidate.name === name);
         return [name, listStaticServers(lines, pool, findPoolConfig(this.#config, name))];
       }),
@@ -159,7 +163,10 @@ export class NginxManagedBlocks {
    */
   shape(text: string): string {
     if (this.#config.template !== undefined) return text;
-    const reduceBlock = (lines: readonly string[]): readonly string[] => {
+    const reduceBlock = (name: string, lines: readonly string[]): readonly string[] => {
+      if (name === generationBlock) return [];
+      // The members of all services have the same options, and their upstreams are never empty.
+      if (!this.#pools.includes(name)) return lines.filter((line) => !line.endsWith(ownLineSuffix));
       const servers = parseServerLines(lines).map((line) =>
         isMemberLine(line)
           ? line.options.filter((option) => !option.startsWith("weight=")).join(" ")
@@ -171,14 +178,8 @@ export class NginxManagedBlocks {
       return [...preserved, ...new Set(servers.filter(Boolean).sort())];
     };
     const reduceFile = (): string => {
-      const pools = [...this.#readBlocks(text)].map(
-        ([pool, lines]) => [pool, reduceBlock(lines)] as const,
-      );
-      // The members of all services have the same options, and their upstreams are never empty.
-      const services = [...this.#readServicesBlock(text)].map(
-        ([name, lines]) => [name, lines.filter((line) => !line.endsWith(ownLineSuffix))] as const,
-      );
-      const blocks = new Map([...pools, ...services, [generationBlock, []]]);
+      const blocks = this.#readBlocks(text);
+      for (const [name, lines] of blocks) blocks.set(name, reduceBlock(name, lines));
       return replaceManagedBlocks(text, blocks, { optional: this.#otherBlocks });
     };
     // Without valid markers there are no managed blocks to strip, so return the text unchanged.
@@ -191,9 +192,9 @@ export class NginxManagedBlocks {
    */
   hash(text: string): string {
     if (this.#config.template !== undefined) return computeShortHash(stripBlockRecords(text));
-    return computeConfigGeneration(
-      new Map([...this.#readBlocks(text), ...this.#readServicesBlock(text)]),
-    );
+    const blocks = this.#readBlocks(text);
+    blocks.delete(generationBlock);
+    return computeConfigGeneration(blocks);
   }
 
   /** Records a version of the file that gossipd has read or rendered. */
@@ -231,14 +232,9 @@ export class NginxManagedBlocks {
     return this.#isService(pool.name) ? lines : [...lines, ...record];
   }
 
-  #readBlocks(text: string): BlockLines {
-    return trimBlocks(findManagedBlocks(text, this.#pools, { file: this.#config.file }));
-  }
-
-  /** The result is empty if the balancer has no services or the block is missing. */
-  #readServicesBlock(text: string): BlockLines {
-    const { file, services } = this.#config;
-    return trimBlocks(services === undefined ? [] : findNamedBlocks(text, servicesBlock, file));
+  /** Returns the blocks of the configured pools, and those of `optional` that `text` has. */
+  #readBlocks(text: string, optional = this.#otherBlocks): Map<string, readonly string[]> {
+    return trimBlocks(findManagedBlocks(text, this.#pools, { file: this.#config.file, optional }));
   }
 
   /**
@@ -261,20 +257,8 @@ export class NginxManagedBlocks {
   #isService(pool: string): boolean {
     return getServiceName(this.#config, pool) !== undefined;
   }
-
-  #requireGeneration(text: string): void {
-    const { file } = this.#config;
-    const url = this.#generationUrl;
-    if (url === undefined) return;
-    const blocks = findManagedBlocks(text, this.#pools, { file, optional: [generationBlock] });
-    if (blocks.some(({ name }) => name === generationBlock)) return;
-    const [begin, end] = formatMarkers(generationBlock);
-    throw new OperatorError(
-      `${file} has no generation block for ${redactUrl(url)}; add the lines "${begin}" and "${end}" to the location block that serves this URL`,
-    );
-  }
 }
 
-function trimBlocks(blocks: readonly ManagedBlock[]): BlockLines {
+function trimBlocks(blocks: readonly ManagedBlock[]): Map<string, readonly string[]> {
   return new Map(blocks.map(({ name, lines }) => [name, lines.map((line) => line.trim())]));
 }
