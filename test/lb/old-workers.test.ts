@@ -55,7 +55,7 @@ describe("tracking old workers", () => {
     const generations = [{ workers: [createWorker("1")], ...having(web1) }];
     const usage = await new OldWorkerTracker("").inspect(generations, [], [web2]);
     expect([...usage.servers.values()]).toMatchObject([{ server: web1, isUnknown: true }]);
-    expect(usage.missingPools).toEqual(new Set(["web"]));
+    expect(usage.served).toEqual([{ ...web2, isMissingInOldWorkers: true }]);
   });
 
   test("tracks a closed server again in a later worker with the same ID", async () => {
@@ -82,7 +82,9 @@ describe("tracking old workers", () => {
     tracker.recordReload(toState(["a"]), []);
     tracker.recordReload(toState(hosts), ["1"]);
     const generations = [{ workers: [createWorker("1", activity)], ...having(web1) }];
-    expect([...(await tracker.inspect(generations, [], served)).missingPools]).toEqual(expected);
+    const usage = await tracker.inspect(generations, [], served);
+    const missing = usage.served.filter((server) => server.isMissingInOldWorkers);
+    expect(missing.map(({ pool }) => pool)).toEqual(expected);
   });
 });
 

@@ -14,7 +14,7 @@ import {
 import { computeShortHash } from "../../model/text-hash.js";
 import { ConfigRejectedError, type ProxyDriver, type ProxyDriverDeps } from "../proxy-driver.js";
 import { parseStoredServers, planReload, toLiveServer } from "../shared/loaded-servers.js";
-import { isServerDown } from "../shared/removed-servers.js";
+import { selectCloseScope } from "../shared/removed-servers.js";
 import { runProgram } from "../shared/run-program.js";
 import { CommandBlockLines } from "./block-lines.js";
 import { CommandDrainMonitor } from "./drain-monitor.js";
@@ -122,7 +122,8 @@ export function createGenericProxyDriver(
     },
 
     async closeConnections(server) {
-      const closed = await drains.closeConnections(server, isServerDown(planned, server));
+      const mayStayOpen = selectCloseScope(config, planned, server) === "connections";
+      const closed = await drains.closeConnections(server, mayStayOpen);
       stateStore.write(removedKey, drains.servers);
       return closed;
     },

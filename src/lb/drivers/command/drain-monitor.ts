@@ -8,7 +8,7 @@ import { filterConnectionsTo, listNamespaceConnections } from "../../../system/t
 import type { BalancerConfig, GenericProxyConfig } from "../../config/config.js";
 import { getPoolAddressKey, type LiveServer } from "../../model/state.js";
 import { closeWorkerConnections } from "../shared/old-worker.js";
-import { isExclusivePool, selectCountedServers } from "../shared/removed-servers.js";
+import { selectCountedServers } from "../shared/removed-servers.js";
 import { type ClientRules, openSocketWorkers } from "../shared/socket-workers.js";
 
 /**
@@ -90,13 +90,12 @@ export class CommandDrainMonitor {
    * Resets the proxy's connections to a server, stops tracking the server
    * and returns how many were closed. The connections of any other program are left open.
    *
-   * Throws OperatorError, and keeps tracking the server, if the proxy may still be connected to it.
-   * It does not throw if `isDown` is set for a server in a shared pool, because its requests fail
-   * anyway.
+   * Throws OperatorError, and keeps tracking the server, if the proxy may still be connected to it,
+   * unless `mayStayOpen` is set.
    */
-  async closeConnections(server: LiveServer, isDown: boolean): Promise<number> {
+  async closeConnections(server: LiveServer, mayStayOpen: boolean): Promise<number> {
     const { closed, failure } = await this.#resetConnections(server);
-    if (failure !== undefined && (!isDown || isExclusivePool(this.#config, server.pool)))
+    if (failure !== undefined && !mayStayOpen)
       throw new OperatorError(
         `connections to ${server.name} are still open: ${failure}; run the agent with CAP_NET_ADMIN and permission to inspect the proxy's processes and install ss (iproute2), or shorten the proxy's timeouts`,
       );

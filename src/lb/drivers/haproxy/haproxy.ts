@@ -21,7 +21,7 @@ import {
   type StaticServer,
 } from "../../model/state.js";
 import { type ProxyDriver, type ProxyDriverDeps, RuntimeFallbackError } from "../proxy-driver.js";
-import { isExclusivePool, isServerDown } from "../shared/removed-servers.js";
+import { isExclusivePool, selectCloseScope } from "../shared/removed-servers.js";
 import { isHandWritten, listBlockEntries } from "./blocks/block-entries.js";
 import { HaproxyConfigRenderer } from "./blocks/config-renderer.js";
 import { LineModeSelector } from "./blocks/line-mode.js";
@@ -258,12 +258,7 @@ export class HaproxyDriver implements ProxyDriver {
 
   async closeConnections(server: LiveServer): Promise<undefined> {
     const backend = this.#layouts.find(({ pool }) => pool === server.pool)?.backend ?? server.pool;
-    // Requests to a failed server are refused anyway, so old workers can keep their client
-    // connections.
-    const sharedScope = isServerDown(this.#running.owners.desired, server)
-      ? "connections"
-      : "clients";
-    const scope = isExclusivePool(this.#config, server.pool) ? "worker" : sharedScope;
+    const scope = selectCloseScope(this.#config, this.#running.owners.desired, server);
     await this.#executor.closeConnections(this.#process, backend, server, scope);
   }
 

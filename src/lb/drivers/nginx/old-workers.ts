@@ -6,12 +6,8 @@
 import { ignoreOperatorError } from "../../../base/errors.js";
 import type { BalancerConfig } from "../../config/config.js";
 import type { DesiredState, LiveServer } from "../../model/state.js";
-import {
-  describeMissingPools,
-  markMissingServers,
-  OldWorkerTracker,
-} from "../shared/old-worker-tracker.js";
-import { isExclusivePool, isServerDown, selectCountedServers } from "../shared/removed-servers.js";
+import { describeMissingPools, OldWorkerTracker } from "../shared/old-worker-tracker.js";
+import { selectCloseScope, selectCountedServers } from "../shared/removed-servers.js";
 import { type ClientRules, openSocketWorkers } from "../shared/socket-workers.js";
 import type { Directive } from "./config-parser.js";
 import type { NginxConfigReader } from "./config-reader.js";
@@ -79,21 +75,21 @@ export class NginxOldWorkers {
         return server;
       return { ...server, state: "drain", hasUncountedConnections: used.canSend || used.isUnknown };
     });
-    return [...markMissingServers(served, usage), ...removed];
+    return [...usage.served, ...removed];
   }
 
   /** Closes the connections to a removed server and returns how many were closed. */
   async closeConnections(server: LiveServer, desired: DesiredState | undefined): Promise<number> {
-    // Disconnecting a worker's other clients is justified only to prevent writes to an old primary.
-    if (isExclusivePool(this.#config, server.pool)) return this.tracker.close(server, "worker");
-    if (!isServerDown(desired, server)) {
+    const scope = selectCloseScope(this.#config, desired, server);
+    if (scope === "worker") return this.tracker.close(server, scope);
+    if (scope === "clients") {
       // The deadline ends the wait for requests that have begun, but not for new ones.
       const trees = [...this.#trees.values()];
       const isPersistent = trees.some((it) => this.#findListeners(it, server.pool)?.isPersistent);
       return this.tracker.close(server, isPersistent ? "clients" : "requests");
     }
     // Requests to a dead server fail anyway.
-    const closed = await this.tracker.close(server, "connections").catch(ignoreOperatorError);
+    const closed = await this.tracker.close(server, scope).catch(ignoreOperatorError);
     this.tracker.forget(server);
     return closed ?? 0;
   }

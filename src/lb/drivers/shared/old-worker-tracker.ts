@@ -29,11 +29,11 @@ export interface ServerUsage {
   isUnknown: boolean;
 }
 
-export interface OldWorkerUsage {
+interface OldWorkerUsage<Server> {
   /** The servers that are in use, by {@link getPoolAddressKey}. */
   readonly servers: ReadonlyMap<string, ServerUsage>;
-  /** The pools whose servers are {@link LiveServer.isMissingInOldWorkers}. */
-  readonly missingPools: ReadonlySet<string>;
+  /** The current servers, with {@link LiveServer.isMissingInOldWorkers} set. */
+  readonly served: readonly Server[];
 }
 
 interface WorkerState {
@@ -80,11 +80,11 @@ export class OldWorkerTracker {
    * Inspects the old workers that differ from the current ones, which have the IDs `currentIds` and
    * the servers `served`. Reads nothing about the others.
    */
-  async inspect(
+  async inspect<Server extends LiveServer>(
     generations: readonly WorkerGeneration[],
     currentIds: readonly string[],
-    served: readonly LiveServer[],
-  ): Promise<OldWorkerUsage> {
+    served: readonly Server[],
+  ): Promise<OldWorkerUsage<Server>> {
     this.#generations = generations;
     const ids = [
       ...currentIds,
@@ -96,8 +96,9 @@ export class OldWorkerTracker {
       const reroutedPools = this.#getState(id).reroutedPools;
       this.#states.set(id, { closed: new Set(), reroutedPools });
     }
-    const usage = { servers: new Map<string, ServerUsage>(), missingPools: new Set<string>() };
-    if (generations.length === 0) return usage;
+    const usage = new Map<string, ServerUsage>();
+    if (generations.length === 0) return { servers: usage, served };
+    const missingPools = new Set<string>();
     const now = performance.now();
     const ready = served.filter(({ state }) => state === "ready");
     const readyKeys = new Set(ready.map(getPoolAddressKey));
@@ -119,12 +120,16 @@ export class OldWorkerTracker {
         if (subject === "" || isIdle) continue;
         const activity = await worker.readActivity(now).catch(ignoreOperatorError);
         const reached = missing.filter((pool) => activity?.mayAccept(pool) ?? true);
-        for (const pool of reached) usage.missingPools.add(pool);
-        const isUsed = addUsage(usage.servers, worker, activity, leaving);
+        for (const pool of reached) missingPools.add(pool);
+        const isUsed = addUsage(usage, worker, activity, leaving);
         if (!isUsed && reached.length === 0) state.idle = { subject, at: now };
       }
     }
-    return usage;
+    const mark = (server: Server): Server =>
+      server.state === "ready" && missingPools.has(server.pool)
+        ? { ...server, isMissingInOldWorkers: true }
+        : server;
+    return { servers: usage, served: served.map(mark) };
   }
 
   /**
@@ -155,19 +160,6 @@ export class OldWorkerTracker {
     this.#states.set(id, state);
     return state;
   }
-}
-
-/** Returns `servers` with {@link LiveServer.isMissingInOldWorkers} set according to `usage`. */
-export function markMissingServers<Server extends LiveServer>(
-  servers: readonly Server[],
-  { missingPools }: OldWorkerUsage,
-): readonly Server[] {
-  if (missingPools.size === 0) return servers;
-  return servers.map((server) =>
-    server.state === "ready" && missingPools.has(server.pool)
-      ? { ...server, isMissingInOldWorkers: true }
-      : server,
-  );
 }
 
 /** Returns the {@link ProxyPlan.waits} for the pools that old workers cannot route to. */

@@ -6,6 +6,7 @@ import {
   getPoolAddressKey,
   type LiveServer,
 } from "../../model/state.js";
+import type { CloseScope } from "./old-worker.js";
 
 /**
  * Selects the servers of an earlier config whose connections must be counted, for proxies whose
@@ -39,10 +40,16 @@ export function isExclusivePool(config: BalancerConfig, pool: string): boolean {
   return findPoolConfig(config, pool)?.exclusive !== undefined;
 }
 
-/** Whether a server was removed from rotation because it failed, rather than for a drain. */
-export function isServerDown(desired: DesiredState | undefined, server: LiveServer): boolean {
-  const wanted = desired?.pools.find(({ name }) => name === server.pool)?.servers ?? [];
-  return wanted.some(
-    ({ admission, ip, port }) => admission === "out" && ip === server.ip && port === server.port,
-  );
+/** Returns how far to go to keep a proxy's workers from using a server that is out of rotation. */
+export function selectCloseScope(
+  config: BalancerConfig,
+  desired: DesiredState | undefined,
+  { pool, ip, port }: LiveServer,
+): CloseScope {
+  // Disconnecting a worker's other clients is justified only to prevent writes to an old primary.
+  if (isExclusivePool(config, pool)) return "worker";
+  const wanted = desired?.pools.find(({ name }) => name === pool)?.servers ?? [];
+  const isDown = wanted.some((it) => it.admission === "out" && it.ip === ip && it.port === port);
+  // Requests to a failed server are refused anyway, so the workers can keep their clients.
+  return isDown ? "connections" : "clients";
 }

@@ -10,7 +10,6 @@ import {
 } from "../../../model/state.js";
 import type { OldWorker, WorkerServer } from "../../shared/old-worker.js";
 import {
-  markMissingServers,
   OldWorkerTracker,
   type ServerUsage,
   type WorkerGeneration,
@@ -111,8 +110,7 @@ export class HaproxyOldWorkers {
       generations.push({ workers: [worker], servers: known, countable });
     }
     const usage = await this.tracker.inspect(generations, [id], servers);
-    const marked = markMissingServers(servers, usage);
-    return usage.servers.size === 0 ? marked : mergeUsage(marked, usage.servers);
+    return usage.servers.size === 0 ? usage.served : mergeUsage(usage.served, usage.servers);
   }
 
   async #findThroughMaster(current: number, master: MasterSocket, state: HaproxyMasterState) {
