@@ -3,8 +3,9 @@ import { InitialCheck } from "../../src/lb/policy/initial-check.js";
 import { PoolEntry } from "../../src/lb/policy/pool-entry.js";
 import { parsePoolEntry, serializePoolEntry } from "../../src/lb/policy/saved-entries.js";
 import {
-  parseSavedEndpoint,
-  parseSavedObjectList,
+  parseSavedList,
+  savedDuration,
+  savedEndpoint,
   serializeEndpoint,
 } from "../../src/lb/policy/saved-state.js";
 import type { ServerFailure, ServerState } from "../../src/lb/policy/server-state.js";
@@ -88,14 +89,11 @@ test.for([
   { tags: { role: "web", count: 7 }, restored: [["role", "web"]] },
   { tags: null, restored: [] },
 ])("restores the tags $tags as $restored", ({ restored, tags }) => {
-  expect([...(parseSavedEndpoint({ ...serializeEndpoint(endpoint), tags })?.tags ?? [])]).toEqual(
+  expect([...(savedEndpoint.parse({ ...serializeEndpoint(endpoint), tags })?.tags ?? [])]).toEqual(
     restored,
   );
 });
 
-test("reads a limited number of saved items, and only objects", () => {
-  expect(parseSavedObjectList([{ a: 1 }, null, { b: 2 }, { c: 3 }], 3)).toEqual([
-    { a: 1 },
-    { b: 2 },
-  ]);
+test("reads a limited number of saved items, and only valid ones", () => {
+  expect(parseSavedList([1, null, 2, 3], savedDuration, 3)).toEqual([1, 2]);
 });

@@ -351,16 +351,12 @@ export function getAddressKey({ ip, port }: Pick<LiveServer, "ip" | "port">): st
 }
 
 /** Returns a key for the address of a pool's server. Names can differ between workers. */
-export function getPoolAddressKey({
-  pool,
-  ip,
-  port,
-}: Pick<LiveServer, "pool" | "ip" | "port">): string {
-  return `${pool} ${ip} ${port}`;
+export function getPoolAddressKey(server: Pick<LiveServer, "pool" | "ip" | "port">): string {
+  return `${server.pool} ${getAddressKey(server)}`;
 }
 
-export function receivesTraffic({ admission: adminState, weight }: DesiredServer): boolean {
-  return adminState === "ready" && weight > 0;
+export function receivesTraffic({ admission, weight }: DesiredServer): boolean {
+  return admission === "ready" && weight > 0;
 }
 
 /** Returns the names of the pools in which at least one server receives traffic. */
@@ -372,6 +368,11 @@ export function listServingPools(pools: readonly DesiredPool[]): ReadonlySet<str
 /** Returns true if `a` has a more restrictive admin state than `b`. */
 export function hasStricterAdminState(a: DesiredServer, b: DesiredServer): boolean {
   return adminStates.indexOf(a.admission) > adminStates.indexOf(b.admission);
+}
+
+/** Returns the server with the less restrictive admin state, or `a` if they have the same. */
+export function pickLeastRestricted(a: DesiredServer, b: DesiredServer): DesiredServer {
+  return hasStricterAdminState(a, b) ? b : a;
 }
 
 /**

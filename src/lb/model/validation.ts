@@ -56,18 +56,6 @@ export function validateWeight(text: string): ValidationResult<number> {
   return validateInteger(text, "weight", 0, 256);
 }
 
-/**
- * Parses a server's address, port and weight from a config file or saved state. Returns undefined
- * if any of them is invalid.
- */
-export function parseAddressAndWeight(values: Readonly<Record<string, unknown>>) {
-  const ip = validateIp(String(values.ip)).value;
-  const port = validatePort(String(values.port)).value;
-  const weight = validateWeight(String(values.weight)).value;
-  if (ip === undefined || port === undefined || weight === undefined) return undefined;
-  return { ip, port, weight };
-}
-
 function validateInteger(
   text: string,
   label: string,

@@ -1,4 +1,4 @@
-import { isObject, isStringArray } from "../../base/json/json-object.js";
+import * as json from "../../base/json/json-schema.js";
 import { maxPools } from "../config/config-keys.js";
 import { getServicePoolName, servicePoolPrefix } from "../config/service-pools.js";
 import { isHostName } from "../model/host-names.js";
@@ -9,11 +9,25 @@ import {
   type DesiredService,
   type DesiredState,
 } from "../model/state.js";
-import { parseSavedEndpoint, parseSavedObjectList, serializeEndpoint } from "./saved-state.js";
+import { endpointFields, serializeEndpoint } from "./saved-state.js";
 import { validateServiceName } from "./service-claims.js";
 import type { Routing } from "./state-changes.js";
 
 // Stores and recovers the servers and services that the proxy last accepted.
+
+const savedServer: json.Schema<DesiredServer> = json.object({
+  ...endpointFields,
+  admission: json.oneOf(...adminStates),
+  cause: json.oneOf(...adminStateCauses),
+});
+const savedPool = json.object({ name: json.string, servers: json.lenientArray(savedServer) });
+const savedService = json
+  .object({ name: json.string, hosts: json.strings.orElse([]) })
+  .transform(({ name, hosts }) => createService(name, hosts));
+const savedRouting = json.object({
+  pools: json.lenientArray(savedPool, 2 * maxPools).orElse([]),
+  services: json.lenientArray(savedService, maxPools).orElse([]),
+});
 
 export function serializeRouting({ pools, services = [] }: Routing): unknown {
   return {
@@ -31,15 +45,8 @@ export function serializeRouting({ pools, services = [] }: Routing): unknown {
 
 /** Restores the result of {@link serializeRouting}, skipping invalid entries. */
 export function parseRouting(saved: unknown, hasServices: boolean): Routing | undefined {
-  if (!isObject(saved)) return undefined;
-  const pools = parseSavedObjectList(saved.pools, 2 * maxPools).map(({ name, servers }) => ({
-    name: String(name),
-    servers: Array.isArray(servers) ? servers.filter(isObject).flatMap(parseServer) : [],
-  }));
-  const services = parseSavedObjectList(hasServices && saved.services, maxPools).flatMap(
-    ({ name, hosts }) => createService(String(name), isStringArray(hosts) ? hosts : []),
-  );
-  return { pools, services };
+  const routing = savedRouting.parse(saved);
+  return routing && !hasServices ? { ...routing, services: [] } : routing;
 }
 
 /**
@@ -62,20 +69,13 @@ export function inferRouting({ pools, services }: DesiredState, text: string): R
     .filter(
       (word) => word.startsWith(servicePoolPrefix) && !pools.some(({ name }) => name === word),
     )
-    .flatMap((pool) => createService(pool.slice(servicePoolPrefix.length), []));
+    .flatMap((pool) => createService(pool.slice(servicePoolPrefix.length), []) ?? []);
   return { pools: mentioned, services: [...routed, ...retired] };
 }
 
-function parseServer(item: Readonly<Record<string, unknown>>): readonly DesiredServer[] {
-  const endpoint = parseSavedEndpoint(item);
-  const admission = adminStates.find((state) => state === item.admission);
-  const cause = adminStateCauses.find((known) => known === item.cause);
-  return endpoint && admission && cause ? [{ ...endpoint, admission, cause }] : [];
-}
-
-function createService(name: string, hosts: readonly string[]): readonly DesiredService[] {
-  if (validateServiceName(name).error !== undefined) return [];
-  return [{ name, pool: getServicePoolName(name), hosts: hosts.filter(isHostName) }];
+function createService(name: string, hosts: readonly string[]): DesiredService | undefined {
+  if (validateServiceName(name).error !== undefined) return undefined;
+  return { name, pool: getServicePoolName(name), hosts: hosts.filter(isHostName) };
 }
 
 function splitWords(text: string): readonly string[] {

@@ -1,10 +1,12 @@
 import { OperatorError } from "../../base/errors.js";
+import * as json from "../../base/json/json-schema.js";
 import { formatDuration } from "../../base/time/duration.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { type AdminState, adminStates } from "../model/state.js";
 import { sanitizeLine, validateNodeName } from "../model/validation.js";
+import type { PoolCandidate, RequestedServerState, ServiceEndpoint } from "./candidates.js";
 import type { PolicyCommand } from "./decision.js";
-import { parseSavedDuration, parseSavedObjectList } from "./saved-state.js";
+import { parseSavedList, savedDuration, validatedBy } from "./saved-state.js";
 
 interface Override {
   readonly admission: AdminState;
@@ -15,6 +17,12 @@ interface Override {
 /** Maximum number of overrides per balancer. Larger changes belong in the configuration. */
 const maxOverrides = 256;
 
+const savedOverride = json.object({
+  node: validatedBy(validateNodeName),
+  admission: json.oneOf(...adminStates),
+  left: savedDuration.optional,
+});
+
 /**
  * Per-member admin states set by the operator, which take precedence over the state that a member
  * requests.
@@ -24,11 +32,8 @@ export class AdminOverrides {
   readonly #byNode = new Map<string, Override>();
 
   /** Sets or clears an override and returns a one-line result. Throws OperatorError. */
-  apply(
-    now: Instant,
-    { admission: adminState, node, until }: PolicyCommand & { kind: "override" },
-  ): string {
-    if (adminState === "none") {
+  apply(now: Instant, { admission, node, until }: PolicyCommand & { kind: "override" }): string {
+    if (admission === "none") {
       const outcome = this.#byNode.delete(node) ? "override removed" : "no override to remove";
       return `${sanitizeLine(node)}: ${outcome}`;
     }
@@ -40,14 +45,28 @@ export class AdminOverrides {
         `too many overrides (the limit is ${maxOverrides}); remove one with "gossipd lb override MEMBER none"`,
       );
     }
-    this.#byNode.set(node, { admission: adminState, until });
+    this.#byNode.set(node, { admission, until });
     const lifetime =
       until === undefined ? "until the override is removed" : `for ${formatLifetime(until - now)}`;
-    return `${node}: set to ${adminState} ${lifetime}`;
+    return `${node}: set to ${admission} ${lifetime}`;
   }
 
-  get(node: string): AdminState | undefined {
-    return this.#byNode.get(node)?.admission;
+  /** Returns true if an override forces the server to be ready. */
+  isForced({ node }: ServiceEndpoint): boolean {
+    return this.#byNode.get(node)?.admission === "ready";
+  }
+
+  /** Returns the admin state of an override that takes the server out of rotation, if any. */
+  getRemoval({ node }: ServiceEndpoint): "drain" | "out" | undefined {
+    const admission = this.#byNode.get(node)?.admission;
+    return admission === "ready" ? undefined : admission;
+  }
+
+  /** Returns a member's requested state with any override applied. */
+  resolve(candidate: PoolCandidate): RequestedServerState {
+    if (this.isForced(candidate)) return "ready";
+    const { requestedState } = candidate;
+    return this.getRemoval(candidate) && requestedState !== "failed" ? "draining" : requestedState;
   }
 
   /** Removes expired overrides and returns the expiry times of the rest. */
@@ -59,23 +78,16 @@ export class AdminOverrides {
   }
 
   serialize(now: Instant): unknown {
-    return Array.from(this.#byNode, ([node, { admission: adminState, until }]) =>
-      until === undefined
-        ? { node, admission: adminState }
-        : { node, admission: adminState, left: until - now },
+    return Array.from(this.#byNode, ([node, { admission, until }]) =>
+      until === undefined ? { node, admission } : { node, admission, left: until - now },
     );
   }
 
   /** Restores the output of {@link serialize}, skipping invalid entries. */
   restore(now: Instant, elapsed: Millis, saved: unknown): void {
-    for (const item of parseSavedObjectList(saved, maxOverrides)) {
-      const node = validateNodeName(String(item.node));
-      const adminState = adminStates.find((state) => state === item.admission);
-      const remaining = parseSavedDuration(item.left);
-      if (node.error !== undefined || adminState === undefined) continue;
-      if (item.left !== undefined && remaining === undefined) continue;
-      const until = remaining === undefined ? undefined : now + remaining - elapsed;
-      this.#byNode.set(node.value, { admission: adminState, until });
+    for (const { node, admission, left } of parseSavedList(saved, savedOverride, maxOverrides)) {
+      const until = left === undefined ? undefined : now + left - elapsed;
+      this.#byNode.set(node, { admission, until });
     }
   }
 }

@@ -1,40 +1,16 @@
-import type { AdminState, AdminStateCause } from "../model/state.js";
 import type { ServiceEndpoint } from "./candidates.js";
 import type { PanicThreshold } from "./panic-threshold.js";
 import {
   addDesiredServer,
-  getHealthCheckTarget,
-  getRemovalOverride,
   getServerRemovalDelay,
   type PoolContext,
   recordActiveSafeguard,
   requestHealthCheck,
-  resolveRequestedState,
 } from "./pool-context.js";
 import type { PoolEntryTable } from "./pool-entries.js";
-import {
-  compareEntriesByKey,
-  type DownPoolEntry,
-  getPoolEntryEndpoint,
-  type PoolEntry,
-} from "./pool-entry.js";
+import { compareEntriesByKey, getPoolEntryEndpoint, type PoolEntry } from "./pool-entry.js";
 import { getDrainDeadline } from "./server-failure.js";
-import { isOut, isUp } from "./server-state.js";
-
-/**
- * The servers of a non-exclusive pool, classified for one policy decision. Servers that are leaving
- * gracefully are excluded.
- */
-export interface ClassifiedPoolServers {
-  /** Servers whose members are alive, sorted by key. */
-  readonly alive: readonly PoolEntry[];
-  /** Servers whose members are failed according to gossip, but whose health checks pass. */
-  readonly disputed: readonly DownPoolEntry[];
-  /** Number of alive and disputed servers, excluding those that an override takes out of rotation. */
-  readonly present: number;
-  /** Servers whose members failed, vanished or are now rejected, excluding the disputed ones. */
-  readonly down: readonly DownPoolEntry[];
-}
+import { isHeld, isOut, isUp } from "./server-state.js";
 
 /**
  * Lifeguard awareness score above which the local agent counts as degraded and suspends no more
@@ -49,30 +25,25 @@ const maxAwareness = 3;
  * failures have been evaluated. Returns true if the pool is verified: a ready server is held,
  * disputed or past its initial health check, and no ready server is waiting for that check's result.
  */
-export function assignAdminStates(
-  ctx: PoolContext,
-  entries: PoolEntryTable,
-  { alive, disputed }: ClassifiedPoolServers,
-): boolean {
-  const held = entries.held();
-  for (const { endpoint } of held) addDesiredServer(ctx, endpoint, "ready", "held");
-  for (const { endpoint } of disputed) {
-    // A flap-damped member stays out of rotation when it fails again, even if the failure is
-    // disputed.
-    const isDamped = ctx.damping.suppressedUntil(ctx.now, endpoint.node) !== undefined;
-    if (isDamped) addDesiredServer(ctx, endpoint, "drain", "damped");
-    else addDesiredServer(ctx, withReducedWeight(endpoint), "ready", "disputed");
-  }
-  // An operator override takes precedence over whatever keeps a server in rotation.
-  const kept = [...held, ...disputed];
-  for (const { endpoint } of kept) {
-    const override = getRemovalOverride(ctx, endpoint);
-    if (override !== undefined) addDesiredServer(ctx, endpoint, override, "overridden");
-  }
+export function assignAdminStates(ctx: PoolContext, entries: PoolEntryTable): boolean {
+  const alive = entries.all().filter(({ state }) => isUp(state));
+  const kept = entries.all().filter(({ state }) => !isUp(state) && !isOut(state));
+  for (const entry of kept) addKeptServer(ctx, entry);
   for (const entry of entries.all()) addFailedServer(ctx, entry);
   addDrainingServers(ctx);
-  const serving = kept.filter(({ endpoint }) => getRemovalOverride(ctx, endpoint) === undefined);
-  return addAliveServers(ctx, alive, entries, serving.length);
+  const serving = kept.filter(({ endpoint }) => !ctx.overrides.getRemoval(endpoint));
+  return addAliveServers(ctx, alive.sort(compareEntriesByKey), entries, serving.length);
+}
+
+/** Adds a held or disputed server. An operator override takes precedence over either reason. */
+function addKeptServer(ctx: PoolContext, { endpoint, state }: PoolEntry): void {
+  const override = ctx.overrides.getRemoval(endpoint);
+  // A flap-damped member stays out of rotation when it fails again, even if the failure is disputed.
+  const isDamped = ctx.damping.suppressedUntil(ctx.now, endpoint.node) !== undefined;
+  if (override !== undefined) addDesiredServer(ctx, endpoint, override, "overridden");
+  else if (isHeld(state)) addDesiredServer(ctx, endpoint, "ready", "held");
+  else if (isDamped) addDesiredServer(ctx, endpoint, "drain", "damped");
+  else addDesiredServer(ctx, withReducedWeight(endpoint), "ready", "disputed");
 }
 
 /**
@@ -94,9 +65,9 @@ function addFailedServer(ctx: PoolContext, { endpoint, state }: PoolEntry): void
  */
 function addDrainingServers(ctx: PoolContext): void {
   for (const [key, candidate] of ctx.candidates.byKey) {
-    const requested = resolveRequestedState(ctx, candidate);
+    const requested = ctx.overrides.resolve(candidate);
     if (ctx.servers.has(key) || requested === "ready" || requested === "failed") continue;
-    const override = ctx.overrides.get(candidate.node);
+    const override = ctx.overrides.getRemoval(candidate);
     if (override === undefined) addDesiredServer(ctx, candidate, "drain", requested);
     else addDesiredServer(ctx, candidate, override, "overridden");
   }
@@ -113,11 +84,9 @@ function addAliveServers(
   { wasVerified, panicThreshold }: PoolEntryTable,
   otherServers: number,
 ): boolean {
-  const { onSuspect } = ctx.pool;
+  const unforced = alive.filter(({ endpoint }) => !ctx.overrides.isForced(endpoint));
   const pending = new Set(
-    alive.filter(
-      (entry) => !isForced(ctx, entry) && entry.initialCheck.isPending(ctx, entry.endpoint),
-    ),
+    unforced.filter(({ endpoint, initialCheck }) => initialCheck.isPending(ctx, endpoint)),
   );
   const verified = alive.filter((entry) => !pending.has(entry));
   const damped = selectDampedServers(ctx, verified, panicThreshold);
@@ -133,39 +102,32 @@ function addAliveServers(
     pending.has(entry) && !isLastResort && !provisional.has(entry);
   const ready = alive.filter((entry) => !mustWait(entry) && !damped.has(entry));
   const suspended = selectSuspendedServers(ctx, ready);
-  let hasReadyServer = false;
   for (const entry of alive) {
     if (suspended.has(entry)) entry.apply("suspend", ctx.now);
     else entry.apply(mustWait(entry) ? "wait" : "admit", ctx.now);
-    const add = (
-      adminState: AdminState,
-      cause: AdminStateCause,
-      endpoint = entry.endpoint,
-    ): void => {
-      entry.initialCheck.isListed = true;
-      addDesiredServer(ctx, endpoint, adminState, cause);
-      if (adminState === "ready" && !pending.has(entry)) hasReadyServer = true;
-    };
-    if (isForced(ctx, entry)) add("ready", "overridden");
-    else if (damped.has(entry)) add("drain", "damped");
-    else if (entry.state.name === "pending") {
-      if (!entry.initialCheck.isInFlight(ctx, entry.endpoint)) add("drain", "pending");
-    } else if (entry.state.name === "alive") add("ready", "alive");
-    else if (onSuspect === "weight") add("ready", "suspected", withReducedWeight(entry.endpoint));
-    else add(onSuspect === "out" ? "out" : "drain", "suspected");
+    if (damped.has(entry)) addDesiredServer(ctx, entry.endpoint, "drain", "damped");
+    else addUpServer(ctx, entry);
+    entry.initialCheck.isListed ||= ctx.servers.has(entry.endpoint.key);
   }
-  return provisional.size === 0 && (otherServers > 0 || hasReadyServer);
+  const isReady = ({ endpoint }: PoolEntry) => ctx.servers.get(endpoint.key)?.admission === "ready";
+  return provisional.size === 0 && (otherServers > 0 || verified.some(isReady));
+}
+
+function addUpServer(ctx: PoolContext, { endpoint, initialCheck, state }: PoolEntry): void {
+  const { onSuspect } = ctx.pool;
+  if (ctx.overrides.isForced(endpoint)) addDesiredServer(ctx, endpoint, "ready", "overridden");
+  else if (state.name === "pending") {
+    if (!initialCheck.isInFlight(ctx, endpoint))
+      addDesiredServer(ctx, endpoint, "drain", "pending");
+  } else if (state.name === "alive") addDesiredServer(ctx, endpoint, "ready", "alive");
+  else if (onSuspect === "weight")
+    addDesiredServer(ctx, withReducedWeight(endpoint), "ready", "suspected");
+  else addDesiredServer(ctx, endpoint, onSuspect === "out" ? "out" : "drain", "suspected");
 }
 
 /** Returns true if a server is in rotation and its health check has neither passed nor failed. */
 function isServingWithoutResult(ctx: PoolContext, { endpoint, state }: PoolEntry): boolean {
-  if (state.name !== "alive") return false;
-  return requestHealthCheck(ctx, getHealthCheckTarget(ctx, endpoint)) === "unknown";
-}
-
-/** Returns true if an operator override forces the server to be ready. */
-function isForced({ overrides }: PoolContext, { endpoint }: PoolEntry): boolean {
-  return overrides.get(endpoint.node) === "ready";
+  return state.name === "alive" && requestHealthCheck(ctx, endpoint) === "unknown";
 }
 
 function isSuspended({ state }: PoolEntry): boolean {
@@ -180,12 +142,10 @@ function selectDampedServers(
   verified: readonly PoolEntry[],
   threshold: PanicThreshold,
 ): ReadonlySet<PoolEntry> {
-  const { damping, deadlines, now } = ctx;
+  const { damping, deadlines, now, overrides } = ctx;
   const flapping = verified.flatMap((entry) => {
-    const until = isForced(ctx, entry)
-      ? undefined
-      : damping.suppressedUntil(now, entry.endpoint.node);
-    return until === undefined ? [] : [{ entry, until }];
+    const until = damping.suppressedUntil(now, entry.endpoint.node);
+    return until === undefined || overrides.isForced(entry.endpoint) ? [] : [{ entry, until }];
   });
   if (flapping.length > 0) deadlines.push(threshold.nextChange(now));
   flapping.sort((a, b) => b.until - a.until || compareEntriesByKey(a.entry, b.entry));
@@ -209,19 +169,20 @@ function selectSuspendedServers(
   ctx: PoolContext,
   ready: readonly PoolEntry[],
 ): ReadonlySet<PoolEntry> {
-  const { awareness, candidates, isolated } = ctx;
+  const { awareness, candidates, isolated, overrides } = ctx;
   const { maxSuspects, onSuspect, probe } = ctx.pool;
   // An isolated agent suspects every member, so its suspicions are ignored.
   if (onSuspect === "none" || isolated) return new Set();
   const isDegraded = awareness > (probe === undefined ? 0 : maxAwareness);
   const suspects = ready.filter((entry) => {
-    if (isForced(ctx, entry) || candidates.byKey.get(entry.endpoint.key)?.suspected !== true)
+    const { endpoint } = entry;
+    if (overrides.isForced(endpoint) || !candidates.byKey.get(endpoint.key)?.suspected)
       return false;
     // A degraded agent suspends no new servers. Those already suspended stay so, because their
     // members may be the cause of the raised awareness score.
     if (isDegraded && !isSuspended(entry)) return false;
     if (probe === undefined) return true;
-    const result = requestHealthCheck(ctx, getHealthCheckTarget(ctx, entry.endpoint));
+    const result = requestHealthCheck(ctx, endpoint);
     if (result === "no" && isUp(entry.state)) entry.state.checkFailed = true;
     return result === "no" || (result === "unknown" && isSuspended(entry));
   });

@@ -1,41 +1,38 @@
-import { isObject, isStringArray } from "../../base/json/json-object.js";
-import { type Inheritance, maxInheritances } from "./inherited-options.js";
-import { parseSavedObjectList } from "./saved-state.js";
+import * as json from "../../base/json/json-schema.js";
+
+/** Maximum number of inheritances per pool. The oldest are dropped first. */
+export const maxInheritances = 10_000;
+
+/** The options of a static server, and the member that replaced it. */
+export type Inheritance = json.Infer<typeof inheritance>;
+const inheritance = json.object({
+  /** Undefined if the line was removed before any member had its address. */
+  node: json.string.orUndefined,
+  ip: json.string,
+  port: json.number,
+  line: json.string,
+  options: json.string.refine((options) => !/[\r\n]/.test(options)),
+});
 
 /** What a balancer remembers about the static servers of one pool. It is stored as JSON. */
-export interface AdoptionRecord {
+export type AdoptionRecord = json.Infer<typeof adoptionRecord>;
+const adoptionRecord = json.object({
   /**
    * Addresses of the servers that count towards the size of the block but have no static line any
    * more. Undefined unless an adoption is in progress. Bounded by the size of the block.
    */
-  readonly replaced: readonly string[] | undefined;
+  replaced: json.strings.orUndefined,
   /** The lines that `lb accept` removes, until the proxy has loaded a file without them. */
-  readonly accepted: readonly string[];
-  /** At most {@link maxInheritances} records, oldest first. */
-  readonly inheritances: readonly Inheritance[];
-}
+  accepted: json.strings.orElse([]),
+  /** Oldest first. */
+  inheritances: json.lenientArray(inheritance, maxInheritances).orElse([]),
+});
 
-export const emptyAdoptionRecord: AdoptionRecord = {
-  replaced: undefined,
-  accepted: [],
-  inheritances: [],
-};
+export const emptyAdoptionRecord: AdoptionRecord = { accepted: [], inheritances: [] };
 
 /** Parses a stored record, skipping invalid parts. Returns undefined if there is none. */
 export function parseAdoptionRecord(saved: unknown): AdoptionRecord | undefined {
-  if (!isObject(saved)) return undefined;
-  return {
-    replaced: isStringArray(saved.replaced) ? saved.replaced : undefined,
-    accepted: isStringArray(saved.accepted) ? saved.accepted : [],
-    inheritances: parseSavedObjectList(saved.inheritances, maxInheritances).flatMap(
-      ({ node, ip, port, line, options }) => {
-        if (typeof ip !== "string" || typeof port !== "number") return [];
-        if (typeof line !== "string" || typeof options !== "string" || /[\r\n]/.test(options))
-          return [];
-        return { node: typeof node === "string" ? node : undefined, ip, port, line, options };
-      },
-    ),
-  };
+  return adoptionRecord.parse(saved);
 }
 
 export function getAdoptionRecordKey(pool: string): string {

@@ -1,5 +1,5 @@
 import { formatHostPort } from "../../base/cluster/address.js";
-import { pluralize } from "../../base/text/format-text.js";
+import { formatTruncatedList, pluralize } from "../../base/text/format-text.js";
 import {
   type ActiveSafeguard,
   type DesiredPool,
@@ -9,12 +9,8 @@ import {
   type StaticServer,
 } from "../model/state.js";
 import { sanitizeLine } from "../model/validation.js";
-import type { AdoptionRecord } from "./adoption-record.js";
-import {
-  applyInheritedOptions,
-  type Inheritance,
-  mergeInheritedOptions,
-} from "./inherited-options.js";
+import type { AdoptionRecord, Inheritance } from "./adoption-record.js";
+import { applyInheritedOptions, mergeInheritedOptions } from "./inherited-options.js";
 import { findStaticClaims, type ResolvedHosts, type StaticClaim } from "./static-claims.js";
 
 // Decides what happens to the static servers in a managed block, so that putting markers around a
@@ -121,12 +117,11 @@ export function adoptStaticServers(input: AdoptionInput): Adoption {
 
 /** Returns the addresses of static servers as a comma-separated list for messages. */
 export function formatStaticServers(servers: readonly StaticServer[]): string {
-  const addresses = servers.slice(0, maxListedServers).map(({ host, port, line }) => {
+  const addresses = servers.map(({ host, port, line }) => {
     if (host === undefined) return sanitizeLine(line, 80);
     return sanitizeLine(port === undefined ? host : formatHostPort(host, port), 80);
   });
-  const omitted = servers.length - addresses.length;
-  return addresses.join(", ") + (omitted > 0 ? ` and ${omitted} more` : "");
+  return formatTruncatedList(addresses, maxListedServers);
 }
 
 function selectStayingClaims(

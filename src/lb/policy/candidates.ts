@@ -1,4 +1,4 @@
-import { getMemberServiceState } from "../../base/cluster/member.js";
+import { getMemberServiceState, type MemberServiceState } from "../../base/cluster/member.js";
 import { compareStrings } from "../../base/text/compare-strings.js";
 import { pluralize } from "../../base/text/format-text.js";
 import type { PoolConfig } from "../config/config.js";
@@ -23,6 +23,7 @@ import {
   validateWeight,
 } from "../model/validation.js";
 import { defaultWeight } from "../model/weights.js";
+import type { ServerFailure } from "./server-state.js";
 
 /** The address and weight of a member's service. */
 export interface ServiceEndpoint extends Omit<DesiredServer, "admission" | "cause"> {
@@ -34,13 +35,7 @@ export interface ServiceEndpoint extends Omit<DesiredServer, "admission" | "caus
  * The state that a member requests through its status and its `state` tag. `left` includes members
  * that are still leaving. A weight of 0 counts as `draining`, as it does in the proxies.
  */
-export type RequestedServerState =
-  | "ready"
-  | "draining"
-  | "maintenance"
-  | "starting"
-  | "left"
-  | "failed";
+export type RequestedServerState = MemberServiceState | "left" | "failed";
 
 /** A member that matches a pool's selector and passes validation. */
 export interface PoolCandidate extends ServiceEndpoint {
@@ -63,18 +58,10 @@ export interface PoolCandidate extends ServiceEndpoint {
 }
 
 /**
- * Why a member is no longer a candidate at its previous address: it left, its tags no longer match,
- * it failed validation, another member took the address, it moved, it failed, or the cluster no
- * longer knows it.
+ * Why a member is no longer a candidate at its previous address: it is down, its tags no longer
+ * match, another member took the address, or it moved.
  */
-type AbsenceReason =
-  | "left"
-  | "unmatched"
-  | "refused"
-  | "replaced"
-  | "moved"
-  | "failed"
-  | "vanished";
+type AbsenceReason = ServerFailure["reason"] | "unmatched" | "replaced" | "moved";
 
 /** A member with lazily validated values that all pools share. */
 interface IndexedMember {
@@ -280,29 +267,23 @@ function validateCandidate(
     return { error: errors.join("; ") };
   }
   entry.tags ??= filterSafeMemberTags(member.tags);
-  const { tags } = entry;
-  const key = getServerKey({ node, ip, port });
   const requestedState = getRequestedState(member, weight);
   const isLocalSuspect = member.locallySuspected === true && pool.probe !== undefined;
-  const suspected = (member.suspected || isLocalSuspect) && requestedState === "ready";
-  const agentPort = usesOwnAddress ? member.gossipPort : undefined;
-  return {
-    error: undefined,
-    value: {
-      key,
-      node,
-      ip,
-      port,
-      weight,
-      tags,
-      requestedState,
-      evicted,
-      suspected,
-      usesOwnAddress,
-      agentPort,
-      epoch,
-    },
+  const candidate = {
+    key: getServerKey({ node, ip, port }),
+    node,
+    ip,
+    port,
+    weight,
+    tags: entry.tags,
+    requestedState,
+    evicted,
+    suspected: (member.suspected || isLocalSuspect) && requestedState === "ready",
+    usesOwnAddress,
+    agentPort: usesOwnAddress ? member.gossipPort : undefined,
+    epoch,
   };
+  return { error: undefined, value: candidate };
 }
 
 /**

@@ -1,26 +1,30 @@
 import { setLruEntry } from "../../base/collections.js";
-import { isObject } from "../../base/json/json-object.js";
+import * as json from "../../base/json/json-schema.js";
 import type { Instant } from "../../base/units.js";
 import type { PoolConfig } from "../config/config.js";
 import type { PoolCandidate, ServiceEndpoint } from "./candidates.js";
 import {
   addDesiredServer,
-  getHealthCheckTarget,
   getHealthCheckTimeout,
-  getRemovalOverride,
   getServerRemovalDelay,
+  isBefore,
   type PoolContext,
   type PoolPolicy,
   recordActiveSafeguard,
   requestHealthCheck,
-  resolveRequestedState,
 } from "./pool-context.js";
-import { parseSavedDuration, parseSavedEndpoint, serializeEndpoint } from "./saved-state.js";
+import { savedDuration, savedEndpoint, serializeEndpoint } from "./saved-state.js";
 
 /**
  * Maximum number of former primaries to track. A small limit is enough, because failovers are rare.
  */
 const maxRetired = 8;
+
+const savedPrimary = json.object({
+  current: savedEndpoint,
+  gone: json.boolean.orElse(false),
+  lostAgo: savedDuration.orUndefined,
+});
 
 /** The current or most recent primary. */
 interface Primary {
@@ -69,30 +73,25 @@ export class ExclusivePoolPolicy implements PoolPolicy {
   /** Restores the state that {@link serialize} returned at `savedAt`. */
   constructor(pool: PoolConfig, savedAt: Instant, saved: unknown) {
     this.#pool = pool;
-    if (!isObject(saved)) return;
-    const endpoint = parseSavedEndpoint(saved.current);
-    const lostAgo = parseSavedDuration(saved.lostAgo);
-    const lostAt = lostAgo === undefined ? undefined : savedAt - lostAgo;
-    this.#current = endpoint && { endpoint, lostAt, gone: saved.gone === true, checkFailed: false };
+    const primary = savedPrimary.parse(saved);
+    if (primary === undefined) return;
+    const lostAt = primary.lostAgo === undefined ? undefined : savedAt - primary.lostAgo;
+    this.#current = { endpoint: primary.current, lostAt, gone: primary.gone, checkFailed: false };
   }
 
   decide(ctx: PoolContext): boolean {
     const candidates = [...ctx.candidates.byKey.values()];
-    const failed = candidates.filter(
-      (candidate) => resolveRequestedState(ctx, candidate) === "failed",
-    );
+    const failed = candidates.filter((candidate) => ctx.overrides.resolve(candidate) === "failed");
     this.#failedSince = new Map(
       failed.map(({ key }) => [key, this.#failedSince.get(key) ?? ctx.now]),
     );
-    const claims = candidates.filter(
-      (candidate) => resolveRequestedState(ctx, candidate) === "ready",
-    );
+    const claims = candidates.filter((candidate) => ctx.overrides.resolve(candidate) === "ready");
     const { winner, problem } = this.#elect(ctx, claims);
     const last = this.#current;
     if (winner !== undefined) this.#promote(ctx, winner);
     else if (last?.gone === false) {
       const cause = this.#evaluateLastPrimary(ctx, last);
-      const override = getRemovalOverride(ctx, last.endpoint);
+      const override = ctx.overrides.getRemoval(last.endpoint);
       if (cause && override) addDesiredServer(ctx, last.endpoint, override, "overridden");
       else if (cause)
         addDesiredServer(ctx, last.endpoint, cause === "failed" ? "drain" : "ready", cause);
@@ -125,7 +124,7 @@ export class ExclusivePoolPolicy implements PoolPolicy {
   }
 
   #elect(ctx: PoolContext, claims: readonly PoolCandidate[]): PrimaryChoice {
-    const forced = claims.find(({ node }) => ctx.overrides.get(node) === "ready");
+    const forced = claims.find((claim) => ctx.overrides.isForced(claim));
     if (forced !== undefined) return { winner: forced };
     if (claims.length < 2) return { winner: claims[0] };
     const epochTag = ctx.pool.exclusive?.epochTag;
@@ -151,11 +150,9 @@ export class ExclusivePoolPolicy implements PoolPolicy {
     this.#retired.delete(winner.key);
     const hadFailedCheck = before?.checkFailed === true && !isFailover;
     const checkFailed =
-      winner.suspected &&
-      (requestHealthCheck(ctx, getHealthCheckTarget(ctx, winner)) === "no" || hadFailedCheck);
+      winner.suspected && (requestHealthCheck(ctx, winner) === "no" || hadFailedCheck);
     this.#current = { endpoint: winner, lostAt: undefined, gone: false, checkFailed };
-    const isForced = ctx.overrides.get(winner.node) === "ready";
-    addDesiredServer(ctx, winner, "ready", isForced ? "overridden" : "alive");
+    addDesiredServer(ctx, winner, "ready", ctx.overrides.isForced(winner) ? "overridden" : "alive");
   }
 
   #retire(now: Instant, endpoint: ServiceEndpoint): void {
@@ -180,25 +177,20 @@ export class ExclusivePoolPolicy implements PoolPolicy {
       return undefined;
     }
     const state = candidate
-      ? resolveRequestedState(ctx, candidate)
+      ? ctx.overrides.resolve(candidate)
       : candidates.absenceReason(endpoint.node);
     const failed = state === "failed";
     // A member that left, is draining or was overridden is removed deliberately, so it is not kept.
     last.gone = candidate ? !failed && state !== "ready" : state === "left";
     if (last.gone) return undefined;
     last.lostAt ??= now;
-    const result = failed
-      ? requestHealthCheck(ctx, getHealthCheckTarget(ctx, endpoint))
-      : undefined;
+    const result = failed ? requestHealthCheck(ctx, endpoint) : undefined;
     // After a failed check, another database may take over the address, so the server is restored
     // only when its member rejoins.
     last.gone = result === "no" || (failed && last.checkFailed) || candidate?.evicted === true;
     if (last.gone) return undefined;
     if (isolated || pool.exclusive?.noPrimary === "hold" || state === "refused") return "held";
-    if (state === "vanished" && now < restoreGraceUntil) {
-      deadlines.push(restoreGraceUntil);
-      return "held";
-    }
+    if (state === "vanished" && isBefore(ctx, restoreGraceUntil)) return "held";
     const limit = last.lostAt + guard.disputeLimit;
     if (!failed || pool.probe === undefined || now >= limit) return undefined;
     const checkDeadline = last.lostAt + getHealthCheckTimeout(pool.probe);
@@ -213,17 +205,14 @@ export class ExclusivePoolPolicy implements PoolPolicy {
    * that two servers never have sessions at the same time.
    */
   #addNonPrimaries(ctx: PoolContext): void {
-    const hasPrimary = [...ctx.servers.values()].some(
-      ({ admission: adminState }) => adminState === "ready",
-    );
+    const hasPrimary = [...ctx.servers.values()].some(({ admission }) => admission === "ready");
     for (const [key, candidate] of ctx.candidates.byKey) {
       if (ctx.servers.has(key)) continue;
-      const requested = resolveRequestedState(ctx, candidate);
-      const override = ctx.overrides.get(candidate.node);
+      const requested = ctx.overrides.resolve(candidate);
+      const override = ctx.overrides.getRemoval(candidate);
       if (requested === "failed") {
         const end = (this.#failedSince.get(key) ?? ctx.now) + getServerRemovalDelay(ctx.pool);
-        ctx.deadlines.push(end);
-        if (ctx.now < end) addDesiredServer(ctx, candidate, "out", "failed");
+        if (isBefore(ctx, end)) addDesiredServer(ctx, candidate, "out", "failed");
       } else if (override === "out") addDesiredServer(ctx, candidate, "out", "overridden");
       else if (requested === "ready" || hasPrimary)
         addDesiredServer(ctx, candidate, "out", "rival");
@@ -234,9 +223,8 @@ export class ExclusivePoolPolicy implements PoolPolicy {
 
   #addRetired(ctx: PoolContext): void {
     for (const [key, { endpoint, until }] of this.#retired) {
-      ctx.deadlines.push(until);
       const isReplaced = ctx.servers.has(key) || ctx.candidates.isAddressTaken(endpoint);
-      if (ctx.now >= until) this.#retired.delete(key);
+      if (!isBefore(ctx, until)) this.#retired.delete(key);
       else if (!isReplaced) addDesiredServer(ctx, endpoint, "out", "rival");
     }
   }

@@ -1,17 +1,17 @@
 import { setLruEntry } from "../../base/collections.js";
-import { asNumberInRange } from "../../base/json/json-object.js";
+import * as json from "../../base/json/json-schema.js";
 import { sortEntriesByKey } from "../../base/text/compare-strings.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { FlapDampingConfig } from "../config/config.js";
 import type { DampedMember } from "./decision.js";
-import { parseSavedObjectList } from "./saved-state.js";
+import { parseSavedList, savedDuration } from "./saved-state.js";
 
 interface Penalty {
   readonly value: number;
   /** Time at which `value` was computed. The penalty decays from this time. */
   readonly at: Instant;
-  /** Time until which the member is suppressed, or undefined if it is not. */
-  readonly until: Instant | undefined;
+  /** Time until which the member is suppressed. It is in the past if the member is not. */
+  readonly until: Instant;
 }
 
 /** Maximum number of penalties to track. The least recently updated is evicted first. */
@@ -39,11 +39,8 @@ export class FlapDamping {
     const before = this.#penalties.get(node);
     const value = Math.min(config.ceiling, this.#decayedPenalty(now, before) + 1);
     const isSuppressed = this.suppressedUntil(now, node) !== undefined;
-    const until =
-      isSuppressed || value >= config.suppress
-        ? now + this.#decayTime(value, config.reuse)
-        : undefined;
-    setLruEntry(this.#penalties, node, { value, at: now, until }, maxMembers);
+    const duration = isSuppressed || value >= config.suppress ? getDecayTime(config, value) : 0;
+    setLruEntry(this.#penalties, node, { value, at: now, until: now + duration }, maxMembers);
   }
 
   /** Returns the time until which `node` is suppressed, or undefined if it is not. */
@@ -73,7 +70,7 @@ export class FlapDamping {
     return Array.from(this.#penalties, ([node, penalty]) => ({
       node,
       penalty: this.#decayedPenalty(now, penalty),
-      left: penalty.until === undefined ? 0 : Math.max(0, penalty.until - now),
+      left: Math.max(0, penalty.until - now),
     }));
   }
 
@@ -81,27 +78,23 @@ export class FlapDamping {
   restore(now: Instant, elapsed: Millis, saved: unknown): void {
     const config = this.#config;
     if (config === undefined) return;
-    for (const item of parseSavedObjectList(saved, maxMembers)) {
-      if (typeof item.node !== "string") continue;
-      const value = asNumberInRange(item.penalty, 0, config.ceiling);
-      const remaining = asNumberInRange(
-        item.left,
-        0,
-        this.#decayTime(config.ceiling, config.reuse),
-      );
-      if (value === undefined || remaining === undefined) continue;
-      const until = remaining > elapsed ? now + remaining - elapsed : undefined;
-      this.#penalties.set(item.node, { value, at: now - elapsed, until });
-    }
+    const savedPenalty = json.object({
+      node: json.string,
+      penalty: json.number.refine((value) => value >= 0 && value <= config.ceiling),
+      left: savedDuration.refine((left) => left <= getDecayTime(config, config.ceiling)),
+    });
+    const at = now - elapsed;
+    for (const { node, penalty, left } of parseSavedList(saved, savedPenalty, maxMembers))
+      this.#penalties.set(node, { value: penalty, at, until: at + left });
   }
 
   #decayedPenalty(now: Instant, penalty: Penalty | undefined): number {
     if (penalty === undefined || this.#config === undefined) return 0;
     return penalty.value * 2 ** -((now - penalty.at) / this.#config.halfLife);
   }
+}
 
-  #decayTime(from: number, to: number): Millis {
-    if (this.#config === undefined || from <= to) return 0;
-    return Math.ceil(this.#config.halfLife * Math.log2(from / to));
-  }
+/** Returns the time that `penalty` takes to decay to the reuse threshold. */
+function getDecayTime({ halfLife, reuse }: FlapDampingConfig, penalty: number): Millis {
+  return penalty <= reuse ? 0 : Math.ceil(halfLife * Math.log2(penalty / reuse));
 }

@@ -1,16 +1,6 @@
 import { groupBy } from "../../base/collections.js";
-import { type DesiredServer, getAddressKey, hasStricterAdminState } from "../model/state.js";
-
-/** The options of a static server, and the member that replaced it. */
-export interface Inheritance extends Pick<DesiredServer, "ip" | "port"> {
-  /** Undefined if the line was removed before any member had its address. */
-  readonly node: string | undefined;
-  readonly line: string;
-  readonly options: string;
-}
-
-/** Maximum number of inheritances per pool. The oldest are dropped first. */
-export const maxInheritances = 10_000;
+import { type DesiredServer, getAddressKey, pickLeastRestricted } from "../model/state.js";
+import { type Inheritance, maxInheritances } from "./adoption-record.js";
 
 /** Returns `known` plus `added`, which replace earlier records for the same member or address. */
 export function mergeInheritedOptions(
@@ -43,9 +33,7 @@ export function applyInheritedOptions(
   const byServer = new Map<DesiredServer, Inheritance>();
   for (const inheritance of inheritances) {
     // A member that has just moved is also listed at its old address, where it is out of rotation.
-    const sameMember = byNode
-      .get(inheritance.node ?? "")
-      ?.reduce((best, server) => (hasStricterAdminState(best, server) ? server : best));
+    const sameMember = byNode.get(inheritance.node ?? "")?.reduce(pickLeastRestricted);
     const target = sameMember ?? byAddress.get(getAddressKey(inheritance));
     if (target === undefined) continue;
     if (target === sameMember || !byServer.has(target)) byServer.set(target, inheritance);

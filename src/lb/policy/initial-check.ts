@@ -3,6 +3,7 @@ import type { ServiceEndpoint } from "./candidates.js";
 import {
   getHealthCheckTarget,
   getHealthCheckTimeout,
+  isBefore,
   type PoolContext,
   requestHealthCheck,
 } from "./pool-context.js";
@@ -42,7 +43,7 @@ export class InitialCheck {
       this.fingerprint = ctx.healthChecks.fingerprint?.(target) || undefined;
       return false;
     }
-    const result = requestHealthCheck(ctx, target);
+    const result = requestHealthCheck(ctx, endpoint);
     if (result === "no" || this.#startedAt === undefined) this.#startedAt = ctx.now;
     const deadline = this.#startedAt + getHealthCheckTimeout(target.probe);
     if (result === "unknown") ctx.deadlines.push(deadline);
@@ -54,11 +55,9 @@ export class InitialCheck {
    * yet, because the result is imminent and listing it as pending would cause an extra proxy update.
    */
   isInFlight(ctx: PoolContext, endpoint: ServiceEndpoint): boolean {
-    const target = getHealthCheckTarget(ctx, endpoint);
-    if (this.isListed || target === undefined || this.#startedAt === undefined) return false;
-    const deadline = this.#startedAt + target.probe.timeout;
-    if (ctx.now >= deadline || requestHealthCheck(ctx, target) !== "unknown") return false;
-    ctx.deadlines.push(deadline);
-    return true;
+    const { probe } = ctx.pool;
+    if (this.isListed || probe === undefined || this.#startedAt === undefined) return false;
+    const hasResult = requestHealthCheck(ctx, endpoint) !== "unknown";
+    return !hasResult && isBefore(ctx, this.#startedAt + probe.timeout);
   }
 }

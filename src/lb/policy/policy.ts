@@ -1,3 +1,4 @@
+import { groupBy } from "../../base/collections.js";
 import { OperatorError } from "../../base/errors.js";
 import { isObject } from "../../base/json/json-object.js";
 import { compareStrings } from "../../base/text/compare-strings.js";
@@ -11,20 +12,14 @@ import {
   type DesiredServer,
   type DesiredService,
   getAddressKey,
-  hasStricterAdminState,
-  type MemberRejection,
   type MembershipView,
+  pickLeastRestricted,
 } from "../model/state.js";
-import { hashText } from "../model/text-hash.js";
+import { computeShortHash } from "../model/text-hash.js";
 import { sanitizeLine } from "../model/validation.js";
 import { AddressOwnerTracker } from "./address-owner-tracker.js";
 import { AdminOverrides } from "./admin-overrides.js";
-import {
-  compareServers,
-  indexMembersByName,
-  type MembersByName,
-  PoolCandidates,
-} from "./candidates.js";
+import { compareServers, indexMembersByName, PoolCandidates } from "./candidates.js";
 import type {
   HealthCheckResults,
   HealthCheckTarget,
@@ -35,18 +30,13 @@ import { ExclusivePoolPolicy } from "./exclusive-pool.js";
 import { FlapDamping } from "./flap-damping.js";
 import { type PoolContext, type PoolPolicy, recordActiveSafeguard } from "./pool-context.js";
 import { PoolEntryTable } from "./pool-entries.js";
-import { type ResolvedServices, resolveServices } from "./service-claims.js";
+import { resolveServices } from "./service-claims.js";
 import { ServiceTable } from "./service-table.js";
 import { SharedPoolPolicy } from "./shared-pool.js";
 import { type WarmUpConfig, WarmUpGate } from "./warm-up.js";
 
 /** Format version of {@link BalancerPolicy.serialize}. State with any other version is ignored. */
 const stateVersion = 1;
-
-interface ManagedPool {
-  readonly config: PoolConfig;
-  readonly policy: PoolPolicy;
-}
 
 /**
  * Computes a balancer's desired state from the cluster view and from what it served before.
@@ -64,7 +54,7 @@ export class BalancerPolicy {
   readonly #savedState: Readonly<Record<string, unknown>> | undefined;
   readonly #elapsed: Millis;
   /** The configured pools in configuration order, followed by the pools of the services. */
-  #pools: readonly ManagedPool[] = [];
+  #pools = new Map<string, PoolPolicy>();
   /** Undefined until the saved state has been restored. */
   #services: ServiceTable | undefined;
   /** Time of the latest decision or command. */
@@ -100,24 +90,31 @@ export class BalancerPolicy {
     const membersByName = indexMembersByName(view, this.#addressOwners.update(now, view));
     const { endedAt } = this.#warmUp;
     const frozen = endedAt === undefined;
-    const resolved = this.#resolveServices(serviceTable, membersByName, frozen);
-    const managedPools = this.#listPools(resolved?.services ?? []);
+    const { services: servicesConfig } = this.#config;
+    const resolve = () =>
+      servicesConfig && resolveServices(servicesConfig, membersByName, serviceTable.known);
+    let resolved = resolve();
+    // Whatever has expired is available to other services in the same decision.
+    if (resolved && !frozen && serviceTable.expire(now, resolved)) resolved = resolve();
+    const services = resolved?.services;
+    const policies = new Map<string, PoolPolicy>();
     const pools: DesiredPool[] = [];
-    const refused: MemberRejection[] = [...(resolved?.rejections ?? [])];
+    const refused = [...(resolved?.rejections ?? [])];
     const holds: ActiveSafeguard[] = [];
     const checkTargets = new Map<string, HealthCheckTarget>();
     const deadlines = [this.#warmUp.deadline, ...this.#addressOwners.deadlines];
     deadlines.push(...this.#overrides.expire(now));
     const flapped = new Set<string>();
     const { settleLimit } = this.#settle;
-    for (const { config, policy: pool } of managedPools) {
+    for (const config of this.#listPoolConfigs(services ?? [])) {
       const { name } = config;
+      const pool = this.#pools.get(name) ?? this.#createPool(config, now, undefined);
+      policies.set(name, pool);
       const canCheck = healthChecks.canCheck?.(name) !== false;
       const poolConfig = canCheck ? config : { ...config, probe: undefined };
       const ctx: PoolContext = {
-        isolated: view.health.isolated,
+        ...view.health,
         reconnectedAt: this.#reconnectedAt,
-        awareness: view.health.awareness,
         pool: poolConfig,
         guard: this.#config.guard,
         isService: getServiceName(this.#config, name) !== undefined,
@@ -144,14 +141,13 @@ export class BalancerPolicy {
     }
     // The view is incomplete during warm-up, so it must not decide who holds a host.
     if (resolved !== undefined && !frozen) {
-      this.#pools = managedPools;
+      this.#pools = policies;
       serviceTable.update(now, resolved, pools);
       deadlines.push(...serviceTable.deadlines);
     }
     for (const node of [...flapped].sort(compareStrings)) this.#damping.recordFlap(now, node);
     const upcoming = deadlines.filter((at) => at !== undefined).filter((at) => at > now);
     const deadline = Math.min(...upcoming);
-    const services = resolved?.services;
     const version = computeVersion(pools, services);
     return {
       desired: { pools, ...(services && { services }), version, refused, holds, frozen },
@@ -186,10 +182,7 @@ export class BalancerPolicy {
    */
   serialize(now = this.#now): unknown {
     if (this.#services === undefined) return this.#savedState;
-    const pools = this.#pools.map(({ config, policy }) => [
-      config.name,
-      policy.serialize(this.#now),
-    ]);
+    const pools = Array.from(this.#pools, ([name, pool]) => [name, pool.serialize(this.#now)]);
     return {
       version: stateVersion,
       pools: Object.fromEntries(pools),
@@ -209,47 +202,21 @@ export class BalancerPolicy {
     this.#start = now;
     this.#damping.restore(now, this.#elapsed, this.#savedState?.damping);
     this.#overrides.restore(now, this.#elapsed, this.#savedState?.overrides);
-    const { guard, pools, services } = this.#config;
     const savedAt = now - this.#elapsed;
-    this.#services = new ServiceTable(guard.window, savedAt, this.#savedState?.services);
-    const servicePools = this.#services.known.flatMap(({ name }) =>
-      services === undefined ? [] : createServicePoolConfig(services, name),
-    );
-    const savedPools = this.#savedState?.pools;
-    this.#pools = [...pools, ...servicePools].map((config) => {
-      const savedState = isObject(savedPools) ? savedPools[config.name] : undefined;
-      return { config, policy: this.#createPool(config, savedAt, savedState) };
-    });
+    const { pools, services } = this.#savedState ?? {};
+    this.#services = new ServiceTable(this.#config.guard.window, savedAt, services);
+    for (const config of this.#listPoolConfigs(this.#services.known)) {
+      const saved = isObject(pools) ? pools[config.name] : undefined;
+      this.#pools.set(config.name, this.#createPool(config, savedAt, saved));
+    }
     return this.#services;
   }
 
-  /** Returns the current services, or undefined if the balancer has no `services` key. */
-  #resolveServices(
-    table: ServiceTable,
-    members: MembersByName,
-    frozen: boolean,
-  ): ResolvedServices | undefined {
-    const { services } = this.#config;
-    if (services === undefined) return undefined;
-    const resolved = resolveServices(services, members, table.known);
-    const hasExpired = !frozen && table.expire(this.#now, resolved);
-    // Whatever has expired is available to other services in the same decision.
-    return hasExpired ? resolveServices(services, members, table.known) : resolved;
-  }
-
-  /** Returns the configured pools and the pools of `services`. Existing pools keep their state. */
-  #listPools(services: readonly DesiredService[]): readonly ManagedPool[] {
-    const { pools, services: servicesConfig } = this.#config;
-    if (servicesConfig === undefined) return this.#pools;
-    const existing = new Map(this.#pools.map((pool) => [pool.config.name, pool]));
-    const servicePools = services.map(({ name }) => createServicePoolConfig(servicesConfig, name));
-    return [...pools, ...servicePools].map(
-      (config) =>
-        existing.get(config.name) ?? {
-          config,
-          policy: this.#createPool(config, this.#now, undefined),
-        },
-    );
+  /** Returns the configured pools, followed by the pools of `known`. */
+  #listPoolConfigs(known: readonly Pick<DesiredService, "name">[]): readonly PoolConfig[] {
+    const { pools, services } = this.#config;
+    if (services === undefined) return pools;
+    return [...pools, ...known.map(({ name }) => createServicePoolConfig(services, name))];
   }
 
   /**
@@ -272,31 +239,20 @@ export class BalancerPolicy {
   }
 
   #releaseHeld(now: Instant, poolName: string | undefined, removals: readonly string[]): string {
-    const names = this.#pools.map(({ config }) => config.name);
-    if (poolName !== undefined && !names.includes(poolName)) {
-      const known = names.join(", ") || "none";
+    if (poolName !== undefined && !this.#pools.has(poolName)) {
+      const known = [...this.#pools.keys()].join(", ") || "none";
       throw new OperatorError(`unknown pool ${sanitizeLine(poolName, 40)} (available: ${known})`);
     }
-    const messages = this.#pools.flatMap(({ config: { name }, policy }) => {
+    const messages = [...this.#pools].flatMap(([name, policy]) => {
       const nodes = poolName === undefined || poolName === name ? policy.releaseHeld(now) : [];
       return nodes.length === 0
         ? []
         : [`${name}: removing ${pluralize(nodes.length, "held server")} (${nodes.join(", ")})`];
     });
     messages.push(...removals);
-    if (poolName !== undefined) messages.push(...this.#releaseHosts(poolName));
+    const released = poolName && this.#services?.release(poolName);
+    if (released) messages.push(`${poolName}: ${released}`);
     return messages.length === 0 ? "no servers are held" : sanitizeLine(messages.join("; "), 500);
-  }
-
-  /** Releases the hosts of a pool's service that no alive member claims, and describes the change. */
-  #releaseHosts(pool: string): readonly string[] {
-    if (this.#services?.retire(pool))
-      return [`${pool}: retiring the service and releasing its hosts`];
-    const hosts = this.#services?.releaseUnclaimedHosts(pool) ?? [];
-    if (hosts.length === 0) return [];
-    return [
-      `${pool}: releasing ${pluralize(hosts.length, "unclaimed host")} (${hosts.join(", ")})`,
-    ];
   }
 }
 
@@ -305,15 +261,9 @@ export class BalancerPolicy {
  * an address, and an action on one would affect them all.
  */
 function dedupeByAddress(servers: Iterable<DesiredServer>): readonly DesiredServer[] {
-  const sorted = [...servers].sort(compareServers);
-  const best = new Map<string, DesiredServer>();
-  for (const server of sorted) {
-    const address = getAddressKey(server);
-    const before = best.get(address);
-    if (before === undefined || hasStricterAdminState(before, server)) best.set(address, server);
-  }
-  if (best.size === sorted.length) return sorted;
-  return sorted.filter((server) => best.get(getAddressKey(server)) === server);
+  const byAddress = groupBy([...servers].sort(compareServers), getAddressKey);
+  const best = Array.from(byAddress.values(), (group) => group.reduce(pickLeastRestricted));
+  return best.sort(compareServers);
 }
 
 function isAliveAndReady({ admission, cause }: DesiredServer): boolean {
@@ -332,7 +282,7 @@ function computeVersion(
   let text = "";
   for (const { name, servers } of pools) {
     text += `${JSON.stringify(name)}\n`;
-    for (const { node, ip, port, weight, admission: adminState, cause, tags } of servers) {
+    for (const { node, ip, port, weight, admission, cause, tags } of servers) {
       let tagText = tagCache.get(tags);
       if (tagText === undefined) {
         tagText = Array.from(tags, (pair) => pair.join("="))
@@ -340,9 +290,9 @@ function computeVersion(
           .join(" ");
         tagCache.set(tags, tagText);
       }
-      text += `${node} ${ip} ${port} ${weight} ${adminState} ${cause} ${tagText}\n`;
+      text += `${node} ${ip} ${port} ${weight} ${admission} ${cause} ${tagText}\n`;
     }
   }
   for (const { name, hosts } of services) text += `${name} ${hosts.join(" ")}\n`;
-  return hashText(text).slice(0, 12);
+  return computeShortHash(text);
 }

@@ -13,12 +13,7 @@ import type {
   DesiredServer,
 } from "../model/state.js";
 import type { AdminOverrides } from "./admin-overrides.js";
-import type {
-  PoolCandidate,
-  PoolCandidates,
-  RequestedServerState,
-  ServiceEndpoint,
-} from "./candidates.js";
+import type { PoolCandidates, ServiceEndpoint } from "./candidates.js";
 import {
   getHealthCheckKey,
   type HealthCheckResult,
@@ -86,11 +81,11 @@ export interface PoolPolicy {
 export function addDesiredServer(
   ctx: PoolContext,
   endpoint: ServiceEndpoint,
-  adminState: AdminState,
+  admission: AdminState,
   cause: AdminStateCause,
 ): void {
   const { key, node, ip, port, weight, tags } = endpoint;
-  ctx.servers.set(key, { node, ip, port, weight, tags, admission: adminState, cause });
+  ctx.servers.set(key, { node, ip, port, weight, tags, admission, cause });
 }
 
 /**
@@ -108,24 +103,10 @@ export function recordActiveSafeguard(
   ctx.holds.push({ pool: ctx.pool.name, kind, nodes, reason, until });
 }
 
-/** Returns the admin state of an operator override that takes a member out of rotation, if any. */
-export function getRemovalOverride(
-  { overrides }: PoolContext,
-  { node }: ServiceEndpoint,
-): "drain" | "out" | undefined {
-  const override = overrides.get(node);
-  return override === "ready" ? undefined : override;
-}
-
-/** Returns a member's requested state with any operator override applied. */
-export function resolveRequestedState(
-  { overrides }: PoolContext,
-  { node, requestedState }: PoolCandidate,
-): RequestedServerState {
-  const override = overrides.get(node);
-  if (override === undefined) return requestedState;
-  if (override === "ready") return "ready";
-  return requestedState === "failed" ? "failed" : "draining";
+/** Returns true if `deadline` is still ahead, and then schedules another decision for that time. */
+export function isBefore({ deadlines, now }: PoolContext, deadline: Instant): boolean {
+  if (now < deadline) deadlines.push(deadline);
+  return now < deadline;
 }
 
 /**
@@ -140,11 +121,12 @@ export function getHealthCheckTarget(
 
 /**
  * Requests a health check and returns its latest result. The check repeats until a decision no
- * longer requests it.
+ * longer requests it. `target` replaces the pool's own check of the endpoint.
  */
 export function requestHealthCheck(
   ctx: PoolContext,
-  target: HealthCheckTarget | undefined,
+  endpoint: ServiceEndpoint,
+  target = getHealthCheckTarget(ctx, endpoint),
 ): HealthCheckResult {
   if (target === undefined) return "unknown";
   ctx.checkTargets.set(getHealthCheckKey(target), target);

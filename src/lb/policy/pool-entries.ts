@@ -3,7 +3,7 @@ import type { PoolConfig, PoolSafeguardConfig } from "../config/config.js";
 import type { PoolCandidate } from "./candidates.js";
 import { InitialCheck } from "./initial-check.js";
 import { PanicThreshold } from "./panic-threshold.js";
-import { getServerRemovalDelay, type PoolContext, resolveRequestedState } from "./pool-context.js";
+import { getServerRemovalDelay, type PoolContext } from "./pool-context.js";
 import { type DownPoolEntry, isServerDown, PoolEntry } from "./pool-entry.js";
 import { parsePoolEntry, serializePoolEntry } from "./saved-entries.js";
 import { parseSavedObjectList } from "./saved-state.js";
@@ -66,11 +66,7 @@ export class PoolEntryTable {
    */
   update(ctx: PoolContext): readonly PoolEntry[] {
     const departing: PoolEntry[] = [];
-    for (const entry of this.#byKey.values()) {
-      const candidate = ctx.candidates.byKey.get(entry.endpoint.key);
-      if (candidate === undefined) this.#updateAbsent(entry, ctx, departing);
-      else this.#updatePresent(entry, candidate, ctx, departing);
-    }
+    for (const entry of this.#byKey.values()) this.#updateEntry(entry, ctx, departing);
     this.#isFirstUpdate = false;
     for (const [key, candidate] of ctx.candidates.byKey) {
       if (!this.#byKey.has(key)) this.#addEntry(candidate, ctx);
@@ -93,59 +89,29 @@ export class PoolEntryTable {
       .map((entry) => serializePoolEntry(entry, now));
   }
 
-  #updatePresent(
-    entry: PoolEntry,
-    candidate: PoolCandidate,
-    ctx: PoolContext,
-    departing: PoolEntry[],
-  ): void {
-    switch (resolveRequestedState(ctx, candidate)) {
-      case "ready":
-        entry.endpoint = candidate;
-        // A released server must pass a health check again. A held server never left rotation.
-        if (isOut(entry.state)) entry.initialCheck.restart(ctx.pool.probe !== undefined);
-        entry.apply("recover", ctx.now);
-        if (isUp(entry.state) && !candidate.suspected) entry.state.checkFailed = false;
-        return;
-      case "failed":
-        markDown(entry, ctx.now, "failed");
-        if (candidate.evicted) entry.apply("confirm", ctx.now);
-        return;
-      case "left":
-        departing.push(entry);
-        return;
-      default:
-        this.removeGracefully(ctx.now, entry);
-    }
-  }
-
-  #updateAbsent(entry: PoolEntry, ctx: PoolContext, departing: PoolEntry[]): void {
-    const { now, candidates } = ctx;
-    const { endpoint } = entry;
-    const isTaken = candidates.isAddressTaken(endpoint);
-    const absence = isTaken ? "replaced" : candidates.absenceReason(endpoint.node);
-    switch (absence) {
-      case "vanished":
-        this.#updateVanished(entry, ctx);
-        return;
-      case "moved":
-        // The member moved to a new address, which counts as a new server. Drain the old server
-        // unless it had already failed.
-        if (hasFailed(entry)) entry.confirmFailure(now);
-        else this.removeGracefully(now, entry);
-        return;
-      case "left":
-      case "unmatched":
-        departing.push(entry);
-        return;
-      case "replaced":
-        // Another member took over the address. Remove the entry, because any action on the old
-        // server would affect the new one.
-        this.removeGracefully(now, entry);
-        return;
-      default:
-        markDown(entry, now, absence);
-    }
+  #updateEntry(entry: PoolEntry, ctx: PoolContext, departing: PoolEntry[]): void {
+    const { now, candidates, overrides } = ctx;
+    const { key, node } = entry.endpoint;
+    const candidate = candidates.byKey.get(key);
+    const status = candidate ? overrides.resolve(candidate) : candidates.absenceReason(node);
+    if (candidate === undefined && candidates.isAddressTaken(entry.endpoint)) {
+      // Another member took over the address. Remove the entry, because any action on the old
+      // server would affect the new one.
+      this.removeGracefully(now, entry);
+    } else if (candidate !== undefined && status === "ready") {
+      entry.endpoint = candidate;
+      // A released server must pass a health check again. A held server never left rotation.
+      if (isOut(entry.state)) entry.initialCheck.restart(ctx.pool.probe !== undefined);
+      entry.apply("recover", now);
+      if (isUp(entry.state) && !candidate.suspected) entry.state.checkFailed = false;
+    } else if (status === "failed" || status === "refused") {
+      markDown(entry, now, status);
+      if (candidate?.evicted) entry.apply("confirm", now);
+    } else if (status === "left" || status === "unmatched") departing.push(entry);
+    else if (status === "vanished") this.#updateVanished(entry, ctx);
+    // A member at a new address counts as a new server. The old one is drained unless it had failed.
+    else if (status === "moved" && hasFailed(entry)) entry.confirmFailure(now);
+    else this.removeGracefully(now, entry);
   }
 
   #updateVanished(entry: PoolEntry, { restoreGraceUntil, now }: PoolContext): void {
@@ -165,7 +131,7 @@ export class PoolEntryTable {
 
   #addEntry(candidate: PoolCandidate, ctx: PoolContext): void {
     const { now, pool } = ctx;
-    const requested = resolveRequestedState(ctx, candidate);
+    const requested = ctx.overrides.resolve(candidate);
     if (requested !== "ready" && requested !== "failed") return;
     const state: ServerState =
       requested === "ready"

@@ -1,9 +1,9 @@
-import { isObject } from "../../base/json/json-object.js";
+import * as json from "../../base/json/json-schema.js";
 import type { Instant } from "../../base/units.js";
 import type { PoolConfig } from "../config/config.js";
 import { InitialCheck } from "./initial-check.js";
 import { PoolEntry } from "./pool-entry.js";
-import { parseSavedDuration, parseSavedEndpoint, serializeEndpoint } from "./saved-state.js";
+import { savedDuration, savedEndpoint, serializeEndpoint } from "./saved-state.js";
 import {
   type DownState,
   failureReasons,
@@ -16,6 +16,16 @@ import {
 
 // The stored form of a pool entry, which every release can read. It describes the state of a server
 // that is down with a `phase` and a `final` flag.
+
+const savedLoss = json.object({
+  reason: json.oneOf(...failureReasons),
+  phase: json.string.orUndefined,
+  confirmed: json.boolean.orElse(false),
+  orphaned: json.boolean.orElse(false),
+  final: json.boolean.orElse(false),
+  ago: savedDuration,
+  releasedAgo: savedDuration,
+});
 
 /** Returns an entry as JSON, with times relative to `now`. */
 export function serializePoolEntry({ endpoint, initialCheck, state }: PoolEntry, now: Instant) {
@@ -31,7 +41,7 @@ export function parsePoolEntry(
   { probe }: PoolConfig,
   savedAt: Instant,
 ): PoolEntry | undefined {
-  const endpoint = parseSavedEndpoint(item);
+  const endpoint = savedEndpoint.parse(item);
   if (endpoint === undefined) return undefined;
   const initialCheck = new InitialCheck(probe === undefined || item.admitted === true, true);
   if (typeof item.mark === "string") initialCheck.fingerprint = item.mark;
@@ -40,7 +50,7 @@ export function parsePoolEntry(
   return new PoolEntry(endpoint, initialCheck, parseDownState(item.loss, savedAt) ?? upState);
 }
 
-function serializeDownState(state: DownState, now: Instant) {
+function serializeDownState(state: DownState, now: Instant): json.Infer<typeof savedLoss> {
   const { reason, at, checkFailed, orphaned } = state.failure;
   const keptPhase = isHeld(state) ? "held" : "fresh";
   return {
@@ -55,20 +65,12 @@ function serializeDownState(state: DownState, now: Instant) {
 }
 
 function parseDownState(item: unknown, savedAt: Instant): DownState | undefined {
-  if (!isObject(item)) return undefined;
-  const reason = failureReasons.find((known) => known === item.reason);
-  const ago = parseSavedDuration(item.ago);
-  const releasedAgo = parseSavedDuration(item.releasedAgo);
-  if (reason === undefined || ago === undefined || releasedAgo === undefined) return undefined;
-  const failure = {
-    reason,
-    at: savedAt - ago,
-    checkFailed: item.confirmed === true,
-    orphaned: item.orphaned === true,
-    counted: true,
-  };
-  const releasedAt = savedAt - releasedAgo;
-  if (item.final === true) return { name: "dead", failure, releasedAt };
-  if (item.phase === "released") return { name: "released", failure, releasedAt };
+  const loss = savedLoss.parse(item);
+  if (loss === undefined) return undefined;
+  const { reason, confirmed: checkFailed, orphaned } = loss;
+  const failure = { reason, at: savedAt - loss.ago, checkFailed, orphaned, counted: true };
+  const releasedAt = savedAt - loss.releasedAgo;
+  if (loss.final) return { name: "dead", failure, releasedAt };
+  if (loss.phase === "released") return { name: "released", failure, releasedAt };
   return { name: reason === "left" ? "retained" : "held", failure };
 }

@@ -1,38 +1,54 @@
-import { asNumberInRange, isObject } from "../../base/json/json-object.js";
+import { isObject } from "../../base/json/json-object.js";
+import * as json from "../../base/json/json-schema.js";
 import type { Millis } from "../../base/units.js";
 import { getServerKey } from "../model/state.js";
 import {
   filterSafeMemberTags,
-  parseAddressAndWeight,
+  type ValidationResult,
+  validateIp,
   validateNodeName,
+  validatePort,
+  validateWeight,
 } from "../model/validation.js";
 import type { ServiceEndpoint } from "./candidates.js";
 
-// Helpers for the policy state that persists across restarts. Saved state is validated like
+// Declarations for the policy state that persists across restarts. Saved state is validated like
 // untrusted input.
+
+export const savedDuration: json.Schema<Millis> = json.number.refine(
+  (value) => value >= 0 && value <= Number.MAX_SAFE_INTEGER,
+);
+
+/** The stored fields of a server. */
+export const endpointFields = {
+  node: validatedBy(validateNodeName),
+  ip: validatedBy(validateIp),
+  port: validatedBy(validatePort),
+  weight: validatedBy(validateWeight),
+  tags: json.lenientStringMap.transform(filterSafeMemberTags).orElse(new Map()),
+};
+
+export const savedEndpoint: json.Schema<ServiceEndpoint> = json
+  .object(endpointFields)
+  .transform((server) => ({ key: getServerKey(server), ...server }));
+
+export function serializeEndpoint({ node, ip, port, weight, tags }: Omit<ServiceEndpoint, "key">) {
+  return { node, ip, port, weight, tags: Object.fromEntries(tags) };
+}
+
+/** Declares a stored value that must pass the same validation as a member's value. */
+export function validatedBy<T>(validate: (text: string) => ValidationResult<T>): json.Schema<T> {
+  return json.unknown.transform((value) => validate(String(value)).value);
+}
+
+/** Returns the valid items among the first `max` of a list, or none if `saved` is not a list. */
+export function parseSavedList<T>(saved: unknown, item: json.Schema<T>, max: number): readonly T[] {
+  return json.lenientArray(item, max).parse(saved) ?? [];
+}
 
 /**
  * Returns the objects among the first `max` items of an array, or none if `saved` is not an array.
  */
 export function parseSavedObjectList(saved: unknown, max: number) {
   return Array.isArray(saved) ? saved.slice(0, max).filter(isObject) : [];
-}
-
-export function parseSavedDuration(saved: unknown): Millis | undefined {
-  return asNumberInRange(saved, 0, Number.MAX_SAFE_INTEGER);
-}
-
-export function serializeEndpoint({ node, ip, port, weight, tags }: Omit<ServiceEndpoint, "key">) {
-  return { node, ip, port, weight, tags: Object.fromEntries(tags) };
-}
-
-export function parseSavedEndpoint(item: unknown): ServiceEndpoint | undefined {
-  if (!isObject(item)) return undefined;
-  const node = validateNodeName(String(item.node)).value;
-  const values = parseAddressAndWeight(item);
-  if (node === undefined || values === undefined) return undefined;
-  const tags = isObject(item.tags) ? Object.entries(item.tags) : [];
-  const stringTags = tags.filter((pair): pair is [string, string] => typeof pair[1] === "string");
-  const server = { node, ...values };
-  return { key: getServerKey(server), ...server, tags: filterSafeMemberTags(new Map(stringTags)) };
 }

@@ -2,6 +2,7 @@ import { type Instant, type Millis, seconds } from "../../base/units.js";
 import {
   getHealthCheckTarget,
   getHealthCheckTimeout,
+  isBefore,
   type PoolContext,
   requestHealthCheck,
 } from "./pool-context.js";
@@ -42,12 +43,9 @@ export function crossCheckFailureWithHealthChecks(
   held: readonly DownPoolEntry[],
 ): boolean {
   const deadline = entry.state.failure.at + ctx.guard.disputeLimit;
-  const isExpired = ctx.now >= deadline;
-  if (isExpired && !isHeld(entry.state)) return false;
+  if (ctx.now >= deadline && !isHeld(entry.state)) return false;
   updateFailure(ctx, entry, held);
-  if (isExpired || !hasPassedAllHealthChecks(ctx, entry)) return false;
-  ctx.deadlines.push(deadline);
-  return true;
+  return hasPassedAllHealthChecks(ctx, entry) && isBefore(ctx, deadline);
 }
 
 /** Returns true if the service has passed every health check since its member failed. */
@@ -110,11 +108,7 @@ export function updateFailure(
     return;
   }
   const verdict = checkAddress(ctx, entry);
-  const graceEnd = ctx.reconnectedAt + reconnectGrace;
-  if (verdict === "unreachable" && ctx.now < graceEnd) {
-    ctx.deadlines.push(graceEnd);
-    return;
-  }
+  if (verdict === "unreachable" && isBefore(ctx, ctx.reconnectedAt + reconnectGrace)) return;
   if (verdict === "unreachable") failure.checkFailed = true;
   if (verdict === "other-service") failure.orphaned = true;
   if (!failure.checkFailed || verdict === "unreachable" || verdict === "unknown") return;
@@ -131,7 +125,7 @@ function checkAddress(
 ): AddressVerdict {
   const { fingerprint } = initialCheck;
   const target = getHealthCheckTarget(ctx, endpoint);
-  const result = requestHealthCheck(ctx, target);
+  const result = requestHealthCheck(ctx, endpoint);
   if (target === undefined || result === "unknown") return "unknown";
   if (result === "no") return "unreachable";
   const currentFingerprint = ctx.healthChecks.fingerprint?.(target);
@@ -140,9 +134,8 @@ function checkAddress(
   const port = ctx.candidates.byKey.get(endpoint.key)?.agentPort;
   if (!state.failure.checkFailed || port === undefined) return "service";
   const agent = { ip: endpoint.ip, port, probe: { ...target.probe, path: undefined } };
-  return requestHealthCheck(ctx, { ...agent, failOnlyIfRefused: true }) === "no"
-    ? "other-service"
-    : "service";
+  const agentResult = requestHealthCheck(ctx, endpoint, { ...agent, failOnlyIfRefused: true });
+  return agentResult === "no" ? "other-service" : "service";
 }
 
 /**

@@ -1,4 +1,5 @@
-import { compareStrings } from "../../base/text/compare-strings.js";
+import { groupBy } from "../../base/collections.js";
+import { compareStrings, sortEntriesByKey } from "../../base/text/compare-strings.js";
 import { formatTruncatedList } from "../../base/text/format-text.js";
 import type { ServicesConfig } from "../config/config.js";
 import { getServicePoolName } from "../config/service-pools.js";
@@ -53,17 +54,18 @@ export interface ResolvedServices {
   readonly rejections: readonly MemberRejection[];
 }
 
-/** The members of one service that claim each host. */
-type HostClaims = Map<string, LbMember[]>;
-
-interface ServiceClaimant {
-  readonly name: string;
-  /** The service's alive members. */
+/** One service's claim on a host. */
+interface HostClaim {
+  readonly service: string;
+  readonly host: string;
+  /** The alive members that make the claim. */
   readonly members: readonly LbMember[];
-  readonly held: readonly string[];
-  /** The held hosts that the service keeps even if no alive member claims them. */
-  readonly kept: readonly string[];
+  /** Whether the service had the host in the previous decision. */
+  readonly isHeld: boolean;
 }
+
+/** Members by the service name in their tags. */
+type Groups = ReadonlyMap<string, readonly LbMember[]>;
 
 type Reject = (members: readonly LbMember[], reason: string) => void;
 
@@ -85,28 +87,19 @@ export function resolveServices(
   const reject: Reject = (rejected, reason) => {
     for (const { name } of rejected) reasons.set(name, [...(reasons.get(name) ?? []), reason]);
   };
-  const held = new Map(known.map(({ name, hosts }) => [name, hosts]));
-  const confirmed = new Map(known.map(({ name, confirmedHosts }) => [name, confirmedHosts]));
-  const groups = groupByService(config, members, reject);
-  const names = admitServices(config, groups, held, reject);
-  const absentClaims = listAbsentClaims(config, members);
-  const claims = new Map(
-    names.map((name) => {
-      const alive = groups.get(name) ?? [];
-      const own = held.get(name) ?? [];
-      const kept = own.filter(
-        (host) =>
-          alive.length === 0 ||
-          !confirmed.get(name)?.includes(host) ||
-          absentClaims.get(name)?.includes(host),
-      );
-      return [name, collectHostClaims(config, { name, members: alive, held: own, kept }, reject)];
-    }),
-  );
-  const hosts = assignHosts(claims, held, reject);
-  const announced = names.filter((name) => groups.has(name));
-  const unclaimedHosts = announced.flatMap((name) =>
-    (hosts.get(name) ?? []).filter((host) => claims.get(name)?.get(host)?.length === 0),
+  const knownByName = new Map(known.map((service) => [service.name, service]));
+  const byName = groupByServiceName(config, members);
+  const groups = selectAnnounced(config, byName, reject);
+  const names = admitServices(config, groups, knownByName, reject);
+  const claims = names.flatMap((name) => {
+    const service = knownByName.get(name) ?? { name, hosts: [] };
+    return listHostClaims(config, service, byName.get(name) ?? [], reject);
+  });
+  const granted = grantHosts(claims, reject);
+  const grantedByService = groupBy(granted, ({ service }) => service);
+  const announced = new Set(names.filter((name) => groups.has(name)));
+  const unclaimed = granted.filter(
+    (claim) => announced.has(claim.service) && claim.members.length === 0,
   );
   const rejections = Array.from(reasons, ([node, texts]) => ({
     pool: serviceClaimsPool,
@@ -117,10 +110,10 @@ export function resolveServices(
     services: names.map((name) => ({
       name,
       pool: getServicePoolName(name),
-      hosts: hosts.get(name) ?? [],
+      hosts: (grantedByService.get(name) ?? []).map(({ host }) => host),
     })),
-    announced: new Set(announced),
-    unclaimedHosts: new Set(unclaimedHosts),
+    announced,
+    unclaimedHosts: new Set(unclaimed.map(({ host }) => host)),
     rejections: limitRejections(serviceClaimsPool, rejections),
   };
 }
@@ -145,21 +138,23 @@ function validateHost({ hosts }: ServicesConfig, text: string): ValidationResult
   };
 }
 
-/** Returns the alive members that match the selector, by the valid name that they announce. */
-function groupByService(
-  { nameTag, pool }: ServicesConfig,
-  members: MembersByName,
-  reject: Reject,
-): ReadonlyMap<string, readonly LbMember[]> {
-  const groups = new Map<string, LbMember[]>();
-  for (const { member, isSelf } of members.values()) {
-    if (member.status !== "alive" || (isSelf && !pool.includeSelf)) continue;
-    if (!matchesSelector(pool.select, member.tags)) continue;
-    const name = member.tags.get(nameTag) ?? "";
+/** Groups the members that match the selector, including those that have failed or left. */
+function groupByServiceName({ nameTag, pool }: ServicesConfig, members: MembersByName): Groups {
+  const matching = [...members.values()]
+    .filter(({ member, isSelf }) => !isSelf || pool.includeSelf || !isAlive(member))
+    .flatMap(({ member }) => (matchesSelector(pool.select, member.tags) ? member : []));
+  return groupBy(matching, ({ tags }) => tags.get(nameTag) ?? "");
+}
+
+/** Returns the alive members of each valid service name that has any. */
+function selectAnnounced({ nameTag }: ServicesConfig, byName: Groups, reject: Reject): Groups {
+  const groups = new Map<string, readonly LbMember[]>();
+  for (const [name, members] of byName) {
+    const alive = members.filter(isAlive);
     const { error } = validateServiceName(name);
-    if (error === undefined) append(groups, name, member);
-    else if (name !== "") reject([member], `tag ${nameTag}: ${error}`);
-    else reject([member], `no service name; set the member's ${nameTag} tag`);
+    if (name === "") reject(alive, `no service name; set the member's ${nameTag} tag`);
+    else if (error !== undefined) reject(alive, `tag ${nameTag}: ${error}`);
+    else if (alive.length > 0) groups.set(name, alive);
   }
   return groups;
 }
@@ -171,7 +166,7 @@ function groupByService(
  */
 function admitServices(
   { maxServices }: ServicesConfig,
-  groups: ReadonlyMap<string, readonly LbMember[]>,
+  groups: Groups,
   held: ReadonlyMap<string, unknown>,
   reject: Reject,
 ): readonly string[] {
@@ -185,95 +180,79 @@ function admitServices(
   return names.sort(compareStrings);
 }
 
-/**
- * Returns the host tags of the members that have failed or left, by service. A restart or a false
- * failure report must not cost a service its host.
- */
-function listAbsentClaims(
-  { nameTag, pool }: ServicesConfig,
-  members: MembersByName,
-): ReadonlyMap<string, readonly string[]> {
-  const claims = new Map<string, string[]>();
-  for (const { member } of members.values()) {
-    const { status, tags } = member;
-    const host = tags.get(hostTag);
-    if (status === "alive" || !host || !matchesSelector(pool.select, tags)) continue;
-    append(claims, tags.get(nameTag) ?? "", toLowerCaseHost(host));
-  }
-  return claims;
-}
-
 /** Returns the hosts that one service claims through its name and through its members' tags. */
-function collectHostClaims(
+function listHostClaims(
   config: ServicesConfig,
-  { name, members, held, kept }: ServiceClaimant,
+  { name, hosts: held, confirmedHosts = [] }: KnownService,
+  members: readonly LbMember[],
   reject: Reject,
-): HostClaims {
+): readonly HostClaim[] {
   const isValid = (host: string): boolean => validateHost(config, host).value === host;
-  const derived = config.hosts.flatMap((pattern) => expandHostPattern(pattern, name) ?? []);
-  const claims: HostClaims = new Map(derived.filter(isValid).map((host) => [host, [...members]]));
+  const alive = members.filter(isAlive);
+  const derived = new Set(
+    config.hosts.flatMap((pattern) => expandHostPattern(pattern, name) ?? []).filter(isValid),
+  );
+  // A restart or a false failure report must not cost a service its host, so the tags of members
+  // that have failed or left still keep it.
+  const tagged = groupBy(members, ({ tags }) => toLowerCaseHost(tags.get(hostTag) ?? ""));
+  const kept = held.filter(
+    (host) => alive.length === 0 || !confirmedHosts.includes(host) || tagged.has(host),
+  );
   // The kept hosts are validated again, because the configuration may have changed.
-  const tagged: HostClaims = new Map(kept.filter(isValid).map((host) => [host, []]));
-  for (const member of members) {
+  const hosts = new Set(kept.filter(isValid));
+  for (const member of alive) {
     const text = member.tags.get(hostTag);
     if (!text) continue;
     const result = validateHost(config, text);
-    if (result.error === undefined) append(tagged, result.value, member);
+    if (result.error === undefined) hosts.add(result.value);
     else reject([member], `tag ${hostTag}: ${result.error}`);
   }
-  const additional = [...tagged].filter(([host]) => !claims.has(host));
-  additional.sort(
-    ([a], [b]) => Number(held.includes(b)) - Number(held.includes(a)) || compareStrings(a, b),
-  );
-  for (const [host, claimants] of additional.splice(maxTaggedHosts)) {
+  const toClaim = (host: string): HostClaim => ({
+    service: name,
+    host,
+    members: derived.has(host) ? alive : (tagged.get(host) ?? []).filter(isAlive),
+    isHeld: held.includes(host),
+  });
+  const additional = [...hosts].filter((host) => !derived.has(host)).map(toClaim);
+  additional.sort((a, b) => Number(b.isHeld) - Number(a.isHeld) || compareStrings(a.host, b.host));
+  for (const { host, members: claimants } of additional.splice(maxTaggedHosts)) {
     const reason = `tag ${hostTag}: ${host} exceeds the limit of ${maxTaggedHosts} additional hosts for service ${name}`;
     reject(claimants, reason);
   }
-  if (claims.size + additional.length === 0) {
+  if (derived.size + additional.length === 0) {
     const reason = `service ${name} has no host; set the member's ${hostTag} tag or add a wildcard such as "*.apps.example.com" to the balancer's "hosts"`;
-    reject(members, reason);
+    reject(alive, reason);
   }
-  return new Map([...claims, ...additional]);
+  return [...Array.from(derived, toClaim), ...additional];
 }
 
 /**
- * Returns the sorted hosts of each service. A contested host stays with its holder. If it has none,
- * no service gets it, because members choose their service names and could exploit any tie-break.
+ * Returns the claims that succeed, sorted by host. A contested host stays with its holder. If it has
+ * none, no service gets it, because members choose their service names and could exploit any
+ * tie-break.
  */
-function assignHosts(
-  claims: ReadonlyMap<string, HostClaims>,
-  held: ReadonlyMap<string, readonly string[]>,
-  reject: Reject,
-): ReadonlyMap<string, readonly string[]> {
-  const servicesByHost = new Map<string, string[]>();
-  for (const [name, hosts] of claims) {
-    for (const host of hosts.keys()) append(servicesByHost, host, name);
-  }
-  const assigned = new Map<string, string[]>();
-  for (const [host, names] of [...servicesByHost].sort(([a], [b]) => compareStrings(a, b))) {
-    const winner =
-      names.length === 1 ? names[0] : names.find((name) => held.get(name)?.includes(host));
-    if (winner !== undefined) append(assigned, winner, host);
-    for (const name of names.filter((candidate) => candidate !== winner)) {
+function grantHosts(claims: readonly HostClaim[], reject: Reject): readonly HostClaim[] {
+  return sortEntriesByKey(groupBy(claims, ({ host }) => host)).flatMap(([host, rivals]) => {
+    const winner = rivals.length === 1 ? rivals[0] : rivals.find(({ isHeld }) => isHeld);
+    const names = rivals.map(({ service }) => service);
+    for (const { members } of rivals.filter((claim) => claim !== winner)) {
       const reason =
         winner === undefined
           ? `host ${host} is claimed by several services (${formatTruncatedList(names, 3)}) and is not routed to any of them; assign it to only one service`
-          : formatHeldHost(host, winner, claims.get(winner)?.get(host) ?? []);
-      reject(claims.get(name)?.get(host) ?? [], reason);
+          : formatHeldHost(winner);
+      reject(members, reason);
     }
-  }
-  return assigned;
+    return winner ?? [];
+  });
 }
 
-function formatHeldHost(host: string, holder: string, claimants: readonly LbMember[]): string {
-  const held = `host ${host} is held by service ${holder}`;
-  return claimants.length > 0
+function formatHeldHost({ host, members, service }: HostClaim): string {
+  const held = `host ${host} is held by service ${service}`;
+  return members.length > 0
     ? `${held}; choose another host or remove that service's claim`
-    : `${held} until guard.window expires, although no alive member claims it; to release it now, run "gossipd lb accept -pool ${getServicePoolName(holder)}"`;
+    : `${held} until guard.window expires, although no alive member claims it; to release it now, run "gossipd lb accept -pool ${getServicePoolName(service)}"`;
 }
 
-function append<Item>(lists: Map<string, Item[]>, key: string, item: Item): void {
-  const list = lists.get(key);
-  if (list === undefined) lists.set(key, [item]);
-  else list.push(item);
+function isAlive({ status }: LbMember): boolean {
+  return status === "alive";
 }

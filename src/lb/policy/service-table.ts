@@ -1,12 +1,15 @@
-import { isObject, isStringArray } from "../../base/json/json-object.js";
+import { isObject } from "../../base/json/json-object.js";
+import * as json from "../../base/json/json-schema.js";
+import { pluralize } from "../../base/text/format-text.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { maxPools } from "../config/config-keys.js";
 import { getServicePoolName } from "../config/service-pools.js";
 import { type DesiredPool, listServingPools } from "../model/state.js";
-import { parseSavedDuration, parseSavedObjectList } from "./saved-state.js";
+import { parseSavedList, savedDuration } from "./saved-state.js";
 import { type KnownService, type ResolvedServices, validateServiceName } from "./service-claims.js";
 
 interface ServiceEntry extends Required<KnownService> {
+  hosts: readonly string[];
   /** Whether the service has an alive member. */
   readonly isAnnounced: boolean;
   /** Whether the service has ever had a server in rotation. */
@@ -14,8 +17,16 @@ interface ServiceEntry extends Required<KnownService> {
   /** Time since which the service has had no alive member and no server in rotation. */
   readonly emptySince: Instant | undefined;
   /** For each host that no alive member claims, the time at which its last claim ended. */
-  readonly unclaimedSince: ReadonlyMap<string, Instant>;
+  readonly unclaimedSince: Map<string, Instant>;
 }
+
+const savedService = json.object({
+  name: json.string.transform((name) => validateServiceName(name).value),
+  hosts: json.strings.orElse([]),
+  hasServed: json.boolean.orElse(true),
+  emptyFor: savedDuration.orUndefined,
+  unclaimedFor: json.unknown.transform((ages) => (isObject(ages) ? Object.entries(ages) : [])),
+});
 
 /**
  * Remembers a balancer's services and their hosts between decisions and across restarts.
@@ -32,8 +43,16 @@ export class ServiceTable {
   /** Restores the state that {@link serialize} returned at `savedAt`, skipping invalid entries. */
   constructor(window: Millis, savedAt: Instant, saved: unknown) {
     this.#window = window;
-    this.#entries = parseSavedObjectList(saved, maxPools).flatMap(
-      (item) => parseServiceEntry(item, savedAt) ?? [],
+    this.#entries = parseSavedList(saved, savedService, maxPools).map(
+      ({ emptyFor, unclaimedFor, ...service }) => ({
+        ...service,
+        confirmedHosts: [],
+        isAnnounced: emptyFor === undefined,
+        emptySince: emptyFor === undefined ? undefined : savedAt - emptyFor,
+        unclaimedSince: new Map(
+          unclaimedFor.map(([host, age]) => [host, savedAt - (savedDuration.parse(age) ?? 0)]),
+        ),
+      }),
     );
   }
 
@@ -67,23 +86,21 @@ export class ServiceTable {
     return before.some((entry, index) => entry !== this.#entries[index]);
   }
 
-  /** Forgets the service of `pool` before its window ends. Returns false if it has alive members. */
-  retire(pool: string): boolean {
-    const entry = this.#find(pool);
-    if (entry === undefined || entry.isAnnounced) return false;
-    this.#entries = this.#entries.filter((other) => other !== entry);
-    return true;
-  }
-
-  /** Forgets the unclaimed hosts of `pool`'s service before their window ends, and returns them. */
-  releaseUnclaimedHosts(pool: string): readonly string[] {
-    const entry = this.#find(pool);
-    if (entry === undefined) return [];
-    const hosts = entry.hosts.filter((host) => !entry.unclaimedSince.has(host));
-    this.#entries = this.#entries.map((other) =>
-      other === entry ? { ...entry, hosts, unclaimedSince: new Map() } : other,
-    );
-    return [...entry.unclaimedSince.keys()];
+  /**
+   * Forgets the service of `pool` before its window ends, or only its unclaimed hosts if it has alive
+   * members. Returns a description of the change, if there is one.
+   */
+  release(pool: string): string | undefined {
+    const entry = this.#entries.find(({ name }) => getServicePoolName(name) === pool);
+    if (entry?.isAnnounced === false) {
+      this.#entries = this.#entries.filter((other) => other !== entry);
+      return "retiring the service and releasing its hosts";
+    }
+    if (entry === undefined || entry.unclaimedSince.size === 0) return undefined;
+    const released = [...entry.unclaimedSince.keys()];
+    entry.hosts = entry.hosts.filter((host) => !released.includes(host));
+    entry.unclaimedSince.clear();
+    return `releasing ${pluralize(released.length, "unclaimed host")} (${released.join(", ")})`;
   }
 
   /** Records the result of a decision. */
@@ -124,28 +141,4 @@ export class ServiceTable {
       ),
     }));
   }
-
-  #find(pool: string): ServiceEntry | undefined {
-    return this.#entries.find(({ name }) => getServicePoolName(name) === pool);
-  }
-}
-
-function parseServiceEntry(
-  { name, hosts, hasServed, emptyFor, unclaimedFor }: Readonly<Record<string, unknown>>,
-  savedAt: Instant,
-): ServiceEntry | undefined {
-  if (typeof name !== "string" || validateServiceName(name).error !== undefined) return undefined;
-  const emptyAge = parseSavedDuration(emptyFor);
-  const unclaimed = Object.entries(isObject(unclaimedFor) ? unclaimedFor : {});
-  return {
-    name,
-    hosts: isStringArray(hosts) ? hosts : [],
-    confirmedHosts: [],
-    isAnnounced: emptyAge === undefined,
-    hasServed: hasServed !== false,
-    emptySince: emptyAge === undefined ? undefined : savedAt - emptyAge,
-    unclaimedSince: new Map(
-      unclaimed.map(([host, age]) => [host, savedAt - (parseSavedDuration(age) ?? 0)]),
-    ),
-  };
 }

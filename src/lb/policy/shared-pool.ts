@@ -1,13 +1,8 @@
 import { compareStrings } from "../../base/text/compare-strings.js";
 import { pluralize } from "../../base/text/format-text.js";
 import type { Instant } from "../../base/units.js";
-import { assignAdminStates, type ClassifiedPoolServers } from "./admin-states.js";
-import {
-  getRemovalOverride,
-  type PoolContext,
-  type PoolPolicy,
-  recordActiveSafeguard,
-} from "./pool-context.js";
+import { assignAdminStates } from "./admin-states.js";
+import { type PoolContext, type PoolPolicy, recordActiveSafeguard } from "./pool-context.js";
 import { correlatedFailureWindow, type PoolEntryTable } from "./pool-entries.js";
 import {
   compareEntriesByKey,
@@ -47,17 +42,16 @@ export class SharedPoolPolicy implements PoolPolicy {
   decide(ctx: PoolContext): boolean {
     const entries = this.#entries;
     const departing = entries.update(ctx);
-    const snapshot = this.#takeSnapshot(ctx, new Set(departing));
-    const { down, present } = snapshot;
+    const { down, present } = this.#classify(ctx, new Set(departing));
     // Remove graceful departures first, so that they do not count towards the panic threshold.
     if (present > 0) this.#keepLastServer(ctx, departing, present);
-    const isPanicking = this.#evaluateFailures(ctx, snapshot);
+    const isPanicking = this.#evaluateFailures(ctx, down, present);
     this.#limitHeld(ctx, present);
-    this.#releaseWhenStable(ctx, snapshot, isPanicking);
+    this.#releaseWhenStable(ctx, down, present, isPanicking);
     if (present === 0) this.#keepLastServer(ctx, departing, present);
     entries.panicThreshold.observe(ctx.now, present + this.#countHeldFailures());
     this.#reportHolds(ctx, present);
-    const isVerified = assignAdminStates(ctx, entries, snapshot);
+    const isVerified = assignAdminStates(ctx, entries);
     entries.wasVerified = isVerified;
     entries.listed = new Set(ctx.servers.keys());
     for (const { endpoint, state } of down) {
@@ -85,29 +79,30 @@ export class SharedPoolPolicy implements PoolPolicy {
     return this.#entries.serialize(now);
   }
 
-  #takeSnapshot(ctx: PoolContext, departing: ReadonlySet<PoolEntry>): ClassifiedPoolServers {
+  /**
+   * Disputes the failures that health checks contradict, and returns the other failures as `down`.
+   * `present` counts the alive and disputed servers that no override takes out of rotation.
+   */
+  #classify(ctx: PoolContext, departing: ReadonlySet<PoolEntry>) {
     const held = this.#entries.held();
-    const alive: PoolEntry[] = [];
-    const disputed: DownPoolEntry[] = [];
     const down: DownPoolEntry[] = [];
+    let present = 0;
     for (const entry of this.#entries.all()) {
       if (departing.has(entry)) continue;
-      if (!isServerDown(entry)) alive.push(entry);
+      if (!isServerDown(entry)) present += 1;
       else if (crossCheckFailureWithHealthChecks(ctx, entry, held)) {
-        disputed.push(entry);
         entry.apply("dispute", ctx.now);
+        if (!ctx.overrides.getRemoval(entry.endpoint)) present += 1;
       } else if (!["absent", "restored", "retained"].includes(entry.state.name)) down.push(entry);
     }
-    alive.sort(compareEntriesByKey);
-    const serving = disputed.filter(({ endpoint }) => !getRemovalOverride(ctx, endpoint));
-    return { alive, disputed, down, present: alive.length + serving.length };
+    return { down, present };
   }
 
   /**
    * Decides which failed servers to take out of rotation and which to hold in it. Returns true if
    * the agent is isolated or the pool is below its panic threshold.
    */
-  #evaluateFailures(ctx: PoolContext, { down, present }: ClassifiedPoolServers): boolean {
+  #evaluateFailures(ctx: PoolContext, down: readonly DownPoolEntry[], present: number): boolean {
     const { isolated, now } = ctx;
     const healthy = present + down.filter((entry) => hasPassedAllHealthChecks(ctx, entry)).length;
     const unconfirmed = new Set(
@@ -152,7 +147,8 @@ export class SharedPoolPolicy implements PoolPolicy {
    */
   #releaseWhenStable(
     { now, settleLimit }: PoolContext,
-    { down, present }: ClassifiedPoolServers,
+    down: readonly DownPoolEntry[],
+    present: number,
     isPanicking: boolean,
   ): void {
     const held = down.filter(({ state }) => state.name === "held");
@@ -225,12 +221,8 @@ export class SharedPoolPolicy implements PoolPolicy {
         "this node cannot reach any other member; keeping all servers because its view of the cluster may be inaccurate";
       recordActiveSafeguard(ctx, "isolated", endpoints, reason);
     } else if (present === 0 && endpoints.length === 1) {
-      recordActiveSafeguard(
-        ctx,
-        "last server",
-        endpoints,
-        `no healthy members remain; keeping the last server ${releaseCondition}`,
-      );
+      const reason = `no healthy members remain; keeping the last server ${releaseCondition}`;
+      recordActiveSafeguard(ctx, "last server", endpoints, reason);
     } else if (this.#recovery !== undefined) {
       const reason =
         "the pool has recovered from a mass failure; the failed servers will be removed once membership is stable";

@@ -17,8 +17,8 @@ export class WarmUpGate {
   #start: Instant | undefined;
   #stableSince = 0;
   #joined = false;
-  /** Status and name of each member in the last view. */
-  #seen: ReadonlySet<string> = new Set();
+  /** Status and name of each member in the last view, as one text. */
+  #seen = "";
   /** Time at which the warm-up ended, or undefined while it lasts. */
   endedAt: Instant | undefined;
 
@@ -39,15 +39,11 @@ export class WarmUpGate {
   update(now: Instant, view: Pick<MembershipView, "joined" | "members">): void {
     if (this.endedAt !== undefined) return;
     this.#start ??= now;
-    const seen = new Set(view.members.map(({ name, status }) => `${status} ${name}`));
-    const isUnchanged =
-      seen.size === this.#seen.size && [...seen].every((key) => this.#seen.has(key));
-    if (!isUnchanged || view.joined !== this.#joined) this.#stableSince = now;
+    const seen = JSON.stringify(view.members.map(({ name, status }) => `${status} ${name}`).sort());
+    if (seen !== this.#seen || view.joined !== this.#joined) this.#stableSince = now;
     this.#seen = seen;
     this.#joined = view.joined;
     const { deadline } = this;
-    if (deadline === undefined || now < deadline) return;
-    this.endedAt = now;
-    this.#seen = new Set();
+    if (deadline !== undefined && now >= deadline) this.endedAt = now;
   }
 }
