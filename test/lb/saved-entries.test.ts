@@ -1,7 +1,6 @@
 import { expect, test } from "vitest";
 import { InitialCheck } from "../../src/lb/policy/initial-check.js";
-import { PoolEntry } from "../../src/lb/policy/pool-entry.js";
-import { parsePoolEntry, serializePoolEntry } from "../../src/lb/policy/saved-entries.js";
+import { PoolEntry, parsePoolEntry, serializePoolEntry } from "../../src/lb/policy/pool-entry.js";
 import {
   parseSavedList,
   savedDuration,

@@ -35,31 +35,31 @@ export function matchesSelector(selector: TagSelector, tags: ReadonlyMap<string,
   });
 }
 
-const tagPattern = /[A-Za-z0-9_.:/-]+/y;
-const bareValuePattern = /[^\s,|()"=!]+/y;
-const quotedValuePattern = /"((?:[^"\\]|\\["\\])*)"/y;
+const tagPattern = /^[A-Za-z0-9_.:/-]+/;
+const bareValuePattern = /^[^\s,|()"=!]+/;
+const quotedValuePattern = /^"(?:[^"\\]|\\["\\])*"/;
 
 /**
- * Recursive-descent parser for selectors. Whitespace is skipped after each token, so the position
- * is always at a token or at the end of the input.
+ * Recursive-descent parser for selectors. Whitespace is skipped after each token, so the rest of
+ * the input is empty or starts with a token.
  */
 class SelectorParser {
   readonly #text: string;
-  #position = 0;
+  #rest: string;
 
   constructor(text: string) {
     this.#text = text;
+    this.#rest = text.trimStart();
   }
 
   parse(): TagSelector {
-    this.#advance(0);
     if (this.#consume("*")) {
-      if (this.#position < this.#text.length)
+      if (this.#rest !== "")
         this.#fail('"*" matches every member and cannot be combined with other terms');
       return { terms: [], text: this.#text };
     }
     const terms = [this.#parseTerm()];
-    while (this.#position < this.#text.length) {
+    while (this.#rest !== "") {
       if (!this.#consume(",")) this.#fail('expected "," between terms');
       terms.push(this.#parseTerm());
     }
@@ -68,18 +68,16 @@ class SelectorParser {
 
   #parseTerm(): SelectorTerm {
     const negated = this.#consume("!");
-    const tag = this.#match(tagPattern)?.[0] ?? this.#fail("expected a tag name");
+    const tag = this.#match(tagPattern) ?? this.#fail("expected a tag name");
     if (this.#consume("!=")) return { tag, values: this.#parseSingleValue(), negated: !negated };
     if (this.#consume("=")) return { tag, values: this.#parseSingleValue(), negated };
-    if (this.#match(/in(?=[\s(]|$)/y) !== undefined)
-      return { tag, values: this.#parseValueList(), negated };
+    if (this.#match(/^in(?=[\s(]|$)/)) return { tag, values: this.#parseValueList(), negated };
     return { tag, values: undefined, negated };
   }
 
   #parseSingleValue(): ReadonlySet<string> {
     const value = this.#parseValue();
-    if (this.#text[this.#position] === "|")
-      this.#fail('use "tag in (a|b)" to match several values');
+    if (this.#rest.startsWith("|")) this.#fail('use "tag in (a|b)" to match several values');
     return new Set([value]);
   }
 
@@ -95,38 +93,31 @@ class SelectorParser {
   }
 
   #parseValue(): string {
-    const quoted = this.#match(quotedValuePattern)?.[1]?.replaceAll(/\\(.)/g, "$1");
+    const quoted = this.#match(quotedValuePattern)?.slice(1, -1).replaceAll(/\\(.)/g, "$1");
     return (
       quoted ??
-      this.#match(bareValuePattern)?.[0] ??
+      this.#match(bareValuePattern) ??
       this.#fail('expected a value (quote it if it is empty or contains spaces or any of ,|()"=!)')
     );
   }
 
   #consume(token: string): boolean {
-    if (!this.#text.startsWith(token, this.#position)) return false;
-    this.#advance(token.length);
+    if (!this.#rest.startsWith(token)) return false;
+    this.#rest = this.#rest.slice(token.length).trimStart();
     return true;
   }
 
-  #match(pattern: RegExp): RegExpExecArray | undefined {
-    pattern.lastIndex = this.#position;
-    const match = pattern.exec(this.#text);
-    if (match === null) return undefined;
-    this.#advance(match[0].length);
-    return match;
-  }
-
-  #advance(length: number): void {
-    this.#position += length;
-    while (/\s/.test(this.#text.charAt(this.#position))) this.#position += 1;
+  #match(pattern: RegExp): string | undefined {
+    const token = pattern.exec(this.#rest)?.[0];
+    if (token !== undefined) this.#consume(token);
+    return token;
   }
 
   #fail(problem: string): never {
-    const rest = this.#text.slice(this.#position, this.#position + 20);
-    const actual = rest === "" ? "end of input" : JSON.stringify(rest);
+    const column = this.#text.length - this.#rest.length + 1;
+    const actual = this.#rest === "" ? "end of input" : JSON.stringify(this.#rest.slice(0, 20));
     throw new OperatorError(
-      `invalid selector ${JSON.stringify(this.#text)} at column ${this.#position + 1}: ${problem}, found ${actual} (example: role=web,zone in (a|b),!lb=off)`,
+      `invalid selector ${JSON.stringify(this.#text)} at column ${column}: ${problem}, found ${actual} (example: role=web,zone in (a|b),!lb=off)`,
     );
   }
 }

@@ -6,6 +6,8 @@ export type ValidationResult<T> =
   | { readonly error: undefined; readonly value: T }
   | { readonly error: string; readonly value?: undefined };
 
+export type Validator<T> = (text: string) => ValidationResult<T>;
+
 /**
  * Matches node names that are safe in a config comment, a runtime API command and a path. It
  * excludes `;`, newlines and `\`, which are special there, and `/`, which separates backend and

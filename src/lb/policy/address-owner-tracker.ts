@@ -1,3 +1,4 @@
+import { groupBy } from "../../base/collections.js";
 import { compareStrings } from "../../base/text/compare-strings.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { LbMember, MembershipView } from "../model/state.js";
@@ -65,29 +66,21 @@ export class AddressOwnerTracker {
   /** Returns the owner of each address and evicts the other members that share it. */
   #assignOwners(now: Instant, members: Iterable<LbMember>): ReadonlyMap<string, string> {
     const owners = new Map<string, string>();
-    for (const member of members) {
-      const address = gossipAddress(member);
-      if (address === undefined || member.status !== "alive") continue;
-      const currentOwner = owners.get(address);
-      const isLater =
-        currentOwner === undefined || this.#isNewerOwner(address, member.name, currentOwner);
-      if (isLater) owners.set(address, member.name);
-      const displaced = isLater ? currentOwner : member.name;
-      if (displaced === undefined) continue;
-      // If both members were already present in the first view, their order is unknown, so evict
-      // neither.
-      if (!this.#owners.has(address) || this.#evicted.has(displaced)) continue;
-      this.#evicted.set(displaced, { address, until: now + evictionTimeout, isConfirmed: false });
+    for (const [address, sharing] of groupBy(members, gossipAddress)) {
+      if (address === undefined) continue;
+      // The member that arrived last owns the address.
+      const seniority = (name: string): number =>
+        this.#evicted.has(name) ? 2 : Number(this.#owners.get(address) === name);
+      const [owner, ...displaced] = sharing
+        .flatMap(({ name, status }) => (status === "alive" ? name : []))
+        .sort((a, b) => seniority(a) - seniority(b) || compareStrings(a, b));
+      if (owner !== undefined) owners.set(address, owner);
+      // If the members were already present in the first view, their order is unknown, so evict none.
+      if (!this.#owners.has(address)) continue;
+      for (const name of displaced.filter((each) => !this.#evicted.has(each)))
+        this.#evicted.set(name, { address, until: now + evictionTimeout, isConfirmed: false });
     }
     return owners;
-  }
-
-  #isNewerOwner(address: string, a: string, b: string): boolean {
-    const seniority = (name: string): number => {
-      if (this.#evicted.has(name)) return 2;
-      return this.#owners.get(address) === name ? 1 : 0;
-    };
-    return (seniority(a) - seniority(b) || compareStrings(a, b)) < 0;
   }
 }
 

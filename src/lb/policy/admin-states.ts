@@ -1,3 +1,4 @@
+import type { Instant } from "../../base/units.js";
 import type { ServiceEndpoint } from "./candidates.js";
 import type { PanicThreshold } from "./panic-threshold.js";
 import {
@@ -8,7 +9,7 @@ import {
   requestHealthCheck,
 } from "./pool-context.js";
 import type { PoolEntryTable } from "./pool-entries.js";
-import { compareEntriesByKey, getPoolEntryEndpoint, type PoolEntry } from "./pool-entry.js";
+import { compareEntriesByKey, type PoolEntry } from "./pool-entry.js";
 import { getDrainDeadline } from "./server-failure.js";
 import { isHeld, isOut, isUp } from "./server-state.js";
 
@@ -143,20 +144,19 @@ function selectDampedServers(
   threshold: PanicThreshold,
 ): ReadonlySet<PoolEntry> {
   const { damping, deadlines, now, overrides } = ctx;
-  const flapping = verified.flatMap((entry) => {
-    const until = damping.suppressedUntil(now, entry.endpoint.node);
-    return until === undefined || overrides.isForced(entry.endpoint) ? [] : [{ entry, until }];
-  });
+  const getEnd = ({ node }: PoolEntry): Instant => damping.suppressedUntil(now, node) ?? now;
+  const flapping = verified.filter(
+    (entry) => getEnd(entry) > now && !overrides.isForced(entry.endpoint),
+  );
   if (flapping.length > 0) deadlines.push(threshold.nextChange(now));
-  flapping.sort((a, b) => b.until - a.until || compareEntriesByKey(a.entry, b.entry));
-  const suppressed = flapping.slice(0, Math.max(0, verified.length - threshold.valueAt(now)));
-  if (suppressed.length === 0) return new Set();
-  const damped = suppressed.map(({ entry }) => entry);
-  const until = Math.min(...suppressed.map((item) => item.until));
+  flapping.sort((a, b) => getEnd(b) - getEnd(a) || compareEntriesByKey(a, b));
+  const damped = flapping.slice(0, Math.max(0, verified.length - threshold.valueAt(now)));
+  if (damped.length === 0) return new Set();
+  const until = Math.min(...damped.map(getEnd));
   deadlines.push(until);
   const reason =
     'flapping; out of rotation until the penalty decays or you run "gossipd lb forgive"';
-  recordActiveSafeguard(ctx, "damped", damped.map(getPoolEntryEndpoint), reason, until);
+  recordActiveSafeguard(ctx, "damped", damped, reason, until);
   return new Set(damped);
 }
 

@@ -89,10 +89,7 @@ export function adoptStaticServers(input: AdoptionInput): Adoption {
     record.inheritances,
     listInheritances(inherited, record),
   );
-  const { servers, holds } =
-    staying.length === 0
-      ? { servers: pool.servers, holds: input.holds }
-      : deferToStaticServers(input, staying, progress);
+  const { servers, holds } = deferToStaticServers(input, staying, progress);
   const staticServers = staying.map(({ server }) => server);
   return {
     pool: {
@@ -195,6 +192,7 @@ function deferToStaticServers(
   staying: readonly StaticClaim[],
   { ready, required }: Progress,
 ): Pick<DesiredPool, "servers"> & Pick<Adoption, "holds"> {
+  if (staying.length === 0) return { servers: pool.servers, holds };
   const claimants = new Set(staying.flatMap((claim) => claim.claimants));
   const lastServers = holds.flatMap(({ kind, nodes }) => (kind === "last server" ? nodes : []));
   const servers = pool.servers.filter((server) => {

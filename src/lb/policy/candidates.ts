@@ -1,4 +1,5 @@
 import { getMemberServiceState, type MemberServiceState } from "../../base/cluster/member.js";
+import { groupBy, weakMemoize } from "../../base/collections.js";
 import { compareStrings } from "../../base/text/compare-strings.js";
 import { pluralize } from "../../base/text/format-text.js";
 import type { PoolConfig } from "../config/config.js";
@@ -16,6 +17,7 @@ import {
   quoteUntrusted,
   sanitizeLine,
   type ValidationResult,
+  type Validator,
   validateIp,
   validateNodeName,
   validatePort,
@@ -63,15 +65,10 @@ export interface PoolCandidate extends ServiceEndpoint {
  */
 type AbsenceReason = ServerFailure["reason"] | "unmatched" | "replaced" | "moved";
 
-/** A member with lazily validated values that all pools share. */
 interface IndexedMember {
   readonly member: LbMember;
   readonly isSelf: boolean;
   readonly evicted: boolean;
-  node?: ValidationResult<string>;
-  ip?: ValidationResult<string>;
-  /** The tags that are safe to render in templates. */
-  tags?: ReadonlyMap<string, string>;
 }
 
 /** The members of a view in a deterministic order, one per name. */
@@ -181,15 +178,13 @@ export class PoolCandidates {
    * it is unknown which of them used the address last.
    */
   #dedupe(candidates: readonly PoolCandidate[]): readonly PoolCandidate[] {
-    const holders = new Map<string, PoolCandidate>();
-    for (const candidate of candidates.filter(isAlive)) {
-      const address = getAddressKey(candidate);
-      const holder = holders.get(address);
-      if (holder === undefined || addressPriority(candidate) > addressPriority(holder))
-        holders.set(address, candidate);
-    }
+    // The sort is stable, so ties go to the first by name.
+    const ranked = candidates
+      .filter(isAlive)
+      .sort((a, b) => addressPriority(b) - addressPriority(a));
+    const claimants = groupBy(ranked, getAddressKey);
     return candidates.filter((candidate) => {
-      const holder = holders.get(getAddressKey(candidate));
+      const holder = claimants.get(getAddressKey(candidate))?.[0];
       if (holder === undefined || holder === candidate) return true;
       const reason = `${candidate.ip} port ${candidate.port} is already used by ${holder.node}; give each member a unique address or port`;
       if (isAlive(candidate)) this.#reject(candidate.node, reason, true);
@@ -228,30 +223,33 @@ function hasValidPort({ port, portTag }: PoolConfig, tags: LbMember["tags"]): bo
   return (text === undefined ? port : validatePort(text).value) !== undefined;
 }
 
+/** Validates the values that do not depend on the pool, once per decision. */
+const validateSharedValues = weakMemoize(({ member }: IndexedMember) => ({
+  name: validateNodeName(member.name),
+  ownIp: validateIp(member.ip),
+  safeTags: filterSafeMemberTags(member.tags),
+}));
+
 /** Validates a member as a server of `pool`. Returns the candidate or all validation errors. */
 function validateCandidate(
   pool: PoolConfig,
   entry: IndexedMember,
 ): ValidationResult<PoolCandidate> {
   const { evicted, member } = entry;
+  const { name, ownIp, safeTags } = validateSharedValues(entry);
   const { addressTag, portTag, weightTag, exclusive } = pool;
   const errors: string[] = [];
   const unwrap = <T>(result: ValidationResult<T>, prefix: string): T | undefined => {
     if (result.error !== undefined) errors.push(`${prefix}${result.error}`);
     return result.value;
   };
-  const parseTag = <T>(
-    tag: string,
-    validate: (text: string) => ValidationResult<T>,
-  ): T | undefined => {
+  const parseTag = <T>(tag: string, validate: Validator<T>): T | undefined => {
     const text = member.tags.get(tag);
     return text === undefined ? undefined : unwrap(validate(text), `tag ${tag}: `);
   };
-  entry.node ??= validateNodeName(member.name);
-  entry.ip ??= validateIp(member.ip);
-  const node = unwrap(entry.node, "");
+  const node = unwrap(name, "");
   const usesOwnAddress = !member.tags.has(addressTag);
-  const ip = usesOwnAddress ? unwrap(entry.ip, "address ") : parseTag(addressTag, validateIp);
+  const ip = usesOwnAddress ? unwrap(ownIp, "address ") : parseTag(addressTag, validateIp);
   const port = parseTag(portTag, validatePort) ?? pool.port;
   if (port === undefined && !member.tags.has(portTag)) {
     errors.push(`no service port; set the member's ${portTag} tag or the pool's "port"`);
@@ -266,7 +264,6 @@ function validateCandidate(
   if (errors.length > 0 || node === undefined || ip === undefined || port === undefined) {
     return { error: errors.join("; ") };
   }
-  entry.tags ??= filterSafeMemberTags(member.tags);
   const requestedState = getRequestedState(member, weight);
   const isLocalSuspect = member.locallySuspected === true && pool.probe !== undefined;
   const candidate = {
@@ -275,7 +272,7 @@ function validateCandidate(
     ip,
     port,
     weight,
-    tags: entry.tags,
+    tags: safeTags,
     requestedState,
     evicted,
     suspected: (member.suspected || isLocalSuspect) && requestedState === "ready",
@@ -286,10 +283,7 @@ function validateCandidate(
   return { error: undefined, value: candidate };
 }
 
-/**
- * Ranks candidates that share an address. A member at its own IP address wins, then a ready member.
- * Ties go to the first by name.
- */
+/** Ranks candidates that share an address: first a member at its own IP address, then a ready one. */
 function addressPriority({ usesOwnAddress, requestedState }: PoolCandidate): number {
   return (usesOwnAddress ? 2 : 0) + (requestedState === "ready" ? 1 : 0);
 }

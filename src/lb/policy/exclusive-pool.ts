@@ -60,10 +60,7 @@ export class ExclusivePoolPolicy implements PoolPolicy {
   /**
    * Former primaries and the time until which they are listed as out, at most {@link maxRetired}.
    */
-  readonly #retired = new Map<
-    string,
-    { readonly endpoint: ServiceEndpoint; readonly until: Instant }
-  >();
+  readonly #retired = new Map<string, ServiceEndpoint & { readonly until: Instant }>();
   /**
    * Time at which each failed candidate was first seen as failed. Bounded by the number of
    * candidates.
@@ -157,7 +154,7 @@ export class ExclusivePoolPolicy implements PoolPolicy {
 
   #retire(now: Instant, endpoint: ServiceEndpoint): void {
     const until = now + getServerRemovalDelay(this.#pool);
-    setLruEntry(this.#retired, endpoint.key, { endpoint, until }, maxRetired);
+    setLruEntry(this.#retired, endpoint.key, { ...endpoint, until }, maxRetired);
   }
 
   /**
@@ -222,9 +219,9 @@ export class ExclusivePoolPolicy implements PoolPolicy {
   }
 
   #addRetired(ctx: PoolContext): void {
-    for (const [key, { endpoint, until }] of this.#retired) {
+    for (const [key, endpoint] of this.#retired) {
       const isReplaced = ctx.servers.has(key) || ctx.candidates.isAddressTaken(endpoint);
-      if (!isBefore(ctx, until)) this.#retired.delete(key);
+      if (!isBefore(ctx, endpoint.until)) this.#retired.delete(key);
       else if (!isReplaced) addDesiredServer(ctx, endpoint, "out", "rival");
     }
   }

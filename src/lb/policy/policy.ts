@@ -261,7 +261,9 @@ export class BalancerPolicy {
  * an address, and an action on one would affect them all.
  */
 function dedupeByAddress(servers: Iterable<DesiredServer>): readonly DesiredServer[] {
-  const byAddress = groupBy([...servers].sort(compareServers), getAddressKey);
+  const sorted = [...servers].sort(compareServers);
+  const byAddress = groupBy(sorted, getAddressKey);
+  if (byAddress.size === sorted.length) return sorted;
   const best = Array.from(byAddress.values(), (group) => group.reduce(pickLeastRestricted));
   return best.sort(compareServers);
 }

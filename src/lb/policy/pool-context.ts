@@ -95,7 +95,7 @@ export function addDesiredServer(
 export function recordActiveSafeguard(
   ctx: PoolContext,
   kind: ActiveSafeguard["kind"],
-  servers: readonly ServiceEndpoint[],
+  servers: readonly { readonly node: string }[],
   reason: string,
   until?: Instant,
 ): void {

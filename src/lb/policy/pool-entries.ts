@@ -4,9 +4,13 @@ import type { PoolCandidate } from "./candidates.js";
 import { InitialCheck } from "./initial-check.js";
 import { PanicThreshold } from "./panic-threshold.js";
 import { getServerRemovalDelay, type PoolContext } from "./pool-context.js";
-import { type DownPoolEntry, isServerDown, PoolEntry } from "./pool-entry.js";
-import { parsePoolEntry, serializePoolEntry } from "./saved-entries.js";
-import { parseSavedObjectList } from "./saved-state.js";
+import {
+  type DownPoolEntry,
+  isServerDown,
+  PoolEntry,
+  parsePoolEntry,
+  serializePoolEntry,
+} from "./pool-entry.js";
 import {
   createServerFailure,
   isHeld,
@@ -40,7 +44,7 @@ export class PoolEntryTable {
   /** Restores the state that {@link serialize} returned at `savedAt`, skipping invalid entries. */
   constructor(pool: PoolConfig, guard: PoolSafeguardConfig, savedAt: Instant, saved: unknown) {
     this.#window = guard.window;
-    for (const item of parseSavedObjectList(saved, 2 * pool.maxServers)) {
+    for (const item of Array.isArray(saved) ? saved.slice(0, 2 * pool.maxServers) : []) {
       const entry = parsePoolEntry(item, pool, savedAt);
       if (entry !== undefined) this.#byKey.set(entry.endpoint.key, entry);
     }

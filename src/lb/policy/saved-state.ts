@@ -1,10 +1,9 @@
-import { isObject } from "../../base/json/json-object.js";
 import * as json from "../../base/json/json-schema.js";
 import type { Millis } from "../../base/units.js";
 import { getServerKey } from "../model/state.js";
 import {
   filterSafeMemberTags,
-  type ValidationResult,
+  type Validator,
   validateIp,
   validateNodeName,
   validatePort,
@@ -37,18 +36,11 @@ export function serializeEndpoint({ node, ip, port, weight, tags }: Omit<Service
 }
 
 /** Declares a stored value that must pass the same validation as a member's value. */
-export function validatedBy<T>(validate: (text: string) => ValidationResult<T>): json.Schema<T> {
+export function validatedBy<T>(validate: Validator<T>): json.Schema<T> {
   return json.unknown.transform((value) => validate(String(value)).value);
 }
 
 /** Returns the valid items among the first `max` of a list, or none if `saved` is not a list. */
 export function parseSavedList<T>(saved: unknown, item: json.Schema<T>, max: number): readonly T[] {
   return json.lenientArray(item, max).parse(saved) ?? [];
-}
-
-/**
- * Returns the objects among the first `max` items of an array, or none if `saved` is not an array.
- */
-export function parseSavedObjectList(saved: unknown, max: number) {
-  return Array.isArray(saved) ? saved.slice(0, max).filter(isObject) : [];
 }

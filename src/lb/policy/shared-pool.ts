@@ -2,12 +2,16 @@ import { compareStrings } from "../../base/text/compare-strings.js";
 import { pluralize } from "../../base/text/format-text.js";
 import type { Instant } from "../../base/units.js";
 import { assignAdminStates } from "./admin-states.js";
-import { type PoolContext, type PoolPolicy, recordActiveSafeguard } from "./pool-context.js";
+import {
+  isBefore,
+  type PoolContext,
+  type PoolPolicy,
+  recordActiveSafeguard,
+} from "./pool-context.js";
 import { correlatedFailureWindow, type PoolEntryTable } from "./pool-entries.js";
 import {
   compareEntriesByKey,
   type DownPoolEntry,
-  getPoolEntryEndpoint,
   isServerDown,
   type PoolEntry,
 } from "./pool-entry.js";
@@ -47,19 +51,20 @@ export class SharedPoolPolicy implements PoolPolicy {
     if (present > 0) this.#keepLastServer(ctx, departing, present);
     const isPanicking = this.#evaluateFailures(ctx, down, present);
     this.#limitHeld(ctx, present);
-    this.#releaseWhenStable(ctx, down, present, isPanicking);
+    const held = down.filter(({ state }) => state.name === "held");
+    if (isPanicking || held.length === 0) this.#recovery = undefined;
+    else this.#releaseWhenStable(ctx, held, present);
     if (present === 0) this.#keepLastServer(ctx, departing, present);
     entries.panicThreshold.observe(ctx.now, present + this.#countHeldFailures());
     this.#reportHolds(ctx, present);
-    const isVerified = assignAdminStates(ctx, entries);
-    entries.wasVerified = isVerified;
+    entries.wasVerified = assignAdminStates(ctx, entries);
     entries.listed = new Set(ctx.servers.keys());
     for (const { endpoint, state } of down) {
       if (state.failure.counted || !isOut(state)) continue;
       state.failure.counted = true;
       if (state.failure.reason !== "refused") ctx.flapped.add(endpoint.node);
     }
-    return isVerified;
+    return entries.wasVerified;
   }
 
   releaseHeld(now: Instant): readonly string[] {
@@ -70,9 +75,9 @@ export class SharedPoolPolicy implements PoolPolicy {
       else this.#entries.removeGracefully(now, entry);
     }
     this.#entries.panicThreshold.reset(
-      this.#entries.all().filter((entry) => !isServerDown(entry)).length,
+      this.#entries.all().filter(({ state }) => isUp(state)).length,
     );
-    return held.map(({ endpoint }) => endpoint.node).sort(compareStrings);
+    return held.map(({ node }) => node).sort(compareStrings);
   }
 
   serialize(now: Instant): unknown {
@@ -119,10 +124,8 @@ export class SharedPoolPolicy implements PoolPolicy {
     for (const entry of down) {
       const isSameIncident =
         (hasNewFailure || isolated) && now < entry.state.failure.at + correlatedFailureWindow;
-      if (!unconfirmed.has(entry)) entry.apply("release", now);
-      else if (!isPanicking) {
-        if (isNew(entry)) entry.apply("release", now);
-      } else if (!isOut(entry.state) || isSameIncident) entry.apply("hold", now);
+      if (!unconfirmed.has(entry) || (!isPanicking && isNew(entry))) entry.apply("release", now);
+      else if (isPanicking && (!isOut(entry.state) || isSameIncident)) entry.apply("hold", now);
     }
     return isPanicking;
   }
@@ -145,17 +148,11 @@ export class SharedPoolPolicy implements PoolPolicy {
    * Releases the held servers once enough others are present and the pool has been stable for
    * `settleLimit`.
    */
-  #releaseWhenStable(
-    { now, settleLimit }: PoolContext,
-    down: readonly DownPoolEntry[],
-    present: number,
-    isPanicking: boolean,
-  ): void {
-    const held = down.filter(({ state }) => state.name === "held");
+  #releaseWhenStable(ctx: PoolContext, held: readonly PoolEntry[], present: number): void {
+    const { now, settleLimit } = ctx;
     const counts = `${present} ${held.length}`;
-    if (isPanicking || held.length === 0) this.#recovery = undefined;
-    else if (this.#recovery?.counts !== counts) this.#recovery = { counts, end: now + settleLimit };
-    if (this.#recovery === undefined || now < this.#recovery.end) return;
+    if (this.#recovery?.counts !== counts) this.#recovery = { counts, end: now + settleLimit };
+    if (isBefore(ctx, this.#recovery.end)) return;
     this.#recovery = undefined;
     for (const entry of held) entry.apply("release", now);
   }
@@ -192,16 +189,14 @@ export class SharedPoolPolicy implements PoolPolicy {
     const held = this.#entries.held();
     if (held.length === 0) return;
     deadlines.push(panicThreshold.nextChange(now));
-    const restored = held
-      .filter(({ state }) => state.name === "restored")
-      .map(getPoolEntryEndpoint);
+    const restored = held.filter(({ state }) => state.name === "restored");
     if (restored.length > 0) {
       deadlines.push(restoreGraceUntil);
       const reason =
         "keeping previously configured servers until their members are rediscovered after the restart";
       recordActiveSafeguard(ctx, "warm-up", restored, reason, restoreGraceUntil);
     }
-    const left = held.filter(({ state }) => state.name === "retained").map(getPoolEntryEndpoint);
+    const left = held.filter(({ state }) => state.name === "retained");
     if (left.length > 0) {
       const reason =
         'all members have left; keeping the last servers until a member joins or you run "gossipd lb accept" (set allow_empty to allow an empty pool)';
@@ -212,24 +207,22 @@ export class SharedPoolPolicy implements PoolPolicy {
     for (const { state } of failed) {
       if (state.failure.reason === "vanished") deadlines.push(state.failure.at + guard.window);
     }
-    deadlines.push(this.#recovery?.end);
-    const endpoints = failed.map(getPoolEntryEndpoint);
     const releaseCondition =
       'until they recover or leave, enough other members join, or you run "gossipd lb accept"';
     if (ctx.isolated) {
       const reason =
         "this node cannot reach any other member; keeping all servers because its view of the cluster may be inaccurate";
-      recordActiveSafeguard(ctx, "isolated", endpoints, reason);
-    } else if (present === 0 && endpoints.length === 1) {
+      recordActiveSafeguard(ctx, "isolated", failed, reason);
+    } else if (present === 0 && failed.length === 1) {
       const reason = `no healthy members remain; keeping the last server ${releaseCondition}`;
-      recordActiveSafeguard(ctx, "last server", endpoints, reason);
+      recordActiveSafeguard(ctx, "last server", failed, reason);
     } else if (this.#recovery !== undefined) {
       const reason =
         "the pool has recovered from a mass failure; the failed servers will be removed once membership is stable";
-      recordActiveSafeguard(ctx, "mass loss", endpoints, reason, this.#recovery.end);
+      recordActiveSafeguard(ctx, "mass loss", failed, reason, this.#recovery.end);
     } else {
-      const reason = `${pluralize(endpoints.length, "server")} failed, leaving ${present} available, which is below the panic threshold of ${panicThreshold.valueAt(now)}; keeping failed servers ${releaseCondition}`;
-      recordActiveSafeguard(ctx, "mass loss", endpoints, reason);
+      const reason = `${pluralize(failed.length, "server")} failed, leaving ${present} available, which is below the panic threshold of ${panicThreshold.valueAt(now)}; keeping failed servers ${releaseCondition}`;
+      recordActiveSafeguard(ctx, "mass loss", failed, reason);
     }
   }
 }

@@ -1,4 +1,4 @@
-import { weakMemoize } from "../../base/collections.js";
+import { groupBy, weakMemoize } from "../../base/collections.js";
 import { compareStrings } from "../../base/text/compare-strings.js";
 import {
   type DesiredPool,
@@ -51,16 +51,16 @@ export class StateDiff {
   /** Returns the changes by pool, each after those that it depends on. */
   list(): readonly StateChange[] {
     const [from, to] = [this.#from, this.#to];
-    const hosts = [...new Set([...to.hosts.keys(), ...from.hosts.keys()])]
-      .filter((host) => from.hosts.get(host) !== to.hosts.get(host))
-      .map((id) => ({ kind: "host", pool: to.hosts.get(id) ?? from.hosts.get(id), id }) as const);
+    const hosts = [...new Set([...to.hosts.keys(), ...from.hosts.keys()])];
+    const moved = hosts.filter((host) => from.hosts.get(host) !== to.hosts.get(host));
+    const hostsByPool = groupBy(moved, (host) => to.hosts.get(host) ?? from.hosts.get(host));
     return [...new Set([...to.pools.keys(), ...from.services.keys()])].flatMap((pool) => {
       const [before, after] = [from.services.get(pool), to.services.get(pool)];
       const servers = this.#listServerChanges(pool);
       const removals = servers.filter((change) => this.isRemoval(change));
       const others = servers.filter((change) => !this.isRemoval(change));
       const changes: StateChange[] = [
-        ...hosts.flatMap((change) => (change.pool === pool ? { ...change, pool } : [])),
+        ...(hostsByPool.get(pool) ?? []).map((id) => ({ kind: "host", pool, id }) as const),
         // A pool should never be empty, and an exclusive pool must never have two primaries.
         ...(this.#exclusivePools.has(pool) ? [...removals, ...others] : [...others, ...removals]),
       ];

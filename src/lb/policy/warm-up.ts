@@ -15,10 +15,13 @@ export type WarmUpConfig = Pick<LbConfig, "settleTime" | "settleLimit">;
 export class WarmUpGate {
   readonly #config: WarmUpConfig;
   #start: Instant | undefined;
-  #stableSince = 0;
-  #joined = false;
-  /** Status and name of each member in the last view, as one text. */
+  /** The join status, and the status and name of each member, in the last view. */
   #seen = "";
+  /**
+   * Time at which the warm-up ends if membership stays stable. Undefined before joining and after
+   * the warm-up has ended.
+   */
+  deadline: Instant | undefined;
   /** Time at which the warm-up ended, or undefined while it lasts. */
   endedAt: Instant | undefined;
 
@@ -26,24 +29,16 @@ export class WarmUpGate {
     this.#config = config;
   }
 
-  /**
-   * Time at which the warm-up ends if membership stays stable. Undefined before joining and after
-   * the warm-up has ended.
-   */
-  get deadline(): Instant | undefined {
-    if (this.endedAt !== undefined || !this.#joined || this.#start === undefined) return undefined;
-    const { settleLimit, settleTime } = this.#config;
-    return Math.min(this.#stableSince + settleTime, this.#start + settleLimit);
-  }
-
-  update(now: Instant, view: Pick<MembershipView, "joined" | "members">): void {
+  update(now: Instant, { joined, members }: Pick<MembershipView, "joined" | "members">): void {
     if (this.endedAt !== undefined) return;
     this.#start ??= now;
-    const seen = JSON.stringify(view.members.map(({ name, status }) => `${status} ${name}`).sort());
-    if (seen !== this.#seen || view.joined !== this.#joined) this.#stableSince = now;
+    const { settleLimit, settleTime } = this.#config;
+    const seen = [joined, ...members.map(({ name, status }) => `${status} ${name}`).sort()].join();
+    if (seen !== this.#seen)
+      this.deadline = joined ? Math.min(now + settleTime, this.#start + settleLimit) : undefined;
     this.#seen = seen;
-    this.#joined = view.joined;
-    const { deadline } = this;
-    if (deadline !== undefined && now >= deadline) this.endedAt = now;
+    if (this.deadline === undefined || now < this.deadline) return;
+    this.endedAt = now;
+    this.deadline = undefined;
   }
 }
