@@ -1,9 +1,13 @@
 import { describe, expect, test } from "vitest";
+import { ParsedHaproxyConfig } from "../../src/lb/drivers/haproxy/config/parsed-config.js";
 import { parseServerLines } from "../../src/lb/drivers/haproxy/config/server-lines.js";
 import {
   type HaproxyPoolLayout,
   observeHaproxy,
 } from "../../src/lb/drivers/haproxy/runtime/observe.js";
+import { buildPoolLayouts } from "../../src/lb/drivers/haproxy/runtime/pool-layout.js";
+import { parseStatRows } from "../../src/lb/drivers/haproxy/runtime/responses.js";
+import { formatBlock } from "./support/haproxy-driver.js";
 
 const info =
   "Name: HAProxy\nVersion: 2.6.12\nPid: 17500\nUptime_sec: 3\nStart_time_sec: 1795294210";
@@ -130,9 +134,14 @@ describe("observeHaproxy: servers", () => {
   });
 
   test("assigns servers in a shared backend to their own pools", async () => {
-    const apiPool = { ...pool, pool: "api", lines: parseServerLines(["server a01 10.0.0.8:80"]) };
+    const blocks = [
+      formatBlock("users", "server s01 10.0.0.1:8080"),
+      formatBlock("api", "server a01 10.0.0.8:80"),
+    ];
+    const config = new ParsedHaproxyConfig(`backend web\n${blocks.join("")}`);
+    const locations = config.locatePools(["users", "api"], "haproxy.cfg", true);
     const states = [stateRow("a01", "10.0.0.8", 2, 0), stateRow("s01", "10.0.0.1", 2, 0)];
-    const { servers } = await observe(states, [], [pool, apiPool]);
+    const { servers } = await observe(states, [], [...buildPoolLayouts(locations, true)]);
     expect(servers.map((server) => [server.pool, server.name])).toEqual([
       ["api", "a01"],
       ["users", "s01"],
@@ -154,4 +163,12 @@ test.for([
 ] as const)("reports an error for %s", async ([, failing, response]) => {
   const socket = createSocket((command) => (command === failing ? response : undefined));
   await expect(observeHaproxy(socket, [pool])).rejects.toThrow("unexpected response");
+});
+
+test.for([
+  ["a quoted cell", 'web,"1,2","a,""b""",', { pxname: "web", last_chk: 'a,"b"', addr: "" }],
+  ["a truncated row", "web,1", { pxname: "", last_chk: "", addr: "" }],
+] as const)("parseStatRows reads %s, and leaves an absent column empty", ([, line, row]) => {
+  const response = `# pxname,skipped,last_chk,\n${line}`;
+  expect(parseStatRows(response, ["pxname", "last_chk", "addr"])).toEqual([row]);
 });

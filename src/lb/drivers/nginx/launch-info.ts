@@ -3,11 +3,14 @@ import { ignoreOperatorError } from "../../../base/errors.js";
 import type { Millis } from "../../../base/units.js";
 import { seesSameFile } from "../../../system/namespaces.js";
 import { getPathKind } from "../../../system/paths.js";
-import type { ProcessEntry } from "../../../system/processes.js";
-import type { Credentials } from "../../../system/trust.js";
 import type { NginxConfig } from "../../config/config.js";
 import { nodeFileSystem, resolveSymlinks } from "../../file/disk.js";
-import { acceptPath, acceptProgram, type ProxyProcess } from "../shared/process-locator.js";
+import {
+  acceptPath,
+  acceptProgram,
+  type ProxyLaunch,
+  type ProxyProcess,
+} from "../shared/process-locator.js";
 import { getBuildDefaults } from "./build-defaults.js";
 import { parseNginxConfig } from "./config-parser.js";
 import { isFileLoadedBy } from "./includes.js";
@@ -26,15 +29,7 @@ export interface NginxTarget extends Partial<Omit<NginxConfig, "kind">> {
  * unknown, or that was not given on the command line, is undefined. The environment is not among
  * them, because nginx overwrites it in /proc with the process title.
  */
-export interface NginxLaunchInfo {
-  /** The master process, or undefined if none was found. */
-  readonly process: ProcessEntry | undefined;
-  /** Why a process that may be the master was not used. */
-  readonly refusal?: string | undefined;
-  /** The user as whom to run nginx, or undefined for the user of this process. */
-  readonly runAs?: Credentials | undefined;
-  /** Path of the executable. */
-  readonly program?: string | undefined;
+export interface NginxLaunchInfo extends ProxyLaunch {
   readonly cwd?: string | undefined;
   /** Absolute path of the main config file. */
   readonly mainFile?: string | undefined;

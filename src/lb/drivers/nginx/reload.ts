@@ -5,10 +5,9 @@ import { OperatorError } from "../../../base/errors.js";
 import { formatDuration } from "../../../base/time/duration.js";
 import type { Millis } from "../../../base/units.js";
 import { probeUrl } from "../../../system/probe.js";
-import { isStillRunning } from "../../../system/processes.js";
-import { toFileSystemError } from "../../file/disk.js";
 import { quoteUntrusted, sanitizeLine } from "../../model/validation.js";
 import { ConfigRejectedError } from "../proxy-driver.js";
+import { signalMaster } from "../shared/process-locator.js";
 import { isFinalEmergency, listEmergencies } from "./error-messages.js";
 import { findNginxProcesses, isActiveWorker, type NginxProcesses } from "./processes.js";
 
@@ -48,12 +47,7 @@ export async function reloadNginx(
   const errorLog = (await stat(stderr).catch(() => undefined))?.isFile() ? stderr : configuredLog;
   // The log may not exist yet or may be unreadable.
   const logged = errorLog === undefined ? undefined : await stat(errorLog).catch(() => undefined);
-  if (!isStillRunning(before.master)) throw new OperatorError("nginx exited before the reload");
-  try {
-    process.kill(pid, "SIGHUP");
-  } catch (error) {
-    throw toFileSystemError(`cannot signal nginx (process ${pid}) to reload`, error);
-  }
+  signalMaster("nginx", before.master, "SIGHUP");
   const old = new Set(before.workers.map((worker) => worker.id));
   const deadline = performance.now() + timeout;
   for (;;) {

@@ -41,6 +41,7 @@ import {
   isTrustedUser,
   isWorldWritable,
 } from "../../../system/trust.js";
+import { toFileSystemError } from "../../file/disk.js";
 import { buildSearchPath } from "./run-program.js";
 
 /** A process that may be the proxy. */
@@ -57,6 +58,18 @@ export interface ProxyProcess {
   readonly args: readonly string[];
   readonly cwd: string | undefined;
   readonly executable: string | undefined;
+}
+
+/** The launch details that both drivers take from a proxy's process. */
+export interface ProxyLaunch {
+  /** The process that loads the config (the master, if any), or undefined if none is visible. */
+  readonly process: ProcessEntry | undefined;
+  /** Why a process that may be the proxy was not used. */
+  readonly refusal?: string | undefined;
+  /** The user as whom to run the proxy's executable, or undefined for the user of this process. */
+  readonly runAs?: Credentials | undefined;
+  /** Path of the executable, or undefined if it is unknown or must not be run. */
+  readonly program?: string | undefined;
 }
 
 /** A socket or PID file that the operator's configuration names. */
@@ -82,11 +95,7 @@ export interface ProxySearch<Launch> {
   readLaunch(process: ProxyProcess): Promise<Launch | undefined>;
 }
 
-export interface SearchResult<Launch> {
-  readonly launch?: Launch;
-  /** Why a process that may be the proxy was not used. */
-  readonly refusal?: string | undefined;
-}
+type SearchResult<Launch> = { readonly launch?: Launch } & Pick<ProxyLaunch, "refusal">;
 
 /** The setuid and setgid bits of a file mode. */
 const setIdBits = 0o6000;
@@ -228,10 +237,7 @@ export async function acceptProgram(
 }
 
 /** Returns a suffix for a validation error that explains how the validator differed from the proxy. */
-export function describeValidatorContext({
-  refusal,
-  runAs,
-}: Partial<Pick<ProxyProcess, "runAs">> & Pick<SearchResult<unknown>, "refusal">): string {
+export function describeValidatorContext({ refusal, runAs }: Omit<ProxyLaunch, "process">): string {
   const user = runAs && `validated as user ${runAs.uid}, who runs the proxy or owns its config`;
   return [user, refusal].map((note) => (note === undefined ? "" : ` (${note})`)).join("");
 }
@@ -289,6 +295,21 @@ export async function resolvePidFile(
   );
 }
 
+/** Sends the reload signal to a master, unless its PID may have been reused. Throws OperatorError. */
+export function signalMaster(
+  proxy: string,
+  master: Pick<ProcessEntry, "id" | "pid">,
+  signal: NodeJS.Signals,
+): void {
+  if (!isStillRunning(master))
+    throw new OperatorError(`cannot reload ${proxy}: process ${master.pid} has exited`);
+  try {
+    process.kill(master.pid, signal);
+  } catch (error) {
+    throw toFileSystemError(`cannot signal ${proxy} (process ${master.pid}) to reload`, error);
+  }
+}
+
 export async function readOwner(path: string): Promise<number | undefined> {
   return (await stat(path).catch(() => undefined))?.uid;
 }
@@ -299,7 +320,7 @@ const searchBackoff: BackoffRange = [seconds(1), minutes(1)];
  * Finds a process and caches the result for as long as that process runs. Unsuccessful searches are
  * retried with backoff.
  */
-export class ProcessLocator<Result extends { readonly process: ProcessEntry | undefined }> {
+export class ProcessLocator<Result extends ProxyLaunch> {
   readonly #search: () => Promise<Result>;
   readonly #now: () => Instant;
   #cached: Result | undefined;
@@ -322,14 +343,9 @@ export class ProcessLocator<Result extends { readonly process: ProcessEntry | un
     return this.#cached;
   }
 
-  /** Drops the cached result, so that the next call searches again. */
+  /** Drops the cached result and the backoff, when there is evidence that the process has changed. */
   forget(): void {
     this.#cached = undefined;
-  }
-
-  /** Allows an immediate search. Call this when there is evidence that the process has started. */
-  resetBackoff(): void {
     this.#failures = 0;
-    this.#nextSearchAt = Number.NEGATIVE_INFINITY;
   }
 }

@@ -4,10 +4,10 @@ import { ignoreOperatorError } from "../../../../base/errors.js";
 import type { Millis } from "../../../../base/units.js";
 import { isSameFile, seesSameFile, toProcPath } from "../../../../system/namespaces.js";
 import type { Environment } from "../../../../system/process-group.js";
-import { type ProcessEntry, readProcessEnvironment } from "../../../../system/processes.js";
+import { readProcessEnvironment } from "../../../../system/processes.js";
 import { readTextAnyEncoding } from "../../../../system/read-text.js";
 import { parseSocketTable, readSocketTable, tcpStates } from "../../../../system/socket-table.js";
-import { type Credentials, isProtectedPath, isTrustedUser } from "../../../../system/trust.js";
+import { isProtectedPath, isTrustedUser } from "../../../../system/trust.js";
 import { CachedFile } from "../../../file/disk.js";
 import {
   acceptPath,
@@ -15,6 +15,7 @@ import {
   findLocalPath,
   findProxy,
   type ProxyHandle,
+  type ProxyLaunch,
   type ProxyProcess,
   readOwner,
   readPidFile,
@@ -32,23 +33,12 @@ import { isHaproxyProcess } from "./process-table.js";
  *
  * Paths are as seen from this process, even if HAProxy runs in another container.
  */
-export interface HaproxyLaunchInfo {
-  /**
-   * The process that loads the config (the master, if there is one), or undefined if none is
-   * visible.
-   */
-  readonly process: ProcessEntry | undefined;
-  /** Why a process that may be HAProxy was not used. */
-  readonly refusal?: string | undefined;
-  /** The user as whom to validate, or undefined for the user of this process. */
-  readonly runAs?: Credentials | undefined;
+export interface HaproxyLaunchInfo extends ProxyLaunch {
   /**
    * The less privileged user who chose the paths that HAProxy uses: the user who launched it or, if
    * no process is visible, the owner of the managed file.
    */
   readonly untrustedUid?: number | undefined;
-  /** Path of the executable, or undefined if it is unknown or must not be run. */
-  readonly program?: string | undefined;
   /** Working directory, against which relative paths are resolved. */
   readonly directory: string;
   /** The config files and directories, in load order. */

@@ -102,7 +102,6 @@ export class HaproxyLaunchWatcher {
   async noteServingProcess(pid: number): Promise<void> {
     const master = this.launch.process;
     if (master !== undefined && (await findByInnerPid(master.pid, pid))) return;
-    this.#locator.resetBackoff();
     this.#locator.forget();
     await this.refresh();
   }
@@ -117,7 +116,7 @@ export class HaproxyLaunchWatcher {
     const { pidFile, statsSocket } = new ParsedHaproxyConfig(managed?.text ?? "", this.context);
     const readTime = async (path = "") => (await stat(path).catch(() => undefined))?.ctimeMs;
     const times = await Promise.all([pidFile, statsSocket].map(readTime));
-    if (!isDeepStrictEqual(times, this.#handleTimes)) this.#locator.resetBackoff();
+    if (!isDeepStrictEqual(times, this.#handleTimes)) this.#locator.forget();
     this.#handleTimes = times;
   }
 

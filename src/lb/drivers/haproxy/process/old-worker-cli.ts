@@ -9,7 +9,8 @@ import { OperatorError } from "../../../../base/errors.js";
 import { listTcpConnections } from "../../../../system/tcp-connections.js";
 import type { OldWorker, WorkerActivity, WorkerServer } from "../../shared/old-worker.js";
 import { destroyTcpConnections } from "../../shared/socket-workers.js";
-import { getShowInfoField, parseServerAddresses, parseStatRows } from "../runtime/responses.js";
+import { type BackendServer, parseServerStates } from "../runtime/observe.js";
+import { getShowInfoField, parseStatRows } from "../runtime/responses.js";
 import { type MasterSocket, WorkerNotFoundError } from "../runtime/sockets.js";
 
 /** What the configuration says about the requests that a worker routes. */
@@ -22,8 +23,6 @@ export interface WorkerRoutes {
   /** Whether {@link countsBusyClients} is true for any pool. */
   needsClientList(): boolean;
 }
-
-export type BackendServer = ReturnType<typeof parseServerAddresses>[number];
 
 /** A line of `show sess`. */
 interface Session {
@@ -91,7 +90,7 @@ export class CliOldWorker implements OldWorker {
     if (this.#listed !== undefined) return this.#listed.servers;
     const { isStopping, sessions } = await this.#readSnapshot();
     const [info = "", state] = (await this.#query(["show info", "show servers state"])) ?? [];
-    const all = state === undefined ? [] : parseServerAddresses(state);
+    const all = state === undefined ? [] : parseServerStates(state);
     if (!isStopping) return all;
     const used = new Set(sessions.map(({ backend, server }) => `${backend}/${server}`));
     const servers = all.filter((it) => !it.isInMaintenance || used.has(`${it.backend}/${it.name}`));

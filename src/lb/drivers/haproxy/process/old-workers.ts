@@ -20,11 +20,11 @@ import { canRouteTo } from "../config/backend-behavior.js";
 import { findEffectiveDirective, type ParsedHaproxyConfig } from "../config/parsed-config.js";
 import { freeSlotAddress } from "../config/server-lines.js";
 import type { HaproxyServer } from "../runtime/live-server.js";
-import type { HaproxyPoolLayout } from "../runtime/observe.js";
+import type { BackendServer, HaproxyPoolLayout } from "../runtime/observe.js";
 import { getShowInfoField } from "../runtime/responses.js";
 import type { HaproxyMasterState, MasterSocket } from "../runtime/sockets.js";
 import type { HaproxyEndpoints } from "./endpoints.js";
-import { type BackendServer, CliOldWorker, type WorkerRoutes } from "./old-worker-cli.js";
+import { CliOldWorker, type WorkerRoutes } from "./old-worker-cli.js";
 import { findMaster, listWorkers } from "./process-table.js";
 
 /** What is known about the servers of a worker that cannot list them. */
@@ -227,11 +227,11 @@ export function inferPoolServers(
   const candidates = [...servers, ...possible]
     .filter(({ node }) => node !== undefined)
     .sort((a, b) => Number(a.state === "maint") - Number(b.state === "maint"));
-  return selectCountedServers(candidates, current, config).map(
-    ({ pool, name, ip, port, state }) => {
-      return { pool, name, ip, port, isInMaintenance: state === "maint", isGuessed: !isObserved };
-    },
-  );
+  return selectCountedServers(candidates, current, config).map((server) => ({
+    ...server,
+    isInMaintenance: server.state === "maint",
+    isGuessed: !isObserved,
+  }));
 }
 
 function mergeUsage(

@@ -11,13 +11,13 @@ import { hasListeningSocket } from "../../../../system/listening-sockets.js";
 import { readInnerPid } from "../../../../system/namespaces.js";
 import { ignoresSignal } from "../../../../system/process-group.js";
 import {
-  isStillRunning,
   readProcessEntrySync,
   readProcessEnvironment,
   readProcessStartTime,
 } from "../../../../system/processes.js";
 import type { BalancerConfig } from "../../../config/config.js";
 import { ConfigRejectedError, ProxyBusyError, type ProxyDriverDeps } from "../../proxy-driver.js";
+import { signalMaster } from "../../shared/process-locator.js";
 import { listSectionServers } from "../config/declared-servers.js";
 import type { ParsedHaproxyConfig } from "../config/parsed-config.js";
 import { listBackendsWithoutSavedHealth } from "../config/reload-losses.js";
@@ -199,23 +199,14 @@ async function reloadViaSignal(
   master: number,
   deadline: Instant,
 ): Promise<number> {
-  const entry = readProcessEntrySync(master);
+  const id = readProcessEntrySync(master)?.id ?? "";
   // The master ignores the signal while it re-executes, for example when a rollback follows a
   // failed reload.
   while (ignoresSignal(master, "SIGUSR2") && options.now() < deadline) await sleep(pollInterval);
   const listPids = async () => (await listWorkers(master)).map(({ pid }) => pid);
   const before = await listPids();
   const initialWaitState = await readWaitState(master);
-  if (entry === undefined || !isStillRunning(entry))
-    throw new OperatorError(`cannot reload HAProxy: process ${master} has exited`);
-  try {
-    process.kill(master, "SIGUSR2");
-  } catch (error) {
-    throw new OperatorError(
-      `cannot signal HAProxy (process ${master}) to reload: ${getErrorMessage(error)}`,
-      { cause: error },
-    );
-  }
+  signalMaster("HAProxy", { pid: master, id }, "SIGUSR2");
   let previousCandidate: number | undefined;
   while (options.now() < deadline) {
     await sleep(pollInterval);

@@ -10,12 +10,12 @@ import {
   isIdle,
   toCurrentWorkerServer,
 } from "./live-server.js";
+import { parseServerStates } from "./observe.js";
 import {
   failureReplies,
   getShowInfoField,
   isSuccessReply,
   parseHaproxyProcessId,
-  parseServerAddresses,
 } from "./responses.js";
 import type { RuntimeApi } from "./sockets.js";
 
@@ -224,7 +224,7 @@ async function awaitAddressChanges(
   for (;;) {
     const servers = (await socket.send(stateCommands))
       .filter((response) => !failureReplies.notFound.test(response))
-      .flatMap(parseServerAddresses);
+      .flatMap(parseServerStates);
     const applied = new Set(
       servers.map(({ backend, name, ip, port }) =>
         formatSetAddressCommand(`${backend}/${name}`, ip, port),

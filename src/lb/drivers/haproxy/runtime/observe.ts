@@ -1,5 +1,4 @@
 import { normalizeIp } from "../../../../base/cluster/address.js";
-import { groupBy } from "../../../../base/collections.js";
 import { seconds } from "../../../../base/units.js";
 import { compareByPoolAndName } from "../../../model/state.js";
 import type { ServerLine } from "../config/server-lines.js";
@@ -24,10 +23,18 @@ export interface HaproxyPoolLayout {
   readonly backend: string;
   /** The pool's server lines in the file, which record the owner of each slot. */
   readonly lines: readonly ServerLine[];
-  /** Names of the backend's unmanaged servers, which are outside the pool's markers. */
+  /** Names of the servers outside the pool's markers, including those of other pools. */
   readonly unmanaged?: ReadonlySet<string>;
   /** Names of the static servers, which are inside the markers but belong to no member. */
   readonly statics?: ReadonlySet<string>;
+}
+
+/** A row of `show servers state`. */
+export interface BackendServer extends Omit<HaproxyServer, "pool" | "node" | "inUse"> {
+  readonly backend: string;
+  readonly backendId: string;
+  /** Unlike `state`, this includes maintenance that is inherited from a tracked server. */
+  readonly isInMaintenance: boolean;
 }
 
 /** Reads the live state of `pools` from the runtime API. Throws OperatorError. */
@@ -43,37 +50,27 @@ export async function observeHaproxy(
   const process = parseHaproxyProcessId(info);
   const isMissing = (state = ""): boolean => failureReplies.backendNotFound.test(state);
   const missingBackends = names.filter((_, index) => isMissing(states[index]));
-  const backends = states.flatMap((state) => {
-    const rows = isMissing(state) ? [] : parseServerStateRows(state, stateColumns);
-    const [first] = rows;
-    return first === undefined ? [] : { id: first.be_id, name: first.be_name, rows };
-  });
+  const listed = states.map((state) => (isMissing(state) ? [] : parseServerStates(state)));
   // `show stat` needs the backend's ID, because a name selects the frontend if both have the same
   // name.
-  const commands = backends.map(({ id }) => `show stat ${id} 4 -1`);
+  const commands = listed.flatMap(([first]) => (first ? `show stat ${first.backendId} 4 -1` : []));
   const [laterInfo = info, ...stats] =
     commands.length === 0 ? [] : await socket.send(["show info", ...commands]);
-  if (parseHaproxyProcessId(laterInfo) !== process) stats.length = 0;
-  const byBackend = new Map(
-    backends.map(({ name, rows }, index) => [name, parseServers(name, rows, stats[index] ?? "")]),
-  );
-  const poolsByBackend = groupBy(pools, ({ backend }) => backend);
-  const servers = pools.flatMap((pool) => {
-    const lines = new Map(pool.lines.map((line) => [line.name, line]));
-    const otherPoolServers = new Set(
-      poolsByBackend
-        .get(pool.backend)
-        ?.filter((sibling) => sibling !== pool)
-        .flatMap((sibling) => sibling.lines.map((line) => line.name)),
-    );
-    return (byBackend.get(pool.backend) ?? [])
-      .filter(({ name }) => !otherPoolServers.has(name) && pool.unmanaged?.has(name) !== true)
-      .map((server) => {
+  const isSameProcess = parseHaproxyProcessId(laterInfo) === process;
+  const statRows = isSameProcess ? stats.flatMap((stat) => parseStatRows(stat, statColumns)) : [];
+  const usage = new Map(statRows.map((row) => [`${row.pxname}/${row.svname}`, row]));
+  const byBackend = new Map(names.map((name, index) => [name, listed[index] ?? []]));
+  const servers = pools.flatMap(({ pool, backend, lines, statics, unmanaged }) => {
+    const byName = new Map(lines.map((line) => [line.name, line]));
+    return (byBackend.get(backend) ?? [])
+      .filter(({ name }) => unmanaged?.has(name) !== true)
+      .map(({ isInMaintenance: _, ...server }): HaproxyServer => {
         // The file determines a slot's owner, unless the live address differs from the file's.
-        const line = lines.get(server.name);
+        const line = byName.get(server.name);
         const node = line?.ip === server.ip && line.port === server.port ? line.node : undefined;
-        const isStatic = pool.statics?.has(server.name) === true;
-        return { ...server, pool: pool.pool, node, ...(isStatic && { isStatic }) };
+        const isStatic = statics?.has(server.name) === true;
+        const load = parseUsage(usage.get(`${backend}/${server.name}`));
+        return { ...server, ...load, pool, node, ...(isStatic && { isStatic }) };
       });
   });
   servers.sort(compareByPoolAndName);
@@ -111,15 +108,9 @@ const statColumns = [
 
 type StatRow = Readonly<Record<(typeof statColumns)[number], string>>;
 
-/** Combines a backend's rows from `show servers state` with the output of `show stat`. */
-function parseServers(
-  backend: string,
-  rows: readonly StateRow[],
-  stat: string,
-): readonly HaproxyServer[] {
-  const statRows = parseStatRows(stat, statColumns).filter(({ pxname }) => pxname === backend);
-  const stats = new Map(statRows.map((row) => [row.svname, row]));
-  return rows.flatMap((row): HaproxyServer | [] => {
+/** Parses `show servers state`, without the servers that have no address. Throws OperatorError. */
+export function parseServerStates(response: string): readonly BackendServer[] {
+  return parseServerStateRows(response, stateColumns).flatMap((row): BackendServer | [] => {
     const name = row.srv_name;
     const ip = normalizeIp(row.srv_addr);
     if (name === "" || ip === undefined) return [];
@@ -130,10 +121,10 @@ function parseServers(
     const isHeldDown = (admin & ~forced & (maintenanceStateMask | drainStateMask)) !== 0;
     const inService = (admin & adminStateBits.forcedDrain) === 0 ? "ready" : "drain";
     return {
-      pool: backend,
+      backend: row.be_name,
+      backendId: row.be_id,
       name,
       id: Number(row.srv_id),
-      node: undefined,
       ip,
       port: Number(row.srv_port),
       weight: Number(row.srv_uweight),
@@ -142,7 +133,7 @@ function parseServers(
       // The value 3 is CHK_RES_PASSED.
       ...(row.srv_check_result === "3" && { passesCheck: true }),
       unchangedFor: seconds(Number(row.srv_time_since_last_change)),
-      ...parseUsage(stats.get(name)),
+      isInMaintenance: (admin & maintenanceStateMask) !== 0,
       ...parseAgentCheck(row),
     };
   });

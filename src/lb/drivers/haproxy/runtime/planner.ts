@@ -40,12 +40,16 @@ export class HaproxyPlanner {
       missing && `${missing.pool}: the running HAProxy has no backend ${missing.backend}`;
     const runtime = planRuntimeUpdates(now, present, current, this.#drains);
     this.#drains = runtime.drains;
-    const reloads = planReloadOnlyUpdate(reloadPools, current);
+    const reloadPoolNames = new Set(reloadPools.map(({ pool }) => pool));
+    const drainWaits = current
+      .filter((it) => reloadPoolNames.has(it.pool) && it.state !== "ready" && !isIdle(it))
+      .map((server) => `${server.pool}/${server.name}: ${describeInFlight(server)}`);
     const oldWorkerWaits = [
       ...servers.flatMap(describeOldWorkerWait),
       ...describeMissingPools(servers),
     ];
-    const delays = [runtime, reloads].flatMap(({ recheckAfter }) => recheckAfter ?? []);
+    const delays = runtime.recheckAfter === undefined ? [] : [runtime.recheckAfter];
+    if (drainWaits.length > 0) delays.push(drainPollInterval);
     this.#oldWorkerWaitStart =
       oldWorkerWaits.length > 0 ? (this.#oldWorkerWaitStart ?? now) : undefined;
     if (this.#oldWorkerWaitStart !== undefined) {
@@ -54,8 +58,8 @@ export class HaproxyPlanner {
     }
     return {
       steps: runtime.steps,
-      reload: creation ?? runtime.reload ?? reloads.reload,
-      waits: [...new Set([...runtime.waits, ...reloads.waits, ...oldWorkerWaits])],
+      reload: creation ?? runtime.reload ?? findDifference(reloadPools, current),
+      waits: [...new Set([...runtime.waits, ...drainWaits, ...oldWorkerWaits])],
       recheckAfter: delays.length === 0 ? undefined : Math.min(...delays),
     };
   }
@@ -72,28 +76,18 @@ function describeOldWorkerWait(server: HaproxyServer): readonly string[] {
 }
 
 /**
- * Returns the plan for pools that are updated only through the config file, where any difference
- * needs a reload. `servers` are those of the current worker.
+ * Returns the reload reason for pools that are updated only through the config file, where any
+ * difference needs a reload. `servers` are those of the current worker.
  */
-function planReloadOnlyUpdate(
+function findDifference(
   pools: readonly PoolPlanInput[],
   servers: readonly HaproxyServer[],
-): ProxyPlan {
-  const names = new Set(pools.map(({ pool }) => pool));
-  const own = servers.filter(({ pool }) => names.has(pool));
-  const served = new Map(own.map((server) => [`${server.pool}/${server.name}`, server]));
-  const [reload] = pools.flatMap(({ pool, lines }) =>
+): string | undefined {
+  const served = new Map(servers.map((server) => [`${server.pool}/${server.name}`, server]));
+  const [first] = pools.flatMap(({ pool, lines }) =>
     lines.flatMap((line) => describeDifference(line, served.get(`${pool}/${line.name}`)) ?? []),
   );
-  const waits = own
-    .filter((server) => server.state !== "ready" && !isIdle(server))
-    .map((server) => `${server.pool}/${server.name}: ${describeInFlight(server)}`);
-  return {
-    steps: [],
-    reload,
-    waits,
-    recheckAfter: waits.length > 0 ? drainPollInterval : undefined,
-  };
+  return first;
 }
 
 function describeDifference(line: ServerLine, server?: HaproxyServer): string | undefined {

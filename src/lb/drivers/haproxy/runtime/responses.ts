@@ -1,6 +1,5 @@
 // HAProxy reports its state, the results of commands and configuration errors as text. This module
 // interprets it, so that a change in HAProxy's wording has to be handled in one place only.
-import { normalizeIp } from "../../../../base/cluster/address.js";
 import { OperatorError, type OperatorErrorCode } from "../../../../base/errors.js";
 import { sanitizeLine } from "../../../model/validation.js";
 
@@ -60,18 +59,6 @@ export const maintenanceStateMask = 0x01 | 0x02 | 0x20;
 
 /** The `srv_admin_state` bits that mean drain: forced by a command (8) or inherited (16). */
 export const drainStateMask = 0x08 | 0x10;
-
-/** Parses the servers' addresses from `show servers state`. */
-export function parseServerAddresses(response: string) {
-  const columns = ["be_name", "srv_name", "srv_addr", "srv_admin_state", "srv_port"] as const;
-  return parseServerStateRows(response, columns).map((row) => ({
-    backend: row.be_name,
-    name: row.srv_name,
-    ip: normalizeIp(row.srv_addr) ?? "",
-    port: Number(row.srv_port),
-    isInMaintenance: (Number(row.srv_admin_state) & maintenanceStateMask) !== 0,
-  }));
-}
 
 /**
  * Parses `show servers state`: a version line, a `#` header and space-separated rows. Throws
