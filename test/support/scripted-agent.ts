@@ -2,6 +2,7 @@ import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
+import { packageVersion } from "../../src/agent/config/package-version.js";
 import type { LbStatus } from "../../src/lb/report/status.js";
 import type { AgentEvent } from "../../src/observe/agent-event.js";
 import type { LocalAgentInfo, MemberInfo } from "../../src/observe/member-info.js";
@@ -150,7 +151,7 @@ function makeSelfInfo(name: string): LocalAgentInfo {
   return {
     name,
     address: "10.0.0.1:7946",
-    version: "0.1.0",
+    version: packageVersion,
     startedAt: new Date(Date.now() - 3 * 3_600_000).toISOString(),
     joined: true,
     settled: true,
