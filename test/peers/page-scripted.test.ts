@@ -511,6 +511,19 @@ test.for(["light", "dark"] as const)(
   },
 );
 
+test("keeps the agent's name visible beside the Disconnected label on a phone", async () => {
+  const scripted = new ScriptedAgent(fiveMembers());
+  const page = await open(scripted, { viewport: { width: 360, height: 700 } });
+  await page.waitForSelector(`.rows [data-member="web-1"]`);
+  await scripted.stop();
+  await page.waitForSelector('[data-connection="lost"]');
+  const name = await page.locator(".bar .of").boundingBox();
+  const label = await page.locator(".connection").boundingBox();
+  expect(name && label && label.x - name.x - name.width).toBeGreaterThanOrEqual(0);
+  expect(await page.evaluate(findClippedText)).toEqual([]);
+  await scripted.start();
+});
+
 test.for([12, 60, 200])(
   "does not clip any name among %i members at common widths",
   async (count) => {
