@@ -133,7 +133,7 @@ export class ChangeIsolator {
    * the text on disk. Throws OperatorError if not even the accepted state passes.
    */
   *select(desired: DesiredState, current: string, trial: ConfigTrial): Coroutine<SelectedConfig> {
-    if (this.#accepted === undefined) this.#setAccepted(inferRouting(desired, current));
+    if (this.#accepted === undefined) this.accept(inferRouting(desired, current));
     if (this.#groups.length > 0) this.#setGroups(this.#listCurrentGroups(this.#diff(desired)));
     let passed: DesiredState | undefined;
     for (let trials = 0; ; ) {
@@ -164,8 +164,9 @@ export class ChangeIsolator {
   }
 
   /** Records that the proxy has loaded the config for `state`, a result of {@link select}. */
-  accept(state: DesiredState): void {
-    if (state !== this.#accepted) this.#setAccepted(state);
+  accept(state: Routing): void {
+    if (state !== this.#accepted) this.#ctx.stateStore.write(acceptedKey, serializeRouting(state));
+    this.#accepted = state;
     if (this.#isInDoubt) this.#cache = new WeakMap();
     this.#isInDoubt = false;
   }
@@ -277,11 +278,6 @@ export class ChangeIsolator {
 
   #diff(to: DesiredState, from = this.#accepted): StateDiff {
     return new StateDiff(from ?? to, to, this.#exclusivePools);
-  }
-
-  #setAccepted(routing: Routing): void {
-    this.#accepted = routing;
-    this.#ctx.stateStore.write(acceptedKey, serializeRouting(routing));
   }
 
   #setGroups(groups: readonly WithheldGroup[]): void {

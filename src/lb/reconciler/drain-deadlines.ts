@@ -15,30 +15,27 @@ const maxDrains = 10_000;
  */
 const reloadWaitShare = 0.1;
 
-interface NodeDrain {
-  readonly request?: { readonly removeBy: Instant; readonly deadline: Instant };
-  /** Number of connections that were closed since the node was last in rotation. */
-  readonly closed: number;
-}
-
 /** Stores the deadline that was requested for each node's drain, and the result of enforcing it. */
 export class DrainDeadlines {
-  readonly #drains = new Map<string, NodeDrain>();
+  /** The requests by node. A server whose owner is unknown has none. */
+  readonly #requests = new Map<string | undefined, { removeBy: Instant; deadline: Instant }>();
+  /** Number of connections that were closed since each node was last in rotation. */
+  readonly #closed = new Map<string, number>();
 
   /** Sets the deadline of a node's drain. The latest request replaces any earlier one. */
   request(now: Instant, node: string, deadline: Instant): void {
     const removeBy = now + (deadline - now) * reloadWaitShare;
-    this.#update(node, { request: { removeBy, deadline } });
+    setLruEntry(this.#requests, node, { removeBy, deadline }, maxDrains);
   }
 
   hasDeadline(node: string): boolean {
-    return this.#drains.get(node)?.request !== undefined;
+    return this.#requests.has(node);
   }
 
   /** Returns the time by which the first of `nodes` must be out of rotation to meet its deadline. */
   removeBy(now: Instant, nodes: readonly (string | undefined)[]): Instant {
     return nodes.reduce((earliest, node) => {
-      const request = this.#find(node)?.request;
+      const request = this.#requests.get(node);
       const isCurrent = request !== undefined && now <= request.deadline;
       return isCurrent ? Math.min(earliest, request.removeBy) : earliest;
     }, Number.POSITIVE_INFINITY);
@@ -53,36 +50,29 @@ export class DrainDeadlines {
    * enforcing it would close requests that have only just started.
    */
   closeAt(node: string | undefined, removedAt: Instant, pool: PoolConfig): Instant {
-    const deadline = this.#find(node)?.request?.deadline;
+    const deadline = this.#requests.get(node)?.deadline;
     const applies =
       pool.drainLimit === undefined && deadline !== undefined && deadline >= removedAt;
     return applies ? deadline : removedAt + getDrainLimit(pool);
   }
 
   recordClosed(node: string, count: number): void {
-    this.#update(node, { closed: this.countClosed(node) + count });
+    setLruEntry(this.#closed, node, this.countClosed(node) + count, maxDrains);
   }
 
   countClosed(node: string): number {
-    return this.#drains.get(node)?.closed ?? 0;
+    return this.#closed.get(node) ?? 0;
   }
 
   /** Clears the drain records of the nodes that return to rotation between two desired states. */
   forgetReadmitted(before: DesiredState, after: DesiredState): void {
-    if (this.#drains.size === 0) return;
+    if (this.#requests.size + this.#closed.size === 0) return;
     const wasServing = listServingNodes(before);
     for (const node of listServingNodes(after)) {
-      if (!wasServing.has(node)) this.#drains.delete(node);
+      if (wasServing.has(node)) continue;
+      this.#requests.delete(node);
+      this.#closed.delete(node);
     }
-  }
-
-  #find(node: string | undefined): NodeDrain | undefined {
-    return node === undefined ? undefined : this.#drains.get(node);
-  }
-
-  #update(node: string, changes: Partial<NodeDrain>): void {
-    const drain = { closed: 0, ...this.#drains.get(node), ...changes };
-    setLruEntry(this.#drains, node, drain, maxDrains);
   }
 }
 

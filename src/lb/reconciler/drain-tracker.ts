@@ -116,11 +116,9 @@ export class DrainTracker {
 
   /** Records that the config file has been written for `desired`. */
   recordWrite(desired: DesiredState): void {
-    const written = indexServing(desired);
-    if (this.#written === undefined || [...written].join() !== [...this.#written].join())
-      this.#store.write(writtenKey, [...written]);
-    this.#written = written;
-    this.#setUnloaded(written);
+    this.#written = indexServing(desired);
+    this.#store.write(writtenKey, [...this.#written]);
+    this.#setUnloaded(this.#written);
   }
 
   /**
