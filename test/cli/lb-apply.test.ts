@@ -292,8 +292,12 @@ describe("lb apply", () => {
   });
 });
 
-async function waitForRetryExit({ directory }: LbFixture): Promise<void> {
+async function waitForRetryExit(
+  { directory }: LbFixture,
+  { shouldDismiss = false } = {},
+): Promise<void> {
   const pid = Number(readFileSync(join(directory, "state/retry.pid"), "utf8"));
+  if (shouldDismiss) rmSync(join(directory, "state/retry.pid"));
   await eventually("the background process exits", async () => !(await readProcessIdentity(pid)));
 }
 
@@ -335,7 +339,8 @@ test("as an event handler, lb apply removes a failed member whose service dies a
   expect(fixture.text).toContain(ips[1]);
   doomed.close();
   await eventually("the dead server is removed", () => !fixture.text.includes(ips[1]));
-  rmSync(join(fixture.directory, "state/retry.pid"));
+  // The process must not write to the directory while the fixture deletes it.
+  await waitForRetryExit(fixture, { shouldDismiss: true });
 });
 
 describe("an incomplete member list", () => {
