@@ -26,10 +26,8 @@ export class InterfaceAddressManager {
   readonly #cidr: string;
   readonly #configuredInterface: string | undefined;
   readonly #log: StructuredLogger;
-  /** The interfaces according to `ip`, if the last {@link refresh} had to run it. */
-  #reported: readonly LocalInterface[] = [];
-  /** The interface that was in use at the last {@link refresh}. */
-  #lastInterface: string | undefined;
+  /** The local interfaces as of the last {@link refresh}. */
+  #interfaces = listRunningInterfaces();
   /** Set while the kernel is made to send an announcement. Resolves to the failure, if any. */
   #probing: Promise<string | undefined> | undefined;
   #hasArping = true;
@@ -55,11 +53,13 @@ export class InterfaceAddressManager {
     return this.#findInterface()?.isLinkUp === false;
   }
 
-  /** Looks up the interface with `ip` if Node.js does not list it. Never rejects. */
+  /** Reads the interfaces again, with `ip` if Node.js does not list ours. Never rejects. */
   async refresh(): Promise<void> {
-    const isListed = listRunningInterfaces().some(({ name }) => name === this.#lastInterface);
-    this.#reported = isListed ? [] : ((await queryInterfaces()) ?? this.#reported);
-    this.#lastInterface = this.interface;
+    const { interface: ours } = this;
+    const running = listRunningInterfaces();
+    const isListed = running.some(({ name }) => name === ours);
+    // If both lookups fail, keep the previous result, because the address is probably still assigned.
+    this.#interfaces = isListed ? running : ((await queryInterfaces()) ?? this.#interfaces);
   }
 
   /** Adds the address to the interface. Rejects with OperatorError. */
@@ -76,6 +76,7 @@ export class InterfaceAddressManager {
   /** Removes the address if it is assigned. Rejects with OperatorError. */
   async remove(): Promise<void> {
     await this.#probing;
+    await this.refresh();
     let result: ProgramResult | undefined;
     for (const { cidr, name } of this.#listAssignments())
       result = await runIp("addr", "del", cidr, "dev", name);
@@ -144,27 +145,22 @@ export class InterfaceAddressManager {
     return failure === undefined;
   }
 
-  #listInterfaces(): readonly LocalInterface[] {
-    const running = listRunningInterfaces();
-    const names = new Set(running.map(({ name }) => name));
-    return [...running, ...this.#reported.filter(({ name }) => !names.has(name))];
-  }
-
   #listAssignments(): readonly { readonly name: string; readonly cidr: string }[] {
-    return this.#listInterfaces().flatMap(({ name, addresses }) =>
+    return this.#interfaces.flatMap(({ name, addresses }) =>
       addresses.filter((cidr) => cidr.startsWith(`${this.#ip}/`)).map((cidr) => ({ name, cidr })),
     );
   }
 
   #findInterface(): LocalInterface | undefined {
-    const all = this.#listInterfaces();
     const wanted = this.#configuredInterface ?? this.#listAssignments()[0]?.name;
-    if (wanted !== undefined) return all.find(({ name }) => name === wanted);
+    if (wanted !== undefined) return this.#interfaces.find(({ name }) => name === wanted);
     const containsAddress = (cidr: string): boolean => {
       const network = parseIpv4Network(cidr);
       return network !== undefined && isInNetwork(this.#ip, network);
     };
-    return all.find(({ name, addresses }) => name !== "lo" && addresses.some(containsAddress));
+    return this.#interfaces.find(
+      ({ name, addresses }) => name !== "lo" && addresses.some(containsAddress),
+    );
   }
 }
 

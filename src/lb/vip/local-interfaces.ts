@@ -8,24 +8,21 @@ export interface LocalInterface {
   readonly addresses: readonly string[];
 }
 
-let lastListed: readonly LocalInterface[] = [];
-
 /**
  * Returns the interfaces that Node.js lists, which are only those that have a carrier and an
- * address. Uses the previous result if the lookup fails, such as when file descriptors are exhausted.
+ * address. Returns none if the lookup fails, such as when file descriptors are exhausted.
  */
 export function listRunningInterfaces(): readonly LocalInterface[] {
   try {
-    lastListed = Object.entries(networkInterfaces()).map(([label, all = []]) => ({
+    return Object.entries(networkInterfaces()).map(([label, all = []]) => ({
       // An address with a label such as "eth0:1" is listed under that label.
       name: label.replace(/:.*/, ""),
       isLinkUp: true,
       addresses: all.flatMap(({ cidr }) => cidr ?? []),
     }));
   } catch {
-    // Keep the previous result, because the address is probably still assigned.
+    return [];
   }
-  return lastListed;
 }
 
 /** Parses the output of `ip addr show`, which includes the interfaces that Node.js omits. */
