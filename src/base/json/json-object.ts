@@ -9,11 +9,6 @@ export function isObject(value: unknown): value is Readonly<Record<string, unkno
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
-/** Returns `value` if it is a number in [`min`, `max`], and undefined otherwise. */
-export function asNumberInRange(value: unknown, min: number, max: number): number | undefined {
-  return typeof value === "number" && value >= min && value <= max ? value : undefined;
-}
-
 /** Parses JSON, returning undefined if `text` is invalid or nested too deeply. */
 export function tryParseJson(text: string): unknown {
   if (findExcessiveNesting(text) !== undefined) return undefined;
