@@ -1,4 +1,5 @@
 import { constants } from "node:os";
+import { setTimeout as sleep } from "node:timers/promises";
 import { getErrorMessage } from "../../base/errors.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
 import { OutputTailBuffer } from "../../system/output-tail.js";
@@ -52,6 +53,9 @@ export interface ScriptResult {
 /** How long to wait after SIGKILL for the output pipes to close before closing them forcibly. */
 const pipeGrace: Millis = seconds(1);
 
+/** How often to check whether a terminated process group has ended. No event reports that. */
+const groupPollInterval: Millis = 20;
+
 /**
  * Shell wrapper that runs the script with stderr redirected to stdout. Using a single pipe keeps
  * the two streams in the order in which they were written, as in Serf.
@@ -72,8 +76,8 @@ export class ScriptRun {
   readonly #tail = new OutputTailBuffer(maxOutputBytes);
   readonly #timerCancels: (() => void)[] = [];
   #isFinished = false;
-  /** Resolves when SIGKILL is sent. Undefined until `stop` is called. */
-  #killed: Promise<void> | undefined;
+  /** The last signal that `stop` has sent to the process group. */
+  #sentSignal: "SIGTERM" | "SIGKILL" | undefined;
 
   constructor(options: ScriptRunOptions) {
     const { cwd, environment, onTimeout, script, stdin, timeout } = options;
@@ -99,23 +103,25 @@ export class ScriptRun {
    * the pipe is closed. Idempotent.
    */
   stop(killGrace = defaultKillGrace): void {
-    if (this.#isFinished || this.#killed !== undefined) return;
-    this.child.signal("SIGTERM");
-    this.#killed = new Promise((resolve) => {
-      this.#setTimer(killGrace, () => {
-        this.child.signal("SIGKILL");
-        resolve();
-        this.#setTimer(pipeGrace, () => this.child.closeOutput());
-      });
+    if (this.#isFinished || this.#sentSignal !== undefined) return;
+    this.#signalGroup("SIGTERM");
+    this.#setTimer(killGrace, () => {
+      this.#signalGroup("SIGKILL");
+      this.#setTimer(pipeGrace, () => this.child.closeOutput());
     });
+  }
+
+  #signalGroup(signal: "SIGTERM" | "SIGKILL"): void {
+    this.#sentSignal = signal;
+    this.child.signal(signal);
   }
 
   async #waitForResult(): Promise<ScriptResult> {
     const { spawnError, signal, status } = await this.child.closed;
-    if (this.#killed !== undefined && this.child.signal(0)) await this.#killed;
+    while (this.#sentSignal === "SIGTERM" && this.child.signal(0)) await sleep(groupPollInterval);
     this.#isFinished = true;
     for (const cancel of this.#timerCancels) cancel();
-    const stopReason = this.#killed !== undefined ? "terminated by the agent" : undefined;
+    const stopReason = this.#sentSignal !== undefined ? "terminated by the agent" : undefined;
     return {
       output: this.#tail.bytes(),
       writtenBytes: this.#tail.total,
