@@ -55,7 +55,7 @@ function buildWarningMessages({ hostile, outside, trial }: HandlerTestReport) {
       'The script expands glob patterns in a tag value. Put the variable in double quotes ("$TAGS").',
     "value-split":
       split &&
-      `The script splits a tag value on spaces. Put the variable in double quotes ("$TAGS"), and read the tab-separated input with IFS="$(printf '\\t')" read -r NAME IP ROLE TAGS.`,
+      `The script splits a tag value on spaces. Put the variable in double quotes ("$TAGS"), and split the tab-separated input with cut -f or awk -F '\\t'.`,
     failed: failed && `The script failed: ${trial.failure}${explainFailure(trial)}`,
     "output-held":
       (timedOutAfterExit || trial.heldMillis >= heldOutputThreshold) &&
