@@ -25,7 +25,6 @@ import { isExclusivePool, selectCloseScope } from "../shared/removed-servers.js"
 import { isHandWritten, listBlockEntries } from "./blocks/block-entries.js";
 import { HaproxyConfigRenderer } from "./blocks/config-renderer.js";
 import { LineModeSelector } from "./blocks/line-mode.js";
-import { ReloadFallbacks } from "./blocks/reload-fallbacks.js";
 import { getBackendBehavior } from "./config/backend-behavior.js";
 import { computeEffectiveBinds, parseBindKey, rejectBindChanges } from "./config/binds.js";
 import { findPoolLocation, HaproxyConfigCache } from "./config/config-cache.js";
@@ -62,7 +61,6 @@ export class HaproxyDriver implements ProxyDriver {
   readonly #launchWatcher: HaproxyLaunchWatcher;
   readonly #endpoints: HaproxyEndpoints;
   readonly #configs: HaproxyConfigCache;
-  readonly #fallbacks: ReloadFallbacks;
   readonly #modes: LineModeSelector;
   readonly #renderer: HaproxyConfigRenderer;
   readonly #loaded: LoadedConfigTracker;
@@ -90,10 +88,8 @@ export class HaproxyDriver implements ProxyDriver {
     this.#launchWatcher = new HaproxyLaunchWatcher(config.file, now, settings);
     this.#endpoints = new HaproxyEndpoints(settings, this.#launchWatcher);
     this.#configs = new HaproxyConfigCache(config, this.#launchWatcher);
-    this.#fallbacks = new ReloadFallbacks(config, stateStore);
-    this.#modes = new LineModeSelector(settings, {
+    this.#modes = new LineModeSelector(config, settings, {
       configs: this.#configs,
-      fallbacks: this.#fallbacks,
       stateStore,
       hasRuntimeApi: (parsed) => this.#endpoints.querySocket(parsed) !== undefined,
       isRunning: () => this.#launchWatcher.launch.process !== undefined,
@@ -135,7 +131,7 @@ export class HaproxyDriver implements ProxyDriver {
       const { process } = observed;
       this.#process = process;
       if (config === undefined) return observed;
-      if (version !== undefined) this.#fallbacks.prune(version, this.#poolLocations);
+      if (version !== undefined) this.#modes.pruneFallbacks(version, this.#poolLocations);
       this.#version = version ?? "";
       const isOutdated =
         this.#loaded.get(process) === undefined &&
@@ -249,7 +245,7 @@ export class HaproxyDriver implements ProxyDriver {
     if (failures.size === 0 || config === undefined || !this.#loaded.has(process, config)) return;
     for (const location of this.#poolLocations) {
       const reason = failures.get(location.pool);
-      if (reason !== undefined) this.#fallbacks.add(config, location, this.#version, reason);
+      if (reason !== undefined) this.#modes.addFallback(location, this.#version, reason);
     }
     throw new RuntimeFallbackError(
       [...failures].map(([pool, reason]) => `${pool}: ${reason}`).join("; "),

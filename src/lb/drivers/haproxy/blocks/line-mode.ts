@@ -1,21 +1,26 @@
 import { weakMemoize } from "../../../../base/collections.js";
-import type { HaproxyConfig } from "../../../config/config.js";
+import * as json from "../../../../base/json/json-schema.js";
+import type { BalancerConfig, HaproxyConfig } from "../../../config/config.js";
+import { findPoolConfig } from "../../../config/service-pools.js";
 import type { ProxyObservation } from "../../../model/state.js";
 import type { StateStore } from "../../../model/state-store.js";
+import { hashText } from "../../../model/text-hash.js";
 import { recallKeptDefaults } from "../../shared/kept-defaults.js";
 import { getBackendBehavior } from "../config/backend-behavior.js";
 import { findPoolLocation, type HaproxyConfigCache } from "../config/config-cache.js";
-import type { ParsedHaproxyConfig, PoolLocation } from "../config/parsed-config.js";
+import {
+  listScopes,
+  type ParsedHaproxyConfig,
+  type PoolLocation,
+} from "../config/parsed-config.js";
 import {
   isDynamicLine,
   isSlot,
   type ServerLine,
   type ServerLineMode,
 } from "../config/server-lines.js";
-import type { ReloadFallbacks } from "./reload-fallbacks.js";
 
 interface LineModeDeps {
-  readonly fallbacks: Pick<ReloadFallbacks, "getReason">;
   readonly configs: Pick<HaproxyConfigCache, "locatePools">;
   readonly stateStore: StateStore;
   hasRuntimeApi(config: ParsedHaproxyConfig): boolean;
@@ -30,10 +35,26 @@ interface PoolMode {
   readonly reason?: string;
 }
 
-/** Decides how each pool is updated: in slots, dynamically, or ("named") only by reloads. */
+/** Why a pool is updated by reloads, and the circumstances in which the runtime API failed. */
+const fallbackSchema = json.object({
+  reason: json.string,
+  /** Hash of the settings that can make HAProxy refuse a command. */
+  settings: json.string,
+  version: json.string,
+});
+
+/**
+ * Decides how each pool is updated: in slots, dynamically, or ("named") only by reloads.
+ *
+ * A pool that the runtime API has failed to update falls back to reloads, also across restarts. It
+ * tries the runtime API again when HAProxy's version or the relevant settings change.
+ */
 export class LineModeSelector {
+  readonly #config: BalancerConfig;
   readonly #settings: HaproxyConfig;
   readonly #deps: LineModeDeps;
+  /** The pools that the file had at the last call of {@link pruneFallbacks}. */
+  #pools: ReadonlySet<string> = new Set();
   /**
    * Returns the value of `mode` that a pool keeps from an earlier release, if today's rules could
    * choose another. Switching would rename its servers and change its cookies. Memoised, because
@@ -51,7 +72,8 @@ export class LineModeSelector {
     return { mode: allowed.find((candidate) => candidate === name) };
   });
 
-  constructor(settings: HaproxyConfig, deps: LineModeDeps) {
+  constructor(config: BalancerConfig, settings: HaproxyConfig, deps: LineModeDeps) {
+    this.#config = config;
     this.#settings = settings;
     this.#deps = deps;
   }
@@ -67,6 +89,24 @@ export class LineModeSelector {
       const { reason } = this.#resolve(location);
       return reason === undefined ? [] : { pool: location.pool, reason };
     });
+  }
+
+  addFallback(location: PoolLocation, version: string, reason: string): void {
+    const fallback = { reason, settings: this.#hashSettings(location), version };
+    this.#deps.stateStore.write(getFallbackKey(location.pool), fallback);
+  }
+
+  /**
+   * Clears the failures of retired services, and those recorded for a different HAProxy version.
+   */
+  pruneFallbacks(version: string, locations: readonly PoolLocation[]): void {
+    const pools = new Set(locations.map(({ pool }) => pool));
+    for (const pool of new Set([...pools, ...this.#pools])) {
+      const record = fallbackSchema.parse(this.#deps.stateStore.read(getFallbackKey(pool)));
+      if (record !== undefined && (record.version !== version || !pools.has(pool)))
+        this.#deps.stateStore.write(getFallbackKey(pool), null);
+    }
+    this.#pools = pools;
   }
 
   #resolve(location: PoolLocation): PoolMode {
@@ -86,7 +126,7 @@ export class LineModeSelector {
     const isLimited = findLimitation(location, "slots") !== undefined;
     if (lines.some(isSlot)) return isLimited ? "slots" : undefined;
     // A pool that has fallen back to reloads returns to the runtime API when the cause is gone.
-    const hasFallenBack = this.#deps.fallbacks.getReason(location) !== undefined;
+    const hasFallenBack = this.#findFallback(location) !== undefined;
     return mode === "auto" && !isLimited && !hasFallenBack ? "reload" : undefined;
   }
 
@@ -103,10 +143,28 @@ export class LineModeSelector {
   }
 
   #findFailure(location: PoolLocation): string | undefined {
-    const { fallbacks, hasRuntimeApi, isRunning } = this.#deps;
+    const { hasRuntimeApi, isRunning } = this.#deps;
     if (isRunning() && !hasRuntimeApi(location.config))
       return "HAProxy has neither a stats socket nor a master socket";
-    return fallbacks.getReason(location);
+    return this.#findFallback(location);
+  }
+
+  /** Returns why the runtime API has failed for a pool, or undefined if it has not. */
+  #findFallback(location: PoolLocation): string | undefined {
+    const record = fallbackSchema.parse(this.#deps.stateStore.read(getFallbackKey(location.pool)));
+    return record && record.settings === this.#hashSettings(location) ? record.reason : undefined;
+  }
+
+  /**
+   * Hashes the balancer's settings, the `global` sections, and the backend with its defaults. Server
+   * lines are left out, because they change with the members.
+   */
+  #hashSettings({ config, pool, section }: PoolLocation): string {
+    const directives = [...config.listSections("global"), ...listScopes(section)]
+      .flatMap((scope) => scope.directives.map(({ words }) => words))
+      .filter(([keyword]) => keyword !== "server");
+    const options = findPoolConfig(this.#config, pool)?.serverOptions;
+    return hashText(JSON.stringify([this.#config.proxy, options, directives]));
   }
 }
 
@@ -118,4 +176,8 @@ function findLimitation(location: PoolLocation, mode: ServerLineMode): string | 
   if (mode === "dynamic" && prefersLowIds)
     return '"balance first" depends on the server order, which cannot be set through the runtime API';
   return undefined;
+}
+
+function getFallbackKey(pool: string): string {
+  return `reload fallback of ${pool}`;
 }
