@@ -12,7 +12,7 @@ import {
 import type { StateStore } from "../../model/state-store.js";
 import { matchLinesToMembers, type WrittenServer } from "../../model/unrecorded-lines.js";
 import type { ScaledPool } from "../../model/weights.js";
-import { applyKeptDefaults, type EarlierLines } from "../shared/kept-defaults.js";
+import { applyKeptDefaults, type EarlierLines } from "../shared/pool-scaler.js";
 import { renderUpstreamLines } from "./pool-lines.js";
 import {
   getCommentNode,

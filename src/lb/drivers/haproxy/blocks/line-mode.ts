@@ -5,7 +5,7 @@ import { findPoolConfig } from "../../../config/service-pools.js";
 import type { ProxyObservation } from "../../../model/state.js";
 import type { StateStore } from "../../../model/state-store.js";
 import { hashText } from "../../../model/text-hash.js";
-import { recallKeptDefaults } from "../../shared/kept-defaults.js";
+import { recallKeptDefaults } from "../../shared/pool-scaler.js";
 import { getBackendBehavior } from "../config/backend-behavior.js";
 import { findPoolLocation, type HaproxyConfigCache } from "../config/config-cache.js";
 import {

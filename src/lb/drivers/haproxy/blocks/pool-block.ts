@@ -4,7 +4,7 @@ import { findPoolConfig } from "../../../config/service-pools.js";
 import { type DesiredPool, getServerKey, type LiveServer } from "../../../model/state.js";
 import type { StateStore } from "../../../model/state-store.js";
 import type { ScaledPool } from "../../../model/weights.js";
-import { applyKeptDefaults, type EarlierLines } from "../../shared/kept-defaults.js";
+import { applyKeptDefaults, type EarlierLines } from "../../shared/pool-scaler.js";
 import { honoursDisabled } from "../config/backend-behavior.js";
 import { getPoolServerDefaults, listSectionServers } from "../config/declared-servers.js";
 import { formatOwnedNames } from "../config/owned-lines.js";
