@@ -9,6 +9,7 @@ import {
   type PoolLocation,
 } from "../../src/lb/drivers/haproxy/config/parsed-config.js";
 import type { ServerLineMode } from "../../src/lb/drivers/haproxy/config/server-lines.js";
+import { PoolScaler } from "../../src/lb/drivers/shared/pool-scaler.js";
 import { connectOnlyTransport, plainTcpTransport } from "../../src/lb/health-check.js";
 import type { DesiredServer, LiveServer } from "../../src/lb/model/state.js";
 import { createMemoryStore, sampleBalancer } from "./support/samples.js";
@@ -59,9 +60,18 @@ function renderAll(text: string, servers: readonly DesiredServer[], scenario: Sc
   const staticServers = listStaticServers(location).filter(({ line }) => keep.includes(line));
   const sample = sampleBalancer();
   const pools = sample.pools.map((pool) => ({ ...pool, weight: undefined, serverOptions }));
+  const config = { ...sample, pools };
+  const stateStore = createMemoryStore();
+  const scaler = new PoolScaler(config, stateStore);
   const request = {
-    ...{ config: { ...sample, pools }, location, kind, served },
-    ...{ slots: 1, canShrink: false, stateStore: createMemoryStore() },
+    config,
+    location,
+    kind,
+    served,
+    slots: 1,
+    canShrink: false,
+    stateStore,
+    scaler,
   };
   return renderPoolBlock({ name: "web", servers, staticServers }, request).lines;
 }

@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 import { renderPoolBlock } from "../../src/lb/drivers/haproxy/blocks/pool-block.js";
 import { ParsedHaproxyConfig } from "../../src/lb/drivers/haproxy/config/parsed-config.js";
 import type { ServerLineMode } from "../../src/lb/drivers/haproxy/config/server-lines.js";
+import { PoolScaler } from "../../src/lb/drivers/shared/pool-scaler.js";
 import { createMemoryStore, sampleBalancer, sampleDesiredState } from "./support/samples.js";
 
 /**
@@ -27,6 +28,7 @@ function renderFirstLine(
     slots: 1,
     canShrink: false,
     stateStore,
+    scaler: new PoolScaler(config, stateStore),
   };
   const all = sampleDesiredState({ web1: "ready" }).pools.flatMap(
     (pool) => renderPoolBlock(pool, request).lines,

@@ -49,6 +49,16 @@ export function findManagedBlocks(
   });
 }
 
+/** Like {@link findManagedBlocks}, but returns only each block's trimmed lines, by name. */
+export function readTrimmedBlocks(
+  text: string,
+  pools: readonly string[],
+  options: MarkerOptions,
+): Map<string, readonly string[]> {
+  const blocks = findManagedBlocks(text, pools, options);
+  return new Map(blocks.map(({ name, lines }) => [name, lines.map((line) => line.trim())]));
+}
+
 /**
  * Replaces the contents of the given blocks and preserves every other byte. The new lines take
  * their indentation and line ending from the begin marker. Throws in the same cases as {@link

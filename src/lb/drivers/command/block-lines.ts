@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from "node:util";
 import { formatHostPort, normalizeIp } from "../../../base/cluster/address.js";
 import { formatBlockRecord, parseBlockRecord } from "../../blocks/block-record.js";
-import { findManagedBlocks } from "../../blocks/marker.js";
+import { readTrimmedBlocks } from "../../blocks/marker.js";
 import type { BalancerConfig, GenericProxyConfig } from "../../config/config.js";
 import { findPoolConfig } from "../../config/service-pools.js";
 import {
@@ -125,12 +125,7 @@ export class CommandBlockLines {
   #readBlocks(text: string): ReadonlyMap<string, readonly string[]> {
     const { file, pools } = this.#config;
     const names = pools.map(({ name }) => name);
-    return new Map(
-      findManagedBlocks(text, names, { file }).map(({ name, lines }) => [
-        name,
-        lines.map((line) => line.trim()),
-      ]),
-    );
+    return readTrimmedBlocks(text, names, { file });
   }
 }
 

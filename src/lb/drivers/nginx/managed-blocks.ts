@@ -5,10 +5,9 @@ import type { Millis } from "../../../base/units.js";
 import { isRecordLine, stripBlockRecords } from "../../blocks/block-record.js";
 import {
   copyManagedBlocks,
-  findManagedBlocks,
   formatMarkers,
   listBlockNames,
-  type ManagedBlock,
+  readTrimmedBlocks,
   replaceManagedBlocks,
 } from "../../blocks/marker.js";
 import { requireServicePools } from "../../blocks/service-markers.js";
@@ -19,8 +18,9 @@ import { servicesBlock } from "../../model/block-names.js";
 import type { DesiredPool, DesiredState, LiveServer, StaticServer } from "../../model/state.js";
 import type { StateStore } from "../../model/state-store.js";
 import { computeShortHash } from "../../model/text-hash.js";
+import { PoolScaler } from "../shared/pool-scaler.js";
 import { flattenDirectives, parseNginxConfig } from "./config-parser.js";
-import { listStaticServers, type PoolBlock, renderPoolBlock } from "./pool-block.js";
+import { listStaticServers, renderPoolBlock } from "./pool-block.js";
 import {
   isMemberLine,
   listPreservedLines,
@@ -56,22 +56,20 @@ export class NginxManagedBlocks {
    * them changes the file's timestamps, but not this time. It is on the wall clock, as they are.
    */
   unchangedSince: Millis = Number.POSITIVE_INFINITY;
+  readonly scaler: PoolScaler;
   #noted: { readonly text: string; readonly hash: string | undefined } | undefined;
   readonly #config: BalancerConfig;
   readonly #generationUrl: string | undefined;
   readonly #pools: readonly string[];
   /** The managed blocks other than those of the pools. */
   readonly #otherBlocks: readonly string[];
-  readonly #stateStore: StateStore;
-  /** The weight scale with which each pool was last rendered. */
-  readonly #scales = new Map<string, PoolBlock["toNominalWeight"]>();
 
   constructor(config: BalancerConfig, generationUrl: string | undefined, stateStore: StateStore) {
     this.#config = config;
     this.#generationUrl = generationUrl;
     this.#pools = config.pools.map(({ name }) => name);
     this.#otherBlocks = config.services ? [generationBlock, servicesBlock] : [generationBlock];
-    this.#stateStore = stateStore;
+    this.scaler = new PoolScaler(config, stateStore);
   }
 
   async render(
@@ -80,19 +78,23 @@ export class NginxManagedBlocks {
     getNeighbours: (pool: string) => UpstreamNeighbours,
   ): Promise<string> {
     const { file, template } = this.#config;
-    for (const pool of this.#scales.keys()) if (this.#isService(pool)) this.#scales.delete(pool);
-    const renderPools = (existing: BlockLines): BlockLines =>
-      new Map(
-        desired.pools.map((pool) => [
-          pool.name,
-          this.#renderPool(pool, existing.get(pool.name) ?? [], getNeighbours(pool.name)),
-        ]),
-      );
+    this.scaler.forget((pool) => this.#isService(pool));
+    const renderPool = (pool: DesiredPool, current: readonly string[] = []): readonly string[] => {
+      const neighbours = getNeighbours(pool.name);
+      return renderPoolBlock(pool, {
+        config: this.#config,
+        scaler: this.scaler,
+        neighbours,
+        current,
+      });
+    };
+    const renderPools = (existing: BlockLines | undefined): BlockLines =>
+      new Map(desired.pools.map((pool) => [pool.name, renderPool(pool, existing?.get(pool.name))]));
     if (template !== undefined) {
       // The previous output has a block for each pool whose lines came from gossipd.
       const options = { file, optional: this.#pools };
-      const blocks = runIgnoringOperatorError(() => findManagedBlocks(current ?? "", [], options));
-      return await this.#renderTemplate(template, desired, renderPools(trimBlocks(blocks ?? [])));
+      const blocks = runIgnoringOperatorError(() => readTrimmedBlocks(current ?? "", [], options));
+      return await this.#renderTemplate(template, desired, renderPools(blocks));
     }
     if (current === undefined) {
       throw new OperatorError(
@@ -133,7 +135,7 @@ export class NginxManagedBlocks {
     );
     const text = await renderTemplate({ template, desired, lines, generation });
     // A template that formats its own server lines uses the nominal weights.
-    if (!text.includes(ownLineSuffix)) this.#scales.clear();
+    if (!text.includes(ownLineSuffix)) this.scaler.forget(() => true);
     if (services !== undefined)
       requireServicePools(desired, [...this.#readPools(text).keys()], template, "upstream");
     return text;
@@ -214,27 +216,9 @@ export class NginxManagedBlocks {
     );
   }
 
-  /** Adds the server's weight on the scale of the desired state. */
-  withNominalWeight(server: LiveServer): LiveServer {
-    const convert = this.#scales.get(server.pool);
-    return convert === undefined ? server : { ...server, nominalWeight: convert(server) };
-  }
-
-  #renderPool(
-    pool: DesiredPool,
-    current: readonly string[],
-    neighbours: UpstreamNeighbours,
-  ): readonly string[] {
-    const request = { config: this.#config, stateStore: this.#stateStore, neighbours, current };
-    const { lines, record, toNominalWeight } = renderPoolBlock(pool, request);
-    this.#scales.set(pool.name, toNominalWeight);
-    // Services came with today's defaults and have no hand-written lines, so they need no record.
-    return this.#isService(pool.name) ? lines : [...lines, ...record];
-  }
-
   /** Returns the blocks of the configured pools, and those of `optional` that `text` has. */
   #readBlocks(text: string, optional = this.#otherBlocks): Map<string, readonly string[]> {
-    return trimBlocks(findManagedBlocks(text, this.#pools, { file: this.#config.file, optional }));
+    return readTrimmedBlocks(text, this.#pools, { file: this.#config.file, optional });
   }
 
   /**
@@ -248,7 +232,7 @@ export class NginxManagedBlocks {
     const names = [...upstreams.map(({ args }) => args[0] ?? ""), ...listBlockNames(text)];
     const pools = [...this.#pools, ...new Set(names.filter((name) => this.#isService(name)))];
     const required = template === undefined ? this.#pools : [];
-    const blocks = trimBlocks(findManagedBlocks(text, required, { file, optional: pools }));
+    const blocks = readTrimmedBlocks(text, required, { file, optional: pools });
     return new Map(
       pools.map((pool) => [pool, blocks.get(pool) ?? extractUpstreamLines(text, pool, config)]),
     );
@@ -257,8 +241,4 @@ export class NginxManagedBlocks {
   #isService(pool: string): boolean {
     return getServiceName(this.#config, pool) !== undefined;
   }
-}
-
-function trimBlocks(blocks: readonly ManagedBlock[]): Map<string, readonly string[]> {
-  return new Map(blocks.map(({ name, lines }) => [name, lines.map((line) => line.trim())]));
 }

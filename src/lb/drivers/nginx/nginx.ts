@@ -106,7 +106,9 @@ export class NginxDriver implements ProxyDriver {
         error: undefined,
         process,
         isOutdated: loaded.isOutdated === true,
-        servers: servers.map((it) => this.#blocks.withNominalWeight(it)).sort(compareByPoolAndName),
+        servers: servers
+          .map((it) => this.#blocks.scaler.addNominalWeight(it))
+          .sort(compareByPoolAndName),
         oldWorkers: workers.filter((worker) => !isActiveWorker(worker)).length,
         loaded,
       };

@@ -2,17 +2,15 @@ import { formatHostPort } from "../../../base/cluster/address.js";
 import { compareStrings } from "../../../base/text/compare-strings.js";
 import { formatBlockRecord, isRecordLine, parseBlockRecord } from "../../blocks/block-record.js";
 import type { BalancerConfig, PoolConfig } from "../../config/config.js";
-import { findPoolConfig } from "../../config/service-pools.js";
+import { findPoolConfig, getServiceName } from "../../config/service-pools.js";
 import {
   type DesiredPool,
   getServerKey,
   receivesTraffic,
   type StaticServer,
 } from "../../model/state.js";
-import type { StateStore } from "../../model/state-store.js";
 import { matchLinesToMembers, type WrittenServer } from "../../model/unrecorded-lines.js";
-import type { ScaledPool } from "../../model/weights.js";
-import { applyKeptDefaults, type EarlierLines } from "../shared/pool-scaler.js";
+import type { EarlierLines, PoolScaler } from "../shared/pool-scaler.js";
 import { renderUpstreamLines } from "./pool-lines.js";
 import {
   getCommentNode,
@@ -35,13 +33,7 @@ interface PoolBlockRequest {
   readonly neighbours: UpstreamNeighbours;
   /** The block's present lines, with its record. */
   readonly current: readonly string[];
-  readonly stateStore: StateStore;
-}
-
-export interface PoolBlock extends Pick<ScaledPool, "toNominalWeight"> {
-  /** The lines of the managed block, without its record. */
-  readonly lines: readonly string[];
-  readonly record: readonly string[];
+  readonly scaler: PoolScaler;
 }
 
 /** nginx has no limit on weights. This one only keeps their sum far from overflowing. */
@@ -50,13 +42,13 @@ const maxWeight = 1_000_000;
 /** The options that version 0.1 wrote if the pool had no `server_options`. */
 const firstDefaultOptions: readonly string[] = ["max_fails=1", "fail_timeout=2s"];
 
-/** Renders a pool's managed block. */
-export function renderPoolBlock(pool: DesiredPool, request: PoolBlockRequest): PoolBlock {
-  const { config, current, neighbours } = request;
+/** Renders a pool's managed block, with its record. */
+export function renderPoolBlock(pool: DesiredPool, request: PoolBlockRequest): readonly string[] {
+  const { config, current, neighbours, scaler } = request;
   const serverOptions = findPoolConfig(config, pool.name)?.serverOptions ?? "";
   const previous = parseBlockRecord(current);
   const parseOptionsWeight = (options: string) => parseWeight(splitOptions(options));
-  const { kept, ...scaled } = applyKeptDefaults(config, request.stateStore, pool, {
+  const { kept, scaled } = scaler.scale(pool, {
     record: previous,
     hasOtherPools: neighbours.hasOtherPools,
     neighbourWeights: neighbours.weights,
@@ -69,19 +61,18 @@ export function renderPoolBlock(pool: DesiredPool, request: PoolBlockRequest): P
   });
   // A template writes the whole file, so no present line is preserved.
   const preserved = config.template === undefined ? current.filter((it) => !isRecordLine(it)) : [];
+  const lines = renderUpstreamLines(scaled, kept.options?.join(" ") ?? serverOptions, preserved);
+  // Services came with today's defaults and have no hand-written lines, so they need no record.
+  if (getServiceName(config, pool.name) !== undefined) return lines;
   const members = pool.servers.filter(receivesTraffic);
+  // A block in which gossipd has no line yet stays as it is.
+  if (previous === undefined && members.length === 0) return lines;
   const adopted = members.flatMap(({ inheritedOptions, node }) => {
     if (inheritedOptions === undefined) return [];
     const inherited = parseOptionsWeight(inheritedOptions);
     return inherited === undefined ? node : `${node}/${inherited}`;
   });
-  // A block in which gossipd has no line yet stays as it is.
-  const hasRecord = previous !== undefined || members.length > 0;
-  return {
-    lines: renderUpstreamLines(scaled.pool, kept.options?.join(" ") ?? serverOptions, preserved),
-    record: hasRecord ? formatBlockRecord({ kept, owns: [], adopted }) : [],
-    toNominalWeight: scaled.toNominalWeight,
-  };
+  return [...lines, ...formatBlockRecord({ kept, owns: [], adopted })];
 }
 
 /**

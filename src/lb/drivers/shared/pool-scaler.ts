@@ -7,7 +7,7 @@ import {
 } from "../../blocks/block-record.js";
 import type { BalancerConfig } from "../../config/config.js";
 import { findPoolConfig, getServiceName } from "../../config/service-pools.js";
-import type { DesiredPool } from "../../model/state.js";
+import type { DesiredPool, LiveServer } from "../../model/state.js";
 import type { StateStore } from "../../model/state-store.js";
 import type { WrittenServer } from "../../model/unrecorded-lines.js";
 import {
@@ -44,35 +44,65 @@ interface BlockFacts extends Omit<WeightContext, "settings" | "keptWeight"> {
   select(found: KeptDefaults): KeptDefaults;
 }
 
-/**
- * Finds the defaults that a pool keeps in its record, its lines or the saved state, and converts its
- * weights to the proxy's scale with them.
- */
-export function applyKeptDefaults(
-  config: BalancerConfig,
-  store: StateStore,
-  pool: DesiredPool,
-  block: BlockFacts,
-): ScaledPool & { readonly kept: KeptDefaults } {
-  const { weight, weightTag = "" } = findPoolConfig(config, pool.name) ?? {};
-  // Scaling each of several pools in one backend would change their shares of the traffic.
-  const fixedWeight = weight ?? (block.hasOtherPools ? defaultWeight : undefined);
-  const context = { ...block, settings: { weight: fixedWeight, weightTag } };
-  const inferDefaults = (): KeptDefaults => {
-    const firstDefaults = { weight: defaultWeight, options: block.firstOptions };
-    const recalled = recallKeptDefaults(store, pool.name, firstDefaults);
-    const lines = block.readEarlierLines();
-    if (lines === undefined) return recalled;
-    if (lines.written.length === 0) return { ...lines, weight: recalled.weight };
-    return { ...lines, weight: inferKeptWeight(pool, context, lines.written, lines.mayBeNominal) };
-  };
-  // Services came with today's defaults.
-  const isService = getServiceName(config, pool.name) !== undefined;
-  const found = block.record?.kept ?? (isService ? {} : inferDefaults());
-  const kept = { weight: weight === undefined ? found.weight : undefined, ...block.select(found) };
-  const [line] = formatBlockRecord({ kept, owns: [], adopted: [] });
-  if (!isService && store.read(getKey(pool.name)) !== line) store.write(getKey(pool.name), line);
-  return { ...scalePoolWeights(pool, { ...context, keptWeight: kept.weight }), kept };
+/** Converts the weights of a balancer's pools to the proxy's scale, and back. */
+export class PoolScaler {
+  readonly #config: BalancerConfig;
+  readonly #store: StateStore;
+  /** The scale with which each pool was last rendered. */
+  readonly #scales = new Map<string, ScaledPool>();
+
+  constructor(config: BalancerConfig, store: StateStore) {
+    this.#config = config;
+    this.#store = store;
+  }
+
+  /**
+   * Finds the defaults that a pool keeps in its record, its lines or the saved state, and converts
+   * its weights with them.
+   */
+  scale(pool: DesiredPool, block: BlockFacts): { scaled: DesiredPool; kept: KeptDefaults } {
+    const { weight, weightTag = "" } = findPoolConfig(this.#config, pool.name) ?? {};
+    // Scaling each of several pools in one backend would change their shares of the traffic.
+    const fixedWeight = weight ?? (block.hasOtherPools ? defaultWeight : undefined);
+    const context = { ...block, settings: { weight: fixedWeight, weightTag } };
+    const inferDefaults = (): KeptDefaults => {
+      const firstDefaults = { weight: defaultWeight, options: block.firstOptions };
+      const recalled = recallKeptDefaults(this.#store, pool.name, firstDefaults);
+      const lines = block.readEarlierLines();
+      if (lines === undefined) return recalled;
+      if (lines.written.length === 0) return { ...lines, weight: recalled.weight };
+      return {
+        ...lines,
+        weight: inferKeptWeight(pool, context, lines.written, lines.mayBeNominal),
+      };
+    };
+    // Services came with today's defaults.
+    const isService = getServiceName(this.#config, pool.name) !== undefined;
+    const found = block.record?.kept ?? (isService ? {} : inferDefaults());
+    const kept = {
+      weight: weight === undefined ? found.weight : undefined,
+      ...block.select(found),
+    };
+    const key = getKey(pool.name);
+    const [line] = formatBlockRecord({ kept, owns: [], adopted: [] });
+    if (!isService && this.#store.read(key) !== line) this.#store.write(key, line);
+    const scale = scalePoolWeights(pool, { ...context, keptWeight: kept.weight });
+    this.#scales.set(pool.name, scale);
+    return { scaled: scale.pool, kept };
+  }
+
+  /** Forgets the scales of the matching pools, whose weights then count as nominal. */
+  forget(matches: (pool: string) => boolean): void {
+    for (const pool of this.#scales.keys()) if (matches(pool)) this.#scales.delete(pool);
+  }
+
+  /** Adds the server's weight on the scale of the desired state. */
+  addNominalWeight(server: LiveServer): LiveServer {
+    const scale = this.#scales.get(server.pool);
+    // The new property comes first, because V8 in Node.js 20 creates a separate hidden class for
+    // every object that gains a property after a spread. That dominates the cost of a poll.
+    return scale ? { nominalWeight: scale.toNominalWeight(server), ...server } : server;
+  }
 }
 
 /**

@@ -16,6 +16,7 @@ import type {
 } from "../../../model/state.js";
 import { computeShortHash, hashText } from "../../../model/text-hash.js";
 import type { ProxyDriverDeps } from "../../proxy-driver.js";
+import { PoolScaler } from "../../shared/pool-scaler.js";
 import { findPoolLocation, type HaproxyConfigCache } from "../config/config-cache.js";
 import { isGeneratedText } from "../config/owned-lines.js";
 import {
@@ -33,7 +34,7 @@ import {
 import { detectPoolTransport, parseCheckTransport } from "./check-transport.js";
 import { type PoolWithMode, stripRuntimeSettingsFromConfig } from "./config-shape.js";
 import type { LineModeSelector } from "./line-mode.js";
-import { type PoolBlock, renderPoolBlock } from "./pool-block.js";
+import { renderPoolBlock } from "./pool-block.js";
 import { replaceServiceBlocks, requireServiceBlocks } from "./service-blocks.js";
 import { resolveServerOptions } from "./shared-options.js";
 
@@ -75,13 +76,13 @@ export class HaproxyConfigRenderer {
   readonly #transportForPool = weakMemoize((location: PoolLocation) =>
     detectPoolTransport(location, this.#resolveOptions(location.pool, location)),
   );
-  /** The conversions to nominal weights that the last render used, by pool. */
-  readonly #weightScales = new Map<string, PoolBlock["toNominalWeight"]>();
+  readonly #scaler: PoolScaler;
 
   constructor(config: BalancerConfig, settings: HaproxyConfig, deps: RendererDeps) {
     this.#config = config;
     this.#settings = settings;
     this.#deps = deps;
+    this.#scaler = new PoolScaler(config, deps.stateStore);
   }
 
   /** `location` is the pool's last known location, if it has one. */
@@ -114,7 +115,8 @@ export class HaproxyConfigRenderer {
       if (new Set(locations.map(({ section }) => section)).size < locations.length)
         text = await renderFor(locations);
       // A template that writes its own server lines uses nominal weights.
-      for (const { pool, record } of locations) if (!record) this.#weightScales.delete(pool);
+      const unscaled = new Set(locations.flatMap(({ pool, record }) => (record ? [] : pool)));
+      this.#scaler.forget((pool) => unscaled.has(pool));
       if (services === undefined) return text;
       const found = configs.requirePools(configs.parse(text)).map(({ pool }) => pool);
       requireServicePools(desired, found, template, "backend");
@@ -172,9 +174,7 @@ export class HaproxyConfigRenderer {
       ...(generated.get(pool) ?? []),
     ];
     const blocks = new Map<string, readonly string[]>();
-    for (const pool of this.#weightScales.keys()) {
-      if (this.#isService(pool)) this.#weightScales.delete(pool);
-    }
+    this.#scaler.forget((pool) => this.#isService(pool));
     for (const pool of desired.pools) {
       const location = findPoolLocation(configs.locatePools(config), pool.name);
       const own = findPoolLocation(layout, pool.name);
@@ -191,6 +191,7 @@ export class HaproxyConfigRenderer {
         // The failover of an exclusive pool must not have to wait for a reload.
         defersSlots: running.defersSlots && !findPoolConfig(this.#config, pool.name)?.exclusive,
         stateStore,
+        scaler: this.#scaler,
       });
       generated.set(pool.name, block.generated);
       const { lines, nodesWithoutSlot: nodes, record } = block;
@@ -198,7 +199,6 @@ export class HaproxyConfigRenderer {
       // The block of the services is gossipd's as a whole, so they need no record in it.
       const hasOwnBlock = !this.#isService(pool.name) || this.#config.template !== undefined;
       blocks.set(pool.name, hasOwnBlock ? [...lines, ...record] : lines);
-      this.#weightScales.set(pool.name, block.toNominalWeight);
     }
     return blocks;
   }
@@ -220,12 +220,7 @@ export class HaproxyConfigRenderer {
 
   /** Adds the nominal weight to each server that belongs to a member. */
   addNominalWeights(servers: readonly LiveServer[]): readonly LiveServer[] {
-    return servers.map((server) => {
-      const convert = server.node === undefined ? undefined : this.#weightScales.get(server.pool);
-      // The new property comes first, because V8 in Node.js 20 creates a separate hidden class for
-      // every object that gains a property after a spread. That dominates the cost of a poll.
-      return convert === undefined ? server : { nominalWeight: convert(server), ...server };
-    });
+    return servers.map((server) => (server.node ? this.#scaler.addNominalWeight(server) : server));
   }
 
   listStaticServers(

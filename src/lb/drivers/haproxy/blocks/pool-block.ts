@@ -3,8 +3,7 @@ import type { BalancerConfig } from "../../../config/config.js";
 import { findPoolConfig } from "../../../config/service-pools.js";
 import { type DesiredPool, getServerKey, type LiveServer } from "../../../model/state.js";
 import type { StateStore } from "../../../model/state-store.js";
-import type { ScaledPool } from "../../../model/weights.js";
-import { applyKeptDefaults, type EarlierLines } from "../../shared/pool-scaler.js";
+import type { EarlierLines, PoolScaler } from "../../shared/pool-scaler.js";
 import { honoursDisabled } from "../config/backend-behavior.js";
 import { getPoolServerDefaults, listSectionServers } from "../config/declared-servers.js";
 import { formatOwnedNames } from "../config/owned-lines.js";
@@ -57,9 +56,10 @@ export interface PoolBlockRequest {
   /** Whether a block of hand-written lines gets no slots until a member needs one. */
   readonly defersSlots?: boolean;
   readonly stateStore: StateStore;
+  readonly scaler: PoolScaler;
 }
 
-export interface PoolBlock extends Pick<ScaledPool, "toNominalWeight"> {
+interface PoolBlock {
   /** The lines of the managed block, without its record. */
   readonly lines: readonly string[];
   readonly record: readonly string[];
@@ -82,13 +82,13 @@ const maxWeight = 256;
  * where they are. The lines of all other members are generated according to the mode.
  */
 export function renderPoolBlock(nominal: DesiredPool, request: PoolBlockRequest): PoolBlock {
-  const { config, location, siblings, stateStore } = request;
+  const { config, location, scaler, siblings } = request;
   const serverOptions = findPoolConfig(config, nominal.name)?.serverOptions ?? "";
   const defaults = location ? getPoolServerDefaults(location) : "";
   const implicitWeight = parseWeightOption(`${defaults} ${serverOptions}`) ?? 1;
   const entries = updateEntries(nominal, request, implicitWeight);
   const pool = applyAdoptedWeights(nominal, entries);
-  const { kept, ...scaled } = applyKeptDefaults(config, stateStore, pool, {
+  const { kept, scaled } = scaler.scale(pool, {
     record: location?.record,
     hasOtherPools: siblings !== undefined,
     neighbourWeights: location ? listNeighbourWeights(location) : [],
@@ -101,7 +101,7 @@ export function renderPoolBlock(nominal: DesiredPool, request: PoolBlockRequest)
       ...(needsCookies(location) && { cookies }),
     }),
   });
-  const members = new Map(scaled.pool.servers.map((server) => [getServerKey(server), server]));
+  const members = new Map(scaled.servers.map((server) => [getServerKey(server), server]));
   const configured = removeOptions(serverOptions, ["weight"]);
   const weighted = entries.map((entry) => {
     if (entry.kind !== "adopted") return entry;
@@ -111,14 +111,13 @@ export function renderPoolBlock(nominal: DesiredPool, request: PoolBlockRequest)
     const options = appendMissing(entry.line.options, configured);
     return { ...entry, line: { ...entry.line, weight, options } };
   });
-  const others = { ...scaled.pool, servers: [...members.values()] };
+  const others = { ...scaled, servers: [...members.values()] };
   const generated = generateLines(others, weighted, kept.cookies !== "off", request);
   return {
     lines: mergeLines(weighted, generated).flatMap(createLineFormatter(request, defaults)),
     record: formatBlockRecord({ kept, owns: formatOwnedNames(generated), adopted: [] }),
     generated,
     nodesWithoutSlot: findNodesWithoutSlot(others, generated),
-    toNominalWeight: scaled.toNominalWeight,
   };
 }
 
