@@ -148,10 +148,10 @@ function summarizeByName(rows: readonly BalancerRow[]): BalancerSummary[] {
     ([balancer, instances]) => {
       const counts = countOccurrences(instances.map(({ applied }) => applied ?? "none"));
       const agrees = instances.every(
-        ({ v: revision, version }) =>
+        ({ form, version }) =>
           version !== null &&
           instances.every(
-            (row) => row.v !== revision || (row.version === version && row.applied === version),
+            (row) => row.form !== form || (row.version === version && row.applied === version),
           ),
       );
       return { balancer, members: instances.length, serving: Object.fromEntries(counts), agrees };

@@ -41,10 +41,6 @@ const statusLine = json.object({
   unserved: json.count.orUndefined,
   /** The names of all those members, or undefined if they are unknown or too many to send. */
   missing: json.array(json.unknown.transform(String)).orUndefined,
-  /**
-   * Revision of the algorithm that computes `version`, or undefined for the first revision. Versions
-   * from different revisions are not comparable.
-   */
   v: json.integer.orUndefined,
 });
 
@@ -58,11 +54,19 @@ const virtualIpLine = json.object({
   holder: json.string.orElse(""),
 });
 
-export type LbStatusResponse = json.Infer<typeof statusLine>;
+type StatusLine = json.Infer<typeof statusLine>;
 type VirtualIpResponse = json.Infer<typeof virtualIpLine>;
 
+export interface LbStatusResponse extends Omit<StatusLine, "v"> {
+  /**
+   * Revision of the algorithm that computes `version` (`v` on the wire), or undefined for the first
+   * revision. Versions from different revisions are not comparable.
+   */
+  readonly form?: number | undefined;
+}
+
 /** One JSON line in a response to `lb-drained` or `lb-status`. */
-type ResponseLine = DrainResponse | VirtualIpResponse | LbStatusResponse;
+type ResponseLine = DrainResponse | VirtualIpResponse | StatusLine;
 
 type QueryTarget = Pick<BalancerGroup, "drainStatus" | "execute" | "status">;
 
@@ -124,7 +128,7 @@ function formatStatusResponse({ balancers, virtualIp }: LbStatus): string | unde
   return serializeLines([...first, ...lines.map(({ missing, ...line }) => line)]);
 }
 
-function toStatusLine(status: BalancerStatus, maxReasonLength: number): LbStatusResponse {
+function toStatusLine(status: BalancerStatus, maxReasonLength: number): StatusLine {
   const { name, version, applied, ok, reason, condition, pools } = status;
   const missing = [...new Set(status.unserved.map(({ node }) => node))];
   // Static servers remain throughout a host-by-host rollout, so a pool that already serves members
@@ -260,7 +264,7 @@ export function parseDrainResponses(payload: Bytes): DrainResponse[] {
 
 /** Parses the balancer entries in a response to `lb-status`, skipping other lines. */
 export function parseStatusResponses(payload: Bytes): LbStatusResponse[] {
-  return parseLines(payload, statusLine);
+  return parseLines(payload, statusLine).map(({ v, ...line }) => ({ ...line, form: v }));
 }
 
 /** Parses the virtual IP entry in a response to `lb-status`. Returns undefined if there is none. */
