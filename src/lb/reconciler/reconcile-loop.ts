@@ -254,9 +254,11 @@ export class ReconcileLoop {
     this.#isEvictionPending = this.running.has("evict");
     if (this.#isEvictionPending) return;
     this.#start("evict", this.reconciler.updater.evictDeadServers(), (delay) => {
+      // Evictions advance the drains while a reconciliation is running or has failed.
+      const isRunning = this.running.has("reconcile");
+      const setsRecheck = isRunning ? delay !== undefined : this.result?.kind === "failed";
       if (this.#isEvictionPending) this.#evictDeadServers();
-      else if (this.running.has("reconcile") ? delay !== undefined : this.result?.kind === "failed")
-        this.#recheckAt = this.#toRecheckTime(delay);
+      else if (setsRecheck) this.#recheckAt = this.#toRecheckTime(delay);
     });
   }
 
