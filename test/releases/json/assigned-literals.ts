@@ -80,9 +80,11 @@ export function createLiteralResolver({ checker, nodes }: Program): AssignedLite
     }
     if (!isBindingElement(declaration)) return [];
     const name = (declaration.propertyName ?? declaration.name)?.getText() ?? "";
-    return unionMembers(checker.getTypeAtLocation(declaration.parent)).flatMap((source) =>
+    const defaults = declaration.initializer ? literalsFromAll(declaration.initializer) : [];
+    const assigned = unionMembers(checker.getTypeAtLocation(declaration.parent)).flatMap((source) =>
       literalsFromProperty(checker.getPropertyOfType(source, name), visited),
     );
+    return [...assigned, ...defaults];
   }
 
   return memoize((property: Property) =>
