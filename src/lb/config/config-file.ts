@@ -200,7 +200,7 @@ function buildBalancerConfig(
   proxy: ProxyConfig,
   location: ConfigLocation,
 ): DecodeResult<BalancerConfig> {
-  const { damping, governor, name = proxy.kind, pools: poolKeys = [], services, template } = common;
+  const { damping, governor, pools: poolKeys = [], services, template } = common;
   const poolsLocation = location.key("pools");
   const pools = poolKeys.map((pool, index) => buildPoolConfig(pool, poolsLocation.item(index)));
   if (governor.quiet > governor.maxDelay) {
@@ -223,7 +223,7 @@ function buildBalancerConfig(
     const message = `requires "template" for kind command, because gossipd cannot write routes in this proxy's syntax; see the Caddy and Traefik examples in handlers/lb`;
     location.key("services").reject(message);
   }
-  return { ...common, name, proxy, pools };
+  return { ...common, name: common.name ?? proxy.kind, proxy, pools };
 }
 
 function rejectReservedPoolNames(pools: readonly PoolConfig[], location: ConfigLocation): void {
