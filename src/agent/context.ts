@@ -1,4 +1,5 @@
 import type { Address } from "../base/cluster/address.js";
+import { isPublicIp } from "../base/cluster/ip-ranges.js";
 import { type Member, stateTagName } from "../base/cluster/member.js";
 import type { StructuredLogger } from "../base/log.js";
 import { encodeBase64 } from "../base/text/base64.js";
@@ -26,7 +27,6 @@ import type { MetricsAggregator } from "./metrics/metrics.js";
 import { AddressMonitor } from "./net/address-monitor.js";
 import { type ListenAddresses, resolveAdvertisedAddress } from "./net/addresses.js";
 import { monotonicNow, SerfDriver } from "./net/driver.js";
-import { isPublicIp } from "./net/ip-ranges.js";
 import { createJoinFunction, type JoinOutcome } from "./net/join-targets.js";
 import { MdnsComponent } from "./net/mdns-component.js";
 import { generateNonce } from "./net/nonce.js";

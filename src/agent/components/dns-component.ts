@@ -1,4 +1,11 @@
 import { isSameIp, parseIp } from "../../base/cluster/address.js";
+import {
+  isIpInRanges,
+  isLinkLocalIp,
+  isPrivateIp,
+  isPublicIp,
+  isUnspecifiedIp,
+} from "../../base/cluster/ip-ranges.js";
 import { asOperatorErrorOrRethrow, catchOperatorError } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import type { StructuredLogger } from "../../base/log.js";
@@ -19,13 +26,6 @@ import type { Settings } from "../config/settings.js";
 import { getLbMembers } from "../member/member-list.js";
 import type { DnsServer, DnsStats } from "../net/dns-server.js";
 import { getHostAddresses } from "../net/interfaces.js";
-import {
-  isIpInRanges,
-  isLinkLocalIp,
-  isPrivateIp,
-  isPublicIp,
-  isUnspecifiedIp,
-} from "../net/ip-ranges.js";
 
 /** How long the list of this host's addresses is cached. */
 const hostAddressesTtl: Millis = seconds(1);

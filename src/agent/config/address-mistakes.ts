@@ -4,11 +4,11 @@
  * configuration that relies on this must still start.
  */
 import { parseIp } from "../../base/cluster/address.js";
+import { isUnicastIp, isUnspecifiedIp } from "../../base/cluster/ip-ranges.js";
 import { runIgnoringOperatorError } from "../../base/errors.js";
 import { findMistake, type MistakeRule } from "../../base/input/input-mistakes.js";
 import { isHostLabel, maxDnsNameLength } from "../../base/text/dns-name.js";
 import { splitHostPort } from "../net/addresses.js";
-import { isUnicastIp, isUnspecifiedIp } from "../net/ip-ranges.js";
 import { parseSrvName } from "../net/join-targets.js";
 
 const listRule: MistakeRule = [

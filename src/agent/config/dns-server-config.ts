@@ -1,10 +1,10 @@
+import { type IpRange, parseIpRange } from "../../base/cluster/ip-ranges.js";
 import { OperatorError, withErrorPrefix } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import { isHostLabel } from "../../base/text/dns-name.js";
 import type { DnsNamingConfig } from "../../dns/name-index.js";
 import type { TagSelector } from "../../lb/model/selector.js";
 import { parseListenAddress } from "../net/addresses.js";
-import { type IpRange, parseIpRange } from "../net/ip-ranges.js";
 import type { Settings } from "./settings.js";
 
 /** The validated DNS server configuration. */

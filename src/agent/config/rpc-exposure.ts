@@ -1,5 +1,5 @@
 import { parseIp } from "../../base/cluster/address.js";
-import { isLoopbackIp } from "../net/ip-ranges.js";
+import { isLoopbackIp } from "../../base/cluster/ip-ranges.js";
 import type { Settings } from "./settings.js";
 
 /** Whether the RPC listener accepts unauthenticated connections from other hosts. */

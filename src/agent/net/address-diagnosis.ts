@@ -5,9 +5,14 @@ import {
   isSameAddress,
   isSameIp,
 } from "../../base/cluster/address.js";
+import {
+  type IpRange,
+  isIpInRanges,
+  isLoopbackIp,
+  isUnspecifiedIp,
+} from "../../base/cluster/ip-ranges.js";
 import type { Bytes } from "../../base/units.js";
 import type { AddressDiagnosis } from "../../observe/reachability.js";
-import { type IpRange, isIpInRanges, isLoopbackIp, isUnspecifiedIp } from "./ip-ranges.js";
 
 /** The agent's gossip addresses. */
 export interface LocalAddresses {

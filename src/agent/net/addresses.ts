@@ -7,12 +7,12 @@ import {
   parseIp,
   toIpv4MappedIp,
 } from "../../base/cluster/address.js";
+import { isUnspecifiedIp } from "../../base/cluster/ip-ranges.js";
 import { OperatorError, withErrorPrefix, withErrorPrefixAsync } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
 import type { HttpAddress } from "../../http/server.js";
 import { parsePortOrService } from "../../system/port-number.js";
 import { chooseAdvertiseIp, getInterfaceAddresses, getInterfaceBindIp } from "./interfaces.js";
-import { isUnspecifiedIp } from "./ip-ranges.js";
 import { keepProcessAliveUntil, lookupPreferIpv4 } from "./lookup.js";
 
 /** Serf's default gossip port. */

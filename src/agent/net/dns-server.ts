@@ -1,6 +1,7 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { formatHostPort, formatIp } from "../../base/cluster/address.js";
+import { isLoopbackIp } from "../../base/cluster/ip-ranges.js";
 import { OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { classifyListenError, getErrnoCode } from "../../base/system-errors.js";
@@ -14,7 +15,6 @@ import {
 import { ConnectionLimiter } from "../../system/connection-limiter.js";
 import { describeSystemError } from "../../system/system-errors.js";
 import type { TimeoutScheduler } from "../../system/timers.js";
-import { isLoopbackIp } from "./ip-ranges.js";
 import { IpStringCache } from "./ip-string-cache.js";
 import { bindUdp } from "./sockets.js";
 import { listUdpDestinations } from "./udp-destinations.js";

@@ -1,8 +1,13 @@
 import { type NetworkInterfaceInfo, networkInterfaces } from "node:os";
 import { parseIp } from "../../base/cluster/address.js";
+import {
+  type IpRange,
+  isLinkLocalIp,
+  isPrivateIp,
+  isRoutableIp,
+} from "../../base/cluster/ip-ranges.js";
 import { getErrorMessage, OperatorError, runIgnoringOperatorError } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
-import { type IpRange, isLinkLocalIp, isPrivateIp, isRoutableIp } from "./ip-ranges.js";
 
 /**
  * Returns the addresses of a network interface. Throws {@link OperatorError} if it does not exist.

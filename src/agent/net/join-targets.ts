@@ -7,6 +7,7 @@ import {
   isSameIp,
   parseIp,
 } from "../../base/cluster/address.js";
+import { isLoopbackIp } from "../../base/cluster/ip-ranges.js";
 import {
   asOperatorErrorOrRethrow,
   OperatorError,
@@ -15,7 +16,6 @@ import {
 import type { StructuredLogger } from "../../base/log.js";
 import type { JoinResult } from "../../swim/join.js";
 import { defaultGossipPort, parseHostIp, splitHostPort } from "./addresses.js";
-import { isLoopbackIp } from "./ip-ranges.js";
 import { lookupHost, lookupSrv } from "./lookup.js";
 
 /** The result of a join. The join failed if `contacted` is 0. */

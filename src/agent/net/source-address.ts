@@ -6,12 +6,12 @@ import {
   parseIp,
   unmapIpv4,
 } from "../../base/cluster/address.js";
+import { isRoutableIp } from "../../base/cluster/ip-ranges.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import { tryConnect } from "../../system/probe.js";
 import { raceTimeout } from "../../system/timers.js";
 import { defaultGossipPort } from "./addresses.js";
 import { getHostAddresses } from "./interfaces.js";
-import { isRoutableIp } from "./ip-ranges.js";
 import { resolveJoinTargets } from "./join-targets.js";
 
 /**

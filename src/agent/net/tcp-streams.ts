@@ -1,6 +1,7 @@
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
 import { type Address, formatAddress, formatIp } from "../../base/cluster/address.js";
+import { isUnspecifiedIp } from "../../base/cluster/ip-ranges.js";
 import { OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { classifyListenError, getErrnoCode } from "../../base/system-errors.js";
@@ -9,7 +10,6 @@ import type { StreamId } from "../../swim/host.js";
 import { ConnectionLimiter } from "../../system/connection-limiter.js";
 import { describeSystemError } from "../../system/system-errors.js";
 import type { ConnectionLimits } from "./connection-limits.js";
-import { isUnspecifiedIp } from "./ip-ranges.js";
 import { IpStringCache } from "./ip-string-cache.js";
 
 /** Maximum time for a closed stream to flush its pending writes. */

@@ -1,8 +1,8 @@
 import { networkInterfaces } from "node:os";
 import { formatIp, unmapIpv4 } from "../../base/cluster/address.js";
+import { isLoopbackIp } from "../../base/cluster/ip-ranges.js";
 import { trySyscall } from "../../system/paths.js";
 import { readProcFile } from "../../system/processes.js";
-import { isLoopbackIp } from "./ip-ranges.js";
 
 /** The conventional address of a local name server. It is not assigned to any interface. */
 const stubResolverAddress = "127.0.0.53";

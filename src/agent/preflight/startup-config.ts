@@ -1,4 +1,5 @@
 import { type Address, formatIp, toIpv4MappedIp } from "../../base/cluster/address.js";
+import { isUnspecifiedIp } from "../../base/cluster/ip-ranges.js";
 import { OperatorError } from "../../base/errors.js";
 import type { WarningCallback } from "../../base/json/trailing-data.js";
 import type { HttpAddress } from "../../http/server.js";
@@ -20,7 +21,6 @@ import {
   resolveBindAddress,
 } from "../net/addresses.js";
 import { type ConnectionLimits, computeConnectionLimits } from "../net/connection-limits.js";
-import { isUnspecifiedIp } from "../net/ip-ranges.js";
 import { getSelfJoinWarnings } from "../net/join-targets.js";
 import { findSourceAddressForSeeds } from "../net/source-address.js";
 

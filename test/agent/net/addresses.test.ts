@@ -8,13 +8,13 @@ import {
   toLocalDialAddress,
 } from "../../../src/agent/net/addresses.js";
 import { chooseAdvertiseIp } from "../../../src/agent/net/interfaces.js";
-import { isPublicIp } from "../../../src/agent/net/ip-ranges.js";
 import {
   getSelfJoinWarnings,
   parseJoinTarget,
   resolveJoinTargets,
 } from "../../../src/agent/net/join-targets.js";
 import { formatAddress, formatIp, parseIp } from "../../../src/base/cluster/address.js";
+import { isPublicIp } from "../../../src/base/cluster/ip-ranges.js";
 import type { Bytes } from "../../../src/base/units.js";
 
 function ip(text: string): Bytes {

@@ -1,6 +1,6 @@
-import { parseIp, unmapIpv4 } from "../../base/cluster/address.js";
-import { OperatorError } from "../../base/errors.js";
-import type { Bytes } from "../../base/units.js";
+import { OperatorError } from "../errors.js";
+import type { Bytes } from "../units.js";
+import { parseIp, unmapIpv4 } from "./address.js";
 
 export interface IpRange {
   readonly ip: Bytes;
