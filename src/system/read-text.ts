@@ -2,6 +2,7 @@ import { closeSync, constants, fstatSync, openSync, readSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { OperatorError } from "../base/errors.js";
 import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
+import { getPathKind } from "./paths.js";
 import { decodeFileLossless, decodeFileText } from "./text-encoding.js";
 
 /**
@@ -55,6 +56,13 @@ export async function readTextAnyEncoding(
   } finally {
     await file.close();
   }
+}
+
+/** A synchronous {@link readTextAnyEncoding}, which throws in the same way as {@link readTextFile}. */
+export function readRegularFile(path: string, maxBytes = maxProxyConfigBytes): string {
+  // Reading a FIFO would block.
+  if (getPathKind(path) === "other") throw new OperatorError("not a regular file");
+  return decodeFileLossless(readFileBytes(path, maxBytes)).text;
 }
 
 /** Calls `use` with the file descriptor and closes it afterwards, even if `use` throws. */

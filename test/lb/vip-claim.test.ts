@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { isInNetwork, parseIpv4Network } from "../../src/lb/model/ipv4-network.js";
+import { decodeLbConfig } from "../../src/lb/config/config-file.js";
 import {
   formatVipClaim,
   getNextElectionTerm,
@@ -43,19 +43,16 @@ test("computes a valid next virtual IP election term even if a peer's claim tag 
   expect(getNextElectionTerm([2 ** 40])).toBe(2 ** 40);
 });
 
-test("parses a CIDR network and tests whether it contains an address", () => {
-  const network = parseIpv4Network("172.31.72.100/24");
-  expect(network).toEqual({ base: 0xac_1f_48_00, prefix: 24 });
-  if (network === undefined) return;
-  expect(isInNetwork("172.31.72.1", network)).toBe(true);
-  expect(isInNetwork("172.31.73.1", network)).toBe(false);
-  for (const text of [
-    "172.31.72.100",
-    "172.31.72/24",
-    "172.31.72.256/24",
-    "1.2.3.4/33",
-    "::1/64",
-  ]) {
-    expect(parseIpv4Network(text)).toBeUndefined();
-  }
+test.for([
+  "172.31.72.100",
+  "172.31.72/24",
+  "172.31.72.256/24",
+  "1.2.3.4/33",
+  "1.2.3.4/0",
+  "::1/64",
+])("rejects %s as a virtual IP", (address) => {
+  const balancers = [{ kind: "haproxy", config: "a.cfg", pools: [{ members: "role=web" }] }];
+  expect(() => decodeLbConfig({ balancers, virtual_ip: { address, port: 80 } }, "lb.json")).toThrow(
+    "is not an IPv4 address in CIDR notation",
+  );
 });

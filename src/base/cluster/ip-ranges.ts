@@ -44,12 +44,18 @@ function createRangeMatcher(networks: string): (ip: Bytes) => boolean {
   return (ip) => isIpInRanges(ranges, ip);
 }
 
-/** Parses a CIDR range such as `10.0.0.0/8`, or a single address. Throws {@link OperatorError}. */
-export function parseIpRange(text: string): IpRange {
+/** Parses a CIDR range such as `10.0.0.0/8`, or a single address. Returns undefined if it is invalid. */
+export function tryParseIpRange(text: string): IpRange | undefined {
   const [, address = "", length] = /^([^/]*)(?:\/(\d{1,3}))?$/.exec(text) ?? [];
   const ip = parseIp(address);
   const bits = Number(length ?? 8 * (ip?.length ?? 0));
-  if (ip !== undefined && bits <= 8 * ip.length) return { ip, bits };
+  return ip !== undefined && bits <= 8 * ip.length ? { ip, bits } : undefined;
+}
+
+/** Like {@link tryParseIpRange}, but throws {@link OperatorError}. */
+export function parseIpRange(text: string): IpRange {
+  const range = tryParseIpRange(text);
+  if (range !== undefined) return range;
   throw new OperatorError(
     `invalid IP address or CIDR range "${text}" (expected a value such as 10.0.0.0/8)`,
   );

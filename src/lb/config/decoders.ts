@@ -1,3 +1,4 @@
+import { tryParseIpRange } from "../../base/cluster/ip-ranges.js";
 import { catchOperatorError, runIgnoringOperatorError } from "../../base/errors.js";
 import {
   findMistake,
@@ -9,7 +10,6 @@ import { findSelectorMistake, findTagNameMistake } from "../../base/input/tag-mi
 import { formatDuration, parseDuration } from "../../base/time/duration.js";
 import { type Millis, maxTimerDelay } from "../../base/units.js";
 import { isHostPattern, toLowerCaseHost } from "../model/host-names.js";
-import { parseIpv4Network } from "../model/ipv4-network.js";
 import { parseSelector } from "../model/selector.js";
 import {
   type Decoder,
@@ -289,6 +289,6 @@ export const urlPathDecoder = withValidation(
 
 export const ipv4CidrDecoder = withValidation(
   singleLineDecoder("an IPv4 address in CIDR notation, such as 192.0.2.10/24"),
-  (value) => parseIpv4Network(value) !== undefined,
+  (value) => /^[\d.]+\/0?[1-9]\d?$/.test(value) && tryParseIpRange(value) !== undefined,
   'is not an IPv4 address in CIDR notation (for example "192.0.2.10/24")',
 );

@@ -1,8 +1,6 @@
-import { catchOperatorError, OperatorError } from "../../base/errors.js";
+import { catchOperatorError, type OperatorError } from "../../base/errors.js";
 import { quoteValue } from "../../base/input/input-mistakes.js";
-import { getPathKind } from "../../system/paths.js";
-import { maxProxyConfigBytes, readFileBytes } from "../../system/read-text.js";
-import { decodeFileLossless } from "../../system/text-encoding.js";
+import { readRegularFile } from "../../system/read-text.js";
 import type { BalancerConfig } from "./config.js";
 
 /** Maximum number of mistyped markers that are reported for one file. */
@@ -24,11 +22,7 @@ const maxMarkerLength = 200;
  * is missing, unreadable or too large.
  */
 export function tryReadProxyFile(path: string): string | OperatorError {
-  // Reading a FIFO would block.
-  if (getPathKind(path) === "other") return new OperatorError("not a regular file");
-  return catchOperatorError(
-    () => decodeFileLossless(readFileBytes(path, maxProxyConfigBytes)).text,
-  );
+  return catchOperatorError(() => readRegularFile(path));
 }
 
 /** Describes each line of a balancer's file that resembles a marker but is not recognized as one. */

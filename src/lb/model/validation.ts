@@ -17,7 +17,7 @@ const nodeNamePattern = /^[A-Za-z0-9_][A-Za-z0-9._:-]{0,127}$/;
 
 /**
  * Matches the strings that JavaScript prints for a missing value. They are rejected in names and
- * tags, because they would make the output check of a correct template fail (see file/template.ts).
+ * tags, because they would make the output check of a correct template fail (see blocks/template.ts).
  */
 export const stringifiedJsValuePattern = /\bundefined\b|\[object \w+\]|\bNaN\b/;
 

@@ -1,9 +1,8 @@
-import { readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { OperatorError } from "../../base/errors.js";
+import { OperatorError, withErrorPrefix } from "../../base/errors.js";
 import { tryParseJson } from "../../base/json/json-object.js";
-import { formatSystemError } from "../../base/system-errors.js";
 import { formatDuration } from "../../base/time/duration.js";
+import { readRegularFile } from "../../system/read-text.js";
 import { judgeServer, type MemberVerdict } from "../model/verdict.js";
 import type { BalancerStatus, LbStatus } from "./status.js";
 
@@ -35,27 +34,20 @@ const maxBytes = 64 * 1024 * 1024;
 
 /** Reads a status file. Throws OperatorError if it is unreadable or malformed. */
 export function readLbStatus(path: string): LbStatus {
-  const statusError = (detail: string, cause?: unknown): OperatorError =>
-    new OperatorError(`Cannot read load balancer status from ${path}: ${detail}`, { cause });
-  let text: string;
-  try {
-    // The path may come from an agent, and reading a FIFO would block.
-    const stats = statSync(path);
-    if (!stats.isFile() || stats.size > maxBytes)
-      throw statusError("the file is too large or is not a regular file");
-    text = readFileSync(path, "utf8");
-  } catch (error) {
-    if (error instanceof OperatorError) throw error;
-    throw statusError(formatSystemError(error), error);
-  }
+  return withErrorPrefix(`Cannot read load balancer status from ${path}`, () =>
+    parseLbStatus(readRegularFile(path, maxBytes)),
+  );
+}
+
+function parseLbStatus(text: string): LbStatus {
   const value = tryParseJson(text);
-  if (value === undefined) throw statusError("invalid JSON");
+  if (value === undefined) throw new OperatorError("invalid JSON");
   // The file is not validated in full, because it is in a private directory that only the load
   // balancer writes to.
   const status = value as (Partial<LbStatus> & { readonly format?: number }) | null;
   if ((status?.format ?? 1) !== 1)
-    throw statusError("written by a newer version of gossipd; use that version to read it");
-  if (!Array.isArray(status?.balancers)) throw statusError("not a status file");
+    throw new OperatorError("written by a newer version of gossipd; use that version to read it");
+  if (!Array.isArray(status?.balancers)) throw new OperatorError("not a status file");
   return { ...(status as LbStatus), balancers: status.balancers.map(addMissingVerdicts) };
 }
 

@@ -1,10 +1,15 @@
 import { setTimeout as sleep } from "node:timers/promises";
+import {
+  type IpRange,
+  isIpInRanges,
+  parseIpRange,
+  tryParseIpRange,
+} from "../../base/cluster/ip-ranges.js";
 import { OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
 import { stripPrefixLength, type VirtualIpConfig } from "../config/config.js";
 import { type ProgramResult, runProgram } from "../drivers/shared/run-program.js";
-import { isInNetwork, parseIpv4Network } from "../model/ipv4-network.js";
 import {
   type LocalInterface,
   listRunningInterfaces,
@@ -154,12 +159,11 @@ export class InterfaceAddressManager {
   #findInterface(): LocalInterface | undefined {
     const wanted = this.#configuredInterface ?? this.#listAssignments()[0]?.name;
     if (wanted !== undefined) return this.#interfaces.find(({ name }) => name === wanted);
-    const containsAddress = (cidr: string): boolean => {
-      const network = parseIpv4Network(cidr);
-      return network !== undefined && isInNetwork(this.#ip, network);
-    };
+    const { ip } = parseIpRange(this.#ip);
+    const toRanges = (cidrs: readonly string[]): IpRange[] =>
+      cidrs.flatMap((cidr) => tryParseIpRange(cidr) ?? []);
     return this.#interfaces.find(
-      ({ name, addresses }) => name !== "lo" && addresses.some(containsAddress),
+      ({ name, addresses }) => name !== "lo" && isIpInRanges(toRanges(addresses), ip),
     );
   }
 }
