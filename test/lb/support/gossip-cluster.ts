@@ -39,6 +39,8 @@ export class GossipCluster {
   readonly #containerIps = new Map<string, string>();
   /** The indexes of the nodes that the balancer's host cannot reach. */
   readonly #unreachable = new Set<number>();
+  /** The addresses whose latest member no health check has reached. */
+  readonly #unprobedIps = new Set<string>();
   #lastView = "";
 
   constructor(
@@ -84,6 +86,7 @@ export class GossipCluster {
     const config = { tags: new Map([["role", "web"]]) };
     const process = this.simulator.start(node, { elsewhere: true, config });
     const ip = this.#addContainer({ process, isReady: true });
+    this.#unprobedIps.add(ip);
     this.#containerIps.set(formatIp(process.address.ip), ip);
     process.dispatch((now) => process.serf.join(now, [this.#agent.address], false, () => {}));
   }
@@ -121,9 +124,12 @@ export class GossipCluster {
     };
   }
 
-  /** Runs a container that is not a cluster member for `duration`. */
+  /**
+   * Runs a container that is not a cluster member for `duration`. It avoids the address of a member
+   * that was never probed, because the balancer has no fingerprint by which to tell the two apart.
+   */
   addNonMember(duration: Millis): void {
-    const ip = this.#addContainer("non-member");
+    const ip = this.#addContainer("non-member", this.#unprobedIps);
     this.#harness.host.after(duration, () => this.#containers.delete(ip));
   }
 
@@ -134,12 +140,14 @@ export class GossipCluster {
       return undefined;
     if (failOnlyIfRefused === true) return container === "non-member" ? undefined : "";
     if (container === undefined) return undefined;
-    return container === "non-member" ? "404 database" : "200 web";
+    if (container === "non-member") return "404 database";
+    this.#unprobedIps.delete(ip);
+    return "200 web";
   }
 
-  #addContainer(container: Container): string {
+  #addContainer(container: Container, avoided?: ReadonlySet<string>): string {
     let last = 1;
-    while (this.#containers.has(`10.9.0.${last}`)) last += 1;
+    while (this.#containers.has(`10.9.0.${last}`) || avoided?.has(`10.9.0.${last}`)) last += 1;
     const ip = `10.9.0.${last}`;
     this.#containers.set(ip, container);
     return ip;
