@@ -143,3 +143,51 @@ test("a read-only balancer reports that it is paused, and leaves the proxy alone
   expect(harness.status.next?.what).toBe("none while paused");
   expect([harness.proxy.calls, harness.file.history]).toEqual([[], []]);
 });
+
+test("the audit log reports a reload and its duration, even if runtime steps follow it", async () => {
+  const harness = await createSyncedBalancer(["web1"]);
+  const { file, host, proxy } = harness;
+  const reload = proxy.reloadNow.bind(proxy);
+  proxy.reloadNow = (text) => {
+    reload(text);
+    proxy.server("web1").state = "maint";
+  };
+  proxy.delays.set("reload", 300);
+  file.text = `global two\n${file.text}`;
+  harness.setMember("web2");
+  await host.advance(1_000);
+  expect(proxy.performed.at(-1)).toBe("web web1 10.0.0.1 80: ready");
+  expect(harness.audit.at(-1)).toMatchObject({ way: "reload", durations: { reload: 300 } });
+});
+
+test("an unreachable proxy causes no separate warning about a removal", async () => {
+  const harness = await createSyncedBalancer(["web1", "web2"]);
+  const { log } = harness.host;
+  log.lines.length = 0;
+  harness.proxy.isDown = true;
+  harness.setMember("web2", { status: "left" });
+  await harness.host.advance(100);
+  expect([log.messagesAt("error"), log.messagesAt("warn")]).toEqual([["sync failed"], []]);
+});
+
+test("the status lists a server that only the proxy still has, with its live weight", async () => {
+  const harness = await createSyncedBalancer(["web1", "web2"]);
+  harness.balancer.execute({ kind: "pause" });
+  harness.setMember("web2", { status: "left" });
+  await harness.host.advance(1_000);
+  harness.members.delete("web2");
+  harness.pushView();
+  await harness.host.advance(60_000);
+  expect(harness.status.pools[0]?.servers[1]).toMatchObject({
+    node: "web2",
+    desired: null,
+    weight: 100,
+  });
+});
+
+test("the status covers a failed member while the decision on a newer view is deferred", async () => {
+  const harness = await createSyncedBalancer(["web1", "web2"]);
+  for (const name of ["web3", "web4"]) harness.setMember(name);
+  harness.setMember("web2", { status: "failed" });
+  expect(harness.balancer.drainStatus("web2").state).toBe("serving");
+});

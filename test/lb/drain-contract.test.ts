@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import { type Millis, seconds } from "../../src/base/units.js";
 import type { PoolConfig } from "../../src/lb/config/config.js";
-import { ConfigRejectedError } from "../../src/lb/drivers/proxy-driver.js";
+import { ConfigRejectedError, RuntimeFallbackError } from "../../src/lb/drivers/proxy-driver.js";
 import { sampleBalancer } from "./support/samples.js";
 import { createSyncedBalancer, type VirtualBalancer } from "./support/virtual-balancer.js";
 
@@ -246,6 +246,32 @@ describe("status", () => {
     proxy.reloadNow = reloadNow;
     proxy.restart(loaded);
     expect(await host.until("in sync", () => harness.isInSync)).toBeLessThanOrEqual(2_100);
+  });
+
+  test("lets each pool fall back to reloads within one reconciliation", async () => {
+    const [pool] = sampleBalancer().pools;
+    const harness = await createSyncedBalancer(["web1"], {
+      pools: [pool, { ...pool, name: "admin" }],
+    });
+    const { proxy } = harness;
+    proxy.performNow = () => {
+      proxy.performNow = () => proxy.fallBackToReloads("the second pool");
+      throw new RuntimeFallbackError("the first pool");
+    };
+    harness.setMember("web2");
+    await harness.host.advance(10);
+    expect([proxy.reloads.length, harness.status.counters.failures]).toEqual([1, 0]);
+  });
+
+  test("does not treat a few additions to a large pool as a storm", async () => {
+    const names = Array.from({ length: 30 }, (_, index) => `web${index + 1}`);
+    const harness = await createSyncedBalancer(names, {}, false);
+    await harness.host.advance(seconds(20));
+    for (const name of ["web31", "web32", "web33"]) {
+      harness.setMember(name);
+      const delay = await harness.host.until(name, () => harness.proxy.has(name));
+      expect(delay).toBeLessThan(seconds(3));
+    }
   });
 
   test("reloads in the same reconciliation when a runtime command is refused, and logs it once", async () => {

@@ -391,6 +391,14 @@ describe("Reconciler: failed reloads", () => {
     expect(harness.proxy.calls).toContain("check");
   });
 
+  test("does not reload a rejected file again if there is no backup to restore", async () => {
+    const harness = new ReconcilerHarness({}, false);
+    harness.file.text = `trap one\n${initialConfig}`;
+    harness.proxy.isOutdated = true;
+    expect(await harness.reconcile()).toMatchObject({ kind: "failed" });
+    expect(harness.proxy.calls.filter((call) => call === "reload")).toHaveLength(1);
+  });
+
   test("finishes a failed rollback in a later reconciliation", async () => {
     const harness = await createSyncedHarness({}, false);
     harness.file.failures.add("restore");

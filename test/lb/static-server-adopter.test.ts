@@ -152,3 +152,27 @@ test.for(["running", "stopped"])(
     expect(harness.file.text).toContain("keepalive 32");
   },
 );
+
+test("reports the hold of a pool without static servers once", async () => {
+  const exclusive = { epochTag: "role_epoch", noPrimary: "refuse" } as const;
+  const harness = new AdoptingBalancer([], { pools: [{ ...webPool, exclusive }] });
+  for (const name of ["web1", "web2"]) harness.setMember(name);
+  await harness.settle();
+  expect(harness.status.holds).toHaveLength(1);
+});
+
+test("reports a drained member as serving while a static line still reaches it", async () => {
+  const harness = new AdoptingBalancer(["10.0.0.1 check"]);
+  const [server] = parseStaticLines(harness.file.text ?? "");
+  Object.assign(harness.proxy, {
+    listStaticServers: () => new Map([["web", [{ ...server, hasSeveralPorts: true }]]]),
+  });
+  await harness.crashAndRestart();
+  harness.setMember("web1", { tag: ["state", "draining"] });
+  expect(await harness.settle()).toEqual(["static 10.0.0.1 check"]);
+  expect(harness.balancer.drainStatus("web1")).toMatchObject({
+    state: "serving",
+    verdict: "pending",
+    reason: "a static server still sends it requests",
+  });
+});
