@@ -52,7 +52,7 @@ export type BalancerTask = {
   };
 }[keyof BalancerTasks];
 
-export type TaskOutcome = { readonly value: unknown } | { readonly error: unknown };
+type TaskOutcome = { readonly value: unknown } | { readonly error: unknown };
 
 /** Runs a task and calls `done` exactly once, asynchronously. */
 export type TaskExecutor = (task: BalancerTask, done: (outcome: TaskOutcome) => void) => void;
