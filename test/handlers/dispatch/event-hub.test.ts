@@ -151,6 +151,16 @@ describe("rerun", () => {
     expect(hub.journal.runs()).toMatchObject([{ id, script: ":", cause: "rerun", attempt: 1 }]);
   });
 
+  test("rejects a request when 64 are already queued", async () => {
+    const { hub, stop } = createTestHub(["user=true"]);
+    const rerun = () => hub.rerun("true", replay(userEvent("deploy")));
+    const queued = Array.from({ length: 64 }, rerun);
+    const rejected = rerun().catch((error: Error) => error.message);
+    await stop();
+    await Promise.all(queued);
+    expect(await rejected).toBe("the queue for handler 'true' is full; try again later");
+  });
+
   test("rejects an event that the script no longer handles", async () => {
     const { hub } = createTestHub(["user:deploy=true", "user=:"]);
     await expect(hub.rerun("true", replay(userEvent("other")))).rejects.toThrow(
@@ -206,10 +216,24 @@ describe("after a restart that interrupted a run", () => {
 
   test("skips the failure of a member that has rejoined, and logs why", async () => {
     const event = memberEvent("member-failed", failed);
-    const { advance, log } = restart(["retry:member-failed=true"], event, [member("a")]);
+    const { advance, log } = restart(["retry:*=true"], event, [member("a")]);
     await advance(0);
     expect(log.lines).toEqual([
       'INFO skipping replay of interrupted handler run {"run":1,"script":"true","reason":"all members in the event have rejoined"}',
     ]);
   });
+});
+
+test("logs no warning on stop if no event is queued", async () => {
+  const { lines, stop } = createTestHub(["user=true"]);
+  await stop();
+  expect(lines("WARN")).toEqual([]);
+});
+
+test("reports the number of the next attempt while a handler is in backoff", async () => {
+  const { hub } = createTestHub(["retry:user=false"]);
+  hub.dispatch(userEvent("deploy"));
+  const getBackoff = () => hub.getQueueStatus(hub.scripts()[0]).backoff;
+  await eventually("the backoff starts", () => getBackoff() !== undefined);
+  expect(getBackoff()).toMatchObject({ run: 1, attempt: 2 });
 });

@@ -36,6 +36,11 @@ describe("groupHandlersByWorker", () => {
       texts: ["member-join=x", "member-leave=x", "user=x", "member-failed=x"],
       lanes: [["member-join=x", "member-leave=x", "user=x", "member-failed=x"]],
     },
+    {
+      what: "a script that lists joins, leaves and failures is independent of a partial one",
+      texts: ["member-join,member-leave,member-failed=a", "member-reap=b"],
+      lanes: [["member-join=a", "member-leave=a", "member-failed=a"], ["member-reap=b"]],
+    },
   ])("groups handlers: $what", ({ texts, lanes }) => {
     expect(
       groupHandlersByWorker(specs(...texts)).map((worker) =>
