@@ -1,11 +1,16 @@
 import { describe, expect, test } from "vitest";
+import type { BalancerConfig } from "../../src/lb/config/config.js";
+import { servicePoolPrefix } from "../../src/lb/config/service-pools.js";
 import { ParsedHaproxyConfig } from "../../src/lb/drivers/haproxy/config/parsed-config.js";
 import { parseServerLines } from "../../src/lb/drivers/haproxy/config/server-lines.js";
 import {
   type HaproxyPoolLayout,
   observeHaproxy,
 } from "../../src/lb/drivers/haproxy/runtime/observe.js";
-import { buildPoolLayouts } from "../../src/lb/drivers/haproxy/runtime/pool-layout.js";
+import {
+  buildPoolLayouts,
+  listRetiredLayouts,
+} from "../../src/lb/drivers/haproxy/runtime/pool-layout.js";
 import { parseStatRows } from "../../src/lb/drivers/haproxy/runtime/responses.js";
 import { formatBlock } from "./support/haproxy-driver.js";
 
@@ -141,11 +146,21 @@ describe("observeHaproxy: servers", () => {
     const config = new ParsedHaproxyConfig(`backend web\n${blocks.join("")}`);
     const locations = config.locatePools(["users", "api"], "haproxy.cfg", true);
     const states = [stateRow("a01", "10.0.0.8", 2, 0), stateRow("s01", "10.0.0.1", 2, 0)];
-    const { servers } = await observe(states, [], [...buildPoolLayouts(locations, true)]);
+    const { servers } = await observe(states, [], [...buildPoolLayouts(locations)]);
     expect(servers.map((server) => [server.pool, server.name])).toEqual([
       ["api", "a01"],
       ["users", "s01"],
     ]);
+  });
+
+  test("does not give a retired service the servers of other pools in its backend", async () => {
+    const retired = { pool: `${servicePoolPrefix}shop`, backend: "web", lines: [] };
+    const config = { services: {} } as BalancerConfig;
+    const layouts = [pool, ...listRetiredLayouts(config, [pool, retired], [pool])];
+    const states = [stateRow("a01", "10.0.0.8", 2, 0), stateRow("s01", "10.0.0.1", 2, 0)];
+    const { servers } = await observe(states, [], layouts);
+    const names = servers.filter((server) => server.pool === retired.pool).map(({ name }) => name);
+    expect(names).toEqual(["a01"]);
   });
 });
 

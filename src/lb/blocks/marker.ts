@@ -152,40 +152,29 @@ function pairMarkers(
   const pairsByName = new Map<string, MarkerPair[]>();
   let open: Marker | undefined;
   for (const marker of scanMarkers(text)) {
-    const { name, line } = marker;
+    const { isBegin, name, line } = marker;
+    const misplaced = (problem: string) => new OperatorError(`${file}, line ${line}: ${problem}`);
+    const [begin, end] = quoteMarkers(name);
     const earlier = pairsByName.get(name) ?? [];
-    const problem = checkMarkerPosition(marker, open, name === repeatable ? undefined : earlier[0]);
-    if (problem !== undefined) throw new OperatorError(`${file}, line ${line}: ${problem}`);
-    if (open !== undefined) {
+    if (open === undefined) {
+      if (!isBegin) throw misplaced(`${end} has no matching ${begin}`);
+      const first = name === repeatable ? undefined : earlier[0]?.begin.line;
+      if (first !== undefined)
+        throw misplaced(`duplicate ${begin} (first on line ${first}); remove one of the blocks`);
+    } else {
+      const [openBegin, openEnd] = quoteMarkers(open.name);
+      const block = `the block that starts on line ${open.line}`;
+      if (isBegin) throw misplaced(`${begin} is nested inside ${block}; add ${openEnd} before it`);
+      if (open.name !== name)
+        throw misplaced(`${end} does not match ${openBegin} on line ${open.line}`);
       earlier.push({ name, begin: open, end: marker });
       pairsByName.set(name, earlier);
     }
-    open = marker.isBegin ? marker : undefined;
+    open = isBegin ? marker : undefined;
   }
   if (open === undefined) return pairsByName;
   const [begin, end] = quoteMarkers(open.name);
   throw new OperatorError(`${file}, line ${open.line}: ${begin} has no matching ${end}`);
-}
-
-/**
- * Returns an error message if the marker is misplaced. `open` is the begin marker of the enclosing
- * block, and `earlier` is a previous block with the same name.
- */
-function checkMarkerPosition(
-  { isBegin, name }: Marker,
-  open?: Marker,
-  earlier?: MarkerPair,
-): string | undefined {
-  const [begin, end] = quoteMarkers(name);
-  if (open === undefined) {
-    if (!isBegin) return `${end} has no matching ${begin}`;
-    if (earlier === undefined) return undefined;
-    return `duplicate ${begin} (first on line ${earlier.begin.line}); remove one of the blocks`;
-  }
-  const [openBegin, openEnd] = quoteMarkers(open.name);
-  const block = `the block that starts on line ${open.line}`;
-  if (isBegin) return `${begin} is nested inside ${block}; add ${openEnd} before it`;
-  return open.name === name ? undefined : `${end} does not match ${openBegin} on line ${open.line}`;
 }
 
 function quoteMarkers(name: string): readonly [begin: string, end: string] {

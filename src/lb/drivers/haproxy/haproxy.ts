@@ -30,7 +30,7 @@ import { computeEffectiveBinds, parseBindKey, rejectBindChanges } from "./config
 import { findPoolLocation, HaproxyConfigCache } from "./config/config-cache.js";
 import { getPoolServerDefaults } from "./config/declared-servers.js";
 import type { ParsedHaproxyConfig, PoolLocation } from "./config/parsed-config.js";
-import { listReloadLosses, type ReloadLoss } from "./config/reload-losses.js";
+import { listReloadLosses } from "./config/reload-losses.js";
 import {
   validateHaproxyConfig,
   verifyFileDescriptors,
@@ -67,7 +67,10 @@ export class HaproxyDriver implements ProxyDriver {
   readonly #running: HaproxyInspector;
   readonly #planner = new HaproxyPlanner();
   readonly #executor: RuntimeExecutor;
-  readonly #listReloadLosses: (config: ParsedHaproxyConfig) => readonly ReloadLoss[];
+  readonly #listReloadLosses = weakMemoize((config: ParsedHaproxyConfig) => {
+    const stateFile = this.#endpoints.findStateFile(config);
+    return listReloadLosses(config, { stateFile, flags: this.#launchWatcher.launch.flags });
+  });
   /** The config file as last read from disk. */
   #diskConfig: ParsedHaproxyConfig | undefined;
   /** The last known locations of the pools, and their layouts. */
@@ -115,12 +118,6 @@ export class HaproxyDriver implements ProxyDriver {
       oldWorkers: this.#running.oldWorkers.tracker,
       findAdminSocket: () => this.#endpoints.findAdminSocket(this.#diskConfig),
     });
-    this.#listReloadLosses = weakMemoize((parsed: ParsedHaproxyConfig) =>
-      listReloadLosses(parsed, {
-        stateFile: this.#endpoints.findStateFile(parsed),
-        flags: this.#launchWatcher.launch.flags,
-      }),
-    );
   }
 
   async observe(only?: "process"): Promise<ProxyObservation> {
@@ -191,8 +188,9 @@ export class HaproxyDriver implements ProxyDriver {
     return this.#renderer.copy(text, source);
   }
 
+  /** The structure is represented by its hash, which is cached for each version of the file. */
   shape(text: string): string {
-    return this.#renderer.shape(this.#configs.parse(text));
+    return this.#renderer.hashShape(this.#configs.parse(text)).shape;
   }
 
   async check(staged: string, text: string, live: string | undefined): Promise<void> {
@@ -201,7 +199,7 @@ export class HaproxyDriver implements ProxyDriver {
     await watcher.refresh();
     const next = this.#configs.parse(text);
     this.#configs.requirePools(next);
-    const binary = this.#settings.binary ?? watcher.launch.program ?? "haproxy";
+    const { binary } = watcher.validator;
     if (live === undefined)
       return await validateHaproxyConfig(watcher, binary, staged, checkTimeout);
     const before = this.#configs.parse(live);
@@ -253,9 +251,8 @@ export class HaproxyDriver implements ProxyDriver {
   }
 
   async closeConnections(server: LiveServer): Promise<undefined> {
-    const backend = this.#layouts.find(({ pool }) => pool === server.pool)?.backend ?? server.pool;
     const scope = selectCloseScope(this.#config, this.#running.owners.desired, server);
-    await this.#executor.closeConnections(this.#process, backend, server, scope);
+    await this.#executor.closeConnections(this.#process, server, scope);
   }
 
   async reload(desired: DesiredState, text: string): Promise<void> {
@@ -290,7 +287,7 @@ export class HaproxyDriver implements ProxyDriver {
     if (locations !== undefined && locations !== this.#poolLocations) {
       const previous = [...this.#layouts, ...this.#retiredLayouts];
       this.#poolLocations = locations;
-      this.#layouts = buildPoolLayouts(locations, this.#config.template !== undefined);
+      this.#layouts = buildPoolLayouts(locations);
       this.#retiredLayouts = listRetiredLayouts(this.#config, previous, this.#layouts);
     }
     return config;

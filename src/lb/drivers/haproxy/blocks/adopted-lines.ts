@@ -111,8 +111,7 @@ function assignOwners(
   };
   const indexBy = (getKey: (server: DesiredServer) => string | undefined) => {
     const groups = groupBy(servers, getKey);
-    return (key: string | undefined): readonly DesiredServer[] =>
-      (key === undefined ? undefined : groups.get(key)) ?? [];
+    return (key: string | undefined): readonly DesiredServer[] => groups.get(key) ?? [];
   };
   const withKey = indexBy(getServerKey);
   const withNode = indexBy(({ node }) => node);

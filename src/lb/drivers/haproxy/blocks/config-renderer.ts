@@ -32,7 +32,7 @@ import {
   recognizeSlots,
 } from "./block-entries.js";
 import { detectPoolTransport, parseCheckTransport } from "./check-transport.js";
-import { type PoolWithMode, stripRuntimeSettingsFromConfig } from "./config-shape.js";
+import { stripRuntimeSettingsFromConfig } from "./config-shape.js";
 import type { LineModeSelector } from "./line-mode.js";
 import { renderPoolBlock } from "./pool-block.js";
 import { replaceServiceBlocks, requireServiceBlocks } from "./service-blocks.js";
@@ -54,7 +54,7 @@ interface RunningState {
 
 /** Identifies what HAProxy can only get from a config by loading it. */
 export interface ConfigShape {
-  /** Hash of {@link HaproxyConfigRenderer.shape}. */
+  /** Hash of the text without the values that the runtime API can change. */
   readonly shape: string;
   /** Like `shape`, but the same before and after a static line is adopted. */
   readonly adoptedShape: string;
@@ -73,9 +73,11 @@ export class HaproxyConfigRenderer {
    * Returns a pool's health check transport. Memoised, because it is needed for every health check
    * of every member.
    */
-  readonly #transportForPool = weakMemoize((location: PoolLocation) =>
-    detectPoolTransport(location, this.#resolveOptions(location.pool, location)),
-  );
+  readonly #transportForPool = weakMemoize((location: PoolLocation) => {
+    const { stateStore } = this.#deps;
+    const options = resolveServerOptions(this.#config, location.pool, location, stateStore);
+    return detectPoolTransport(location, options);
+  });
   readonly #scaler: PoolScaler;
 
   constructor(config: BalancerConfig, settings: HaproxyConfig, deps: RendererDeps) {
@@ -88,11 +90,7 @@ export class HaproxyConfigRenderer {
   /** `location` is the pool's last known location, if it has one. */
   checkTransport(pool: string, location: PoolLocation | undefined): HealthCheckTransport {
     if (location !== undefined) return this.#transportForPool(location);
-    return parseCheckTransport(this.#resolveOptions(pool));
-  }
-
-  #resolveOptions(pool: string, location?: PoolLocation): string {
-    return resolveServerOptions(this.#config, pool, location, this.#deps.stateStore);
+    return parseCheckTransport(findPoolConfig(this.#config, pool)?.serverOptions ?? "");
   }
 
   async render(
@@ -243,13 +241,11 @@ export class HaproxyConfigRenderer {
     return new Map(configs.requirePools(config).map((location) => [location.pool, list(location)]));
   }
 
-  /** Returns the config's text without the values that the runtime API can change. */
-  shape(config: ParsedHaproxyConfig): string {
-    return stripRuntimeSettingsFromConfig(config.text, this.#listModes(config));
-  }
-
   hashShape(config: ParsedHaproxyConfig): ConfigShape {
-    const pools = this.#listModes(config);
+    const { configs, modes: selector } = this.#deps;
+    const pools = configs
+      .locatePools(config)
+      .map((location) => [location, selector.select(config, location.pool)] as const);
     const modes = pools.map(([, mode]) => mode).join();
     const cached = this.#shapes.get(config);
     if (cached?.modes === modes) return cached.hashes;
@@ -265,10 +261,5 @@ export class HaproxyConfigRenderer {
     const hashes = { shape, adoptedShape, statics };
     this.#shapes.set(config, { modes, hashes });
     return hashes;
-  }
-
-  #listModes(config: ParsedHaproxyConfig): readonly PoolWithMode[] {
-    const { configs, modes } = this.#deps;
-    return configs.locatePools(config).map((found) => [found, modes.select(config, found.pool)]);
   }
 }

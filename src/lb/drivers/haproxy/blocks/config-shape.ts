@@ -8,7 +8,7 @@ import {
 } from "../config/server-lines.js";
 
 /** A pool's location, and how its servers are updated. */
-export type PoolWithMode = readonly [location: PoolLocation, mode: ServerLineMode];
+type PoolWithMode = readonly [location: PoolLocation, mode: ServerLineMode];
 
 /**
  * Returns the structure of a config file: `text` without the values that the runtime API can

@@ -1,19 +1,10 @@
 import { setLruEntry, weakMemoize } from "../../../../base/collections.js";
 import { catchOperatorError, OperatorError } from "../../../../base/errors.js";
 import type { BalancerConfig } from "../../../config/config.js";
-import {
-  type HaproxyConfigContext,
-  ParsedHaproxyConfig,
-  type PoolLocation,
-} from "./parsed-config.js";
+import { ParsedHaproxyConfig, type PoolLocation } from "./parsed-config.js";
 
 /** Size of the cache. A reconciliation uses two texts, the old and the new. */
 const maxCachedTexts = 4;
-
-/** Provides the current context of the config file. */
-interface ContextSource {
-  readonly context: HaproxyConfigContext;
-}
 
 const indexByPool = weakMemoize(
   (locations: readonly PoolLocation[]) => new Map(locations.map((found) => [found.pool, found])),
@@ -29,12 +20,14 @@ export function findPoolLocation(
 
 /** Parses versions of one config file in the context of the running HAProxy, and caches them. */
 export class HaproxyConfigCache {
-  readonly #source: ContextSource;
+  /** Provides the current context of the config file. */
+  readonly #source: Pick<ParsedHaproxyConfig, "context">;
   readonly #locate: (config: ParsedHaproxyConfig) => readonly PoolLocation[] | OperatorError;
   /** LRU cache of parsed texts, with at most {@link maxCachedTexts} entries. */
   readonly #parsed = new Map<string, ParsedHaproxyConfig>();
 
-  constructor({ file, pools, services, template }: BalancerConfig, source: ContextSource) {
+  constructor(balancer: BalancerConfig, source: Pick<ParsedHaproxyConfig, "context">) {
+    const { file, pools, services, template } = balancer;
     const names = pools.map(({ name }) => name);
     this.#source = source;
     this.#locate = weakMemoize((config: ParsedHaproxyConfig) =>

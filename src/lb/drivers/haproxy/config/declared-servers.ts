@@ -42,7 +42,7 @@ export function listDeclaredServers(config: ParsedHaproxyConfig): readonly Decla
 /** Returns the servers of one section, with preceding `default-server` options applied. */
 export const listSectionServers = weakMemoize(
   (section: ConfigSection): readonly DeclaredServer[] => {
-    let defaults = getDefaultServerOptions(section.defaults);
+    let defaults = getDefaultServerOptions(section, 0);
     return section.directives.flatMap((directive) => {
       const [keyword, ...words] = directive.words;
       if (keyword === "default-server") defaults = [...defaults, ...words];
@@ -57,16 +57,11 @@ export function getPoolServerDefaults({ section, insertionLine }: PoolLocation):
 }
 
 /** Returns the `default-server` options that a section inherits or defines before line `end`. */
-function getDefaultServerOptions(
-  section: ConfigSection | undefined,
-  end = Number.POSITIVE_INFINITY,
-): readonly string[] {
-  if (section === undefined) return [];
+function getDefaultServerOptions(section: ConfigSection, end: number): readonly string[] {
+  const { defaults } = section;
+  const inherited = defaults ? getDefaultServerOptions(defaults, Number.POSITIVE_INFINITY) : [];
   const own = findDirectives(section, "default-server").filter(({ line }) => line < end);
-  return [
-    ...getDefaultServerOptions(section.defaults),
-    ...own.flatMap(({ words }) => words.slice(1)),
-  ];
+  return [...inherited, ...own.flatMap(({ words }) => words.slice(1))];
 }
 
 function parseServerDirective(

@@ -297,10 +297,7 @@ export function findEffectiveDirective(
   section: ConfigSection | undefined,
   keyword: string,
 ): ConfigDirective | undefined {
-  if (section === undefined) return undefined;
-  return (
-    findDirectives(section, keyword).at(-1) ?? findEffectiveDirective(section.defaults, keyword)
-  );
+  return listScopes(section).flatMap((scope) => findDirectives(scope, keyword).slice(-1))[0];
 }
 
 /** Returns a section, followed by the `defaults` sections that it inherits from. */

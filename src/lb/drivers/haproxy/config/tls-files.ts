@@ -1,6 +1,7 @@
 import { accessSync, constants, readdirSync, readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { getErrnoCode } from "../../../../base/system-errors.js";
+import { trySyscall } from "../../../../system/paths.js";
 import { ParsedHaproxyConfig } from "./parsed-config.js";
 
 /**
@@ -32,22 +33,13 @@ export function listTlsFiles(text: string): readonly string[] {
     words.filter((_, index) => words[index - 1] === keyword).flatMap(locate);
   const lists = listPaths("crt-list");
   const listed = lists
-    .flatMap((list) => tryRead(() => readFileSync(list, "utf8").match(/^[^\s#]+/gm) ?? []))
+    .flatMap((list) => trySyscall(() => readFileSync(list, "utf8"))?.match(/^[^\s#]+/gm) ?? [])
     .flatMap(locate);
   // A path is a directory of certificates, or a certificate whose key may be in a file beside it.
   const certificates = [...listPaths("crt"), ...listed].flatMap((path) => [
     path,
     `${path}.key`,
-    ...tryRead(() => readdirSync(path).map((name) => join(path, name))),
+    ...(trySyscall(() => readdirSync(path)) ?? []).map((name) => join(path, name)),
   ]);
   return [...lists, ...certificates];
-}
-
-/** The caller checks the path itself, so an error only means that it has no entries to add. */
-function tryRead(read: () => readonly string[]): readonly string[] {
-  try {
-    return read();
-  } catch {
-    return [];
-  }
 }

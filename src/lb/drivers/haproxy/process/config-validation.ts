@@ -43,15 +43,11 @@ export async function validateHaproxyConfig(
   timeout: Millis,
 ): Promise<void> {
   const { file, launch } = watcher;
-  const { directory: cwd, flags, runAs: user, variables: env } = launch;
+  const { args, options } = watcher.validator;
+  const { user } = options;
   const check = async (path: string): Promise<void> => {
     const files = watcher.filesWith(path).flatMap((name) => ["-f", name]);
-    const result = await runProgram([binary, "-c", ...flags, ...files], {
-      timeout,
-      cwd,
-      env,
-      user,
-    });
+    const result = await runProgram([binary, ...args, ...files], { ...options, timeout });
     if (result.failure === undefined) return;
     if (result.missing) {
       throw new OperatorError(
@@ -138,12 +134,10 @@ export function estimateFileDescriptors(
   return Number.isNaN(needed) ? undefined : needed;
 }
 
-function countFixedDescriptors(text: ParsedHaproxyConfig): number {
-  const checks = listDeclaredServers(text).flatMap(({ checked, agentChecked }) => [
-    checked,
-    agentChecked,
-  ]);
-  return checks.filter(Boolean).length + text.binds.length;
+function countFixedDescriptors(config: ParsedHaproxyConfig): number {
+  const servers = listDeclaredServers(config);
+  const checks = servers.flatMap(({ checked, agentChecked }) => [checked, agentChecked]);
+  return checks.filter(Boolean).length + config.binds.length;
 }
 
 /** Bit mask of CAP_SYS_RESOURCE, which allows raising the hard limit up to the kernel maximum. */

@@ -1,5 +1,6 @@
 import { asOperatorErrorOrRethrow, ignoreOperatorError } from "../../../../base/errors.js";
 import type { StructuredLogger } from "../../../../base/log.js";
+import { seconds } from "../../../../base/units.js";
 import { readInnerPid } from "../../../../system/namespaces.js";
 import { readProcessStartTime } from "../../../../system/processes.js";
 import type { BalancerConfig } from "../../../config/config.js";
@@ -18,7 +19,7 @@ import type { HaproxyMasterState } from "../runtime/sockets.js";
 import { StickTableMonitor } from "../runtime/stick-table-monitor.js";
 import type { HaproxyEndpoints } from "./endpoints.js";
 import type { HaproxyLaunchWatcher } from "./launch-watcher.js";
-import { estimateLoadTime, type LoadTime, parseLoadTime } from "./loaded-config.js";
+import { type LoadTime, parseLoadTime } from "./loaded-config.js";
 import { HaproxyOldWorkers } from "./old-workers.js";
 import { listWorkers } from "./process-table.js";
 
@@ -91,7 +92,9 @@ export class HaproxyInspector {
     const socket = this.#deps.endpoints.querySocket(config);
     if (socket === undefined) {
       const worker = await this.#deps.endpoints.findProcess(Number.parseInt(process, 10), config);
-      return estimateLoadTime(worker && (await readProcessStartTime(worker.pid)));
+      // A worker is forked shortly after the file was read.
+      const forked = worker && (await readProcessStartTime(worker.pid));
+      return forked ? { earliest: forked - seconds(1), latest: forked + seconds(1) } : undefined;
     }
     const responses = await socket
       .send(["show info", "show info float"])

@@ -63,6 +63,13 @@ export class HaproxyLaunchWatcher {
     this.launch = createDefaultLaunchInfo(file);
   }
 
+  /** How to run `haproxy -c` with the flags, directory, environment and user of the last launch. */
+  get validator() {
+    const { directory: cwd, flags, program, runAs: user, variables: env } = this.launch;
+    const binary = this.#binary ?? program ?? "haproxy";
+    return { binary, args: ["-c", ...flags], options: { cwd, env, user } };
+  }
+
   /** Returns all config files in load order, with `staged` substituted for the managed file. */
   filesWith(staged: string): readonly string[] {
     return this.#files.map(({ path }, index) => (index === this.#managedIndex ? staged : path));
@@ -125,14 +132,14 @@ export class HaproxyLaunchWatcher {
     const script = buildConditionScript(texts);
     if (script === undefined) return undefined;
     const last = this.#evaluation;
-    const { directory: cwd, flags, program, runAs: user, variables: env } = this.launch;
-    const command = [this.#binary ?? program ?? "haproxy", "-c", ...flags];
-    const inputs = { script, command, cwd, env, user };
+    const { binary, args, options } = this.validator;
+    const command = [binary, ...args];
+    const inputs = { script, command, options };
     if (last !== undefined && isDeepStrictEqual(last.inputs, inputs)) {
       const result = await last.result;
       if (result !== undefined || this.#now() < last.retryAt) return result;
     }
-    const result = findTakenBranches(script, command, { cwd, env, user });
+    const result = findTakenBranches(script, command, options);
     this.#evaluation = { inputs, result, retryAt: this.#now() + minutes(1) };
     return await result;
   }

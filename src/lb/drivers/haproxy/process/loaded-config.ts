@@ -105,13 +105,6 @@ export class LoadedConfigTracker {
   }
 }
 
-/** Returns the load time of a worker that was forked at `started`, shortly after the file was read. */
-export function estimateLoadTime(started: Millis | undefined): LoadTime | undefined {
-  return started === undefined
-    ? undefined
-    : { earliest: started - seconds(1), latest: started + seconds(1) };
-}
-
 /**
  * Returns the load time for the `Start_time_sec` field of `show info float`. A version that ignores
  * `float` reports whole seconds.

@@ -9,8 +9,12 @@ import { OperatorError } from "../../../../base/errors.js";
 import { listTcpConnections } from "../../../../system/tcp-connections.js";
 import type { OldWorker, WorkerActivity, WorkerServer } from "../../shared/old-worker.js";
 import { destroyTcpConnections } from "../../shared/socket-workers.js";
-import { type BackendServer, parseServerStates } from "../runtime/observe.js";
-import { getShowInfoField, parseStatRows } from "../runtime/responses.js";
+import {
+  type BackendServer,
+  getShowInfoField,
+  parseServerStates,
+  parseStatRows,
+} from "../runtime/responses.js";
 import { type MasterSocket, WorkerNotFoundError } from "../runtime/sockets.js";
 
 /** What the configuration says about the requests that a worker routes. */

@@ -17,11 +17,11 @@ import {
 import { isExclusivePool, selectCountedServers } from "../../shared/removed-servers.js";
 import { type ClientRules, openSocketWorkers } from "../../shared/socket-workers.js";
 import { canRouteTo } from "../config/backend-behavior.js";
-import { findEffectiveDirective, type ParsedHaproxyConfig } from "../config/parsed-config.js";
-import { freeSlotAddress } from "../config/server-lines.js";
+import { getSetting, type ParsedHaproxyConfig } from "../config/parsed-config.js";
+import { hasFreeSlotAddress } from "../config/server-lines.js";
 import type { HaproxyServer } from "../runtime/live-server.js";
-import type { BackendServer, HaproxyPoolLayout } from "../runtime/observe.js";
-import { getShowInfoField } from "../runtime/responses.js";
+import type { HaproxyPoolLayout } from "../runtime/observe.js";
+import { type BackendServer, getShowInfoField } from "../runtime/responses.js";
 import type { HaproxyMasterState, MasterSocket } from "../runtime/sockets.js";
 import type { HaproxyEndpoints } from "./endpoints.js";
 import { CliOldWorker, type WorkerRoutes } from "./old-worker-cli.js";
@@ -203,7 +203,7 @@ function selectPoolServers(
 ): readonly WorkerServer[] {
   return servers.flatMap((server) => {
     const { backend, name, ip, port } = server;
-    if (ip === freeSlotAddress.ip && port === freeSlotAddress.port) return [];
+    if (hasFreeSlotAddress(server)) return [];
     const siblings = pools.filter((pool) => pool.backend === backend);
     const hasLine = ({ lines }: HaproxyPoolLayout): boolean =>
       lines.some((line) => line.ip === ip && line.port === port);
@@ -284,5 +284,5 @@ function buffersRequests(config: ParsedHaproxyConfig | undefined): boolean {
 
 function isHttpBackend(config: ParsedHaproxyConfig | undefined, backend: string): boolean {
   const section = config?.sections.find((it) => it.name === backend && it.keyword !== "frontend");
-  return section === undefined || findEffectiveDirective(section, "mode")?.words[1] === "http";
+  return section === undefined || getSetting(section, "mode") === "http";
 }

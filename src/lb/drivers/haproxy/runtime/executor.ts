@@ -10,12 +10,12 @@ import {
   isIdle,
   toCurrentWorkerServer,
 } from "./live-server.js";
-import { parseServerStates } from "./observe.js";
 import {
   failureReplies,
   getShowInfoField,
   isSuccessReply,
   parseHaproxyProcessId,
+  parseServerStates,
 } from "./responses.js";
 import type { RuntimeApi } from "./sockets.js";
 
@@ -86,17 +86,12 @@ export class RuntimeExecutor {
    * Closes all connections to a server that is out of rotation, as last observed in `process`.
    * Throws OperatorError if any remain.
    */
-  async closeConnections(
-    process: string,
-    backend: string,
-    server: HaproxyServer,
-    scope: CloseScope,
-  ): Promise<void> {
+  async closeConnections(process: string, server: HaproxyServer, scope: CloseScope): Promise<void> {
     const { findAdminSocket, oldWorkers } = this.#deps;
     const [current] = toCurrentWorkerServer(server);
     let refusal: Refusal | undefined;
     if (current !== undefined && (current.state !== "maint" || !isIdle(current))) {
-      const name = `${backend}/${current.name}`;
+      const name = `${current.backend ?? current.pool}/${current.name}`;
       const commands = [`set server ${name} state maint`, `shutdown sessions server ${name}`];
       const step = { description: `${name}: close connections`, urgent: true, commands };
       [refusal] = await applyRuntimeSteps(await findAdminSocket(), [step], process);

@@ -4,6 +4,8 @@ import type { ServerLine } from "../config/server-lines.js";
 
 /** A live server, with the details that only the HAProxy driver uses. */
 export interface HaproxyServer extends LiveServer {
+  /** The server's backend, if a worker has reported the server. */
+  readonly backend?: string;
   readonly id?: number;
   /** Time since the server last received a request, or undefined if that is unknown. */
   readonly unusedFor?: Millis;

@@ -1,17 +1,12 @@
-import { normalizeIp } from "../../../../base/cluster/address.js";
 import { seconds } from "../../../../base/units.js";
 import { compareByPoolAndName } from "../../../model/state.js";
 import type { ServerLine } from "../config/server-lines.js";
 import type { HaproxyObservation, HaproxyServer } from "./live-server.js";
 import {
-  adminStateBits,
-  agentStateBits,
-  drainStateMask,
   failureReplies,
   getShowInfoField,
-  maintenanceStateMask,
   parseHaproxyProcessId,
-  parseServerStateRows,
+  parseServerStates,
   parseStatRows,
 } from "./responses.js";
 import type { RuntimeSocket } from "./sockets.js";
@@ -27,14 +22,6 @@ export interface HaproxyPoolLayout {
   readonly unmanaged?: ReadonlySet<string>;
   /** Names of the static servers, which are inside the markers but belong to no member. */
   readonly statics?: ReadonlySet<string>;
-}
-
-/** A row of `show servers state`. */
-export interface BackendServer extends Omit<HaproxyServer, "pool" | "node" | "inUse"> {
-  readonly backend: string;
-  readonly backendId: string;
-  /** Unlike `state`, this includes maintenance that is inherited from a tracked server. */
-  readonly isInMaintenance: boolean;
 }
 
 /** Reads the live state of `pools` from the runtime API. Throws OperatorError. */
@@ -78,24 +65,6 @@ export async function observeHaproxy(
   return { error: undefined, process, version, servers, oldWorkers: 0, missingBackends };
 }
 
-const stateColumns = [
-  "be_id",
-  "be_name",
-  "srv_id",
-  "srv_name",
-  "srv_addr",
-  "srv_op_state",
-  "srv_admin_state",
-  "srv_uweight",
-  "srv_iweight",
-  "srv_time_since_last_change",
-  "srv_check_result",
-  "srv_agent_state",
-  "srv_port",
-] as const;
-
-type StateRow = Readonly<Record<(typeof stateColumns)[number], string>>;
-
 const statColumns = [
   "pxname",
   "svname",
@@ -108,37 +77,6 @@ const statColumns = [
 
 type StatRow = Readonly<Record<(typeof statColumns)[number], string>>;
 
-/** Parses `show servers state`, without the servers that have no address. Throws OperatorError. */
-export function parseServerStates(response: string): readonly BackendServer[] {
-  return parseServerStateRows(response, stateColumns).flatMap((row): BackendServer | [] => {
-    const name = row.srv_name;
-    const ip = normalizeIp(row.srv_addr);
-    if (name === "" || ip === undefined) return [];
-    const admin = Number(row.srv_admin_state);
-    // No command can change a state that is inherited from a tracked server, so it is reported as a
-    // health status.
-    const forced = adminStateBits.forcedMaintenance | adminStateBits.forcedDrain;
-    const isHeldDown = (admin & ~forced & (maintenanceStateMask | drainStateMask)) !== 0;
-    const inService = (admin & adminStateBits.forcedDrain) === 0 ? "ready" : "drain";
-    return {
-      backend: row.be_name,
-      backendId: row.be_id,
-      name,
-      id: Number(row.srv_id),
-      ip,
-      port: Number(row.srv_port),
-      weight: Number(row.srv_uweight),
-      state: (admin & adminStateBits.forcedMaintenance) === 0 ? inService : "maint",
-      up: row.srv_op_state !== "0" && !isHeldDown,
-      // The value 3 is CHK_RES_PASSED.
-      ...(row.srv_check_result === "3" && { passesCheck: true }),
-      unchangedFor: seconds(Number(row.srv_time_since_last_change)),
-      isInMaintenance: (admin & maintenanceStateMask) !== 0,
-      ...parseAgentCheck(row),
-    };
-  });
-}
-
 function parseUsage(
   row: StatRow | undefined,
 ): Pick<HaproxyServer, "inUse" | "hasUncountedConnections" | "idle" | "unusedFor"> {
@@ -149,17 +87,5 @@ function parseUsage(
     inUse: Math.max(Number(row.scur), Number(row.used_conn_cur)) + Number(row.qcur),
     idle: Number(row.srv_icur),
     unusedFor: row.lastsess === "-1" ? Number.POSITIVE_INFINITY : seconds(Number(row.lastsess)),
-  };
-}
-
-function parseAgentCheck(row: StateRow): Pick<HaproxyServer, "agent"> | undefined {
-  const bits = Number(row.srv_agent_state);
-  if ((bits & agentStateBits.configured) === 0) return undefined;
-  return {
-    agent: {
-      isEnabled: (bits & agentStateBits.enabled) !== 0,
-      wasLoadedDisabled: (Number(row.srv_admin_state) & adminStateBits.disabledInConfig) !== 0,
-      initialWeight: Number(row.srv_iweight),
-    },
   };
 }

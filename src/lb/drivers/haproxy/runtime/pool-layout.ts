@@ -1,8 +1,7 @@
 import { groupBy } from "../../../../base/collections.js";
 import type { BalancerConfig } from "../../../config/config.js";
 import { getServiceName } from "../../../config/service-pools.js";
-import type { DesiredPool } from "../../../model/state.js";
-import { getAddressKey } from "../../../model/state.js";
+import { type DesiredPool, getAddressKey } from "../../../model/state.js";
 import { listSectionServers } from "../config/declared-servers.js";
 import type { PoolLocation } from "../config/parsed-config.js";
 import type { ServerLine } from "../config/server-lines.js";
@@ -21,27 +20,27 @@ export function listRetiredLayouts(
   current: readonly HaproxyPoolLayout[],
 ): readonly HaproxyPoolLayout[] {
   const pools = new Set(current.map(({ pool }) => pool));
+  const backends = groupBy(current, ({ backend }) => backend);
+  // A template can put several pools into one backend, and the others keep their servers.
+  const listTakenNames = (backend: string): ReadonlySet<string> =>
+    new Set(backends.get(backend)?.flatMap(({ lines }) => lines.map(({ name }) => name)));
   return previous
     .filter(({ pool }) => !pools.has(pool) && getServiceName(config, pool) !== undefined)
     .slice(0, maxRetiredPools)
-    .map(({ pool, backend }) => ({ pool, backend, lines: [] }));
+    .map(({ pool, backend }) => ({ pool, backend, lines: [], unmanaged: listTakenNames(backend) }));
 }
 
 /**
- * Sorts the servers in each pool's backend into managed, static and unmanaged ones. A file that is
- * generated from a template has no static servers.
+ * Sorts the servers in each pool's backend into managed, static and unmanaged ones.
  */
-export function buildPoolLayouts(
-  locations: readonly PoolLocation[],
-  isFromTemplate: boolean,
-): readonly HaproxyPoolLayout[] {
-  return locations.map(({ pool, section, lines, lineNumbers }) => {
+export function buildPoolLayouts(locations: readonly PoolLocation[]): readonly HaproxyPoolLayout[] {
+  return locations.map(({ pool, section, lines, lineNumbers, isGenerated }) => {
     const managed = new Set(lines.map(({ name }) => name));
     const unmanaged = new Set<string>();
     const statics = new Set<string>();
     for (const { name, line, disabled } of listSectionServers(section)) {
       if (managed.has(name)) continue;
-      const isStatic = !isFromTemplate && !disabled && lineNumbers.has(line);
+      const isStatic = !isGenerated && !disabled && lineNumbers.has(line);
       (isStatic ? statics : unmanaged).add(name);
     }
     return { pool, backend: section.name, lines, unmanaged, statics };

@@ -1,7 +1,11 @@
 // HAProxy reports its state, the results of commands and configuration errors as text. This module
 // interprets it, so that a change in HAProxy's wording has to be handled in one place only.
+
+import { normalizeIp } from "../../../../base/cluster/address.js";
 import { OperatorError, type OperatorErrorCode } from "../../../../base/errors.js";
+import { seconds } from "../../../../base/units.js";
 import { sanitizeLine } from "../../../model/validation.js";
+import type { HaproxyServer } from "./live-server.js";
 
 /** Returns a field from the output of `show info`. */
 export function getShowInfoField(info: string, name: string): string | undefined {
@@ -58,23 +62,84 @@ export const agentStateBits = { configured: 0x02, enabled: 0x04 } as const;
 export const maintenanceStateMask = 0x01 | 0x02 | 0x20;
 
 /** The `srv_admin_state` bits that mean drain: forced by a command (8) or inherited (16). */
-export const drainStateMask = 0x08 | 0x10;
+const drainStateMask = 0x08 | 0x10;
+
+/** A row of `show servers state`. */
+export interface BackendServer extends Omit<HaproxyServer, "pool" | "node" | "inUse"> {
+  readonly backend: string;
+  readonly backendId: string;
+  /** Unlike `state`, this includes maintenance that is inherited from a tracked server. */
+  readonly isInMaintenance: boolean;
+}
+
+const stateColumns = [
+  "be_id",
+  "be_name",
+  "srv_id",
+  "srv_name",
+  "srv_addr",
+  "srv_op_state",
+  "srv_admin_state",
+  "srv_uweight",
+  "srv_iweight",
+  "srv_time_since_last_change",
+  "srv_check_result",
+  "srv_agent_state",
+  "srv_port",
+] as const;
+
+type StateRow = ResponseRow<(typeof stateColumns)[number]>;
 
 /**
- * Parses `show servers state`: a version line, a `#` header and space-separated rows. Throws
- * OperatorError for any other output.
+ * Parses `show servers state`: a version line, a `#` header and space-separated rows. Servers
+ * without an address are omitted. Throws OperatorError for any other output.
  */
-export function parseServerStateRows<Column extends string>(
-  response: string,
-  wanted: readonly Column[],
-): readonly ResponseRow<Column>[] {
+export function parseServerStates(response: string): readonly BackendServer[] {
   const [version, header = "", ...lines] = response.split("\n");
   if (version?.trim() !== "1" || !header.startsWith("# ")) {
     throw new OperatorError(
       `unexpected response from HAProxy to "show servers state": ${response.slice(0, 80)}`,
     );
   }
-  return pickColumns(lines, header.slice(2), " ", wanted);
+  return pickColumns(lines, header, " ", stateColumns).flatMap((row): BackendServer | [] => {
+    const name = row.srv_name;
+    const ip = normalizeIp(row.srv_addr);
+    if (name === "" || ip === undefined) return [];
+    const admin = Number(row.srv_admin_state);
+    // No command can change a state that is inherited from a tracked server, so it is reported as a
+    // health status.
+    const forced = adminStateBits.forcedMaintenance | adminStateBits.forcedDrain;
+    const isHeldDown = (admin & ~forced & (maintenanceStateMask | drainStateMask)) !== 0;
+    const inService = (admin & adminStateBits.forcedDrain) === 0 ? "ready" : "drain";
+    return {
+      backend: row.be_name,
+      backendId: row.be_id,
+      name,
+      id: Number(row.srv_id),
+      ip,
+      port: Number(row.srv_port),
+      weight: Number(row.srv_uweight),
+      state: (admin & adminStateBits.forcedMaintenance) === 0 ? inService : "maint",
+      up: row.srv_op_state !== "0" && !isHeldDown,
+      // The value 3 is CHK_RES_PASSED.
+      ...(row.srv_check_result === "3" && { passesCheck: true }),
+      unchangedFor: seconds(Number(row.srv_time_since_last_change)),
+      isInMaintenance: (admin & maintenanceStateMask) !== 0,
+      ...parseAgentCheck(row),
+    };
+  });
+}
+
+function parseAgentCheck(row: StateRow): Pick<HaproxyServer, "agent"> | undefined {
+  const bits = Number(row.srv_agent_state);
+  if ((bits & agentStateBits.configured) === 0) return undefined;
+  return {
+    agent: {
+      isEnabled: (bits & agentStateBits.enabled) !== 0,
+      wasLoadedDisabled: (Number(row.srv_admin_state) & adminStateBits.disabledInConfig) !== 0,
+      initialWeight: Number(row.srv_iweight),
+    },
+  };
 }
 
 /**
@@ -87,7 +152,7 @@ export function parseStatRows<Column extends string>(
 ): readonly ResponseRow<Column>[] {
   const [header = "", ...lines] = response.split("\n");
   if (!header.startsWith("# ")) return [];
-  return pickColumns(lines, header.slice(2), ",", wanted);
+  return pickColumns(lines, header, ",", wanted);
 }
 
 /** A row's cells by column name. Missing cells are empty strings. */
@@ -103,7 +168,8 @@ function pickColumns<Column extends string>(
   separator: string,
   wanted: readonly Column[],
 ): readonly ResponseRow<Column>[] {
-  const columns = header.split(separator).map((name) => wanted.find((column) => column === name));
+  const names = header.slice("# ".length).split(separator);
+  const columns = names.map((name) => wanted.find((column) => column === name));
   const captured = columns.filter((name) => name !== undefined);
   const cell = `"(?:[^"]|"")*"|[^"${separator}]*`;
   const cells = columns.map((name) => (name === undefined ? `(?:${cell})` : `(${cell})`));
