@@ -108,6 +108,16 @@ describe("wait, ready and drain", () => {
     expect(await outcome(harness, "api1")).toBe(expected);
   });
 
+  test("treat each of 150 members with a refused host as rejected", async () => {
+    const harness = await createSyncedBalancer(["web9"], { services: servicesBalancer().services });
+    for (let index = 100; index < 250; index += 1)
+      harness.setMember(
+        `api${index}`,
+        serviceMember(`api${index}`, { host: "www.elsewhere.test" }),
+      );
+    expect(await outcome(harness, "api249")).toBe("rejected:");
+  });
+
   test("require a member to be serving in every pool that selects it", async () => {
     const pools = withPools({}, { name: "admin", port: 81, probe });
     const harness = await createSyncedBalancer(["web1"], pools);

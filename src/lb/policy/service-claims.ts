@@ -23,7 +23,7 @@ import {
   type ValidationResult,
   validateTagValue,
 } from "../model/validation.js";
-import { limitRejections, type MembersByName } from "./candidates.js";
+import type { MembersByName } from "./candidates.js";
 
 // Decides which services exist and which hosts they get. Members choose their own tags, so every
 // value is untrusted, and a rejected claim must have no effect on the other services.
@@ -114,7 +114,9 @@ export function resolveServices(
     })),
     announced,
     unclaimedHosts: new Set(unclaimed.map(({ host }) => host)),
-    rejections: limitRejections(serviceClaimsPool, rejections),
+    // The list is not truncated, because a member whose host was refused is otherwise in rotation
+    // and would count as serving.
+    rejections: rejections.sort((a, b) => compareStrings(a.node, b.node)),
   };
 }
 
