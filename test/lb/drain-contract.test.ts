@@ -285,6 +285,11 @@ describe("status", () => {
       reloadFallbacks: [{ pool: "web", reason: "Permission denied" }],
       counters: { failures: 0, reloads: 1 },
     });
+    for (const isDown of [true, false]) {
+      harness.proxy.isDown = isDown;
+      await harness.host.advance(seconds(5));
+    }
+    expect(harness.status.ok).toBe(true);
     expect(countWarnings(harness, "falling back to reloads")).toBe(1);
   });
 });

@@ -56,6 +56,8 @@ export class BalancerReporter {
   #since: string;
   #last: ReconcileSummary | undefined;
   #appliedAt: string | undefined;
+  /** The fallbacks of the last successful observation, which an outage of the proxy does not end. */
+  #fallbacks: ProxyObservation["reloadFallbacks"];
   /** Keys of the holds and fallbacks that are in effect and have been logged. */
   #loggedWarnings: ReadonlySet<string> = new Set();
 
@@ -101,7 +103,8 @@ export class BalancerReporter {
     if (!hasChanges && !isNew) return;
     const outcome = { result: result.kind, error: error ?? undefined, rollback };
     this.#audit.add({ time: at, ...fields, summary, way, wrote, durations, ...outcome });
-    host.onReconciled?.(this.#createAppliedEvent(run, result, durationMillis));
+    const isApplied = result.kind === "confirmed" && this.#loop.reconciler.applied === version;
+    host.onReconciled?.(this.#createAppliedEvent(this.#last, isApplied ? version : undefined));
   }
 
   /** Records the policy's decision for `view`, and logs the members that it leaves out. */
@@ -127,7 +130,9 @@ export class BalancerReporter {
     };
     for (const { pool, kind, nodes, reason } of holds)
       warnOnce(`${pool} ${kind}`, { pool, kind, nodes, reason }, "pool changes on hold");
-    for (const fallback of updater.observed?.reloadFallbacks ?? [])
+    const { observed } = updater;
+    if (observed?.error === undefined) this.#fallbacks = observed?.reloadFallbacks;
+    for (const fallback of this.#fallbacks ?? [])
       warnOnce(fallback.pool, fallback, "runtime API cannot update pool; falling back to reloads");
     this.#loggedWarnings = current;
     for (const { pool, node, reason } of this.#rejectionLog.selectToLog(host.now(), refused)) {
@@ -210,28 +215,21 @@ export class BalancerReporter {
     });
   }
 
-  #createAppliedEvent(
-    run: ReconcileRecorder,
-    result: ReconcileResult,
-    took: Millis,
-  ): BalancerReconciledEvent {
-    const { applied, updater } = this.#loop.reconciler;
-    const isApplied = result.kind === "confirmed" && applied === run.version;
-    const error = getResultError(result);
-    const nodes = this.#collectChangedNodes(updater.observed);
+  #createAppliedEvent(summary: ReconcileSummary, version?: string): BalancerReconciledEvent {
+    const { cause, error, tookMillis, way } = summary;
+    const nodes = this.#collectChangedNodes(this.#loop.reconciler.updater.observed);
     // Failed servers are taken out of rotation outside a reconciliation, so the proxy may have been
     // updated before this one started.
-    const updateMethod =
-      run.updateMethod === "none" && nodes.length > 0 ? "runtime" : run.updateMethod;
+    const updateMethod = way === "none" && nodes.length > 0 ? "runtime" : way;
     return {
       kind: "applied",
       balancer: this.#ctx.config.name,
       way: updateMethod,
-      took,
-      cause: run.cause.slice(0, maxEventTextLength),
+      took: tookMillis,
+      cause: cause.slice(0, maxEventTextLength),
       nodes: nodes.slice(0, maxMemberNamesPerEvent),
       count: nodes.length,
-      ...(isApplied && { version: run.version }),
+      ...(version !== undefined && { version }),
       ...(error !== null && { failure: error.slice(0, maxEventTextLength) }),
     };
   }
