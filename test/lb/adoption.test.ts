@@ -5,7 +5,7 @@ import {
   adoptStaticServers,
   formatStaticServers,
 } from "../../src/lb/policy/adoption.js";
-import { emptyAdoptionRecord, parseAdoptionRecord } from "../../src/lb/policy/adoption-record.js";
+import { adoptionRecordSchema, emptyAdoptionRecord } from "../../src/lb/policy/adoption-record.js";
 import {
   applyInheritedOptions,
   mergeInheritedOptions,
@@ -195,7 +195,7 @@ test.for([
 test("skips the invalid parts of a stored record", () => {
   const valid = { node: "web1", ip: "10.0.0.1", port: 80, line: "server a", options: "check" };
   const inheritances = [null, { ...valid, options: "check\nbind :1" }, valid];
-  expect(parseAdoptionRecord({ replaced: 3, accepted: [1], inheritances })).toEqual({
+  expect(adoptionRecordSchema.parse({ replaced: 3, accepted: [1], inheritances })).toEqual({
     ...emptyAdoptionRecord,
     inheritances: [valid],
   });
@@ -211,7 +211,7 @@ describe("static server details", () => {
         accepted: ["a"],
         inheritances: [inheritance, { ...inheritance, ...changes }],
       };
-      expect(parseAdoptionRecord(saved)).toEqual({
+      expect(adoptionRecordSchema.parse(saved)).toEqual({
         replaced: undefined,
         accepted: ["a"],
         inheritances: [inheritance],

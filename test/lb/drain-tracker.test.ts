@@ -1,6 +1,4 @@
 import { expect, test } from "vitest";
-import type { DesiredState } from "../../src/lb/model/state.js";
-import { runBalancerTask } from "../../src/lb/reconciler/coroutine.js";
 import { DrainTracker } from "../../src/lb/reconciler/drain-tracker.js";
 import { FakeProxy } from "./support/fake-proxy.js";
 import { createMemoryStore, sampleDesiredState } from "./support/samples.js";
@@ -58,11 +56,9 @@ test("reports what the running reconciliation is about to add or remove", () => 
     tracker.snapshot()?.mayBeRemoved(server, false),
   ];
   expect(changes()).toEqual([false, false]);
-  const startReconciliation = (planned: DesiredState) =>
-    tracker.trackPlan(planned, runBalancerTask("read")).next();
-  startReconciliation(ready);
+  tracker.setPlanned(ready);
   expect(changes()).toEqual([true, false]);
-  startReconciliation(draining);
+  tracker.setPlanned(draining);
   expect(changes()).toEqual([false, true]);
 });
 

@@ -109,9 +109,9 @@ function formatDrainResponse(responses: readonly DrainResponse[]): string | unde
     ...line,
     reason: line.reason && truncate(line.reason, 400),
   }));
-  if (fitsInResponse(lines)) return serializeLines(lines);
   // The caller needs a line from every balancer, so drop the details that decide nothing first.
-  return serializeLines(sorted.map(({ reason, emptied, closed, ...essentials }) => essentials));
+  const brief = sorted.map(({ reason, emptied, closed, ...essentials }) => essentials);
+  return serializeLines(lines, brief);
 }
 
 function formatStatusResponse({ balancers, virtualIp }: LbStatus): string | undefined {
@@ -124,8 +124,8 @@ function formatStatusResponse({ balancers, virtualIp }: LbStatus): string | unde
   const lineCount = sorted.length + first.length;
   const maxReasonLength = Math.floor(maxResponseBytes / Math.max(1, lineCount)) - 240;
   const lines = sorted.map((status) => toStatusLine(status, maxReasonLength));
-  if (fitsInResponse([...first, ...lines])) return serializeLines([...first, ...lines]);
-  return serializeLines([...first, ...lines.map(({ missing, ...line }) => line)]);
+  const brief = lines.map(({ missing, ...line }) => line);
+  return serializeLines([...first, ...lines], [...first, ...brief]);
 }
 
 function toStatusLine(status: BalancerStatus, maxReasonLength: number): StatusLine {
@@ -155,10 +155,6 @@ export function mayBeTruncated(payload: Bytes): boolean {
   return payload.length > maxResponseBytes - 250;
 }
 
-function fitsInResponse(lines: readonly ResponseLine[]): boolean {
-  return Buffer.byteLength(JSON.stringify(lines)) <= maxResponseBytes;
-}
-
 function toVirtualIpResponse({ address, holder, state }: VirtualIpStatus): VirtualIpResponse {
   return { address, holds: holdsVirtualIp(state), state, holder: truncate(holder ?? "", 130) };
 }
@@ -168,8 +164,12 @@ function truncate(text: string, length: number): string {
   return text.length <= maxLength ? text : `${text.slice(0, maxLength - 3)}...`;
 }
 
-/** Serialises as many complete lines as fit in a response. Returns undefined if there are none. */
-function serializeLines(lines: readonly ResponseLine[]): string | undefined {
+/**
+ * Serialises `full` if it fits in a response, and otherwise as many complete lines of `brief` as do.
+ * Returns undefined if there are none.
+ */
+function serializeLines(full: ResponseLine[], brief: ResponseLine[]): string | undefined {
+  const lines = Buffer.byteLength(JSON.stringify(full)) <= maxResponseBytes ? full : brief;
   let text = "";
   for (const line of lines) {
     const extended = `${text}${JSON.stringify(line)}\n`;

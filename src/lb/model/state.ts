@@ -365,6 +365,15 @@ export function listServingPools(pools: readonly DesiredPool[]): ReadonlySet<str
   return new Set(serving.map(({ name }) => name));
 }
 
+/** Returns the names of the pools that should serve traffic, but have no ready server in `live`. */
+export function listOfflinePools(
+  pools: readonly DesiredPool[],
+  live: readonly LiveServer[],
+): ReadonlySet<string> {
+  const online = new Set(live.filter(({ state }) => state === "ready").map(({ pool }) => pool));
+  return listServingPools(pools.filter(({ name }) => !online.has(name)));
+}
+
 /** Returns true if `a` has a more restrictive admin state than `b`. */
 export function hasStricterAdminState(a: DesiredServer, b: DesiredServer): boolean {
   return adminStates.indexOf(a.admission) > adminStates.indexOf(b.admission);

@@ -15,8 +15,8 @@ const inheritance = json.object({
 });
 
 /** What a balancer remembers about the static servers of one pool. It is stored as JSON. */
-export type AdoptionRecord = json.Infer<typeof adoptionRecord>;
-const adoptionRecord = json.object({
+export type AdoptionRecord = json.Infer<typeof adoptionRecordSchema>;
+export const adoptionRecordSchema = json.object({
   /**
    * Addresses of the servers that count towards the size of the block but have no static line any
    * more. Undefined unless an adoption is in progress. Bounded by the size of the block.
@@ -29,11 +29,6 @@ const adoptionRecord = json.object({
 });
 
 export const emptyAdoptionRecord: AdoptionRecord = { accepted: [], inheritances: [] };
-
-/** Parses a stored record, skipping invalid parts. Returns undefined if there is none. */
-export function parseAdoptionRecord(saved: unknown): AdoptionRecord | undefined {
-  return adoptionRecord.parse(saved);
-}
 
 export function getAdoptionRecordKey(pool: string): string {
   return `adoption of ${pool}`;

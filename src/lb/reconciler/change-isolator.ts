@@ -6,6 +6,7 @@ import { type Instant, type Millis, minutes } from "../../base/units.js";
 import { type DesiredState, getServerKey, type LiveServer } from "../model/state.js";
 import { formatErrorLine, sanitizeLine } from "../model/validation.js";
 import { inferRouting, parseRouting, serializeRouting } from "../policy/accepted-routing.js";
+import { parseSavedList } from "../policy/saved-state.js";
 import {
   changeKinds,
   getChangeKey,
@@ -295,10 +296,8 @@ export class ChangeIsolator {
   /** A validation is harmless, so a new process repeats it at once. A reload keeps its backoff. */
   #restoreGroups(): readonly WithheldGroup[] {
     const { host, stateStore } = this.#ctx;
-    const saved = json
-      .lenientArray(withheldGroup, maxRemembered)
-      .parse(stateStore.read(withheldKey));
-    return (saved ?? []).map((group) => {
+    const saved = parseSavedList(stateStore.read(withheldKey), withheldGroup, maxRemembered);
+    return saved.map((group) => {
       const remaining = Math.max(0, group.tryAt - Date.parse(host.wallClock()));
       const delay = group.stage === "reload" ? Math.min(remaining, reloadBackoff[1]) : 0;
       return { ...group, tryAt: host.now() + delay };

@@ -20,6 +20,7 @@ export class ConfigValidator {
   /** The configs that a reload rejected, by hash. */
   readonly #rejections = new Map<string, { readonly until: Instant; readonly reason: string }>();
   readonly #state: ReconcilerState;
+  /** Whether the latest validation failed. */
   #hasFailed = false;
 
   constructor(ctx: ReconcilerContext, state: ReconcilerState) {
@@ -27,9 +28,13 @@ export class ConfigValidator {
     this.#state = state;
   }
 
-  /** Whether the latest validation failed. */
-  get hasFailed(): boolean {
-    return this.#hasFailed;
+  /**
+   * Like {@link validate}, but trusts the text on disk unless the latest validation failed. If
+   * `isRepeat` is set, an earlier validation does not count.
+   */
+  *validateChange(text: string, current: string | undefined, isRepeat: boolean): Coroutine<void> {
+    if (isRepeat) this.#validShapes.delete(this.#hashShape(text));
+    if (isRepeat || text !== current || this.#hasFailed) yield* this.validate(text, current);
   }
 
   /**
@@ -53,16 +58,11 @@ export class ConfigValidator {
     }
   }
 
-  /** Makes the next {@link validate} of `text` run the validator. */
-  invalidate(text: string): void {
-    this.#validShapes.delete(this.#hashShape(text));
-  }
-
   /** Records that the proxy rejected `text` on reload. */
   reject(text: string, reason: string): void {
     const until = this.#ctx.host.now() + rejectionTtl;
     setLruEntry(this.#rejections, hashText(text), { until, reason }, maxCached);
-    this.invalidate(text);
+    this.#validShapes.delete(this.#hashShape(text));
   }
 
   /** Throws ConfigRejectedError if a reload has recently rejected `text`. */

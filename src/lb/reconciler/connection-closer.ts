@@ -63,26 +63,20 @@ export class ConnectionCloser {
   }
 
   /**
-   * Closes the connections of the servers whose deadline has passed. Returns true if it closed any.
-   * Never throws.
+   * Closes the connections of the servers whose deadline has passed. Returns the driver's plan with
+   * the drains in progress, so that they are checked again in time. Never throws.
    */
-  *closeOverdue(): Coroutine<boolean> {
-    let hasClosed = false;
+  *closeOverdue(plan: ProxyPlan): Coroutine<ProxyPlan> {
+    if (this.#drains.size === 0) return plan;
+    let interval = pollInterval;
     for (const drain of this.#drains.values()) {
       if (this.#dueAt(drain) > this.#ctx.host.now()) continue;
       yield* this.#close(drain);
-      hasClosed ||= drain.error === undefined;
+      if (drain.error === undefined) interval = verifyDelay;
     }
-    return hasClosed;
-  }
-
-  /** Adds the drains in progress to a driver's plan, so that they are checked again in time. */
-  extendPlan(plan: ProxyPlan, hasClosed: boolean): ProxyPlan {
-    if (this.#drains.size === 0) return plan;
     const now = this.#ctx.host.now();
     const waits = [...plan.waits];
-    let delay = Math.min(plan.recheckAfter ?? pollInterval, hasClosed ? verifyDelay : pollInterval);
-    delay = Math.max(delay, this.#backoff(now));
+    let delay = Math.max(Math.min(plan.recheckAfter ?? interval, interval), this.#backoff(now));
     for (const drain of this.#drains.values()) {
       const { pool, name } = drain.removal.live;
       if (drain.error !== undefined)

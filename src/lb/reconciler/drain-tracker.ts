@@ -79,16 +79,10 @@ export class DrainTracker {
     this.#unloaded = this.#written;
   }
 
-  /** Runs `reconciliation`, which can add the servers of `planned` even if they are removed since. */
-  *trackPlan<T>(planned: DesiredState, reconciliation: Coroutine<T>): Coroutine<T> {
+  /** Sets the state that a reconciliation applies. It can add servers that are removed meanwhile. */
+  setPlanned(planned: DesiredState | undefined): void {
     this.#planned = planned;
     this.#snapshot = undefined;
-    try {
-      return yield* reconciliation;
-    } finally {
-      this.#planned = undefined;
-      this.#snapshot = undefined;
-    }
   }
 
   /** Whether the proxy has been changed since its servers were last observed. */

@@ -36,19 +36,13 @@ interface CheckedService {
   /** Fingerprint from the last successful check. */
   fingerprint: string;
   checkedAt: Instant;
-  isWatched: boolean;
   /** Number of consecutive checks with the current result since the service became watched. */
   streak: number;
   /** Time at which the next check is due. */
   nextCheckAt: Instant;
 }
 
-const initialCheckState = {
-  result: "unknown",
-  fingerprint: "",
-  isWatched: false,
-  streak: 0,
-} as const;
+const initialCheckState = { result: "unknown", fingerprint: "", streak: 0 } as const;
 
 export interface HealthCheckerDeps {
   now(): Instant;
@@ -65,6 +59,7 @@ export class HealthChecker implements HealthCheckResults {
   readonly #deps: HealthCheckerDeps;
   /** Tracked services by health check key, at most {@link maxServices}. */
   readonly #services = new Map<string, CheckedService>();
+  readonly #watched = new Set<CheckedService>();
   readonly #queued = new Set<CheckedService>();
   readonly #running = new Set<CheckedService>();
 
@@ -87,17 +82,12 @@ export class HealthChecker implements HealthCheckResults {
 
   /** Whether any watched service has no result yet. */
   get hasPendingChecks(): boolean {
-    return [...this.#services.values()].some(
-      (service) => service.isWatched && service.result === "unknown",
-    );
+    return [...this.#watched].some(({ result }) => result === "unknown");
   }
 
   /** When the next check is due. Infinite if no service is watched. */
   get nextCheckAt(): Instant {
-    return [...this.#services.values()].reduce(
-      (at, { isWatched, nextCheckAt }) => (isWatched ? Math.min(at, nextCheckAt) : at),
-      Number.POSITIVE_INFINITY,
-    );
+    return Math.min(...Array.from(this.#watched, ({ nextCheckAt }) => nextCheckAt));
   }
 
   /**
@@ -108,7 +98,7 @@ export class HealthChecker implements HealthCheckResults {
     const keys = new Set(targets.map(getHealthCheckKey));
     for (const [key, service] of this.#services) {
       if (keys.has(key)) continue;
-      service.isWatched = false;
+      this.#watched.delete(service);
       if (!this.#running.has(service) && now - service.checkedAt > resultRetention)
         this.#services.delete(key);
     }
@@ -123,20 +113,20 @@ export class HealthChecker implements HealthCheckResults {
       service = { ...initialCheckState, target, checkedAt: now, nextCheckAt: now };
       this.#services.set(key, service);
     }
-    if (service.isWatched) return;
+    if (this.#watched.has(service)) return;
     if (!this.#isResultValid(service)) service.result = "unknown";
-    service.isWatched = true;
+    this.#watched.add(service);
     service.streak = 0;
     this.#startCheck(service);
   }
 
   /** Returns true if the service's result is recent enough to use. */
-  #isResultValid({ checkedAt, isWatched }: CheckedService): boolean {
-    return isWatched || this.#deps.now() - checkedAt <= maxResultAge;
+  #isResultValid(service: CheckedService): boolean {
+    return this.#watched.has(service) || this.#deps.now() - service.checkedAt <= maxResultAge;
   }
 
   #startCheck(service: CheckedService): void {
-    if (this.#running.has(service) || !service.isWatched) return;
+    if (this.#running.has(service) || !this.#watched.has(service)) return;
     if (this.#running.size >= maxConcurrentChecks) {
       this.#queued.add(service);
       return;
@@ -162,7 +152,7 @@ export class HealthChecker implements HealthCheckResults {
     }
     const before = service.result;
     service.result = isHealthy ? "yes" : "no";
-    if (!service.isWatched) return;
+    if (!this.#watched.has(service)) return;
     if (service.result !== before) service.streak = 0;
     const backoff = isHealthy ? healthyBackoff : unhealthyBackoff;
     service.nextCheckAt = service.checkedAt + computeBackoff(backoff, service.streak);

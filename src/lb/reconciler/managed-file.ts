@@ -1,5 +1,6 @@
 import { weakMemoize } from "../../base/collections.js";
 import { getErrorMessage } from "../../base/errors.js";
+import * as json from "../../base/json/json-schema.js";
 import { joinBlockLines } from "../blocks/block-contents.js";
 import type { DesiredState, ProxyObservation } from "../model/state.js";
 import { computeShortHash, hashText } from "../model/text-hash.js";
@@ -41,8 +42,8 @@ export class ManagedConfigFile {
     this.adopter = new StaticServerAdopter(ctx);
     this.isolator = new ChangeIsolator(ctx);
     this.validator = new ConfigValidator(ctx, state);
-    this.#managedHash = asString(ctx.stateStore.read("own"));
-    this.version = asString(ctx.stateStore.read("written"));
+    this.#managedHash = json.string.parse(ctx.stateStore.read("own"));
+    this.version = json.string.parse(ctx.stateStore.read("written"));
   }
 
   /** The file's contents as last read or written. */
@@ -74,7 +75,7 @@ export class ManagedConfigFile {
   *read(): Coroutine<void> {
     const text = yield* runBalancerTask("read");
     if (text !== undefined && text !== this.#text) {
-      const written = asString(this.#ctx.stateStore.read(blocksKey));
+      const written = json.string.parse(this.#ctx.stateStore.read(blocksKey));
       if (written !== undefined && written !== this.#hashBlocks(text)) this.#hasBlockEdits = true;
       if (hashText(text) !== this.#managedHash) this.isolator.retryAll();
     }
@@ -112,9 +113,7 @@ export class ManagedConfigFile {
     isRepeat: boolean,
   ): Coroutine<string> {
     const text = yield* runBalancerTask("render", this.text, this.adopter.apply(state), observed);
-    if (isRepeat) this.validator.invalidate(text);
-    if (isRepeat || text !== this.text || this.validator.hasFailed)
-      yield* this.validator.validate(text, this.text);
+    yield* this.validator.validateChange(text, this.text, isRepeat);
     return text;
   }
 
@@ -258,10 +257,6 @@ function* isRenderedFrom(
   } catch {
     return false;
   }
-}
-
-function asString(value: unknown): string | undefined {
-  return typeof value === "string" ? value : undefined;
 }
 
 /** Hashes the parts of a desired state that adoption and isolation determine. */

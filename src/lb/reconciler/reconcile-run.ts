@@ -26,7 +26,7 @@ export interface ReconcilerContext {
   desired: DesiredState;
 }
 
-export interface PostponedReload extends ReloadDelay {
+interface PostponedReload extends ReloadDelay {
   /** The error of the previous attempt, if it failed. */
   readonly error: string | undefined;
   /** Delay after which to recheck the drains, which continue while the file cannot be loaded. */

@@ -73,12 +73,13 @@ export class Reconciler {
     if (this.state.isIn("failed") && this.updater.findRemovalDeadline() !== undefined)
       this.file.validator.forgetAll();
     this.state.dispatch("start");
+    this.updater.drainTracker.setPlanned(desired);
     try {
-      const transaction = this.#transact(run, desired, desired.pools.length);
-      return yield* this.updater.drainTracker.trackPlan(desired, transaction);
+      return yield* this.#transact(run, desired, desired.pools.length);
     } catch (error) {
       return yield* this.#recover(run, error);
     } finally {
+      this.updater.drainTracker.setPlanned(undefined);
       this.state.dispatch("finish");
     }
   }
@@ -186,11 +187,10 @@ export class Reconciler {
       if (attemptedPlans.filter((attempted) => attempted === summary).length >= maxIdenticalPlans)
         throw new OperatorError(`the proxy did not apply these changes: ${summary}`);
       attemptedPlans.push(summary);
-      if (plan.reload === undefined) continue;
-      const delay = yield* this.#reloader.reload(run, update, plan.reload, rendered, text);
-      if (delay === undefined) continue;
+      const postponed = yield* this.#reloader.reload(run, update, rendered, text);
+      if (postponed === undefined) continue;
       this.#isWaiting = true;
-      return { kind: "waiting", action: `reload: ${plan.reload}`, ...delay };
+      return postponed;
     }
     throw new OperatorError(
       `the proxy did not reach the desired state after ${maxIterations} attempts`,
@@ -216,6 +216,7 @@ export class Reconciler {
   *#recover(run: ReconcileRecorder, error: unknown): Coroutine<ReconcileResult> {
     const { config, counters, host } = this.#ctx;
     counters.failures += 1;
+    this.updater.drainTracker.setPlanned(undefined);
     this.state.dispatch("fail");
     if (!(error instanceof OperatorError))
       host.log.error({ balancer: config.name, error }, "unexpected error during sync");

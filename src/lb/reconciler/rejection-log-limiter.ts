@@ -30,17 +30,15 @@ export class RejectionLogLimiter {
       if (now - at < logInterval) recent += 1;
       else if (!present.has(key)) this.#logged.delete(key);
     }
-    const unlogged = rejections.filter((rejection) => {
-      const logged = this.#logged.get(rejectionKey(rejection));
-      return (
-        logged === undefined ||
-        (logged.reason !== rejection.reason && now - logged.at >= logInterval)
-      );
-    });
-    const selected = unlogged.slice(0, Math.max(0, maxLoggedPerInterval - recent));
-    for (const rejection of selected) {
-      this.#logged.set(rejectionKey(rejection), { at: now, reason: rejection.reason });
+    const selected: MemberRejection[] = [];
+    for (const rejection of rejections) {
+      if (recent + selected.length >= maxLoggedPerInterval) break;
+      const last = this.#logged.get(rejectionKey(rejection));
+      if (last && (last.reason === rejection.reason || now - last.at < logInterval)) continue;
+      selected.push(rejection);
     }
+    for (const rejection of selected)
+      this.#logged.set(rejectionKey(rejection), { at: now, reason: rejection.reason });
     return selected;
   }
 }

@@ -64,13 +64,10 @@ export class ReloadThrottle {
   /** Factor from 0 to 0.2 that stretches the reload interval, to desynchronise balancers. */
   readonly #jitter: number;
   readonly #serviceReloads: TokenBucket;
-  /**
-   * Changes that have not been reconciled yet. `isLeadingEdge` is true if the first came after a
-   * quiet period.
-   */
-  #pending: { first: Instant; last: Instant; isLeadingEdge: boolean } | undefined;
-  #isRunning = false;
-  #lastRunEndedAt: Instant = longAgo;
+  /** When the changes that have not been reconciled are due. Further changes defer them to `limit`. */
+  #pending: { readonly dueAt: Instant; readonly limit: Instant } | undefined;
+  /** When the last reconciliation ended. Infinite while one is running. */
+  #idleSince: Instant = longAgo;
   #failures = 0;
   #retryAt: Instant | undefined;
   /** Start times of the last two reloads. */
@@ -94,23 +91,23 @@ export class ReloadThrottle {
    * pending.
    */
   nextRunAt(now: Instant): Instant | undefined {
-    const due = [this.#debounceDeadline(), this.#retryAt].filter((at) => at !== undefined);
+    const due = [this.#pending?.dueAt, this.#retryAt].filter((at) => at !== undefined);
     return due.length === 0 ? undefined : Math.max(now, Math.min(...due));
   }
 
   /** Records a membership change. `servers` is the number of servers that it affects. */
   recordChange(now: Instant, servers = 1): void {
-    const { quiet } = this.#config;
-    const isLeadingEdge = !this.#isRunning && now >= this.#lastRunEndedAt + quiet;
-    this.#pending = { first: now, isLeadingEdge, ...this.#pending, last: now };
-    this.#changeTimes = [...this.#changeTimes, ...Array(servers).fill(now)].slice(
-      -stormThreshold - 1,
-    );
+    const { quiet, maxDelay } = this.#config;
+    const isLeadingEdge = now >= this.#idleSince + quiet;
+    const limit = this.#pending?.limit ?? (isLeadingEdge ? now : now + maxDelay);
+    this.#pending = { dueAt: Math.min(now + quiet, limit), limit };
+    const times = this.#changeTimes.concat(Array(servers).fill(now));
+    this.#changeTimes = times.slice(-stormThreshold - 1);
   }
 
   /** Called when a reconciliation starts. It consumes all pending changes. */
   onRunStart(): void {
-    this.#isRunning = true;
+    this.#idleSince = Number.POSITIVE_INFINITY;
     this.#hasReloadFailedInRun = false;
     this.#pending = undefined;
     this.#retryAt = undefined;
@@ -118,8 +115,7 @@ export class ReloadThrottle {
 
   /** Called when a reconciliation ends. A failure schedules a retry with exponential backoff. */
   onRunEnd(now: Instant, succeeded: boolean, isRemovalPending = false): void {
-    this.#isRunning = false;
-    this.#lastRunEndedAt = now;
+    this.#idleSince = now;
     if (!succeeded) this.#retryAt = now + this.#retryDelay(isRemovalPending);
     this.#failures = succeeded ? 0 : this.#failures + 1;
     this.#failedReloadRuns = this.#hasReloadFailedInRun ? this.#failedReloadRuns + 1 : 0;
@@ -188,14 +184,6 @@ export class ReloadThrottle {
     if (!isRemovalPending) return backoff;
     const failedReloads = this.#hasReloadFailedInRun ? this.#failedReloadRuns : 0;
     return Math.min(backoff, computeBackoff(failedRemovalBackoff, failedReloads));
-  }
-
-  #debounceDeadline(): Instant | undefined {
-    if (this.#pending === undefined) return undefined;
-    const { quiet, maxDelay } = this.#config;
-    const { first, last, isLeadingEdge } = this.#pending;
-    if (isLeadingEdge) return first;
-    return Math.min(last + quiet, first + maxDelay);
   }
 
   #rateLimitDelay(now: Instant): ReloadDelay {

@@ -1,11 +1,11 @@
-import { getErrorMessage, OperatorError } from "../../base/errors.js";
+import { OperatorError } from "../../base/errors.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { ConfigRejectedError, ProxyBusyError } from "../drivers/proxy-driver.js";
-import { type DesiredState, listServingPools, type ProxyObservation } from "../model/state.js";
+import { type DesiredState, listOfflinePools } from "../model/state.js";
 import { formatErrorLine } from "../model/validation.js";
 import type { Coroutine } from "./coroutine.js";
 import type { ManagedConfigFile } from "./managed-file.js";
-import type { PostponedReload, ReconcileRecorder, ReconcilerContext } from "./reconcile-run.js";
+import type { ReconcileRecorder, ReconcileResult, ReconcilerContext } from "./reconcile-run.js";
 import type { ReloadDelay } from "./reload-throttle.js";
 import type { RuntimeUpdateResult, RuntimeUpdater } from "./runtime-updater.js";
 
@@ -32,21 +32,25 @@ export class Reloader {
   }
 
   /**
-   * Reloads the proxy if the throttle allows it. Otherwise returns how long and why the reload must
-   * wait. `text` was rendered from `desired`.
+   * Reloads the proxy if the plan asks for it. Returns a result only if the reload must wait.
+   * `text` was rendered from `desired`.
    */
   *reload(
     run: ReconcileRecorder,
     update: RuntimeUpdateResult,
-    reason: string,
     desired: DesiredState,
     text: string,
-  ): Coroutine<PostponedReload | undefined> {
-    const { goal } = update;
+  ): Coroutine<ReconcileResult | undefined> {
+    const { reload: reason, recheckAfter } = update.plan;
+    if (reason === undefined) return undefined;
+    const waiting = {
+      kind: "waiting",
+      action: `reload: ${reason}`,
+      error: this.#lastError,
+    } as const;
     const { config, counters, proxy, host } = this.#ctx;
     const delay = this.#findDelay(update, desired);
-    const recheckAfter = this.#updater.getRecheckDelay(update);
-    if (delay !== undefined) return { ...delay, error: this.#lastError, recheckAfter };
+    if (delay !== undefined) return { ...waiting, ...delay, recheckAfter };
     // Another program may have written the file, in which case it has not been validated yet.
     this.#file.validator.throwIfRejected(text);
     yield* this.#file.validator.validate(text, this.#file.text);
@@ -55,21 +59,20 @@ export class Reloader {
     try {
       // Only a proxy with a runtime API can carry newer removals over into its new process. Any
       // other proxy serves exactly what the file says.
-      yield* this.#load(proxy.perform === undefined ? desired : goal, text);
+      yield* this.#updater.reload(proxy.perform === undefined ? desired : update.goal, text);
       counters.reloads += 1;
       this.#lastError = undefined;
       return undefined;
     } catch (error) {
       if (error instanceof ProxyBusyError)
-        return { at: host.now() + busyRetryDelay, reason: error.message, error: this.#lastError };
+        return { ...waiting, at: host.now() + busyRetryDelay, reason: error.message };
       counters.reloadFailures += 1;
       this.#lastError = formatErrorLine(error);
       // Roll back only if the proxy explicitly rejected the file. If the proxy was unreachable or
       // the reload could not be verified, the file may still be valid.
-      if (!(error instanceof ConfigRejectedError)) throw error;
-      if (yield* this.#rollBack(run, goal, text, getErrorMessage(error))) throw error;
-      // The previous file cannot be loaded either, so nothing shows that the new one is at fault.
-      throw new OperatorError(error.message, { cause: error });
+      if (error instanceof ConfigRejectedError)
+        yield* this.#rollBack(run, update.goal, text, error);
+      throw error;
     }
   }
 
@@ -89,50 +92,40 @@ export class Reloader {
     if (removeBy !== undefined) return throttle.removalDelay(host.now(), removeBy);
     if (plan.reloadWaitsFor !== undefined)
       return { at: host.now() + driverWaitPollInterval, reason: plan.reloadWaitsFor };
-    return hasOfflineService(desired, observed)
+    const offline = listOfflinePools(desired.pools, observed.servers);
+    return desired.services?.some(({ hosts, pool }) => hosts.length > 0 && offline.has(pool))
       ? throttle.serviceDelay(host.now(), observed.oldWorkers)
       : throttle.reloadDelay(host.now(), observed.oldWorkers);
   }
 
-  *#load(desired: DesiredState, text: string): Coroutine<void> {
-    const { throttle, host } = this.#ctx;
-    throttle.onReloadStart(host.now());
-    try {
-      yield* this.#updater.reload(desired, text);
-      throttle.onReloadEnd(true);
-    } catch (error) {
-      throttle.onReloadEnd(error instanceof ProxyBusyError);
-      throw error;
-    }
-  }
-
   /**
    * Restores the managed blocks immediately, because a proxy whose reload failed may exit at any
-   * time. Errors in unmanaged lines are left for the operator to fix. Returns false if it fails.
+   * time. Errors in unmanaged lines are left for the operator to fix. Throws if it fails.
    */
   *#rollBack(
     run: ReconcileRecorder,
     goal: DesiredState,
     text: string,
-    reason: string,
-  ): Coroutine<boolean> {
+    rejection: ConfigRejectedError,
+  ): Coroutine<void> {
+    const reason = rejection.message;
     const { counters, host, config } = this.#ctx;
     this.#file.validator.reject(text, reason);
     this.#pendingRollbackStep = "restore";
     try {
       yield* this.finishRollback(goal);
-      if (this.#file.text === text) return true;
+      if (this.#file.text === text) return;
       counters.rollbacks += 1;
       run.rollback = "restored and loaded";
       host.log.error(
         { balancer: config.name, reason },
         "reload failed; rolled back managed blocks",
       );
-      return true;
     } catch (error) {
       run.rollback = formatErrorLine(error);
       host.log.error({ balancer: config.name, error: run.rollback }, "rollback failed");
-      return false;
+      // The previous file cannot be loaded either, so nothing shows that the new one is at fault.
+      throw new OperatorError(reason, { cause: rejection });
     }
   }
 
@@ -144,7 +137,7 @@ export class Reloader {
     const text = this.#file.text;
     if (this.#pendingRollbackStep !== "reload" || text === undefined) return;
     try {
-      yield* this.#load(desired, text);
+      yield* this.#updater.reload(desired, text);
     } catch (error) {
       if (error instanceof ConfigRejectedError) {
         // The proxy also rejects the last good file, so the fault is elsewhere, for example in an
@@ -156,18 +149,4 @@ export class Reloader {
     }
     this.#pendingRollbackStep = undefined;
   }
-}
-
-/** Returns true if a service has a host and a ready server, but none of its servers is live. */
-function hasOfflineService(
-  { pools, services = [] }: DesiredState,
-  { servers }: ProxyObservation,
-): boolean {
-  const serving = listServingPools(pools);
-  return services.some(
-    ({ hosts, pool }) =>
-      hosts.length > 0 &&
-      serving.has(pool) &&
-      !servers.some((live) => live.pool === pool && live.state === "ready"),
-  );
 }

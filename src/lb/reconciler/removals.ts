@@ -1,4 +1,5 @@
 import { normalizeIp } from "../../base/cluster/address.js";
+import { groupBy } from "../../base/collections.js";
 import { servicePoolPrefix } from "../config/service-pools.js";
 import type { DesiredPool, DesiredServer, DesiredState, LiveServer } from "../model/state.js";
 import { getAddressKey } from "../model/state.js";
@@ -20,28 +21,19 @@ export interface Removal {
  * the proxy itself has drained it, and neither is a static server that stays in its block.
  */
 export function listRemovals(state: DesiredState, servers: readonly LiveServer[]): Removal[] {
-  const active = servers.filter(isActive);
-  return [...state.pools, ...listRetiredPools(state, active)].flatMap((pool) => {
+  const pools = new Map(state.pools.map((pool) => [pool.name, pool]));
+  return [...groupBy(servers.filter(isActive), ({ pool }) => pool)].flatMap(([name, active]) => {
+    // A service that no longer exists can still have live servers.
+    const isService = state.services !== undefined && name.startsWith(servicePoolPrefix);
+    if (!pools.has(name) && !isService) return [];
+    const pool = pools.get(name) ?? { name, servers: [] };
     const byAddress = new Map(pool.servers.map((server) => [getAddressKey(server), server]));
     return active.flatMap((live) => {
-      if (live.pool !== pool.name) return [];
       const desired = byAddress.get(getAddressKey(live));
       const isWanted = desired ? desired.admission === "ready" : mayBeStaticServer(live, pool);
       return isWanted ? [] : { live, node: live.node ?? desired?.node, pool, desired };
     });
   });
-}
-
-/** Returns an empty pool for each service that no longer exists but still has live servers. */
-function listRetiredPools(
-  { pools, services }: DesiredState,
-  servers: readonly LiveServer[],
-): readonly DesiredPool[] {
-  if (services === undefined) return [];
-  const names = new Set(servers.map(({ pool }) => pool));
-  for (const { name } of pools) names.delete(name);
-  const retired = [...names].filter((name) => name.startsWith(servicePoolPrefix));
-  return retired.map((name) => ({ name, servers: [] }));
 }
 
 /** A static line that has a host name instead of an IP address can match any live address. */

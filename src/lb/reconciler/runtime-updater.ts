@@ -1,6 +1,6 @@
 import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
-import { RuntimeFallbackError } from "../drivers/proxy-driver.js";
+import { ProxyBusyError, RuntimeFallbackError } from "../drivers/proxy-driver.js";
 import {
   type DesiredState,
   getServerKey,
@@ -48,7 +48,7 @@ export class RuntimeUpdater {
    */
   observed: ProxyObservation | undefined;
   readonly drainTracker: DrainTracker;
-  readonly closer: ConnectionCloser;
+  readonly #closer: ConnectionCloser;
   readonly #ctx: ReconcilerContext;
   readonly #file: ManagedConfigFile;
   readonly #state: ReconcilerState;
@@ -63,7 +63,7 @@ export class RuntimeUpdater {
     this.#file = file;
     this.#state = state;
     this.drainTracker = new DrainTracker(ctx.stateStore);
-    this.closer = new ConnectionCloser(ctx, this.drainTracker);
+    this.#closer = new ConnectionCloser(ctx, this.drainTracker);
   }
 
   /**
@@ -93,12 +93,10 @@ export class RuntimeUpdater {
     if (isDone?.() || this.#ctx.config.dryRun) return undefined;
     if (this.#file.text === undefined || this.#ctx.desired.frozen) return undefined;
     const { config, host } = this.#ctx;
-    const shouldApply = ({ urgent }: RuntimeStep): boolean =>
-      urgent || this.#state.isIn("validating", "recovering", "failed");
     try {
-      const update = yield* this.#stepLocked(shouldApply, run);
+      const update = yield* this.#stepLocked(run);
       this.#evictedVersion = update.goal.version;
-      return this.getRecheckDelay(update);
+      return update.plan.recheckAfter;
     } catch (error) {
       const fields = { balancer: config.name, error: getErrorMessage(error) };
       // A failed reconciliation or an unreachable proxy has already been logged, and the
@@ -120,20 +118,17 @@ export class RuntimeUpdater {
    * with.
    */
   *step(run: ReconcileRecorder, planned: DesiredState): Coroutine<RuntimeUpdateResult> {
-    const update = yield* this.#mutex.runExclusive(this.#stepLocked(() => true, run, planned));
+    const update = yield* this.#mutex.runExclusive(this.#stepLocked(run, planned));
     this.#process = update.observed.process;
     return update;
   }
 
   /**
-   * Observes the proxy, plans against the current file, and applies the steps that `shouldApply`
-   * accepts. If there are none, the observation is still current, and overdue drains are ended.
+   * Observes the proxy, plans against the current file, and applies the steps. Without `planned`,
+   * this is an eviction. If there are no steps to apply, the observation is still current, and
+   * overdue drains are ended.
    */
-  *#stepLocked(
-    shouldApply: (step: RuntimeStep) => boolean,
-    run?: ReconcileRecorder,
-    planned?: DesiredState,
-  ): Coroutine<RuntimeUpdateResult> {
+  *#stepLocked(run?: ReconcileRecorder, planned?: DesiredState): Coroutine<RuntimeUpdateResult> {
     const observed = yield* this.observe();
     if (observed.error !== undefined) throw new OperatorError(observed.error);
     const text = this.#file.text;
@@ -141,17 +136,19 @@ export class RuntimeUpdater {
     const newest = this.#file.effectiveDesired();
     const goal = planned === undefined ? newest : clampToLatest(planned, newest);
     const plan = this.plan(goal, text, observed);
-    const steps = plan.steps.filter(shouldApply);
-    this.closer.track(newest, observed);
-    const hasClosed = steps.length === 0 && (yield* this.closer.closeOverdue());
-    if (steps.length > 0) {
-      const { counters } = this.#ctx;
-      yield* this.drainTracker.trackChange(goal, runBalancerTask("perform", steps));
-      counters.runtimeSteps += steps.length;
-      counters.urgentSteps += steps.filter(({ urgent }) => urgent).length;
-      run?.recordSteps(steps);
-    }
-    return { goal, observed, plan: this.closer.extendPlan(plan, hasClosed), steps };
+    const appliesAll =
+      planned !== undefined || this.#state.isIn("validating", "recovering", "failed");
+    const steps = plan.steps.filter(({ urgent }) => urgent || appliesAll);
+    this.#closer.track(newest, observed);
+    if (steps.length === 0)
+      return { goal, observed, plan: yield* this.#closer.closeOverdue(plan), steps };
+    const { config, counters } = this.#ctx;
+    yield* this.drainTracker.trackChange(goal, runBalancerTask("perform", steps));
+    counters.runtimeSteps += steps.length;
+    counters.urgentSteps += steps.filter(({ urgent }) => urgent).length;
+    run?.recordSteps(steps);
+    // The steps have to be verified.
+    return { goal, observed, plan: { ...plan, recheckAfter: config.governor.quiet }, steps };
   }
 
   /**
@@ -171,16 +168,17 @@ export class RuntimeUpdater {
     return this.#ctx.proxy.plan(this.#ctx.host.now(), desired, text, observed);
   }
 
-  /** Returns the delay until the next check. Steps that were just applied have to be verified. */
-  getRecheckDelay({ steps, plan }: RuntimeUpdateResult): Millis | undefined {
-    return steps.length > 0 ? this.#ctx.config.governor.quiet : plan.recheckAfter;
-  }
-
   /** Reloads the proxy with `text`, after which any process is expected. */
   *reload(desired: DesiredState, text: string): Coroutine<void> {
+    const { host, throttle } = this.#ctx;
+    throttle.onReloadStart(host.now());
     const reload = this.drainTracker.trackChange(desired, runBalancerTask("reload", desired, text));
     try {
       yield* this.#state.during("reload", reload);
+      throttle.onReloadEnd(true);
+    } catch (error) {
+      throttle.onReloadEnd(error instanceof ProxyBusyError);
+      throw error;
     } finally {
       this.#process = undefined;
     }

@@ -3,14 +3,14 @@ import { runIgnoringOperatorError } from "../../base/errors.js";
 import { pluralize } from "../../base/text/format-text.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { listBlockWords } from "../blocks/block-contents.js";
-import { getServiceName } from "../config/service-pools.js";
+import { findPoolConfig, getServiceName } from "../config/service-pools.js";
 import type { DesiredPool, DesiredServer, DesiredState, StaticServer } from "../model/state.js";
 import { type Adoption, adoptStaticServers, formatStaticServers } from "../policy/adoption.js";
 import {
   type AdoptionRecord,
+  adoptionRecordSchema,
   emptyAdoptionRecord,
   getAdoptionRecordKey,
-  parseAdoptionRecord,
 } from "../policy/adoption-record.js";
 import { listHostNames, type ResolvedHosts } from "../policy/static-claims.js";
 import { type Coroutine, runBalancerTask } from "./coroutine.js";
@@ -47,7 +47,7 @@ export class StaticServerAdopter {
   constructor(ctx: ReconcilerContext) {
     this.#ctx = ctx;
     for (const { name } of ctx.config.pools) {
-      const record = parseAdoptionRecord(ctx.stateStore.read(getAdoptionRecordKey(name)));
+      const record = adoptionRecordSchema.parse(ctx.stateStore.read(getAdoptionRecordKey(name)));
       if (record !== undefined) this.#records.set(name, record);
     }
   }
@@ -161,9 +161,7 @@ export class StaticServerAdopter {
     return adoptStaticServers({
       pool,
       holds: holds.filter((hold) => hold.pool === name),
-      isExclusive: this.#ctx.config.pools.some(
-        (config) => config.name === name && config.exclusive,
-      ),
+      isExclusive: findPoolConfig(this.#ctx.config, name)?.exclusive !== undefined,
       // A stored record knows the adopted lines as the operator wrote them.
       statics: statics.filter(({ origin }) => origin !== "adopted" || !this.#records.has(name)),
       resolved: this.#resolved,

@@ -14,7 +14,7 @@ import {
   type DesiredPool,
   type DesiredState,
   type LiveServer,
-  listServingPools,
+  listOfflinePools,
   type ProxyObservation,
   type ProxyPlan,
   type RuntimeStep,
@@ -221,7 +221,9 @@ export class HaproxyDriver implements ProxyDriver {
     this.#running.owners.desired = desired;
     const plan = this.#planner.plan(now, this.#planPools(config, desired), observed);
     this.#executor.notePlan(observed.process, plan.steps);
-    const keepsStickTables = observed.isResyncing === true && !hasOfflinePool(desired, observed);
+    const usable = observed.servers.filter(({ up }) => up);
+    const keepsStickTables =
+      observed.isResyncing && listOfflinePools(desired.pools, usable).size === 0;
     const warnings = this.#listReloadLosses(config).map(
       (loss) => `${loss.summary}; ${loss.remedy}`,
     );
@@ -348,11 +350,4 @@ export class HaproxyDriver implements ProxyDriver {
 /** Returns true if gossipd has written nothing to a pool's block. */
 function isUntouched({ lines, record }: PoolLocation): boolean {
   return record === undefined && lines.length === 0;
-}
-
-/** Returns true if a pool that should serve traffic has no live server that can. */
-function hasOfflinePool({ pools }: DesiredState, { servers }: ProxyObservation): boolean {
-  const usable = servers.filter(({ state, up }) => state === "ready" && up);
-  const online = new Set(usable.map(({ pool }) => pool));
-  return [...listServingPools(pools)].some((pool) => !online.has(pool));
 }
