@@ -89,6 +89,8 @@ export class VirtualIpElection {
   holder: Claimant | undefined;
   readonly quorum = new QuorumTracker();
   readonly #config: ElectionConfig;
+  /** The peers that publish a claim, as of the latest decision. */
+  #peers: readonly Claimant[] = [];
   /** Time since which membership has been known. */
   #joinedAt: Instant | undefined;
   /** The term of our latest claim. */
@@ -136,25 +138,19 @@ export class VirtualIpElection {
   decide(now: Instant, input: ElectionInput): ElectionDecision {
     const { view } = input;
     this.#losses = this.#losses.filter((at) => now - at < lossWindow);
-    const peers = findPeersClaimingVip(view, stripPrefixLength(this.#config));
-    this.quorum.update(now, view, peers);
-    this.holder = peers.filter(isPresentHolder).sort(compareVipClaims)[0];
+    this.#peers = findPeersClaimingVip(view, stripPrefixLength(this.#config));
+    this.quorum.update(now, view, this.#peers);
+    this.holder = this.#peers.filter(isPresentHolder).sort(compareVipClaims)[0];
     if (view.joined) this.#joinedAt ??= now;
     // Without quorum our view of the peers is stale, so restart the settle time.
     if (this.quorum.isLost && this.#joinedAt !== undefined) this.#joinedAt = now;
-    return input.hasAddress
-      ? this.#decideAsHolder(now, input, peers)
-      : this.#decideAsStandby(now, input, peers);
+    return input.hasAddress ? this.#decideAsHolder(now, input) : this.#decideAsStandby(now, input);
   }
 
-  #decideAsHolder(
-    now: Instant,
-    input: ElectionInput,
-    peers: readonly Claimant[],
-  ): ElectionDecision {
+  #decideAsHolder(now: Instant, input: ElectionInput): ElectionDecision {
     const { self } = input.view;
     this.#vacantSince = undefined;
-    this.#adoptExistingAddress(input.view, peers);
+    this.#adoptExistingAddress(input.view);
     // The standbys may be unreachable over that link, so do not wait for one of them to take over.
     if (input.isLinkDown) return this.#recordLoss(now, linkDownReason);
     if (this.quorum.isLost) return this.#recordLoss(now, noQuorumReason);
@@ -168,7 +164,7 @@ export class VirtualIpElection {
     this.holder = undefined;
     const yieldReason = getYieldReason(input);
     if (yieldReason === undefined) return this.#decision("holds", "this node is healthy");
-    const hasSuccessor = peers.some(canTakeOver);
+    const hasSuccessor = this.#peers.some(canTakeOver);
     return hasSuccessor
       ? this.#decision("yields", `${yieldReason}; handing over to a standby`)
       : this.#decision("holds", `${yieldReason}, but no standby is available`);
@@ -178,10 +174,7 @@ export class VirtualIpElection {
    * Adopts an address that was already on the interface at startup, left by our previous run or
    * added manually.
    */
-  #adoptExistingAddress(
-    { self, members, joined }: MembershipView,
-    peers: readonly Claimant[],
-  ): void {
+  #adoptExistingAddress({ self, members, joined }: MembershipView): void {
     if (this.#term > 0 || !joined) return;
     const ownClaim = parseVipClaim(
       members.find(({ name }) => name === self)?.tags.get(vipClaimTag),
@@ -190,7 +183,7 @@ export class VirtualIpElection {
     // Leave our term at 0 if a peer holds the address, so that its claim wins.
     const isFree = this.holder === undefined;
     if (isOwn) this.#term = ownClaim.term;
-    else if (isFree) this.#term = getNextElectionTerm(peers.map(({ term }) => term));
+    else if (isFree) this.#term = getNextElectionTerm(this.#peers.map(({ term }) => term));
   }
 
   #stepDown(now: Instant, input: ElectionInput, reason: string): ElectionDecision {
@@ -208,11 +201,7 @@ export class VirtualIpElection {
     return this.#decision("dropping", reason);
   }
 
-  #decideAsStandby(
-    now: Instant,
-    input: ElectionInput,
-    peers: readonly Claimant[],
-  ): ElectionDecision {
+  #decideAsStandby(now: Instant, input: ElectionInput): ElectionDecision {
     this.#supersededSince = undefined;
     const unsettled = "waiting for membership to stabilise";
     if (this.#joinedAt === undefined) return this.#decision("waiting", unsettled);
@@ -221,17 +210,17 @@ export class VirtualIpElection {
     // Wait until the peers know about us too, or two nodes that start together would both take the
     // address.
     if (now - this.#joinedAt < this.#config.settleTime) return this.#decision("ready", unsettled);
-    const term = getNextElectionTerm([this.#term, ...peers.map((peer) => peer.term)]);
+    const term = getNextElectionTerm([this.#term, ...this.#peers.map((peer) => peer.term)]);
     if (now < this.#preferredUntil)
       return { state: "taking", term, reason: 'this node was selected with "gossipd lb prefer"' };
     const claimState = now < this.#holdDownUntil() ? "held" : "ready";
-    const vacancy = this.#checkVacancy(input, peers, claimState);
+    const vacancy = this.#checkVacancy(input, claimState);
     if (!vacancy.isVacant) {
       this.#vacantSince = undefined;
       return this.#decision(claimState, vacancy.reason);
     }
     this.#vacantSince ??= now;
-    const rank = this.#rank(input.view.self, claimState, peers);
+    const rank = this.#rank(input.view.self, claimState);
     if (now - this.#vacantSince < rank * takeoverDelayPerRank) {
       return this.#decision(claimState, `${vacancy.reason}; another standby has priority`);
     }
@@ -255,7 +244,6 @@ export class VirtualIpElection {
   /** Checks whether the virtual IP can be taken over, and explains why or why not. */
   #checkVacancy(
     { failedChecks, holderFailedChecks }: ElectionInput,
-    peers: readonly Claimant[],
     claimState: "ready" | "held",
   ): { readonly isVacant: boolean; readonly reason: string } {
     const holder = this.holder;
@@ -264,7 +252,7 @@ export class VirtualIpElection {
     const isUnreachable = failedChecks !== undefined && failedChecks >= failureThreshold;
     if (holder === undefined) {
       // The last holder has released the address, so there is no need to wait for failed checks.
-      const last = peers.toSorted(compareVipClaims)[0];
+      const last = this.#peers.toSorted(compareVipClaims)[0];
       if (last !== undefined && last.term > this.#term && last.status === "alive")
         return vacant(`${last.name} released the address`);
       if (isUnreachable) return vacant("the virtual IP is not assigned to any member");
@@ -294,8 +282,8 @@ export class VirtualIpElection {
   /**
    * Returns the number of peers that are ahead of us for takeover. Members in hold-down come last.
    */
-  #rank(self: string, claimState: "ready" | "held", peers: readonly Claimant[]): number {
-    return peers.filter((peer) => {
+  #rank(self: string, claimState: "ready" | "held"): number {
+    return this.#peers.filter((peer) => {
       if (!canTakeOver(peer)) return false;
       return peer.state === claimState ? peer.name < self : peer.state === "ready";
     }).length;

@@ -1,3 +1,4 @@
+import { networkInterfaces } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 import {
   type IpRange,
@@ -10,11 +11,14 @@ import type { StructuredLogger } from "../../base/log.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
 import { stripPrefixLength, type VirtualIpConfig } from "../config/config.js";
 import { type ProgramResult, runProgram } from "../drivers/shared/run-program.js";
-import {
-  type LocalInterface,
-  listRunningInterfaces,
-  parseIpAddrOutput,
-} from "./local-interfaces.js";
+
+interface LocalInterface {
+  readonly name: string;
+  /** False if the interface is down or has no carrier. */
+  readonly isLinkUp: boolean;
+  /** The interface's addresses in CIDR notation. */
+  readonly addresses: readonly string[];
+}
 
 /** The public interface of {@link InterfaceAddressManager}, so that tests can replace it. */
 export type VirtualIpAddressManager = Pick<InterfaceAddressManager, keyof InterfaceAddressManager>;
@@ -28,25 +32,22 @@ const probeDelay: Millis = 50;
 /** Adds an IP address to a local interface and removes it, using `ip`. Requires CAP_NET_ADMIN. */
 export class InterfaceAddressManager {
   readonly #ip: string;
-  readonly #cidr: string;
-  readonly #configuredInterface: string | undefined;
+  readonly #config: VirtualIpConfig;
   readonly #log: StructuredLogger;
   /** The local interfaces as of the last {@link refresh}. */
   #interfaces = listRunningInterfaces();
   /** Set while the kernel is made to send an announcement. Resolves to the failure, if any. */
   #probing: Promise<string | undefined> | undefined;
-  #hasArping = true;
 
-  constructor({ address, interface: configuredInterface }: VirtualIpConfig, log: StructuredLogger) {
-    this.#ip = stripPrefixLength({ address });
-    this.#cidr = address;
-    this.#configuredInterface = configuredInterface;
+  constructor(config: VirtualIpConfig, log: StructuredLogger) {
+    this.#ip = stripPrefixLength(config);
+    this.#config = config;
     this.#log = log;
   }
 
   /** The interface to use, or undefined if no interface is in the address's subnet. */
   get interface(): string | undefined {
-    return this.#configuredInterface ?? this.#findInterface()?.name;
+    return this.#config.interface ?? this.#findInterface()?.name;
   }
 
   isAssigned(): boolean {
@@ -75,7 +76,7 @@ export class InterfaceAddressManager {
         `no interface is on the same subnet as ${this.#ip}; set "interface" in virtual_ip`,
       );
     }
-    await this.#verify(await runIp("addr", "add", this.#cidr, "dev", name), "added");
+    await this.#verify(await runIp("addr", "add", this.#config.address, "dev", name), "added");
   }
 
   /** Removes the address if it is assigned. Rejects with OperatorError. */
@@ -124,7 +125,7 @@ export class InterfaceAddressManager {
    * primary, and its link scope sorts it first. The copy expires if the agent is killed meanwhile.
    */
   async #probeOwnAddress(name: string): Promise<string | undefined> {
-    const copy = [`${this.#ip}/${this.#cidr.endsWith("/32") ? 31 : 32}`, "dev", name];
+    const copy = [`${this.#ip}/${this.#config.address.endsWith("/32") ? 31 : 32}`, "dev", name];
     const options = ["scope", "link", "noprefixroute", "valid_lft", "2", "preferred_lft", "2"];
     const added = await runIp("addr", "add", ...copy, ...options);
     if (added.failure !== undefined) return added.failure;
@@ -142,11 +143,9 @@ export class InterfaceAddressManager {
    * that of BusyBox. Two programs with incompatible options are distributed under that name.
    */
   async #arping(name: string): Promise<boolean> {
-    if (!this.#hasArping) return false;
     const argv = ["arping", "-q", "-U", "-c", "1", "-w", "1", "-I", name, this.#ip];
     const { failure, missing } = await runProgram(argv, { timeout: commandTimeout });
-    if (missing) this.#hasArping = false;
-    else if (failure !== undefined) this.#log.debug({ reason: failure }, "arping failed");
+    if (failure !== undefined && !missing) this.#log.debug({ reason: failure }, "arping failed");
     return failure === undefined;
   }
 
@@ -157,7 +156,7 @@ export class InterfaceAddressManager {
   }
 
   #findInterface(): LocalInterface | undefined {
-    const wanted = this.#configuredInterface ?? this.#listAssignments()[0]?.name;
+    const wanted = this.#config.interface ?? this.#listAssignments()[0]?.name;
     if (wanted !== undefined) return this.#interfaces.find(({ name }) => name === wanted);
     const { ip } = parseIpRange(this.#ip);
     const toRanges = (cidrs: readonly string[]): IpRange[] =>
@@ -165,6 +164,23 @@ export class InterfaceAddressManager {
     return this.#interfaces.find(
       ({ name, addresses }) => name !== "lo" && isIpInRanges(toRanges(addresses), ip),
     );
+  }
+}
+
+/**
+ * Returns the interfaces that Node.js lists, which are only those that have a carrier and an
+ * address. Returns none if the lookup fails, such as when file descriptors are exhausted.
+ */
+function listRunningInterfaces(): readonly LocalInterface[] {
+  try {
+    return Object.entries(networkInterfaces()).map(([label, all = []]) => ({
+      // An address with a label such as "eth0:1" is listed under that label.
+      name: label.replace(/:.*/, ""),
+      isLinkUp: true,
+      addresses: all.flatMap(({ cidr }) => cidr ?? []),
+    }));
+  } catch {
+    return [];
   }
 }
 
@@ -176,6 +192,20 @@ async function queryInterfaces(): Promise<readonly LocalInterface[] | undefined>
     onStdout: (chunk) => chunks.push(chunk),
   });
   return failure === undefined ? parseIpAddrOutput(Buffer.concat(chunks).toString()) : undefined;
+}
+
+/** Parses the output of `ip addr show`, which includes the interfaces that Node.js omits. */
+export function parseIpAddrOutput(output: string): readonly LocalInterface[] {
+  return output.split(/^(?=\d+: )/m).flatMap((entry) => {
+    const [, name, flagList = ""] = /^\d+: ([^:@]+)[^<]*<([^>]*)>/.exec(entry) ?? [];
+    if (name === undefined) return [];
+    const flags = flagList.split(",");
+    return {
+      name,
+      isLinkUp: flags.includes("UP") && !flags.includes("NO-CARRIER"),
+      addresses: entry.match(/(?<=^ +inet )\S+/gm) ?? [],
+    };
+  });
 }
 
 function runIp(...args: string[]): Promise<ProgramResult> {

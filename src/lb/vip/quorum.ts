@@ -24,32 +24,20 @@ export class QuorumTracker {
     { self, members, health }: MembershipView,
     peers: readonly LbMember[],
   ): void {
-    const known = new Set(members.map(({ name }) => name));
-    for (const name of this.#lastSeenAlive.keys())
-      if (!known.has(name)) this.#lastSeenAlive.delete(name);
-    let alive = 0;
-    for (const member of members) {
-      if (hasLeft(member)) this.#lastSeenAlive.delete(member.name);
-      else if (member.name === self || !isSuspectOrDown(member)) {
-        this.#lastSeenAlive.set(member.name, now);
-        alive += 1;
-      } else this.#expire(now, member.name);
+    const present = members.filter((member) => !hasLeft(member));
+    const alive = present.filter((member) => member.name === self || !isSuspectOrDown(member));
+    for (const { name } of alive) this.#lastSeenAlive.set(name, now);
+    const known = new Set(present.map(({ name }) => name));
+    for (const [name, at] of this.#lastSeenAlive) {
+      // No member expires while quorum is lost.
+      const isExpired = !this.isLost && now - at > memberExpiry;
+      if (isExpired || !known.has(name)) this.#lastSeenAlive.delete(name);
     }
     const { size } = this.#lastSeenAlive;
     const isPeerMissing = peers.some(
       (peer) => this.#lastSeenAlive.has(peer.name) && (health.isolated || isSuspectOrDown(peer)),
     );
-    this.isLost = isPeerMissing && size > 2 && (health.isolated || alive * 2 < size);
-  }
-
-  /**
-   * Stops counting a member towards the quorum once it has been down for {@link memberExpiry}. No
-   * member expires while quorum is lost.
-   */
-  #expire(now: Instant, name: string): void {
-    const at = this.#lastSeenAlive.get(name);
-    if (at !== undefined && !this.isLost && now - at > memberExpiry)
-      this.#lastSeenAlive.delete(name);
+    this.isLost = isPeerMissing && size > 2 && (health.isolated || alive.length * 2 < size);
   }
 }
 

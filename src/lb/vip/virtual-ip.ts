@@ -157,7 +157,6 @@ export class VirtualIpController {
 
   #tick(): void {
     this.#cancelTick = this.#deps.host.after(this.#deps.config.checkInterval, () => {
-      if (this.#isStopped) return;
       this.#tick();
       void this.#check();
     });
