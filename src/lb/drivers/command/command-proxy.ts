@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from "node:util";
 import { asOperatorErrorOrRethrow, OperatorError } from "../../../base/errors.js";
-import { isObject } from "../../../base/json/json-object.js";
+import { object, string } from "../../../base/json/json-schema.js";
 import type { Millis } from "../../../base/units.js";
 import { replaceManagedBlocks } from "../../blocks/marker.js";
 import { renderTemplate } from "../../blocks/template.js";
@@ -13,7 +13,7 @@ import {
 } from "../../model/state.js";
 import { computeShortHash } from "../../model/text-hash.js";
 import { ConfigRejectedError, type ProxyDriver, type ProxyDriverDeps } from "../proxy-driver.js";
-import { parseStoredServers, planReload, toLiveServer } from "../shared/loaded-servers.js";
+import { planReload, storedServers, toLiveServer } from "../shared/loaded-servers.js";
 import { selectCloseScope } from "../shared/removed-servers.js";
 import { runProgram } from "../shared/run-program.js";
 import { CommandBlockLines } from "./block-lines.js";
@@ -34,6 +34,12 @@ interface LastLoad {
 }
 
 /**
+ * The stored record of the last reload, which another gossipd version may have written. An
+ * unreadable record is harmless and only causes one extra reload.
+ */
+const storedLoad = object({ version: string, servers: storedServers });
+
+/**
  * Creates a driver for any program that reads a configuration file. The driver assumes that the
  * program serves the last file it was asked to load, unless the `confirm` command fails.
  */
@@ -45,10 +51,12 @@ export function createGenericProxyDriver(
   const { checkTimeout, file, reloadTimeout, template } = config;
   const { check, confirm, reload } = command;
   const { stateStore } = deps;
-  const readLastLoad = (): LastLoad => parseLastLoad(stateStore.read(lastLoadKey));
+  const readLastLoad = (): LastLoad =>
+    storedLoad.parse(stateStore.read(lastLoadKey)) ?? { servers: [] };
   const blockLines = new CommandBlockLines(config, command);
   const drains = new CommandDrainMonitor(config, command, deps.now);
-  drains.recordReload(parseStoredServers(stateStore.read(removedKey)), readLastLoad().servers);
+  const removed = storedServers.parse(stateStore.read(removedKey)) ?? [];
+  drains.recordReload(removed, readLastLoad().servers);
   /**
    * The state that was loaded before a failed reload. A rollback reloads the same text, so it must
    * record the same servers again.
@@ -171,14 +179,4 @@ function toLiveServers(
   return pools.flatMap(({ name: pool, servers }) =>
     servers.filter(isIncluded).flatMap((server) => toLiveServer({ ...server, pool }) ?? []),
   );
-}
-
-/**
- * Parses the stored record of the last reload, which another gossipd version may have written. An
- * unreadable record is harmless and only causes one extra reload.
- */
-function parseLastLoad(value: unknown): LastLoad {
-  const { version, servers } = isObject(value) ? value : {};
-  if (typeof version !== "string" || !Array.isArray(servers)) return { servers: [] };
-  return { version, servers: parseStoredServers(servers) };
 }

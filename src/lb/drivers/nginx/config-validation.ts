@@ -35,19 +35,29 @@ export async function validateNginxConfig(options: NginxValidationOptions): Prom
 }
 
 async function testStaged(options: NginxValidationOptions): Promise<void> {
-  const file = await resolveSymlinks(nodeFileSystem, options.file);
-  const mainFile = await resolveSymlinks(nodeFileSystem, options.mainFile);
+  const { mainFile, runAs, staged } = options;
+  const resolvePath = (path: string) => resolveSymlinks(nodeFileSystem, path);
+  const file = await resolvePath(options.file);
+  const isMainFile = file === (await resolvePath(mainFile));
   // nginx resolves relative paths against the directory in the path that it was given, even if the
   // main file is a symlink to another directory.
-  const root = await resolveSymlinks(nodeFileSystem, dirname(options.mainFile));
-  const stagedDirectory = await resolveSymlinks(nodeFileSystem, dirname(options.staged));
-  if (file === mainFile && stagedDirectory === root) {
-    return await runConfigTest(options, options.staged);
-  }
-  await withScratchDirectory(options.runAs, async (directory) => {
+  const root = await resolvePath(dirname(mainFile));
+  if (isMainFile && root === (await resolvePath(dirname(staged))))
+    return await runConfigTest(options, staged);
+  await withScratchDirectory(runAs, async (directory) => {
     const mirror = await mirrorDirectory(root, directory);
-    const copy = await createTestMainFile(options, mirror, file, file === mainFile);
-    await runConfigTest(options, copy);
+    let copies = 0;
+    const copy = (text: string | Buffer): Promise<string> =>
+      writeScratchFile(join(mirror, `.gossipd-copy-${++copies}`), text, runAs);
+    // Another user cannot read a file that was staged in the state directory.
+    const isPrivate = runAs !== undefined && dirname(staged) !== dirname(file);
+    const replacement = isMainFile || isPrivate ? await copy(await readFile(staged)) : staged;
+    const substitution = { file, replacement, copy, root: dirname(mainFile) };
+    const main = await substituteFile(mainFile, substitution);
+    if (main !== undefined) return await runConfigTest(options, main);
+    throw new OperatorError(
+      `${mainFile} does not include ${file}, so nginx would never load it; add an include directive, or set "main_file"`,
+    );
   });
 }
 
@@ -67,27 +77,6 @@ async function mirrorDirectory(root: string, target: string): Promise<string> {
     if (entry !== name) await symlink(resolve(root, "..", entry), join(target, entry));
   }
   return mirror;
-}
-
-async function createTestMainFile(
-  { staged, runAs, mainFile }: NginxValidationOptions,
-  directory: string,
-  file: string,
-  isMainFile: boolean,
-): Promise<string> {
-  let copies = 0;
-  const copy = (text: string | Buffer): Promise<string> => {
-    copies += 1;
-    return writeScratchFile(join(directory, `.gossipd-copy-${copies}`), text, runAs);
-  };
-  // Another user cannot read a file that was staged in the state directory.
-  const isPrivate = runAs !== undefined && staged !== file && dirname(staged) !== dirname(file);
-  const replacement = isMainFile || isPrivate ? await copy(await readFile(staged)) : staged;
-  const main = await substituteFile(mainFile, { file, replacement, copy, root: dirname(mainFile) });
-  if (main !== undefined) return main;
-  throw new OperatorError(
-    `${mainFile} does not include ${file}, so nginx would never load it; add an include directive, or set "main_file"`,
-  );
 }
 
 async function runConfigTest(options: NginxValidationOptions, mainFile: string): Promise<void> {

@@ -19,7 +19,7 @@ import type { DesiredPool, DesiredState, LiveServer, StaticServer } from "../../
 import type { StateStore } from "../../model/state-store.js";
 import { computeShortHash } from "../../model/text-hash.js";
 import { PoolScaler } from "../shared/pool-scaler.js";
-import { flattenDirectives, parseNginxConfig } from "./config-parser.js";
+import { type Directive, flattenDirectives, parseNginxConfig } from "./config-parser.js";
 import { listStaticServers, renderPoolBlock } from "./pool-block.js";
 import {
   isMemberLine,
@@ -29,7 +29,7 @@ import {
   parseUpstreamServers,
 } from "./server-lines.js";
 import { renderServicesBlock, requireServicesBlock } from "./service-block.js";
-import { extractUpstreamLines, type UpstreamNeighbours } from "./upstreams.js";
+import { extractUpstreamLines } from "./upstreams.js";
 
 /** Name of the managed block in the location that reports the live config generation. */
 const generationBlock = "generation";
@@ -72,22 +72,17 @@ export class NginxManagedBlocks {
     this.scaler = new PoolScaler(config, stateStore);
   }
 
+  /** `tree` is nginx's whole configuration. */
   async render(
     current: string | undefined,
     desired: DesiredState,
-    getNeighbours: (pool: string) => UpstreamNeighbours,
+    tree: readonly Directive[],
   ): Promise<string> {
     const { file, template } = this.#config;
     this.scaler.forget((pool) => this.#isService(pool));
-    const renderPool = (pool: DesiredPool, current: readonly string[] = []): readonly string[] => {
-      const neighbours = getNeighbours(pool.name);
-      return renderPoolBlock(pool, {
-        config: this.#config,
-        scaler: this.scaler,
-        neighbours,
-        current,
-      });
-    };
+    const context = { config: this.#config, scaler: this.scaler, tree };
+    const renderPool = (pool: DesiredPool, current: readonly string[] = []): readonly string[] =>
+      renderPoolBlock(pool, { ...context, current });
     const renderPools = (existing: BlockLines | undefined): BlockLines =>
       new Map(desired.pools.map((pool) => [pool.name, renderPool(pool, existing?.get(pool.name))]));
     if (template !== undefined) {

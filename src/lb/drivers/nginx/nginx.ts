@@ -29,7 +29,6 @@ import { reloadNginx, reportsOtherGeneration, waitForConfigGeneration } from "./
 import { detectNginxCheckTransport } from "./routes.js";
 import { createMemberAssigner } from "./server-lines.js";
 import { emptyServiceRule, lacksEmptyServiceRule } from "./service-block.js";
-import { findNeighbours } from "./upstreams.js";
 import { type NginxLoadedConfig, WorkerConfigTracker } from "./worker-config-tracker.js";
 
 interface NginxObservation extends ProxyObservation {
@@ -126,9 +125,8 @@ export class NginxDriver implements ProxyDriver {
 
   async render(current: string | undefined, desired: DesiredState): Promise<string> {
     if (current !== undefined) this.#reader.setManagedText(current);
-    const text = await this.#blocks.render(current, desired, (pool) =>
-      findNeighbours(this.#reader.getTree() ?? [], pool),
-    );
+    const tree = this.#reader.getTree() ?? [];
+    const text = await this.#blocks.render(current, desired, tree);
     if (desired.services !== undefined && this.#config.template === undefined)
       this.#checkServiceSetup();
     return text;
@@ -253,7 +251,7 @@ export class NginxDriver implements ProxyDriver {
       this.#firstServers = this.#blocks.parseServers(text);
     const servers = last?.servers ?? this.#firstServers;
     const isOutdated = first > 0 && ctimeMs > first + clockSlack;
-    return { generation: undefined, workers: [], servers, isOutdated };
+    return { workers: [], servers, isOutdated };
   }
 }
 

@@ -11,6 +11,7 @@ import {
 } from "../../model/state.js";
 import { matchLinesToMembers, type WrittenServer } from "../../model/unrecorded-lines.js";
 import type { EarlierLines, PoolScaler } from "../shared/pool-scaler.js";
+import type { Directive } from "./config-parser.js";
 import { renderUpstreamLines } from "./pool-lines.js";
 import {
   getCommentNode,
@@ -20,7 +21,7 @@ import {
   type ServerLine,
   splitOptions,
 } from "./server-lines.js";
-import type { UpstreamNeighbours } from "./upstreams.js";
+import { findNeighbours } from "./upstreams.js";
 
 // Releases before 0.3 wrote no block record. Version 0.2 marked its lines, but kept the list of
 // adopted ones in the state directory. Version 0.1 did not mark them, so they cannot be told from
@@ -30,7 +31,8 @@ type PoolSettings = Pick<PoolConfig, "serverOptions" | "weightTag">;
 
 interface PoolBlockRequest {
   readonly config: BalancerConfig;
-  readonly neighbours: UpstreamNeighbours;
+  /** nginx's whole configuration. */
+  readonly tree: readonly Directive[];
   /** The block's present lines, with its record. */
   readonly current: readonly string[];
   readonly scaler: PoolScaler;
@@ -44,14 +46,15 @@ const firstDefaultOptions: readonly string[] = ["max_fails=1", "fail_timeout=2s"
 
 /** Renders a pool's managed block, with its record. */
 export function renderPoolBlock(pool: DesiredPool, request: PoolBlockRequest): readonly string[] {
-  const { config, current, neighbours, scaler } = request;
+  const { config, current, scaler, tree } = request;
   const serverOptions = findPoolConfig(config, pool.name)?.serverOptions ?? "";
+  const { hasOtherPools, weights: neighbourWeights } = findNeighbours(tree, pool.name);
   const previous = parseBlockRecord(current);
   const parseOptionsWeight = (options: string) => parseWeight(splitOptions(options));
   const { kept, scaled } = scaler.scale(pool, {
     record: previous,
-    hasOtherPools: neighbours.hasOtherPools,
-    neighbourWeights: neighbours.weights,
+    hasOtherPools,
+    neighbourWeights,
     implicitWeight: 1,
     maxWeight,
     parseWeight: parseOptionsWeight,

@@ -5,6 +5,7 @@ import {
   isDownByOperator,
   listPreservedLines,
   ownLineSuffix,
+  type PositionedLine,
   parseAllServerLines,
   parseServerLines,
   type ServerLine,
@@ -25,13 +26,6 @@ const uninheritedOptions = ["weight", "resolve", "service"];
 
 /** Options that describe one server, and are therefore never copied to another. */
 const individualOptions = [...uninheritedOptions, "backup", "drain", "route", "sid"];
-
-/** A line of the new block. */
-interface RenderedLine {
-  readonly text: string;
-  /** Determines the order of the lines. Lines with the same position keep their order. */
-  readonly position: number;
-}
 
 /**
  * Returns the unindented lines of a pool's managed block: its static servers, and one line for each
@@ -61,7 +55,7 @@ export function renderUpstreamLines(
   const byAddress = new Map(existing.map(({ host, port, start }) => [`${host} ${port}`, start]));
   const byComment = new Map(existing.map(({ comment, start }) => [comment, start]));
   const preserved = listPreservedLines(current);
-  const byText = new Map(preserved.map(({ text, start }) => [text, start]));
+  const byText = new Map(preserved.map(({ text, position }) => [text, position]));
   const findInheritedPosition = (server: DesiredServer): number | undefined =>
     byLine.get(server.inheritedLine ?? "") ??
     byText.get(formatPositionComment(server)) ??
@@ -84,10 +78,8 @@ export function renderUpstreamLines(
     ...renderMember(server, defaults),
     position: getMemberPosition(server),
   }));
-  const lines: RenderedLine[] = [
-    ...preserved
-      .filter(({ text }) => !positionComments.has(text))
-      .map(({ text, start }) => ({ text, position: start })),
+  const lines: PositionedLine[] = [
+    ...preserved.filter(({ text }) => !positionComments.has(text)),
     ...inheritors.flatMap((server) => {
       const position = receivesTraffic(server) ? undefined : findInheritedPosition(server);
       if (position === undefined) return [];

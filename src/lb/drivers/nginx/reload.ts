@@ -1,4 +1,5 @@
 import { constants, open, stat } from "node:fs/promises";
+import { text as readText } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { redactUrl } from "../../../base/cluster/address.js";
 import { OperatorError } from "../../../base/errors.js";
@@ -71,21 +72,14 @@ export async function reloadNginx(
   }
 }
 
-/** Returns what nginx has logged after byte offset `start`. */
-async function readLog(path: string | undefined, start = 0): Promise<string> {
+/** Returns what nginx has logged after byte `offset`. */
+async function readLog(path: string | undefined, offset = 0): Promise<string> {
   if (path === undefined) return "";
+  // Start from the beginning if the log was rotated or truncated.
+  const start = (await stat(path)).size < offset ? 0 : offset;
   // The path may lead to a FIFO, which would block.
   const file = await open(path, constants.O_RDONLY | constants.O_NONBLOCK);
-  try {
-    const { size } = await file.stat();
-    // Start from the beginning if the log was rotated or truncated.
-    const position = size < start ? 0 : start;
-    const buffer = Buffer.alloc(Math.min(maxLogBytes, size - position));
-    const { bytesRead } = await file.read({ buffer, position });
-    return buffer.toString("utf8", 0, bytesRead);
-  } finally {
-    await file.close();
-  }
+  return readText(file.createReadStream({ start, end: start + maxLogBytes - 1 }));
 }
 
 /** Formats the first and last `[emerg]` lines as a suffix for an error message. */

@@ -21,11 +21,11 @@ export interface ServerLine extends Pick<StaticServer, "line" | "host" | "port">
  */
 export const ownLineSuffix = " (gossipd)";
 
-/** A line of a managed block that gossipd keeps as it is. */
-export interface PreservedLine {
+/** A line of a managed block, with its place among the others. */
+export interface PositionedLine {
   readonly text: string;
   /** An offset that orders the line relative to the {@link ServerLine.start} of the servers. */
-  readonly start: number;
+  readonly position: number;
 }
 
 /** Placeholder addresses, which do not refer to a real server. Port 9 is the discard service. */
@@ -55,14 +55,14 @@ export function parseAllServerLines(lines: readonly string[]): readonly ServerLi
  * Returns the operator's comments, other directives and servers marked `down` in the lines of an
  * upstream. A server marked `down` holds the positions of the others for `hash` and `ip_hash`.
  */
-export function listPreservedLines(lines: readonly string[]): readonly PreservedLine[] {
+export function listPreservedLines(lines: readonly string[]): readonly PositionedLine[] {
   const text = lines.join("\n");
   const managed = parseAllServerLines(lines).filter((line) => !isDownByOperator(line));
   const gapStarts = [0, ...managed.map(({ end }) => end)];
   return gapStarts.flatMap((offset, index) =>
     [...text.slice(offset, managed[index]?.start).matchAll(/\S[^\n]*/g)].map((match) => ({
       text: match[0].trimEnd(),
-      start: offset + match.index,
+      position: offset + match.index,
     })),
   );
 }

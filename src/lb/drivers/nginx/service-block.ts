@@ -67,17 +67,11 @@ export function requireServicesBlock(text: string, file: string): void {
  * {@link emptyUpstream}, so that a service without servers answers 502.
  */
 export function lacksEmptyServiceRule(config: readonly Directive[]): boolean {
-  const directives = flattenDirectives(listUnmanagedDirectives(config));
+  const http = config.find(({ name }) => name === "http")?.children ?? config;
+  const directives = flattenDirectives(http.filter((directive) => !isGenerated(directive)));
   const mentions = (word: string): boolean =>
     directives.some((directive) => formatHeader(directive).includes(word));
   return mentions(upstreamVariable) && !mentions(emptyUpstream);
-}
-
-/** Returns the contents of `http` without the services block. */
-function listUnmanagedDirectives(config: readonly Directive[]): readonly Directive[] {
-  const siblings = config.find(({ name }) => name === "http")?.children ?? config;
-  const managed = new Set(sliceServicesBlock(siblings));
-  return siblings.filter((directive) => !managed.has(directive));
 }
 
 function findPositionProblem(config: readonly Directive[]): string | undefined {
@@ -86,26 +80,17 @@ function findPositionProblem(config: readonly Directive[]): string | undefined {
     return `is inside "${formatHeader(parent)}"; put it ${position}`;
   const isMainFile = config.some(({ name }) => name === "http" || name === "events");
   if (parent === undefined && isMainFile) return `is at the top level; put it ${position}`;
-  const contents = sliceServicesBlock(parent?.children ?? config);
-  if (contents === undefined) return `ends in another block; put both markers ${position}`;
-  const foreign = contents.find(
-    (directive) =>
-      !isServiceUpstream(directive) &&
-      !(directive.name === "map" && directive.args[1] === upstreamVariable),
-  );
-  return (
-    foreign &&
-    `contains "${formatHeader(foreign)}", which would be overwritten; move it below the end marker`
-  );
-}
-
-/** Returns the directives between the markers, or undefined unless both are among `siblings`. */
-function sliceServicesBlock(siblings: readonly Directive[]): readonly Directive[] | undefined {
+  const siblings = parent?.children ?? config;
   const begin = siblings.findIndex(isServicesMarker);
   const end = siblings.findIndex(
     ({ name, args }) => name === markerDirectives.end && args[0] === servicesBlock,
   );
-  return begin < 0 || end < 0 ? undefined : siblings.slice(begin + 1, end);
+  if (begin < 0 || end < 0) return `ends in another block; put both markers ${position}`;
+  const foreign = siblings.slice(begin + 1, end).find((directive) => !isGenerated(directive));
+  return (
+    foreign &&
+    `contains "${formatHeader(foreign)}", which would be overwritten; move it below the end marker`
+  );
 }
 
 /** Returns true for the begin marker of the `services` block. */
@@ -113,9 +98,11 @@ export function isServicesMarker({ name, args }: Directive): boolean {
   return name === markerDirectives.begin && args[0] === servicesBlock;
 }
 
-/** nginx compares the names of upstreams without regard to case. */
-function isServiceUpstream({ name, args: [upstream = ""] }: Directive): boolean {
-  return name === "upstream" && upstream.toLowerCase().startsWith(servicePoolPrefix);
+/** Whether the directive is of a kind that {@link renderServicesBlock} writes. */
+function isGenerated({ name, args: [first = "", second] }: Directive): boolean {
+  if (name === "map") return second === upstreamVariable;
+  // nginx compares the names of upstreams without regard to case.
+  return name === "upstream" && first.toLowerCase().startsWith(servicePoolPrefix);
 }
 
 function formatHeader({ name, args }: Directive): string {

@@ -16,7 +16,7 @@ interface PoolUpstream {
   readonly siblings: readonly Directive[];
 }
 
-export interface UpstreamNeighbours {
+interface UpstreamNeighbours {
   /** The weights of the primary servers that are outside the managed blocks. */
   readonly weights: readonly number[];
   readonly hasOtherPools: boolean;

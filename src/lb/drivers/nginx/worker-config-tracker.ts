@@ -1,19 +1,19 @@
-import { isObject } from "../../../base/json/json-object.js";
+import { lenientArray, object, onlyTrue, string } from "../../../base/json/json-schema.js";
 import { isStillRunning } from "../../../system/processes.js";
 import { getPoolAddressKey, type LiveServer } from "../../model/state.js";
 import type { StateStore } from "../../model/state-store.js";
-import { parseStoredServers } from "../shared/loaded-servers.js";
+import { storedServers } from "../shared/loaded-servers.js";
 import { isActiveWorker, type NginxWorker } from "./processes.js";
 
 /** The configuration that one generation of workers has loaded. */
 export interface NginxLoadedConfig {
   /** Hash of the configuration (see {@link computeConfigGeneration}), or undefined if unknown. */
-  readonly generation: string | undefined;
+  readonly generation?: string | undefined;
   /** The {@link NginxWorker.id} of each worker. */
   readonly workers: readonly string[];
   readonly servers: readonly LiveServer[];
   /** True from gossipd's reload until the `generation` URL has reported this configuration. */
-  readonly isUnverified?: boolean;
+  readonly isUnverified?: boolean | undefined;
   /** True if the file is known to have changed after the workers started. Never persisted. */
   readonly isOutdated?: boolean;
 }
@@ -22,6 +22,19 @@ export interface NginxLoadedConfig {
 const maxOldGenerations = 32;
 
 const stateKey = "nginx";
+
+const storedConfig = object({
+  generation: string.orUndefined,
+  isUnverified: onlyTrue.orUndefined,
+  workers: lenientArray(string),
+  servers: storedServers,
+});
+
+/** The stored state may be corrupt or from another version, so unreadable records are skipped. */
+const storedState = object({
+  current: storedConfig.orUndefined,
+  earlier: lenientArray(storedConfig).orUndefined,
+});
 
 /**
  * Tracks which configuration each generation of nginx workers has loaded. nginx cannot report this,
@@ -40,12 +53,9 @@ export class WorkerConfigTracker {
 
   constructor(stateStore: StateStore) {
     this.#stateStore = stateStore;
-    const stored = stateStore.read(stateKey);
-    const { current, earlier } = isObject(stored) ? stored : {};
-    this.last = parseLoadedConfig(current);
-    this.#previous = (Array.isArray(earlier) ? earlier : []).flatMap(
-      (item) => parseLoadedConfig(item) ?? [],
-    );
+    const stored = storedState.parse(stateStore.read(stateKey));
+    this.last = stored?.current;
+    this.#previous = stored?.earlier ?? [];
   }
 
   /**
@@ -76,8 +86,7 @@ export class WorkerConfigTracker {
       previous.push(this.last);
     const known = new Set([...previous, loaded].flatMap((generation) => generation.workers));
     const unknown = workers.map(({ id }) => id).filter((id) => !known.has(id));
-    if (unknown.length > 0)
-      previous.push({ generation: undefined, workers: unknown, servers: assumed });
+    if (unknown.length > 0) previous.push({ workers: unknown, servers: assumed });
     if (previous.length > maxOldGenerations)
       previous.unshift(
         mergeGenerations(previous.splice(0, previous.length - maxOldGenerations + 1)),
@@ -114,23 +123,7 @@ function isWorkerRunning(id: string): boolean {
 function mergeGenerations(generations: readonly NginxLoadedConfig[]): NginxLoadedConfig {
   const servers = generations.flatMap((generation) => generation.servers);
   return {
-    generation: undefined,
     workers: generations.flatMap((generation) => generation.workers),
     servers: [...new Map(servers.map((server) => [getPoolAddressKey(server), server])).values()],
-  };
-}
-
-/**
- * Parses a stored record, which may be corrupt or from another version. Returns undefined if it is
- * unreadable.
- */
-function parseLoadedConfig(value: unknown): NginxLoadedConfig | undefined {
-  const { generation, isUnverified, workers, servers } = isObject(value) ? value : {};
-  if (!Array.isArray(workers) || !Array.isArray(servers)) return undefined;
-  return {
-    generation: typeof generation === "string" ? generation : undefined,
-    ...(isUnverified === true && { isUnverified }),
-    workers: workers.filter((id): id is string => typeof id === "string"),
-    servers: parseStoredServers(servers),
   };
 }

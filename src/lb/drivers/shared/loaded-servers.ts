@@ -2,6 +2,7 @@
 // file that they load. Every change needs a reload.
 import { formatHostPort } from "../../../base/cluster/address.js";
 import { isObject } from "../../../base/json/json-object.js";
+import { lenientArray, type Schema, unknown } from "../../../base/json/json-schema.js";
 import type { Millis } from "../../../base/units.js";
 import type { LiveServer, ProxyPlan } from "../../model/state.js";
 import { validateIp, validateNodeName, validatePort } from "../../model/validation.js";
@@ -24,11 +25,10 @@ export function toLiveServer(values: Readonly<Record<string, unknown>>): LiveSer
   return { pool, name, ip, port, weight, node, state: "ready", up: true, inUse: 0 };
 }
 
-/** Returns the readable servers of a stored list, which may be corrupt or from another version. */
-export function parseStoredServers(value: unknown): readonly LiveServer[] {
-  const items = Array.isArray(value) ? value.filter(isObject) : [];
-  return items.flatMap((item) => toLiveServer(item) ?? []);
-}
+/** Reads the valid servers of a stored list, which may be corrupt or from another version. */
+export const storedServers: Schema<readonly LiveServer[]> = lenientArray(
+  unknown.transform((item) => (isObject(item) ? toLiveServer(item) : undefined)),
+);
 
 /** Returns a plan that reloads for `reason`, if there is one, and waits for the draining servers. */
 export function planReload(

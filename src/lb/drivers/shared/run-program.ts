@@ -86,15 +86,20 @@ export async function runProgram(
   const PATH = buildSearchPath();
   const launch = { cwd, env: { ...env, PATH } };
   const [program = ""] = argv;
-  if (user !== undefined && findInPath(program, PATH) === undefined) {
+  const finish = (exit: SubprocessExit, timedOut = false): ProgramResult => {
     const result = {
-      code: undefined,
-      signal: undefined,
-      timedOut: false,
-      output: "",
-      missing: true,
+      code: exit.status ?? undefined,
+      signal: exit.signal ?? undefined,
+      timedOut,
+      output: exit.spawnError === undefined ? output.text() : formatSystemError(exit.spawnError),
+      missing: getErrnoCode(exit.spawnError) === "ENOENT",
     };
     return { ...result, failure: describeFailure(program, timeout, result) };
+  };
+  // The script that switches users would report a missing program as a failure of its own.
+  if (user !== undefined && findInPath(program, PATH) === undefined) {
+    const spawnError = Object.assign(new Error("not found"), { code: "ENOENT" });
+    return finish({ status: null, signal: null, spawnError });
   }
   const stdin = user && Buffer.from(JSON.stringify({ ...launch, argv, user }));
   const child = new Subprocess(stdin ? [process.execPath, "-e", switchUserScript] : argv, {
@@ -104,25 +109,12 @@ export async function runProgram(
   });
   void child.exited.then(() => setTimeout(() => child.closeOutput(), pipeGrace).unref());
   const exit = await raceTimeout(timeout, child.closed);
-  const { spawnError, signal, status } = exit ?? (await kill(child));
-  const result = {
-    code: status ?? undefined,
-    signal: signal ?? undefined,
-    timedOut: exit === undefined,
-    output: spawnError === undefined ? output.text() : formatSystemError(spawnError),
-    missing: getErrnoCode(spawnError) === "ENOENT",
-  };
-  return { ...result, failure: describeFailure(program, timeout, result) };
-}
-
-/**
- * Sends SIGKILL and waits only briefly, because a process in uninterruptible sleep does not exit.
- */
-async function kill(child: Subprocess): Promise<SubprocessExit> {
+  if (exit !== undefined) return finish(exit);
   child.signal("SIGKILL");
-  const exit = await raceTimeout(pipeGrace, child.closed);
+  // Wait only briefly, because a process in uninterruptible sleep does not exit.
+  const killed = await raceTimeout(pipeGrace, child.closed);
   child.closeOutput();
-  return exit ?? { status: null, signal: null };
+  return finish(killed ?? { status: null, signal: null }, true);
 }
 
 /**
