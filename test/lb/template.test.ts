@@ -197,7 +197,7 @@ test("rejects a world-writable or missing template", async () => {
   const rendered = renderTemplate({ template, desired: desired(), lines });
   await expect(rendered).rejects.toThrow(`template ${template} is world-writable`);
   const missing = renderTemplate({ template: `${template}2`, desired: desired(), lines });
-  await expect(missing).rejects.toThrow(`template ${template}2 does not exist`);
+  await expect(missing).rejects.toThrow(`cannot read template ${template}2: no such file`);
 });
 
 test.for([

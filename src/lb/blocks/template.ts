@@ -1,9 +1,14 @@
-import { existsSync, readFileSync, realpathSync, statSync } from "node:fs";
+import { existsSync, realpathSync, statSync } from "node:fs";
 import { hostname } from "node:os";
 import { basename, dirname, resolve, sep } from "node:path";
 import type { Liquid, LiquidError, TagToken } from "liquidjs";
 import { formatHostPort } from "../../base/cluster/address.js";
-import { getErrorMessage, InvariantError, OperatorError } from "../../base/errors.js";
+import {
+  getErrorMessage,
+  InvariantError,
+  OperatorError,
+  withErrorPrefix,
+} from "../../base/errors.js";
 import {
   parseUndefinedLiquidVariable,
   stripLiquidPosition,
@@ -11,8 +16,8 @@ import {
 import { isObject } from "../../base/json/json-object.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import { formatTruncatedList } from "../../base/text/format-text.js";
-import { decodeFileLossless } from "../../system/text-encoding.js";
-import { toFileSystemError } from "../file/disk.js";
+import { readRegularFile } from "../../system/read-text.js";
+import { isWorldWritable } from "../../system/trust.js";
 import type { DesiredPool, DesiredServer, DesiredState } from "../model/state.js";
 import {
   filterSafeMemberTags,
@@ -108,22 +113,16 @@ function refersToServices(engine: Liquid, files: ReadonlyMap<string, string>): b
 }
 
 function readTemplate(path: string): string {
-  try {
-    const stats = statSync(path, { throwIfNoEntry: false });
-    if (stats === undefined) throw new OperatorError(`template ${path} does not exist`);
-    if (!stats.isFile()) throw new OperatorError(`template ${path} is not a regular file`);
-    if ((stats.mode & 0o002) !== 0) {
-      throw new OperatorError(`template ${path} is world-writable; fix it with chmod o-w`);
-    }
-    if (stats.size > parseLimit) throw new OperatorError(`template ${path} is larger than 1 MiB`);
-    const { text } = decodeFileLossless(readFileSync(path));
-    if ((text.match(/\{[{%]/g)?.length ?? 0) <= maxTags) return text;
-    throw new OperatorError(
-      `template ${path} has more than ${maxTags} Liquid tags and output expressions`,
-    );
-  } catch (error) {
-    throw toFileSystemError(`cannot read template ${path}`, error);
-  }
+  const text = withErrorPrefix(`cannot read template ${path}`, () =>
+    readRegularFile(path, parseLimit),
+  );
+  const stats = statSync(path, { throwIfNoEntry: false });
+  if (stats !== undefined && isWorldWritable(stats))
+    throw new OperatorError(`template ${path} is world-writable; fix it with chmod o-w`);
+  if ((text.match(/\{[{%]/g)?.length ?? 0) <= maxTags) return text;
+  throw new OperatorError(
+    `template ${path} has more than ${maxTags} Liquid tags and output expressions`,
+  );
 }
 
 /**
