@@ -2,11 +2,7 @@ import { describe, expect, test } from "vitest";
 import type { BalancerConfig, PoolConfig } from "../../src/lb/config/config.js";
 import type { LbMember } from "../../src/lb/model/state.js";
 import { computeMaxSuspendedServers } from "../../src/lb/policy/admin-states.js";
-import {
-  indexMembersByName,
-  limitRejections,
-  PoolCandidates,
-} from "../../src/lb/policy/candidates.js";
+import { indexMembersByName, PoolCandidates } from "../../src/lb/policy/candidates.js";
 import { BalancerPolicy } from "../../src/lb/policy/policy.js";
 import {
   createView,
@@ -45,17 +41,6 @@ test.for([
     expect(computeMaxSuspendedServers(ready, fraction)).toBe(max);
   },
 );
-
-test("lists the first 100 rejections by name, and counts the rest", () => {
-  const rejections = Array.from({ length: 102 }, (_, index) => ({
-    pool: "web",
-    node: `web${999 - index}`,
-    reason: "",
-  }));
-  const listed = limitRejections("web", rejections);
-  expect([listed.length, listed[0]?.node]).toEqual([101, "web898"]);
-  expect(listed.at(-1)?.reason).toMatch(/^2 more members rejected/);
-});
 
 test("tells rejections for a port from other rejections", () => {
   const members = [

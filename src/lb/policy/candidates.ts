@@ -1,7 +1,6 @@
 import { getMemberServiceState, type MemberServiceState } from "../../base/cluster/member.js";
 import { groupBy, weakMemoize } from "../../base/collections.js";
 import { compareStrings } from "../../base/text/compare-strings.js";
-import { pluralize } from "../../base/text/format-text.js";
 import type { PoolConfig } from "../config/config.js";
 import { matchesSelector } from "../model/selector.js";
 import {
@@ -104,31 +103,16 @@ export function indexMembersByName(
   return byName;
 }
 
-/** Maximum number of rejected members that are reported individually per pool. */
-const maxReportedRejections = 100;
-
-/** Sorts the rejections of one pool by member, and replaces those beyond the limit with a count. */
-export function limitRejections(
-  pool: string,
-  rejections: readonly MemberRejection[],
-): readonly MemberRejection[] {
-  const sorted = rejections.toSorted((a, b) => compareStrings(a.node, b.node));
-  const omitted = sorted.splice(maxReportedRejections).length;
-  if (omitted === 0) return sorted;
-  const reason = `${pluralize(omitted, "more member")} rejected; only the first ${maxReportedRejections} are listed`;
-  return [...sorted, { pool, node: "", reason }];
-}
-
 /** The members that are eligible for one pool, and those that were rejected. */
 export class PoolCandidates {
   /** The candidates by server key, sorted by name. */
   readonly byKey = new Map<string, PoolCandidate>();
-  readonly refused: readonly MemberRejection[];
+  /** Sorted by name. Every member is listed, because its verdict depends on the list. */
+  readonly refused: MemberRejection[] = [];
   /** The nodes in `refused` whose port is missing, invalid or used by another member. */
   readonly portRejections = new Set<string>();
   readonly #pool: PoolConfig;
   readonly #membersByName: MembersByName;
-  readonly #rejections: MemberRejection[] = [];
   /**
    * The result of evaluating each member that matches the selector. {@link absenceReason} uses it
    * to explain why a member's previous address is no longer a candidate.
@@ -141,7 +125,7 @@ export class PoolCandidates {
     this.#pool = pool;
     this.#membersByName = membersByName;
     this.#fill(this.#dedupe(this.#findMatching()));
-    this.refused = limitRejections(pool.name, this.#rejections);
+    this.refused.sort((a, b) => compareStrings(a.node, b.node));
   }
 
   /** Returns true if an alive candidate has this address and port. */
@@ -214,7 +198,7 @@ export class PoolCandidates {
     this.#outcomes.set(name, "refused");
     const node = sanitizeLine(name, 64);
     if (isPortError) this.portRejections.add(node);
-    this.#rejections.push({ pool: this.#pool.name, node, reason: sanitizeLine(reason, 300) });
+    this.refused.push({ pool: this.#pool.name, node, reason: sanitizeLine(reason, 300) });
   }
 }
 

@@ -1,4 +1,4 @@
-import { groupBy } from "../../base/collections.js";
+import { groupBy, weakMemoize } from "../../base/collections.js";
 import { OperatorError } from "../../base/errors.js";
 import { isObject } from "../../base/json/json-object.js";
 import { compareStrings } from "../../base/text/compare-strings.js";
@@ -272,6 +272,11 @@ function isAliveAndReady({ admission, cause }: DesiredServer): boolean {
   return admission === "ready" && (cause === "alive" || cause === "suspected");
 }
 
+/** Memoized, because a member's tags are shared by its servers in all pools. */
+const listTags = weakMemoize((tags: ReadonlyMap<string, string>) =>
+  Array.from(tags, (pair) => pair.join("=")).sort(),
+);
+
 /**
  * Hashes the pools and routes, independent of tag order. It joins the values with spaces and
  * newlines, which they cannot contain, because this is faster than JSON.
@@ -280,20 +285,11 @@ function computeVersion(
   pools: readonly DesiredPool[],
   services: readonly DesiredService[] = [],
 ): string {
-  const tagCache = new Map<ReadonlyMap<string, string>, string>();
   let text = "";
   for (const { name, servers } of pools) {
     text += `${JSON.stringify(name)}\n`;
-    for (const { node, ip, port, weight, admission, cause, tags } of servers) {
-      let tagText = tagCache.get(tags);
-      if (tagText === undefined) {
-        tagText = Array.from(tags, (pair) => pair.join("="))
-          .sort()
-          .join(" ");
-        tagCache.set(tags, tagText);
-      }
-      text += `${node} ${ip} ${port} ${weight} ${admission} ${cause} ${tagText}\n`;
-    }
+    for (const { node, ip, port, weight, admission, cause, tags } of servers)
+      text += `${node} ${ip} ${port} ${weight} ${admission} ${cause} ${listTags(tags).join(" ")}\n`;
   }
   for (const { name, hosts } of services) text += `${name} ${hosts.join(" ")}\n`;
   return computeShortHash(text);

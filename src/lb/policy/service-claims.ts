@@ -114,8 +114,6 @@ export function resolveServices(
     })),
     announced,
     unclaimedHosts: new Set(unclaimed.map(({ host }) => host)),
-    // The list is not truncated, because a member whose host was refused is otherwise in rotation
-    // and would count as serving.
     rejections: rejections.sort((a, b) => compareStrings(a.node, b.node)),
   };
 }
