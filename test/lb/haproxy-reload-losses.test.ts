@@ -6,9 +6,7 @@ import { StickTableMonitor } from "../../src/lb/drivers/haproxy/runtime/stick-ta
 
 function summarize(text: string, flags: string[] = []): string[] {
   const config = new ParsedHaproxyConfig(text, { variables: {} });
-  return listReloadLosses(config, { stateFile: config.stateFile, flags }).map(
-    (loss) => loss.summary,
-  );
+  return listReloadLosses(config, config.stateFile, flags).map((loss) => loss.summary);
 }
 
 const checked = "backend db\nserver a 10.0.0.1:80 check";

@@ -11,7 +11,10 @@ function listAddedCommands(slots, isRoundRobin = true) {
   const actions = slots
     .filter(({ live }) => live.state === "maint")
     .map((slot) => ({ kind: "admit", slot, commands: [] }));
-  const pool = { backend: "web", behavior: { isRoundRobin } };
+  const pool = {
+    backend: "web",
+    behavior: { algorithm: isRoundRobin ? "roundrobin" : "leastconn" },
+  };
   return addRequeueCommands(pool, slots, actions).flatMap(({ commands }) => commands);
 }
 

@@ -103,7 +103,7 @@ async function checkHaproxyProcess(
   // Only the file of a built-in balancer has a sync state.
   if (context.isInSync === undefined) return running.all;
   const stateFile = endpoints.findStateFile(parsed);
-  for (const { summary, remedy } of listReloadLosses(parsed, { stateFile, flags }))
+  for (const { summary, remedy } of listReloadLosses(parsed, stateFile, flags))
     loaded.warn(summary, { remedy });
   return running.all;
 }

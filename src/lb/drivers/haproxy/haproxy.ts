@@ -69,7 +69,7 @@ export class HaproxyDriver implements ProxyDriver {
   readonly #executor: RuntimeExecutor;
   readonly #listReloadLosses = weakMemoize((config: ParsedHaproxyConfig) => {
     const stateFile = this.#endpoints.findStateFile(config);
-    return listReloadLosses(config, { stateFile, flags: this.#launchWatcher.launch.flags });
+    return listReloadLosses(config, stateFile, this.#launchWatcher.launch.flags);
   });
   /** The config file as last read from disk. */
   #diskConfig: ParsedHaproxyConfig | undefined;
@@ -167,7 +167,7 @@ export class HaproxyDriver implements ProxyDriver {
     const served = observed.error === undefined ? listSlotUsers(observed.servers) : undefined;
     const needsReload = (parsed: ParsedHaproxyConfig): boolean =>
       this.#reloadReason(parsed, observed.process) !== undefined;
-    const running = { served, isReloadPending: config !== undefined && needsReload(config) };
+    const running = { served, canShrink: config !== undefined && needsReload(config) };
     const defersSlots = config !== undefined && this.#avoidsAdoptionReload(config);
     let text = await this.#renderer.render(config, desired, { ...running, defersSlots });
     // Spare slots are added with the first reload that is needed for another reason.

@@ -5,16 +5,17 @@ import { matchLinesToMembers } from "../../../model/unrecorded-lines.js";
 import { listRouteTargets } from "../config/backend-behavior.js";
 import { parseBindAddresses } from "../config/binds.js";
 import { type DeclaredServer, listSectionServers } from "../config/declared-servers.js";
-import { getSlotOptions, parseUnrecordedSlot } from "../config/owned-lines.js";
 import {
   findDirectives,
   type ParsedHaproxyConfig,
   type PoolLocation,
 } from "../config/parsed-config.js";
 import {
+  getSlotOptions,
   minSlots,
   parseServerLine,
   parseSlotNumber,
+  parseUnrecordedSlot,
   type ServerLine,
 } from "../config/server-lines.js";
 import { getOptionValue, splitWords, stripComment } from "../config/server-options.js";

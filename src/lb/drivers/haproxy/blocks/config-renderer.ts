@@ -18,13 +18,12 @@ import { computeShortHash, hashText } from "../../../model/text-hash.js";
 import type { ProxyDriverDeps } from "../../proxy-driver.js";
 import { PoolScaler } from "../../shared/pool-scaler.js";
 import { findPoolLocation, type HaproxyConfigCache } from "../config/config-cache.js";
-import { isGeneratedText } from "../config/owned-lines.js";
 import {
   findDirectives,
   type ParsedHaproxyConfig,
   type PoolLocation,
 } from "../config/parsed-config.js";
-import type { ServerLine } from "../config/server-lines.js";
+import { isGeneratedText, type ServerLine } from "../config/server-lines.js";
 import {
   isHandWritten,
   listBlockEntries,
@@ -34,7 +33,7 @@ import {
 import { detectPoolTransport, parseCheckTransport } from "./check-transport.js";
 import { stripRuntimeSettingsFromConfig } from "./config-shape.js";
 import type { LineModeSelector } from "./line-mode.js";
-import { renderPoolBlock } from "./pool-block.js";
+import { type PoolBlockRequest, renderPoolBlock } from "./pool-block.js";
 import { replaceServiceBlocks, requireServiceBlocks } from "./service-blocks.js";
 import { resolveServerOptions } from "./shared-options.js";
 
@@ -44,13 +43,7 @@ interface RendererDeps extends Pick<ProxyDriverDeps, "log" | "stateStore"> {
 }
 
 /** The state of the running HAProxy that affects how slots are assigned. */
-interface RunningState {
-  /** The live servers, or undefined if HAProxy is unreachable. */
-  readonly served: readonly LiveServer[] | undefined;
-  readonly isReloadPending: boolean;
-  /** Whether adopting hand-written lines must not cause a reload for the sake of spare slots. */
-  readonly defersSlots: boolean;
-}
+type RunningState = Pick<PoolBlockRequest, "served" | "canShrink" | "defersSlots">;
 
 /** Identifies what HAProxy can only get from a config by loading it. */
 export interface ConfigShape {
@@ -185,7 +178,7 @@ export class HaproxyConfigRenderer {
         kind: modes.select(config, pool.name),
         keptMode: location && modes.findKept(location).mode,
         slots: this.#settings.slots,
-        canShrink: running.isReloadPending,
+        canShrink: running.canShrink,
         // The failover of an exclusive pool must not have to wait for a reload.
         defersSlots: running.defersSlots && !findPoolConfig(this.#config, pool.name)?.exclusive,
         stateStore,

@@ -170,10 +170,10 @@ export class LineModeSelector {
 
 /** Returns why the backend's settings make the runtime API unsuitable, if they do. */
 function findLimitation(location: PoolLocation, mode: ServerLineMode): string | undefined {
-  const { forcedPersistence, prefersLowIds } = getBackendBehavior(location);
+  const { algorithm, forcedPersistence } = getBackendBehavior(location);
   if (forcedPersistence !== undefined)
     return `"${forcedPersistence}" keeps sending sticky sessions to a disabled server until it is removed from the config file`;
-  if (mode === "dynamic" && prefersLowIds)
+  if (mode === "dynamic" && algorithm === "first")
     return '"balance first" depends on the server order, which cannot be set through the runtime API';
   return undefined;
 }

@@ -1,15 +1,15 @@
 import { formatBlockRecord } from "../../../blocks/block-record.js";
 import type { BalancerConfig } from "../../../config/config.js";
 import { findPoolConfig } from "../../../config/service-pools.js";
-import { type DesiredPool, getServerKey, type LiveServer } from "../../../model/state.js";
+import { type DesiredPool, getServerKey } from "../../../model/state.js";
 import type { StateStore } from "../../../model/state-store.js";
 import type { EarlierLines, PoolScaler } from "../../shared/pool-scaler.js";
 import { honoursDisabled } from "../config/backend-behavior.js";
 import { getPoolServerDefaults, listSectionServers } from "../config/declared-servers.js";
-import { formatOwnedNames } from "../config/owned-lines.js";
 import { findEffectiveDirective, getSetting, type PoolLocation } from "../config/parsed-config.js";
 import {
   buildNamedServerLines,
+  formatOwnedNames,
   renderServerLine,
   type ServerLine,
   type ServerLineMode,
@@ -22,6 +22,7 @@ import {
   removeOptions,
   splitWords,
 } from "../config/server-options.js";
+import type { HaproxyServer } from "../runtime/live-server.js";
 import { adoptLines, applyAdoptedWeights, vacateLine } from "./adopted-lines.js";
 import {
   type BlockEntry,
@@ -32,29 +33,21 @@ import {
   takeOverSlots,
 } from "./block-entries.js";
 import { resolveServerOptions } from "./shared-options.js";
-import { assignSlots, findNodesWithoutSlot } from "./slots.js";
+import { assignSlots, findNodesWithoutSlot, type SlotAssignmentRequest } from "./slots.js";
 
-interface BackendServer {
-  readonly name: string;
-  readonly id?: number | undefined;
-}
-
-export interface PoolBlockRequest {
+export interface PoolBlockRequest extends Pick<SlotAssignmentRequest, "slots" | "canShrink"> {
   readonly config: BalancerConfig;
   /** Undefined if the pool is not in the file yet. */
   readonly location: PoolLocation | undefined;
   /** The pool's live servers, or undefined if HAProxy is unreachable. */
-  readonly served: readonly (LiveServer & BackendServer)[] | undefined;
+  readonly served: readonly HaproxyServer[] | undefined;
   /** Set if other pools are in the same backend: their live servers and newly rendered lines. */
-  readonly siblings?: readonly BackendServer[] | undefined;
+  readonly siblings?: readonly Pick<HaproxyServer, "name" | "id">[] | undefined;
   readonly kind: ServerLineMode;
   /** The mode to record, if the pool keeps it from an earlier release. */
   readonly keptMode?: string | undefined;
-  readonly slots: number;
-  /** Whether surplus slots may be removed. True only if a reload is already pending. */
-  readonly canShrink: boolean;
   /** Whether a block of hand-written lines gets no slots until a member needs one. */
-  readonly defersSlots?: boolean;
+  readonly defersSlots?: boolean | undefined;
   readonly stateStore: StateStore;
   readonly scaler: PoolScaler;
 }

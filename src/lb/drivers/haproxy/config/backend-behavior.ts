@@ -22,10 +22,8 @@ export interface BackendBehavior {
   /** Whether `on-marked-down shutdown-sessions` is set, which also applies to maintenance. */
   readonly closesSessionsInMaintenance: boolean;
   readonly hasDynamicCookies: boolean;
-  /** Whether the server with the lowest ID is preferred, as with `balance first`. */
-  readonly prefersLowIds: boolean;
-  /** Whether the algorithm is `roundrobin`, which is assumed if the config names none. */
-  readonly isRoundRobin: boolean;
+  /** The `balance` algorithm. `roundrobin` is assumed if the config names none. */
+  readonly algorithm: string;
 }
 
 /** Returns the behaviour of the backend that contains a pool. */
@@ -34,7 +32,6 @@ export const getBackendBehavior = weakMemoize((location: PoolLocation): BackendB
   const find = (keyword: string) => findEffectiveDirective(section, keyword)?.words;
   const options = [getPoolServerDefaults(location), ...lines.map((line) => line.options)];
   const forced = find("force-persist") && "force-persist";
-  const algorithm = find("balance")?.[1] ?? "roundrobin";
   return {
     isSticky: ["cookie", "stick", "persist", "use-server"].some(find),
     forcedPersistence: forced ?? (hasPersistOption(location) ? "option persist" : undefined),
@@ -42,8 +39,7 @@ export const getBackendBehavior = weakMemoize((location: PoolLocation): BackendB
     closesSessionsInMaintenance:
       lines.length === 0 || options.some((text) => /\bon-marked-down\s/.test(text)),
     hasDynamicCookies: find("cookie")?.includes("dynamic") === true,
-    prefersLowIds: algorithm === "first",
-    isRoundRobin: algorithm === "roundrobin",
+    algorithm: find("balance")?.[1] ?? "roundrobin",
   };
 });
 

@@ -7,28 +7,25 @@ import {
   type ParsedHaproxyConfig,
   type PoolLocation,
 } from "./parsed-config.js";
+import type { ServerLine } from "./server-lines.js";
 import { isOptionEnabled } from "./server-options.js";
 
 /** A server declared in the config file, whether managed or not. */
-export interface DeclaredServer {
+export interface DeclaredServer extends Pick<ServerLine, "name" | "id" | "weight" | "disabled"> {
   /** 1-based line number in the file that declares the server. */
   readonly line: number;
   readonly backend: string;
-  readonly name: string;
   /** IP address or host name as written, without brackets. */
   readonly host: string;
   /** Canonical IP address, or undefined if {@link host} is a name. */
   readonly ip: string | undefined;
   /** The port, or 0 if omitted or relative, in which case HAProxy uses the client's destination port. */
   readonly port: number;
-  readonly id: number | undefined;
-  readonly weight: number | undefined;
   /**
    * Whether HAProxy's health check is enabled for the server. Each check needs a file descriptor.
    */
   readonly checked: boolean;
   readonly agentChecked: boolean;
-  readonly disabled: boolean;
 }
 
 /** Maximum number of servers that are expanded from one `server-template`. */

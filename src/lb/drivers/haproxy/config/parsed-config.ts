@@ -8,8 +8,7 @@ import { findNamedBlocks } from "../../../blocks/service-markers.js";
 import { servicePoolPrefix } from "../../../config/service-pools.js";
 import { servicesBlock } from "../../../model/block-names.js";
 import { BranchTracker, type TakenBranches } from "./conditional-blocks.js";
-import { listOwnLines } from "./owned-lines.js";
-import { parseServerLines, type ServerLine } from "./server-lines.js";
+import { listOwnLines, parseServerLines, type ServerLine } from "./server-lines.js";
 import { tokenizeHaproxyLine } from "./tokenizer.js";
 
 /** A config line that is neither blank nor a comment. */

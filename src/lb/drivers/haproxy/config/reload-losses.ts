@@ -14,19 +14,16 @@ export interface ReloadLoss {
   readonly remedy: string;
 }
 
-/** How HAProxy was launched, as far as that affects what a reload preserves. */
-interface ReloadContext {
-  /** The server state file that gossipd writes before a reload, if any. */
-  readonly stateFile: string | undefined;
-  /** HAProxy's command-line flags. */
-  readonly flags: readonly string[];
-}
-
 const maxListedSections = 5;
 
+/**
+ * `stateFile` is the server state file that gossipd writes before a reload, if any, and `flags` are
+ * HAProxy's command-line flags.
+ */
 export function listReloadLosses(
   config: ParsedHaproxyConfig,
-  { stateFile, flags }: ReloadContext,
+  stateFile: string | undefined,
+  flags: readonly string[],
 ): readonly ReloadLoss[] {
   const losses: ReloadLoss[] = [];
   const backends = listBackendsWithoutSavedHealth(config, stateFile);

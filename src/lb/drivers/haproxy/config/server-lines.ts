@@ -2,6 +2,7 @@ import { hash } from "node:crypto";
 import { formatHostPort, normalizeIp } from "../../../../base/cluster/address.js";
 import { groupBy } from "../../../../base/collections.js";
 import { assert } from "../../../../base/errors.js";
+import type { BlockRecord } from "../../../blocks/block-record.js";
 import { type DesiredServer, getServerKey } from "../../../model/state.js";
 import { computeShortHash } from "../../../model/text-hash.js";
 import { validateNodeName, validatePort, validateWeight } from "../../../model/validation.js";
@@ -9,6 +10,7 @@ import {
   getOptionValue,
   isOptionEnabled,
   joinOptions,
+  removeOptions,
   splitWords,
   stateFlags,
   stripComment,
@@ -226,10 +228,7 @@ export function buildNamedServerLines(
 export const generatedServerNamePattern = /^[A-Za-z0-9._:-]+-[0-9a-f]{4,}$/;
 
 /** Returns true if the name ends with the hash that `buildNamedServerLines` computes for the line. */
-export function hasGeneratedName(
-  line: ServerLine,
-  salts = ["", ...listDynamicSalts(line)],
-): boolean {
+function hasGeneratedName(line: ServerLine, salts = ["", ...listDynamicSalts(line)]): boolean {
   if (line.node === undefined || !generatedServerNamePattern.test(line.name)) return false;
   const server = { ...line, node: line.node };
   return salts.some((salt) => formatFullName(server, salt).startsWith(line.name));
@@ -276,4 +275,75 @@ function parseIpAndPort(address: string): Pick<ServerLine, "ip" | "port"> | unde
   const ip = normalizeIp(host);
   const port = validatePort(portText).value;
   return ip === undefined || port === undefined ? undefined : { ip, port };
+}
+
+// gossipd owns the lines that the block's record lists, and the lines whose comment says that they
+// were adopted or whose name ends with gossipd's hash. The shape of a line proves nothing, because
+// operators also name their servers `s01` and put a word in a comment.
+
+/** Returns the lines of a managed block that gossipd owns. */
+export function listOwnLines(
+  texts: readonly string[],
+  record: BlockRecord | undefined,
+): readonly ServerLine[] {
+  const names = new Set(record ? record.owns.flatMap(expandSlotRange) : listProvenSlots(texts));
+  return parseServerLines(texts).filter(
+    (line) => line.adopted !== undefined || names.has(line.name) || hasGeneratedName(line),
+  );
+}
+
+/** Returns the {@link BlockRecord.owns} of generated lines, with consecutive slots as a range. */
+export function formatOwnedNames(lines: readonly ServerLine[]): readonly string[] {
+  const names = lines.map(({ name }) => name);
+  const follows = (index: number): boolean =>
+    parseSlotNumber(names[index] ?? "") === (parseSlotNumber(names[index - 1] ?? "") ?? -1) + 1;
+  let first = "";
+  return names.flatMap((name, index) => {
+    if (!follows(index)) first = name;
+    if (follows(index + 1)) return [];
+    return first === name ? name : `${first}..${name}`;
+  });
+}
+
+/** Parses a line that is formatted exactly as releases without block records wrote a slot. */
+export function parseUnrecordedSlot(text: string): ServerLine | undefined {
+  const line = parseServerLine(text);
+  if (line === undefined || parseSlotNumber(line.name) === undefined) return undefined;
+  // A disabled slot may have lost the name of its member.
+  const format = /^\s*server \S+ \S+ weight \d+ (?:[^#]*# \S+|(?:[^#]* )?disabled)$/;
+  return isFreeSlot(line) || format.test(text) ? line : undefined;
+}
+
+/** Recognises gossipd's lines in the services block, which has no record. */
+export function isGeneratedText(text: string): boolean {
+  const line = parseServerLine(text);
+  return parseUnrecordedSlot(text) !== undefined || (line !== undefined && hasGeneratedName(line));
+}
+
+/** Returns the options of a slot without its cookie, which leaves those that all slots share. */
+export function getSlotOptions({ options }: ServerLine): string {
+  return removeOptions(options, ["cookie"]);
+}
+
+function isFreeSlot(line: ServerLine): boolean {
+  return line.disabled && hasFreeSlotAddress(line);
+}
+
+function expandSlotRange(item: string): readonly string[] {
+  const [first, last] = item.split("..").map(parseSlotNumber);
+  if (first === undefined || last === undefined) return [item];
+  return Array.from({ length: last - first + 1 }, (_, index) => formatSlotName(first + index));
+}
+
+/**
+ * Returns the slots of a block without a record. Only a free slot shows that an earlier release has
+ * written the block, and its slots all have the same options. Without one, the lines stay static
+ * until their members are known; see `recognizeSlots`.
+ */
+function listProvenSlots(texts: readonly string[]): readonly string[] {
+  const slots = texts.flatMap((text) => parseUnrecordedSlot(text) ?? []);
+  const free = slots.find(isFreeSlot);
+  if (free === undefined || slots.length < minSlots) return [];
+  const options = getSlotOptions(free);
+  return slots.filter((slot) => getSlotOptions(slot) === options).map(({ name }) => name);
 }

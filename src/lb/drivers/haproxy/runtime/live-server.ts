@@ -6,7 +6,7 @@ import type { ServerLine } from "../config/server-lines.js";
 export interface HaproxyServer extends LiveServer {
   /** The server's backend, if a worker has reported the server. */
   readonly backend?: string;
-  readonly id?: number;
+  readonly id?: number | undefined;
   /** Time since the server last received a request, or undefined if that is unknown. */
   readonly unusedFor?: Millis;
   /** Set if the server has HAProxy's `agent-check` option. */

@@ -26,7 +26,7 @@ export function addRequeueCommands(
 ): readonly SlotAction[] {
   const admissions = actions.filter(({ kind }) => kind === "admit");
   const last = admissions.at(-1);
-  if (last === undefined || behavior?.isRoundRobin !== true) return actions;
+  if (last === undefined || behavior?.algorithm !== "roundrobin") return actions;
   const ready = slots.filter(({ live }) => live.state === "ready");
   if (ready.some(({ live }) => hasBeenUsed(live))) return actions;
   const changed = new Set(actions.map(({ slot }) => slot));

@@ -74,7 +74,7 @@ function planPool(
       recheckAfter = Math.min(recheckAfter, drainPollDelay(now - since));
     } else if (decision.kind === "reload") {
       reloadReasons.push(`${pool.pool}/${slot.live.name}: ${decision.reason}`);
-    } else if (decision.kind !== "done") actions.push(decision);
+    } else if ("commands" in decision) actions.push(decision);
   }
   const deferred = new Set(pool.exclusive ? [] : findDeferredDrains(pool, slots, actions));
   for (const { slot } of deferred) {

@@ -30,11 +30,7 @@ export interface SlotAction {
   readonly urgent: boolean;
 }
 
-type SlotDecision =
-  | SlotAction
-  | { kind: "done" }
-  | { kind: "wait"; reason: string }
-  | { kind: "reload"; reason: string };
+type SlotDecision = SlotAction | { kind: "done" } | { kind: "wait" | "reload"; reason: string };
 
 type ReadyTarget = Extract<ServerSlot["target"], { kind: "ready" }>;
 
