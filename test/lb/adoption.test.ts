@@ -5,11 +5,12 @@ import {
   adoptStaticServers,
   formatStaticServers,
 } from "../../src/lb/policy/adoption.js";
-import { adoptionRecordSchema, emptyAdoptionRecord } from "../../src/lb/policy/adoption-record.js";
 import {
+  adoptionRecordSchema,
   applyInheritedOptions,
+  emptyAdoptionRecord,
   mergeInheritedOptions,
-} from "../../src/lb/policy/inherited-options.js";
+} from "../../src/lb/policy/adoption-record.js";
 
 /** Parses `web1 ready alive`. The member is at 10.0.0.1 port 80 unless an IP address follows. */
 function server(text: string): DesiredServer {

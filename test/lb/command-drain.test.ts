@@ -12,7 +12,7 @@ import type {
   DesiredState,
   LiveServer,
 } from "../../src/lb/model/state.js";
-import { applyInheritedOptions } from "../../src/lb/policy/inherited-options.js";
+import { applyInheritedOptions } from "../../src/lb/policy/adoption-record.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { createMemoryStore } from "./support/samples.js";

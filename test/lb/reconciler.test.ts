@@ -10,6 +10,7 @@ import {
   type ReconcilerContext,
 } from "../../src/lb/reconciler/reconcile-run.js";
 import { Reconciler } from "../../src/lb/reconciler/reconciler.js";
+import { ReconcilerState } from "../../src/lb/reconciler/reconciler-state.js";
 import { ReloadThrottle } from "../../src/lb/reconciler/reload-throttle.js";
 import { createBalancerCounters } from "../../src/lb/report/status.js";
 import { FakeProxy } from "./support/fake-proxy.js";
@@ -38,6 +39,7 @@ class ReconcilerHarness {
     this.#ctx = {
       config,
       proxy: this.proxy,
+      state: new ReconcilerState(),
       throttle: new ReloadThrottle(config.governor, config.name),
       deadlines: new DrainDeadlines(),
       counters: this.counters,
@@ -82,7 +84,7 @@ class ReconcilerHarness {
       applied,
       holds: file.effectiveDesired().holds,
       evictDeadServers: () => this.#run(updater.evictDeadServers()),
-      onDesiredChange: () => this.#reconciler.state.dispatch("change"),
+      onDesiredChange: () => this.#ctx.state.dispatch("change"),
       detectDrift: () => this.#run(this.#reconciler.detectDrift()),
     };
   }

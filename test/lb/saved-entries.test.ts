@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { InitialCheck } from "../../src/lb/policy/initial-check.js";
-import { PoolEntry, parsePoolEntry, serializePoolEntry } from "../../src/lb/policy/pool-entry.js";
+import { PoolEntry, parsePoolEntry, serializePoolEntry } from "../../src/lb/policy/pool-entries.js";
 import {
   parseSavedList,
   savedDuration,

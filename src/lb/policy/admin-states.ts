@@ -8,8 +8,7 @@ import {
   recordActiveSafeguard,
   requestHealthCheck,
 } from "./pool-context.js";
-import type { PoolEntryTable } from "./pool-entries.js";
-import { compareEntriesByKey, type PoolEntry } from "./pool-entry.js";
+import { compareEntriesByKey, type PoolEntry, type PoolEntryTable } from "./pool-entries.js";
 import { getDrainDeadline } from "./server-failure.js";
 import { isHeld, isOut, isUp } from "./server-state.js";
 

@@ -9,8 +9,12 @@ import {
   type StaticServer,
 } from "../model/state.js";
 import { sanitizeLine } from "../model/validation.js";
-import type { AdoptionRecord, Inheritance } from "./adoption-record.js";
-import { applyInheritedOptions, mergeInheritedOptions } from "./inherited-options.js";
+import {
+  type AdoptionRecord,
+  applyInheritedOptions,
+  type Inheritance,
+  mergeInheritedOptions,
+} from "./adoption-record.js";
 import { findStaticClaims, type ResolvedHosts, type StaticClaim } from "./static-claims.js";
 
 // Decides what happens to the static servers in a managed block, so that putting markers around a

@@ -6,7 +6,7 @@ import {
   type PoolContext,
   requestHealthCheck,
 } from "./pool-context.js";
-import type { DownPoolEntry } from "./pool-entry.js";
+import type { DownPoolEntry } from "./pool-entries.js";
 import { isFinal, isHeld, isOut, type OutState } from "./server-state.js";
 
 // Decides whether the server of a member that gossip reports as failed is really dead.

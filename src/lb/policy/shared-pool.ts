@@ -8,13 +8,14 @@ import {
   type PoolPolicy,
   recordActiveSafeguard,
 } from "./pool-context.js";
-import { correlatedFailureWindow, type PoolEntryTable } from "./pool-entries.js";
 import {
   compareEntriesByKey,
+  correlatedFailureWindow,
   type DownPoolEntry,
   isServerDown,
   type PoolEntry,
-} from "./pool-entry.js";
+  type PoolEntryTable,
+} from "./pool-entries.js";
 import {
   crossCheckFailureWithHealthChecks,
   hasPassedAllHealthChecks,

@@ -83,7 +83,7 @@ export class BalancerReporter {
     this.#last = {
       at,
       cause,
-      result: toResultLabel(run, result),
+      result: toResultLabel(result, hasChanges),
       way,
       tookMillis: durationMillis,
       error,
@@ -201,7 +201,7 @@ export class BalancerReporter {
   }
 
   #judge(view: MembershipView | undefined): Verdicts {
-    const { file, isApplied, state, updater } = this.#loop.reconciler;
+    const { file, isApplied, updater } = this.#loop.reconciler;
     return this.#table.evaluate(this.#ctx.host.wallClock(), {
       view,
       decidedView: this.#decidedView,
@@ -211,7 +211,7 @@ export class BalancerReporter {
       reported: updater.observed?.servers,
       proxy: updater.drainTracker.snapshot(),
       isApplied,
-      isFileStuck: state.isIn("validating") || this.#loop.result?.kind === "failed",
+      isFileStuck: this.#ctx.state.isIn("validating") || this.#loop.result?.kind === "failed",
     });
   }
 
@@ -279,10 +279,7 @@ function toCondition(result: ReconcileResult): BalancerCondition {
   return pending.length > 0 ? "waiting" : "in step";
 }
 
-function toResultLabel(
-  { hasChanges }: ReconcileRecorder,
-  { kind }: ReconcileResult,
-): ReconcileSummary["result"] {
+function toResultLabel({ kind }: ReconcileResult, hasChanges: boolean): ReconcileSummary["result"] {
   if (kind === "failed" || kind === "waiting") return kind;
   return kind === "confirmed" && hasChanges ? kind : "nothing to do";
 }

@@ -16,6 +16,7 @@ import { type Coroutine, startCoroutine } from "./coroutine.js";
 import { DrainDeadlines } from "./drain-deadlines.js";
 import { HealthChecker } from "./health-checker.js";
 import { type BalancerContext, ReconcileLoop, type SharedBalancerDeps } from "./reconcile-loop.js";
+import { ReconcilerState } from "./reconciler-state.js";
 import { ReloadThrottle } from "./reload-throttle.js";
 import { noDeadline, Scheduler } from "./scheduler.js";
 
@@ -83,12 +84,12 @@ export class Balancer {
     this.config = config;
     this.#shared = shared;
     const { host } = shared;
-    const throttle = new ReloadThrottle(config.governor, config.name);
     this.#ctx = {
       ...resources,
       config,
       host,
-      throttle,
+      state: new ReconcilerState(),
+      throttle: new ReloadThrottle(config.governor, config.name),
       deadlines: new DrainDeadlines(),
       counters: createBalancerCounters(),
       desired: initialDesiredState,

@@ -5,14 +5,16 @@ import { type BackoffRange, computeBackoff } from "../../base/time/backoff.js";
 import { type Instant, type Millis, minutes } from "../../base/units.js";
 import { type DesiredState, getServerKey, type LiveServer } from "../model/state.js";
 import { formatErrorLine, sanitizeLine } from "../model/validation.js";
-import { inferRouting, parseRouting, serializeRouting } from "../policy/accepted-routing.js";
 import { parseSavedList } from "../policy/saved-state.js";
 import {
   changeKinds,
   getChangeKey,
+  inferRouting,
+  parseRouting,
   type Routing,
   type StateChange,
   StateDiff,
+  serializeRouting,
 } from "../policy/state-changes.js";
 import type { Coroutine } from "./coroutine.js";
 import type { ReconcilerContext } from "./reconcile-run.js";

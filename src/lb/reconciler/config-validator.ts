@@ -4,7 +4,6 @@ import { ConfigRejectedError, type ProxyDriver } from "../drivers/proxy-driver.j
 import { hashText } from "../model/text-hash.js";
 import { type Coroutine, runBalancerTask } from "./coroutine.js";
 import type { ReconcilerContext } from "./reconcile-run.js";
-import type { ReconcilerState } from "./reconciler-state.js";
 
 /** Time for which a config that a reload rejected is not tried again. */
 const rejectionTtl: Millis = seconds(60);
@@ -19,13 +18,11 @@ export class ConfigValidator {
   readonly #validShapes = new Map<string, true>();
   /** The configs that a reload rejected, by hash. */
   readonly #rejections = new Map<string, { readonly until: Instant; readonly reason: string }>();
-  readonly #state: ReconcilerState;
   /** Whether the latest validation failed. */
   #hasFailed = false;
 
-  constructor(ctx: ReconcilerContext, state: ReconcilerState) {
+  constructor(ctx: ReconcilerContext) {
     this.#ctx = ctx;
-    this.#state = state;
   }
 
   /**
@@ -46,7 +43,7 @@ export class ConfigValidator {
     if (this.#validShapes.has(shape)) return;
     const staged = yield* runBalancerTask("stage", text);
     try {
-      yield* this.#state.during("validate", runBalancerTask("check", staged, text, current));
+      yield* this.#ctx.state.during("validate", runBalancerTask("check", staged, text, current));
       this.#hasFailed = false;
       setLruEntry(this.#validShapes, shape, true, maxCached);
     } catch (error) {

@@ -83,13 +83,14 @@ export function startCoroutine<T>(
   coroutine: Coroutine<T>,
   execute: TaskExecutor,
   done: (result: T) => void,
-  onError: (error: unknown) => void = rethrow,
+  onError?: (error: unknown) => void,
 ): void {
   const resume = (outcome: TaskOutcome): void => {
     let next: IteratorResult<BalancerTask | Suspension, T>;
     try {
       next = "error" in outcome ? coroutine.throw(outcome.error) : coroutine.next(outcome.value);
     } catch (error) {
+      if (onError === undefined) throw error;
       onError(error);
       return;
     }
@@ -98,10 +99,6 @@ export function startCoroutine<T>(
     else execute(next.value, resume);
   };
   resume({ value: undefined });
-}
-
-function rethrow(error: unknown): never {
-  throw error;
 }
 
 /** A FIFO mutex for coroutines. */

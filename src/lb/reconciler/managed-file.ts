@@ -8,7 +8,6 @@ import { ChangeIsolator, type ConfigTrial, type SelectedConfig } from "./change-
 import { ConfigValidator } from "./config-validator.js";
 import { type Coroutine, runBalancerTask } from "./coroutine.js";
 import type { ReconcileRecorder, ReconcilerContext } from "./reconcile-run.js";
-import type { ReconcilerState } from "./reconciler-state.js";
 import { StaticServerAdopter } from "./static-server-adopter.js";
 
 /** State store key for the hash of the managed blocks that were last written. */
@@ -25,7 +24,6 @@ export class ManagedConfigFile {
   /** The desired state version that the file was written for. */
   version: string | undefined;
   readonly #ctx: ReconcilerContext;
-  #text: string | undefined;
   /** Hash of the server list that was last written. */
   #listed: string | undefined;
   /** Hash of the contents that we last wrote or accepted unchanged. */
@@ -37,18 +35,18 @@ export class ManagedConfigFile {
   /** Whether another program has changed any line of a managed block since the last confirmation. */
   #hasBlockEdits = false;
 
-  constructor(ctx: ReconcilerContext, state: ReconcilerState) {
+  constructor(ctx: ReconcilerContext) {
     this.#ctx = ctx;
     this.adopter = new StaticServerAdopter(ctx);
     this.isolator = new ChangeIsolator(ctx);
-    this.validator = new ConfigValidator(ctx, state);
+    this.validator = new ConfigValidator(ctx);
     this.#managedHash = json.string.parse(ctx.stateStore.read("own"));
     this.version = json.string.parse(ctx.stateStore.read("written"));
   }
 
   /** The file's contents as last read or written. */
   get text(): string | undefined {
-    return this.#text;
+    return this.adopter.text;
   }
 
   /** Whether the proxy is confirmed to serve the current contents. */
@@ -74,13 +72,13 @@ export class ManagedConfigFile {
 
   *read(): Coroutine<void> {
     const text = yield* runBalancerTask("read");
-    if (text !== undefined && text !== this.#text) {
+    if (text !== undefined && text !== this.text) {
       const written = json.string.parse(this.#ctx.stateStore.read(blocksKey));
       if (written !== undefined && written !== this.#hashBlocks(text)) this.#hasBlockEdits = true;
       if (hashText(text) !== this.#managedHash) this.isolator.retryAll();
     }
     const before = this.adopter.staticLines;
-    this.#setText(text);
+    this.adopter.setText(text);
     if (this.adopter.staticLines !== before) this.#hasStaticEdits = true;
     yield* this.adopter.resolveHostNames();
   }
@@ -129,7 +127,7 @@ export class ManagedConfigFile {
       yield* this.#backUpManualEdits();
       yield* runBalancerTask("write");
       run.recordWrite(this.#ctx.config.file);
-      this.#setText(text);
+      this.adopter.setText(text);
     }
     this.#recordWritten(text, desired.version);
     this.#listed = hashListedServers(desired).hash;
@@ -202,7 +200,7 @@ export class ManagedConfigFile {
     if (this.#hasStaticEdits || this.#hasBlockEdits) return false;
     const restored = yield* runBalancerTask("restore");
     if (restored === undefined) return false;
-    this.#setText(restored.text);
+    this.adopter.setText(restored.text);
     this.#recordWritten(restored.text, undefined);
     return restored.isWhole;
   }
@@ -229,11 +227,6 @@ export class ManagedConfigFile {
     host.log.info({ file: config.file }, "config file changed outside the managed blocks");
     this.#recordWritten(text, this.version);
     return undefined;
-  }
-
-  #setText(text: string | undefined): void {
-    this.#text = text;
-    this.adopter.setText(text);
   }
 
   #recordWritten(text: string, version: string | undefined): void {

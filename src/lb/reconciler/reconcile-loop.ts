@@ -122,7 +122,7 @@ export class ReconcileLoop {
     this.#ctx.desired = desired;
     this.#ctx.deadlines.forgetReadmitted(before, desired);
     if (getReconcileKey(before) === getReconcileKey(desired)) return;
-    this.reconciler.state.dispatch("change");
+    this.#ctx.state.dispatch("change");
     const { servers, hasRemovals } = diffServers(before, desired);
     this.#ctx.throttle.recordChange(now, servers);
     this.#cause = cause;
@@ -230,7 +230,7 @@ export class ReconcileLoop {
     if (this.running.has("reconcile")) {
       this.#recheckAt = now + defaultRecheckDelay;
       // These phases are slow, and the reconciliation makes no runtime updates during them.
-      if (this.reconciler.state.isIn("validating", "reloading")) this.#evictDeadServers();
+      if (this.#ctx.state.isIn("validating", "reloading")) this.#evictDeadServers();
     } else if (isDue(this.#ctx.throttle.nextRunAt(now))) this.reconcile();
     else if (isDue(this.#recheckAt) && last === "failed") {
       // Advance pending drains directly, so that they do not wait for the backoff of a failed

@@ -7,6 +7,7 @@ import type { StateStore } from "../model/state-store.js";
 import type { BalancerCounters, ReconcileSummary } from "../report/status.js";
 import type { BalancerTask } from "./coroutine.js";
 import type { DrainDeadlines } from "./drain-deadlines.js";
+import type { ReconcilerState } from "./reconciler-state.js";
 import type { ReloadDelay, ReloadThrottle } from "./reload-throttle.js";
 
 /** State and dependencies that the reconciliation components of one balancer share. */
@@ -17,6 +18,7 @@ export interface ReconcilerContext {
     ProxyDriver,
     "checkTransport" | "listStaticServers" | "perform" | "plan" | "shape"
   >;
+  readonly state: ReconcilerState;
   readonly deadlines: DrainDeadlines;
   readonly throttle: ReloadThrottle;
   readonly counters: BalancerCounters;

@@ -7,7 +7,6 @@ import type { SelectedConfig } from "./change-isolator.js";
 import { type Coroutine, runBalancerTask } from "./coroutine.js";
 import { ManagedConfigFile } from "./managed-file.js";
 import type { ReconcileRecorder, ReconcileResult, ReconcilerContext } from "./reconcile-run.js";
-import { ReconcilerState } from "./reconciler-state.js";
 import { Reloader } from "./reloader.js";
 import { RuntimeUpdater } from "./runtime-updater.js";
 
@@ -24,7 +23,6 @@ const maxIdenticalPlans = 2;
  * proxy, verifies the result and rolls back on failure.
  */
 export class Reconciler {
-  readonly state = new ReconcilerState();
   readonly file: ManagedConfigFile;
   readonly updater: RuntimeUpdater;
   readonly #ctx: ReconcilerContext;
@@ -38,8 +36,8 @@ export class Reconciler {
 
   constructor(ctx: ReconcilerContext) {
     this.#ctx = ctx;
-    this.file = new ManagedConfigFile(ctx, this.state);
-    this.updater = new RuntimeUpdater(ctx, this.file, this.state);
+    this.file = new ManagedConfigFile(ctx);
+    this.updater = new RuntimeUpdater(ctx, this.file);
     this.#reloader = new Reloader(ctx, this.file, this.updater);
   }
 
@@ -49,7 +47,7 @@ export class Reconciler {
    */
   get applied(): string | undefined {
     const isStale =
-      this.#applied === this.#ctx.desired.version && this.state.verification !== "verified";
+      this.#applied === this.#ctx.desired.version && this.#ctx.state.verification !== "verified";
     return isStale ? undefined : this.#applied;
   }
 
@@ -70,9 +68,9 @@ export class Reconciler {
     const { counters, desired } = this.#ctx;
     counters.passes += 1;
     // A cached rejection must not delay a removal, so validate the config again.
-    if (this.state.isIn("failed") && this.updater.findRemovalDeadline() !== undefined)
+    if (this.#ctx.state.isIn("failed") && this.updater.findRemovalDeadline() !== undefined)
       this.file.validator.forgetAll();
-    this.state.dispatch("start");
+    this.#ctx.state.dispatch("start");
     this.updater.drainTracker.setPlanned(desired);
     try {
       return yield* this.#transact(run, desired, desired.pools.length);
@@ -80,7 +78,7 @@ export class Reconciler {
       return yield* this.#recover(run, error);
     } finally {
       this.updater.drainTracker.setPlanned(undefined);
-      this.state.dispatch("finish");
+      this.#ctx.state.dispatch("finish");
     }
   }
 
@@ -92,7 +90,7 @@ export class Reconciler {
   *detectDrift(): Coroutine<string | undefined> {
     try {
       const observed = yield* this.updater.poll();
-      if (!this.state.isIn("idle", "failed")) return undefined;
+      if (!this.#ctx.state.isIn("idle", "failed")) return undefined;
       yield* this.file.read();
       return yield* this.#findDrift(observed);
     } catch (error) {
@@ -183,7 +181,7 @@ export class Reconciler {
         yield* file.confirm(observed.process, state);
         return this.#confirm(run, plan, goal === planned && !file.isolator.isSearching);
       }
-      this.state.dispatch("diverge");
+      this.#ctx.state.dispatch("diverge");
       if (attemptedPlans.filter((attempted) => attempted === summary).length >= maxIdenticalPlans)
         throw new OperatorError(`the proxy did not apply these changes: ${summary}`);
       attemptedPlans.push(summary);
@@ -204,7 +202,7 @@ export class Reconciler {
     this.#hasDrifted = false;
     this.#isWaiting = plan.waits.length > 0;
     if (isComplete) this.#applied = run.version;
-    this.state.dispatch(isComplete ? "confirm" : "diverge");
+    this.#ctx.state.dispatch(isComplete ? "confirm" : "diverge");
     host.log.debug({ balancer: config.name, version: run.version }, "balancer in sync");
     return { kind: "confirmed", waits: plan.waits, recheckAfter: plan.recheckAfter };
   }
@@ -217,7 +215,7 @@ export class Reconciler {
     const { config, counters, host } = this.#ctx;
     counters.failures += 1;
     this.updater.drainTracker.setPlanned(undefined);
-    this.state.dispatch("fail");
+    this.#ctx.state.dispatch("fail");
     if (!(error instanceof OperatorError))
       host.log.error({ balancer: config.name, error }, "unexpected error during sync");
     const recheckAfter = yield* this.updater.evictDeadServers(run);
@@ -230,7 +228,7 @@ export class Reconciler {
    */
   *#findDrift(observed: ProxyObservation): Coroutine<string | undefined> {
     if (observed.error !== undefined) {
-      this.state.dispatch("diverge");
+      this.#ctx.state.dispatch("diverge");
       return observed.error;
     }
     const { config, counters, host } = this.#ctx;
@@ -240,13 +238,13 @@ export class Reconciler {
       this.#applied === desired.version && !this.#isWaiting && this.file.isWrittenFor(desired);
     let drift = yield* this.file.detectDrift(desired, observed, isSettled);
     if (this.updater.isUnexpected(observed.process)) {
-      this.state.dispatch("diverge");
+      this.#ctx.state.dispatch("diverge");
       this.file.isolator.retryAll();
       drift ??= "the proxy was restarted or reloaded externally";
     }
     if (drift === undefined && isSettled) {
       drift = this.#findLiveDrift(desired, observed);
-      if (drift !== undefined) this.state.dispatch("diverge");
+      if (drift !== undefined) this.#ctx.state.dispatch("diverge");
       // Edits outside the managed blocks that the proxy has not loaded yet need a reconciliation,
       // but are not counted as drift.
       if (!this.file.isConfirmed) return drift;

@@ -83,12 +83,12 @@ export class Reloader {
   }
 
   #findDelay(
-    { observed, plan, steps }: RuntimeUpdateResult,
+    { observed, plan }: RuntimeUpdateResult,
     desired: DesiredState,
   ): ReloadDelay | undefined {
     const { throttle, host } = this.#ctx;
     // Runtime steps that were just applied may have made the removal already.
-    const removeBy = steps.length > 0 ? undefined : this.#updater.findRemovalDeadline(desired);
+    const removeBy = plan.steps.length > 0 ? undefined : this.#updater.findRemovalDeadline(desired);
     if (removeBy !== undefined) return throttle.removalDelay(host.now(), removeBy);
     if (plan.reloadWaitsFor !== undefined)
       return { at: host.now() + driverWaitPollInterval, reason: plan.reloadWaitsFor };

@@ -9,14 +9,12 @@ import {
   type LiveServer,
   type ProxyObservation,
   type ProxyPlan,
-  type RuntimeStep,
 } from "../model/state.js";
 import { ConnectionCloser } from "./connection-closer.js";
 import { type Coroutine, Mutex, runBalancerTask } from "./coroutine.js";
 import { DrainTracker } from "./drain-tracker.js";
 import type { ManagedConfigFile } from "./managed-file.js";
 import type { ReconcileRecorder, ReconcilerContext } from "./reconcile-run.js";
-import type { ReconcilerState } from "./reconciler-state.js";
 
 /**
  * Average number of servers per second that drift checks may fetch from the proxy. For example, a
@@ -24,14 +22,11 @@ import type { ReconcilerState } from "./reconciler-state.js";
  */
 const serversPerSecond = 100;
 
-/**
- * The result of one observe, plan and apply cycle. `steps` are the planned steps that were applied.
- */
+/** The result of one observe, plan and apply cycle. */
 export interface RuntimeUpdateResult {
   readonly goal: DesiredState;
   readonly observed: ProxyObservation;
   readonly plan: ProxyPlan;
-  readonly steps: readonly RuntimeStep[];
 }
 
 /**
@@ -51,17 +46,15 @@ export class RuntimeUpdater {
   readonly #closer: ConnectionCloser;
   readonly #ctx: ReconcilerContext;
   readonly #file: ManagedConfigFile;
-  readonly #state: ReconcilerState;
   readonly #mutex = new Mutex();
   #process: string | undefined;
   #observedAt: Instant = 0;
   /** Version of the desired state for which {@link evictDeadServers} last ran. */
   #evictedVersion: string | undefined;
 
-  constructor(ctx: ReconcilerContext, file: ManagedConfigFile, state: ReconcilerState) {
+  constructor(ctx: ReconcilerContext, file: ManagedConfigFile) {
     this.#ctx = ctx;
     this.#file = file;
-    this.#state = state;
     this.drainTracker = new DrainTracker(ctx.stateStore);
     this.#closer = new ConnectionCloser(ctx, this.drainTracker);
   }
@@ -102,7 +95,7 @@ export class RuntimeUpdater {
       // A failed reconciliation or an unreachable proxy has already been logged, and the
       // reconciliation that follows handles a fallback to reloads.
       const isAlreadyLogged =
-        this.#state.isIn("recovering", "failed") ||
+        this.#ctx.state.isIn("recovering", "failed") ||
         this.observed?.error !== undefined ||
         error instanceof RuntimeFallbackError;
       host.log[isAlreadyLogged ? "debug" : "warn"](
@@ -137,18 +130,17 @@ export class RuntimeUpdater {
     const goal = planned === undefined ? newest : clampToLatest(planned, newest);
     const plan = this.plan(goal, text, observed);
     const appliesAll =
-      planned !== undefined || this.#state.isIn("validating", "recovering", "failed");
+      planned !== undefined || this.#ctx.state.isIn("validating", "recovering", "failed");
     const steps = plan.steps.filter(({ urgent }) => urgent || appliesAll);
     this.#closer.track(newest, observed);
-    if (steps.length === 0)
-      return { goal, observed, plan: yield* this.#closer.closeOverdue(plan), steps };
+    if (steps.length === 0) return { goal, observed, plan: yield* this.#closer.closeOverdue(plan) };
     const { config, counters } = this.#ctx;
     yield* this.drainTracker.trackChange(goal, runBalancerTask("perform", steps));
     counters.runtimeSteps += steps.length;
     counters.urgentSteps += steps.filter(({ urgent }) => urgent).length;
     run?.recordSteps(steps);
     // The steps have to be verified.
-    return { goal, observed, plan: { ...plan, recheckAfter: config.governor.quiet }, steps };
+    return { goal, observed, plan: { ...plan, recheckAfter: config.governor.quiet } };
   }
 
   /**
@@ -174,7 +166,7 @@ export class RuntimeUpdater {
     throttle.onReloadStart(host.now());
     const reload = this.drainTracker.trackChange(desired, runBalancerTask("reload", desired, text));
     try {
-      yield* this.#state.during("reload", reload);
+      yield* this.#ctx.state.during("reload", reload);
       throttle.onReloadEnd(true);
     } catch (error) {
       throttle.onReloadEnd(error instanceof ProxyBusyError);

@@ -25,12 +25,13 @@ const resolveInterval: Millis = seconds(30);
  * are removed.
  */
 export class StaticServerAdopter {
+  /** The contents of the file, as given to {@link setText}. */
+  text: string | undefined;
   /** The static server lines of the current file, as one text. */
   staticLines = "";
   readonly #ctx: ReconcilerContext;
   /** The records of the pools that have been written, by pool name. */
   readonly #records = new Map<string, AdoptionRecord>();
-  #text: string | undefined;
   #statics: ReadonlyMap<string, readonly StaticServer[]> = new Map();
   /** The addresses of the host names in {@link #statics}. */
   #resolved: ResolvedHosts = new Map();
@@ -54,10 +55,10 @@ export class StaticServerAdopter {
 
   /** Sets the current contents of the file. */
   setText(text: string | undefined): void {
-    const isUnchanged = text === this.#text;
+    const isUnchanged = text === this.text;
     // Keep the new string even if it is equal, so that the next call compares two references
     // instead of the contents of a large file.
-    this.#text = text;
+    this.text = text;
     if (isUnchanged) return;
     this.#statics = this.#readStatics();
     this.staticLines = [...this.#statics.keys()]
@@ -167,7 +168,7 @@ export class StaticServerAdopter {
       resolved: this.#resolved,
       record: this.#records.get(name) ?? emptyAdoptionRecord,
       isInBlock: ({ ip, port }: DesiredServer) => {
-        words ??= listBlockWords(this.#text ?? "", poolNames, name);
+        words ??= listBlockWords(this.text ?? "", poolNames, name);
         return words.has(formatHostPort(ip, port));
       },
     });
@@ -184,7 +185,7 @@ export class StaticServerAdopter {
   }
 
   #readStatics(pools?: readonly DesiredPool[]): ReadonlyMap<string, readonly StaticServer[]> {
-    const text = this.#text;
+    const text = this.text;
     if (text === undefined) return new Map();
     // If a pool has no block, rendering reports that error later.
     const statics = runIgnoringOperatorError(() =>
