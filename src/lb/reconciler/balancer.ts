@@ -15,7 +15,8 @@ import { BalancerReporter } from "./balancer-reporter.js";
 import { type Coroutine, startCoroutine } from "./coroutine.js";
 import { DrainDeadlines } from "./drain-deadlines.js";
 import { HealthChecker } from "./health-checker.js";
-import { type BalancerContext, ReconcileLoop, type SharedBalancerDeps } from "./reconcile-loop.js";
+import { ReconcileLoop, type SharedBalancerDeps } from "./reconcile-loop.js";
+import type { ReconcilerContext } from "./reconcile-run.js";
 import { ReconcilerState } from "./reconciler-state.js";
 import { ReloadThrottle } from "./reload-throttle.js";
 import { noDeadline, Scheduler } from "./scheduler.js";
@@ -53,7 +54,7 @@ const initialDesiredState: DesiredState = {
 };
 
 /** The resources that belong to a single balancer. */
-export type BalancerResources = Pick<BalancerContext, "proxy" | "stateStore" | "execute">;
+export type BalancerResources = Pick<ReconcilerContext, "proxy" | "stateStore" | "execute">;
 
 /**
  * The controller for one proxy. It computes the desired state and passes each decision to its
@@ -65,7 +66,7 @@ export type BalancerResources = Pick<BalancerContext, "proxy" | "stateStore" | "
 export class Balancer {
   readonly config: BalancerConfig;
   readonly #shared: SharedBalancerDeps;
-  readonly #ctx: BalancerContext;
+  readonly #ctx: ReconcilerContext;
   readonly #scheduler: Scheduler;
   readonly #healthChecker: HealthChecker;
   readonly #loop: ReconcileLoop;

@@ -56,6 +56,7 @@ export interface HealthCheckerDeps {
 
 /** Periodically health-checks the services that the policy requests. */
 export class HealthChecker implements HealthCheckResults {
+  readonly canCheck: HealthCheckerDeps["canCheck"];
   readonly #deps: HealthCheckerDeps;
   /** Tracked services by health check key, at most {@link maxServices}. */
   readonly #services = new Map<string, CheckedService>();
@@ -65,10 +66,7 @@ export class HealthChecker implements HealthCheckResults {
 
   constructor(deps: HealthCheckerDeps) {
     this.#deps = deps;
-  }
-
-  canCheck(pool: string): boolean {
-    return this.#deps.canCheck(pool);
+    this.canCheck = deps.canCheck;
   }
 
   result(target: HealthCheckTarget): HealthCheckResult {

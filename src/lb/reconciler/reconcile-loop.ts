@@ -40,11 +40,6 @@ export interface SharedBalancerDeps {
   readonly onStatusChange: () => void;
 }
 
-/** State and dependencies that all components of one balancer share. */
-export interface BalancerContext extends ReconcilerContext {
-  readonly execute: TaskExecutor;
-}
-
 /**
  * The kinds of job: reconciliation ("reconcile"), dead server eviction ("evict") and drift check
  * ("drift-check"). Jobs of different kinds may overlap, but two of the same kind never do.
@@ -65,7 +60,7 @@ export class ReconcileLoop {
   readonly running = new Set<JobKind>();
   /** The result of the last reconciliation. */
   result: ReconcileResult | undefined;
-  readonly #ctx: BalancerContext;
+  readonly #ctx: ReconcilerContext;
   readonly #shared: SharedBalancerDeps;
   readonly #scheduler: Scheduler;
   readonly #onRunEnd: RunListener;
@@ -80,7 +75,7 @@ export class ReconcileLoop {
   #resyncAt: Instant;
 
   constructor(
-    ctx: BalancerContext,
+    ctx: ReconcilerContext,
     shared: SharedBalancerDeps,
     scheduler: Scheduler,
     onRunEnd: RunListener,

@@ -5,7 +5,7 @@ import type { LoadBalancerDeps } from "../host.js";
 import type { DesiredState, ProxyPlan, RuntimeStep } from "../model/state.js";
 import type { StateStore } from "../model/state-store.js";
 import type { BalancerCounters, ReconcileSummary } from "../report/status.js";
-import type { BalancerTask } from "./coroutine.js";
+import type { BalancerTask, TaskExecutor } from "./coroutine.js";
 import type { DrainDeadlines } from "./drain-deadlines.js";
 import type { ReconcilerState } from "./reconciler-state.js";
 import type { ReloadDelay, ReloadThrottle } from "./reload-throttle.js";
@@ -24,6 +24,8 @@ export interface ReconcilerContext {
   readonly counters: BalancerCounters;
   readonly host: Pick<LoadBalancerDeps, "log" | "onReconciled" | "now" | "wallClock">;
   readonly stateStore: StateStore;
+  /** Runs a task. A component that runs in a coroutine yields its tasks instead. */
+  readonly execute: TaskExecutor;
   /** The latest desired state. Every decision replaces it, even during a reconciliation. */
   desired: DesiredState;
 }
