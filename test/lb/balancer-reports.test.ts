@@ -191,3 +191,89 @@ test("the status covers a failed member while the decision on a newer view is de
   harness.setMember("web2", { status: "failed" });
   expect(harness.balancer.drainStatus("web2").state).toBe("serving");
 });
+
+describe("the cause of a sync", () => {
+  test.for<[string, (harness: VirtualBalancer) => unknown]>([
+    ["membership changed", (harness) => harness.setMember("web2")],
+    ["operator command", ({ balancer }) => balancer.execute({ kind: "apply" })],
+    ["resumed", ({ balancer }) => balancer.execute({ kind: "resume" })],
+    ["drift: the config file is missing", ({ file }) => Object.assign(file, { text: undefined })],
+  ])("is '%s'", async ([cause, act]) => {
+    const harness = await createSyncedBalancer(["web1"]);
+    expect(harness.status.last?.cause).toBe("warm-up ended");
+    act(harness);
+    await harness.host.advance(2_500);
+    expect(harness.status.last?.cause).toBe(cause);
+  });
+
+  test("is the proxy's return after an outage, during which no process is shown", async () => {
+    const harness = await createSyncedBalancer(["web1"]);
+    const { balancer, host, proxy } = harness;
+    const { process } = harness.status;
+    proxy.isDown = true;
+    await host.advance(20_000);
+    expect([harness.status.process, balancer.isInSync]).toEqual([null, false]);
+    proxy.isDown = false;
+    await host.advance(2_500);
+    expect(harness.status).toMatchObject({ process, last: { cause: "proxy reachable again" } });
+    expect(balancer.isInSync).toBe(true);
+  });
+});
+
+test("the status has no version or result during the warm-up, and equal versions once it is in sync", async () => {
+  const harness = new VirtualBalancer();
+  const identity = { name: "edge", kind: "command", file: "/etc/proxy.cfg", dryRun: false };
+  expect(harness.status).toMatchObject({
+    ...identity,
+    ...{ condition: "warming up", ok: true, reason: null, last: null, process: null, lingering: 0 },
+    ...{ version: null, applied: null, appliedAt: null, written: null, reloadFallbacks: [] },
+  });
+  harness.proxy.oldWorkers = 2;
+  harness.setMember("web1");
+  await harness.host.advance(2_000);
+  const { version } = harness.status;
+  expect(version).toMatch(/^[\da-f]{12}$/);
+  expect(harness.status).toMatchObject({ applied: version, written: version, lingering: 2 });
+});
+
+test("the counters tell urgent steps, changes and failed validations apart", async () => {
+  const harness = await createSyncedBalancer(["web1", "web2"]);
+  const unchanged = { reloads: 0, reloadFailures: 0, rollbacks: 0, failures: 0, refusals: 0 };
+  const initial = { ...unchanged, changes: 1, runtimeSteps: 2, urgentSteps: 0 };
+  expect(harness.status.counters).toMatchObject(initial);
+  harness.setMember("web2", { tag: ["state", "draining"] });
+  await harness.host.advance(1_000);
+  const drained = { ...unchanged, changes: 2, runtimeSteps: 4, urgentSteps: 1 };
+  expect(harness.status.counters).toMatchObject(drained);
+  harness.file.text = `bad\n${harness.file.text}`;
+  harness.setMember("web1", { tag: ["weight", "7"] });
+  await harness.host.advance(100);
+  expect(harness.status.counters).toMatchObject({ changes: 2, failures: 1, refusals: 2 });
+});
+
+test("the audit log summarises a large change in 20 lines", async () => {
+  const names = Array.from({ length: 25 }, (_, index) => `web${index + 1}`);
+  const { audit, status } = await createSyncedBalancer(names);
+  expect(audit).toMatchObject([
+    { balancer: "edge", version: status.version, result: "confirmed", way: "runtime", wrote: true },
+  ]);
+  expect(audit[0]?.summary).toHaveLength(20);
+  expect(audit[0]?.summary[0]).toBe("wrote /etc/proxy.cfg");
+});
+
+test("a paused balancer says that a sync must wait, and warns about the pause after a restart", async () => {
+  const harness = await createSyncedBalancer(["web1"]);
+  const { balancer, host } = harness;
+  expect(balancer.execute({ kind: "apply" })).toBe("edge: sync started");
+  expect(balancer.nextDeadline).toBeLessThanOrEqual(host.now() + 50);
+  balancer.execute({ kind: "pause" });
+  expect(balancer.execute({ kind: "apply" })).toBe(
+    "edge: sync will start when the balancer is resumed",
+  );
+  expect(balancer.nextDeadline).toBe(Number.POSITIVE_INFINITY);
+  host.log.lines.length = 0;
+  await harness.crashAndRestart();
+  expect(host.log.messagesAt("warn")).toEqual([
+    'balancer is paused until "gossipd lb resume" is run',
+  ]);
+});

@@ -3,6 +3,7 @@ import { describe, expect, test } from "vitest";
 import type { BalancerConfig, PoolConfig } from "../../src/lb/config/config.js";
 import type { LbMember } from "../../src/lb/model/state.js";
 import type { PolicyDecision } from "../../src/lb/policy/decision.js";
+import { BalancerPolicy } from "../../src/lb/policy/policy.js";
 import {
   edgeConfig,
   formatHolds,
@@ -325,4 +326,27 @@ describe("ExclusivePoolPolicy", () => {
       );
     },
   );
+});
+
+test("keeps a restored primary whose saved state does not say whether it is gone", () => {
+  const harness = new PolicyHarness(holdConfig, [primary("db1")]);
+  const saved = JSON.stringify(harness.policy.serialize());
+  expect(saved).toContain('"gone":false');
+  const withoutGone: unknown = JSON.parse(saved, (key, value) =>
+    key === "gone" ? undefined : value,
+  );
+  harness.policy = new BalancerPolicy(holdConfig, settleConfig, withoutGone, 0);
+  harness.setMembers([replica("db1")]);
+  expect(primaryStates(harness.advance(settleConfig.settleLimit))).toEqual(["db1 ready held"]);
+});
+
+test("lists at most the eight most recent former primaries as out", () => {
+  const harness = new PolicyHarness(withPrimary(), [primary("db10")]);
+  const names = Array.from({ length: 10 }, (_, index) => `db${10 + index}`);
+  for (const current of names)
+    harness.setMembers(names.map((name) => (name === current ? primary(name) : replica(name))));
+  expect(primaryStates(harness.decide())).toEqual([
+    ...names.slice(1, -1).map((name) => `${name} out rival`),
+    "db19 ready alive",
+  ]);
 });

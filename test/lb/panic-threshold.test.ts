@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { PanicThreshold } from "../../src/lb/policy/panic-threshold.js";
-import { edgeConfig } from "./support/policy.js";
+import { edgeConfig, member, PolicyHarness, readyNodes } from "./support/policy.js";
 
 const guard = { ...edgeConfig.guard, window: 1_000 };
 
@@ -39,4 +39,16 @@ test("drops at once for graceful departures and for a reset", () => {
   threshold.observe(0, 10);
   threshold.reset(6);
   expect(threshold.valueAt(0)).toBe(3);
+});
+
+test("does not drop when members leave that were never in rotation", () => {
+  const members = (alive: number, others: "failed" | "left") =>
+    Array.from({ length: 12 }, (_, index) => {
+      const status = index < alive ? "alive" : index < 8 ? "failed" : others;
+      return member(`web${index + 1}`, { status });
+    });
+  const harness = new PolicyHarness(edgeConfig, members(8, "failed"));
+  expect(readyNodes(harness.setMembers(members(4, "failed")))).toHaveLength(4);
+  harness.setMembers(members(4, "left"));
+  expect(readyNodes(harness.setMembers(members(3, "left")))).toContain("web4");
 });

@@ -373,3 +373,53 @@ describe("without a record of what the proxy has accepted", () => {
     await harness.settle(["shop1"], ["gossipd_api/"]);
   });
 });
+
+describe("a server that only a reload rejects", () => {
+  async function rejectServer(changes: Partial<BalancerConfig> = {}) {
+    const harness = new VirtualBalancer(changes, false);
+    harness.setMember("web1");
+    await harness.host.advance(4_000);
+    harness.setMember("trap2");
+    await harness.host.advance(5_000);
+    expect(harness.status.refused).toMatchObject([{ pool: "web", node: "trap2" }]);
+    return harness;
+  }
+
+  test("keeps its backoff across a restart", async () => {
+    const harness = await rejectServer();
+    await harness.crashAndRestart();
+    harness.pushView();
+    await harness.host.advance(50_000);
+    expect(harness.status.counters.reloadFailures).toBe(0);
+    await harness.host.advance(10_000);
+    expect(harness.status.counters.reloadFailures).toBe(1);
+  });
+
+  test("is tried again at once after the proxy restarts", async () => {
+    const harness = await rejectServer();
+    harness.proxy.restart(harness.file.text ?? "");
+    await harness.host.advance(5_000);
+    expect(harness.status.counters.reloadFailures).toBe(2);
+  });
+
+  test("is tried again when the template changes, but not by a sync alone", async () => {
+    const harness = await rejectServer({ template: "/etc/proxy.liquid" });
+    const { host, proxy } = harness;
+    const sync = async (): Promise<number> => {
+      harness.balancer.execute({ kind: "resume" });
+      await host.advance(10_000);
+      return harness.status.counters.reloadFailures;
+    };
+    expect(await sync()).toBe(1);
+    const renderNow = proxy.renderNow.bind(proxy);
+    proxy.renderNow = (_current, desired) => renderNow("global two", desired);
+    expect(await sync()).toBe(2);
+  });
+
+  test("is no longer reported once its member has left", async () => {
+    const harness = await rejectServer();
+    harness.setMember("trap2", { status: "left" });
+    await harness.host.advance(1_000);
+    expect(harness.status).toMatchObject({ condition: "in step", refused: [] });
+  });
+});

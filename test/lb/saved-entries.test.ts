@@ -8,7 +8,14 @@ import {
   serializeEndpoint,
 } from "../../src/lb/policy/saved-state.js";
 import type { ServerFailure, ServerState } from "../../src/lb/policy/server-state.js";
-import { tcpCheck, webPool } from "./support/policy.js";
+import {
+  edgeConfig,
+  member,
+  PolicyHarness,
+  tcpCheck,
+  webMembers,
+  webPool,
+} from "./support/policy.js";
 import { makeEndpoint } from "./support/pool-context.js";
 
 const pool = { ...webPool, probe: tcpCheck };
@@ -95,4 +102,16 @@ test.for([
 
 test("reads a limited number of saved items, and only valid ones", () => {
   expect(parseSavedList([1, null, 2, 3], savedDuration, 3)).toEqual([1, 2]);
+});
+
+test("forgets a server a minute after it was taken out, if its member is still failed", () => {
+  const harness = new PolicyHarness(edgeConfig, webMembers(4));
+  const others = webMembers(3);
+  harness.setMembers([...others, member("web4", { status: "failed" })]);
+  harness.setMembers([...others, member("web4", { status: "failed", tags: { port: "x" } })]);
+  const isSaved = () => JSON.stringify(harness.policy.serialize()).includes('"loss":{');
+  harness.advance(59_999);
+  expect(isSaved()).toBe(true);
+  harness.advance(1);
+  expect(isSaved()).toBe(false);
 });

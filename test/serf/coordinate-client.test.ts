@@ -168,3 +168,14 @@ test("resets its coordinate when an update pushes it out of range", () => {
   client.update("a", { ...start, vec: [9, 0, 0, 0, 0, 0, 0, 0] }, 10_000);
   expect([client.coordinate, client.counters.resets]).toEqual([createInitialCoordinate(), 1]);
 });
+
+test("uses the median of a member's last three RTTs, so one outlier has no effect", () => {
+  const coordinateAfter = (...rtts: number[]): Coordinate => {
+    const client = warmedUpClient();
+    for (const rtt of rtts) client.update("a", remoteCoordinate(), rtt);
+    return client.coordinate;
+  };
+  const steady = coordinateAfter(12, 12);
+  expect(coordinateAfter(500, 12)).toEqual(steady);
+  expect(coordinateAfter(500, 500)).not.toEqual(steady);
+});

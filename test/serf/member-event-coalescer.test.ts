@@ -349,3 +349,18 @@ test("remembers when it saw the first peer", () => {
     coalescer.handle(now, { kind: "member-join", member: makeSerfMember(name) });
   expect(coalescer.firstPeerSeenAt).toBe(1);
 });
+
+test("gives a change after a flush a full window of its own", () => {
+  const events: unknown[] = [];
+  const { memberEvents, timers } = createTestSerfContext({
+    config: { coalescePeriod: 3_000, quiescentPeriod: 3_000, immediateEvents: false },
+    emit: ({ kind }) => void events.push(kind),
+  });
+  memberEvents.handle(0, { kind: "member-join", member: a });
+  memberEvents.flush(0);
+  memberEvents.handle(2_000, { kind: "member-update", member: tagged, before: a });
+  timers.runDue(4_999);
+  expect(events).toEqual(["member-join"]);
+  timers.runDue(5_000);
+  expect(events).toEqual(["member-join", "member-update"]);
+});

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import { SeededRandom } from "../../src/base/random.js";
 import { minutes, seconds } from "../../src/base/units.js";
 import { startRejoin } from "../../src/serf/rejoin.js";
 import type { SnapshotState } from "../../src/serf/snapshot/snapshot.js";
@@ -201,4 +202,22 @@ describe("former peers that are missing from the cluster", () => {
     runTimers(ctx, minutes(5));
     expect([attempts, ctx.timers.length]).toEqual([[], 0]);
   });
+});
+
+test("eventually tries every former peer that is missing from the cluster", () => {
+  const tried = new Set<string>();
+  const ctx = createTestSerfContext({
+    config: { snapshot: snapshotWith({ x: 7, y: 8, z: 9 }) },
+    random: new SeededRandom(1),
+    membership: { activeCount: 2, hasAlivePeers: () => true, get: () => undefined },
+    swim: {
+      rejoin: (_now, { name }, done) => {
+        tried.add(name);
+        done({ contacted: 0, failures: [] });
+      },
+    },
+  });
+  startRejoin(ctx, 0);
+  runTimers(ctx, minutes(10));
+  expect([...tried].sort()).toEqual(["x", "y", "z"]);
 });

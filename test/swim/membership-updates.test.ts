@@ -424,3 +424,15 @@ test("reports a suspicion and its refutation to the host, but no other update", 
   expect(node.host.suspicionChanges).toBe(2);
   expect(readLog(node)).toEqual([]);
 });
+
+test("re-adds a long-dead member from the alive message that it last sent", () => {
+  const node = startQuietNode(0);
+  const alive = makeAliveMessage("m2");
+  deliver(node, alive);
+  deliver(node, { kind: "dead", node: "m2", incarnation: 1, from: "m3" });
+  deliver(node, alive);
+  expect(node.view()).toMatchObject({ m2: "dead 1" });
+  node.run(seconds(31));
+  deliver(node, alive);
+  expect(node.view()).toMatchObject({ m2: "alive 1" });
+});

@@ -218,6 +218,14 @@ describe("probe observations", () => {
     expect(delays).toEqual([undefined, undefined, 140]);
   });
 
+  test("reports the lag of the timer that ends the probe", () => {
+    const { bench } = startProbing(1);
+    bench.run(990);
+    bench.now += 10 + 140;
+    bench.host.timers.runDue(bench.now);
+    expect(takeProbeReport(bench)).toMatchObject({ outcome: "lost", delay: 140 });
+  });
+
   test("reports no TCP ping attempt if the ack arrives while the TCP connection is still being established", () => {
     const { bench, target } = startProbing(1);
     bench.run(600);

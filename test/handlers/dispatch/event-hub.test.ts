@@ -237,3 +237,53 @@ test("reports the number of the next attempt while a handler is in backoff", asy
   await eventually("the backoff starts", () => getBackoff() !== undefined);
   expect(getBackoff()).toMatchObject({ run: 1, attempt: 2 });
 });
+
+describe("queued events", () => {
+  // Scripts start only after the current task, so these events are all still queued.
+  function queueEvents() {
+    const fixture = createTestHub(["user=true", "member-update=:", "query=exit"]);
+    const update = memberEvent("member-update", member("a"));
+    for (const event of [userEvent("a"), userEvent("b"), update, update, update])
+      fixture.hub.dispatch(event);
+    const listWaiting = () =>
+      fixture.hub.scripts().map((script) => fixture.hub.getQueueStatus(script).waiting);
+    return { ...fixture, listWaiting };
+  }
+
+  test("are counted for each script", () => {
+    const { hub, listWaiting } = queueEvents();
+    expect(listWaiting()).toEqual([2, 1, 0]);
+    expect(hub.counters).toEqual({ dropped: 0, expired: 0, merged: 2 });
+  });
+
+  test("are kept across a reload for the remaining scripts only, and stay in the counters", async () => {
+    const { advance, hub, lines, listWaiting } = queueEvents();
+    hub.setHandlers(parseEventHandlerSpec("user=true"));
+    expect(listWaiting()).toEqual([2]);
+    expect(lines("INFO").at(-1)).toBe('dropped queued events for removed handlers {"waiting":1}');
+    expect(hub.counters.merged).toBe(2);
+    hub.setHandlers([]);
+    await advance(0);
+    hub.setHandlers([]);
+    expect(hub.counters).toEqual({ dropped: 0, expired: 0, merged: 2 });
+  });
+
+  test("are dropped with one warning on stop, after which none is accepted", async () => {
+    const { hub, lines, listWaiting, stop } = queueEvents();
+    await stop();
+    hub.dispatch(userEvent("late"));
+    expect(lines("WARN")).toEqual(['dropped queued handler events during shutdown {"waiting":3}']);
+    expect([listWaiting(), hub.journal.runs()]).toEqual([[0, 0, 0], []]);
+  });
+
+  test("count as expired, and cause a warning, if they are queries past their deadline", async () => {
+    const { advance, hub, lines } = createTestHub(["query=true"], { now: () => 100 });
+    hub.dispatch(query("load", { deadline: 100 }));
+    await advance(0);
+    hub.setHandlers([]);
+    expect(hub.counters).toEqual({ dropped: 0, expired: 1, merged: 0 });
+    expect(lines("WARN")).toEqual([
+      'handler is falling behind; dropped events {"scripts":["true"],"dropped":0,"expired":1}',
+    ]);
+  });
+});

@@ -324,3 +324,32 @@ describe("HandlerQueue properties", () => {
     );
   });
 });
+
+test("delivers the previous state only for the members that have one", () => {
+  const queue = createQueue("*");
+  const [a, b, old] = [member("a"), member("b"), member("b", { port: 1 })];
+  const before = new Map([["b", old]]);
+  queue.push(memberEvent("member-join", member("c")));
+  queue.push({ kind: "member-update", members: [a, b], before });
+  expect(drain(queue)).toStrictEqual([
+    { kind: "member-join", members: [member("c")] },
+    { kind: "member-update", members: [a, b], before },
+  ]);
+});
+
+test("clear() counts what it removes and frees the whole payload limit", () => {
+  const queue = createQueue("*", { ...handlerQueueLimits, payloadBytes: 4 });
+  queue.push(userEvent("old", "1234"));
+  queue.push(memberEvent("member-join", member("a"), member("b")));
+  expect([queue.clear(), queue.length]).toEqual([3, 0]);
+  queue.push(userEvent("new", "1234"));
+  expect([drain(queue).map(formatEvent), queue.dropped]).toEqual([["user new"], 0]);
+});
+
+test("holds 8 MiB of payloads by default", () => {
+  const queue = new HandlerQueue();
+  queue.push({ ...userEvent("large"), payload: new Uint8Array(8 * 1_048_576) }, true);
+  expect(queue.dropped).toBe(0);
+  queue.push(userEvent("small", "1"), true);
+  expect([drain(queue).map(formatEvent), queue.dropped]).toEqual([["user small"], 1]);
+});
