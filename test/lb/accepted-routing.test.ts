@@ -1,11 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { maxPools } from "../../src/lb/config/config-keys.js";
 import type { DesiredService } from "../../src/lb/model/state.js";
-import {
-  inferRouting,
-  parseRouting,
-  serializeRouting,
-} from "../../src/lb/policy/accepted-routing.js";
+import { inferRouting, parseRouting, serializeRouting } from "../../src/lb/policy/state-changes.js";
 import { sampleDesiredState } from "./support/samples.js";
 
 const desired = sampleDesiredState({ web1: "ready", web2: "drain", web3: "out" });
