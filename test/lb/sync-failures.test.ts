@@ -67,9 +67,16 @@ describe("the rollback of a rejected reload", () => {
   test.for([
     { where: "outside a managed block", edit: `trap\n${block("old")}`, restores: 1 },
     { where: "inside a managed block", edit: block("trap"), restores: 0 },
-  ])("restores the file $restores times after an edit $where", async ({ edit, restores }) => {
+    {
+      where: "to a file that a template generates",
+      edit: block("trap"),
+      restores: 1,
+      template: "/t",
+    },
+  ])("restores the file $restores times after an edit $where", async (options) => {
+    const { edit, restores, template } = options;
     const tasks: string[] = [];
-    const harness = new VirtualBalancer({}, true, {
+    const harness = new VirtualBalancer({ template }, true, {
       wrapExecutor: (execute) => (task, done) => {
         tasks.push(task.do);
         execute(task, done);
@@ -82,7 +89,8 @@ describe("the rollback of a rejected reload", () => {
     await harness.host.advance(2_500);
     expect(harness.status.counters.reloadFailures).toBe(1);
     expect(tasks.filter((task) => task === "restore")).toHaveLength(restores);
-    expect(harness.file.text).toContain(edit);
+    // A template owns the whole file, so only its rollback reverts the edit.
+    expect(harness.file.text.includes(edit)).toBe(template === undefined);
   });
 });
 

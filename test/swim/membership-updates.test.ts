@@ -425,14 +425,14 @@ test("reports a suspicion and its refutation to the host, but no other update", 
   expect(readLog(node)).toEqual([]);
 });
 
-test("re-adds a long-dead member from the alive message that it last sent", () => {
-  const node = startQuietNode(0);
+test("revives a member from its last alive message only once it has been dead for 30 s", () => {
+  const { ctx } = new ProbelessNode(0);
   const alive = makeAliveMessage("m2");
-  deliver(node, alive);
-  deliver(node, { kind: "dead", node: "m2", incarnation: 1, from: "m3" });
-  deliver(node, alive);
-  expect(node.view()).toMatchObject({ m2: "dead 1" });
-  node.run(seconds(31));
-  deliver(node, alive);
-  expect(node.view()).toMatchObject({ m2: "alive 1" });
+  handleAlive(ctx, 0, alive);
+  handleDeadMessage(ctx, 0, dead("m2", "m3"));
+  const states = [seconds(30), seconds(30) + 1].map((now) => {
+    handleAlive(ctx, now, alive);
+    return ctx.members.get("m2")?.state;
+  });
+  expect(states).toEqual(["dead", "alive"]);
 });
