@@ -43,8 +43,16 @@ test.for<[label: string, file: string, constant: string]>([
   ["Template", "lb/blocks/template", "maxTags"],
   ["Tag value in a proxy configuration", "lb/model/validation", "maxTagLength"],
   ["Inbound gossip connections", "agent/net/connection-limits", "gossip"],
-  ["Inbound connections with a partial message", "swim/transport/stream-manager", "maxInboundReading"],
-  ["Inbound connections with a partial message", "swim/transport/stream-manager", "maxInboundBytes"],
+  [
+    "Inbound connections with a partial message",
+    "swim/transport/stream-manager",
+    "maxInboundReading",
+  ],
+  [
+    "Inbound connections with a partial message",
+    "swim/transport/stream-manager",
+    "maxInboundBytes",
+  ],
   ["Outbound gossip connections", "agent/net/connection-limits", "dialled"],
   ["Attempts to join missing seeds", "serf/extensions/seed-joiner", "maxAttemptsPerRound"],
   ["Members found by one mDNS lookup", "agent/net/mdns", "maxPeers"],
