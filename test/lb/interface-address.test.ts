@@ -11,9 +11,12 @@ afterAll(() => {
   vi.resetModules();
 });
 
-/** Mocks an `ip` command that succeeds without doing anything. */
+/** Mocks an `ip` command that succeeds without changing anything. */
 vi.mock("../../src/lb/drivers/shared/run-program.js", () => ({
-  runProgram: async () => ({ code: 0, output: "" }),
+  runProgram: async (_argv: string[], { onStdout }: { onStdout?: (chunk: Buffer) => void }) => {
+    onStdout?.(Buffer.from("2: nowhere0: <UP> mtu 1500\n    inet 192.0.2.1/24 scope global\n"));
+    return { code: 0, output: "" };
+  },
 }));
 
 vi.mock("node:os", () => ({

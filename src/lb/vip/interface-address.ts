@@ -36,6 +36,8 @@ export class InterfaceAddressManager {
   readonly #log: StructuredLogger;
   /** The local interfaces as of the last {@link refresh}. */
   #interfaces = listRunningInterfaces();
+  /** The value of {@link interface} after the last {@link refresh}. */
+  #lastInterface: string | undefined;
   /** Set while the kernel is made to send an announcement. Resolves to the failure, if any. */
   #probing: Promise<string | undefined> | undefined;
 
@@ -59,13 +61,16 @@ export class InterfaceAddressManager {
     return this.#findInterface()?.isLinkUp === false;
   }
 
-  /** Reads the interfaces again, with `ip` if Node.js does not list ours. Never rejects. */
+  /**
+   * Reads the interfaces again. It uses `ip` if Node.js does not list ours, and on the first call,
+   * because an earlier run may have left the address on a link without a carrier. Never rejects.
+   */
   async refresh(): Promise<void> {
-    const { interface: ours } = this;
     const running = listRunningInterfaces();
-    const isListed = running.some(({ name }) => name === ours);
+    const isListed = running.some(({ name }) => name === this.#lastInterface);
     // If both lookups fail, keep the previous result, because the address is probably still assigned.
     this.#interfaces = isListed ? running : ((await queryInterfaces()) ?? this.#interfaces);
+    this.#lastInterface = this.interface;
   }
 
   /** Adds the address to the interface. Rejects with OperatorError. */
