@@ -108,6 +108,25 @@ describe("wait, ready and drain", () => {
     expect(await outcome(harness, "api1")).toBe(expected);
   });
 
+  test.for([undefined, { epochTag: "role_epoch", noPrimary: "hold" } as const])(
+    "drain the last server of a pool although its member is rejected (exclusive: %j)",
+    async (exclusive) => {
+      const harness = await createSyncedBalancer(["web1"], withPools({ exclusive }));
+      const setTags = (tags: Record<string, string>) =>
+        harness.setMember("web1", { tags: new Map(Object.entries({ role: "web", ...tags })) });
+      setTags({ port: "none" });
+      expect([await outcome(harness, "web1"), harness.proxy.ready]).toEqual([
+        "rejected:",
+        ["web1"],
+      ]);
+      setTags({ port: "none", state: "draining" });
+      expect([await outcome(harness, "web1"), harness.proxy.ready]).toEqual([
+        "rejected: wait drain",
+        [],
+      ]);
+    },
+  );
+
   test("treat each of 150 members with a refused host as rejected", async () => {
     const harness = await createSyncedBalancer(["web9"], { services: servicesBalancer().services });
     for (let index = 100; index < 250; index += 1)

@@ -1,4 +1,8 @@
-import { getMemberServiceState, type MemberServiceState } from "../../base/cluster/member.js";
+import {
+  getMemberServiceState,
+  isDrainingOrInMaintenance,
+  type MemberServiceState,
+} from "../../base/cluster/member.js";
 import { groupBy, weakMemoize } from "../../base/collections.js";
 import { compareStrings } from "../../base/text/compare-strings.js";
 import type { PoolConfig } from "../config/config.js";
@@ -60,9 +64,9 @@ export interface PoolCandidate extends ServiceEndpoint {
 
 /**
  * Why a member is no longer a candidate at its previous address: it is down, its tags no longer
- * match, another member took the address, or it moved.
+ * match, another member took the address, it moved, or it was rejected and has asked to be drained.
  */
-type AbsenceReason = ServerFailure["reason"] | "unmatched" | "replaced" | "moved";
+type AbsenceReason = ServerFailure["reason"] | "unmatched" | "replaced" | "moved" | "draining";
 
 interface IndexedMember {
   readonly member: LbMember;
@@ -117,7 +121,7 @@ export class PoolCandidates {
    * The result of evaluating each member that matches the selector. {@link absenceReason} uses it
    * to explain why a member's previous address is no longer a candidate.
    */
-  readonly #outcomes = new Map<string, "moved" | "replaced" | "refused">();
+  readonly #outcomes = new Map<string, AbsenceReason>();
   /** Service addresses of the alive candidates. */
   readonly #occupiedAddresses = new Set<string>();
 
@@ -195,7 +199,8 @@ export class PoolCandidates {
   }
 
   #reject(name: string, reason: string, isPortError = false): void {
-    this.#outcomes.set(name, "refused");
+    const tags = this.#membersByName.get(name)?.member.tags;
+    this.#outcomes.set(name, tags && isDrainingOrInMaintenance(tags) ? "draining" : "refused");
     const node = sanitizeLine(name, 64);
     if (isPortError) this.portRejections.add(node);
     this.refused.push({ pool: this.#pool.name, node, reason: sanitizeLine(reason, 300) });

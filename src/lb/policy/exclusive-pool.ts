@@ -178,7 +178,7 @@ export class ExclusivePoolPolicy implements PoolPolicy {
       : candidates.absenceReason(endpoint.node);
     const failed = state === "failed";
     // A member that left, is draining or was overridden is removed deliberately, so it is not kept.
-    last.gone = candidate ? !failed && state !== "ready" : state === "left";
+    last.gone = candidate ? !failed && state !== "ready" : state === "left" || state === "draining";
     if (last.gone) return undefined;
     last.lostAt ??= now;
     const result = failed ? requestHealthCheck(ctx, endpoint) : undefined;
