@@ -188,7 +188,7 @@ export const reloadThrottleConfigSchema = {
 
 export const poolSafeguardConfigSchema = {
   keepShare: keyWithDefault(fraction, 0.5).describe(
-    "Panic threshold. If failures would shrink the pool below this fraction of its recent peak size, the failed servers are kept. Members that leave gracefully are still removed.",
+    "Panic threshold. If failures would shrink the pool below this fraction of its recent peak size, the failed servers are kept, unless they also fail their health check and `min_servers` healthy servers remain. Members that leave gracefully are still removed.",
   ),
   window: keyWithDefault(durationDecoder(seconds(1)), minutes(10)).describe(
     "Period over which the peak pool size is measured. With `services`, it is also the time for which a service without members keeps its hosts.",
