@@ -5,7 +5,7 @@ import { lazyImport } from "../base/lazy-import.js";
 import type { Millis } from "../base/units.js";
 import type { BalancerConfig, LbConfig } from "./config/config.js";
 import type { ProxyDriver, ProxyDriverDeps } from "./drivers/proxy-driver.js";
-import { createBalancerTaskExecutor, ReloadQueue } from "./executor.js";
+import { createBalancerTaskExecutor, createReloadQueue, type ReloadQueue } from "./executor.js";
 import { ConfigStore } from "./file/config-store.js";
 import { StateDir } from "./file/state-dir.js";
 import type { LbCommand, LoadBalancerDeps, ReconcilePreview } from "./host.js";
@@ -111,7 +111,7 @@ export class BalancerGroup {
       : StateDir.openReadOnly(stateDir, host.log);
     try {
       const opened = new Map<BalancerConfig, BalancerResources>();
-      const reloads = isManaging ? new ReloadQueue(host) : undefined;
+      const reloads = isManaging ? createReloadQueue(host) : undefined;
       for (const balancerConfig of config.balancers)
         opened.set(
           balancerConfig,

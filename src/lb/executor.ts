@@ -38,23 +38,18 @@ type TaskHandlers = {
   ) => Promise<ReturnType<BalancerTasks[Name]>>;
 };
 
-/** Serialises the reloads of all balancers in this process. */
-export class ReloadQueue {
-  readonly #host: Pick<LoadBalancerDeps, "after">;
-  #last: Promise<unknown> = Promise.resolve();
+/** Runs a reload after the previous one has finished. */
+export type ReloadQueue = (reload: () => Promise<void>) => Promise<void>;
 
-  constructor(host: Pick<LoadBalancerDeps, "after">) {
-    this.#host = host;
-  }
-
-  run(reload: () => Promise<void>): Promise<void> {
-    const previous = raceTimeout(reloadQueueTimeout, this.#last, (delay, run) =>
-      this.#host.after(delay, run),
-    );
+/** Creates the queue that serialises the reloads of all balancers in this process. */
+export function createReloadQueue(host: Pick<LoadBalancerDeps, "after">): ReloadQueue {
+  let last: Promise<unknown> = Promise.resolve();
+  return (reload) => {
+    const previous = raceTimeout(reloadQueueTimeout, last, (delay, run) => host.after(delay, run));
     const result = previous.then(reload);
-    this.#last = result.catch(() => {});
+    last = result.catch(() => {});
     return result;
-  }
+  };
 }
 
 /** The resources that a balancer needs to modify the configuration file and reload the proxy. */
@@ -129,7 +124,7 @@ function createWriteHandlers(
       await withTimeout(proxy.closeConnections(server), proxyTimeout, "closing connections", host),
     reload: async (desired, text) => {
       const timeout = 2 * reloadTimeout + proxyTimeout;
-      await reloads.run(() => withTimeout(proxy.reload(desired, text), timeout, "reload", host));
+      await reloads(() => withTimeout(proxy.reload(desired, text), timeout, "reload", host));
     },
     read: async () => await store.read(),
     stage: async (text) => await store.stage(text),

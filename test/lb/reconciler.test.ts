@@ -1,6 +1,6 @@
 import { describe, expect, test, vi } from "vitest";
 import type { BalancerConfig } from "../../src/lb/config/config.js";
-import { createBalancerTaskExecutor, ReloadQueue } from "../../src/lb/executor.js";
+import { createBalancerTaskExecutor, createReloadQueue } from "../../src/lb/executor.js";
 import type { DesiredState } from "../../src/lb/model/state.js";
 import { type Coroutine, startCoroutine } from "../../src/lb/reconciler/coroutine.js";
 import { DrainDeadlines } from "../../src/lb/reconciler/drain-deadlines.js";
@@ -54,7 +54,7 @@ class ReconcilerHarness {
       wallClock: () => this.host.wallClock(),
       after: (delay: number, run: () => void) => this.host.after(delay, run),
     };
-    const writeAccess = { store: this.file, directory: "/state", reloads: new ReloadQueue(host) };
+    const writeAccess = { store: this.file, directory: "/state", reloads: createReloadQueue(host) };
     const execute = createBalancerTaskExecutor(config, this.proxy, writeAccess, host);
     this.#run = (coroutine) =>
       new Promise((resolve) => {

@@ -39,7 +39,7 @@ export function isUnspecifiedIp(ip: Bytes): boolean {
 }
 
 /** Creates a predicate that matches a space-separated list of CIDR ranges. */
-function createRangeMatcher(networks: string): (ip: Bytes) => boolean {
+export function createRangeMatcher(networks: string): (ip: Bytes) => boolean {
   const ranges = networks.split(" ").map(parseIpRange);
   return (ip) => isIpInRanges(ranges, ip);
 }

@@ -1,4 +1,5 @@
-import { formatIp, parseIp, unmapIpv4 } from "../../base/cluster/address.js";
+import { formatIp, parseIp } from "../../base/cluster/address.js";
+import { createRangeMatcher } from "../../base/cluster/ip-ranges.js";
 import { getErrorMessage } from "../../base/errors.js";
 
 /** Either a validated value or a one-line validation error. */
@@ -32,19 +33,18 @@ export function validateNodeName(text: string): ValidationResult<string> {
   };
 }
 
+/**
+ * Matches the multicast and reserved ranges, and the unspecified address, which connects to the local
+ * host or, in HAProxy, to the client's original destination.
+ */
+const isNotAHost = createRangeMatcher("0.0.0.0 224.0.0.0/3 :: ff00::/8");
+
 /** Validates a unicast IP address and returns its canonical form, without brackets. */
 export function validateIp(text: string): ValidationResult<string> {
   const ip = text.length > 64 ? undefined : parseIp(text);
   if (ip === undefined) return { error: `${quoteUntrusted(text)} is not an IP address` };
   const value = formatIp(ip);
-  // Reject the unspecified address too. It connects to the local host or, in HAProxy, to the
-  // client's original destination.
-  const bytes = unmapIpv4(ip);
-  const [first = 0] = bytes;
-  const multicast = bytes.length === 4 ? first >= 224 : first === 0xff;
-  if (multicast || bytes.every((byte) => byte === 0)) {
-    return { error: `${value} is not a unicast host address` };
-  }
+  if (isNotAHost(ip)) return { error: `${value} is not a unicast host address` };
   return { error: undefined, value };
 }
 

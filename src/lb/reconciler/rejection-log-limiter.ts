@@ -36,9 +36,8 @@ export class RejectionLogLimiter {
       const last = this.#logged.get(rejectionKey(rejection));
       if (last && (last.reason === rejection.reason || now - last.at < logInterval)) continue;
       selected.push(rejection);
-    }
-    for (const rejection of selected)
       this.#logged.set(rejectionKey(rejection), { at: now, reason: rejection.reason });
+    }
     return selected;
   }
 }

@@ -1,7 +1,7 @@
 import { OperatorError } from "../../../src/base/errors.js";
 import type { Millis } from "../../../src/base/units.js";
 import type { BalancerConfig, LbConfig } from "../../../src/lb/config/config.js";
-import { createBalancerTaskExecutor, ReloadQueue } from "../../../src/lb/executor.js";
+import { createBalancerTaskExecutor, createReloadQueue } from "../../../src/lb/executor.js";
 import type { LbMember } from "../../../src/lb/model/state.js";
 import type { HealthCheckTarget } from "../../../src/lb/policy/decision.js";
 import { Balancer } from "../../../src/lb/reconciler/balancer.js";
@@ -114,7 +114,7 @@ export class VirtualBalancer {
     const writeAccess = {
       store: this.file,
       directory: "/state/edge",
-      reloads: new ReloadQueue(host),
+      reloads: createReloadQueue(host),
     };
     const executor = createBalancerTaskExecutor(this.config, this.proxy, writeAccess, host);
     const execute = this.#options.wrapExecutor?.(executor) ?? executor;
