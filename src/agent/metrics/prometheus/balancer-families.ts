@@ -155,5 +155,6 @@ function getLiveState({ served }: ServerStatus): (typeof liveStates)[number] | u
 }
 
 function isMissing(server: ServerStatus): boolean {
-  return server.desired?.admission === "ready" && !isInService(server.verdict);
+  const isOutOfRotation = getLiveState(server) !== "ready" && !isInService(server.verdict);
+  return server.desired?.admission === "ready" && isOutOfRotation;
 }
