@@ -150,12 +150,19 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       [["query", "-format=yaml", "load"]],
       [["query", "-relay-factor=256", "load"]],
       [["query", "-relay-factor=-1", "load"]],
-      [["query", "-tag=nonsense", "load"]],
       [["query", "-timeout=5", "load"]],
       [["query"]],
       [["query", "a", "b", "c"]],
     ])("%s prints the same output for every client and agent", async (args) => {
       await expectSameOutput(args);
+    });
+
+    test("an invalid tag filter prints the same error on stdout, and gossipd adds the fix on stderr", async () => {
+      const results = await matrix.runConcurrently(["query", "-tag=nonsense", "load"]);
+      for (const { client, result } of results) {
+        expect(result).toMatchObject({ code: 1, stdout: "Error: Invalid tag: 'nonsense'\n" });
+        expect(result.stderr.includes("KEY=VALUE")).toBe(client === "gossipd");
+      }
     });
 
     describe("queries that run until their timeout", () => {
