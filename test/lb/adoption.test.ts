@@ -233,6 +233,17 @@ describe("static server details", () => {
     expect(mergeInheritedOptions(known, added)).toEqual([known[2], ...added]);
   });
 
+  test("drops the oldest inheritance when there are more than 10,000", () => {
+    const known = Array.from({ length: 10_000 }, (_, index) => ({
+      ...inheritance,
+      node: `old${index}`,
+      port: 1_000 + index,
+    }));
+    const merged = mergeInheritedOptions(known, [inheritance]);
+    expect(merged.length).toBe(10_000);
+    expect([merged[0], merged.at(-1)]).toEqual([known[1], inheritance]);
+  });
+
   test("abbreviates a long list of static servers", () => {
     expect(formatStaticServers([one, line("b", { port: undefined })])).toBe("10.0.0.1:80, b");
     const text = formatStaticServers(new Array(30).fill(one));

@@ -108,3 +108,11 @@ describe("member validation", () => {
     expect(names).toEqual(members.map(({ name }) => name).sort());
   });
 });
+
+test("picks the same address in any order if a view lists a name twice", () => {
+  const members = ["10.0.0.1", "10.0.0.2"].map((ip) => member("web1", { ip }));
+  const picked = [members, members.toReversed()].map(
+    (list) => indexMembersByName(createView(list)).get("web1")?.member.ip,
+  );
+  expect(picked).toEqual(["10.0.0.1", "10.0.0.1"]);
+});

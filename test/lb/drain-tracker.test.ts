@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import type { Coroutine } from "../../src/lb/reconciler/coroutine.js";
 import { DrainTracker } from "../../src/lb/reconciler/drain-tracker.js";
 import { FakeProxy } from "./support/fake-proxy.js";
 import { createMemoryStore, sampleDesiredState } from "./support/samples.js";
@@ -44,6 +45,29 @@ test("stops expecting a written server once the proxy is seen to serve it", () =
   expect(tracker.snapshot()?.mayBeAdded(server, true)).toBe(true);
   tracker.recordObservation(tracker.startObservation(), serving);
   expect(tracker.snapshot()?.mayBeAdded(server, true)).toBe(false);
+});
+
+test("expects a written server that the proxy served only before it became unreachable", () => {
+  const tracker = createTracker();
+  const server = { pool: "web", node: "web1", ip: "10.0.0.1", port: 80 };
+  tracker.recordObservation(tracker.startObservation(), serving);
+  tracker.recordObservation(tracker.startObservation(), { ...serving, error: "unreachable" });
+  tracker.recordWrite(sampleDesiredState({ web1: "ready" }));
+  tracker.recordObservation(tracker.startObservation(), { ...serving, servers: [] });
+  expect(tracker.snapshot()?.mayBeAdded(server, true)).toBe(true);
+});
+
+test("confirms a change only with an observation that started after it", () => {
+  function* finishAtOnce(): Coroutine<void> {
+    yield* [];
+  }
+  const tracker = createTracker();
+  const earlier = tracker.startObservation();
+  tracker.trackChange(draining, finishAtOnce()).next();
+  tracker.recordObservation(earlier, serving);
+  expect(tracker.hasUnobservedChanges).toBe(true);
+  tracker.recordObservation(tracker.startObservation(), serving);
+  expect(tracker.hasUnobservedChanges).toBe(false);
 });
 
 test("reports what the running reconciliation is about to add or remove", () => {

@@ -85,6 +85,29 @@ describe("HealthChecker", () => {
     expect(checkedIps).toHaveLength(length);
   });
 
+  test("rechecks a service after 250 ms when it fails after a long healthy period", async () => {
+    const { host, answering: healthyIps, prober: checker } = setUp();
+    healthyIps.add("10.0.0.1");
+    checker.setTargets([target]);
+    await host.advance(10_000);
+    healthyIps.clear();
+    await host.advance(checker.nextCheckAt - host.now());
+    expect(checker.result(target)).toBe("no");
+    expect(checker.nextCheckAt - host.now()).toBe(250);
+  });
+
+  test("restarts the backoff when a healthy target is watched again", async () => {
+    const { host, asked: checkedIps, answering: healthyIps, prober: checker } = setUp();
+    healthyIps.add("10.0.0.1");
+    checker.setTargets([target]);
+    await host.advance(400);
+    checker.setTargets([]);
+    checkedIps.length = 0;
+    checker.setTargets([target]);
+    await host.advance(60);
+    expect(checkedIps).toHaveLength(2);
+  });
+
   test("does not reuse a stale result when a target is watched again", async () => {
     const { host, answering: healthyIps, prober: checker } = setUp();
     healthyIps.add("10.0.0.1");

@@ -1023,6 +1023,17 @@ describe("Policy: overrides", () => {
     ).toEqual(["web2"]);
   });
 
+  test("admits an unchecked server as a last resort when an operator disables the only disputed one", () => {
+    const config = { ...edgeConfig, pools: [{ ...webPool, probe: tcpCheck }] };
+    const harness = new PolicyHarness(config);
+    harness.checkResults.set("10.0.0.1:80", "yes").set("10.0.0.2:80", "no");
+    harness.setMembers(webMembers(1));
+    const decision = harness.setMembers([member("web1", { status: "failed" }), member("web2")]);
+    expect(serverStates(decision)).toEqual(["web1 ready disputed", "web2 drain pending"]);
+    harness.execute({ kind: "override", node: "web1", admission: "out" });
+    expect(readyNodes(harness.decide())).toEqual(["web2"]);
+  });
+
   test("rejects an override for an invalid node name", () => {
     expect(() =>
       new PolicyHarness().execute({ kind: "override", node: "a\nb", admission: "out" }),

@@ -330,6 +330,16 @@ describe("a removal that the proxy rejects", () => {
     await harness.settle(["api2", "api4", "shop3"], ["web/web1"]);
   });
 
+  test("is not tried separately if the runtime API has made it and the operator's line is at fault", async () => {
+    const harness = await createBalancer("reload", true);
+    harness.setRules("need ^nothing");
+    harness.setMember("web1", { tag: ["state", "draining"] });
+    await harness.host.advance(20_000);
+    expect(harness.proxy.ready).toEqual(["api2", "shop3"]);
+    expect(harness.status).toMatchObject({ ok: false, reason: "need ^nothing", refused: [] });
+    expect(harness.count("reload")).toBe(1);
+  });
+
   test("never leaves an exclusive pool with two primaries", async () => {
     const exclusive = { epochTag: "epoch" };
     const pools = sampleBalancer().pools.map((pool) => ({ ...pool, exclusive }));

@@ -1,7 +1,10 @@
 import { expect, test } from "vitest";
 import type { BalancerConfig } from "../../src/lb/config/config.js";
 import type { DesiredState, StaticServer } from "../../src/lb/model/state.js";
+import type { ReconcilerContext } from "../../src/lb/reconciler/reconcile-run.js";
+import { StaticServerAdopter } from "../../src/lb/reconciler/static-server-adopter.js";
 import { tcpCheck, webPool } from "./support/policy.js";
+import { createMemoryStore, sampleDesiredState } from "./support/samples.js";
 import { VirtualBalancer } from "./support/virtual-balancer.js";
 
 /**
@@ -175,4 +178,25 @@ test("reports a drained member as serving while a static line still reaches it",
     verdict: "pending",
     reason: "a static server still sends it requests",
   });
+});
+
+test("forgets the block's size once its last static server is replaced", async () => {
+  const harness = new AdoptingBalancer(["10.0.0.1 check", "10.0.0.2 check", "10.0.0.3 check"]);
+  for (const name of ["web1", "web2", "web3"]) harness.setMember(name);
+  await harness.settle();
+  for (const name of ["web2", "web3"]) harness.setMember(name, { status: "left" });
+  await harness.settle();
+  harness.file.text += "static 10.0.0.9 check\n";
+  harness.setMember("web4");
+  expect(await harness.settle()).toEqual(["options web1 check"]);
+});
+
+test("draws no conclusions about static servers from the incomplete view during warm-up", () => {
+  const { config, file, proxy } = new AdoptingBalancer(["10.0.0.8 check", "10.0.0.9 check"]);
+  const ctx = { config, proxy, stateStore: createMemoryStore() } as unknown as ReconcilerContext;
+  const adopter = new StaticServerAdopter(ctx);
+  adopter.setText(file.text);
+  const desired = sampleDesiredState({ web1: "ready" });
+  expect(adopter.apply({ ...desired, frozen: true }).holds).toEqual([]);
+  expect(adopter.apply(desired).holds).toMatchObject([{ kind: "takeover" }]);
 });

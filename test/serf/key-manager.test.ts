@@ -271,6 +271,13 @@ describe("key responses", () => {
     expect(report.numErrors).toBe(1);
   });
 
+  test("names a member that reports a failure without a message", () => {
+    const report = reportForResponse(
+      encodeSerfMessage({ ...response, result: false, message: "" }),
+    );
+    expect(report.messages.get("peer")).toBe("");
+  });
+
   test("counts a key once if a response lists it twice", () => {
     const report = reportForResponse(encodeSerfMessage({ ...response, keys: ["x", "x", "y"] }));
     expect(report.keys).toEqual(

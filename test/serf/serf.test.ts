@@ -390,6 +390,18 @@ describe("force-leave", () => {
 });
 
 describe("tags", () => {
+  test("reports an error if the broadcast of a tag change times out", () => {
+    const local = createStalledSerf();
+    local.receiveAlive("peer", 2);
+    const results: (string | undefined)[] = [];
+    local.serf.setTags(local.cluster.now, new Map([["role", "db"]]), (error) =>
+      results.push(error),
+    );
+    local.cluster.flush(local.node);
+    local.run(seconds(10));
+    expect(results).toEqual(["timeout waiting for update broadcast"]);
+  });
+
   test("propagates a tag change and emits member-update on all nodes", () => {
     const [cluster, a, b, c] = startThreeNodes();
     const results: (string | undefined)[] = [];
@@ -513,4 +525,23 @@ test("sends direct and relayed acks from every member for a gossiped query", () 
   expect(new Set(late.map(({ fields }) => fields.from))).toEqual(new Set(["a", "b", "c"]));
   expect(c.serf.counters.acksSent).toBe(1);
   expect(late).toHaveLength(9);
+});
+
+test.for([
+  { bytes: 65_536, delivered: 1 },
+  { bytes: 65_537, delivered: 0 },
+])("delivers $delivered events for a Serf message of $bytes bytes", ({ bytes, delivered }) => {
+  const createMessage = (payloadBytes: number) =>
+    ({
+      kind: "user-event",
+      ltime: 1,
+      name: "a",
+      payload: new Uint8Array(payloadBytes),
+      coalesce: false,
+    }) as const;
+  const overheadBytes = encodeSerfMessage(createMessage(60_000)).length - 60_000;
+  const local = new SerfHarness();
+  local.receiveSerfOnStream(createMessage(bytes - overheadBytes));
+  local.run(0);
+  expect(local.node.events.filter(({ kind }) => kind === "user").length).toBe(delivered);
 });

@@ -276,6 +276,14 @@ describe("a crash check", () => {
     expect(takeMessages(node, "dead")).toHaveLength(8);
   });
 
+  test("tells the only other peer directly once that peer has sent a nack", () => {
+    const { check, nackAll, node } = createDetector(2);
+    check("m2");
+    nackAll();
+    node.run(1_125);
+    expect(takeMessages(node, "dead")).toMatchObject([{ to: addressOf("m3"), node: "m2" }]);
+  });
+
   test.for([
     { peerCount: 3, state: "dead" },
     { peerCount: 4, state: "alive" },

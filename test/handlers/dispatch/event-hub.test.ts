@@ -238,6 +238,32 @@ test("reports the number of the next attempt while a handler is in backoff", asy
   expect(getBackoff()).toMatchObject({ run: 1, attempt: 2 });
 });
 
+test("counts the member list as waiting while a state handler is in backoff", async () => {
+  let now = 0;
+  const { advance, hub } = createTestHub(["state=false"], {
+    members: () => [member("a")],
+    now: () => now,
+  });
+  const getStatus = () => hub.getQueueStatus(hub.scripts()[0]);
+  expect(getStatus()).toEqual({ waiting: 0, backoff: undefined });
+  hub.onMembersChanged();
+  now = 50;
+  await advance(50);
+  await eventually("the backoff starts", () => getStatus().backoff !== undefined);
+  expect(getStatus().waiting).toBe(1);
+});
+
+test("retries a run that fails after it was recovered from a crash", async () => {
+  const { hub } = createTestHub(["retry:user=false"]);
+  const event = userEvent("deploy");
+  const done = hub.rerun("false", { event, cause: "recovery", originalRunId: 0 });
+  const getBackoff = () => hub.getQueueStatus(hub.scripts()[0]).backoff;
+  await eventually("the backoff starts", () => getBackoff() !== undefined);
+  expect(getBackoff()).toMatchObject({ run: 1, attempt: 2 });
+  hub.setHandlers([]);
+  expect(await done).toBeUndefined();
+});
+
 describe("queued events", () => {
   // Scripts start only after the current task, so these events are all still queued.
   function queueEvents() {

@@ -279,3 +279,15 @@ test("parseJournalLine returns undefined for a malformed line instead of throwin
     expect(parseJournalLine(text), text).toBeUndefined();
   }
 });
+
+test("tracks at most 65,536 members per script", () => {
+  const { begin, end, journal } = createTestJournal();
+  journal.setHandlers([catchAllHandler("a")]);
+  const template = member("m");
+  const members = Array.from({ length: 65_537 }, (_, index) => ({
+    ...template,
+    name: `m${index}`,
+  }));
+  end(begin("a", { kind: "member-join", members }));
+  expect(journal.getSeenMembers("a", undefined)?.present).toBe(65_536);
+});

@@ -1,7 +1,7 @@
 import { existsSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { JournalFile } from "../../../src/handlers/journal/journal-file.js";
+import { JournalFile, readJournal } from "../../../src/handlers/journal/journal-file.js";
 import { tempDir } from "../../agent/temp-dir.js";
 import { createRecordingLog } from "../handler-events.js";
 
@@ -54,4 +54,14 @@ test("ignores a line that is appended after the journal is closed", () => {
   file.close();
   file.append("line\n");
   expect([readFileSync(path, "utf8"), log.lines]).toEqual(["head\n", []]);
+});
+
+test("backs up a journal from a newer release without overwriting an earlier backup", () => {
+  const path = join(tempDir(), "journal");
+  const newer = '{"gossipdHandlerJournal":999}\n';
+  writeFileSync(path, newer);
+  writeFileSync(`${path}.unreadable-1`, "earlier");
+  expect(readJournal(path, createRecordingLog())).toEqual([]);
+  const backups = [1, 2].map((suffix) => readFileSync(`${path}.unreadable-${suffix}`, "utf8"));
+  expect(backups).toEqual(["earlier", newer]);
 });
