@@ -187,10 +187,11 @@ describe.skipIf(shouldSkip).for(probeModes)("network partitions (balancer $asks)
           .toEqual(rest);
       } else {
         await waitForHold();
-        // The servers stay in the pool, and the proxy's own health checks must mark them down.
-        await timeUntil("some of them are in service again", async () => {
-          return (await testbed.liveServers()).length > nodeCount / 2;
-        });
+        // The servers that were already removed return to the pool shortly after the hold starts,
+        // and the proxy's own health checks must then mark them down.
+        await expect
+          .poll(() => testbed.liveServers(), { timeout: defaultWaitTimeout })
+          .toEqual(allAddresses);
         await waitForCheckState(false, allAddresses.slice(0, partitioned.length));
       }
       printMeasurement(
