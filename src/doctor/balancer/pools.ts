@@ -65,8 +65,10 @@ export async function checkPool(
     ready.length > 0
       ? { remedy: "gossipd lb status" }
       : explainNotReady(poolMembers, applicationFindings);
-  // A balancer puts nothing in rotation during its warm-up or in a dry run.
-  if (status !== undefined && status.version !== null && !status.dryRun)
+  // A balancer puts nothing in rotation during its warm-up or in a dry run. If all members have
+  // failed, it holds their servers, so their verdicts would hide the failure.
+  const hasSurvivor = poolMembers.some(({ requestedState }) => requestedState !== "failed");
+  if (status !== undefined && status.version !== null && !status.dryRun && hasSurvivor)
     reportVerdicts(pool.name, status, details, findings);
   else if (ready.length > 0) findings.okIfNoProblems(`${pluralize(ready.length, "member")} ready`);
   else {
