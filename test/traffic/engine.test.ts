@@ -146,7 +146,7 @@ class BalancerFixture {
       return ok && version !== null && version === applied && condition === "in step";
     };
     const options = { last: () => JSON.stringify({ ...this.status, pools: [] }) };
-    return await timeUntil("in step", isInSync, options);
+    return await timeUntil("in sync", isInSync, options);
   }
 
   async waitForFailure(reason: RegExp): Promise<void> {
@@ -538,7 +538,7 @@ testWithHaproxy("reports a missing socket and recovers automatically", async () 
   );
   await haproxy.run();
   const elapsed = await balancer.waitForSync();
-  print(`in step ${Math.round(elapsed)} ms after the proxy was there again`);
+  print(`in sync ${Math.round(elapsed)} ms after the proxy returned`);
   await waitForServers(haproxy, [web1.address, web2.address]);
 });
 

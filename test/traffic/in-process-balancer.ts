@@ -86,7 +86,7 @@ export class InProcessBalancer {
   /** Waits until the proxy has applied the latest desired state. */
   async waitForSync(): Promise<number> {
     return timeUntil(
-      "the proxy is in step",
+      "the proxy is in sync",
       () => {
         const { condition, version, applied } = this.status;
         return version !== null && applied === version && condition !== "failed";

@@ -139,7 +139,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("random membership change
             { timeout: defaultWaitTimeout },
           )
           .toBe("equal");
-        printMeasurement(`in step ${elapsed.toFixed(0)} ms after the last deed`);
+        printMeasurement(`in sync ${elapsed.toFixed(0)} ms after the last action`);
       } finally {
         await load.stop();
         watcher.stopAndValidate();

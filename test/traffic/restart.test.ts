@@ -43,7 +43,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("restart of the balancer'
       });
       await testbed.add("web4");
       const elapsed = await testbed.waitForSync();
-      printMeasurement(`in step ${elapsed.toFixed(0)} ms after it heard of the others again`);
+      printMeasurement(`in sync ${elapsed.toFixed(0)} ms after it rejoined the cluster`);
       await load.waitForRequests(100);
     } finally {
       await load.stop();

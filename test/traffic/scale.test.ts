@@ -61,7 +61,7 @@ describe.skipIf(shouldSkip).for(modes)("scaling under load in %s mode", (mode) =
           const down = await testbed.waitForSync();
           expect(await fileEqualsRuntime(testbed)).toBe(true);
           printMeasurement(
-            `round ${round}: in step ${up.toFixed(0)} ms after the last start, ${down.toFixed(0)} ms after the last stop, ${load.lost} lost so far`,
+            `round ${round}: in sync ${up.toFixed(0)} ms after the last start, ${down.toFixed(0)} ms after the last stop, ${load.lost} lost so far`,
           );
         }
       } finally {

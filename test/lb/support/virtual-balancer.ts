@@ -170,7 +170,7 @@ export async function createSyncedBalancer(
 ): Promise<VirtualBalancer> {
   const harness = new VirtualBalancer(changes, runtime);
   for (const name of names) harness.setMember(name);
-  await harness.host.until("in step", () => harness.isInSync);
+  await harness.host.until("in sync", () => harness.isInSync);
   await harness.host.advance(3_000);
   return harness;
 }

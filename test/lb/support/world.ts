@@ -50,7 +50,7 @@ export class World {
     if (cluster !== undefined) await world.advance(seconds(10));
     else if (options.members.length > 0) {
       for (const name of options.members) harness.setMember(name);
-      await harness.host.until("in step", () => harness.isInSync);
+      await harness.host.until("in sync", () => harness.isInSync);
       await world.advance(seconds(3));
     }
     return world;
