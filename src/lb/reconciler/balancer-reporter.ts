@@ -107,6 +107,11 @@ export class BalancerReporter {
     host.onReconciled?.(this.#createAppliedEvent(this.#last, isApplied ? version : undefined));
   }
 
+  /** Must be called before the balancer is paused or resumed. */
+  recordPause(isPaused: boolean): void {
+    if (isPaused !== this.#loop.isPaused) this.#since = this.#ctx.host.wallClock();
+  }
+
   /** Records the policy's decision for `view`, and logs the members that it leaves out. */
   recordDecision(view: MembershipView, { damped, desired }: PolicyDecision): void {
     const { config, host } = this.#ctx;
@@ -128,7 +133,8 @@ export class BalancerReporter {
       if (!this.#loggedWarnings.has(key)) host.log.warn({ balancer, ...fields }, message);
       current.add(key);
     };
-    for (const { pool, kind, nodes, reason } of holds)
+    // Every start begins with a warm-up, which needs no attention.
+    for (const { pool, kind, nodes, reason } of holds.filter(({ kind }) => kind !== "warm-up"))
       warnOnce(`${pool} ${kind}`, { pool, kind, nodes, reason }, "pool changes on hold");
     const { observed } = updater;
     if (observed?.error === undefined) this.#fallbacks = observed?.reloadFallbacks;

@@ -126,11 +126,15 @@ export class Balancer {
     const { name } = this.config;
     switch (command.kind) {
       case "pause":
-        this.#loop.setPaused(true);
-        return `${name}: paused; no changes will be applied until it is resumed${this.#saveDecision()}`;
-      case "resume":
-        this.#loop.setPaused(false);
-        return `${name}: resumed${this.#saveDecision()}`;
+      case "resume": {
+        const isPaused = command.kind === "pause";
+        this.#reporter.recordPause(isPaused);
+        this.#loop.setPaused(isPaused);
+        const state = isPaused
+          ? "paused; no changes will be applied until it is resumed"
+          : "resumed";
+        return `${name}: ${state}${this.#saveDecision()}`;
+      }
       case "apply":
         this.#loop.reconciler.clearFailures();
         this.#loop.requestReconcile(operatorCause);
