@@ -18,7 +18,7 @@ describe("the next action in the status", () => {
       next: { what: "finish the current sync", waitsFor: "the proxy", at: null },
     });
     harness.proxy.delays.clear();
-    await harness.host.until("in step", () => harness.isInSync);
+    await harness.host.until("in sync", () => harness.isInSync);
     harness.setMember("web3");
     await harness.host.until("a pending sync", () => harness.status.next?.what === "sync", 100);
     expect(harness.status.next?.waitsFor).toBe("changes to settle");
@@ -83,7 +83,7 @@ describe("the results in the status and the log", () => {
     await harness.crashAndRestart();
     const entries = harness.audit.length;
     harness.pushView();
-    await harness.host.until("in step", () => harness.isInSync);
+    await harness.host.until("in sync", () => harness.isInSync);
     const { appliedAt, last } = harness.status;
     expect(last).toMatchObject({ at: appliedAt, result: "nothing to do", failedAt: null });
     expect(harness.audit).toHaveLength(entries);
@@ -95,6 +95,47 @@ describe("the results in the status and the log", () => {
     const { appliedAt, since } = harness.status;
     await harness.host.advance(31_000);
     expect(harness.status).toMatchObject({ appliedAt, since, last: { cause: "periodic sync" } });
+  });
+
+  test("a periodic sync renders only if the proxy has drifted", async () => {
+    const harness = await createSyncedBalancer(["web1"]);
+    const { host, proxy } = harness;
+    const { at } = harness.status.last ?? {};
+    proxy.calls.length = 0;
+    await host.until("a periodic sync", () => harness.status.last?.at !== at, 31_000);
+    expect(harness.status).toMatchObject({
+      condition: "in step",
+      last: { cause: "periodic sync" },
+    });
+    expect(proxy.calls).not.toContain("render");
+    // The change comes after the last drift check of the interval.
+    await host.advance(29_500);
+    proxy.server("web1").state = "maint";
+    await host.until("the repair", () => proxy.ready.includes("web1") && harness.isInSync, 1_000);
+    expect(harness.status.last).toMatchObject({ cause: "periodic sync", result: "confirmed" });
+  });
+
+  test("since is the time of the first pause, and then of the resume", async () => {
+    const harness = await createSyncedBalancer(["web1"]);
+    const { balancer, host } = harness;
+    await host.advance(5_000);
+    const pausedAt = host.wallClock();
+    balancer.execute({ kind: "pause" });
+    await host.advance(5_000);
+    balancer.execute({ kind: "pause" });
+    expect(harness.status).toMatchObject({ condition: "paused", since: pausedAt });
+    const resumedAt = host.wallClock();
+    balancer.execute({ kind: "resume" });
+    await host.advance(1_000);
+    expect(harness.status).toMatchObject({ condition: "in step", since: resumedAt });
+  });
+
+  test("the warm-up is a hold in the status, but logs no warning", async () => {
+    const harness = new VirtualBalancer();
+    harness.setMember("web1");
+    await harness.host.until("the warm-up", () => harness.status.holds[0]?.kind === "warm-up");
+    await harness.host.until("in sync", () => harness.isInSync);
+    expect(harness.host.log.messagesAt("warn")).toEqual([]);
   });
 
   test("a repeated failure is logged once, and stays in the status after the recovery", async () => {
@@ -112,7 +153,7 @@ describe("the results in the status and the log", () => {
     expect(harness.status.since < (failedAt ?? "")).toBe(true);
     expect((harness.status.next?.at ?? "") > host.wallClock()).toBe(true);
     proxy.failures.clear();
-    await host.until("in step", () => harness.isInSync);
+    await host.until("in sync", () => harness.isInSync);
     expect(harness.status.last).toMatchObject({ error: null, failedAt, lastError: "no template" });
     expect(host.log.messagesAt("error")).toEqual(["sync failed"]);
     expect(host.log.messagesAt("info").slice(-2)).toEqual([

@@ -12,6 +12,7 @@ import type { NextBalancerAction } from "../report/status.js";
 import { type Coroutine, startCoroutine, type TaskExecutor } from "./coroutine.js";
 import {
   getResultError,
+  periodicCause,
   ReconcileRecorder,
   type ReconcileResult,
   type ReconcilerContext,
@@ -236,7 +237,7 @@ export class ReconcileLoop {
       this.reconcile(last === "waiting" ? this.#cause : "recheck of pending changes");
     } else if (isDue(this.#trialAt)) this.reconcile("retry of rejected changes");
     else if (isDue(this.#resyncAt)) {
-      this.reconcile(this.#ctx.desired.version === "" ? "start" : "periodic sync");
+      this.reconcile(this.#ctx.desired.version === "" ? "start" : periodicCause);
     } else this.#checkDrift(now);
   }
 

@@ -10,6 +10,9 @@ import type { DrainDeadlines } from "./drain-deadlines.js";
 import type { ReconcilerState } from "./reconciler-state.js";
 import type { ReloadDelay, ReloadThrottle } from "./reload-throttle.js";
 
+/** The cause of a reconciliation that starts because the sync interval has passed. */
+export const periodicCause = "periodic sync";
+
 /** State and dependencies that the reconciliation components of one balancer share. */
 export interface ReconcilerContext {
   readonly config: BalancerConfig;

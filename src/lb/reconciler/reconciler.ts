@@ -6,7 +6,12 @@ import { formatErrorLine } from "../model/validation.js";
 import type { SelectedConfig } from "./change-isolator.js";
 import { type Coroutine, runBalancerTask } from "./coroutine.js";
 import { ManagedConfigFile } from "./managed-file.js";
-import type { ReconcileRecorder, ReconcileResult, ReconcilerContext } from "./reconcile-run.js";
+import {
+  periodicCause,
+  type ReconcileRecorder,
+  type ReconcileResult,
+  type ReconcilerContext,
+} from "./reconcile-run.js";
 import { Reloader } from "./reloader.js";
 import { RuntimeUpdater } from "./runtime-updater.js";
 
@@ -134,10 +139,12 @@ export class Reconciler {
     const observed = yield* updater.observe();
     yield* file.read();
     const desired = file.effectiveDesired(requested);
-    yield* this.#findDrift(observed);
+    const drift = yield* this.#findDrift(observed);
     if (observed.error === undefined && observed.isOutdated !== true) {
       yield* file.acceptNewProcess(observed.process);
     }
+    if (run.cause === periodicCause && drift === undefined && this.#isIdle(desired))
+      return { kind: "confirmed", waits: [], recheckAfter: undefined };
     if (this.#ctx.config.dryRun) {
       const { before, after, plan } = yield* this.#preview(desired, observed);
       const write = after === before ? [] : ["write the config file"];
@@ -233,9 +240,7 @@ export class Reconciler {
     }
     const { config, counters, host } = this.#ctx;
     const desired = this.file.effectiveDesired();
-    // Reverting a change restores the applied version, but the file may already contain the change.
-    const isSettled =
-      this.#applied === desired.version && !this.#isWaiting && this.file.isWrittenFor(desired);
+    const isSettled = this.#isSettled(desired);
     let drift = yield* this.file.detectDrift(desired, observed, isSettled);
     if (this.updater.isUnexpected(observed.process)) {
       this.#ctx.state.dispatch("diverge");
@@ -254,6 +259,21 @@ export class Reconciler {
     counters.drift += 1;
     host.log.warn({ balancer: config.name, drift }, "drift detected; reconciling");
     return drift;
+  }
+
+  /** Returns true if `desired` has been applied and no operation is pending. */
+  #isSettled(desired: DesiredState): boolean {
+    // Reverting a change restores the applied version, but the file may already contain the change.
+    return this.#applied === desired.version && !this.#isWaiting && this.file.isWrittenFor(desired);
+  }
+
+  /**
+   * Returns true if, in the absence of drift, a sync would change nothing. This saves rendering a
+   * large pool and observing it again. A template is always rendered, because it can change.
+   */
+  #isIdle(desired: DesiredState): boolean {
+    const isVerified = this.isApplied && this.file.isConfirmed;
+    return isVerified && this.#isSettled(desired) && this.#ctx.config.template === undefined;
   }
 
   #findLiveDrift(desired: DesiredState, observed: ProxyObservation): string | undefined {
