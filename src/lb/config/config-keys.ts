@@ -77,7 +77,7 @@ export const exclusivePoolConfigSchema = {
 
 export const poolConfigSchema = {
   name: optionalKey(identifierDecoder("a name"), "the first value in `members`").describe(
-    "Name of the pool, which must be unique within the balancer. It is used in the marker lines (`# gossipd begin NAME`) and as the name of the HAProxy backend.",
+    "Name of the pool, which must be unique within the balancer. It is used in the marker lines (`# gossipd begin NAME`), which can be in a backend or upstream of any name. Only if a template generates a file without markers must the HAProxy backend or nginx upstream have the same name as the pool.",
   ),
   select: requiredKey(selectorDecoder).describe(
     'Tag selector that determines which members belong to the pool. For example, `role=web,zone in (a|b),!lb=off,app` matches members that have an `app` tag and whose `role` tag is "web", whose `zone` tag is "a" or "b", and whose `lb` tag is not "off".',
