@@ -11,7 +11,9 @@ import { StateDir } from "./file/state-dir.js";
 import type { LbCommand, LoadBalancerDeps, ReconcilePreview } from "./host.js";
 import type { MembershipView } from "./model/state.js";
 import { Balancer, type BalancerResources } from "./reconciler/balancer.js";
+import { roundMillis } from "./reconciler/reconcile-run.js";
 import { AuditLog } from "./report/audit-log.js";
+import { summarizeOneShot } from "./report/one-shot-status.js";
 import { getStatusFilePath } from "./report/read-status.js";
 import type { BalancerStatus, DrainResponse, LbStatus } from "./report/status.js";
 import { StatusFile } from "./report/status-file.js";
@@ -53,6 +55,8 @@ export class BalancerGroup {
   /** The member that the operator prefers as the holder of the virtual IP. */
   #preferred: string | undefined;
   #view: MembershipView | undefined;
+  /** How long {@link reconcileOnce} took for each balancer that has finished it. */
+  readonly #oneShotDurations = new Map<Balancer, Millis>();
 
   private constructor(
     config: LbConfig,
@@ -151,11 +155,16 @@ export class BalancerGroup {
    */
   async reconcileOnce(view: MembershipView, timeout: Millis): Promise<readonly OneShotResult[]> {
     this.#view = view;
-    const deadline = this.#host.now() + timeout;
-    await Promise.all(this.#balancers.map((balancer) => balancer.reconcileOnce(view, deadline)));
+    const start = this.#host.now();
+    await Promise.all(
+      this.#balancers.map(async (balancer) => {
+        await balancer.reconcileOnce(view, start + timeout);
+        this.#oneShotDurations.set(balancer, roundMillis(this.#host.now() - start));
+      }),
+    );
     await this.#statusFile?.write();
     return this.#balancers.map((balancer) => ({
-      status: balancer.status(),
+      status: this.#statusOf(balancer),
       isInSync: balancer.isInSync,
       nextDeadline: balancer.nextDeadline,
     }));
@@ -239,7 +248,13 @@ export class BalancerGroup {
   }
 
   #statuses(): readonly BalancerStatus[] {
-    return this.#balancers.map((balancer) => balancer.status());
+    return this.#balancers.map((balancer) => this.#statusOf(balancer));
+  }
+
+  #statusOf(balancer: Balancer): BalancerStatus {
+    const duration = this.#oneShotDurations.get(balancer);
+    const status = balancer.status();
+    return duration === undefined ? status : summarizeOneShot(status, duration);
   }
 
   status(): LbStatus {

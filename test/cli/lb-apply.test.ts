@@ -216,6 +216,25 @@ describe("lb apply", () => {
     expect(fixture.reloads).toBe(1);
   });
 
+  test("reports a reload even if a later reconciliation of the same sync changes nothing", async () => {
+    const ip = freshIp();
+    const fixture = await LbFixture.create(
+      member("web1", { ip: ip.split(".").map(Number), tags: { role: "web", port: "8080" } }),
+    );
+    fixture.configure({ pools: [{ members: "role=web", probe: { timeout: "30s" } }] });
+    // The first member of a pool is added before its health check passes. The result of the check
+    // then triggers another reconciliation, which finds the proxy in sync.
+    const server = createServer(async (_, response) => {
+      await eventually("the proxy is reloaded", () => fixture.reloads > 0);
+      response.end();
+    }).listen(8080, ip);
+    onTestFinished(() => void server.close());
+    expect((await fixture.runLb("apply")).stdout).toMatch(/^edge: confirmed, via reload, /);
+    expect((await fixture.runLb("status")).stdout).toMatch(/last sync .* confirmed via reload/);
+    expect((await fixture.runLb("apply")).stdout).toMatch(/^edge: nothing to do, proxy unchanged/);
+    expect(fixture.reloads).toBe(1);
+  });
+
   test("prints nothing with -q unless validation fails", async () => {
     const fixture = await LbFixture.create(web1);
     expect(await fixture.runLb("apply", "-q")).toEqual({ code: 0, stdout: "", stderr: "" });
