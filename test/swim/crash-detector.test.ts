@@ -276,7 +276,7 @@ describe("a crash check", () => {
     expect(takeMessages(node, "dead")).toHaveLength(8);
   });
 
-  test("tells the only other peer directly once that peer has sent a nack", () => {
+  test("sends a dead message directly to the only other peer after its nack", () => {
     const { check, nackAll, node } = createDetector(2);
     check("m2");
     nackAll();

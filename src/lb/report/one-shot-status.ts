@@ -4,7 +4,7 @@ import type { BalancerStatus } from "./status.js";
 /**
  * Returns `status` with a `last` that describes a whole one-shot sync. A sync can take several
  * reconciliations, and the final one often only verifies what an earlier one changed. The counters
- * cover exactly that sync, because a one-shot command opens its balancers anew for each.
+ * cover exactly that sync, because a one-shot command creates new balancers for each sync.
  */
 export function summarizeOneShot(status: BalancerStatus, tookMillis: Millis): BalancerStatus {
   const { counters, last } = status;

@@ -46,8 +46,10 @@ export class HaproxyLaunchWatcher {
   #managedIndex = 0;
   readonly #now: () => Instant;
   readonly #binary: string | undefined;
-  /** The last condition script and its source. Every poll needs it, and a large file is slow to scan. */
-  #scanned: { readonly texts: readonly string[]; readonly script: string | undefined } | undefined;
+  /** Caches the condition script, because every poll needs it and a large file is slow to search. */
+  #scriptCache:
+    | { readonly texts: readonly string[]; readonly script: string | undefined }
+    | undefined;
   /** The inputs and the result of the last evaluation of the conditional blocks. */
   #evaluation: Evaluation | undefined;
   /** When the config's socket and PID file were last changed. */
@@ -131,9 +133,9 @@ export class HaproxyLaunchWatcher {
 
   /** Asks HAProxy which branches it takes, unless the conditions and the launch are unchanged. */
   async #evaluateConditions(texts: readonly string[]): Promise<TakenBranches | undefined> {
-    if (!isDeepStrictEqual(texts, this.#scanned?.texts))
-      this.#scanned = { texts, script: buildConditionScript(texts) };
-    const script = this.#scanned?.script;
+    if (!isDeepStrictEqual(texts, this.#scriptCache?.texts))
+      this.#scriptCache = { texts, script: buildConditionScript(texts) };
+    const script = this.#scriptCache?.script;
     if (script === undefined) return undefined;
     const last = this.#evaluation;
     const { binary, args, options } = this.validator;
