@@ -88,6 +88,9 @@ test("reports a port mismatch with the config line or argument that causes it", 
   expect(report).toContain(`kill ${child.pid}`);
   const withoutRestart = formatProblems(await runCheck({ ...state, restart: "no" }, expectedPort));
   expect(withoutRestart).not.toContain(`kill ${child.pid}`);
+  expect(withoutRestart).toContain(
+    'restart "gossipd run", or the service or container that runs it',
+  );
   const portInArgs = { ...state, command: ["/bin/sleep", "--port", String(port)] };
   expect(formatProblems(await runCheck(portInArgs, expectedPort))).toContain(
     `the command line contains "--port ${port}"\nchange ${port} to ${expectedPort} in the command line`,

@@ -104,7 +104,7 @@ async function checkServerGroups(
     servers.map((server) => ({
       ...server,
       name: `${name}/${server.name}`,
-      location: `line ${server.line} of ${file}`,
+      location: describeSource(server.line, file, isManaged(server.line)),
       isManaged: isManaged(server.line),
     })),
   );
@@ -153,6 +153,12 @@ function createManagedLineTest(text: string, { isGenerated, pools }: ProxyCheckC
     });
 }
 
+/** Names the place that the operator must edit to change a line. */
+function describeSource(line: number, file: string, isManaged: boolean): string {
+  const location = `line ${line} of ${file}`;
+  return isManaged ? `the template or the server options that generate ${location}` : location;
+}
+
 function explainValidationError(
   { code, message }: OperatorError,
   binary: string,
@@ -161,17 +167,14 @@ function explainValidationError(
 ) {
   const { file, proxy } = context;
   const { validateFlags, parseErrorLine, fixVerb, title } = proxyKinds[proxy.kind];
-  const lineNumber = parseErrorLine(message);
-  const line = lineNumber === undefined ? undefined : text.split("\n")[lineNumber - 1]?.trim();
+  const lineNumber = parseErrorLine(message) ?? 0;
+  const line = text.split("\n")[lineNumber - 1]?.trim();
   const cause =
     code === "GOSSIPD_ERR_HOST_NOT_FOUND"
       ? 'HAProxy does not start if a host name cannot be resolved; use IP addresses or "init-addr last,libc,none"'
       : `${title} cannot start or reload with an invalid configuration; if it is already running, it continues to use the previous configuration`;
-  const action =
-    lineNumber !== undefined && createManagedLineTest(text, context)(lineNumber)
-      ? "correct the template or the server options that generate"
-      : fixVerb;
-  const change = line ? [`${action} line ${lineNumber} of ${file}: ${line.slice(0, 120)}`] : [];
+  const source = describeSource(lineNumber, file, createManagedLineTest(text, context)(lineNumber));
+  const change = line ? [`${fixVerb} ${source}: ${line.slice(0, 120)}`] : [];
   return {
     cause,
     remedy: [

@@ -23,7 +23,7 @@ import type { ApplicationProblemCache, PeerDiagnosticsClient } from "../peer-cli
 export interface ConfiguredServer {
   /** Name of the server in the config file. */
   readonly name: string;
-  /** Location for messages, such as `line 12 of /etc/haproxy/haproxy.cfg`. */
+  /** Where the operator can change the server, such as `line 12 of /etc/haproxy/haproxy.cfg`. */
   readonly location: string;
   /** Whether the line is generated, so that an edit would be overwritten. */
   readonly isManaged?: boolean;
