@@ -2,7 +2,6 @@ import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { freshIp } from "#harness/loopback.js";
-import type { ProxyCheckContext } from "../../src/doctor/balancer/proxy-inspection.js";
 import { checkProxy } from "../../src/doctor/balancer/proxy-setup.js";
 import { ApplicationProblemCache } from "../../src/doctor/peer-client.js";
 import { closedPort } from "../support/ports.js";
@@ -15,14 +14,18 @@ async function listen(ip: string): Promise<number> {
   return (server.address() as AddressInfo).port;
 }
 
-/** Checks an `http` block that contains `text`, with an nginx that runs the shell script `validator`. */
-async function checkNginx(text: string, context: Partial<ProxyCheckContext> = {}, validator = "") {
+type Kind = "haproxy" | "nginx";
+
+/** Checks `text` with a proxy that runs the shell script `validator`. */
+async function check(kind: Kind, text: string, context = {}, validator = "") {
   const dir = new TestDirectory();
-  const file = dir.writeFile("nginx.conf", `http { ${text}}\nevents {}\npid nginx.pid;\n`);
-  const binary = dir.writeFile("nginx", `#!/bin/sh\nfile=${file}\n${validator}`);
+  const nginxConfig = `http { ${text}}\nevents {}\npid nginx.pid;\n`;
+  const file = dir.writeFile("proxy.conf", kind === "nginx" ? nginxConfig : text);
+  const binary = dir.writeFile(kind, `#!/bin/sh\nfile=${file}\n${validator}`);
+  const proxy = { kind, binary, ...(kind === "haproxy" && { socket: `${dir.path}/admin.sock` }) };
   const defaults = { path: "", checkTimeout: 5_000, pools: [], reloadRemedy: "", emptyCause: "" };
   return await checkProxy(
-    { ...defaults, file, proxy: { kind: "nginx", binary }, ...context },
+    { ...defaults, file, proxy, ...context },
     {
       members: [],
       peers: undefined,
@@ -35,7 +38,7 @@ async function checkNginx(text: string, context: Partial<ProxyCheckContext> = {}
 test("reports servers as not checked, rather than healthy, once the maximum number of checks is reached", async () => {
   const line = `  server 127.0.0.1:${await listen("127.0.0.1")};\n`;
   const pools = [250, 10, 3].map((size) => `upstream of${size} {\n${line.repeat(size)}}\n`);
-  const findings = await checkNginx(pools.join(""));
+  const findings = await check("nginx", pools.join(""));
   expect(summarizeFindings(findings.filter(({ check }) => check === "pool"))).toEqual([
     "ok: 250 of 250 servers accepting connections",
     "ok: 6 of 10 servers accepting connections; 4 not checked",
@@ -43,50 +46,103 @@ test("reports servers as not checked, rather than healthy, once the maximum numb
   ]);
 });
 
-// In each case, the server is on line 3.
-const inBlock = (line: string) =>
-  `upstream web {\n# gossipd begin web\n${line}\n# gossipd end web\n}\n`;
-const outsideBlock = (line: string) => `upstream web {\nkeepalive 8;\n${line}\n}\n`;
+const named = ["# gossipd begin web", "# gossipd end web"];
+const unnamed = ["# gossipd begin", "# gossipd end"];
+const noMarkers = ["", ""];
+const record = "# gossipd format=2 owns=s01..s05";
+const pool = { pools: ["web"] };
+const inFile = "line 3 of";
+const inSettings = `the balancer settings that generate ${inFile}`;
+
+/** Returns a config that has `server` on line 3. */
+function render(kind: Kind, server: string, [begin, end]: readonly string[]): string {
+  const body = `${begin}\nserver ${server}\n${record}\n${end}\n`;
+  return kind === "nginx" ? `upstream web {\n${body}}\n` : `backend web\n${body}`;
+}
+
+const failAt = (location: string) => `echo "invalid option in [${location}]" >&2; exit 1`;
 
 describe.each([
-  ["a member's line in a pool's block", (s) => inBlock(`${s} # web1`), { pools: ["web"] }, true],
-  ["a line in a handler's block", inBlock, {}, true],
-  ["a line in a generated file", outsideBlock, { isGenerated: true }, true],
-  ["a static server in a pool's block", inBlock, { pools: ["web"] }, false],
-  ["a line outside the blocks", outsideBlock, {}, false],
-] as [string, (line: string) => string, Partial<ProxyCheckContext>, boolean][])(
-  "advice for %s",
-  (_, render, context, isManaged) => {
-    const source = isManaged ? "the template or the server options that generate line 3" : "line 3";
-    const diagnose = async (address: string, validator?: string) =>
-      formatProblems(await checkNginx(render(`server ${address};`), context, validator));
+  ["nginx", "a member's line", "ADDRESS; # web1 (gossipd)", named, pool, inSettings],
+  ["nginx", "a static server", "ADDRESS; # legacy", named, pool, inFile],
+  ["nginx", "a static server in an unnamed block", "ADDRESS;", unnamed, pool, inFile],
+  ["nginx", "a line outside the blocks", "ADDRESS;", noMarkers, {}, inFile],
+  ["nginx", "a handler's line", "ADDRESS;", named, {}, `the handler that generates ${inFile}`],
+  ["haproxy", "a member's slot", "s01 ADDRESS # web1", named, pool, inSettings],
+  ["haproxy", "a static server", "old ADDRESS # legacy", named, pool, inFile],
+  [
+    "haproxy",
+    "a template's line",
+    "web1 ADDRESS",
+    noMarkers,
+    { isGenerated: true },
+    `the template that generates ${inFile}`,
+  ],
+] as const)("%s: advice for %s", (kind, _, server, markers, context, source) => {
+  const isManaged = source !== inFile;
+  const place = isManaged ? "the member's tag" : "the file";
+  const diagnose = async (address: string, validator?: string) => {
+    const text = render(kind, server.replace("ADDRESS", address), markers);
+    return formatProblems(await check(kind, text, context, validator));
+  };
 
-    test(`corrects a wrong port in ${isManaged ? "the member's tag" : "the file"}`, async () => {
-      const ip = freshIp();
-      const port = await listen(ip);
-      const report = await diagnose(`${ip}:${closedPort}`);
-      expect(report.includes(`gossipd tags -set port=${port}`)).toBe(isManaged);
-      expect(report.includes(`change port ${closedPort} to ${port} in`)).toBe(!isManaged);
-    });
+  test(`corrects a wrong port in ${place}`, async () => {
+    const ip = freshIp();
+    const port = await listen(ip);
+    const report = await diagnose(`${ip}:${closedPort}`);
+    expect(report.includes(`gossipd tags -set port=${port}`)).toBe(isManaged);
+    expect(report.includes(`change port ${closedPort} to ${port} in`)).toBe(!isManaged);
+  });
 
-    test(`corrects a wrong address in ${isManaged ? "the member's tag" : "the file"}`, async () => {
-      expect(await diagnose(`${freshIp()}:${await listen("127.0.0.1")}`)).toContain(
-        isManaged
-          ? "set the member's tag lb_addr=127.0.0.1"
-          : "use 127.0.0.1 as the server's address",
-      );
-    });
+  test(`corrects a wrong address in ${place}`, async () => {
+    expect(await diagnose(`${freshIp()}:${await listen("127.0.0.1")}`)).toContain(
+      isManaged
+        ? "set the member's tag lb_addr=127.0.0.1"
+        : "use 127.0.0.1 as the server's address",
+    );
+  });
 
-    test(`corrects an unresolvable host name in ${source}`, async () => {
-      // The label is too long for a DNS query, so the lookup fails locally.
-      const report = await diagnose(`${"x".repeat(64)}.invalid:80`);
-      expect(report).toContain(`use an IP address in ${source} of`);
-    });
+  test(`corrects a validation error in ${source} the file`, async () => {
+    const report = await diagnose(`127.0.0.1:${closedPort}`, failAt("$file:3"));
+    expect(report).toMatch(new RegExp(`^(change|check) ${source}`, "m"));
+  });
+});
 
-    test(`corrects a validation error in ${source}`, async () => {
-      const validator = 'echo "nginx: [emerg] invalid parameter in $file:3" >&2; exit 1';
-      const report = await diagnose(`127.0.0.1:${closedPort}`, validator);
-      expect(report).toContain(`check ${source} of`);
-    });
+test("points to the handler that wrote an unresolvable host name", async () => {
+  // The label is too long for a DNS query, so the lookup fails locally.
+  const text = render("nginx", `${"x".repeat(64)}.invalid:80;`, named);
+  expect(formatProblems(await check("nginx", text))).toContain(
+    `use an IP address in the handler that generates ${inFile}`,
+  );
+});
+
+test("treats a free slot as a generated line", async () => {
+  const text = render("haproxy", "s01 127.0.0.1:1 disabled", named);
+  const report = formatProblems(await check("haproxy", text, pool, failAt("$file:3")));
+  expect(report).toContain(`change ${inSettings}`);
+});
+
+test("quotes no line if the validation error is in another file", async () => {
+  const text = render("nginx", `127.0.0.1:${closedPort};`, noMarkers);
+  const report = formatProblems(await check("nginx", text, {}, failAt("/etc/included.conf:3")));
+  expect(report).toContain("/etc/included.conf:3");
+  expect(report).not.toContain(inFile);
+});
+
+test.for([
+  [{}, true],
+  [pool, false],
+] as const)(
+  "advises adding a server only to an unmanaged backend: %o",
+  async ([context, advises]) => {
+    const report = formatProblems(await check("haproxy", "backend web\n", context));
+    expect(report).toContain("it has no servers");
+    expect(report.includes('add "server NAME')).toBe(advises);
   },
 );
+
+test("refers to the template when it advises a change to a generated file", async () => {
+  expect(formatProblems(await check("haproxy", "backend web\n", { isGenerated: true }))).toContain(
+    "manage its servers\nthe config file is generated, so make any change to it in the template",
+  );
+});

@@ -1,6 +1,7 @@
 import { stat } from "node:fs/promises";
 import { normalizeIp } from "../../base/cluster/address.js";
 import { asOperatorErrorOrRethrow, runIgnoringOperatorError } from "../../base/errors.js";
+import { parseBlockRecord } from "../../lb/blocks/block-record.js";
 import { requireServiceBlocks } from "../../lb/drivers/haproxy/blocks/service-blocks.js";
 import { parseBindAddresses } from "../../lb/drivers/haproxy/config/binds.js";
 import {
@@ -13,6 +14,7 @@ import {
   ParsedHaproxyConfig,
 } from "../../lb/drivers/haproxy/config/parsed-config.js";
 import { listReloadLosses } from "../../lb/drivers/haproxy/config/reload-losses.js";
+import { listOwnLines, parseServerLine } from "../../lb/drivers/haproxy/config/server-lines.js";
 import { parseHaproxyArgs } from "../../lb/drivers/haproxy/process/command-line.js";
 import { validateHaproxyConfig } from "../../lb/drivers/haproxy/process/config-validation.js";
 import { HaproxyEndpoints } from "../../lb/drivers/haproxy/process/endpoints.js";
@@ -54,13 +56,33 @@ export async function createHaproxyInspector(
     validateConfig: (binary) => validateHaproxyConfig(launchWatcher, binary, file, timeout),
     validateMarkers: () => void parsed.locatePools(pools, file),
     validateServiceBlocks: () => requireServiceBlocks(parsed, file),
+    selectGeneratedLines,
     checkProcess: () => checkHaproxyProcess(context, parsed, endpoints, launch),
-    groups: listServerGroups(parsed),
+    groups: listServerGroups(parsed, listManagedBackends(context, parsed)),
   };
 }
 
+function selectGeneratedLines(block: readonly string[]): readonly string[] {
+  const names = new Set(listOwnLines(block, parseBlockRecord(block)).map(({ name }) => name));
+  return block.filter((line) => names.has(parseServerLine(line)?.name ?? ""));
+}
+
+/** Returns the names of the backends that contain a pool of the balancer. */
+function listManagedBackends(
+  { file, hasServices, isGenerated, pools }: ProxyCheckContext,
+  parsed: ParsedHaproxyConfig,
+): ReadonlySet<string> {
+  const locations = runIgnoringOperatorError(() =>
+    parsed.locatePools(pools, file, isGenerated, hasServices),
+  );
+  return new Set(locations?.map(({ section }) => section.name));
+}
+
 /** Returns the servers of each backend, omitting backends that are expected to have no servers. */
-function listServerGroups(parsed: ParsedHaproxyConfig): readonly ConfiguredPool[] {
+function listServerGroups(
+  parsed: ParsedHaproxyConfig,
+  managed: ReadonlySet<string>,
+): readonly ConfiguredPool[] {
   return parsed.backends
     .filter(({ isInManagedFile }) => isInManagedFile)
     .flatMap((section) => {
@@ -74,6 +96,7 @@ function listServerGroups(parsed: ParsedHaproxyConfig): readonly ConfiguredPool[
         backendServers.length === 0
           ? "no servers"
           : `only disabled servers (${backendServers.length})`;
+      if (managed.has(name)) return [{ name, servers, emptyDescription }];
       const remedy = `add "server NAME ADDRESS:PORT check" to backend ${name}, or let gossipd manage its servers`;
       return [{ name, servers, emptyDescription, remedy }];
     });
@@ -188,13 +211,10 @@ function checkServerDrift(
  * backend may differ from the file on purpose, for example while a removed server drains.
  */
 function listUnconfirmedBackends(context: ProcessCheckContext): ReadonlySet<string> {
-  const { file, hasServices, isGenerated, isInSync, parsed, pools } = context;
+  const { isInSync, parsed } = context;
   const names = parsed.backends.map(({ name }) => name);
   if (!isInSync) return new Set(names);
-  const locations = runIgnoringOperatorError(() =>
-    parsed.locatePools(pools, file, isGenerated, hasServices),
-  );
-  const managed = new Set(locations?.map(({ section }) => section.name));
+  const managed = listManagedBackends(context, parsed);
   return new Set(names.filter((name) => !managed.has(name)));
 }
 

@@ -7,6 +7,7 @@ import {
   type NginxInstallation,
   requireNginxProcesses,
 } from "../../lb/drivers/nginx/installation.js";
+import { isMemberLine, parseAllServerLines } from "../../lb/drivers/nginx/server-lines.js";
 import { requireServicesBlock } from "../../lb/drivers/nginx/service-block.js";
 import { parseUpstreams } from "../../lb/drivers/nginx/upstreams.js";
 import type { Finding } from "../finding.js";
@@ -29,6 +30,8 @@ export async function createNginxInspector(
     },
     validateMarkers: () => void findManagedBlocks(text, pools, { file }),
     validateServiceBlocks: () => requireServicesBlock(text, file),
+    selectGeneratedLines: (block) =>
+      block.filter((line) => parseAllServerLines([line]).some(isMemberLine)),
     checkProcess: async (binary) => {
       // Config validation already reports why the installation cannot be found.
       const installation = await locateInstallation(binary).catch(ignoreOperatorError);

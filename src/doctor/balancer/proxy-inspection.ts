@@ -51,6 +51,8 @@ export interface ProxyInspector {
   validateMarkers(): void;
   /** Throws `OperatorError` if a managed block of the `services` key is missing or misplaced. */
   validateServiceBlocks(): void;
+  /** Returns the lines of a pool's managed block that gossipd has generated. */
+  selectGeneratedLines(block: readonly string[]): readonly string[];
   /** Checks that the proxy is running and has loaded the current file. */
   checkProcess(binary: string | undefined): Promise<readonly Finding[]>;
   readonly groups: readonly ConfiguredPool[];

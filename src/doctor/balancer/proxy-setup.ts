@@ -2,19 +2,16 @@ import {
   asOperatorErrorOrRethrow,
   catchOperatorError,
   type OperatorError,
-  runIgnoringOperatorError,
 } from "../../base/errors.js";
 import { pluralize } from "../../base/text/format-text.js";
-import { findManagedBlocks, listBlockNames } from "../../lb/blocks/marker.js";
 import { servicePoolPrefix } from "../../lb/config/service-pools.js";
-import { parseHaproxyErrorLine } from "../../lb/drivers/haproxy/runtime/responses.js";
-import { parseNginxErrorLine } from "../../lb/drivers/nginx/error-messages.js";
 import { readTextAnyEncoding } from "../../system/read-text.js";
 import { isProtectedPath } from "../../system/trust.js";
 import { type Finding, FindingCollector } from "../finding.js";
 import { checkReadableFile } from "../host/paths.js";
 import { findProxyExecutable } from "../host/programs.js";
 import { createHaproxyInspector } from "./haproxy.js";
+import { createLineSourceFinder, type LineSource } from "./line-sources.js";
 import { createNginxInspector } from "./nginx.js";
 import type { ProxyCheckContext, ProxyInspector } from "./proxy-inspection.js";
 import { checkServers, type ServerCheckDeps } from "./server-reachability.js";
@@ -27,7 +24,6 @@ const proxyKinds = {
     group: "backend",
     status: 503,
     validateFlags: "-c -f",
-    parseErrorLine: parseHaproxyErrorLine,
     /** The first word of the suggested fix for a config validation error. */
     fixVerb: "change",
   },
@@ -38,7 +34,6 @@ const proxyKinds = {
     group: "upstream",
     status: 502,
     validateFlags: "-t -c",
-    parseErrorLine: parseNginxErrorLine,
     fixVerb: "check",
   },
 } as const;
@@ -61,6 +56,7 @@ export async function checkProxy(
     });
   }
   const inspection = await inspect(context, text);
+  const findSource = createLineSourceFinder(text, inspection, context);
   const program = new FindingCollector("proxy-program", title);
   const binaryName = proxy.binary ?? inspection.program ?? proxy.kind;
   const found = findProxyExecutable(binaryName, path, program);
@@ -73,14 +69,23 @@ export async function checkProxy(
     if (validationError)
       config.fail(
         validationError.message,
-        explainValidationError(validationError, binary, text, context),
+        explainValidationError(validationError, binary, text, findSource, context),
       );
   }
   checkMarkers(inspection, text, context, config);
   config.okIfNoProblems(`valid ${title} configuration`);
   const running = await inspection.checkProcess(binary);
-  const groups = await checkServerGroups(inspection, text, context, deps);
-  return [...program.all, ...config.all, ...running, ...groups];
+  const groups = await checkServerGroups(inspection, findSource, context, deps);
+  const findings = [...config.all, ...running, ...groups];
+  return [...program.all, ...(context.isGenerated ? findings.map(referToTemplate) : findings)];
+}
+
+/** Adds a reminder to a finding's remedy, which may describe a change to the config file. */
+function referToTemplate(finding: Finding): Finding {
+  const reminder = "the config file is generated, so make any change to it in the template";
+  return finding.remedy.length === 0
+    ? finding
+    : { ...finding, remedy: [...finding.remedy, reminder] };
 }
 
 /** Returns a path through which an untrusted agent could make doctor run code, if there is one. */
@@ -93,19 +98,17 @@ async function findUnprotectedInput({
 
 async function checkServerGroups(
   { groups }: ProxyInspector,
-  text: string,
+  findSource: (line: number) => LineSource,
   context: ProxyCheckContext,
   deps: ServerCheckDeps,
 ): Promise<readonly Finding[]> {
   const { emptyCause, file, hasServices, proxy } = context;
   const { group, status, title } = proxyKinds[proxy.kind];
-  const isManaged = createManagedLineTest(text, context);
   const targets = groups.flatMap(({ name, servers }) =>
     servers.map((server) => ({
       ...server,
       name: `${name}/${server.name}`,
-      location: describeSource(server.line, file, isManaged(server.line)),
-      isManaged: isManaged(server.line),
+      ...findSource(server.line),
     })),
   );
   const results = await checkServers(targets, deps);
@@ -137,44 +140,23 @@ async function checkServerGroups(
   return [...results.flat(), ...pools];
 }
 
-/**
- * Returns a test for the numbers of the lines in which an edit would be overwritten. The block of a
- * pool can also have static servers, which lack the trailing comment with a member's name.
- */
-function createManagedLineTest(text: string, { isGenerated, pools }: ProxyCheckContext) {
-  const blocks =
-    runIgnoringOperatorError(() => findManagedBlocks(text, listBlockNames(text))) ?? [];
-  return (number: number): boolean =>
-    isGenerated === true ||
-    blocks.some(({ line, lines, name }) => {
-      const content = lines[number - line - 1];
-      const mayBeStatic = pools.includes(name) || (name === "" && pools.length > 0);
-      return content !== undefined && (!mayBeStatic || content.includes(" # "));
-    });
-}
-
-/** Names the place that the operator must edit to change a line. */
-function describeSource(line: number, file: string, isManaged: boolean): string {
-  const location = `line ${line} of ${file}`;
-  return isManaged ? `the template or the server options that generate ${location}` : location;
-}
-
 function explainValidationError(
   { code, message }: OperatorError,
   binary: string,
   text: string,
+  findSource: (line: number) => LineSource,
   context: ProxyCheckContext,
 ) {
   const { file, proxy } = context;
-  const { validateFlags, parseErrorLine, fixVerb, title } = proxyKinds[proxy.kind];
-  const lineNumber = parseErrorLine(message) ?? 0;
+  const { validateFlags, fixVerb, title } = proxyKinds[proxy.kind];
+  const lineNumber = findErrorLine(message, file);
   const line = text.split("\n")[lineNumber - 1]?.trim();
   const cause =
     code === "GOSSIPD_ERR_HOST_NOT_FOUND"
       ? 'HAProxy does not start if a host name cannot be resolved; use IP addresses or "init-addr last,libc,none"'
       : `${title} cannot start or reload with an invalid configuration; if it is already running, it continues to use the previous configuration`;
-  const source = describeSource(lineNumber, file, createManagedLineTest(text, context)(lineNumber));
-  const change = line ? [`${fixVerb} ${source}: ${line.slice(0, 120)}`] : [];
+  const { location } = findSource(lineNumber);
+  const change = line ? [`${fixVerb} ${location}: ${line.slice(0, 120)}`] : [];
   return {
     cause,
     remedy: [
@@ -182,6 +164,12 @@ function explainValidationError(
       `then validate the file: ${binary} ${validateFlags} ${proxy.mainFile || file}`,
     ],
   };
+}
+
+/** Returns the first line of `file` that a validator's message cites as `FILE:LINE`, or 0. */
+function findErrorLine(message: string, file: string): number {
+  const [, ...citations] = message.split(`${file}:`);
+  return Number.parseInt(citations.find((rest) => /^\d/.test(rest)) ?? "0", 10);
 }
 
 function checkMarkers(

@@ -18,15 +18,12 @@ import {
 } from "../finding.js";
 import { listLocalIps } from "../host/ports.js";
 import type { ApplicationProblemCache, PeerDiagnosticsClient } from "../peer-client.js";
+import type { LineSource } from "./line-sources.js";
 
 /** A server entry in a proxy's config file. */
-export interface ConfiguredServer {
+export interface ConfiguredServer extends LineSource {
   /** Name of the server in the config file. */
   readonly name: string;
-  /** Where the operator can change the server, such as `line 12 of /etc/haproxy/haproxy.cfg`. */
-  readonly location: string;
-  /** Whether the line is generated, so that an edit would be overwritten. */
-  readonly isManaged?: boolean;
   readonly host: string;
   readonly port: number;
 }

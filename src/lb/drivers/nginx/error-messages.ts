@@ -6,12 +6,6 @@ export function stripNginxLogMetadata(output: string): string {
   return output.replace(/\d\S+ \S+ (\[\w+\]) \d+#\d+: /g, "$1 ");
 }
 
-/** Returns the line number in an error such as `unknown directive "x" in nginx.conf:20`. */
-export function parseNginxErrorLine(message: string): number | undefined {
-  const [, line] = /:(\d+)\D*$/.exec(message) ?? [];
-  return line === undefined ? undefined : Number(line);
-}
-
 /** Returns the messages at the `emerg` level, at which nginx reports a failed reload. */
 export function listEmergencies(log: string): readonly string[] {
   return Array.from(log.matchAll(/\[emerg\] (?:\d+#\d+: )?(.*)/g), ([, message = ""]) => message);

@@ -253,9 +253,3 @@ export function getValidationErrorCode(alerts: string): OperatorErrorCode {
     ? "GOSSIPD_ERR_HOST_NOT_FOUND"
     : "GOSSIPD_ERR_FAILED";
 }
-
-/** Returns the line number in an alert such as `parsing [haproxy.cfg:20] : unknown keyword`. */
-export function parseHaproxyErrorLine(alerts: string): number | undefined {
-  const [, line] = /:(\d+)\]/.exec(alerts) ?? [];
-  return line === undefined ? undefined : Number(line);
-}
