@@ -60,6 +60,8 @@ class HaproxySandbox extends Sandbox {
       last: () => started.combinedOutput,
     });
     await eventually("the process id is written", () => existsSync(this.path("haproxy.pid")));
+    // The worker serves requests before the master accepts connections on its socket.
+    await eventually("the master lists its worker", () => /^\d+ \d+ \d+$/.test(this.master()));
   }
 
   update(
