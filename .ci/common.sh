@@ -78,7 +78,7 @@ print_summary() {
   printf '\n==> summary\n'
   printf '%s\n' "${stage_results[@]}"
   printf '%-12s %5d s\n' total "$SECONDS"
-  node .ci/count-tests.js "$reports" || status=1
+  node .ci/summarize-tests.js "$reports" || status=1
   ((failed_stages == 0)) || status=1
   rm -rf "$reports"
   exit "$status"

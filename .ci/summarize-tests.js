@@ -1,4 +1,4 @@
-// Usage: node count-tests.js DIRECTORY
+// Usage: node summarize-tests.js DIRECTORY
 // Prints the totals of the Vitest JSON reports in DIRECTORY. Exits with 1 if a test failed or was
 // skipped, or if a report has no passing test. CI installs everything that the tests need, so a
 // skipped test is a gap in the run.
