@@ -424,6 +424,8 @@ test("logs an error when a reload can open neither the new nor the old configura
   const harness = await createHarness();
   await harness.component.open(harness.config());
   harness.component.start();
+  // The balancer must finish writing to the state directory before the test deletes it.
+  await harness.host.advance(0);
   const state = join(harness.directory, "state");
   await harness.component.reload(async () => {
     rmSync(state, { recursive: true });
