@@ -60,6 +60,14 @@ function render(kind: Kind, server: string, [begin, end]: readonly string[]): st
   return kind === "nginx" ? `upstream web {\n${body}}\n` : `backend web\n${body}`;
 }
 
+/**
+ * Returns the address of a server that causes no finding. For a closed port, the advice would depend
+ * on which other ports are open on this machine.
+ */
+async function startHealthyServer(): Promise<string> {
+  return `127.0.0.1:${await listen("127.0.0.1")}`;
+}
+
 const failAt = (location: string) => `echo "invalid option in [${location}]" >&2; exit 1`;
 
 describe.each([
@@ -103,7 +111,7 @@ describe.each([
   });
 
   test(`corrects a validation error in ${source} the file`, async () => {
-    const report = await diagnose(`127.0.0.1:${closedPort}`, failAt("$file:3"));
+    const report = await diagnose(await startHealthyServer(), failAt("$file:3"));
     expect(report).toMatch(new RegExp(`^(change|check) ${source}`, "m"));
   });
 });
@@ -123,7 +131,7 @@ test("treats a free slot as a generated line", async () => {
 });
 
 test("quotes no line if the validation error is in another file", async () => {
-  const text = render("nginx", `127.0.0.1:${closedPort};`, noMarkers);
+  const text = render("nginx", `${await startHealthyServer()};`, noMarkers);
   const report = formatProblems(await check("nginx", text, {}, failAt("/etc/included.conf:3")));
   expect(report).toContain("/etc/included.conf:3");
   expect(report).not.toContain(inFile);
