@@ -96,9 +96,13 @@ test("reports an unresolvable host name with its config line", async () => {
   expect(report).toContain("in line 9 of x.cfg");
 });
 
-test("mentions that the member has failed when reporting its unreachable server", async () => {
-  const report = formatProblems(await runCheck(ip, closedPort, withWeb1({ status: "failed" })));
-  expect(report).toContain("the agent on web1 is not running either (status failed)");
+test.for([
+  ["failed", "the agent on web1 is not running either (status failed)"],
+  ["left", "the agent on web1 is not running either (status left)"],
+  ["leaving", "the port may be wrong"],
+] as const)("explains a closed port beside an open one on a %s member", async ([status, cause]) => {
+  await listen(createServer());
+  expect(formatProblems(await runCheck(ip, closedPort, withWeb1({ status })))).toContain(cause);
 });
 
 test("reports a member's application problems once and omits the generic troubleshooting hint", async () => {

@@ -234,7 +234,8 @@ async function reportLocalRefused(
 
 /**
  * Reports that nothing listens on the server's port. `open` describes the host's other open ports.
- * If `likely` has exactly one entry, it is suggested as the service's real port.
+ * If `likely` has exactly one entry, it is suggested as the service's real port, unless the server's
+ * member is down, which is the more probable cause.
  */
 function reportClosedPort(
   context: ServerCheckContext,
@@ -245,7 +246,8 @@ function reportClosedPort(
   const onServer = owner === undefined ? "on that host" : `on ${owner.name}`;
   const start = `start the service ${onServer}, and check its output if it exits`;
   const search = `to check for missing programs, files or directories, run ${onServer}: gossipd doctor -service 'START COMMAND'`;
-  if (likely.length === 1) {
+  const isOwnerDown = owner?.status === "failed" || owner?.status === "left";
+  if (likely.length === 1 && !isOwnerDown) {
     const likelyPort = String(likely[0]);
     const condition = `if the service uses port ${likelyPort}`;
     const setTag = createHostRemediationStep(
@@ -263,7 +265,7 @@ function reportClosedPort(
     });
   }
   let cause = "the service is not running, or exited after starting";
-  if (owner !== undefined && owner.status !== "alive") {
+  if (isOwnerDown) {
     cause = `the agent on ${owner.name} is not running either (status ${owner.status})`;
   } else if (open.length > 0) {
     cause = `the service is not running or uses a different port; open ports ${onServer}: ${open.join(", ")}`;
