@@ -83,7 +83,7 @@ test("backs up a handler journal written by a newer release and still starts", a
   const newerJournal = '{"gossipdHandlerJournal":2,"nextId":7}\n{"ran":6}\n';
   writeFileSync(path, newerJournal);
   const agent = await start([`-handler-journal=${path}`]);
-  expect(agent.output).toContain("newer gossipd version; backed it up and started");
+  await waitForOutput(agent, "newer gossipd version; backed it up and started");
   expect(readFileSync(`${path}.unreadable-1`, "utf8")).toBe(newerJournal);
   expect(readFileSync(path, "utf8")).toBe('{"gossipdHandlerJournal":1,"nextId":1}\n');
 });
