@@ -13,6 +13,7 @@ const markerVariable = "RUN_BY_GOSSIPD";
  * EOF on stdin means that the agent has died, and the script then terminates the current target. It
  * ignores signals that are sent to a whole session or service. SIGHUP precedes SIGKILL because
  * interactive shells exit on it and forward it to their jobs. The `kill` of BusyBox does not accept `--`.
+ * Each target gets its own `kill`, because one with several targets fails if any of them has exited.
  */
 const watchdogScript = `trap '' HUP INT QUIT TERM USR1 USR2
 application=
@@ -24,7 +25,9 @@ reach() {
     *=*) set -- $(grep -ls "$application" /proc/[0-9]*/environ | tr -dc '0-9\\n') ;;
     *) set -- "-$application" ;;
   esac
-  [ "$#" -gt 0 ] && kill "-$signal" "$@" 2>/dev/null
+  reached=false
+  for target; do kill "-$signal" "$target" 2>/dev/null && reached=true; done
+  $reached
 }
 reach TERM || exit 0
 left=20

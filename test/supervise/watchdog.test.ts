@@ -1,0 +1,35 @@
+import { execFileSync } from "node:child_process";
+import { chmodSync } from "node:fs";
+import { join } from "node:path";
+import { onTestFinished, test } from "vitest";
+import { eventually } from "#harness/waiting.js";
+import { isProcessAlive } from "../agent/run-process.js";
+import { tempDir } from "../agent/temp-dir.js";
+
+const watchdogUrl = new URL("../../dist/supervise/watchdog.js", import.meta.url);
+
+/** Starts an application that ignores SIGTERM, and exits before the watchdog is told its PID. */
+const dyingAgent = `
+import { spawn } from "node:child_process";
+import { Watchdog } from "${watchdogUrl}";
+const env = new Watchdog().prepareSpawn(process.env);
+const script = "trap '' TERM; echo $$; while :; do sleep 0.1; done";
+const application = spawn("sh", ["-c", script], { env, detached: true });
+application.stdout.once("data", (pid) => process.stdout.write(pid, () => process.exit()));`;
+
+/** Adds a match for a process that no longer exists. Linux never assigns this PID. */
+const staleGrep = `#!/bin/sh
+PATH=\${PATH#*:} grep "$@"
+echo /proc/4194304/environ
+`;
+
+test("kills a starting application even if one of its processes exits before it is signalled", async () => {
+  const directory = tempDir({ grep: staleGrep });
+  chmodSync(join(directory, "grep"), 0o755);
+  const env = { ...process.env, PATH: `${directory}:${process.env.PATH}` };
+  const pid = Number(
+    execFileSync(process.execPath, ["--input-type=module", "-e", dyingAgent], { env }),
+  );
+  onTestFinished(() => void (isProcessAlive(pid) && process.kill(pid, "SIGKILL")));
+  await eventually("the application is gone", () => !isProcessAlive(pid));
+});
