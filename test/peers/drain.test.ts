@@ -1,6 +1,6 @@
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { createServer, get, type IncomingMessage } from "node:http";
+import { get, type IncomingMessage } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -10,6 +10,7 @@ import { freshNet } from "#harness/loopback.js";
 import { defaultWaitTimeout, eventually } from "#harness/waiting.js";
 import { handlersDir } from "../bundled-handlers/sandbox.js";
 import { Agent, type CliResult, runCli } from "../support/agents.js";
+import { createOrigin } from "../support/origin.js";
 import { missingPrograms } from "../support/programs.js";
 import { Haproxy, isInService } from "../traffic/support/haproxy.js";
 import { LoadGenerator } from "../traffic/support/load-client.js";
@@ -201,7 +202,7 @@ describe.skipIf(missing.length > 0)("drain acknowledgement by balancers", () => 
 
   test("closes an endless response at the requested deadline and reports it", async () => {
     hostCount += 1;
-    const service = createServer(({ url }, response) => {
+    const service = createOrigin(({ url }, response) => {
       if (url !== "/events") return void response.end();
       // The heartbeat keeps HAProxy's inactivity timeouts from ending the response.
       const heartbeat = setInterval(() => response.write("\n"), 100);

@@ -1,17 +1,18 @@
-import { Agent, createServer, request } from "node:http";
+import { Agent, request } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, onTestFinished } from "vitest";
 import { freshIp } from "#harness/loopback.js";
 import { ManagedProcess } from "#harness/managed-process.js";
 import { defaultWaitTimeout, eventually } from "#harness/waiting.js";
 import type { ListedMember, Sandbox, ScriptResult } from "../bundled-handlers/sandbox.js";
+import { createOrigin } from "../support/origin.js";
 
 /**
  * Starts a web server that responds with its name, and returns a matching member with role `web`.
  */
 export async function startWebMember(name: string): Promise<ListedMember> {
   const ip = freshIp();
-  const server = createServer((_, response) => response.end(name));
+  const server = createOrigin((_, response) => response.end(name));
   await new Promise<void>((resolve) => server.listen(0, ip, resolve));
   onTestFinished(() => {
     server.closeAllConnections();

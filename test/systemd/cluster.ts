@@ -1,8 +1,8 @@
 import { once } from "node:events";
-import { createServer } from "node:http";
 import { onTestFinished } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { Agent } from "../support/agents.js";
+import { createOrigin } from "../support/origin.js";
 import { Machine, machineIp } from "./machine.js";
 
 /** A machine that is configured as in the guide, and the seeds that its configuration names. */
@@ -49,7 +49,7 @@ export class Cluster {
 
 /** Starts an agent and a web server that responds with its name, and never responds to `/hang`. */
 async function startWebMember(name: string, ip: string, args: readonly string[]): Promise<Agent> {
-  const server = createServer((request, response) => {
+  const server = createOrigin((request, response) => {
     if (request.url === "/hang") response.write("hanging\n");
     else response.end(name);
   });

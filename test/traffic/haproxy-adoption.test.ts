@@ -1,9 +1,10 @@
 import { once } from "node:events";
-import { createServer, get } from "node:http";
+import { get } from "node:http";
 import type { AddressInfo } from "node:net";
 import { text as readText } from "node:stream/consumers";
 import { expect, onTestFinished, test } from "vitest";
 import type { DesiredState } from "../../src/lb/model/state.js";
+import { createOrigin } from "../support/origin.js";
 import { missingPrograms } from "../support/programs.js";
 import {
   HaproxyDriverHarness,
@@ -17,7 +18,7 @@ import type { Haproxy } from "./support/haproxy.js";
 const testWithHaproxy = test.skipIf(missingPrograms("haproxy").length > 0);
 
 async function startMember(node: string, host: number): Promise<TestMember> {
-  const server = createServer((_, response) => response.end(node)).listen(0, net(host));
+  const server = createOrigin((_, response) => response.end(node)).listen(0, net(host));
   onTestFinished(() => void server.close().closeAllConnections());
   await once(server, "listening");
   return { node, ip: net(host), port: (server.address() as AddressInfo).port };

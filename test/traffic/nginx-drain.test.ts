@@ -1,7 +1,7 @@
 import { spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";
-import { createServer, type ServerResponse } from "node:http";
+import type { ServerResponse } from "node:http";
 import { connect as connectHttp2 } from "node:http2";
 import { type AddressInfo, connect } from "node:net";
 import { join } from "node:path";
@@ -12,6 +12,7 @@ import { findNginxProcesses } from "../../src/lb/drivers/nginx/processes.js";
 import type { LiveServer } from "../../src/lb/model/state.js";
 import { listTcpConnections } from "../../src/system/tcp-connections.js";
 import { tempDir } from "../agent/temp-dir.js";
+import { createOrigin } from "../support/origin.js";
 import { findProgram, missingPrograms } from "../support/programs.js";
 import { makeServer, NginxDriverHarness } from "./nginx-driver-harness.js";
 import { recommendedNginxConfig } from "./support/nginx.js";
@@ -21,7 +22,7 @@ const ip = freshIp();
 /** Starts a web server that answers a request only when the test ends it. */
 async function startBackend(node: string) {
   const requests: ServerResponse[] = [];
-  const http = createServer((_, response) => requests.push(response)).listen(0, ip);
+  const http = createOrigin((_, response) => requests.push(response)).listen(0, ip);
   await once(http, "listening");
   onTestFinished(() => void http.close().closeAllConnections());
   return { requests, server: makeServer(node, ip, (http.address() as AddressInfo).port) };

@@ -1,6 +1,6 @@
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { Agent, createServer, get } from "node:http";
+import { Agent, get } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
@@ -9,6 +9,7 @@ import { freshNet } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
 import { stripBlockRecords } from "../../src/lb/blocks/block-record.js";
 import { runCli } from "../support/agents.js";
+import { createOrigin } from "../support/origin.js";
 import { ProxyProcess } from "./differential/proxy-process.js";
 import { buildRelease, releases } from "./support/releases.js";
 
@@ -97,7 +98,7 @@ function startProxy(name: string, subject: Subject, listen: string, canary: stri
 }
 
 async function startOrigin(name: string, ip: string): Promise<void> {
-  const server = createServer((_, response) => response.end(name)).listen(8080, ip);
+  const server = createOrigin((_, response) => response.end(name)).listen(8080, ip);
   onTestFinished(() => server.close().closeAllConnections());
   await once(server, "listening");
 }
