@@ -13,7 +13,8 @@ const markerVariable = "RUN_BY_GOSSIPD";
  * EOF on stdin means that the agent has died, and the script then terminates the current target. It
  * ignores signals that are sent to a whole session or service. SIGHUP precedes SIGKILL because
  * interactive shells exit on it and forward it to their jobs. The `kill` of BusyBox does not accept `--`.
- * Each target gets its own `kill`, because one with several targets fails if any of them has exited.
+ * Each target gets its own `kill`, because in dash and BusyBox, a `kill` with several targets fails if
+ * any of them has exited.
  */
 const watchdogScript = `trap '' HUP INT QUIT TERM USR1 USR2
 application=

@@ -1,19 +1,19 @@
 import { execFileSync } from "node:child_process";
 import { chmodSync } from "node:fs";
 import { join } from "node:path";
-import { onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { isProcessAlive } from "../agent/run-process.js";
 import { tempDir } from "../agent/temp-dir.js";
 
 const watchdogUrl = new URL("../../dist/supervise/watchdog.js", import.meta.url);
 
-/** Starts an application that ignores SIGTERM, and exits before the watchdog is told its PID. */
+/** Starts an application that only SIGKILL stops, and exits before the watchdog is told its PID. */
 const dyingAgent = `
 import { spawn } from "node:child_process";
 import { Watchdog } from "${watchdogUrl}";
 const env = new Watchdog().prepareSpawn(process.env);
-const script = "trap '' TERM; echo $$; while :; do sleep 0.1; done";
+const script = "trap '' TERM HUP; echo $$; while :; do sleep 0.1; done";
 const application = spawn("sh", ["-c", script], { env, detached: true });
 application.stdout.once("data", (pid) => process.stdout.write(pid, () => process.exit()));`;
 
@@ -30,6 +30,8 @@ test("kills a starting application even if one of its processes exits before it 
   const pid = Number(
     execFileSync(process.execPath, ["--input-type=module", "-e", dyingAgent], { env }),
   );
+  // PID 0 would make the clean-up kill the test runner's process group.
+  expect(pid).toBeGreaterThan(0);
   onTestFinished(() => void (isProcessAlive(pid) && process.kill(pid, "SIGKILL")));
   await eventually("the application is gone", () => !isProcessAlive(pid));
 });
