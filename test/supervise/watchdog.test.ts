@@ -8,7 +8,10 @@ import { tempDir } from "../agent/temp-dir.js";
 
 const watchdogUrl = new URL("../../dist/supervise/watchdog.js", import.meta.url);
 
-/** Starts an application that only SIGKILL stops, and exits before the watchdog is told its PID. */
+/**
+ * An agent that exits before it sends the application's PID to the watchdog. The application ignores
+ * SIGTERM and SIGHUP.
+ */
 const dyingAgent = `
 import { spawn } from "node:child_process";
 import { Watchdog } from "${watchdogUrl}";
