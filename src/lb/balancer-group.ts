@@ -1,11 +1,21 @@
 import { join } from "node:path";
 import { isDrainingOrInMaintenance, listBalancerNames } from "../base/cluster/member.js";
-import { catchOperatorError, getErrorMessage, OperatorError } from "../base/errors.js";
+import {
+  catchOperatorError,
+  getErrorMessage,
+  InvariantError,
+  OperatorError,
+} from "../base/errors.js";
 import { lazyImport } from "../base/lazy-import.js";
 import type { Millis } from "../base/units.js";
 import type { BalancerConfig, LbConfig } from "./config/config.js";
 import type { ProxyDriver, ProxyDriverDeps } from "./drivers/proxy-driver.js";
-import { createBalancerTaskExecutor, createReloadQueue, type ReloadQueue } from "./executor.js";
+import {
+  createBalancerTaskExecutor,
+  createReloadQueue,
+  filelessWriteDeps,
+  type ReloadQueue,
+} from "./executor.js";
 import { ConfigStore } from "./file/config-store.js";
 import { StateDir } from "./file/state-dir.js";
 import type { LbCommand, LoadBalancerDeps, ReconcilePreview } from "./host.js";
@@ -47,7 +57,7 @@ export class BalancerGroup {
   readonly #config: LbConfig;
   readonly #host: LoadBalancerDeps;
   readonly #stateDir: StateDir;
-  readonly #audit: AuditLog;
+  readonly #audit: AuditLog | undefined;
   readonly #statusFile: StatusFile | undefined;
   readonly #balancers: readonly Balancer[];
   readonly #trackFile: KeepalivedTrackFile | undefined;
@@ -68,21 +78,21 @@ export class BalancerGroup {
     this.#config = config;
     this.#host = host;
     this.#stateDir = directory;
-    this.#audit = new AuditLog(join(directory.path, "audit.jsonl"), host.log);
     const { settleTime, stateDir, trackFile, virtualIp } = config;
+    if (stateDir !== "") this.#audit = new AuditLog(join(stateDir, "audit.jsonl"), host.log);
     if (trackFile !== undefined) this.#trackFile = new KeepalivedTrackFile(trackFile, host.log);
     const shared = {
       config,
       host,
       mode,
-      audit: this.#audit,
+      audit: this.#audit ?? { add: () => {} },
       onStatusChange: () => this.#onStatusChange(),
     };
     this.#balancers = Array.from(
       opened,
       ([balancerConfig, resources]) => new Balancer(balancerConfig, shared, resources),
     );
-    if (mode === "read-only") return;
+    if (mode === "read-only" || stateDir === "") return;
     this.#statusFile = new StatusFile(getStatusFilePath(stateDir), host, () => this.status());
     if (virtualIp === undefined || host.publishClaim === undefined) return;
     this.#virtualIp = new VirtualIpController({
@@ -100,7 +110,7 @@ export class BalancerGroup {
    * still held or a file has no markers.
    *
    * In "read-only" mode it takes no lock and writes nothing, so {@link preview} can run
-   * alongside the managing process.
+   * alongside the managing process. If `stateDir` is empty, the state is kept in memory.
    */
   static async open(
     config: LbConfig,
@@ -110,9 +120,10 @@ export class BalancerGroup {
   ): Promise<BalancerGroup> {
     const { stateDir } = config;
     const isManaging = mode === "manage";
-    const directory = isManaging
-      ? await StateDir.open(stateDir, host.log, lockTimeout)
-      : StateDir.openReadOnly(stateDir, host.log);
+    const directory =
+      isManaging && stateDir !== ""
+        ? await StateDir.open(stateDir, host.log, lockTimeout)
+        : StateDir.openReadOnly(stateDir, host.log);
     try {
       const opened = new Map<BalancerConfig, BalancerResources>();
       const reloads = isManaging ? createReloadQueue(host) : undefined;
@@ -275,7 +286,7 @@ export class BalancerGroup {
   async stop({ isOneShot = false } = {}): Promise<void> {
     await Promise.all([this.#virtualIp, ...this.#balancers].map((component) => component?.stop()));
     await this.#statusFile?.stop(isOneShot);
-    await this.#audit.flush();
+    await this.#audit?.flush();
     try {
       await this.#stateDir.close();
     } catch (error) {
@@ -300,7 +311,11 @@ async function openBalancerResources(
   const { file, backups } = config;
   const { directory, stateStore } = await state.openBalancerState(config.name, file);
   const deps: ProxyDriverDeps = { log: host.log, now: () => host.now(), stateStore };
-  const proxy = host.proxies?.(config, deps) ?? (await openProxyDriver(config, deps));
+  const proxy = host.proxies?.(config, deps) ?? (await openProxyDriver(config, deps, host));
+  if (config.proxy.kind === "handlers") {
+    const execute = createBalancerTaskExecutor(config, proxy, filelessWriteDeps, host);
+    return { proxy, stateStore, execute };
+  }
   const store = reloads && (await ConfigStore.open({ file, directory, backups }));
   if (store?.recovered !== undefined) {
     host.log.warn(
@@ -334,8 +349,16 @@ function listReloadOrder({ members, self }: MembershipView, { balancers }: LbCon
 export async function openProxyDriver(
   config: BalancerConfig,
   deps: ProxyDriverDeps,
+  { poolHandlers }: Pick<LoadBalancerDeps, "poolHandlers"> = {},
 ): Promise<ProxyDriver> {
   const { proxy } = config;
+  if (proxy.kind === "handlers") {
+    if (poolHandlers === undefined) throw new InvariantError("the handler pool needs an agent");
+    const { createHandlerDriver } = await lazyImport(
+      () => import("./drivers/handlers/handler-driver.js"),
+    );
+    return createHandlerDriver(config, proxy, poolHandlers, deps);
+  }
   if (proxy.kind === "haproxy") {
     const { HaproxyDriver } = await lazyImport(() => import("./drivers/haproxy/haproxy.js"));
     return new HaproxyDriver(config, proxy, deps);

@@ -31,7 +31,7 @@ export interface FollowedAgent {
 }
 
 export interface BalancerHostOptions
-  extends Pick<LoadBalancerDeps, "log" | "onReconciled" | "proxies">,
+  extends Pick<LoadBalancerDeps, "log" | "onReconciled" | "poolHandlers" | "proxies">,
     Partial<Pick<LoadBalancerDeps, "after" | "now">> {
   /** See {@link BalancerGroup.open}. The default is "manage". */
   readonly mode?: "manage" | "read-only";
@@ -79,7 +79,7 @@ export class BalancerHost {
       ...(agent && { publishClaim: (claim) => host.#publishClaim(claim) }),
     };
     const previous = runIgnoringOperatorError(() =>
-      readLbStatus(getStatusFilePath(config.stateDir)),
+      config.stateDir === "" ? undefined : readLbStatus(getStatusFilePath(config.stateDir)),
     );
     const group = await BalancerGroup.open(config, deps, mode, lockTimeout);
     const host = new BalancerHost(config, group, deps, agent, previous?.joined === true);

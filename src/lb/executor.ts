@@ -60,6 +60,21 @@ export interface ProxyWriteDeps {
   readonly reloads: ReloadQueue;
 }
 
+/** The resources of a balancer whose driver keeps no file, and always renders an empty text. */
+export const filelessWriteDeps: ProxyWriteDeps = {
+  store: {
+    read: async () => "",
+    stage: async () => "",
+    discard: async () => {},
+    commit: async () => {},
+    confirm: async () => {},
+    lastGood: () => undefined,
+    restore: async () => undefined,
+  },
+  directory: "",
+  reloads: (reload) => reload(),
+};
+
 /**
  * Creates the executor that runs a balancer's tasks against the proxy and the disk. All of the
  * balancer's I/O goes through it. Without `writeAccess`, the executor is read-only.
@@ -71,7 +86,7 @@ export function createBalancerTaskExecutor(
   host: LoadBalancerDeps,
 ): TaskExecutor {
   const cachedFile = new CachedFile(config.file);
-  const { probe = runHealthCheck } = host;
+  const { probe = proxy.checkHealth ?? runHealthCheck } = host;
   const firstObservation = createDeferred();
   const handlers: Partial<TaskHandlers> &
     Pick<TaskHandlers, "observe" | "read" | "render" | "probe" | "resolve"> = {

@@ -1,3 +1,4 @@
+import type { PoolHandlers } from "../base/cluster/pool-handlers.js";
 import type { StructuredLogger } from "../base/log.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { BalancerReconciledEvent } from "../observe/agent-event.js";
@@ -23,6 +24,8 @@ export interface LoadBalancerDeps {
    * Publishes this node's virtual IP claim in its `vip` tag. If absent, the virtual IP is disabled.
    */
   readonly publishClaim?: (text: string) => void;
+  /** The agent's event handlers. Required if the configuration includes the handler pool. */
+  readonly poolHandlers?: PoolHandlers | undefined;
   /** Replaces {@link openProxyDriver} in tests. */
   readonly proxies?: (config: BalancerConfig, deps: ProxyDriverDeps) => ProxyDriver;
   /** Replaces {@link runHealthCheck} in tests. */

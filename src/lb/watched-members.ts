@@ -1,4 +1,4 @@
-import type { LbConfig } from "./config/config.js";
+import { getHealthCheck, type LbConfig } from "./config/config.js";
 import { listPoolSettings } from "./config/service-pools.js";
 import { matchesSelector } from "./model/selector.js";
 import type { LbMember } from "./model/state.js";
@@ -11,13 +11,12 @@ export function selectWatchedMembers(
   { balancers }: LbConfig,
   members: readonly LbMember[],
 ): string[] {
-  const pools = balancers
-    .flatMap(listPoolSettings)
-    .filter(({ onSuspect, probe }) => probe !== undefined && onSuspect !== "none");
+  const pools = balancers.flatMap(listPoolSettings).filter(({ onSuspect }) => onSuspect !== "none");
   return members
     .filter(
       ({ status, tags }) =>
-        status === "alive" && pools.some(({ select }) => matchesSelector(select, tags)),
+        status === "alive" &&
+        pools.some((pool) => getHealthCheck(pool, { tags }) && matchesSelector(pool.select, tags)),
     )
     .map(({ name }) => name);
 }

@@ -148,6 +148,7 @@ async function checkBalancerProxy(
   { deps, path, untrustedSources }: BalancerCheckContext,
 ): Promise<readonly Finding[]> {
   const { file, name, proxy, template } = balancer;
+  if (proxy.kind === "handlers") return [];
   if (proxy.kind !== "command") {
     const reload = "check the pending reload: gossipd lb status";
     const emptyCause =

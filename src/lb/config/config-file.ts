@@ -237,16 +237,18 @@ function rejectReservedPoolNames(pools: readonly PoolConfig[], location: ConfigL
 
 function buildPoolConfig(pool: PoolKeys, location: ConfigLocation): DecodeResult<PoolConfig> {
   const { select } = pool;
-  // The default name comes from the first non-negated selector term: its value, or its tag if it
-  // has no value.
-  const terms = select.terms.filter(({ negated }) => !negated);
-  const name =
-    pool.name ?? terms.flatMap(({ tag, values }) => [...(values ?? [tag])]).find(isIdentifier);
+  const name = pool.name ?? derivePoolName(select);
   if (name === undefined) {
     const message = `cannot derive a pool name from the selector ${formatValueForError(select.text)}; set "name", or use a KEY=VALUE selector such as "role=web"`;
     return location.key("name").reject(message);
   }
   return { ...pool, name };
+}
+
+/** Returns the value of the first non-negated selector term, or its tag if it has no value. */
+export function derivePoolName({ terms }: PoolConfig["select"]): string | undefined {
+  const positive = terms.filter(({ negated }) => !negated);
+  return positive.flatMap(({ tag, values }) => [...(values ?? [tag])]).find(isIdentifier);
 }
 
 /**

@@ -45,9 +45,34 @@ export type HaproxyConfig = ProxyConfigOfKind<"haproxy">;
 export type NginxConfig = ProxyConfigOfKind<"nginx">;
 /** Configuration of a generic proxy, whose file is validated and reloaded by external commands. */
 export type GenericProxyConfig = ProxyConfigOfKind<"command">;
-export type ProxyConfig = HaproxyConfig | NginxConfig | GenericProxyConfig;
+/** The proxy of `-handler-pool`, which the agent's event handlers manage. */
+export type HandlerProxyConfig = Pick<GenericProxyConfig, "linger"> & { readonly kind: "handlers" };
+export type ProxyConfig = HaproxyConfig | NginxConfig | GenericProxyConfig | HandlerProxyConfig;
 
-export type PoolConfig = InferConfig<typeof poolConfigSchema> & { readonly name: string };
+export type PoolConfig = InferConfig<typeof poolConfigSchema> & {
+  readonly name: string;
+  /**
+   * Set for `-handler-pool`. Handlers receive all tags, and often have the service port built in, so
+   * a member without a port tag is accepted and identified by its gossip port.
+   */
+  readonly isHandlerPool?: true;
+};
+
+/** Returns false if a server with these tags has no port that can be checked or monitored. */
+export function hasServicePort(
+  { isHandlerPool, portTag }: Pick<PoolConfig, "isHandlerPool" | "portTag">,
+  tags: ReadonlyMap<string, string>,
+): boolean {
+  return !isHandlerPool || tags.has(portTag);
+}
+
+/** Returns the health check for a member or its server, or undefined if it is not checked. */
+export function getHealthCheck(
+  pool: Pick<PoolConfig, "isHandlerPool" | "portTag" | "probe">,
+  { tags }: { readonly tags: ReadonlyMap<string, string> },
+): HealthCheckConfig | undefined {
+  return hasServicePort(pool, tags) ? pool.probe : undefined;
+}
 
 /** Returns how long a server may drain if no deadline was requested for it. */
 export function getDrainLimit({ drainLimit }: PoolConfig): Millis {

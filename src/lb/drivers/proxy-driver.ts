@@ -1,7 +1,7 @@
 import { OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import type { Instant } from "../../base/units.js";
-import type { HealthCheckTransport } from "../health-check.js";
+import type { HealthCheckTransport, runHealthCheck } from "../health-check.js";
 import type {
   DesiredPool,
   DesiredState,
@@ -60,6 +60,9 @@ export interface ProxyDriver {
    * TCP is assumed if the driver lacks this method.
    */
   checkTransport?(pool: string): HealthCheckTransport;
+
+  /** Replaces the standard health check, for a proxy whose transport cannot be known. */
+  readonly checkHealth?: typeof runHealthCheck;
 
   /**
    * Renders the complete configuration file, so that a proxy that starts from it has the desired

@@ -56,7 +56,7 @@ export class StateDir {
     }
   }
 
-  /** Opens the directory without locking it. Nothing is written to disk. */
+  /** Opens the directory without locking it. Nothing is written, or read if `path` is empty. */
   static openReadOnly(path: string, log: StructuredLogger): StateDir {
     return new StateDir(path, log);
   }
@@ -87,7 +87,8 @@ export class StateDir {
 
   async openStore(name: string): Promise<StateStore> {
     const path = join(this.path, `${name}.json`);
-    const values = await readStateFile(path, this.#log);
+    const values =
+      this.path === "" ? new Map<string, unknown>() : await readStateFile(path, this.#log);
     if (this.#unlock === undefined)
       return { read: (key) => values.get(key), write: (key, value) => values.set(key, value) };
     const file = new StateFile(path, values, this.#log);

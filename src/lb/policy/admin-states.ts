@@ -1,4 +1,5 @@
 import type { Instant } from "../../base/units.js";
+import { getHealthCheck } from "../config/config.js";
 import type { ServiceEndpoint } from "./candidates.js";
 import type { PanicThreshold } from "./panic-threshold.js";
 import {
@@ -169,14 +170,15 @@ function selectSuspendedServers(
   ready: readonly PoolEntry[],
 ): ReadonlySet<PoolEntry> {
   const { awareness, candidates, isolated, overrides } = ctx;
-  const { maxSuspects, onSuspect, probe } = ctx.pool;
+  const { maxSuspects, onSuspect } = ctx.pool;
   // An isolated agent suspects every member, so its suspicions are ignored.
   if (onSuspect === "none" || isolated) return new Set();
-  const isDegraded = awareness > (probe === undefined ? 0 : maxAwareness);
   const suspects = ready.filter((entry) => {
     const { endpoint } = entry;
     if (overrides.isForced(endpoint) || !candidates.byKey.get(endpoint.key)?.suspected)
       return false;
+    const probe = getHealthCheck(ctx.pool, endpoint);
+    const isDegraded = awareness > (probe === undefined ? 0 : maxAwareness);
     // A degraded agent suspends no new servers. Those already suspended stay so, because their
     // members may be the cause of the raised awareness score.
     if (isDegraded && !isSuspended(entry)) return false;

@@ -5,7 +5,7 @@ import {
 } from "../../base/cluster/member.js";
 import { groupBy, weakMemoize } from "../../base/collections.js";
 import { compareStrings } from "../../base/text/compare-strings.js";
-import type { PoolConfig } from "../config/config.js";
+import { getHealthCheck, type PoolConfig } from "../config/config.js";
 import { matchesSelector } from "../model/selector.js";
 import {
   type DesiredServer,
@@ -239,7 +239,8 @@ function validateCandidate(
   const node = unwrap(name, "");
   const usesOwnAddress = !member.tags.has(addressTag);
   const ip = usesOwnAddress ? unwrap(ownIp, "address ") : parseTag(addressTag, validateIp);
-  const port = parseTag(portTag, validatePort) ?? pool.port;
+  const port =
+    parseTag(portTag, validatePort) ?? (pool.isHandlerPool ? member.gossipPort : pool.port);
   if (port === undefined && !member.tags.has(portTag)) {
     errors.push(`no service port; set the member's ${portTag} tag or the pool's "port"`);
   }
@@ -254,14 +255,15 @@ function validateCandidate(
     return { error: errors.join("; ") };
   }
   const requestedState = getRequestedState(member, weight);
-  const isLocalSuspect = member.locallySuspected === true && pool.probe !== undefined;
+  const isLocalSuspect =
+    member.locallySuspected === true && getHealthCheck(pool, member) !== undefined;
   const candidate = {
     key: getServerKey({ node, ip, port }),
     node,
     ip,
     port,
     weight,
-    tags: safeTags,
+    tags: pool.isHandlerPool ? member.tags : safeTags,
     requestedState,
     evicted,
     suspected: (member.suspected || isLocalSuspect) && requestedState === "ready",

@@ -2,6 +2,7 @@ import { compareStrings } from "../../base/text/compare-strings.js";
 import type { Instant, Millis } from "../../base/units.js";
 import {
   getDrainLimit,
+  getHealthCheck,
   type HealthCheckConfig,
   type PoolConfig,
   type PoolSafeguardConfig,
@@ -110,13 +111,14 @@ export function isBefore({ deadlines, now }: PoolContext, deadline: Instant): bo
 }
 
 /**
- * Returns the health check target for an endpoint, or undefined if the pool has no health check.
+ * Returns the health check target for an endpoint, or undefined if it is not checked.
  */
 export function getHealthCheckTarget(
   { pool }: PoolContext,
-  { ip, port }: ServiceEndpoint,
+  endpoint: ServiceEndpoint,
 ): HealthCheckTarget | undefined {
-  return pool.probe && { pool: pool.name, ip, port, probe: pool.probe };
+  const probe = getHealthCheck(pool, endpoint);
+  return probe && { pool: pool.name, ip: endpoint.ip, port: endpoint.port, probe };
 }
 
 /**

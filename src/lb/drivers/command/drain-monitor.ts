@@ -5,7 +5,11 @@ import { hasListeningSocket } from "../../../system/listening-sockets.js";
 import { listProcesses, type ProcessEntry, readProcessArgs } from "../../../system/processes.js";
 import { readSocketInodes, type SocketTableRow } from "../../../system/socket-table.js";
 import { filterConnectionsTo, listNamespaceConnections } from "../../../system/tcp-connections.js";
-import type { BalancerConfig, GenericProxyConfig } from "../../config/config.js";
+import type {
+  BalancerConfig,
+  GenericProxyConfig,
+  HandlerProxyConfig,
+} from "../../config/config.js";
 import { getPoolAddressKey, type LiveServer } from "../../model/state.js";
 import { closeWorkerConnections } from "../shared/old-worker.js";
 import { selectCountedServers } from "../shared/removed-servers.js";
@@ -27,6 +31,19 @@ const rules: ClientRules = {
   canCloseClients: false,
 };
 
+const remedies = {
+  command:
+    "run the agent with CAP_NET_ADMIN and permission to inspect the proxy's processes and install ss (iproute2)",
+  handlers: "close them in the leave handler",
+};
+
+export interface MonitoredServer extends LiveServer {
+  /** True if `port` is not the service's port, so that its connections cannot be counted. */
+  readonly isPortUnknown?: boolean;
+}
+
+type MonitoredProxy = GenericProxyConfig | HandlerProxyConfig;
+
 interface Removal {
   readonly removedAt: Instant;
   /** Whether a connection to it was seen, which shows that the proxy's connections are visible. */
@@ -42,11 +59,11 @@ interface Removal {
  */
 export class CommandDrainMonitor {
   readonly #config: BalancerConfig;
-  readonly #command: GenericProxyConfig;
+  readonly #command: MonitoredProxy;
   readonly #now: () => Instant;
   #removed = new Map<LiveServer, Removal>();
 
-  constructor(config: BalancerConfig, command: GenericProxyConfig, now: () => Instant) {
+  constructor(config: BalancerConfig, command: MonitoredProxy, now: () => Instant) {
     this.#config = config;
     this.#command = command;
     this.#now = now;
@@ -73,11 +90,12 @@ export class CommandDrainMonitor {
     if (removed.length === 0) return [];
     const now = this.#now();
     const connections = await listForeignConnections();
-    const { linger } = this.#command;
+    const { kind, linger } = this.#command;
     return removed.flatMap(([server, removal]): LiveServer[] => {
-      const inUse = filterConnectionsTo(connections, server).length;
+      const inUse = countConnections(connections, server);
       removal.wasSeen ||= inUse > 0;
-      const wait = removal.wasSeen ? Math.min(linger, reloadDelay) : linger;
+      // A handler may only have scheduled the reload, so it always gets the full time.
+      const wait = removal.wasSeen && kind === "command" ? Math.min(linger, reloadDelay) : linger;
       const hasUncountedConnections = now < removal.removedAt + wait;
       if (inUse > 0 || hasUncountedConnections)
         return [{ ...server, state: "drain", inUse, hasUncountedConnections }];
@@ -97,14 +115,14 @@ export class CommandDrainMonitor {
     const { closed, failure } = await this.#resetConnections(server);
     if (failure !== undefined && !mayStayOpen)
       throw new OperatorError(
-        `connections to ${server.name} are still open: ${failure}; run the agent with CAP_NET_ADMIN and permission to inspect the proxy's processes and install ss (iproute2), or shorten the proxy's timeouts`,
+        `connections to ${server.name} are still open: ${failure}; ${remedies[this.#command.kind]}, or shorten the proxy's timeouts`,
       );
     for (const known of this.servers) if (known.name === server.name) this.#removed.delete(known);
     return closed;
   }
 
   async #resetConnections(server: LiveServer): ReturnType<typeof closeWorkerConnections> {
-    if (filterConnectionsTo(await listForeignConnections(), server).length === 0)
+    if (countConnections(await listForeignConnections(), server) === 0)
       return { closed: 0, failure: undefined };
     const workers = openSocketWorkers(
       (await this.#findProxyProcesses()).map((process) => {
@@ -124,6 +142,7 @@ export class CommandDrainMonitor {
    * workers.
    */
   async #findProxyProcesses(): Promise<readonly ProcessEntry[]> {
+    if (this.#command.kind === "handlers") return [];
     const { check = [], reload } = this.#command;
     const names = [...check, ...reload].map((word) => basename(word));
     const isProxy = async ({ name, pid }: ProcessEntry): Promise<boolean> => {
@@ -139,6 +158,10 @@ export class CommandDrainMonitor {
     );
     return [...proxies, ...workers].filter(({ pid }) => pid !== process.pid);
   }
+}
+
+function countConnections(connections: readonly SocketTableRow[], server: MonitoredServer): number {
+  return server.isPortUnknown ? 0 : filterConnectionsTo(connections, server).length;
 }
 
 /** Returns the connections in this network namespace, except for the agent's own health checks. */

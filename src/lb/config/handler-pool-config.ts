@@ -1,0 +1,46 @@
+import { handlerBalancerName } from "../../base/cluster/pool-handlers.js";
+import { OperatorError, withErrorPrefix } from "../../base/errors.js";
+import { minutes } from "../../base/units.js";
+import { parseSelector } from "../model/selector.js";
+import type { BalancerConfig, GenericProxyConfig, LbConfig } from "./config.js";
+import { decodeLbConfig, derivePoolName } from "./config-file.js";
+
+/**
+ * Returns `config` with the balancer for `-handler-pool`. `stateDir` applies only if there is no
+ * `config`, and may be empty. Throws OperatorError.
+ */
+export function addHandlerPool(
+  config: LbConfig | undefined,
+  selector: string,
+  stateDir: string,
+): LbConfig {
+  if (config?.balancers.some(({ name }) => name === handlerBalancerName)) {
+    throw new OperatorError(
+      `the balancer name "${handlerBalancerName}" is reserved when -handler-pool is set; rename that balancer`,
+    );
+  }
+  const select = withErrorPrefix("-handler-pool (handler_pool)", () => parseSelector(selector));
+  // The pool has the defaults of a `command` balancer, whose two required keys are replaced below.
+  const keys = {
+    name: handlerBalancerName,
+    config: "unused",
+    reload: ["unused"],
+    pools: [{ name: derivePoolName(select) ?? "members", members: selector, include_self: true }],
+    governor: { reload_gap: "0s" },
+    // Handlers expect a departure for every member. Only the last failed servers are held.
+    guard: { allow_empty: true, keep_share: 0 },
+  };
+  const defaults = decodeLbConfig({ balancers: [keys] }, "-handler-pool");
+  const added = defaults.balancers.map(
+    (balancer): BalancerConfig => ({
+      ...balancer,
+      file: "",
+      proxy: { kind: "handlers", linger: (balancer.proxy as GenericProxyConfig).linger },
+      pools: balancer.pools.map((pool) => ({ ...pool, isHandlerPool: true })),
+      // Each run is limited by `handler_timeout` instead, which the operator can disable.
+      reloadTimeout: minutes(7 * 24 * 60),
+    }),
+  );
+  if (config === undefined) return { ...defaults, stateDir, balancers: added };
+  return { ...config, balancers: [...config.balancers, ...added] };
+}

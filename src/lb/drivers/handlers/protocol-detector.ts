@@ -1,0 +1,36 @@
+import { connectOnlyTransport, runHealthCheck } from "../../health-check.js";
+import { type DesiredServer, getAddressKey } from "../../model/state.js";
+import type { HealthCheckTarget } from "../../policy/decision.js";
+
+/**
+ * Health-checks servers whose protocol is not configured anywhere.
+ *
+ * Only an HTTP check detects a frozen process, but a service that is slow or speaks another protocol
+ * would never pass it. The first check that a server passes therefore selects the kind of its later
+ * checks.
+ */
+export class ProtocolDetector {
+  /** Whether each address responded to HTTP. Bounded by {@link retain}. */
+  readonly #respondsToHttp = new Map<string, boolean>();
+
+  /** See {@link runHealthCheck}. */
+  async check(target: HealthCheckTarget): Promise<string | undefined> {
+    if (target.probe.path === undefined) return await runHealthCheck(target);
+    const address = getAddressKey(target);
+    const known = this.#respondsToHttp.get(address);
+    const [http, tcp] = await Promise.all([
+      known === false ? undefined : runHealthCheck(target),
+      known === true ? undefined : runHealthCheck(target, connectOnlyTransport),
+    ]);
+    const fingerprint = http ?? tcp;
+    if (fingerprint !== undefined) this.#respondsToHttp.set(address, http !== undefined);
+    return fingerprint;
+  }
+
+  /** Forgets all other addresses, because a different service may start there. */
+  retain(servers: readonly Pick<DesiredServer, "ip" | "port">[]): void {
+    const kept = new Set(servers.map(getAddressKey));
+    for (const address of this.#respondsToHttp.keys())
+      if (!kept.has(address)) this.#respondsToHttp.delete(address);
+  }
+}
