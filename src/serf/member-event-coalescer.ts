@@ -1,29 +1,22 @@
-import { formatIp, isSameAddress } from "../base/cluster/address.js";
-import type { Member, MemberEventKind, VersionRange } from "../base/cluster/member.js";
+import { formatIp } from "../base/cluster/address.js";
+import type { Member, MemberEventKind } from "../base/cluster/member.js";
 import { type MemberRecordTable, UnsharedMemberRecordTable } from "../base/record-map.js";
 import { compareByName } from "../base/text/compare-strings.js";
 import type { TimerScheduler } from "../base/time/timers.js";
 import type { Instant, Millis } from "../base/units.js";
-import type { DepartureCause } from "../swim/host.js";
 import { computeMinSuspicionTimeout } from "../swim/scaling.js";
 import type { SerfBaseContext } from "./base-context.js";
-import type { EmittedMemberState, EmittedMemberStatus } from "./events.js";
-import { tagsEqual } from "./tags.js";
-
-/** A change to one member, as reported by {@link Membership}. */
-export interface MemberChange {
-  readonly kind: MemberEventKind;
-  readonly member: Member;
-  /** For updates, the member's previous state. */
-  readonly before?: Member;
-  /**
-   * Whether the change was requested by an operator or reported by a peer, rather than detected by
-   * SWIM.
-   */
-  readonly forced?: boolean;
-  /** For failures that SWIM reported, how they were detected. */
-  readonly cause?: DepartureCause;
-}
+import type { EmittedMemberState } from "./events.js";
+import {
+  eventKinds,
+  expandChange,
+  findOvertakenFailures,
+  type MemberChange,
+  type MemberTransition,
+  mergeChange,
+  type PendingChange,
+  planEventRounds,
+} from "./member-changes.js";
 
 /** The timeouts that end a coalescing window. */
 export interface CoalescePeriods {
@@ -33,39 +26,11 @@ export interface CoalescePeriods {
   readonly quiescent: Millis;
 }
 
-/** The accumulated changes of one member in the current window. */
-interface PendingChange {
-  readonly presence: EmittedMemberStatus | "reaped";
-  /** The member's latest state. */
-  readonly member: Member;
-  /** Whether the member joined during the window, even if it has since departed. */
-  readonly hasJoined: boolean;
-  /** How the member departed before it rejoined, if it did. */
-  readonly departedAs: Exclude<EmittedMemberStatus, "here"> | undefined;
-  /**
-   * Set if the latest change is a failure that may still be refuted. It is emitted only at the end
-   * of a window, and not before this time.
-   */
-  readonly withheldUntil: Instant | undefined;
-}
-
 /**
  * Delay before the first change after a quiet period is emitted. It merges the changes that have one
  * cause, such as the members of a push/pull or of a crashed host.
  */
 const immediateDelay: Millis = 50;
-
-/**
- * The event kinds in emission order, each with the resulting presence, its counter and its name in
- * Serf's log.
- */
-const eventKinds = {
-  "member-join": { presence: "here", counter: "joins", logged: "EventMemberJoin" },
-  "member-update": { presence: "here", counter: "updates", logged: "EventMemberUpdate" },
-  "member-leave": { presence: "left", counter: "leaves", logged: "EventMemberLeave" },
-  "member-failed": { presence: "failed", counter: "failures", logged: "EventMemberFailed" },
-  "member-reap": { presence: "reaped", counter: "reaps", logged: "EventMemberReap" },
-} as const;
 
 const emitOrder = Object.keys(eventKinds) as readonly MemberEventKind[];
 
@@ -82,7 +47,7 @@ const emitOrder = Object.keys(eventKinds) as readonly MemberEventKind[];
  * Serf emits the last event of each member in a window, unless it has the same kind as the previous
  * one. That loses address changes and joins that are quickly followed by a tag update, repeats
  * updates, and retains every name forever. We instead diff the last emitted state against the
- * current one ({@link diffEvents}).
+ * current one ({@link planEventRounds}).
  *
  * Emitting the first change immediately is an extension of Serf.
  *
@@ -109,6 +74,8 @@ export class MemberEventCoalescer {
   /** Changes in the current window, one entry per member. */
   readonly #pending = new Map<string, PendingChange>();
   #changedAt: Instant | undefined;
+  /** The sequence number of the latest change. */
+  #seq = 0;
 
   constructor(ctx: SerfBaseContext) {
     this.#ctx = ctx;
@@ -126,7 +93,7 @@ export class MemberEventCoalescer {
 
   handle(now: Instant, change: MemberChange): void {
     if (this.#isImmediate(now)) {
-      this.#ctx.timers.at(now + immediateDelay, () => this.#flushPending(Number.NEGATIVE_INFINITY));
+      this.#ctx.timers.at(now + immediateDelay, () => this.#flushEarly());
     }
     this.#changedAt = now;
     for (const step of expandChange(change)) this.#recordChange(now, step);
@@ -175,32 +142,33 @@ export class MemberEventCoalescer {
     if (kind === "member-reap") coordinates.forgetNode(member.name);
     recorder?.recordMemberEvent(kind, member);
     const before = this.#pending.get(member.name);
-    this.#pending.set(member.name, mergeChange(before, step, this.#withhold(now, step)));
+    this.#seq += 1;
+    this.#pending.set(member.name, mergeChange(before, step, this.#seq, this.#withhold(now, step)));
     this.#window.extend(now);
   }
 
-  /**
-   * Emits the net changes, except for failures that are withheld beyond `cutoff`. Departures of
-   * members that moved come first. After that, joins precede departures, so that a handler's list
-   * is never temporarily empty.
-   */
+  /** Emits what is not withheld, unless a join has to wait for a failure that may yet be refuted. */
+  #flushEarly(): void {
+    if (findOvertakenFailures(this.#getTransitions()).length === 0)
+      this.#flushPending(Number.NEGATIVE_INFINITY);
+  }
+
+  /** Emits the net changes, except for failures that can be withheld beyond `cutoff`. */
   #flushPending(cutoff: Instant): void {
-    const relocations: MemberChange[] = [];
-    const remaining: MemberChange[] = [];
-    for (const [name, pending] of this.#pending) {
-      if (pending.withheldUntil !== undefined && pending.withheldUntil > cutoff) continue;
-      this.#pending.delete(name);
-      const events = diffEvents(this.#lastEmitted.get(name), pending);
-      for (const { kind, member } of events) {
-        const { presence } = eventKinds[kind];
-        if (presence === "reaped") this.#lastEmitted.delete(name);
-        else this.#lastEmitted.set(name, { presence, member });
-      }
-      if (events[1]?.kind === "member-join") relocations.push(...events.splice(0, 1));
-      remaining.push(...events);
-    }
-    this.#emitByKind(relocations);
-    this.#emitByKind(remaining);
+    const transitions = this.#getTransitions();
+    const overtaken = new Set(findOvertakenFailures(transitions));
+    const due = transitions.filter(
+      (each) => (each.pending.withheldUntil ?? cutoff) <= cutoff || overtaken.has(each),
+    );
+    for (const { pending } of due) this.#pending.delete(pending.member.name);
+    for (const round of planEventRounds(due)) this.#emitByKind(round);
+  }
+
+  #getTransitions(): MemberTransition[] {
+    return Array.from(this.#pending, ([name, pending]) => ({
+      last: this.#lastEmitted.get(name),
+      pending,
+    }));
   }
 
   #emitByKind(changes: readonly MemberChange[]): void {
@@ -208,6 +176,11 @@ export class MemberEventCoalescer {
       const ofKind = changes.filter((change) => change.kind === kind);
       if (ofKind.length === 0) continue;
       const members = ofKind.map(({ member }) => member).sort(compareByName);
+      const { presence } = eventKinds[kind];
+      for (const member of members) {
+        if (presence === "reaped") this.#lastEmitted.delete(member.name);
+        else this.#lastEmitted.set(member.name, { presence, member });
+      }
       if (kind !== "member-update") this.#ctx.emit({ kind, members });
       else this.#ctx.emit({ kind, members, before: previousStates(ofKind) });
     }
@@ -266,101 +239,6 @@ export class CoalesceWindow {
 /** Returns the previously emitted state of each updated member, keyed by name. */
 function previousStates(updates: readonly MemberChange[]): ReadonlyMap<string, Member> {
   return new Map(updates.flatMap(({ before }) => (before ? [[before.name, before]] : [])));
-}
-
-/**
- * Expands a change so that a member always departs before it joins at a new address or is reaped.
- */
-function expandChange(change: MemberChange): readonly MemberChange[] {
-  const { before, kind, member } = change;
-  if (kind === "member-update" && before && !isSameAddress(before.address, member.address)) {
-    const status = before.status === "leaving" ? "left" : "failed";
-    return [createDeparture(status, before), { kind: "member-join", member }];
-  }
-  if (kind === "member-reap" && member.status !== "left" && member.status !== "failed") {
-    const left = createDeparture("left", member);
-    return [left, { ...change, member: left.member }];
-  }
-  return [change];
-}
-
-function createDeparture(status: "left" | "failed", member: Member): MemberChange {
-  const kind = status === "left" ? "member-leave" : "member-failed";
-  return { kind, member: { ...member, status } };
-}
-
-function mergeChange(
-  before: PendingChange | undefined,
-  { kind, member }: MemberChange,
-  withheldUntil: Instant | undefined,
-): PendingChange {
-  const { presence } = eventKinds[kind];
-  const hasJoined = kind === "member-join" || before?.hasJoined === true;
-  const hasDeparted = presence === "left" || presence === "failed";
-  return {
-    presence,
-    member,
-    hasJoined,
-    departedAs: hasDeparted && !hasJoined ? presence : before?.departedAs,
-    withheldUntil,
-  };
-}
-
-/**
- * Returns the events that take consumers from the `last` emitted state to the `pending` one, in
- * order.
- */
-function diffEvents(last: EmittedMemberState | undefined, pending: PendingChange): MemberChange[] {
-  const { hasJoined, member, presence, departedAs = "failed" } = pending;
-  const joined = { kind: "member-join", member: asAlive(member) } as const;
-  if (last?.presence === "here") {
-    const departed = createDeparture(departedAs, last.member);
-    if (presence === "reaped") return [departed, { kind: "member-reap", member: departed.member }];
-    const isAddressUnchanged = isSameAddress(last.member.address, member.address);
-    if (presence !== "here") {
-      return isAddressUnchanged
-        ? [createDeparture(presence, last.member)]
-        : [departed, joined, createDeparture(presence, member)];
-    }
-    if (!isAddressUnchanged) return [departed, joined];
-    const { member: before } = last;
-    return isEquivalent(before, member) ? [] : [{ kind: "member-update", member, before }];
-  }
-  if (presence === "here") return [joined];
-  if (presence === "reaped") return last ? [{ kind: "member-reap", member: last.member }] : [];
-  const joinThenDepart = [joined, createDeparture(presence, member)];
-  if (last === undefined || (hasJoined && !isEquivalent(last.member, member)))
-    return joinThenDepart;
-  if (last.presence === presence) return [];
-  // A force-leave can change a failed member to left directly. A member that left can only fail
-  // after it has rejoined.
-  return presence === "left" ? [createDeparture("left", last.member)] : joinThenDepart;
-}
-
-/**
- * Returns the member with status alive, for the join event of a member that joined and departed
- * within one window.
- */
-function asAlive(member: Member): Member {
-  const { status } = member;
-  return status === "left" || status === "failed" ? { ...member, status: "alive" } : member;
-}
-
-/**
- * Returns true if the two member states look the same to an event handler. The status is ignored,
- * because the event kind conveys it.
- */
-function isEquivalent(a: Member, b: Member): boolean {
-  return (
-    isSameAddress(a.address, b.address) &&
-    tagsEqual(a.tags, b.tags) &&
-    sameRange(a.protocol, b.protocol) &&
-    sameRange(a.delegate, b.delegate)
-  );
-}
-
-function sameRange(a: VersionRange, b: VersionRange): boolean {
-  return a.min === b.min && a.max === b.max && a.current === b.current;
 }
 
 /** Formats the log line exactly as Serf does, because scripts match it. */

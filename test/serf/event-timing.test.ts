@@ -123,3 +123,14 @@ describe("without immediate events", () => {
     expect(takeEvents(local, 1_001)).toEqual(events);
   });
 });
+
+test.for([
+  { what: "a timeout", options: {}, dead: {} },
+  { what: "a crash without immediate events", options: { immediateEvents: false }, dead: crash },
+])("a join does not overtake $what that is withheld for the same address", ({ options, dead }) => {
+  const local = startQuiet(options);
+  local.receiveDead("a", dead);
+  local.receiveAlive("c", 2);
+  expect(takeEvents(local, 999)).toEqual([]);
+  expect(takeEvents(local, 2)).toEqual(["member-failed a", "member-join c"]);
+});

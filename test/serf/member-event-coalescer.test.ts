@@ -175,7 +175,8 @@ test("reports status 'alive' in the join event of a member that joins and fails 
 
 test("emits one event per kind, with members sorted by name and joins before failures", () => {
   const fixture = new Fixture();
-  const [b, c, d] = ["b", "c", "d"].map((name) => makeSerfMember(name)) as [Member, Member, Member];
+  const [b, c] = ["b", "c"].map((name) => makeSerfMember(name)) as [Member, Member];
+  const d = makeSerfMember("d", { host: 4 });
   fixture.window([
     ["member-join", a],
     ["member-join", d],
@@ -190,8 +191,45 @@ test("emits one event per kind, with members sorted by name and joins before fai
   ).toEqual([
     "member-join b@10.0.1.1:7946, c@10.0.1.1:7946",
     "member-update a@10.0.1.1:7946 role=db",
-    "member-failed d@10.0.1.1:7946",
+    "member-failed d@10.0.1.4:7946",
   ]);
+});
+
+test("keeps a handler's list of IPs correct when members reuse each other's IPs", () => {
+  const step = fc.record({
+    name: fc.constantFrom("a", "b", "c"),
+    host: fc.nat(1),
+    port: fc.nat(1),
+    action: fc.nat(7),
+  });
+  fc.assert(
+    fc.property(fc.array(step, { maxLength: 40, size: "max" }), (steps) => {
+      const fixture = new Fixture();
+      const running = new Map<string, Member>();
+      const getHost = ({ address }: Member): number | undefined => address.ip.at(-1);
+      for (const { action, host, name, port } of steps) {
+        const member = running.get(name);
+        if (member !== undefined) {
+          fixture.change(action % 2 === 0 ? "member-leave" : "member-failed", member);
+          if (action === 2) fixture.change("member-reap", { ...member, status: "left" });
+          running.delete(name);
+        } else if (![...running.values()].map(getHost).includes(host)) {
+          running.set(name, makeSerfMember(name, { host, port: 7_946 + port }));
+          fixture.change("member-join", running.get(name) as Member);
+        }
+        if (action < 2) fixture.coalescer.flush(0);
+      }
+      fixture.coalescer.flush(0);
+      const listed = new Set<number | undefined>();
+      for (const { kind, members } of fixture.events.filter(
+        (event) => event.kind !== "member-reap",
+      ))
+        for (const member of members)
+          listed[kind === "member-join" ? "add" : "delete"](getHost(member));
+      expect(listed).toEqual(new Set([...running.values()].map(getHost)));
+    }),
+    { numRuns: 500 },
+  );
 });
 
 describe("arbitrary membership changes", () => {
