@@ -163,11 +163,7 @@ export function createAgentContext(
   };
   const contact = (targets: readonly Address[], replay: boolean): Promise<JoinResult> =>
     new Promise((resolve) => {
-      const done = (result: JoinResult): void => {
-        if (result.contacted > 0) recordContact();
-        resolve(result);
-      };
-      driver.dispatch((at) => serf.join(at, targets, replay, done));
+      driver.dispatch((at) => serf.join(at, targets, replay, resolve));
     });
   const join = createJoinFunction({ log, bindPort: bound.port, contact });
   return { ...member, liveSettings, mdns, addressMonitor, join, recordContact };

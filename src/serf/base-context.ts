@@ -9,6 +9,7 @@ import type { SerfConfig } from "./config.js";
 import { CoordinateClient } from "./coordinate.js";
 import { SerfCounters } from "./counters.js";
 import type { SerfEvent, SerfOutput } from "./events.js";
+import { FirstAttempts } from "./first-attempts.js";
 import { LamportClock } from "./lamport-clock.js";
 import type { SnapshotRecord } from "./snapshot/snapshot.js";
 import { SnapshotRecorder } from "./snapshot/snapshot-recorder.js";
@@ -54,10 +55,6 @@ export class LocalNodeState {
   /** Whether the node has stopped because it lost a name conflict. */
   stopped = false;
   tags: ReadonlyMap<string, string>;
-  /** Number of joins in progress that ignore old user events. */
-  joinsIgnoringOld = 0;
-  /** Whether any join has asked for old user events. */
-  hasRequestedReplay = false;
   /** Whether the node has tried to join a cluster, or to rejoin one, and has not succeeded yet. */
   isSeekingCluster = false;
   /** The seed joiner, once it has been started. */
@@ -87,6 +84,7 @@ export interface SerfBaseContext {
   /** The timer queue shared by Serf and SWIM. The driver waits for its earliest deadline. */
   readonly timers: TimerQueue;
   readonly counters: SerfCounters;
+  readonly firstAttempts: FirstAttempts;
   /** The Vivaldi network coordinates of this node and its peers. */
   readonly coordinates: CoordinateClient;
   /** Emits the records for the snapshot file. Undefined if no snapshot is configured. */
@@ -133,6 +131,7 @@ export function createSerfBaseContext(
     log: host.logs.serf,
     timers: new TimerQueue(),
     counters: new SerfCounters(),
+    firstAttempts: new FirstAttempts(),
     coordinates: new CoordinateClient(name, random),
     recorder: snapshot && new SnapshotRecorder(snapshot, clocks.member, record),
     stateCodec: config.stores?.codec ?? defaultStateCodec,

@@ -5,6 +5,7 @@ import type { JoinResult } from "../swim/join.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { JoinIntent, LamportTime, LeaveIntent } from "../wire/serf-messages.js";
 import type { SerfContext } from "./context.js";
+import type { JoinMode } from "./extensions/event-cutoff.js";
 import type { LeaveKind } from "./snapshot/snapshot-recorder.js";
 
 /*
@@ -20,21 +21,20 @@ export function joinCluster(
   ctx: SerfContext,
   now: Instant,
   targets: readonly Address[],
-  replay: boolean,
+  mode: JoinMode,
   done: (result: JoinResult) => void,
 ): void {
-  const { localState, swim } = ctx;
+  const { localState, swim, userEvents } = ctx;
   // Record the current time here, because a seed source may call this directly instead of through a
   // `Serf` method.
   localState.now = now;
   if (localState.state !== "alive")
     throw new OperatorError("Serf can't Join after Leave or Shutdown");
-  if (replay) localState.hasRequestedReplay = true;
-  else localState.joinsIgnoringOld += 1;
+  userEvents.cutoff.beginJoin(mode);
   localState.isSeekingCluster = true;
   swim.join(now, targets, (result) => {
     if (result.contacted > 0) localState.isSeekingCluster = false;
-    if (!replay) localState.joinsIgnoringOld -= 1;
+    userEvents.cutoff.endJoin(mode, result.contacted > 0);
     // Skip the join intent while leaving. Serf broadcasts it anyway, and a member that receives it
     // after the leave intent then mistakes the leave for a failure.
     if (localState.state === "alive" && result.contacted > 0) broadcastJoin(ctx, localState.now);

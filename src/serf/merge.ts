@@ -20,15 +20,12 @@ export function encodeLocalState(ctx: SerfContext): Bytes {
   return stateCodec.encode(state, membership.records());
 }
 
-/**
- * Merges a peer's state without rebroadcasting any of it. If `ignoreOld` is set, past user events
- * are not delivered.
- */
+/** Merges a peer's state without rebroadcasting any of it. */
 export function mergeRemoteState(
   ctx: SerfContext,
   now: Instant,
   remote: SerfPushPull,
-  ignoreOld: boolean,
+  isLocalJoin: boolean,
 ): void {
   const { clocks, userEvents } = ctx;
   // The remote clocks hold the next time to be used, so witness the time before it.
@@ -36,8 +33,7 @@ export function mergeRemoteState(
   if (remote.eventLtime > 0) clocks.event.witness(remote.eventLtime - 1);
   if (remote.queryLtime > 0) clocks.query.witness(remote.queryLtime - 1);
   applyIntents(ctx, now, remote);
-  if (ignoreOld) userEvents.recent.ignoreBefore(remote.eventLtime);
-  userEvents.merge(now, remote);
+  userEvents.merge(now, remote, isLocalJoin);
 }
 
 /**

@@ -65,7 +65,7 @@ function reconnect(ctx: SerfContext, now: Instant): void {
 }
 
 /** Returns true if an active member has the address. That member would warn about each attempt. */
-function isUsedByActiveMember({ membership }: SerfContext, address: Address): boolean {
+export function isUsedByActiveMember({ membership }: SerfContext, address: Address): boolean {
   for (const { member } of membership.records()) {
     const isActive = member.status === "alive" || member.status === "leaving";
     if (isActive && isSameAddress(member.address, address)) return true;

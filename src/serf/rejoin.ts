@@ -27,6 +27,7 @@ export function startRejoin(ctx: SerfContext, startedAt: Instant): void {
   let isFirstPass = true;
   if (targets.length === 0) return;
   localState.isSeekingCluster = true;
+  ctx.firstAttempts.expect("snapshot");
   tryAll(startedAt);
 
   function tryAll(now: Instant): void {
@@ -49,6 +50,7 @@ export function startRejoin(ctx: SerfContext, startedAt: Instant): void {
 
   function scheduleRetry(now: Instant): void {
     isFirstPass = false;
+    ctx.firstAttempts.end("snapshot");
     timers.at(now + config.reconnectInterval, (time) => {
       if (!isActive()) return;
       if (membership.hasAlivePeers()) tryMissing(time);

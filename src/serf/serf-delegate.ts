@@ -10,6 +10,7 @@ import { decodeAckPayload, decodeSerfMessage, encodeAckPayload } from "../wire/s
 import type { SerfMessage } from "../wire/serf-messages.js";
 import type { BroadcastKind, BroadcastQueues } from "./broadcast-queues.js";
 import type { SerfContext } from "./context.js";
+import { CrashReconnector } from "./extensions/crash-reconnector.js";
 import { NameReclaimer } from "./extensions/name-reclaimer.js";
 import { handleLeaveIntent } from "./join-leave.js";
 import type { Membership } from "./membership.js";
@@ -26,12 +27,14 @@ export class SerfDelegate implements SwimDelegate {
   readonly broadcasts: BroadcastQueues;
   readonly #ctx: SerfContext;
   readonly #reclaimer: NameReclaimer;
+  readonly #reconnector: CrashReconnector;
 
   constructor(ctx: SerfContext) {
     this.membership = ctx.membership;
     this.broadcasts = ctx.broadcasts;
     this.#ctx = ctx;
     this.#reclaimer = new NameReclaimer(ctx);
+    this.#reconnector = new CrashReconnector(ctx);
   }
 
   meta(): Bytes {
@@ -84,19 +87,14 @@ export class SerfDelegate implements SwimDelegate {
   }
 
   mergeRemoteState(now: Instant, state: Bytes, join: boolean, isLocalJoin: boolean): void {
-    const { log, localState, stateCodec } = this.#ctx;
+    const { log, stateCodec } = this.#ctx;
     const remote = this.#decode(state, stateCodec.decode);
     if (remote === undefined) return;
     if (remote.kind !== "push-pull") {
       log.error({ kind: remote.kind }, "unexpected message type in remote state");
       return;
     }
-    mergeRemoteState(
-      this.#ctx,
-      now,
-      remote,
-      join && isLocalJoin && localState.joinsIgnoringOld > 0,
-    );
+    mergeRemoteState(this.#ctx, now, remote, join && isLocalJoin);
   }
 
   /**
@@ -111,6 +109,10 @@ export class SerfDelegate implements SwimDelegate {
       {},
       `Name conflict for '${name}' both ${existingAddress} and ${claimedAddress} are claiming`,
     );
+  }
+
+  handleCrash(now: Instant, { name }: SwimMember, isLocalVerdict: boolean): void {
+    this.#reconnector.handleCrash(now, name, isLocalVerdict);
   }
 
   handleLocalNameConflict(now: Instant, conflict: LocalNameConflict): void {
@@ -129,6 +131,7 @@ export class SerfDelegate implements SwimDelegate {
       case "join":
         return membership.handleJoinIntent(now, message) ? "intent" : undefined;
       case "user-event":
+        userEvents.cutoff.recordGossip(message.ltime);
         return userEvents.handle(now, message) ? "event" : undefined;
       case "query":
         return inbox.handle(now, message) ? "query" : undefined;

@@ -150,8 +150,8 @@ export class Serf {
   }
 
   /**
-   * Joins the cluster through `targets`. Past user events are delivered only if `replay` is true.
-   * Throws {@link OperatorError} after a leave.
+   * Joins the cluster through `targets`. User events that predate this node are delivered only if
+   * `replay` is true. Throws {@link OperatorError} after a leave.
    */
   join(
     now: Instant,
@@ -159,7 +159,7 @@ export class Serf {
     replay: boolean,
     done: (result: JoinResult) => void,
   ): void {
-    joinCluster(this.#ctx, now, targets, replay, done);
+    joinCluster(this.#ctx, now, targets, replay ? "replay" : "skip", done);
   }
 
   /** Joins the seeds and keeps rejoining any that go missing. Call it at most once. */

@@ -3,17 +3,13 @@ import type { TimerScheduler } from "../base/time/timers.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { emptyBytes } from "../wire/bytes.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
-import type {
-  LamportTime,
-  SerfPushPull,
-  UserEventMessage,
-  UserEventSlot,
-} from "../wire/serf-messages.js";
+import type { SerfPushPull, UserEventMessage, UserEventSlot } from "../wire/serf-messages.js";
 import { decodeText, encodeText } from "../wire/text.js";
 import type { SerfBaseContext } from "./base-context.js";
 import type { BroadcastQueues } from "./broadcast-queues.js";
 import { DedupBuffer, recordDroppedMessage } from "./dedup-buffer.js";
 import type { UserEvent } from "./events.js";
+import { EventCutoff } from "./extensions/event-cutoff.js";
 import { type CoalescePeriods, CoalesceWindow } from "./member-event-coalescer.js";
 import { checkBroadcastSize } from "./packet-size.js";
 
@@ -21,7 +17,7 @@ type UserEventDeps = SerfBaseContext & { readonly broadcasts: BroadcastQueues };
 
 interface BufferedEvent extends Pick<UserEventMessage, "name" | "payload"> {
   /** Unknown for an event that was learned from a Serf agent's push/pull. */
-  readonly sentAt: Instant | undefined;
+  sentAt: Instant | undefined;
   /** Whether the event predates this node and has not been delivered. */
   isSkipped: boolean;
 }
@@ -58,14 +54,14 @@ export class UserEventManager {
   readonly #ctx: UserEventDeps;
   readonly recent: DedupBuffer<BufferedEvent>;
   readonly coalescer: UserEventCoalescer;
-  /** The peer's event clock in this node's first push/pull. */
-  #firstMergeLtime: LamportTime | undefined;
+  readonly cutoff: EventCutoff;
 
   constructor(ctx: UserEventDeps) {
     this.#ctx = ctx;
     const { clocks, config, emit, timers } = ctx;
     const { userCoalescePeriod: coalesce, userQuiescentPeriod: quiescent } = config;
     this.coalescer = new UserEventCoalescer(timers, { coalesce, quiescent }, emit);
+    this.cutoff = new EventCutoff(ctx);
     this.recent = new DedupBuffer(
       clocks.event,
       dedupWindowMult * config.eventBuffer,
@@ -101,35 +97,22 @@ export class UserEventManager {
   }
 
   /**
-   * Merges the event buffer of a push/pull, and delivers the events that gossip has missed. Skipping
-   * those that predate this node is an extension of Serf.
-   *
-   * Problem. Serf skips old events only in a join that it starts itself. A restarted seed, which
-   * other members contact first, handles the whole buffer again.
-   *
-   * Mechanism. Each buffered event carries its age. One that is older than this node is buffered,
-   * so that it counts as seen, but is not delivered until a join asks for a replay.
-   *
-   * How it can go wrong. Serf agents send no age. Such events count as old if they precede the
-   * event clock of this node's first push/pull, which is too low if that peer had just started too.
-   *
-   * `-replay` disables the extension.
+   * Merges the event buffer of a push/pull, and delivers the events that gossip has missed, oldest
+   * first. An event that predates this node is only buffered and recorded, so that it counts as seen.
    */
-  merge(now: Instant, { eventLtime, events: slots }: SerfPushPull): void {
-    const { config, localState } = this.#ctx;
-    const isReplayWanted = config.replay || localState.hasRequestedReplay;
-    this.#firstMergeLtime ??= eventLtime;
-    for (const { ltime, events } of slots.filter((slot) => slot !== undefined)) {
+  merge(now: Instant, remote: SerfPushPull, isLocalJoin: boolean): void {
+    const isOld = this.cutoff.recordMerge(now, remote, isLocalJoin);
+    const slots = remote.events.filter((slot) => slot !== undefined);
+    for (const { ltime, events } of slots.sort((a, b) => a.ltime - b.ltime)) {
       for (const { name, payload, age } of events) {
         const message = { kind: "user-event", ltime, name, payload, coalesce: false } as const;
         const sentAt = age === undefined ? undefined : now - age;
-        const isOld =
-          sentAt === undefined ? ltime < this.#firstMergeLtime : sentAt < localState.startedAt;
-        const added = this.#buffer(message, sentAt);
-        const buffered = added ?? (isReplayWanted ? this.#findSkipped(message) : undefined);
+        const buffered = this.#buffer(message, sentAt) ?? this.#findReconsidered(message, sentAt);
         if (buffered === undefined) continue;
-        buffered.isSkipped = isOld && !isReplayWanted;
-        if (!buffered.isSkipped) this.#deliver(now, { ...message, payload: buffered.payload });
+        buffered.sentAt ??= sentAt;
+        buffered.isSkipped = isOld(ltime, sentAt);
+        if (buffered.isSkipped) this.#ctx.recorder?.witness("event-clock", ltime);
+        else this.#deliver(now, { ...message, payload: buffered.payload });
       }
     }
   }
@@ -161,9 +144,15 @@ export class UserEventManager {
     return undefined;
   }
 
-  #findSkipped(message: UserEventMessage): BufferedEvent | undefined {
+  /** Returns a skipped event if a join asks for a replay, or if its age has only now become known. */
+  #findReconsidered(
+    message: UserEventMessage,
+    sentAt: Instant | undefined,
+  ): BufferedEvent | undefined {
     const buffered = this.recent.get(message.ltime, getDedupKey(message));
-    return buffered?.isSkipped === true ? buffered : undefined;
+    if (buffered?.isSkipped !== true) return undefined;
+    const hasLearnedAge = buffered.sentAt === undefined && sentAt !== undefined;
+    return hasLearnedAge || this.cutoff.isReplaying ? buffered : undefined;
   }
 
   #deliver(now: Instant, { ltime, name, payload, coalesce }: UserEventMessage): void {

@@ -124,6 +124,8 @@ export interface SwimDelegate {
    * could not be decoded or the local node sent it.
    */
   handleUserMessage(now: Instant, payload: Bytes): boolean;
+  /** Called after a member's departure was reported, if this or another node saw it crash. */
+  handleCrash?(now: Instant, member: SwimMember, isLocalVerdict: boolean): void;
   /** Returns the user state to send in a push/pull. */
   localState(): Bytes;
   /**

@@ -169,6 +169,7 @@ export function handleDeadMessage(
   const state = newState === "dead" ? "failed" : newState;
   host.observe?.({ kind: "gone", node, state, by: from, why: reason, incarnation, confirmations });
   delegate.membership.handleLeave(now, member, cause);
+  if (cause === "crash") delegate.handleCrash?.(now, member, reason !== "told");
 }
 
 /**

@@ -167,6 +167,19 @@ export class Swim {
     joinKnownMember(this.#ctx, now, peer, done);
   }
 
+  /** Calls `onAck` if a node with the peer's name responds at its address within a probe interval. */
+  pingOverTcp(
+    now: Instant,
+    { address, name }: Pick<SwimMember, "name" | "address">,
+    onAck: (now: Instant) => void,
+  ): void {
+    const { config, sender, streams } = this.#ctx;
+    const deadline = now + config.timing.probeInterval;
+    streams.dial(address, sender.anonymousPing(0, name), deadline, (time, outcome) => {
+      if (outcome.kind === "ack") onAck(time);
+    });
+  }
+
   /**
    * Broadcasts a graceful leave. Calls `done(true)` once the broadcast reaches its retransmit
    * limit, or immediately if there are no peers. The node keeps acking pings until the driver

@@ -151,6 +151,7 @@ describe("Serf conformance", () => {
     const [a] = cluster.addJoined(["a", "b"]) as [ClusterNode, ClusterNode];
     for (const name of ["one", "two"]) a.serf.userEvent(cluster.now, name, text(""), false);
     cluster.flush(a);
+    cluster.run(100);
     const late = cluster.add("late");
     cluster.join(late, a);
     cluster.run(seconds(60));

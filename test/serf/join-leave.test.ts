@@ -30,17 +30,17 @@ describe("joinCluster", () => {
         membership: { handleJoinIntent },
       });
       const { localState } = ctx;
-      expect(localState).toMatchObject({ isSeekingCluster: false, hasRequestedReplay: false });
-      joinCluster(ctx, 5, [], replay, () => {});
+      expect(localState).toMatchObject({ isSeekingCluster: false });
+      joinCluster(ctx, 5, [], replay ? "replay" : "skip", () => {});
       expect(localState).toMatchObject({
         now: 5,
         isSeekingCluster: true,
-        hasRequestedReplay: replay,
-        joinsIgnoringOld: replay ? 0 : 1,
       });
+      expect(ctx.userEvents.cutoff.isReplaying).toBe(replay);
       localState.state = state;
       join.mock.calls[0]?.[2]({ contacted, failures: [] });
-      expect(localState).toMatchObject({ isSeekingCluster: contacted === 0, joinsIgnoringOld: 0 });
+      expect(localState).toMatchObject({ isSeekingCluster: contacted === 0 });
+      expect(ctx.userEvents.cutoff.isReplaying).toBe(false);
       expect([add.mock.calls.length, handleJoinIntent.mock.calls.length]).toEqual([
         intents,
         intents,

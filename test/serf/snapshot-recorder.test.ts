@@ -120,7 +120,7 @@ test("records the query clock for matching queries, including internal ones", ()
   expect(takeLines(local)).toEqual(["query-clock: 4", "query-clock: 6"]);
 });
 
-test("records nothing but the member clock after the local node leaves", () => {
+test("records nothing but the member and event clocks after the local node leaves", () => {
   const local = startRecording();
   local.receiveAlive("a", 1);
   takeLines(local);
@@ -138,7 +138,7 @@ test("records nothing but the member clock after the local node leaves", () => {
   });
   local.run(10_000);
   expect(local.serf.state).toBe("left");
-  expect(takeLines(local)).toEqual(["clock: 1"]);
+  expect(takeLines(local)).toEqual(["event-clock: 9", "clock: 1"]);
 });
 
 test("delivers only user events that are newer than the snapshot", () => {

@@ -4,6 +4,7 @@ import type { Bytes, Instant, Millis } from "../../src/base/units.js";
 import type { SerfHost } from "../../src/serf/base-context.js";
 import type { SerfConfig } from "../../src/serf/config.js";
 import type { MemberEvent, SerfEvent, SerfOutput } from "../../src/serf/events.js";
+import type { SeedSource } from "../../src/serf/extensions/seed-joiner.js";
 import { Serf } from "../../src/serf/serf.js";
 import {
   formatCompactedSnapshot,
@@ -110,6 +111,11 @@ export class ClusterNode {
       .map((event) => [event.kind, ...event.members.map((member) => member.name)].join(" "));
   }
 
+  /** The names of the user events so far. */
+  get userEvents(): string[] {
+    return this.events.flatMap((event) => (event.kind === "user" ? [event.name] : []));
+  }
+
   /** Returns this node's SWIM state for `name`, or undefined if the member is unknown. */
   swimState(name: string): NodeState | undefined {
     for (const member of this.serf.swimMembers()) if (member.name === name) return member.state;
@@ -199,6 +205,24 @@ export class SerfCluster {
 
   join(node: ClusterNode, target: ClusterNode, replay = false): void {
     node.process.join([target], replay);
+  }
+
+  /** Gives the node seeds, as `-retry-join` does. */
+  joinSeeds(
+    node: ClusterNode,
+    seeds: readonly ClusterNode[],
+    onContact: () => void = () => {},
+  ): void {
+    const required = seeds.map(
+      ({ address, name }): SeedSource => ({
+        text: name,
+        resolve: (now, done) => done(now, [address]),
+      }),
+    );
+    const policy = { optional: [], replay: false, interval: 1_000, maxRetries: 0 };
+    node.process.dispatch((now) =>
+      node.serf.joinSeeds(now, { ...policy, required, log: node.log, onContact, onGiveUp() {} }),
+    );
   }
 
   /** Schedules `run` at a future simulated time. */

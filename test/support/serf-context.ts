@@ -4,6 +4,7 @@ import { createSerfBaseContext } from "../../src/serf/base-context.js";
 import { type SerfConfig, serfDefaults } from "../../src/serf/config.js";
 import type { SerfContext } from "../../src/serf/context.js";
 import { MemberEventCoalescer } from "../../src/serf/member-event-coalescer.js";
+import { UserEventManager } from "../../src/serf/user-events.js";
 import { timingProfiles } from "../../src/swim/config.js";
 import { emptyBytes } from "../../src/wire/bytes.js";
 import { RecordedLog } from "./recorded-log.js";
@@ -18,7 +19,7 @@ type ContextOverrides = {
 
 /**
  * Builds a context for unit-testing one Serf component on a node named `self`. Member events are
- * not coalesced. Other components exist only if `overrides` provides them.
+ * not coalesced. Other components, except for user events, exist only if `overrides` provides them.
  */
 export function createTestSerfContext(overrides: ContextOverrides = {}): SerfContext {
   const config: SerfConfig = {
@@ -45,6 +46,7 @@ export function createTestSerfContext(overrides: ContextOverrides = {}): SerfCon
     config,
   } as unknown as { -readonly [Part in keyof SerfContext]: SerfContext[Part] };
   ctx.memberEvents ??= new MemberEventCoalescer(ctx);
+  ctx.userEvents ??= new UserEventManager(ctx);
   return ctx;
 }
 

@@ -28,6 +28,7 @@ interface ApiContext {
   /** Whether network coordinates are enabled. */
   readonly coordinates: boolean;
   readonly join: (addresses: readonly string[], replay: boolean) => Promise<JoinOutcome>;
+  readonly recordContact: () => void;
   readonly tags: Pick<LocalTagStore, "update">;
   readonly hub: Pick<ClusterEventDispatcher, "handlers" | "subscribe">;
   readonly topics: Pick<IntrospectionRouter, "dispatch">;
@@ -51,6 +52,7 @@ export function createRpcApi(context: ApiContext, leave: () => Promise<unknown>)
       const { contacted, failures } = await join(existing, replay);
       if (contacted === 0 && failures.length > 0)
         throw new OperatorError(formatErrorList(failures), { code: "GOSSIPD_ERR_JOIN_FAILED" });
+      if (contacted > 0) context.recordContact();
       return contacted;
     },
 

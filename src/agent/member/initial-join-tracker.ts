@@ -48,8 +48,8 @@ export class InitialJoinTracker {
   }
 
   /**
-   * Records that a seed responded, even if that seed is the local agent. Returns true if the agent
-   * was still waiting for its first contact with a seed.
+   * Records that a seed responded, possibly the local agent, and that all others have been tried.
+   * Returns true if the agent was still waiting for its first contact with a seed.
    */
   recordContact(): boolean {
     const wasAwaiting = this.#isAwaitingPeers;

@@ -38,7 +38,7 @@ export interface SeedDiscoveryDeps {
   /** Provides the bound port, which is the default for seeds that do not specify one. */
   readonly addressMonitor: Pick<AddressMonitor, "bound">;
   readonly mdns: Pick<MdnsComponent, "find">;
-  /** Called when a seed has responded. */
+  /** Called when a seed has responded and all others have been tried once. */
   readonly recordContact: () => void;
   /** Called when `retry_max_attempts` is exhausted. */
   readonly exit: (outcome: "failed", reason: string) => void;
@@ -73,7 +73,12 @@ export function startSeedDiscovery(context: SeedDiscoveryDeps): void {
   const required = retryJoin.map((text) =>
     createSource(text, () => resolveRetryJoinEntry(text, port)),
   );
-  const optional = startJoin.map((text) => createSource(text, () => resolveJoinTarget(text, port)));
+  const optional = startJoin.map(
+    (text): SeedSource => ({
+      ...createSource(text, () => resolveJoinTarget(text, port)),
+      wasTried: true,
+    }),
+  );
   if (mdns.find !== undefined) optional.push(createSource(`mDNS cluster ${discover}`, mdns.find));
   if (required.length + optional.length === 0) return;
   const { replayOnJoin: replay, retryInterval: interval, retryMaxAttempts } = liveSettings.settings;

@@ -11,6 +11,8 @@ import { joinCluster } from "../join-leave.js";
 export interface SeedSource {
   /** The name of the source as the operator wrote it, for log lines. */
   readonly text: string;
+  /** Whether the caller has already tried to join the source's addresses once. */
+  readonly wasTried?: boolean;
   /**
    * Resolves the source to addresses or to an error message. `done` is called exactly once, either
    * synchronously or during a later input.
@@ -33,6 +35,7 @@ export interface SeedJoinerOptions {
   readonly maxRetries: number;
   /** The logger of the `agent` component. */
   readonly log: StructuredLogger;
+  /** Called when a seed, possibly this node, has responded and all others have been tried once. */
   readonly onContact: () => void;
   readonly onGiveUp: () => void;
 }
@@ -47,6 +50,9 @@ type SeedStep<Item> = (now: Instant, item: Item, done: Done) => void;
 
 /** How long to wait for a source or target before starting the next one in parallel. */
 const staggerDelay: Millis = 250;
+
+/** Time that the first attempts may take in addition to a stream timeout, mainly for resolving. */
+const firstAttemptsAllowance: Millis = seconds(10);
 
 /** Maximum number of join attempts per round. One name may resolve to hundreds of addresses. */
 const maxAttemptsPerRound = 8;
@@ -149,7 +155,13 @@ export class SeedJoiner {
   }
 
   start(now: Instant): void {
-    const { required, log, replay } = this.#options;
+    const { required, optional, log, replay } = this.#options;
+    const { config, firstAttempts, timers } = this.#ctx;
+    for (const { text, wasTried } of [...required, ...optional])
+      if (wasTried !== true) firstAttempts.expect(`source ${text}`);
+    timers.at(now + firstAttemptsAllowance + config.timing.streamTimeout, () =>
+      firstAttempts.close(),
+    );
     this.#startedAt = now;
     this.#missingSince = now;
     if (required.length > 0) {
@@ -188,7 +200,8 @@ export class SeedJoiner {
   }
 
   #resolveSource(now: Instant, source: SeedSource, done: Done): void {
-    const { text } = source;
+    const { firstAttempts } = this.#ctx;
+    const { text, wasTried } = source;
     if (this.#inFlight.has(text)) {
       done(now);
       return;
@@ -196,6 +209,9 @@ export class SeedJoiner {
     this.#inFlight.add(text);
     source.resolve(now, (time, result) => {
       this.#inFlight.delete(text);
+      if (typeof result !== "string" && wasTried !== true)
+        for (const target of result) firstAttempts.expect(formatAddress(target));
+      firstAttempts.end(`source ${text}`);
       if (typeof result === "string") {
         this.#recordFailure(text, result);
         done(time);
@@ -212,23 +228,26 @@ export class SeedJoiner {
   }
 
   #joinTarget(now: Instant, target: Address, reached: Set<string> | undefined, done: Done): void {
-    const { localState, isActive } = this.#ctx;
+    const { firstAttempts, localState, isActive } = this.#ctx;
     const { log, onContact, replay } = this.#options;
     const key = formatAddress(target);
     const recordContact = (): void => {
       this.#failures.delete(key);
       reached?.add(key);
-      onContact();
+      firstAttempts.whenSettled(onContact);
+      firstAttempts.end(key);
     };
     if (this.#isActiveAddress(key)) recordContact();
     else if (isActive() && this.#attempts < maxAttemptsPerRound && !this.#inFlight.has(key)) {
       this.#attempts += 1;
       this.#cost += 1;
       this.#inFlight.add(key);
-      joinCluster(this.#ctx, now, [target], replay, ({ failures: [failure] }) => {
+      const mode = reached === undefined ? "retry" : "skip";
+      joinCluster(this.#ctx, now, [target], replay ? "replay" : mode, ({ failures: [failure] }) => {
         this.#inFlight.delete(key);
         if (failure !== undefined) {
           this.#recordFailure(key, `Failed to join ${key}: ${failure.reason}`);
+          firstAttempts.end(key);
         } else {
           // A successful join may add no member at this address, for example if the address is
           // shared or the seed is shutting down. Such a push/pull counts towards the round's cost,

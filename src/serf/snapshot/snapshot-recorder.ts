@@ -50,12 +50,13 @@ export class SnapshotRecorder {
 
   /** Records the Lamport time of an accepted user event or query, including internal queries. */
   witness(kind: "event-clock" | "query-clock", ltime: LamportTime): void {
-    if (this.#leave !== "permanent") this.#advance(kind, ltime);
+    // With `rejoin_after_leave`, an event that arrives during the leave must not be handled again.
+    if (kind === "event-clock" || this.#leave !== "permanent") this.#advance(kind, ltime);
   }
 
   /**
    * Records a graceful leave. Later member events are not recorded, so members that stop together
-   * still find each other. After a permanent leave, neither are user events and queries.
+   * still find each other. After a permanent leave, neither are queries.
    */
   recordLeave(kind: LeaveKind): void {
     if (this.#leave !== undefined) return;

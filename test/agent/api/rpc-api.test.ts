@@ -77,6 +77,7 @@ async function startApi(
     logs,
     log,
     join: joinAll,
+    recordContact: () => {},
     tags,
     coordinates,
     lbComponent: { statusFile },
