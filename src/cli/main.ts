@@ -1,4 +1,5 @@
 import { readFileSync } from "node:fs";
+import { basename } from "node:path";
 import { OperatorError } from "../base/errors.js";
 import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
 import type { Millis } from "../base/units.js";
@@ -6,6 +7,7 @@ import { FlagError, HelpRequestedError, hasHelpFlag, parseArguments, UsageError 
 import type { CliCommand, Terminal } from "./command.js";
 import { restoreLauncherEnvironment } from "./launcher-environment.js";
 import { escapeControlsAndWhitespace } from "./output.js";
+import { setProcessName } from "./process-name.js";
 import { commandRegistry, formatProgramUsage } from "./registry.js";
 import { getErrorHint } from "./rpc-options.js";
 import { StdioWriter, supportsColours } from "./standard-output.js";
@@ -21,10 +23,15 @@ const exitGracePeriod: Millis = 500;
 
 /** Entry point of the CLI. */
 export async function start(): Promise<void> {
+  // docker/image/gossipd.sh passes the command's path as an argument, where `pgrep -f` also sees it.
+  const [, commandPath = "gossipd"] =
+    process.argv[2] === "--as" ? process.argv.splice(2, 2) : process.argv;
+  const name = basename(commandPath, ".js");
   // A reload request must not end an agent that is still loading. It can be ignored, because the
   // configuration has not been read yet. A launcher cannot do this: Node.js resets ignored signals.
   if (process.argv[2] === "agent" || process.argv[2] === "run") process.on("SIGHUP", () => {});
   if (process.pid === 1) (await import("./pid-one.js")).delegatePidOneToInit();
+  setProcessName(name);
   restoreLauncherEnvironment(process.env);
   const err = new StdioWriter(process.stderr, () => {});
   const out = new StdioWriter(process.stdout, (error) => {
@@ -37,7 +44,7 @@ export async function start(): Promise<void> {
   let isLogMode = false;
   const argv = await recoverRawArguments(process.argv.slice(2), (line) => err.write(line));
   process.exitCode = await runCommandLine(argv, {
-    program: process.argv[1]?.endsWith("/serf") === true ? "serf" : "gossipd",
+    program: name === "serf" ? "serf" : "gossipd",
     env: process.env,
     out: (text) => out.write(text),
     err: (text) => err.write(text),
