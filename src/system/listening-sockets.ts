@@ -1,6 +1,7 @@
 import { readdir } from "node:fs/promises";
 import { createServer, type ListenOptions } from "node:net";
-import { listProcessTree, readProcFile } from "./processes.js";
+import { basename } from "node:path";
+import { listProcessTree, readProcessArgs, readProcFile } from "./processes.js";
 import { parseSocketTable, readSocketInodes, readSocketTable, tcpStates } from "./socket-table.js";
 
 /** A TCP socket in the LISTEN state. */
@@ -87,10 +88,15 @@ export async function findSocketOwner({
   const pids = await readdir("/proc").catch((): string[] => []);
   for (const pid of pids.map(Number).filter(Number.isSafeInteger)) {
     if (!(await readSocketInodes(pid))?.has(inode)) continue;
-    const name = (await readProcFile(`${pid}/comm`)) ?? "?";
-    return { pid, name: name.trim() };
+    return { pid, name: await readProcessName(pid) };
   }
   return undefined;
+}
+
+async function readProcessName(pid: number): Promise<string> {
+  const name = (await readProcFile(`${pid}/comm`))?.trim() ?? "?";
+  // Node.js 24 replaces the name of the process with that of its main thread.
+  return name.endsWith("MainThread") ? basename((await readProcessArgs(pid))?.[0] ?? name) : name;
 }
 
 /** Maximum number of processes to inspect in one process tree. */
