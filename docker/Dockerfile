@@ -14,7 +14,7 @@
 # code cache: npm packages come from the lock file, and all timestamps are set to SOURCE_DATE_EPOCH.
 
 FROM node:24-bookworm-slim AS build
-RUN apt-get update && apt-get install -y --no-install-recommends binutils
+RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev
 WORKDIR /src
 COPY package.json package-lock.json .npmrc ./
 RUN npm ci --ignore-scripts
@@ -29,9 +29,10 @@ RUN npm run --silent prepare \
     && find /out -exec touch -h -d "@$SOURCE_DATE_EPOCH" {} +
 
 FROM debian:bookworm-slim
+# The label lists the main licences of gossipd, its libraries, Node.js, dash, BusyBox, glibc and libstdc++.
 LABEL org.opencontainers.image.title="gossipd" \
       org.opencontainers.image.description="Serf for Node.js: membership, failure detection and load balancer reconciliation" \
-      org.opencontainers.image.licenses="MIT"
+      org.opencontainers.image.licenses="MIT AND Apache-2.0 AND BSD-3-Clause AND GPL-2.0-only AND LGPL-2.1-or-later AND GPL-3.0-or-later WITH GCC-exception-3.1"
 COPY --from=build /out /usr/local
 # The user is numeric so that Kubernetes can verify runAsNonRoot. Keep persistent state
 # (`-snapshot`, `-keyring-file`, `-tags-file`) in /var/lib/gossipd.

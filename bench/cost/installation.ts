@@ -46,7 +46,11 @@ export async function install(major: string, method: InstallMethod): Promise<Ins
   } else {
     const runtime = await collectRuntime(downloadedNode, join(directory, "runtime"));
     await createLayout(runtime, prefix, prefix);
-    writeFileSync(gossipd, readFileSync(gossipd, "utf8").replace("=/dev/shm", `=${shmDirectory}`));
+    const launcher = join(home, "gossipd.sh");
+    writeFileSync(
+      launcher,
+      readFileSync(launcher, "utf8").replace("=/dev/shm", `=${shmDirectory}`),
+    );
   }
   // Flush the binaries, because their dirty page cache would count as the process's private memory.
   run("sync", "--file-system", node);

@@ -1,11 +1,14 @@
 #!/bin/sh
+# Usage: gossipd.sh COMMAND_PATH SYSTEM_LOADER [ARGUMENT...]
+#
 # Runs gossipd on its private Node.js. As PID 1, it runs under tini to reap the orphaned processes
 # of handlers and applications, because Node.js reaps only its own children.
 #
-# `npm run package` sets the directory below, and replaces the first line with the bundled BusyBox,
-# which is statically linked and has grep and od built in. Variables have a prefix so that they do
-# not overwrite environment variables that the application inherits.
-_gossipd_home=/usr/local/lib/gossipd
+# bin/gossipd (scripts/package/gossipd.c) runs this script with the bundled BusyBox, which is
+# statically linked and has grep and od built in. Variables have a prefix so that they do not overwrite
+# environment variables that the application inherits.
+_gossipd_home=${0%/*} _gossipd_command=$1 _gossipd_loader=$2
+shift 2
 
 # The agent writes its health status to this file (see src/agent/components/health-file.ts). /dev/shm
 # is writable even in read-only containers.
@@ -63,6 +66,28 @@ SHLVL=$((SHLVL - 1))
 
 # Optimizing on the main thread saves 3 MB after ten minutes, because each compiler thread keeps memory of its own.
 # Measure before adding a flag: most V8 flags invalidate the code cache of Node's built-in modules.
-set -- "$_gossipd_home/node" --no-concurrent-recompilation "$_gossipd_home/start.cjs" "$@"
+set -- "$_gossipd_home/node" --no-concurrent-recompilation "$_gossipd_home/start.cjs" --as "$_gossipd_command" "$@"
+
+# Whether the system's loader finds all that Node.js needs, if it looks in the directory $1 first. It
+# exits with 0 if a library is too old. musl's loader, which may have the same path, rejects the options.
+can_use_system_loader() {
+  [ -x "$_gossipd_loader" ] || return
+  case $("$_gossipd_loader" --inhibit-rpath '' --library-path "$1" --list "$_gossipd_home/node" 2>&1 || echo 'not found') in
+    *'not found'* | *libc.musl*) return 1 ;;
+  esac
+}
+
+# Name service modules are built for the system's C library, so the bundled one is the last resort.
+# The options override the RPATH of Node.js and the application's LD_LIBRARY_PATH.
+if [ -n "$_gossipd_loader" ]; then
+  if can_use_system_loader ''; then
+    _gossipd_libraries=
+  elif can_use_system_loader "$_gossipd_home/lib/gcc"; then
+    _gossipd_libraries=$_gossipd_home/lib/gcc
+  else
+    _gossipd_libraries=$_gossipd_home/lib _gossipd_loader=$_gossipd_home/lib/${_gossipd_loader##*/}
+  fi
+  set -- "$_gossipd_loader" --inhibit-rpath '' --library-path "$_gossipd_libraries" "$@"
+fi
 [ $$ -ne 1 ] || exec "$_gossipd_home/tini" -- "$@"
 exec "$@"

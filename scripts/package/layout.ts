@@ -1,17 +1,19 @@
 // The files of a self-contained installation, which the archive, the Debian package and the image
 // share. Under the prefix:
 //
-//   bin/gossipd                 the launcher, and the only program on the PATH
+//   bin/gossipd                 the only program on the PATH (gossipd.c)
+//   lib/gossipd/gossipd.sh      the launcher
 //   lib/gossipd/node, tini      Node.js and the init
 //   lib/gossipd/start.cjs       the entry point
 //   lib/gossipd/node_modules    the npm package and its dependencies
 //   lib/gossipd/lib             the loader, the shared libraries, BusyBox and dash
+//   lib/gossipd/lib/gcc         links to the libraries that a system with glibc may still lack
 //   lib/gossipd/libexec         the shell and the tools for systems without /bin/sh
 //   lib/gossipd/licences
 //   share                       the man page and the shell completions
 //
-// The kernel needs the absolute paths of a program's loader and a script's interpreter, so an
-// installation works only under the prefix that it was built for.
+// The Debian package has no libexec, and only BusyBox in lib. The archive works under any prefix,
+// except that libexec/sh names its interpreter by an absolute path.
 import { copyFileSync, mkdirSync, readFileSync, symlinkSync } from "node:fs";
 import { basename, join } from "node:path";
 import { gzipSync } from "node:zlib";
@@ -26,27 +28,55 @@ const fallbackTools =
   id ln ls mkdir mktemp mv od readlink rm rmdir sed seq sleep sort tail tee timeout touch tr uniq wc
   xargs`.split(/\s+/);
 
-/** Writes to `directory` the files that will be installed under `prefix`. */
+/**
+ * Writes to `directory` the files that will be installed under `prefix`. A `portable` installation
+ * also runs on systems without a suitable C library or /bin/sh.
+ */
 export async function createLayout(
   runtime: Runtime,
   directory: string,
   prefix: string,
+  target: "portable" | "debian" = "portable",
 ): Promise<void> {
   const home = join(directory, "lib/gossipd");
   const installedHome = join(prefix, "lib/gossipd");
   copyNpmPackage(home);
-  copyFileSync(join(checkout, "docker/image/start.cjs"), join(home, "start.cjs"));
+  for (const name of ["gossipd.sh", "start.cjs"]) {
+    copyFileSync(join(checkout, "docker/image", name), join(home, name));
+  }
   copyRuntime(runtime, home);
-  writeScript("scripts/package/shell/sh", join(home, "libexec/sh"), installedHome);
-  writeScript("scripts/package/shell/fallbacks.sh", join(home, "lib/fallbacks.sh"), installedHome);
+  if (target === "portable") await addSystemFallbacks(runtime, home, installedHome);
 
-  // These steps run gossipd where it is now, and with the build machine's C library.
-  writeLauncher(directory, home);
+  mkdirSync(join(directory, "bin"));
+  await run("gcc", [
+    ...["-static-pie", "-Os", "-s", "-Wl,--gc-sections", "-o", join(directory, "bin/gossipd")],
+    `-DDEFAULT_HOME=${JSON.stringify(installedHome)}`,
+    `-DSYSTEM_LOADER=${JSON.stringify(target === "portable" ? runtime.loader : "")}`,
+    join(checkout, "scripts/package/gossipd.c"),
+  ]);
+
   const env = { PATH: `${directory}/bin:/usr/bin:/bin` };
   await run(join(checkout, "docker/image/compile.sh"), [installedHome], { env });
   await writeShellSupport(directory, prefix, env);
+}
 
-  writeLauncher(directory, installedHome);
+/** Adds the C library, the shell and the tools, for systems that lack them. */
+async function addSystemFallbacks(
+  runtime: Runtime,
+  home: string,
+  installedHome: string,
+): Promise<void> {
+  writeScript("scripts/package/shell/sh", join(home, "libexec/sh"), installedHome);
+  writeScript("scripts/package/shell/fallbacks.sh", join(home, "lib/fallbacks.sh"), installedHome);
+  for (const tool of fallbackTools) symlinkSync("../lib/busybox", join(home, "libexec", tool));
+  copyFileSync(runtime.dash, join(home, "lib/dash"));
+  mkdirSync(join(home, "lib/gcc"));
+  for (const [path, debianPackage] of runtime.libraries) {
+    const name = basename(path);
+    copyFileSync(path, join(home, "lib", name));
+    if (debianPackage !== "libc6") symlinkSync(`../${name}`, join(home, "lib/gcc", name));
+  }
+
   const libraries = join(installedHome, "lib");
   const loader = basename(runtime.loader);
   for (const program of [join(home, "node"), join(home, "lib/dash")]) {
@@ -61,36 +91,25 @@ export async function createLayout(
   }
   // Check that the changed Node.js still runs gossipd, by starting it through the bundled loader.
   const command = [join(home, "node"), join(home, "start.cjs"), "version"];
-  await run(join(home, "lib", loader), ["--library-path", join(home, "lib"), ...command], { env });
+  await run(join(home, "lib", loader), ["--library-path", join(home, "lib"), ...command], {
+    env: {},
+  });
 }
 
 function copyRuntime(runtime: Runtime, home: string): void {
-  for (const name of ["lib", "libexec"]) mkdirSync(join(home, name));
+  mkdirSync(join(home, "lib"));
   copyFileSync(runtime.node, join(home, "node"));
   copyFileSync(runtime.tini, join(home, "tini"));
-  for (const path of [runtime.busybox, runtime.dash, ...runtime.libraries]) {
-    copyFileSync(path, join(home, "lib", basename(path)));
-  }
-  for (const tool of fallbackTools) symlinkSync("../lib/busybox", join(home, "libexec", tool));
+  copyFileSync(runtime.busybox, join(home, "lib/busybox"));
   for (const [name, text] of runtime.licences) writeFile(join(home, "licences", name), text);
   copyFileSync(join(checkout, "LICENSE"), join(home, "licences/gossipd"));
   copyFileSync(join(checkout, "dist/bundle/THIRD-PARTY.txt"), join(home, "licences/THIRD-PARTY"));
 }
 
-function writeLauncher(directory: string, home: string): void {
-  const script = readScript("docker/image/gossipd.sh", home);
-  const launcher = script.replace(/^#!.*/, () => `#!${home}/lib/busybox sh`);
-  writeFile(join(directory, "bin/gossipd"), launcher, 0o755);
-}
-
 function writeScript(source: string, destination: string, home: string): void {
-  const script = readScript(source, home);
+  const original = readFileSync(join(checkout, source), "utf8");
+  const script = original.replaceAll("/usr/local/lib/gossipd", () => home);
   writeFile(destination, script, script.startsWith("#!") ? 0o755 : 0o644);
-}
-
-function readScript(source: string, home: string): string {
-  const script = readFileSync(join(checkout, source), "utf8");
-  return script.replaceAll("/usr/local/lib/gossipd", () => home);
 }
 
 /** Writes the man page and the completions to where man and each shell look under `prefix`. */

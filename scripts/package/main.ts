@@ -13,6 +13,7 @@ import { basename, join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { buildArchive } from "./archive.js";
 import { buildDeb } from "./deb.js";
+import { getEndOfLifeWarning } from "./end-of-life.js";
 import { formatChecksums } from "./files.js";
 import { checkout } from "./npm-package.js";
 import { PackagingError } from "./programs.js";
@@ -48,6 +49,8 @@ async function main(): Promise<void> {
   process.on("exit", () => rmSync(work, { recursive: true, force: true, maxRetries: 5 }));
   for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(1));
   const runtime = await collectRuntime(resolveArgument(values.node), join(work, "runtime"));
+  const warning = getEndOfLifeWarning(runtime.nodeVersion, new Date());
+  if (warning !== undefined) process.stderr.write(`package: warning: ${warning}\n`);
   const files = await Promise.all(selected.map(([, build]) => build(runtime, work)));
   publish(files, resolveArgument(values.out));
 }

@@ -18,7 +18,7 @@ export const manifest = readJson<Manifest>("package.json");
 
 /** Files of dependencies that are not used at run time. Manifests and licences are kept. */
 const unusedFiles =
-  /(^|\/)(test|docs|examples?|benchmarks?|\.github)$|\.(map|[cm]?ts)$|(^|\/)(?!licen[cs]e|notice)[^/]*\.md$|\.(min|umd|browser)\.m?js$/i;
+  /(^|\/)(test|docs|examples?|benchmarks?|\.git\w+|\.npmignore|index\.html)$|\.(map|[cm]?ts)$|(^|\/)(?!licen[cs]e|notice)[^/]*\.md$|\.(min|umd|browser)\.m?js$/i;
 
 /**
  * Copies the package to `home`/node_modules/gossipd, and its dependencies next to it as npm would,

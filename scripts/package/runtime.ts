@@ -8,13 +8,15 @@ export interface Runtime {
   /** Debian's name for the architecture, such as `amd64`. */
   readonly architecture: string;
   readonly node: string;
+  readonly nodeVersion: string;
   readonly dash: string;
   /** Statically linked, like `tini`. */
   readonly busybox: string;
   readonly tini: string;
   /** The dynamic loader, which is also one of `libraries`. */
   readonly loader: string;
-  readonly libraries: readonly string[];
+  /** The Debian package of each shared library, by path. */
+  readonly libraries: ReadonlyMap<string, string>;
   /** Licence texts by file name. */
   readonly licences: ReadonlyMap<string, string>;
   /** A build tool, which is not shipped. */
@@ -43,8 +45,9 @@ export async function collectRuntime(nodePath: string, directory: string): Promi
   await checkBuildTools();
   await checkNode(nodePath);
   const original = realpathSync(nodePath);
-  const libraries = await listLibraries(original);
-  const systemPackages = [...new Set(libraries.map((path) => findLibraryPackage(path, nodePath)))];
+  const paths = await listLibraries(original);
+  const libraries = new Map(paths.map((path) => [path, findLibraryPackage(path, nodePath)]));
+  const systemPackages = [...new Set(libraries.values())];
   const licences = new Map([["node", readNodeLicence(original)]]);
 
   mkdirSync(directory, { recursive: true });
@@ -64,6 +67,11 @@ export async function collectRuntime(nodePath: string, directory: string): Promi
     const [name = ""] = basename(deb).split("_");
     if (name === "patchelf") continue;
     sources += await run("dpkg-deb", ["--show", `--showformat=${sourceFormat}`, deb]);
+    // Built-Using names the libraries that are linked statically.
+    const builtUsing = await run("dpkg-deb", ["--field", deb, "Built-Using"]);
+    for (const [, source, version] of builtUsing.matchAll(/(\S+) \(= (\S+)\)/g)) {
+      sources += `  linked with ${source} (source package ${source} ${version})\n`;
+    }
     licences.set(name, readCopyright(directory, name));
   }
   for (const name of commonLicences) {
@@ -75,6 +83,7 @@ export async function collectRuntime(nodePath: string, directory: string): Promi
   return {
     architecture,
     node,
+    nodeVersion: (await run(node, ["--print", "process.versions.node"])).trim(),
     dash: findProgram("dash"),
     busybox: findProgram("busybox"),
     tini: findProgram("tini-static"),
@@ -89,8 +98,9 @@ async function checkBuildTools(): Promise<void> {
   if ((await optional(run("apt-get", ["--version"]))) === undefined) {
     throw new PackagingError("apt-get was not found; the packages must be built on Debian");
   }
-  if ((await optional(run("strip", ["--version"]))) === undefined) {
-    throw new PackagingError('strip was not found; run "apt-get install binutils"');
+  // gcc depends on binutils, and prints the name unchanged if it does not find the file.
+  if (!(await optional(run("gcc", ["-print-file-name=libc.a"])))?.startsWith("/")) {
+    throw new PackagingError('gcc or libc.a was not found; run "apt-get install gcc libc6-dev"');
   }
 }
 
@@ -155,7 +165,10 @@ function describeSources(packages: string): string {
   const system = /^PRETTY_NAME="(.*)"/m.exec(readFileSync("/etc/os-release", "utf8"))?.[1];
   return `tini and the programs and libraries in lib/ are from these packages of ${system}.
 Only the loader and library paths of dash and Node.js were changed, and Node.js was stripped.
-To download the source code of a package, run "apt-get source NAME=VERSION" on that system.
+bin/gossipd is scripts/package/gossipd.c from the source code of gossipd, linked with libc6.
+
+The source code of these packages is published with each release of gossipd, in the same place as
+the archive, as gossipd-VERSION-linux-ARCH-sources.tar.
 
 ${packages}`;
 }

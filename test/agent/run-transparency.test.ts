@@ -14,20 +14,34 @@ function runArguments(...app: string[]): string[] {
 }
 
 /** Creates the launcher of the npm package or the image in `directory`, and returns its path. */
-function installLauncher(kind: "npm" | "image", directory: string): string {
-  const launcher = join(directory, "gossipd");
+function installLauncher(kind: "npm" | "image", directory: string, name = "gossipd"): string {
+  const launcher = join(directory, name);
   if (kind === "npm") {
     symlinkSync(gossipdBin, launcher);
     return launcher;
   }
+  // The script replaces bin/gossipd, which needs a compiler. test/peers/package.test.ts runs the real one.
   const script = readFileSync(join(packageRoot, "docker/image/gossipd.sh"), "utf8");
-  writeFileSync(launcher, script.replace("/usr/local/lib/gossipd", directory), { mode: 0o755 });
+  writeFileSync(launcher, `#!/bin/sh\nset -- "$0" "" "$@"\n${script}`, { mode: 0o755 });
   symlinkSync(process.execPath, join(directory, "node"));
   symlinkSync(gossipdBin, join(directory, "start.cjs"));
   return launcher;
 }
 
 describe.for(["npm", "image"] as const)("the %s launcher", (kind) => {
+  test.for(["gossipd", "serf"])(
+    "names the process %s and keeps its arguments visible",
+    (name, { directory }) => {
+      const args = runArguments("sh", "-c", "cat /proc/$PPID/comm /proc/$PPID/cmdline");
+      const launcher = installLauncher(kind, directory, name);
+      const { stdout } = spawnSync(launcher, args, { env: { PATH }, encoding: "utf8" });
+      expect(stdout.split("\n")).toEqual([
+        name,
+        expect.stringContaining([launcher, ...args].join("\0")),
+      ]);
+    },
+  );
+
   test("passes the environment to the application unchanged and preloads nothing into the agent", ({
     directory,
   }) => {

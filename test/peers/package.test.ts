@@ -1,27 +1,34 @@
 import { execFileSync, spawnSync } from "node:child_process";
+import { createSocket } from "node:dgram";
+import { once } from "node:events";
 import {
   chmodSync,
   mkdirSync,
   mkdtempSync,
   readdirSync,
   readFileSync,
+  renameSync,
   rmSync,
   statSync,
+  symlinkSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { packageRoot } from "#harness/agent-process.js";
 import { freshIp } from "#harness/loopback.js";
 import manifest from "../../package.json" with { type: "json" };
-import { missingNamespaces, missingPrograms } from "../support/programs.js";
+import { findProgram, missingNamespaces, missingPrograms } from "../support/programs.js";
 import { gossipd, home, Root } from "./package/root.js";
 
 const canRun =
-  missingPrograms("apt-get", "dpkg", "strip", "unshare").length === 0 &&
+  missingPrograms("apt-get", "dpkg", "gcc", "setcap", "unshare").length === 0 &&
   missingNamespaces() === undefined;
 
 const packager = join(packageRoot, "dist/package/main.js");
+
+/** Only an official build can be bundled. .ci/common.sh names one if the tests run on another build. */
+const node = process.env.TEST_PACKAGE_NODE ?? process.execPath;
 
 describe.runIf(canRun)("npm run package", () => {
   let work: string;
@@ -38,7 +45,7 @@ describe.runIf(canRun)("npm run package", () => {
     release = join(work, "release");
     // The packages must be usable by everyone, whatever the umask of the user who builds them.
     const command = ["-c", 'umask 077 && exec "$@"', "sh", process.execPath, packager];
-    execFileSync("sh", [...command, "--out", release]);
+    execFileSync("sh", [...command, "--node", node, "--out", release]);
     unpacked = join(work, "unpacked");
     mkdirSync(join(unpacked, "usr/local"), { recursive: true });
     execFileSync("tar", ["-C", join(unpacked, "usr/local"), "-xzf", findPackage(".tar.gz")]);
@@ -102,6 +109,125 @@ describe.runIf(canRun)("npm run package", () => {
       const { stdout, stderr } = root.run([gossipd, "members", `-rpc-addr=${seed}:7373`]);
       expect(stdout).toMatch(/^one .* alive *\ntwo .* alive *\n$/);
       expect(stderr).toBe("");
+    });
+
+    /** Runs an agent through `command`, and returns its /proc/PID/`file`. */
+    function readAgentProcFile(root: Root, command: string, file: string, env = {}): string {
+      root.addShell(busybox);
+      const application = ["/bin/sh", "-c", `cat /proc/$PPID/${file}`];
+      const args = [command, "run", ...agentFlags(), "--", ...application];
+      return root.run(args, { env, isContainer: true }).stdout;
+    }
+
+    test.for([
+      { system: "all libraries", missing: "none", bundled: [] },
+      { system: "no C++ library", missing: "libstdc++*", bundled: ["libstdc++"] },
+      { system: "an incomplete C library", missing: "libm.so*", bundled: ["libc", "libstdc++"] },
+      { system: "no loader", missing: "ld-*", bundled: ["libc", "libstdc++"] },
+    ])(
+      "runs in another directory with the bundled $bundled if the system has $system",
+      ({ bundled, missing }) => {
+        const root = new Root(work, unpacked);
+        renameSync(root.path("/usr/local"), root.path("/my tools"));
+        root.addLibrariesOf(node);
+        execFileSync("find", [
+          root.directory,
+          "-name",
+          missing,
+          "!",
+          "-path",
+          "*/my tools/*",
+          "-delete",
+        ]);
+        root.write("/app/libc.so.6", "This library belongs to the application.");
+        const maps = readAgentProcFile(root, "/my tools/bin/gossipd", "maps", {
+          LD_LIBRARY_PATH: "/app",
+        });
+        expect(maps).toContain("/my tools/lib/gossipd/node");
+        expect(
+          ["libc", "libstdc++"].filter((name) => maps.includes(`gossipd/lib/${name}.so`)),
+        ).toEqual(bundled);
+      },
+    );
+
+    test("does not use a system library that lacks a symbol version", () => {
+      const root = new Root(work, unpacked);
+      root.addLibrariesOf(node);
+      const libc = String(
+        execFileSync("find", ["lib", "-name", "libc.so.6"], { cwd: root.directory }),
+      ).trim();
+      const older = readFileSync(root.path(libc), "latin1").replaceAll("GLIBC_2.28", "GLIBC_0.00");
+      root.write(libc, Buffer.from(older, "latin1"));
+      expect(readAgentProcFile(root, gossipd, "maps")).toContain(`${home}/lib/libc.so`);
+    });
+
+    test.for(["link", "copy"])("names the process after a %s of the command", (kind) => {
+      const root = new Root(work, unpacked);
+      if (kind === "link") symlinkSync(gossipd, root.path("/serf"));
+      else root.write("/serf", readFileSync(root.path(gossipd)));
+      expect(readAgentProcFile(root, "/serf", "comm")).toBe("serf\n");
+    });
+
+    test("executes Node.js without a loader if it has file capabilities", () => {
+      const root = new Root(work, unpacked);
+      // The file is a hard link that the other tests share.
+      rmSync(root.path(`${home}/node`));
+      root.write(`${home}/node`, readFileSync(join(unpacked, home, "node")));
+      execFileSync(findProgram("setcap") ?? "setcap", [
+        "cap_net_bind_service=+ep",
+        root.path(`${home}/node`),
+      ]);
+      expect(readAgentProcFile(root, gossipd, "cmdline").split("\0")[0]).toBe(`${home}/node`);
+    });
+
+    test("starts its lookup process in another directory if the name server does not respond", async () => {
+      const root = new Root(work, unpacked);
+      renameSync(root.path("/usr/local"), root.path("/opt"));
+      const ip = freshIp();
+      const silent = createSocket("udp4").bind(53, ip);
+      onTestFinished(() => void silent.close());
+      await once(silent, "listening");
+      root.write("/etc/resolv.conf", `nameserver ${ip}\n`);
+      root.write("/etc/nsswitch.conf", "hosts: files\n");
+      root.write("/etc/hosts", `${ip} self\n`);
+      root.addShell(busybox);
+      const flags = ["-profile=local", "-bind=self", `-rpc-addr=${ip}:7373`];
+      const command = ["/opt/bin/gossipd", "run", ...flags, "--", "/opt/bin/gossipd", "members"];
+      expect(root.run(command, { isContainer: true }).stdout).toContain(`${ip}:7946`);
+    });
+
+    test("joins a dnssrv+ seed on the port of its SRV record", async () => {
+      const root = new Root(work, unpacked);
+      const ip = freshIp();
+      root.write("/etc/resolv.conf", `nameserver ${ip}\n`);
+      const seedFlags = [
+        `-bind=${ip}:7000`,
+        `-dns-addr=${ip}:53`,
+        "-tag=role=serf",
+        "-tag=port=7000",
+      ];
+      const seed = root.start([
+        gossipd,
+        "agent",
+        "-node=one",
+        `-rpc-addr=${ip}:7373`,
+        ...seedFlags,
+      ]);
+      root.start([
+        gossipd,
+        "agent",
+        "-node=two",
+        ...agentFlags(),
+        "-retry-join=dnssrv+_serf._tcp.gossipd",
+      ]);
+      await expect.poll(seed.output).toContain("EventMemberJoin: two");
+    });
+
+    test("says what is missing if only the command is installed", () => {
+      const root = new Root(work);
+      root.write(gossipd, readFileSync(join(unpacked, gossipd)));
+      const stderr = expect.stringContaining("needs lib/gossipd from the same archive");
+      expect(root.run([gossipd, "version"])).toMatchObject({ status: 127, stderr });
     });
 
     test("adds one program to the PATH, and includes the licences and sample files", () => {
@@ -218,12 +344,17 @@ describe.runIf(canRun)("npm run package", () => {
     for (const program of ["systemctl", "deb-systemd-invoke"]) {
       root.write(`/bin/${program}`, '#!/bin/sh\necho "$*" >>/calls\n');
     }
+    root.addLibrariesOf(node);
     root.write("/var/lib/dpkg/status", "");
+    const control = String(execFileSync("dpkg-deb", ["--field", findPackage(".deb")]));
+    expect(control).toMatch(/^Depends: .*libc6 \(>= 2\.\d+\).*libstdc\+\+6/m);
+    expect(control).toMatch(/^Maintainer: .+ <.+@.+>$/m);
     mkdirSync(root.path("/run/systemd/system"), { recursive: true });
     /** Returns what the maintainer scripts, which dpkg runs inside the root, asked of systemd. */
     const dpkg = (...args: string[]): string => {
       root.write("/calls", "");
-      const options = [`--root=${root.directory}`, `--log=${root.path("/log")}`];
+      // The libraries are in the root, but not in its package database.
+      const options = ["--force-depends", `--root=${root.directory}`, `--log=${root.path("/log")}`];
       const env = { PATH: "/usr/sbin:/usr/bin:/sbin:/bin" };
       const output = execFileSync("dpkg", [...options, ...args], {
         env,
@@ -236,11 +367,13 @@ describe.runIf(canRun)("npm run package", () => {
     expect(dpkg("--install", findPackage(".deb"))).toBe("--system daemon-reload\n");
     expect(dpkg("--verify", "gossipd")).toBe("");
     expect(root.has("/usr/local")).toBe(false);
+    expect(readdirSync(root.path("/usr/lib/gossipd/lib"))).toEqual(["busybox"]);
     expect(root.run(["/usr/bin/gossipd", "version"]).stdout).toContain(`${manifest.version}\n`);
     expect(root.read("/usr/lib/systemd/system/gossipd.service")).toMatch(
       /^ExecStart=(\/usr\/bin\/)?gossipd agent$/m,
     );
     const shared = [
+      "doc/gossipd/changelog.gz",
       "doc/gossipd/copyright",
       "man/man1/gossipd.1.gz",
       "bash-completion/completions/gossipd",

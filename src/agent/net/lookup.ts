@@ -9,7 +9,7 @@ import { createDeferred } from "../../base/deferred.js";
 import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import { getErrnoCode } from "../../base/system-errors.js";
 import { type Bytes, type Millis, maxTimerDelay } from "../../base/units.js";
-import { hideSystemPreload } from "../../system/private-runtime.js";
+import { getNodeCommand, hideSystemPreload, nodePath } from "../../system/private-runtime.js";
 import { readTextAnyEncoding } from "../../system/read-text.js";
 import { expandSearchDomains } from "./search-domains.js";
 
@@ -26,7 +26,7 @@ const nameServerTimeout: Millis = 300;
  * A pending lookup does not keep the process alive. See {@link keepProcessAliveUntil}.
  */
 export async function lookupHost(host: string): Promise<readonly Bytes[]> {
-  const inProcess = !isNodeBinary(process.execPath) || (await isNameServerResponsive(host));
+  const inProcess = !isNodeBinary(nodePath) || (await isNameServerResponsive(host));
   const { addresses, code } = await (inProcess
     ? lookupInProcess(host)
     : lookupProcess.lookup(host));
@@ -177,7 +177,8 @@ export class DnsLookupSubprocess {
   }
 
   #start(): ChildProcess {
-    const child = spawn(process.execPath, ["-e", childSource], {
+    const [program, ...args] = getNodeCommand("-e", childSource);
+    const child = spawn(program, args, {
       // Clear NODE_OPTIONS, which may preload modules meant for the main program.
       env: { ...hideSystemPreload(process.env), NODE_OPTIONS: "" },
       stdio: ["ignore", "ignore", "ignore", "ipc"],

@@ -6,6 +6,7 @@ import type { StructuredLogger } from "../../base/log.js";
 import { type BackoffRange, computeBackoff } from "../../base/time/backoff.js";
 import { type Instant, type Millis, minutes, seconds } from "../../base/units.js";
 import { UntrustedMemberListError } from "../../lb/member-list-trust.js";
+import { getNodeCommand } from "../../system/private-runtime.js";
 import type { Environment } from "../../system/process-group.js";
 import { writeAndRename } from "../../system/replace-file.js";
 import { hideNodeOptions } from "../launcher-environment.js";
@@ -46,7 +47,8 @@ export function isRetryProcess(env: Environment): boolean {
 /** Runs the current command again in the background. */
 export function spawnRetryProcess(stateDir: string, env: Environment, log: StructuredLogger): void {
   const warn = (error: unknown) => log.warn({ error }, "failed to start the background sync");
-  const child = spawn(process.execPath, [...process.execArgv, ...process.argv.slice(1)], {
+  const [program, ...args] = getNodeCommand(...process.execArgv, ...process.argv.slice(1));
+  const child = spawn(program, args, {
     env: { ...hideNodeOptions(env), [retryVariable]: "1" },
     detached: true,
     stdio: "ignore",

@@ -7,8 +7,9 @@ import {
   readListeningSockets,
   tryListen,
 } from "../../system/listening-sockets.js";
+import { nodePath } from "../../system/private-runtime.js";
 import type { Finding } from "../finding.js";
-import { FindingCollector } from "../finding.js";
+import { FindingCollector, quotePath } from "../finding.js";
 
 export interface HostPort {
   readonly host: string;
@@ -68,7 +69,7 @@ async function reportListenError(
         cause: "ports below 1024 require root or CAP_NET_BIND_SERVICE",
         remedy:
           `use ${flag} ${formatHostPort(host, port + 7_000)}, or run: setcap cap_net_bind_service=+ep ` +
-          "$(readlink -f $(command -v node))",
+          quotePath(nodePath),
       });
     default:
       return findings.fail(`cannot bind ${protocol} port ${port}: ${code}`);

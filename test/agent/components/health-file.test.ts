@@ -26,7 +26,7 @@ function setUpHealthFile(overrides: Partial<AgentHealthInput> = {}) {
   onTestFinished(() => file.stop());
   file.listen();
   const run = (...args: readonly string[]) => {
-    const { status, stdout } = spawnSync("sh", [launcher, ...args], {
+    const { status, stdout } = spawnSync("sh", [launcher, "gossipd", "", ...args], {
       env: { SERF_RPC_ADDR: address },
       encoding: "utf8",
     });

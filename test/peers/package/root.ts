@@ -52,6 +52,12 @@ export class Root {
     execFileSync("mknod", ["-m", "666", this.path("/dev/null"), "c", "1", "3"]);
   }
 
+  /** Copies this machine's loader and the libraries that `program` needs. */
+  addLibrariesOf(program: string): void {
+    const paths = execFileSync("ldd", [program], { encoding: "utf8" }).match(/\/\S+(?= \(0x)/g);
+    for (const path of paths ?? []) this.write(path, readFileSync(path));
+  }
+
   run(command: readonly string[], options: CommandOptions = {}): SpawnSyncReturns<string> {
     const { args, env, program } = this.#wrap(command, options);
     return spawnSync(program, args, { env, encoding: "utf8", timeout: 120_000, killSignal: 9 });

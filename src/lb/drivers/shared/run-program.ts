@@ -5,6 +5,7 @@ import { formatDuration } from "../../../base/time/duration.js";
 import type { Bytes, Millis } from "../../../base/units.js";
 import { OutputTailBuffer } from "../../../system/output-tail.js";
 import { defaultSearchPath, findInPath } from "../../../system/paths.js";
+import { getNodeCommand } from "../../../system/private-runtime.js";
 import type { Environment } from "../../../system/process-group.js";
 import { Subprocess, type SubprocessExit } from "../../../system/subprocess.js";
 import { raceTimeout } from "../../../system/timers.js";
@@ -102,7 +103,7 @@ export async function runProgram(
     return finish({ status: null, signal: null, spawnError });
   }
   const stdin = user && Buffer.from(JSON.stringify({ ...launch, argv, user }));
-  const child = new Subprocess(stdin ? [process.execPath, "-e", switchUserScript] : argv, {
+  const child = new Subprocess(stdin ? getNodeCommand("-e", switchUserScript) : argv, {
     ...(stdin ? { cwd: "/", env: {}, stdin } : launch),
     onOutput: onStdout ?? ((chunk) => output.write(chunk)),
     onStderr: (chunk) => output.write(chunk),
