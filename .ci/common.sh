@@ -9,6 +9,11 @@ if [ "$(id -u)" != 0 ]; then
   exit 2
 fi
 
+# The stages run on the version of Node.js that releases bundle.
+shipped_node=$(sed -n 's/^FROM node:\([0-9]*\)-.*/\1/p' docker/Dockerfile)
+# conda-forge's build needs shared libraries that cannot be bundled, so packages get the machine's own.
+export TEST_PACKAGE_NODE=${TEST_PACKAGE_NODE:-$(node -p process.execPath)}
+
 reports=$(mktemp -d)
 stage_results=()
 failed_stages=0
@@ -33,7 +38,34 @@ apt_install() {
 # Installs the programs that the gate's tests run.
 install_gate_packages() {
   apt_install serf haproxy nginx-light libnginx-mod-stream openssl shellcheck socat busybox \
-    procps iproute2 curl bsdutils man-db systemd binutils
+    procps iproute2 curl bsdutils man-db systemd gcc libc6-dev libcap2-bin
+  is_current_node "$shipped_node" || install_node "$shipped_node"
+}
+
+# conda_install PREFIX SPEC...: installs programs from conda-forge in PREFIX/bin.
+conda_install() {
+  if ! command -v micromamba >/dev/null; then
+    echo "$0: micromamba is needed to install ${*:2}; install it, or put the programs in $1/bin" >&2
+    return 1
+  fi
+  micromamba create -y -q -p "$1" -c conda-forge "${@:2}"
+}
+
+is_current_node() { [[ $(node --version) == "v$1".* ]]; }
+
+# install_node VERSION: installs that Node.js in /opt/gossipd-node-VERSION.
+install_node() {
+  local prefix=/opt/gossipd-node-$1
+  [ -x "$prefix/bin/node" ] || conda_install "$prefix" "nodejs=$1"
+  # The other programs in bin, such as openssl, must not replace those of the system.
+  mkdir -p "$prefix/path"
+  ln -sf ../bin/node "$prefix/path/node"
+}
+
+use_node() {
+  is_current_node "$1" || PATH=/opt/gossipd-node-$1/path:$PATH
+  echo "Node.js $(node --version)"
+  is_current_node "$1"
 }
 
 # with_report NAME COMMAND...: runs a Vitest command so that its tests count in the summary.
@@ -66,11 +98,11 @@ run_stage() {
 
 # Installs the packages and builds. No other stage can run if either fails.
 prepare() {
-  local stage
-  for stage in packages build; do
-    run_stage "$stage"
-    ((failed_stages == 0)) || exit 1
-  done
+  run_stage packages
+  ((failed_stages == 0)) || exit 1
+  use_node "$shipped_node"
+  run_stage build
+  ((failed_stages == 0)) || exit 1
 }
 
 print_summary() {

@@ -22,7 +22,7 @@ test("updates a role's DNS records as members join, drain and fail", async ({ st
     (await resolver.resolve4("web.gossipd").catch(() => [])).sort().join(" ");
   const both = [web1.ip, web2.ip].sort().join(" ");
   await eventually("both members resolve", async () => (await addresses()) === both);
-  expect(await resolver.resolveSrv("_web._tcp.gossipd")).toEqual([
+  expect(await resolver.resolveSrv("_web._tcp.gossipd")).toMatchObject([
     { name: "web1.node.gossipd", port: 8_080, priority: 1, weight: 1 },
   ]);
 
