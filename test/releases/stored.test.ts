@@ -27,9 +27,11 @@ agentTest.for(readdirSync(releases))(
       ...JSON.parse(readFixture("lb/status.json")),
       stale: expect.anything(),
     });
-    // The verdicts are derived from the release's fields.
-    for (const { desired, verdict } of before.balancers.flatMap(({ pools }) => pools[0].servers))
-      expect(verdict).toBe(desired.admission === "ready" ? "serving" : "out");
+    // For a release that stored no verdicts, they are derived from its other fields.
+    if (!readFixture("lb/status.json").includes('"verdict"')) {
+      for (const { desired, verdict } of before.balancers.flatMap(({ pools }) => pools[0].servers))
+        expect(verdict).toBe(desired.admission === "ready" ? "serving" : "out");
+    }
 
     // Keep only the command balancer, because the other balancers' proxies are not running.
     const commandBalancer = balancers.find((balancer: object) => "reload" in balancer);
