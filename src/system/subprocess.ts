@@ -1,15 +1,19 @@
 import { type ChildProcess, spawn } from "node:child_process";
+import { closeSync } from "node:fs";
+import { Socket } from "node:net";
+import type { Readable, Writable } from "node:stream";
+import { createDeferred } from "../base/deferred.js";
 import type { Bytes } from "../base/units.js";
+import { createPipes } from "./anonymous-pipes.js";
 import { type Environment, signalGroup } from "./process-group.js";
 
 export interface SubprocessOptions {
   readonly env: Environment;
   readonly cwd?: string | undefined;
-  /**
-   * Data for stdin, or a file descriptor to read it from. The caller must close the descriptor.
-   * Default: no input.
-   */
-  readonly stdin?: Bytes | number;
+  /** Data for stdin. Default: no input. */
+  readonly stdin?: Bytes;
+  /** Whether to keep the input pipe open for {@link Subprocess.countUnreadInput}. */
+  readonly keepUnreadInput?: boolean;
   /** Receives the child's stdout and stderr. */
   readonly onOutput: (chunk: Bytes) => void;
   /** Receives stderr. If set, {@link onOutput} receives only stdout. */
@@ -38,55 +42,49 @@ process.on("exit", () => {
 /**
  * A child process, spawned without a shell. The child leads its own process group and session, so a
  * signal reaches all its descendants, and a Ctrl-C aimed at gossipd reaches none of them.
+ *
+ * Its standard streams are anonymous pipes. Where {@link createPipes} is not supported, they are the
+ * socket pairs of Node.js, which macOS and the BSDs can reopen through /dev/fd.
  */
 export class Subprocess {
+  readonly #exit = createDeferred<SubprocessExit>();
   /** Resolves when the process exits or fails to spawn. Never rejects. */
-  readonly exited: Promise<SubprocessExit>;
+  readonly exited: Promise<SubprocessExit> = this.#exit.promise;
   /** Like {@link exited}, but also waits until stdout and stderr are closed. */
   readonly closed: Promise<SubprocessExit>;
-  readonly #process: ChildProcess | undefined;
+  /** Undefined while the pipes are being created. */
+  #process: ChildProcess | undefined;
+  #isCancelled = false;
+  #input: Writable | null | undefined;
+  #unreadInputFd: number | undefined;
+  readonly #outputs: Readable[] = [];
 
-  constructor([program = "", ...args]: readonly string[], options: SubprocessOptions) {
-    const { cwd, env, onOutput, onStderr = onOutput, killOnExit = false, stdin } = options;
-    const input = stdin === undefined ? "ignore" : typeof stdin === "number" ? stdin : "pipe";
-    try {
-      const child: ChildProcess = spawn(program, args, {
-        cwd,
-        env,
-        stdio: [input, "pipe", "pipe"],
-        detached: true,
-      });
-      this.#process = child;
-      this.exited = waitForChild(child, "exit");
-      this.closed = waitForChild(child, "close");
-      // The pipes are missing if the process has run out of file descriptors, even where the types
-      // say otherwise.
-      child.stdout?.on("data", onOutput);
-      child.stderr?.on("data", onStderr);
-      // Ignore EPIPE: the child does not have to read its input.
-      child.stdin?.on("error", () => {});
-      child.stdin?.end(stdin);
-      if (!killOnExit) return;
-      childrenToKillOnExit.add(this);
-      void this.closed.then(() => childrenToKillOnExit.delete(this));
-    } catch (error) {
-      // spawn() throws synchronously for some errors, such as a NUL in an argument or an oversized
-      // environment.
-      this.exited = Promise.resolve({ status: null, signal: null, spawnError: error });
-      this.closed = this.exited;
-    }
+  constructor(argv: readonly string[], options: SubprocessOptions) {
+    // spawn() throws for some errors, such as a NUL in an argument, and emits others.
+    this.#spawn(argv, options).catch((error: unknown) => this.#failSpawn(error));
+    this.closed = this.#waitForClose();
+    if (options.killOnExit) childrenToKillOnExit.add(this);
   }
 
-  /** PID of the process group leader, or undefined if the spawn failed. */
+  /** PID of the process group leader, or undefined if the process has not been spawned. */
   get pid(): number | undefined {
     return this.#process?.pid;
   }
 
+  /** Whether the child's input would be cut short if gossipd exited now. */
+  get hasPendingInput(): boolean {
+    return this.#input?.destroyed === false && !this.#input.writableFinished;
+  }
+
   /**
-   * Signals the whole process group. Returns false if no process remains that gossipd is permitted
-   * to signal.
+   * Signals the whole process group, or cancels the spawn if it is still pending. Returns false if
+   * no process remains that gossipd is permitted to signal.
    */
-  signal(signal: NodeJS.Signals | 0): boolean {
+  signal(signal: "SIGTERM" | "SIGKILL" | 0): boolean {
+    if (this.#process === undefined && signal !== 0) {
+      this.#isCancelled = true;
+      this.#exit.resolve({ status: null, signal });
+    }
     return this.pid !== undefined && signalGroup(this.pid, signal);
   }
 
@@ -94,14 +92,90 @@ export class Subprocess {
    * Closes the output pipes, which a descendant that left the process group may be holding open.
    */
   closeOutput(): void {
-    this.#process?.stdout?.destroy();
-    this.#process?.stderr?.destroy();
+    for (const stream of this.#outputs) stream.destroy();
+  }
+
+  /** Lets gossipd exit while the child is running. */
+  unref(): void {
+    this.#process?.unref();
+    for (const stream of this.#outputs) (stream as Socket).unref();
+  }
+
+  /**
+   * Consumes the input that the child did not read and resolves with its size, or with undefined if
+   * that is unknown. Must be called exactly once if `keepUnreadInput` is set.
+   */
+  async countUnreadInput(): Promise<number | undefined> {
+    if (this.#unreadInputFd === undefined) return undefined;
+    let bytes = 0;
+    for await (const chunk of createReader(this.#unreadInputFd)) bytes += (chunk as Bytes).length;
+    return bytes;
+  }
+
+  async #spawn(
+    [program = "", ...args]: readonly string[],
+    { cwd, env, keepUnreadInput, onOutput, onStderr, stdin }: SubprocessOptions,
+  ): Promise<void> {
+    const pipes = await createPipes([stdin, onOutput, onStderr].filter(Boolean).length);
+    const input = stdin && pipes.pop();
+    const [output, errors] = pipes;
+    if (keepUnreadInput) this.#unreadInputFd = input?.readFd;
+    let child: ChildProcess | undefined;
+    try {
+      if (this.#isCancelled) return;
+      child = spawn(program, args, {
+        cwd,
+        env,
+        stdio: [
+          stdin === undefined ? "ignore" : (input?.readFd ?? "pipe"),
+          output?.writeFd ?? "pipe",
+          (errors ?? output)?.writeFd ?? "pipe",
+        ],
+        detached: true,
+      });
+      child.once("error", (error) => this.#failSpawn(error));
+      child.once("exit", (status, signal) => this.#exit.resolve({ status, signal }));
+      this.#process = child;
+    } finally {
+      // If there is no child, this closes its ends for good, and the streams then close ours.
+      for (const { writeFd } of pipes) closeSync(writeFd);
+      if (input && !keepUnreadInput) closeSync(input.readFd);
+      this.#write(input ? createWriter(input.writeFd) : child?.stdin, stdin);
+      this.#read(output ? createReader(output.readFd) : child?.stdout, onOutput);
+      this.#read(errors ? createReader(errors.readFd) : child?.stderr, onStderr ?? onOutput);
+    }
+  }
+
+  #write(stream: Writable | null | undefined, data: Bytes | undefined): void {
+    this.#input = stream;
+    // Ignore EPIPE: the child does not have to read its input.
+    stream?.on("error", () => {}).end(data);
+  }
+
+  #read(stream: Readable | null | undefined, onData: (chunk: Bytes) => void): void {
+    if (stream) this.#outputs.push(stream.on("data", onData));
+  }
+
+  #failSpawn(spawnError: unknown): void {
+    this.#exit.resolve({ status: null, signal: null, spawnError });
+  }
+
+  async #waitForClose(): Promise<SubprocessExit> {
+    const exit = await this.exited;
+    for (const stream of this.#outputs) {
+      if (!stream.destroyed) await new Promise((resolve) => stream.once("close", resolve));
+    }
+    // A background process may hold the input without ever reading it.
+    if (this.#unreadInputFd === undefined) this.#input?.destroy();
+    childrenToKillOnExit.delete(this);
+    return exit;
   }
 }
 
-function waitForChild(child: ChildProcess, event: "close" | "exit"): Promise<SubprocessExit> {
-  return new Promise((resolve) => {
-    child.once("error", (error) => resolve({ status: null, signal: null, spawnError: error }));
-    child.once(event, (status, signal) => resolve({ status, signal }));
-  });
+function createReader(fd: number): Socket {
+  return new Socket({ fd, readable: true, writable: false });
+}
+
+function createWriter(fd: number): Socket {
+  return new Socket({ fd, readable: false, writable: true });
 }

@@ -5,7 +5,7 @@ import { type Bytes, type Millis, seconds } from "../../base/units.js";
 import { OutputTailBuffer } from "../../system/output-tail.js";
 import { shellPath } from "../../system/private-runtime.js";
 import type { Environment } from "../../system/process-group.js";
-import { Subprocess } from "../../system/subprocess.js";
+import { Subprocess, type SubprocessOptions } from "../../system/subprocess.js";
 import { scheduleTimeout, type TimeoutScheduler } from "../../system/timers.js";
 
 /** Maximum amount of script output to retain. Only the tail is kept. */
@@ -17,14 +17,10 @@ export const slowScriptThreshold: Millis = seconds(1);
 /** Default delay between SIGTERM and SIGKILL. */
 const defaultKillGrace: Millis = seconds(5);
 
-export interface ScriptRunOptions {
+export interface ScriptRunOptions extends Pick<SubprocessOptions, "keepUnreadInput"> {
   /** A command line for /bin/sh. */
   readonly script: string;
-  /**
-   * The data to write to stdin, or a file descriptor to use as stdin. The caller must close the
-   * descriptor.
-   */
-  readonly stdin: Bytes | number;
+  readonly stdin: Bytes;
   readonly environment: Environment;
   /** The working directory. Defaults to that of the current process. */
   readonly cwd?: string;
@@ -80,12 +76,21 @@ export class ScriptRun {
   #sentSignal: "SIGTERM" | "SIGKILL" | undefined;
 
   constructor(options: ScriptRunOptions) {
-    const { cwd, environment, onTimeout, script, stdin, timeout } = options;
+    const {
+      cwd,
+      environment,
+      keepUnreadInput = false,
+      onTimeout,
+      script,
+      stdin,
+      timeout,
+    } = options;
     this.#schedule = options.schedule ?? scheduleTimeout;
     this.child = new Subprocess([shellPath, "-c", mergeStderrWrapper, script], {
       cwd,
       env: environment,
       stdin,
+      keepUnreadInput,
       onOutput: (chunk) => this.#tail.write(chunk),
     });
     this.result = this.#waitForResult();
@@ -109,6 +114,17 @@ export class ScriptRun {
       this.#signalGroup("SIGKILL");
       this.#setTimer(pipeGrace, () => this.child.closeOutput());
     });
+  }
+
+  /**
+   * Leaves the script running without a timeout, so that gossipd can exit. Returns false instead if
+   * the script is being terminated, or if it would mistake part of its input for the whole.
+   */
+  detach(): boolean {
+    if (this.#sentSignal !== undefined || this.child.hasPendingInput) return false;
+    for (const cancel of this.#timerCancels) cancel();
+    this.child.unref();
+    return true;
   }
 
   #signalGroup(signal: "SIGTERM" | "SIGKILL"): void {

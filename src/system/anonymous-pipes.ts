@@ -1,0 +1,88 @@
+/**
+ * Creates anonymous pipes, for which Node.js has no API. Its `"pipe"` option is a socket pair, and
+ * Linux cannot reopen a socket through /dev/stdin, /dev/stdout or /dev/stderr, as scripts and nginx
+ * do. A named FIFO is no substitute, because reopening it blocks once the writer has closed it.
+ *
+ * A short-lived shell creates the pipes as a pipeline, and this process opens them through /proc.
+ * That needs no native code, no writable directory and no process between gossipd and its child.
+ */
+import { type ChildProcess, spawn } from "node:child_process";
+import { closeSync, constants, existsSync, fchmodSync, openSync } from "node:fs";
+import { getErrnoCode } from "../base/system-errors.js";
+import { trySyscall } from "./paths.js";
+import { shellPath } from "./private-runtime.js";
+
+/** The two ends of a pipe. Both are close-on-exec. */
+export interface Pipe {
+  readonly readFd: number;
+  readonly writeFd: number;
+}
+
+/**
+ * Defines `hold`, a pipeline stage that prints its PID and keeps its pipe open as descriptor 5
+ * until the shell's input ends. The PID is read from /proc, which may belong to another namespace.
+ */
+const holdFunction = `exec 3<&0 4>&1
+hold() { exec 5<&0 >&4; read -r pid _ </proc/self/stat; echo "$pid"; read -r _ <&3; }`;
+
+/** Errors that mean that there is no shell, or that a sandbox denies access to its descriptors. */
+const unsupportedCodes: readonly unknown[] = ["ENOENT", "EACCES", "EPERM", "ENXIO"];
+
+/**
+ * Creates `count` pipes, which the caller must close. Resolves with none if the system does not
+ * support the method. Rejects on a temporary failure, such as a lack of file descriptors.
+ */
+export async function createPipes(count: number): Promise<Pipe[]> {
+  if (!existsSync("/proc/self/fd")) return [];
+  const script = `${holdFunction}\n:${" | hold".repeat(count)}`;
+  const shell: ChildProcess = spawn(shellPath, ["-c", script], {
+    cwd: "/",
+    env: {},
+    stdio: ["pipe", "pipe", "ignore"],
+    detached: true,
+  });
+  try {
+    return openHeldPipes(await readPids(shell, count));
+  } catch (error) {
+    if (unsupportedCodes.includes(getErrnoCode(error))) return [];
+    throw error;
+  } finally {
+    shell.stdin?.destroy();
+    shell.stdout?.destroy();
+  }
+}
+
+function readPids(shell: ChildProcess, count: number): Promise<string[]> {
+  return new Promise((resolve, reject) => {
+    let output = "";
+    shell.once("error", reject);
+    shell.once("exit", () => reject(new Error(`${shellPath} failed to create a pipe`)));
+    shell.stdout?.on("data", (chunk: Buffer) => {
+      output += chunk;
+      const pids = output.split("\n").slice(0, -1);
+      if (pids.length === count) resolve(pids);
+    });
+  });
+}
+
+/** Opens both ends of the pipe that each process holds. Leaves nothing open if it throws. */
+function openHeldPipes(pids: readonly string[]): Pipe[] {
+  const opened: number[] = [];
+  const open = (pid: string, mode: number): number => {
+    const fd = openSync(`/proc/${pid}/fd/5`, mode);
+    opened.push(fd);
+    return fd;
+  };
+  try {
+    return pids.map((pid) => {
+      const readFd = open(pid, constants.O_RDONLY);
+      // A child that switches to another user needs this to reopen the pipe. Unrelated users gain
+      // nothing, because /proc shows a descriptor only to those who may trace its process.
+      trySyscall(() => fchmodSync(readFd, 0o666));
+      return { readFd, writeFd: open(pid, constants.O_WRONLY) };
+    });
+  } catch (error) {
+    for (const fd of opened) closeSync(fd);
+    throw error;
+  }
+}
