@@ -6,12 +6,14 @@ import {
   readFileSync,
   rmSync,
   symlinkSync,
+  truncateSync,
   writeFileSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
+import { readSmallFile, snapshotDirectories } from "../../src/cli/handlers/directory-snapshot.js";
 import { readMembersFile, sampleMembers } from "../../src/cli/handlers/members-file.js";
 import {
   collectHandlerTestWarnings,
@@ -410,4 +412,34 @@ test("handlers test does not report an unreadable path mentioned in the script a
   symlinkSync(loop, loop);
   const { report } = await testScript(`cat >/dev/null # ${loop}`, { hostile: false });
   expect(report.outside).toEqual([]);
+});
+
+describe("limits on what is read", () => {
+  test("runs a script that names its standard streams and an endless device", async () => {
+    const { report } = await testScript("cut -f1 /dev/stdin >/dev/stderr; : </dev/zero");
+    expect(report.trial).toMatchObject({ output: "web1\nweb2\n", failure: null });
+  });
+
+  test("works in the root directory, and reports a write below it as unwatched", async () => {
+    const file = join(createTempDir(), "out");
+    const { report } = await testScript(`sleep 0.05; cut -f1 >${file}`, { cwd: "/" });
+    expect(report).toMatchObject({ trial: { failure: null }, files: [], outside: [file] });
+  });
+
+  test.runIf(process.platform === "linux")("reads nothing from procfs", () => {
+    expect(readSmallFile("/proc/self/status", 1_000_000)).toHaveLength(0);
+    expect(snapshotDirectories(["/proc/sys"]).size).toBe(0);
+  });
+
+  test("keeps the content of the smallest files, up to 32 MiB", () => {
+    const dir = createTempDir();
+    for (let index = 0; index < 40; index++) {
+      writeFileSync(join(dir, `${index}`), "");
+      truncateSync(join(dir, `${index}`), 1_048_576);
+    }
+    writeFileSync(join(dir, "proxy.cfg"), "server");
+    const snapshot = snapshotDirectories([dir]);
+    expect([...snapshot.values()].filter(({ content }) => content)).toHaveLength(32);
+    expect(String(snapshot.get(join(dir, "proxy.cfg")).content)).toBe("server");
+  });
 });

@@ -12,9 +12,9 @@ import {
 import { dirname, join } from "node:path";
 import { isExecutable, trySyscall } from "../../system/paths.js";
 import {
+  isWatchedSubdirectory,
   maxComparedFileBytes,
   maxWatchedFiles,
-  unwatchedDirectoryNames,
 } from "./directory-snapshot.js";
 
 /**
@@ -40,7 +40,7 @@ function copyEntries(source: string, copy: string, excluded: string): void {
   for (const name of readdirSync(source)) {
     const [from, to] = [join(source, name), join(copy, name)];
     if (from === excluded) continue;
-    if (trySyscall(() => copyEntry(from, to, name, excluded)) === true) continue;
+    if (trySyscall(() => copyEntry(from, to, excluded)) === true) continue;
     rmSync(to, { recursive: true, force: true });
     symlinkSync(from, to);
   }
@@ -50,7 +50,7 @@ function copyEntries(source: string, copy: string, excluded: string): void {
  * Copies one directory entry. Returns false if it cannot be copied, in which case the caller
  * creates a symbolic link to it.
  */
-function copyEntry(from: string, to: string, name: string, excluded: string): boolean {
+function copyEntry(from: string, to: string, excluded: string): boolean {
   const stats = lstatSync(from, { throwIfNoEntry: false });
   // Another program may have removed the entry since it was listed.
   if (stats === undefined) return true;
@@ -58,7 +58,7 @@ function copyEntry(from: string, to: string, name: string, excluded: string): bo
     symlinkSync(readlinkSync(from), to);
     return true;
   }
-  if (stats.isDirectory() && !unwatchedDirectoryNames.has(name)) {
+  if (stats.isDirectory() && isWatchedSubdirectory(from)) {
     mkdirSync(to);
     copyEntries(from, to, excluded);
     return true;

@@ -1,8 +1,9 @@
 import { isUtf8 } from "node:buffer";
-import { lstatSync, readdirSync, readFileSync, type Stats } from "node:fs";
-import { join } from "node:path";
+import { lstatSync, readdirSync, type Stats, statfsSync, statSync } from "node:fs";
+import { basename, dirname, join } from "node:path";
 import { OperatorError } from "../../base/errors.js";
 import { getErrnoCode } from "../../base/system-errors.js";
+import { readFileHead } from "../../doctor/host/paths.js";
 import { trySyscall } from "../../system/paths.js";
 
 /** Maximum number of files in a watched directory. */
@@ -14,8 +15,14 @@ export const maxWatchedFiles = 5_000;
  */
 export const maxComparedFileBytes = 1_048_576;
 
+/** Maximum total size of the content that a snapshot holds for one directory. */
+const maxSnapshotBytes = 32 * 1_048_576;
+
 /** Directories that are not watched because they hold no configuration. */
-export const unwatchedDirectoryNames: ReadonlySet<string> = new Set([".git", "node_modules"]);
+const unwatchedDirectoryNames: ReadonlySet<string> = new Set([".git", "node_modules"]);
+
+/** The statfs types of procfs and sysfs, whose files can be endless or block when read. */
+const kernelFileSystems: ReadonlySet<unknown> = new Set([0x9fa0, 0x62656572]);
 
 interface FileState extends Pick<Stats, "size" | "mtimeMs" | "mode"> {
   /** The file's content, or undefined if the file is too large or unreadable. */
@@ -63,12 +70,7 @@ export function snapshotDirectories(
         `${directory}: too many files to watch (limit ${maxWatchedFiles}); use a smaller directory`,
       );
     }
-    for (const [index, path] of paths.entries()) {
-      // Other programs can add files during the test. Files beyond the limit are recorded without
-      // their content, to bound memory use.
-      const state = readFileState(path, index < maxWatchedFiles);
-      if (state !== undefined) files.set(path, state);
-    }
+    for (const [path, state] of readFileStates(paths)) files.set(path, state);
   }
   return files;
 }
@@ -82,12 +84,32 @@ export function diffDirectorySnapshots(
   return paths.flatMap((path) => diffFile(path, before.get(path), after.get(path)) ?? []);
 }
 
+/**
+ * Whether a directory is watched along with its parent. Those in `/`, which is the default working
+ * directory of a container, hold the whole system.
+ */
+export function isWatchedSubdirectory(path: string): boolean {
+  if (dirname(path) === "/" || unwatchedDirectoryNames.has(basename(path))) return false;
+  return !kernelFileSystems.has(trySyscall(() => statfsSync(path).type));
+}
+
+/**
+ * Reads a regular file of at most `maxBytes`, and returns undefined for anything else. Reads no more
+ * than the reported size, which is 0 for the files in /proc.
+ */
+export function readSmallFile(path: string, maxBytes: number): Buffer | undefined {
+  const stats = trySyscall(() => statSync(path));
+  if (!stats?.isFile() || stats.size > maxBytes) return undefined;
+  const content = readFileHead(path, stats.size);
+  return content.length === stats.size ? content : undefined;
+}
+
 function* walkFiles(directory: string, isRoot: boolean, excluded?: string): Generator<string> {
   try {
     for (const entry of readdirSync(directory, { withFileTypes: true })) {
       const path = join(directory, entry.name);
       if (path === excluded) continue;
-      if (entry.isDirectory() && !unwatchedDirectoryNames.has(entry.name))
+      if (entry.isDirectory() && isWatchedSubdirectory(path))
         yield* walkFiles(path, false, excluded);
       if (entry.isFile()) yield path;
     }
@@ -101,14 +123,18 @@ function* walkFiles(directory: string, isRoot: boolean, excluded?: string): Gene
   }
 }
 
-/** Returns undefined if the file has been removed since it was listed. */
-function readFileState(path: string, withContent: boolean): FileState | undefined {
-  const stats = trySyscall(() => lstatSync(path));
-  if (stats === undefined) return undefined;
-  const { mode, mtimeMs, size } = stats;
-  const shouldRead = withContent && size <= maxComparedFileBytes;
-  const content = shouldRead ? trySyscall(() => readFileSync(path)) : undefined;
-  return { mode, mtimeMs, size, content };
+/**
+ * Reads the smallest files first, so that configuration files fit into {@link maxSnapshotBytes}.
+ * Omits files that have been removed since they were listed.
+ */
+function* readFileStates(paths: readonly string[]): Generator<[string, FileState]> {
+  const files = paths.flatMap((path) => trySyscall(() => ({ path, stats: lstatSync(path) })) ?? []);
+  let remainingBytes = maxSnapshotBytes;
+  for (const { path, stats } of files.sort((a, b) => a.stats.size - b.stats.size)) {
+    const content = readSmallFile(path, Math.min(remainingBytes, maxComparedFileBytes));
+    remainingBytes -= content?.length ?? 0;
+    yield [path, { mode: stats.mode, mtimeMs: stats.mtimeMs, size: stats.size, content }];
+  }
 }
 
 function diffFile(path: string, before?: FileState, after?: FileState): ChangedFile | undefined {

@@ -69,6 +69,8 @@ export const handlerTestCommand: CliCommand = {
       );
       return 0;
     }
+    if (options.watchedDirectories.at(-1) === "/")
+      terminal.err("Subdirectories of / are not watched. Use -watch-dir to see changes in one.\n");
     const report = await runHandlerTest(options);
     const warnings = collectHandlerTestWarnings(report);
     if (format === "json") terminal.out(`${formatGoJson({ ...report, warnings })}\n`);

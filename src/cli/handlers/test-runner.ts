@@ -1,12 +1,4 @@
-import {
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  realpathSync,
-  rmSync,
-  statSync,
-  writeFileSync,
-} from "node:fs";
+import { mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { delimiter, join, relative, resolve } from "node:path";
 import type { Member } from "../../base/cluster/member.js";
@@ -26,6 +18,7 @@ import { createPrivateDirectoryCopy } from "./directory-copy.js";
 import {
   type ChangedFile,
   diffDirectorySnapshots,
+  readSmallFile,
   snapshotDirectories,
 } from "./directory-snapshot.js";
 import { runScriptUnderTest, type ScriptTestRunResult } from "./script-trial.js";
@@ -206,12 +199,7 @@ async function runHostile(
 function readScriptSources(script: string, cwd: string): string[] {
   const files = script.split(/[\s;|&()<>"'`]+/).flatMap((word) => {
     if (!word.includes("/")) return [];
-    try {
-      const path = resolve(cwd, word);
-      return statSync(path).size <= maxScriptBytes ? [readFileSync(path, "utf8")] : [];
-    } catch {
-      return [];
-    }
+    return readSmallFile(resolve(cwd, word), maxScriptBytes)?.toString("utf8") ?? [];
   });
   return [script, ...files];
 }

@@ -1,7 +1,11 @@
-import { readFileSync, statSync } from "node:fs";
-import { relative } from "node:path";
+import { statSync } from "node:fs";
+import { dirname, resolve } from "node:path";
 import { trySyscall } from "../../system/paths.js";
-import { maxComparedFileBytes } from "./directory-snapshot.js";
+import {
+  isWatchedSubdirectory,
+  maxComparedFileBytes,
+  readSmallFile,
+} from "./directory-snapshot.js";
 
 /**
  * Files outside the watched directories that the script refers to and that changed while it ran.
@@ -57,7 +61,10 @@ export function findUnwatchedFileChanges(search: UnwatchedFileSearchOptions): Un
 
 function isOutside(path: string, watched: readonly string[]): boolean {
   if (/^\/(proc|dev|sys)(\/|$)/.test(path)) return false;
-  return watched.every((directory) => relative(directory, path).startsWith(".."));
+  let directory = dirname(resolve(path));
+  while (!watched.includes(directory) && isWatchedSubdirectory(directory))
+    directory = dirname(directory);
+  return !watched.includes(directory);
 }
 
 function isModifiedSince(path: string, since: number): boolean {
@@ -66,8 +73,5 @@ function isModifiedSince(path: string, since: number): boolean {
 }
 
 function fileContains(path: string, marker: string): boolean {
-  const hasMarker = trySyscall(
-    () => statSync(path).size <= maxComparedFileBytes && readFileSync(path).includes(marker),
-  );
-  return hasMarker === true;
+  return readSmallFile(path, maxComparedFileBytes)?.includes(marker) === true;
 }
