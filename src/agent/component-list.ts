@@ -44,6 +44,9 @@ export function createAgentComponents(
     return { name, state: tags.get(stateTagName) ?? "", self: selfStatus.info() };
   });
   return [
+    // Closed last, because that completes a `leave` request, after which a new agent must be able
+    // to use the ports and files.
+    { stop: () => rpc.close() },
     { stop: () => metrics.close() },
     new MetricsPoller({ serf, rpc: rpc.counters, metrics }),
     { stop: () => context.snapshot?.file?.close() },

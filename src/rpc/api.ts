@@ -93,7 +93,7 @@ export interface RpcApi {
    * contacted successfully, and rejects with the individual errors if all of them failed.
    */
   join(existing: readonly string[], replay: boolean): Promise<number>;
-  /** Resolves when the leave is complete. The agent exits after the response has been flushed. */
+  /** Resolves when the leave is complete. The agent is still running at that point. */
   leave(): Promise<void>;
   forceLeave(node: string, prune: boolean): Promise<void>;
   /** Removes the tags in `remove`, then applies `set`. */

@@ -10,11 +10,8 @@ export interface RpcServerContext {
   /** Validates an auth token. Undefined if no authentication is required. */
   readonly verifyToken: ((text: string) => boolean) | undefined;
   readonly counters: RpcCounters;
-  /**
-   * Called when the agent should exit: the response to a client's `leave` has been flushed, or
-   * flushing timed out. Called once for each client that requested a leave.
-   */
-  readonly onLeft: () => void;
+  /** Stops the agent after a `leave`. Resolves when it has released its ports and files. */
+  readonly shutDown: () => Promise<void>;
 }
 
 /** Cumulative RPC server counters. */

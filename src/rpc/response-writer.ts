@@ -1,5 +1,4 @@
 import type { Socket } from "node:net";
-import type { Millis } from "../base/units.js";
 
 /** Encodes a record on demand. It is called only once the socket can accept more data. */
 export type RecordEncoder = () => Uint8Array;
@@ -41,18 +40,6 @@ export class ResponseWriter {
     if (!this.#socket.writableNeedDrain || this.#socket.destroyed) return;
     await new Promise<void>((resolve) => {
       this.#resolveReady = resolve;
-    });
-  }
-
-  /** Resolves when all written data has been flushed to the kernel, or after `timeout`. */
-  async flushed(timeout: Millis): Promise<void> {
-    if (!this.#socket.writable) return;
-    await new Promise<void>((resolve) => {
-      const timer = setTimeout(resolve, timeout);
-      this.#socket.write("", () => {
-        clearTimeout(timer);
-        resolve();
-      });
     });
   }
 

@@ -1,5 +1,7 @@
 import { createServer, type Server, type Socket } from "node:net";
+import { setImmediate } from "node:timers/promises";
 import { formatHostPort } from "../base/cluster/address.js";
+import { createDeferred } from "../base/deferred.js";
 import { getErrorMessage } from "../base/errors.js";
 import { TokenBucket } from "../base/time/token-bucket.js";
 import type { Millis } from "../base/units.js";
@@ -17,7 +19,12 @@ import { RpcSession } from "./session.js";
 const logBurst = 20;
 const logRefillInterval: Millis = 60_000;
 
-export interface RpcServerOptions extends Pick<RpcServerContext, "log" | "onLeft"> {
+export interface RpcServerOptions extends Pick<RpcServerContext, "log"> {
+  /**
+   * Called when the member has left at a client's request. It must lead to {@link RpcServer.close},
+   * which sends the response.
+   */
+  readonly onLeft: () => void;
   /** The token that clients must send. An empty string disables authentication. */
   readonly authKey: string;
   readonly limits?: Partial<RpcLimits>;
@@ -28,6 +35,7 @@ export class RpcServer {
   readonly counters: RpcCounters = { accepted: 0, refused: 0, requests: 0, droppedRecords: 0 };
   readonly #host: RpcServerContext;
   readonly #server: Server;
+  readonly #portReleased = createDeferred<void>();
   /** Holds at most `limits.connections` sessions. */
   readonly #sessions = new Map<Socket, RpcSession>();
   /**
@@ -42,7 +50,11 @@ export class RpcServer {
     const { authKey, log, onLeft } = options;
     const limits = { ...rpcLimits, ...options.limits };
     const verifyToken = createTokenVerifier(authKey);
-    this.#host = { api, log, limits, verifyToken, onLeft, counters: this.counters };
+    const shutDown = (): Promise<void> => {
+      onLeft();
+      return this.#portReleased.promise;
+    };
+    this.#host = { api, log, limits, verifyToken, shutDown, counters: this.counters };
     // A client may half-close right after its request, as node-serf's `leave` does, and still
     // expect the response.
     this.#server = createServer({ allowHalfOpen: true, ...rpcSocketOptions });
@@ -80,6 +92,9 @@ export class RpcServer {
    */
   async close(): Promise<void> {
     const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()));
+    this.#portReleased.resolve();
+    // Let the sessions respond to their `leave` requests.
+    await setImmediate();
     for (const session of this.#sessions.values()) session.finish();
     await closed;
   }

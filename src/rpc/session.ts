@@ -203,7 +203,7 @@ export class RpcSession {
     }
   }
 
-  #createHandlers({ api, verifyToken, limits, onLeft }: RpcServerContext): CommandHandlers {
+  #createHandlers({ api, verifyToken, shutDown }: RpcServerContext): CommandHandlers {
     const subscriptions = this.#subscriptions;
     const openAfterResponse = (queue: RecordQueue) => ({ after: () => queue.open() });
     const toKeyResult = (report: KeyReport) => ({ error: report.error, body: report });
@@ -226,7 +226,7 @@ export class RpcSession {
       join: async ({ existing, replay }) => ({ body: await api.join(existing, replay) }),
       leave: async () => {
         await api.leave();
-        return { after: () => void this.#writer.flushed(limits.flushTimeout).then(onLeft) };
+        await shutDown();
       },
       "force-leave": ({ node, prune }) => api.forceLeave(node, prune),
       event: async ({ coalesce, name, payload }) => api.userEvent(name, payload, coalesce),

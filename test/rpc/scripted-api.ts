@@ -44,8 +44,8 @@ export class ScriptedApi implements RpcApi {
     error: undefined,
   };
   readonly coordinates = new Map<string, RpcCoordinate>();
-  /** `leave` waits for this promise. */
-  leaveGate: Promise<void> = Promise.resolve();
+  /** `forceLeave` waits for this promise. */
+  forceLeaveGate: Promise<void> = Promise.resolve();
 
   ask(topic: string, body: object): Promise<unknown> {
     this.#recordCall("ask", topic, JSON.stringify(body));
@@ -79,11 +79,11 @@ export class ScriptedApi implements RpcApi {
 
   async leave(): Promise<void> {
     this.#recordCall("leave");
-    await this.leaveGate;
   }
 
   async forceLeave(node: string, prune: boolean): Promise<void> {
     this.#recordCall("forceLeave", node, String(prune));
+    await this.forceLeaveGate;
   }
 
   async setTags(set: ReadonlyMap<string, string>, remove: readonly string[]): Promise<void> {

@@ -178,34 +178,37 @@ test("join succeeds if any address was contacted and otherwise returns an error 
 test("serves pipelined requests sequentially", async () => {
   const fixture = await TestRpcServer.start();
   let finishLeave: () => void = () => {};
-  fixture.api.leaveGate = new Promise((resolve) => {
+  fixture.api.forceLeaveGate = new Promise((resolve) => {
     finishLeave = resolve;
   });
   const client = await (await fixture.client()).handshake();
-  client.request("leave", 2).request("force-leave", 3, { Node: "x" }).request("members", 4);
+  client.request("force-leave", 2, { Node: "x" }).request("members", 3).request("leave", 4);
   const otherClient = await (await fixture.client()).handshake();
   otherClient.request("members", 2);
   expect(await otherClient.read(2)).toEqual([ok(2), { Members: [] }]);
-  expect(fixture.api.calls).toEqual(["leave"]);
+  expect(fixture.api.calls).toEqual(["forceLeave x false"]);
   finishLeave();
-  expect(await client.read(4)).toEqual([ok(2), ok(3), ok(4), { Members: [] }]);
-  expect(fixture.api.calls).toEqual(["leave", "forceLeave x false"]);
+  expect(await client.read(4)).toEqual([ok(2), ok(3), { Members: [] }, ok(4)]);
+  expect(fixture.api.calls).toEqual(["forceLeave x false", "leave"]);
 });
 
-test("sends the leave response before calling onLeft", async () => {
+test("responds to a leave only when the server closes", async () => {
   const fixture = await TestRpcServer.start();
+  fixture.closesOnLeave = false;
   const client = await (await fixture.client()).handshake();
-  client.request("leave", 2);
+  const response = client.request("leave", 2).read(1);
   await eventually("the leave to be over", () => fixture.leaveCount === 1);
+  const roundTrip = (await fixture.client()).handshake().then(() => "pending");
+  expect(await Promise.race([response, roundTrip])).toBe("pending");
   await fixture.server.close();
-  expect(await client.readUntilClose()).toEqual([ok(2)]);
+  expect(await response).toEqual([ok(2)]);
 });
 
 test("responds to a client that has half-closed the connection", async () => {
   const fixture = await TestRpcServer.start();
   const client = await fixture.client({ allowHalfOpen: true });
-  client.request("handshake", 1, { Version: 1 }).request("leave", 2).request("stats", 3).end();
-  expect(await client.readUntilClose()).toEqual([ok(1), ok(2), ok(3), {}]);
+  client.request("handshake", 1, { Version: 1 }).request("stats", 2).request("leave", 3).end();
+  expect(await client.readUntilClose()).toEqual([ok(1), ok(2), {}, ok(3)]);
 });
 
 test("echoes sequence numbers up to 64 bits exactly", async () => {

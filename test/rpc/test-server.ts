@@ -15,6 +15,8 @@ export class TestRpcServer {
   readonly server: RpcServer;
   host = "127.0.0.1";
   port = 0;
+  /** Whether a leave closes the server, as it does in the agent. */
+  closesOnLeave = true;
   /** Number of times that the server has called `onLeft`. */
   leaveCount = 0;
 
@@ -46,6 +48,7 @@ export class TestRpcServer {
       limits: { flushTimeout: 200, ...options.limits },
       onLeft: () => {
         this.leaveCount += 1;
+        if (this.closesOnLeave) void this.server.close();
       },
     });
   }

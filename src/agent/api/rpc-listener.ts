@@ -48,7 +48,7 @@ export function createRpcListener(
       );
     }
   };
-  return { listen, stop: () => server.close() };
+  return { listen };
 }
 
 /** Listens on all addresses: dual-stack if IPv6 is available, otherwise IPv4 only. */
