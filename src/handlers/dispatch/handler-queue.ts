@@ -1,3 +1,4 @@
+import { formatIp } from "../../base/cluster/address.js";
 import type { Member } from "../../base/cluster/member.js";
 import { compareByName } from "../../base/text/compare-strings.js";
 import type { Instant } from "../../base/units.js";
@@ -22,6 +23,8 @@ export type HandlerQueueCounters = Readonly<Pick<HandlerQueue, "dropped" | "expi
 interface QueuedChange {
   readonly kind: MemberEvent["kind"];
   readonly member: Member;
+  /** The order in which the changes happened. */
+  readonly seq: number;
   /** For updates, the member's state as last delivered to the handler. */
   readonly before?: Member | undefined;
 }
@@ -41,6 +44,9 @@ interface QueueEntry<T> {
  * data and at the position of the first change. Changes of the same kind are delivered as one
  * batch. User events and queries are FIFO. When a limit is exceeded, the oldest is dropped and
  * counted.
+ *
+ * A join is never delivered ahead of an earlier departure at the same IP address. Handlers are not
+ * given the port, so one that keeps a list of addresses would otherwise remove the new member.
  *
  * A member change waits behind at most one user event or query, so that a flood of user events
  * cannot leave a balancer with stale members. Conversely, one message is delivered after each batch
@@ -98,7 +104,7 @@ export class HandlerQueue {
       const inOrder = message === undefined || (change?.seq ?? 0) < message.seq;
       if (change !== undefined && (inOrder || this.#changesGoNext)) {
         this.#changesGoNext = false;
-        return this.#dequeueChanges(change.item);
+        return this.#dequeueChanges();
       }
       if (message === undefined) return undefined;
       this.#changesGoNext = change !== undefined;
@@ -116,8 +122,10 @@ export class HandlerQueue {
    */
   pruneForRetry(event: SerfEvent): SerfEvent | undefined {
     if (event.kind === "user" || event.kind === "query") return event;
+    // The failed event precedes everything in the queue.
+    const seq = -1;
     const members = event.members.filter(
-      (member) => !this.#absorbFailedChange(toQueuedChange(event, member)),
+      (member) => !this.#absorbFailedChange(toQueuedChange(event, member, seq)),
     );
     return members.length === 0 ? undefined : { ...event, members };
   }
@@ -164,8 +172,9 @@ export class HandlerQueue {
 
   #pushChanges(event: MemberEvent, isSubscribed: boolean): void {
     for (const member of event.members) {
-      const { seq = this.#nextSeq++, item = [] } = this.#changes.get(member.name) ?? {};
-      const next = mergeChange(item, toQueuedChange(event, member), isSubscribed);
+      const change = toQueuedChange(event, member, this.#nextSeq++);
+      const { seq = change.seq, item = [] } = this.#changes.get(member.name) ?? {};
+      const next = mergeChange(item, change, isSubscribed);
       this.merged += item.length + (isSubscribed ? 1 : 0) - next.length;
       if (next.length > 0) this.#changes.set(member.name, { seq, item: next });
     }
@@ -177,16 +186,21 @@ export class HandlerQueue {
   }
 
   /**
-   * Dequeues the next change of the first member, batched with all other members whose next change
-   * has the same kind.
+   * Dequeues the first change that can be delivered, batched with all other members whose next
+   * change has the same kind. There is always one, because only joins wait, and a member's join is
+   * its last change.
    */
-  #dequeueChanges(first: readonly QueuedChange[]): MemberEvent {
-    const kind = (first[0] as QueuedChange).kind;
+  #dequeueChanges(): MemberEvent {
+    const departures = this.#findEarliestDepartures();
+    const mustWait = ({ kind, member, seq }: QueuedChange): boolean =>
+      kind === "member-join" && (departures.get(formatIp(member.address.ip)) ?? seq) < seq;
+    const heads = Array.from(this.#changes.values(), ({ item }) => item[0] as QueuedChange);
+    const { kind } = heads.find((head) => !mustWait(head)) as QueuedChange;
     const members: Member[] = [];
     const before = new Map<string, Member>();
     for (const [name, { seq, item }] of this.#changes) {
       const [head, ...later] = item;
-      if (head?.kind !== kind) continue;
+      if (head?.kind !== kind || mustWait(head)) continue;
       members.push(head.member);
       if (head.before !== undefined) before.set(name, head.before);
       if (later.length === 0) this.#changes.delete(name);
@@ -195,10 +209,21 @@ export class HandlerQueue {
     members.sort(compareByName);
     return before.size === 0 ? { kind, members } : { kind, members, before };
   }
+
+  /** Returns the sequence number of the earliest pending departure at each IP address. */
+  #findEarliestDepartures(): ReadonlyMap<string, number> {
+    const earliest = new Map<string, number>();
+    for (const { kind, member, seq } of [...this.#changes.values()].flatMap(({ item }) => item)) {
+      if (!isDepartureEvent(kind)) continue;
+      const ip = formatIp(member.address.ip);
+      earliest.set(ip, Math.min(seq, earliest.get(ip) ?? seq));
+    }
+    return earliest;
+  }
 }
 
-function toQueuedChange({ before, kind }: MemberEvent, member: Member): QueuedChange {
-  return { kind, member, before: before?.get(member.name) };
+function toQueuedChange({ before, kind }: MemberEvent, member: Member, seq: number): QueuedChange {
+  return { kind, member, seq, before: before?.get(member.name) };
 }
 
 /**
@@ -218,7 +243,9 @@ function supersedes(later: QueuedChange, earlier: QueuedChange): boolean {
 function rebaseChange(earlier: QueuedChange, later: QueuedChange): QueuedChange {
   const known = isDepartureEvent(earlier.kind) ? earlier.member : earlier.before;
   if (known === undefined || later.kind === "member-join") return later;
-  return isDepartureEvent(later.kind) ? { ...later, member: known } : { ...later, before: known };
+  return isDepartureEvent(later.kind)
+    ? { ...later, member: known, seq: earlier.seq }
+    : { ...later, before: known };
 }
 
 /**
@@ -247,7 +274,7 @@ function mergeChange(
 ): readonly QueuedChange[] {
   const last = pending.at(-1);
   if (next.kind === "member-update" && last?.kind === "member-join") {
-    return [...pending.slice(0, -1), { kind: "member-join", member: next.member }];
+    return [...pending.slice(0, -1), { ...last, member: next.member }];
   }
   if (!isSubscribed) return pending;
   const departures = pending.filter(({ kind }) => isDepartureEvent(kind));

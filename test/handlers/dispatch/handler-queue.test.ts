@@ -81,13 +81,26 @@ describe("member event coalescing", () => {
   });
 
   test("batches member changes of the same kind into one event, sorted by name, without changing their queue position", () => {
-    const steps = ["user one", "join b", "user two", "failed c", "join a", "user three"];
+    const steps = ["user one", "join b", "user two", "update c", "join a", "user three"];
     expect(drainAfter("*", steps)).toEqual([
       "user one",
       "member-join a:1,b:1",
       "user two",
-      "member-failed c:1",
+      "member-update c:1",
       "user three",
+    ]);
+  });
+
+  test("holds back only the joins that follow a departure at the same IP address", () => {
+    const queue = createQueue("*");
+    const at = (name, host) => member(name, { ip: [10, 0, 0, host], port: 1 });
+    queue.push(memberEvent("member-join", at("first", 1)));
+    queue.push(memberEvent("member-leave", at("old", 2)));
+    queue.push(memberEvent("member-join", at("new", 2), at("other", 3)));
+    expect(drain(queue).map(formatEvent)).toEqual([
+      "member-join first:1,other:1",
+      "member-leave old:1",
+      "member-join new:1",
     ]);
   });
 
