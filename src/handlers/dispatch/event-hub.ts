@@ -19,7 +19,7 @@ import {
   matchesEventFilter,
   parseStreamFilters,
 } from "./handler-spec.js";
-import { groupHandlersByWorker, HandlerWorker, type ReplayedEvent } from "./handler-worker.js";
+import type { ReplayedEvent } from "./handler-worker.js";
 import { type HandlerDeps, ScriptRunner } from "./script-runner.js";
 import { StateHandlerRunner } from "./state-handlers.js";
 import {
@@ -28,6 +28,7 @@ import {
   ScriptLocks,
   Semaphore,
 } from "./worker-context.js";
+import { HandlerWorkerSet } from "./worker-set.js";
 
 export interface ClusterEventDispatcherOptions extends Omit<HandlerDeps, "journal" | "schedule"> {
   /** Records an event in the event history before it is dispatched to handlers and clients. */
@@ -46,7 +47,7 @@ type EventSink = (event: SerfEvent) => void;
 const maxConcurrentRuns = 16;
 
 /**
- * Dispatches cluster events to the log, event streams and handlers. Each {@link HandlerWorker}
+ * Dispatches cluster events to the log, event streams and handlers. Each handler worker
  * queues the events it receives and passes them to the {@link ScriptRunner}, which records the runs
  * in the journal.
  */
@@ -57,11 +58,7 @@ export class ClusterEventDispatcher {
     HandlerWorkerContext & { readonly runner: ScriptRunner };
   readonly #sinks = new Set<EventSink>();
   #specs: readonly AnyHandlerSpec[] = [];
-  #workers: HandlerWorker[] = [];
-  /** Workers from before a reload that still have work to finish. */
-  #retired: HandlerWorker[] = [];
-  /** Accumulated counters of workers that have been removed. */
-  #removedCounts: HandlerQueueCounters = { dropped: 0, expired: 0, merged: 0 };
+  readonly #workers: HandlerWorkerSet;
   #isRecovered = false;
   #isStopped = false;
 
@@ -75,6 +72,7 @@ export class ClusterEventDispatcher {
       scriptLocks: new ScriptLocks(),
       runner: new ScriptRunner(host),
     };
+    this.#workers = new HandlerWorkerSet(this.#context);
     this.stateHandlers = new StateHandlerRunner(this.#context);
   }
 
@@ -83,7 +81,7 @@ export class ClusterEventDispatcher {
    * are not counted.
    */
   get counters(): HandlerQueueCounters {
-    return [...this.#retired, ...this.#workers].reduce(addCounts, this.#removedCounts);
+    return this.#workers.counters;
   }
 
   /** Dispatches an event without waiting for handlers. */
@@ -94,7 +92,7 @@ export class ClusterEventDispatcher {
     for (const sink of this.#sinks) sink(event);
     // A failure that was withheld enters the state handlers' list only now.
     if (event.kind === "member-failed") this.stateHandlers.onMembersChanged();
-    if (!this.#isStopped) for (const worker of this.#workers) worker.enqueue(event);
+    if (!this.#isStopped) this.#workers.enqueue(event);
   }
 
   /**
@@ -130,17 +128,7 @@ export class ClusterEventDispatcher {
   setHandlers(specs: readonly AnyHandlerSpec[]): void {
     this.#specs = specs;
     this.journal.setHandlers(this.scripts());
-    const eventSpecs = specs.filter(isEventHandlerSpec);
-    const scripts = new Set(eventSpecs.map(({ script }) => script));
-    const previous = [...this.#retired, ...this.#workers];
-    for (const worker of previous) worker.retire(scripts);
-    this.#removedCounts = previous
-      .filter((worker) => !worker.busy)
-      .reduce(addCounts, this.#removedCounts);
-    this.#retired = previous.filter((worker) => worker.busy);
-    this.#workers = groupHandlersByWorker(eventSpecs).map(
-      (group) => new HandlerWorker(group, this.#context, previous),
-    );
+    this.#workers.setHandlers(specs.filter(isEventHandlerSpec));
     this.stateHandlers.replace(specs.filter(isStateHandlerSpec));
   }
 
@@ -169,14 +157,8 @@ export class ClusterEventDispatcher {
       const backoff = this.stateHandlers.getBackoff(script);
       return { waiting: backoff === undefined ? 0 : 1, backoff };
     }
-    const all = [...this.#retired, ...this.#workers];
-    const workers = all.filter((worker) => worker.findHandlers(script).length > 0);
-    return {
-      waiting: workers.reduce((sum, worker) => sum + worker.waiting, 0),
-      backoff: workers
-        .map((worker) => worker.backoff)
-        .find((backoff) => backoff?.script === script),
-    };
+    const { backoff, waiting = 0 } = this.#workers.findWorker(script) ?? {};
+    return { waiting, backoff: backoff?.script === script ? backoff : undefined };
   }
 
   /**
@@ -187,26 +169,22 @@ export class ClusterEventDispatcher {
    */
   rerun(script: string, replay: ReplayedEvent): Promise<number | undefined> {
     return new Promise((done) => {
-      for (const worker of this.#workers) {
-        const handler = worker
-          .findHandlers(script)
-          .find(({ filter }) => matchesEventFilter(filter, replay.event));
-        if (handler === undefined) continue;
-        if (worker.requestRerun({ ...replay, handler, done })) return;
+      const worker = this.#workers.findWorker(script);
+      const handler = worker
+        ?.findHandlers(script)
+        .find(({ filter }) => matchesEventFilter(filter, replay.event));
+      if (worker === undefined || handler === undefined)
+        throw new OperatorError(`handler '${script}' is no longer configured for this event`);
+      if (!worker.requestRerun({ ...replay, handler, done }))
         throw new OperatorError(`the queue for handler '${script}' is full; try again later`);
-      }
-      throw new OperatorError(`handler '${script}' is no longer configured for this event`);
     });
   }
 
-  /** Drops queued events and stops running scripts. See {@link ScriptRunner.stop}. */
+  /** Drops queued events and waits briefly for running scripts. See {@link ScriptRunner.stop}. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.stateHandlers.stop();
-    const waiting = [...this.#retired, ...this.#workers].reduce(
-      (sum, worker) => sum + worker.stop(),
-      0,
-    );
+    const waiting = this.#workers.stop();
     if (waiting > 0)
       this.#context.log.warn({ waiting }, "dropped queued handler events during shutdown");
     await this.#context.runner.stop();
@@ -253,14 +231,6 @@ export class ClusterEventDispatcher {
       );
     }
   }
-}
-
-function addCounts(sum: HandlerQueueCounters, { counts }: HandlerWorker): HandlerQueueCounters {
-  return {
-    dropped: sum.dropped + counts.dropped,
-    expired: sum.expired + counts.expired,
-    merged: sum.merged + counts.merged,
-  };
 }
 
 function toDispatchedEvent({ kind: event, members }: MemberEvent): MemberEventDispatchedEvent {

@@ -1,15 +1,10 @@
-import { groupBy } from "../../base/collections.js";
 import { formatDuration } from "../../base/time/duration.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { SerfEvent } from "../../serf/events.js";
 import { raceTimeout } from "../../system/timers.js";
 import type { HandlerRunOrigin } from "../journal/run-record.js";
 import { HandlerQueue, type HandlerQueueCounters } from "./handler-queue.js";
-import {
-  type EventHandlerSpec,
-  matchesEventFilter,
-  matchesJoinLeaveAndFailedEvents,
-} from "./handler-spec.js";
+import { type EventHandlerSpec, matchesEventFilter } from "./handler-spec.js";
 import type { CompletedRun } from "./script-runner.js";
 import {
   computeHandlerRetryDelay,
@@ -57,40 +52,24 @@ export class HandlerWorker {
   readonly #context: HandlerWorkerContext;
   readonly #queue = new HandlerQueue();
   readonly counts: HandlerQueueCounters = this.#queue;
-  /**
-   * All scripts that the worker started with, including those removed by {@link retire}, which may
-   * still be running.
-   */
-  readonly #scripts: ReadonlySet<string>;
   #handlers: readonly EventHandlerSpec[];
   /** Queued rerun requests, at most {@link maxQueuedReruns}. */
   readonly #reruns: RerunRequest[] = [];
   /** The current retry backoff, if any. Its `end` callback cuts the wait short. */
-  #backoff: (RetryBackoff & { readonly end: () => void }) | undefined;
+  #backoff: (RetryBackoff & { readonly event: SerfEvent; readonly end: () => void }) | undefined;
   /** Rerun requests for the run that is currently in backoff. The upcoming retry satisfies them. */
   readonly #mergedReruns: RerunRequest[] = [];
   #stopped = false;
   #processing: Promise<void> | undefined;
   #lastDropWarning = { at: Number.NEGATIVE_INFINITY, dropped: 0, expired: 0 };
 
-  /**
-   * Creates a worker. `previous` holds the workers from before a configuration reload. The new
-   * worker waits for those that share a script with it, so that a script never runs concurrently
-   * with itself.
-   */
-  constructor(
-    handlers: readonly EventHandlerSpec[],
-    context: HandlerWorkerContext,
-    previous: HandlerWorker[] = [],
-  ) {
+  constructor(handlers: readonly EventHandlerSpec[], context: HandlerWorkerContext) {
     this.#handlers = handlers;
-    this.#scripts = new Set(handlers.map(({ script }) => script));
     this.#context = context;
-    const sharing = previous.filter((worker) =>
-      handlers.some((spec) => worker.#scripts.has(spec.script)),
-    );
-    const busy = sharing.flatMap((worker) => worker.#processing ?? []);
-    if (busy.length > 0) this.#processing = this.#processQueue(Promise.all(busy));
+  }
+
+  get handlers(): readonly EventHandlerSpec[] {
+    return this.#handlers;
   }
 
   get busy(): boolean {
@@ -131,16 +110,17 @@ export class HandlerWorker {
   }
 
   /**
-   * Removes all handlers whose script is not in `scripts`. If none remain, queued events are
-   * dropped.
+   * Replaces the handlers. As in Serf, queued events go to the new handlers. A pending retry
+   * continues if its script still retries that event.
    */
-  retire(scripts: ReadonlySet<string>): void {
-    this.#handlers = this.#handlers.filter(({ script }) => scripts.has(script));
+  setHandlers(handlers: readonly EventHandlerSpec[]): void {
+    this.#handlers = handlers;
     for (const request of this.#reruns.splice(0)) {
-      if (scripts.has(request.handler.script)) this.#reruns.push(request);
+      if (this.findHandlers(request.handler.script).length > 0) this.#reruns.push(request);
       else request.done(undefined);
     }
-    if (this.#backoff !== undefined && !scripts.has(this.#backoff.script)) this.#backoff.end();
+    const backoff = this.#backoff;
+    if (backoff !== undefined && !this.#isRetried(backoff.script, backoff.event)) backoff.end();
     if (this.#handlers.length > 0) return;
     const waiting = this.#queue.clear();
     if (waiting > 0)
@@ -159,12 +139,12 @@ export class HandlerWorker {
   }
 
   #ensureProcessing(): void {
-    if (this.#processing === undefined && this.waiting > 0)
-      this.#processing = this.#processQueue(undefined);
+    if (this.#processing === undefined && this.waiting > 0) this.#processing = this.#processQueue();
   }
 
-  async #processQueue(predecessors: Promise<unknown> | undefined): Promise<void> {
-    await predecessors;
+  async #processQueue(): Promise<void> {
+    // Start after the caller has queued the rest of its work.
+    await undefined;
     while (this.waiting > 0) {
       await this.#processReruns();
       const event = this.#queue.dequeue(this.#context.now());
@@ -203,12 +183,12 @@ export class HandlerWorker {
       const origin = { attempt, cause: attempt === 1 ? cause : "retry", again: canRetry } as const;
       const result = await this.#run(script, event, origin);
       for (const request of this.#mergedReruns.splice(0)) request.done(result?.id);
-      if (result === undefined || result.isOk || !retry || !this.#isActive(handler)) return;
+      if (result === undefined || result.isOk || !retry || !this.#isRetried(script, event)) return;
       if (!canRetry || !(await this.#waitForRetry(result.id, script, event, attempt))) {
         this.#context.runner.giveUp(script, event);
         return;
       }
-      event = this.#isActive(handler) ? this.#queue.pruneForRetry(event) : undefined;
+      event = this.#isRetried(script, event) ? this.#queue.pruneForRetry(event) : undefined;
     }
     for (const request of this.#mergedReruns.splice(0)) request.done(undefined);
   }
@@ -229,7 +209,7 @@ export class HandlerWorker {
     if (event.kind === "query" && event.deadline <= until) return false;
     log.warn({ script, retryIn: formatDuration(delay) }, "handler failed; retrying");
     const interrupted = new Promise<void>((end) => {
-      this.#backoff = { script, run, attempt: attempts + 1, until, end };
+      this.#backoff = { script, run, attempt: attempts + 1, until, event, end };
     });
     await raceTimeout(delay, interrupted, schedule);
     this.#backoff = undefined;
@@ -238,8 +218,9 @@ export class HandlerWorker {
   }
 
   /** Returns false once a reload has removed the handler or the worker has stopped. */
-  #isActive(handler: EventHandlerSpec): boolean {
-    return !this.#stopped && this.#handlers.includes(handler);
+  #isRetried(script: string, event: SerfEvent): boolean {
+    const handlers = this.#stopped ? [] : this.findHandlers(script);
+    return handlers.some(({ filter, retry }) => retry && matchesEventFilter(filter, event));
   }
 
   /**
@@ -270,33 +251,11 @@ export class HandlerWorker {
     if (dropped === last.dropped && expired === last.expired) return;
     const at = this.#context.now();
     if (!caughtUp && at < last.at + dropWarningInterval) return;
-    const scripts = [...this.#scripts];
+    const scripts = [...new Set(this.#handlers.map(({ script }) => script))];
     this.#context.log.warn(
       { scripts, dropped: dropped - last.dropped, expired: expired - last.expired },
       "handler is falling behind; dropped events",
     );
     this.#lastDropWarning = { at, dropped, expired };
   }
-}
-
-/**
- * Groups the handlers that must share a worker.
- *
- * Serf runs all scripts sequentially. gossipd runs them concurrently, so that a slow script does
- * not block others, except where order matters:
- *
- * - A script never runs concurrently with itself, regardless of its filters.
- * - Scripts that each handle only some member events (`member-join=add.sh` and
- *   `member-leave,member-failed=remove.sh`) undo each other's work, so they share a worker and keep
- *   Serf's order. A script that handles joins, leaves and failures is independent.
- */
-export function groupHandlersByWorker(specs: readonly EventHandlerSpec[]): EventHandlerSpec[][] {
-  const groups = groupBy(specs, ({ script }) => {
-    const filters = specs.filter((spec) => spec.script === script).map(({ filter }) => filter);
-    const isPartial =
-      filters.some(({ kind }) => kind.startsWith("member-")) &&
-      !matchesJoinLeaveAndFailedEvents(filters);
-    return isPartial ? undefined : script;
-  });
-  return [...groups.values()];
 }

@@ -3,12 +3,13 @@ import {
   formatEventFilter,
   parseEventHandlerSpec,
 } from "../../../src/handlers/dispatch/handler-spec.js";
-import {
-  groupHandlersByWorker,
-  HandlerWorker,
-} from "../../../src/handlers/dispatch/handler-worker.js";
+import { HandlerWorker } from "../../../src/handlers/dispatch/handler-worker.js";
 import type { CompletedRun } from "../../../src/handlers/dispatch/script-runner.js";
 import { ScriptLocks, Semaphore } from "../../../src/handlers/dispatch/worker-context.js";
+import {
+  groupHandlersByWorker,
+  HandlerWorkerSet,
+} from "../../../src/handlers/dispatch/worker-set.js";
 import type { SerfEvent } from "../../../src/serf/events.js";
 import { createRecordingLog, member, memberEvent, query, userEvent } from "../handler-events.js";
 
@@ -181,23 +182,59 @@ test("rate-limits warnings about dropped events", async () => {
   expect(log.lines[2]).toContain('"dropped":1,');
 });
 
-test("a new handler worker starts only after the previous worker for the same script has drained its queue", async () => {
-  const { started, context, finish } = createHarness();
-  const old = new HandlerWorker(specs("a", "b"), context);
-  old.enqueue(userEvent("one"));
-  old.enqueue(userEvent("two"));
-  await flushPromises();
-  old.retire(new Set(["a"]));
-  const worker = new HandlerWorker(specs("a"), context, [old]);
-  worker.enqueue(userEvent("three"));
-  await flushPromises();
-  expect(started).toEqual(["a user one"]);
-  await finish("a");
-  await finish("b");
-  await finish("a");
-  await finish("a");
-  expect(started).toEqual(["a user one", "b user one", "a user two", "a user three"]);
-  expect([old.busy, worker.busy]).toEqual([false, false]);
+describe("reloading", () => {
+  function createWorkers(...texts: string[]) {
+    const harness = createHarness();
+    const workers = new HandlerWorkerSet(harness.context);
+    workers.setHandlers(specs(...texts));
+    const send = (...events: SerfEvent[]) => {
+      for (const event of events) workers.enqueue(event);
+      return flushPromises();
+    };
+    return { ...harness, workers, send };
+  }
+
+  test("keeps the backlog of a remaining script and drops that of a removed one", async () => {
+    const { started, workers, send, finish } = createWorkers("a", "b");
+    await send(userEvent("one"), userEvent("two"));
+    workers.setHandlers(specs("a"));
+    await send(userEvent("three"));
+    for (const script of "abaa") await finish(script);
+    expect(started).toEqual(["a user one", "b user one", "a user two", "a user three"]);
+  });
+
+  test("passes each backlog to the edited command line with the same filter", async () => {
+    const { started, workers, send, finish } = createWorkers("a", "b");
+    await send(userEvent("one"), userEvent("two"));
+    for (const script of "aa") await finish(script);
+    workers.setHandlers(specs("A", "B"));
+    for (const script of "bB") await finish(script);
+    expect(started).toEqual(["a user one", "b user one", "a user two", "B user two"]);
+  });
+
+  test("continues a retry, and ends it when a later event supersedes it", async () => {
+    const { started, workers, send, finish, advance } = createWorkers("retry:*=a");
+    await send(joins("x"));
+    await finish("a", false);
+    workers.setHandlers(specs("retry:*=a"));
+    await advance(1_000);
+    await finish("a", false);
+    await send(memberEvent("member-leave", member("x")));
+    await advance(2_000);
+    expect(started).toEqual(["a member-join x", "a member-join x", "a member-leave x"]);
+  });
+
+  test("separates two scripts only when their shared worker is idle", async () => {
+    const { started, workers, send, finish } = createWorkers("member-join=a", "member-join=b");
+    await send(joins("x"));
+    workers.setHandlers(specs("a", "b"));
+    await send(userEvent("one"));
+    for (const script of "abab") await finish(script);
+    await send(userEvent("two"));
+    expect(started).toEqual(
+      ["member-join x", "user one", "user two"].flatMap((event) => [`a ${event}`, `b ${event}`]),
+    );
+  });
 });
 
 describe("handler retries", () => {
@@ -273,13 +310,13 @@ describe("handler retries", () => {
   });
 
   test("cancels a pending retry when the handler is removed or the worker is stopped", async () => {
-    for (const action of ["retire", "stop"] as const) {
+    for (const action of ["remove", "stop"] as const) {
       const { started, context, finish, advance } = createHarness();
       const worker = new HandlerWorker(specs("retry:member-join=a"), context);
       worker.enqueue(joins("x"));
       await flushPromises();
       await finish("a", false);
-      if (action === "retire") worker.retire(new Set());
+      if (action === "remove") worker.setHandlers([]);
       else worker.stop();
       await advance(60_000);
       expect([started.length, worker.busy]).toEqual([1, false]);
@@ -298,7 +335,7 @@ describe("handler retries", () => {
       const done = (run?: number): number => runs.push([handler.script, run]);
       worker.requestRerun({ cause: "rerun", handler, event: joins("y"), originalRunId: 9, done });
     }
-    worker.retire(new Set(["b"]));
+    worker.setHandlers([b]);
     expect(runs).toEqual([["a", undefined]]);
     await finish("a");
     await finish("b");

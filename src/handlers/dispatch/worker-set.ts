@@ -1,0 +1,118 @@
+import { groupBy } from "../../base/collections.js";
+import type { SerfEvent } from "../../serf/events.js";
+import type { HandlerQueueCounters } from "./handler-queue.js";
+import {
+  type EventHandlerSpec,
+  formatEventFilter,
+  matchesJoinLeaveAndFailedEvents,
+} from "./handler-spec.js";
+import { HandlerWorker } from "./handler-worker.js";
+import type { HandlerWorkerContext } from "./worker-context.js";
+
+/**
+ * Assigns the event handlers to workers.
+ *
+ * A script's backlog and retries belong to its worker, so a reload never moves a script off a busy
+ * worker, where it would miss events, or onto one, where it would see them twice. If the reload
+ * changes the groups, they are formed once the workers involved are idle.
+ */
+export class HandlerWorkerSet {
+  readonly #context: HandlerWorkerContext;
+  #specs: readonly EventHandlerSpec[] = [];
+  #workers: readonly HandlerWorker[] = [];
+  /** Whether the last assignment had to keep a busy worker. */
+  #isProvisional = false;
+  /** Accumulated counters of workers that have been removed. */
+  #removedCounts: HandlerQueueCounters = { dropped: 0, expired: 0, merged: 0 };
+
+  constructor(context: HandlerWorkerContext) {
+    this.#context = context;
+  }
+
+  get counters(): HandlerQueueCounters {
+    return this.#workers.reduce(addCounts, this.#removedCounts);
+  }
+
+  /** Returns the one worker that runs a script, or undefined if the script is not configured. */
+  findWorker(script: string): HandlerWorker | undefined {
+    return this.#workers.find((worker) => worker.findHandlers(script).length > 0);
+  }
+
+  setHandlers(specs: readonly EventHandlerSpec[]): void {
+    this.#specs = specs;
+    const assigned = new Map<EventHandlerSpec, HandlerWorker>();
+    const taken: HandlerWorker[] = [];
+    for (const group of groupHandlersByWorker(specs)) {
+      const current = group.map(
+        (spec) => this.findWorker(spec.script) ?? this.#findReplaced(spec, taken),
+      );
+      taken.push(...current.filter((worker) => worker !== undefined));
+      const home = current.find((worker) => worker?.busy) ?? new HandlerWorker([], this.#context);
+      for (const spec of group)
+        assigned.set(spec, home.busy ? (this.findWorker(spec.script) ?? home) : home);
+    }
+    const workers = [...new Set(assigned.values())];
+    const removed = this.#workers.filter((worker) => !workers.includes(worker));
+    for (const worker of [...removed, ...workers])
+      worker.setHandlers(specs.filter((spec) => assigned.get(spec) === worker));
+    this.#removedCounts = removed.reduce(addCounts, this.#removedCounts);
+    this.#workers = workers;
+    this.#isProvisional = workers.some((worker) => worker.busy);
+  }
+
+  enqueue(event: SerfEvent): void {
+    if (this.#isProvisional) this.setHandlers(this.#specs);
+    for (const worker of this.#workers) worker.enqueue(event);
+  }
+
+  /** Stops all workers and returns the number of dropped events. */
+  stop(): number {
+    return this.#workers.reduce((sum, worker) => sum + worker.stop(), 0);
+  }
+
+  /**
+   * Finds the worker of a removed script that had the same filter as a new one. A handler whose
+   * command line was edited thus keeps its backlog.
+   */
+  #findReplaced(
+    { filter }: EventHandlerSpec,
+    taken: readonly HandlerWorker[],
+  ): HandlerWorker | undefined {
+    const isReplaced = (old: EventHandlerSpec): boolean =>
+      formatEventFilter(old.filter) === formatEventFilter(filter) &&
+      !this.#specs.some(({ script }) => script === old.script);
+    const candidates = this.#workers.filter((worker) => worker.handlers.some(isReplaced));
+    // If several handlers were edited, they are paired in configuration order.
+    return candidates.find((worker) => !taken.includes(worker)) ?? candidates[0];
+  }
+}
+
+/**
+ * Groups the handlers that must share a worker.
+ *
+ * Serf runs all scripts sequentially. gossipd runs them concurrently, so that a slow script does
+ * not block others, except where order matters:
+ *
+ * - A script never runs concurrently with itself, regardless of its filters.
+ * - Scripts that each handle only some member events (`member-join=add.sh` and
+ *   `member-leave,member-failed=remove.sh`) undo each other's work, so they share a worker and keep
+ *   Serf's order. A script that handles joins, leaves and failures is independent.
+ */
+export function groupHandlersByWorker(specs: readonly EventHandlerSpec[]): EventHandlerSpec[][] {
+  const groups = groupBy(specs, ({ script }) => {
+    const filters = specs.filter((spec) => spec.script === script).map(({ filter }) => filter);
+    const isPartial =
+      filters.some(({ kind }) => kind.startsWith("member-")) &&
+      !matchesJoinLeaveAndFailedEvents(filters);
+    return isPartial ? undefined : script;
+  });
+  return [...groups.values()];
+}
+
+function addCounts(sum: HandlerQueueCounters, { counts }: HandlerWorker): HandlerQueueCounters {
+  return {
+    dropped: sum.dropped + counts.dropped,
+    expired: sum.expired + counts.expired,
+    merged: sum.merged + counts.merged,
+  };
+}
