@@ -51,7 +51,7 @@ export interface AgentEmbeddingOptions {
   readonly onRpcListening?: () => void;
   /** The application supervised by `gossipd run`, if any. */
   readonly app?: SupervisedApp | undefined;
-  /** Whether the agent has the process to itself and may pause it to force a garbage collection. */
+  /** Whether the agent has the process to itself, which is not the case if it is embedded. */
   readonly ownsProcess?: boolean;
 }
 
@@ -256,6 +256,7 @@ function wireMember(member: UnwiredMember): ConnectedStage {
     journal: openJournal(member),
     respond,
     handlerTimeout: settings.handlerTimeout,
+    ownsProcess: member.ownsProcess,
     meter: metrics,
     environment,
   });

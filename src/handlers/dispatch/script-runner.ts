@@ -1,6 +1,6 @@
 import type { Member } from "../../base/cluster/member.js";
 import { catchOperatorError } from "../../base/errors.js";
-import type { StructuredLogger } from "../../base/log.js";
+import type { LogFields, StructuredLogger } from "../../base/log.js";
 import type { MetricsRecorder } from "../../base/metrics-recorder.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import type { SerfEvent } from "../../serf/events.js";
@@ -38,6 +38,8 @@ export interface HandlerDeps {
   readonly environment: () => Environment;
   /** Records script run times. */
   readonly meter?: MetricsRecorder;
+  /** Whether the process exits when the agent stops. False for an embedded agent. */
+  readonly ownsProcess?: boolean | undefined;
   readonly schedule: TimeoutScheduler;
   readonly journal: HandlerJournal;
 }
@@ -48,11 +50,10 @@ export interface CompletedRun {
   readonly isOk: boolean;
 }
 
-/**
- * Time that {@link ScriptRunner.stop} gives scripts to finish before SIGTERM. SIGKILL follows after
- * `killGrace`.
- */
+/** Time that {@link ScriptRunner.stop} gives scripts to finish. */
 const stopGrace: Millis = seconds(3);
+
+/** Delay between SIGTERM and SIGKILL during shutdown. */
 const killGrace: Millis = seconds(1);
 
 /**
@@ -60,6 +61,9 @@ const killGrace: Millis = seconds(1);
  * immediately.
  */
 const postKillWait: Millis = seconds(2);
+
+/** Maximum length of the line of output that is logged with a failure. */
+const maxLoggedLineLength = 200;
 
 /**
  * Runs the scripts of all workers, records each run in the journal, and sends script output as
@@ -122,16 +126,21 @@ export class ScriptRunner {
   }
 
   /**
-   * Stops accepting runs and terminates running scripts. A script may be about to reload a proxy,
-   * so it gets three seconds to finish, then SIGTERM and one second to clean up, then SIGKILL.
+   * Stops accepting runs and gives running scripts three seconds to finish, because a script may be
+   * about to reload a proxy, and a container ends with its agent.
    *
-   * This fits into a container's ten-second stop timeout and leaves no script to race with the next
-   * agent's handlers.
+   * As in Serf, the remaining scripts outlive the process, so that a handler can restart its own
+   * agent. An embedded agent terminates them instead, so that it leaves nothing behind in its host.
    */
   async stop(): Promise<void> {
     this.#isStopped = true;
     if (await this.#waitForRunning(stopGrace)) return;
-    for (const run of this.#running) run.stop(killGrace);
+    for (const run of this.#running) {
+      if (this.#host.ownsProcess && run.detach()) {
+        this.#host.log.info({ pid: run.child.pid }, "handler continues to run after shutdown");
+        this.#running.delete(run);
+      } else run.stop(killGrace);
+    }
     if (await this.#waitForRunning(killGrace + postKillWait)) return;
     const scripts = this.#running.size;
     this.#host.log.error(
@@ -154,11 +163,19 @@ export class ScriptRunner {
         "handler output truncated; the oldest output was discarded",
       );
     }
-    log.debug({}, `Event '${event.kind}' script output: ${journal.redactOutput(result)}`);
-    if (failure !== undefined) log.error({}, `Error invoking script '${script}': ${failure}`);
+    const text = journal.redactOutput(result);
+    log.debug({}, `Event '${event.kind}' script output: ${text}`);
+    if (failure !== undefined)
+      log.error(describeFailedOutput(text), `Error invoking script '${script}': ${failure}`);
     if (failure !== undefined || event.kind !== "query" || output.length === 0) return;
     const error = catchOperatorError(() => respond(event.id, Buffer.from(output)));
     if (!(error instanceof Error)) return;
     log.warn({}, `Failed to respond to query '${event.name}': ${error.message}`);
   }
+}
+
+/** Returns the last line of a failed run's output, which usually names the cause. */
+function describeFailedOutput(text: string): LogFields {
+  const output = text.trim().split("\n").at(-1)?.slice(0, maxLoggedLineLength);
+  return output ? { output, details: "gossipd handlers log -failed -output" } : {};
 }

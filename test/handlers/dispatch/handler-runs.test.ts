@@ -4,9 +4,10 @@ import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { OperatorError } from "../../../src/base/errors.js";
+import { HandlerJournal } from "../../../src/handlers/journal/handler-journal.js";
 import type { SerfEvent } from "../../../src/serf/events.js";
 import { scheduleTimeout } from "../../../src/system/timers.js";
-import { member, memberEvent, query, userEvent } from "../handler-events.js";
+import { createRecordingLog, member, memberEvent, query, userEvent } from "../handler-events.js";
 import { createTestHub, hasExited } from "../handler-scripts.js";
 
 const web = member("w\t1", { port: 8001, tags: { role: "web", "a-b.c": "1,2=3" } });
@@ -74,7 +75,22 @@ describe("handler input and environment", () => {
   );
 });
 
+const omitFields = (line: string): string => line.replace(/ \{".*$/, "");
+
 describe("script completion", () => {
+  test("logs the last line of a failure's output, with secrets masked", async () => {
+    const log = createRecordingLog();
+    const secrets = () => ["hunter2-hunter2"];
+    const journal = new HandlerJournal({ log, now: () => 0, wallClock: () => 0, secrets });
+    const { hub, lines, waitForRuns } = createTestHub(["cat; exit 3"], { journal });
+    hub.dispatch(userEvent("x", "first\nbad token hunter2-hunter2\n\n"));
+    await waitForRuns(1);
+    const output = journal.redactScript("bad token hunter2-hunter2");
+    expect(output).not.toContain("hunter2");
+    const fields = JSON.stringify({ output, details: "gossipd handlers log -failed -output" });
+    expect(lines("ERR")).toEqual([`Error invoking script 'cat; exit 3': exit status 3 ${fields}`]);
+  });
+
   test.for([
     { script: "exit 3", failure: "exit status 3" },
     { script: "kill -KILL $$", failure: "signal: killed" },
@@ -92,7 +108,9 @@ describe("script completion", () => {
       hub.dispatch(userEvent("bad"));
       hub.dispatch(userEvent("good"));
       await waitForRuns(2);
-      expect(lines("ERR")).toEqual([`Error invoking script '${script}': ${failure}`]);
+      expect(lines("ERR").map(omitFields)).toEqual([
+        `Error invoking script '${script}': ${failure}`,
+      ]);
       expect(readOutput("ok")).toBe("ok\n");
     },
   );
@@ -487,5 +505,33 @@ describe("ClusterEventDispatcher.stop", () => {
     const { hub, dir } = createTestHub(["true"]);
     await hub.stop();
     expect(readdirSync(dir)).toEqual([]);
+  });
+});
+
+describe("shutdown of an agent that owns its process", () => {
+  const script = 'cd "$DIR"; read _ <started; read _ <resume; wc -c >size';
+
+  test("leaves a script running, and no longer applies its timeout", async () => {
+    const { hub, gate, stop, advance, waitForRuns, results } = createTestHub([script], {
+      ownsProcess: true,
+    });
+    const [started, resume] = [gate("started"), gate("resume")];
+    hub.dispatch(userEvent("x", "input"));
+    await started();
+    await stop();
+    await advance(60_000);
+    await resume();
+    await waitForRuns(1);
+    expect(results()).toEqual(["ok"]);
+  });
+
+  test("terminates a script whose input would be cut short", async () => {
+    const { hub, gate, stop, results } = createTestHub([script], { ownsProcess: true });
+    const started = gate("started");
+    gate("resume");
+    hub.dispatch(userEvent("x", "a".repeat(2_000_000)));
+    await started();
+    await stop();
+    expect(results()).toEqual(["stopped"]);
   });
 });
