@@ -1,6 +1,6 @@
 import type { Bytes } from "../base/units.js";
 import { BroadcastQueue } from "../swim/broadcast-queue.js";
-import { getRetransmitClusterSize } from "../swim/scaling.js";
+import { countEagerTransmits, getRetransmitClusterSize } from "../swim/scaling.js";
 import {
   getMaxUserBroadcastBytes,
   userMessageOverheadBytes,
@@ -81,13 +81,27 @@ export class BroadcastQueues {
   }
 
   /**
-   * Queues a message, which must not be mutated afterwards. `onFinished` is called after its last
-   * transmission. That can happen while a packet is being assembled, so the callback must defer any
-   * real work.
-   *
-   * A message that cannot fit in a packet is dropped. Serf keeps it until the queue overflows.
+   * Queues a message of the local node, which must not be mutated afterwards. `onFinished` is called
+   * at its retransmit limit. That can happen while a packet is being assembled, so the callback must
+   * defer any real work.
    */
   add(kind: BroadcastKind, message: Bytes, onFinished?: () => void): void {
+    const { config, swim } = this.#ctx;
+    this.#enqueue(kind, message, countEagerTransmits(swim.members, config), onFinished);
+  }
+
+  /** Queues a message that was received from a peer. */
+  rebroadcast(kind: BroadcastKind, message: Bytes): void {
+    this.#enqueue(kind, message, 0);
+  }
+
+  /** A message that cannot fit in a packet is dropped. Serf keeps it until the queue overflows. */
+  #enqueue(
+    kind: BroadcastKind,
+    message: Bytes,
+    extraTransmits: number,
+    onFinished?: () => void,
+  ): void {
     const { config, counters, log } = this.#ctx;
     if (message.length > getMaxUserBroadcastBytes(config)) {
       counters.unsendable += 1;
@@ -98,7 +112,7 @@ export class BroadcastQueues {
       onFinished?.();
       return;
     }
-    this.#queues[kind].add(message, { onFinished });
+    this.#queues[kind].add(message, { onFinished, extraTransmits });
   }
 
   /** Returns messages that fit in `budget` bytes, counting `overhead` bytes for each. */

@@ -77,7 +77,7 @@ export class SerfDelegate implements SwimDelegate {
     const kind = this.#dispatch(now, message);
     // Rebroadcast the original bytes, so that fields unknown to this version still reach newer
     // members.
-    if (kind !== undefined) broadcasts.add(kind, internBytes(payload, 0, payload.length));
+    if (kind !== undefined) broadcasts.rebroadcast(kind, internBytes(payload, 0, payload.length));
     // Behind NAT, the responses to our own queries arrive from a non-local address.
     return message.kind !== "query-response" || message.from !== this.#ctx.config.name;
   }

@@ -8,8 +8,10 @@ interface BroadcastOptions {
    * nothing.
    */
   readonly name?: string | undefined;
-  /** Called once, after the last transmission or when the broadcast is invalidated or dropped. */
+  /** Called once, at the retransmit limit or when the broadcast is invalidated or dropped. */
   readonly onFinished?: (() => void) | undefined;
+  /** Number of transmissions beyond the retransmit limit. `onFinished` does not wait for them. */
+  readonly extraTransmits?: number;
 }
 
 export interface BroadcastQueueConfig {
@@ -32,6 +34,9 @@ interface Broadcast extends BroadcastOptions {
   readonly id: number;
   /** Number of transmissions so far, which is also the index of the broadcast's tier. */
   transmits: number;
+  readonly extraTransmits: number;
+  /** Undefined once it has been called. */
+  onFinished: (() => void) | undefined;
 }
 
 /**
@@ -67,9 +72,17 @@ export class BroadcastQueue {
   }
 
   /** Queues `message` without copying it. It must not be empty or be mutated afterwards. */
-  add(message: Bytes, { onFinished, name }: BroadcastOptions = {}): void {
+  add(message: Bytes, { extraTransmits = 0, onFinished, name }: BroadcastOptions = {}): void {
     const { length } = message;
-    const broadcast = { message, length, name, onFinished, id: ++this.#lastId, transmits: 0 };
+    const broadcast = {
+      message,
+      length,
+      name,
+      onFinished,
+      extraTransmits,
+      id: ++this.#lastId,
+      transmits: 0,
+    };
     const replaced = name === undefined ? undefined : this.#byName.get(name);
     if (replaced !== undefined) this.#remove(replaced);
     if (name !== undefined) this.#byName.set(name, broadcast);
@@ -99,11 +112,16 @@ export class BroadcastQueue {
     const limit = computeRetransmitLimit(this.#config.retransmitMult, this.#config.clusterSize());
     for (const broadcast of selected) {
       broadcast.transmits += 1;
-      if (broadcast.transmits < limit) this.#insert(broadcast);
+      if (broadcast.transmits < limit + broadcast.extraTransmits) this.#insert(broadcast);
       else this.#unindex(broadcast);
     }
     // Run the callbacks last, because `onFinished` may add to this queue.
-    for (const broadcast of selected) if (broadcast.transmits >= limit) broadcast.onFinished?.();
+    for (const broadcast of selected) {
+      if (broadcast.transmits < limit) continue;
+      const { onFinished } = broadcast;
+      broadcast.onFinished = undefined;
+      onFinished?.();
+    }
     return selected.map((broadcast) => broadcast.message);
   }
 

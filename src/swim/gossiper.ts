@@ -43,10 +43,11 @@ const ticksPerCycle = 3;
  * and dominates convergence time.
  *
  * Mechanism. We send the first transmissions as soon as the current input has been handled. The
- * retransmit limit is unchanged, and a token bucket keeps the packet rate within what the ticks
- * alone could send. Under load, broadcasts wait for the tick and are batched.
+ * retransmit limit is unchanged, except at the origin (see `countEagerTransmits`), and a token
+ * bucket keeps the packet rate within what the ticks alone could send. Under load, broadcasts wait
+ * for the tick and are batched.
  *
- * How it can go wrong. Eager packets batch fewer broadcasts, and a broadcast uses up its
+ * How it can go wrong. Eager packets batch fewer broadcasts, and a forwarded broadcast uses up its
  * transmissions sooner, so a short burst of packet loss affects more of them.
  *
  * `GossipExtensions.eagerGossip` disables the extension.

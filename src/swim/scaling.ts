@@ -41,6 +41,19 @@ export function getRetransmitClusterSize(
 }
 
 /**
+ * Returns the number of transmissions that eager gossip sends at once. The origin of a broadcast
+ * adds them to its retransmit limit, so that it keeps sending for as long as memberlist does.
+ * Otherwise a brief outage could swallow every copy before any other node has one.
+ */
+export function countEagerTransmits(
+  { activeCount }: Pick<MemberTable, "activeCount">,
+  { gossipExtensions, timing }: Pick<SwimConfig, "gossipExtensions" | "timing">,
+): number {
+  const { eagerGossip } = gossipExtensions ?? allGossipExtensions;
+  return eagerGossip ? Math.min(timing.gossipNodes, Math.max(0, activeCount - 1)) : 0;
+}
+
+/**
  * Returns the minimum suspicion timeout for a cluster of `count` members (Lifeguard,
  * LHA-Suspicion). As in memberlist, the logarithm is truncated to three decimals.
  */

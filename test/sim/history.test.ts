@@ -54,5 +54,5 @@ test("the trace of a five-node cluster running for one minute without faults mat
     if (index > 0) process.dispatch((now) => process.serf.join(now, targets, true, () => {}));
   }
   world.run(60_000);
-  expect(history.digest).toBe("f71789411b2d6d9f");
+  expect(history.digest).toBe("5fa42be297650408");
 });

@@ -13,6 +13,7 @@ import type {
 import type { SwimBaseContext } from "../base-context.js";
 import { classifyPacket, type PacketKind, recordTraffic } from "../counters.js";
 import { type SwimMember, supportsProtocol } from "../members/member.js";
+import { countEagerTransmits } from "../scaling.js";
 import { getPacketBudgetBytes, userMessageOverheadBytes } from "./packet-budget.js";
 
 const noBroadcasts: readonly Bytes[] = [];
@@ -137,7 +138,9 @@ export class PacketSender {
       onFinished?.();
       return;
     }
-    this.#ctx.queue.add(message, { name, onFinished });
+    const { config, local, members, queue } = this.#ctx;
+    const extraTransmits = update.node === local.name ? countEagerTransmits(members, config) : 0;
+    queue.add(message, { name, onFinished, extraTransmits });
   }
 
   /** Fills `budget` with membership updates first, then with the delegate's broadcasts. */
