@@ -1,0 +1,66 @@
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { describe, expect, onTestFinished, test } from "vitest";
+import { freshNet } from "#harness/loopback.js";
+import { eventually } from "#harness/waiting.js";
+import { Agent, type AgentOptions, waitForMemberStatuses } from "../support/agents.js";
+import { missingPrograms } from "../support/programs.js";
+
+async function start(options: AgentOptions): Promise<Agent> {
+  const agent = await Agent.start(options);
+  onTestFinished(() => agent.end());
+  return agent;
+}
+
+/** Sends an event, and waits until only a push/pull can still carry it. */
+async function send(peers: readonly Agent[], name: string): Promise<void> {
+  expect(await peers[0].cli(["event", "-coalesce=false", name])).toMatchObject({ code: 0 });
+  for (const peer of peers) {
+    await eventually(
+      `${peer.name} has gossiped ${name}`,
+      async () =>
+        listEvents(peer).includes(name) &&
+        (await peer.cli(["info"])).stdout.includes("event_queue = 0"),
+    );
+  }
+}
+
+function listEvents({ output }: Agent): string[] {
+  return Array.from(output.matchAll(/Received event: user-event: (\w+)/g), ([, name]) => name);
+}
+
+describe.skipIf(missingPrograms("serf").length > 0)("an agent that lists itself as a seed", () => {
+  test.for([
+    { kind: "serf", flag: "-join" },
+    { kind: "serf", flag: "-retry-join" },
+    { kind: "gossipd", flag: "-retry-join" },
+  ] as const)(
+    "skips old events and, after a crash, handles missed ones ($kind peers, $flag)",
+    async ({ kind, flag }) => {
+      const ip = freshNet();
+      const directory = mkdtempSync(join(tmpdir(), "gossipd-events-"));
+      onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
+      const snapshot = join(directory, "snapshot");
+      const seed = await start({ kind, name: "seed", ip: ip(1) });
+      const peers = [seed, await start({ kind, name: "peer", ip: ip(2), join: [seed.gossip] })];
+      await waitForMemberStatuses(peers, { seed: "alive", peer: "alive" });
+      await send(peers, "old");
+
+      const args = [`-snapshot=${snapshot}`, `${flag}=${ip(3)}`, `${flag}=${ip(1)}`];
+      const options = { kind: "gossipd", name: "web", ip: ip(3), args } as const;
+      const first = await start(options);
+      await waitForMemberStatuses([...peers, first], { seed: "alive", web: "alive" });
+      await send([...peers, first], "seen");
+      await eventually("the snapshot has the event", () =>
+        readFileSync(snapshot, "utf8").includes("event-clock: 2"),
+      );
+      await first.kill();
+      await send(peers, "missed");
+
+      const second = await start(options);
+      await eventually("the missed event arrives", () => listEvents(second).includes("missed"));
+      expect([listEvents(first), listEvents(second)]).toEqual([["seen"], ["missed"]]);
+    },
+  );
+});
