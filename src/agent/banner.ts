@@ -28,7 +28,7 @@ export function getBanner({
     quoted("rpcAddr", "                   RPC addr", settings.rpcAddr),
     quoted("httpAddrs", "                  HTTP addr", listeners.http),
     quoted("dnsAddrs", "                   DNS addr", dns.addresses),
-    plain("encrypted", "                  Encrypted", files.keyring !== undefined),
+    plain("encrypted", "                  Encrypted", files.keyring?.isEnforced === true),
     plain("snapshot", "                   Snapshot", settings.snapshotPath !== ""),
     plain("profile", "                    Profile", settings.profile),
     plain("compression", "Message Compression Enabled", settings.compression),

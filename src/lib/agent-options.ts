@@ -77,6 +77,13 @@ export interface AgentOptions {
    * encryption, and all keys are tried for decryption. Cannot be combined with `encryptKey`.
    */
   readonly keyringFile?: string | undefined;
+  /** Whether to reject unencrypted gossip if a key is set. Default: true. */
+  readonly encryptVerifyIncoming?: boolean | undefined;
+  /**
+   * Whether to encrypt outgoing gossip if a key is set. Can be disabled only together with
+   * `encryptVerifyIncoming`. Default: true.
+   */
+  readonly encryptVerifyOutgoing?: boolean | undefined;
 
   /**
    * Seed addresses to join at startup, as `host` or `host:port`. Startup fails if none of them
@@ -99,7 +106,7 @@ export interface AgentOptions {
    * the agent has not joined the cluster by then, it shuts down. Default: 0 (unlimited).
    */
   readonly retryMaxAttempts?: number | undefined;
-  /** Whether to replay user events that were sent before the join. Default: false. */
+  /** Whether to replay user events that were sent before the agent started. Default: false. */
   readonly replayOnJoin?: boolean | undefined;
   /**
    * Cluster name for mDNS discovery. The agent joins members on the local network that advertise

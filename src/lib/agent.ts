@@ -149,7 +149,7 @@ export class Agent {
    * Joins a cluster through the members at `addresses` (`host` or `host:port`). Resolves with the
    * number of members contacted. Rejects with an {@link OperatorError} if no member responded or
    * the agent has already left the cluster. If `replay` is true (default: false), listeners also
-   * receive user events sent before the join.
+   * receive user events sent before the agent started.
    */
   async join(
     addresses: readonly string[],

@@ -148,7 +148,7 @@ export class RpcClient {
    * Instructs the agent to join a cluster through the members at `addresses` (`host` or
    * `host:port`). Resolves with the number of members contacted, and rejects with an
    * {@link OperatorError} if no member responded. If `replay` is true (default: false), the agent
-   * also receives user events sent before the join.
+   * also receives user events sent before the agent started.
    */
   async join(
     addresses: readonly string[],

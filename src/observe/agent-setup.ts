@@ -19,6 +19,8 @@ export interface AgentDiagnosticInfo {
   /** Whether remote hosts can use RPC without a token. Undefined for older agents. */
   readonly isRpcOpen?: boolean;
   readonly encrypted: boolean;
+  /** True if the agent has a key but does not enforce encryption. */
+  readonly encryptionTransition?: boolean;
   /**
    * Number of gossip messages rejected because of their encryption. It returns to zero after five
    * minutes without one. Undefined for older agents.

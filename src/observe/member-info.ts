@@ -59,6 +59,9 @@ export const localAgentInfoSchema = json.component("SelfInfo", "The state of the
     "True if the agent has joined, no member is suspected, and membership has not changed for two seconds.",
   ),
   encrypted: json.boolean,
+  encryptionTransition: json.boolean.optional.describe(
+    "True if the agent has a key but still accepts unencrypted gossip. It does not count as encrypted until it stops.",
+  ),
   health: json.integer.describe(
     "Lifeguard local health score. A score of 0 means that the agent is healthy.",
   ),

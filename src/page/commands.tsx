@@ -12,7 +12,7 @@ export interface SuggestedCommand {
 
 type AgentInfo = Pick<
   LocalAgentInfo,
-  "address" | "encrypted" | "name" | "profile" | "rpc" | "rpcAuth"
+  "address" | "encrypted" | "encryptionTransition" | "name" | "profile" | "rpc" | "rpcAuth"
 >;
 
 /**
@@ -36,6 +36,7 @@ export function suggestWhyCommand(agent: AgentInfo, member: string): SuggestedCo
 export function suggestJoinCommand({
   address,
   encrypted,
+  encryptionTransition,
   profile,
   rpc,
 }: AgentInfo): SuggestedCommand {
@@ -43,6 +44,10 @@ export function suggestJoinCommand({
   const keyHints = encrypted
     ? ["Gossip is encrypted. Set GOSSIPD_ENCRYPT_KEY to the cluster's key first."]
     : [];
+  if (encryptionTransition)
+    keyHints.push(
+      "Encryption is not enforced yet. Use the same key and encrypt_verify settings as this agent.",
+    );
   if (!isOnLoopback(address)) {
     return {
       where: "Run on another host:",

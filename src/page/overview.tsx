@@ -34,10 +34,11 @@ export function ClusterOverview({ state, self, members }: OverviewProps): JSX.El
   const now = useAgentNow();
   const headlines = buildHeadlines(state, members, now);
   const { address, dns = [], encrypted, health, name, startedAt, version } = self;
+  const unprotected = self.encryptionTransition ? "encryption not enforced" : "not encrypted";
   const details = [
     address,
     `up ${formatCoarseDuration(now - Date.parse(startedAt))}`,
-    encrypted ? "encrypted" : "not encrypted",
+    encrypted ? "encrypted" : unprotected,
     ...dns.map((at) => `DNS on ${at}`),
     ...(health === 0 ? [] : ["local health degraded, probe timeouts extended"]),
     `gossipd ${version}`,

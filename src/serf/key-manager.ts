@@ -1,4 +1,5 @@
 import type { KeyOperation, KeyReport } from "../base/cluster/key-report.js";
+import { encryptionNotEnforcedMessage } from "../base/cluster/key-report.js";
 import { asOperatorErrorOrRethrow, OperatorError } from "../base/errors.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { emptyBytes } from "../wire/bytes.js";
@@ -34,8 +35,10 @@ export class KeyManager {
     this.#ctx = ctx;
   }
 
-  /** Queues an operation. Throws {@link OperatorError} if the queue is full. */
+  /** Queues an operation. Throws {@link OperatorError} if the queue is full or a key could leak. */
   enqueue(now: Instant, job: KeyJob): void {
+    if (this.#ctx.config.keyring?.isEnforced === false)
+      throw new OperatorError(encryptionNotEnforcedMessage);
     if (this.#queue.length >= maxQueuedOperations) {
       throw new OperatorError(
         `too many pending key operations (limit ${maxQueuedOperations}); try again later`,

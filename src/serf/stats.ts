@@ -16,7 +16,7 @@ export function collectSerfStats(ctx: SerfContext) {
     intentQueue: broadcasts.depth("intent"),
     eventQueue: broadcasts.depth("event"),
     queryQueue: broadcasts.depth("query"),
-    encrypted: config.keyring !== undefined,
+    encrypted: config.keyring?.isEnforced === true,
     coordinateResets: coordinates.counters.resets,
   };
 }

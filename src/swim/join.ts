@@ -66,7 +66,7 @@ export function joinKnownMember(
   done: (result: JoinResult) => void,
 ): void {
   const { config, host, rejoinWarnings, sender, streams } = ctx;
-  if (config.keyring !== undefined) {
+  if (config.keyring?.isEnforced === true) {
     joinSequentially(ctx, now, [address], done);
     return;
   }

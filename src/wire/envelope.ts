@@ -3,7 +3,8 @@ import { assert } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
 import { decryptPayload, encryptionOverheadBytes, encryptPayload } from "./aead.js";
 import { concatBytes, emptyBytes, readUintBE, toUint8Array, writeUint32BE } from "./bytes.js";
-import { DecodeError } from "./errors.js";
+import { DecodeError, tryDecode } from "./errors.js";
+import { resemblesPlaintextFrame } from "./frame-heuristics.js";
 import type { Keyring } from "./keyring.js";
 import { maxLabelBytes, maxPacketBytes } from "./limits.js";
 import { compressFrame } from "./lzw.js";
@@ -53,15 +54,28 @@ export function openPacket(datagram: Bytes, secrets: PacketSecurityConfig): Byte
   const start = parseLabelHeader(datagram, secrets.label);
   if (start === undefined) throw new DecodeError("truncated", "packet label is truncated");
   let frame = toUint8Array(datagram).subarray(start);
-  if (secrets.keyring !== undefined) {
-    frame = decryptPayload(secrets.keyring, frame, encodeText(secrets.label));
-  }
+  if (secrets.keyring !== undefined) frame = decryptFrame(secrets.keyring, frame, secrets.label);
   if (frame[0] !== messageTypes.checksum || frame.length < checksumBytes) return frame;
   const inner = frame.subarray(checksumBytes);
   if (crc32(inner) !== readUintBE(frame, 1, 4)) {
     throw new DecodeError("checksum", "packet checksum mismatch");
   }
   return inner;
+}
+
+/**
+ * Decrypts a packet, or returns it unchanged if it is plaintext and the keyring permits that. The
+ * encryption versions 0 and 1 are also the types of ping and ping-req, so decryption is tried first.
+ * memberlist treats every failure as plaintext, which hides a wrong key.
+ */
+function decryptFrame(keyring: Keyring, payload: Bytes, label: string): Bytes {
+  const decrypt = (bytes: Bytes): Bytes => decryptPayload(keyring, bytes, encodeText(label));
+  if (keyring.verifyIncoming) return decrypt(payload);
+  if (payload[0] !== messageTypes.ping && payload[0] !== messageTypes.indirectPing) return payload;
+  const frame = tryDecode(decrypt, payload);
+  if (!(frame instanceof DecodeError)) return frame;
+  if (resemblesPlaintextFrame(payload)) return payload;
+  throw frame;
 }
 
 /**
@@ -75,7 +89,7 @@ export function sealPacket(frame: Bytes, options: PacketSealOptions): Bytes {
     if (compressed.length < frame.length) packet = compressed;
   }
   if (options.checksum) packet = addChecksum(packet);
-  if (options.keyring !== undefined) {
+  if (options.keyring?.verifyOutgoing === true) {
     packet = encryptPayload(options.keyring, options.nonce(), packet, encodeText(options.label));
   }
   return prependLabelHeader(options.label, packet);

@@ -3,7 +3,7 @@ import { messageTypes } from "./swim-messages.js";
 
 /*
  * Distinguishes a member with other encryption settings from a health check or a port scan by the
- * first bytes of the input. The result affects only diagnostics: the input is rejected either way.
+ * first bytes of the input. While encryption is enforced, the result affects only diagnostics.
  */
 
 /** Returns true if `frame` starts like an unencrypted packet or stream message. */

@@ -3,6 +3,15 @@ import { OperatorError } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
 
 /**
+ * Relaxes encryption while a running cluster is switched to it (memberlist's GossipVerifyIncoming and
+ * GossipVerifyOutgoing). Both default to true.
+ */
+interface EncryptionPolicy {
+  readonly verifyIncoming?: boolean;
+  readonly verifyOutgoing?: boolean;
+}
+
+/**
  * The encryption keys of a cluster. The keyring is never empty. The first key is the primary and is
  * used to encrypt; all keys are tried for decryption.
  *
@@ -11,6 +20,10 @@ import type { Bytes } from "../base/units.js";
  * in key query responses.
  */
 export class Keyring {
+  /** Whether unencrypted messages are rejected. */
+  readonly verifyIncoming: boolean;
+  /** Whether outgoing messages are encrypted. */
+  readonly verifyOutgoing: boolean;
   /**
    * Private, immutable copies of the keys. The list stays short because operators install keys one
    * at a time.
@@ -18,9 +31,16 @@ export class Keyring {
   #keys: readonly Bytes[] = [];
 
   /** The first key becomes the primary. Duplicates are ignored. */
-  constructor(keys: readonly Bytes[]) {
+  constructor(keys: readonly Bytes[], policy: EncryptionPolicy = {}) {
+    this.verifyIncoming = policy.verifyIncoming ?? true;
+    this.verifyOutgoing = policy.verifyOutgoing ?? true;
     if (keys.length === 0) throw new OperatorError("keyring must contain at least one key");
     for (const key of keys) this.install(key);
+  }
+
+  /** Whether only holders of a key can communicate with this node. */
+  get isEnforced(): boolean {
+    return this.verifyIncoming && this.verifyOutgoing;
   }
 
   get primary(): Bytes {

@@ -144,7 +144,7 @@ function* readStream(
       resemblesEncryptedStream(input.bytes.subarray(start)),
     );
   }
-  if (keyring !== undefined) {
+  if (keyring?.verifyIncoming === true) {
     throw new AuthenticationError(
       "Encryption is configured but remote state is not encrypted",
       resemblesPlaintextFrame(input.bytes.subarray(start)),
@@ -288,7 +288,7 @@ export function encodeStreamMessage(message: StreamMessage, options: StreamSealO
 export function sealStreamFrame(body: Bytes, options: StreamSealOptions): Bytes {
   const { compression, keyring, label, isInitiator, nonce } = options;
   let frame = compression ? compressFrame(body) : body;
-  if (keyring !== undefined) {
+  if (keyring?.verifyOutgoing === true) {
     const size = encryptionOverheadBytes + frame.length;
     frame = concatBytes([
       encryptionHeader(size),

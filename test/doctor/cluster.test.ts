@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import type { KeyReport } from "../../src/base/cluster/key-report.js";
+import { encryptionNotEnforcedMessage } from "../../src/base/cluster/key-report.js";
 import type { MemberStatus } from "../../src/base/cluster/member.js";
 import { type ClusterCheckContext, checkCluster } from "../../src/doctor/cluster/membership.js";
 import { FindingCollector } from "../../src/doctor/finding.js";
@@ -269,6 +270,25 @@ test("reports how many keys are missing on some members without printing the key
   expect(formatProblems(findings)).toContain("1 of 2 keys is not installed on all 2 members");
   expect(JSON.stringify(findings)).not.toContain(key);
 });
+
+test.for([
+  { name: "self", setup: { bound: "127.0.0.1:7946", encryptionTransition: true } },
+  {
+    name: "web1",
+    encrypted: true,
+    keys: {
+      keys: new Map([["a", 1]]),
+      messages: new Map([["web1", encryptionNotEnforcedMessage]]),
+    },
+  },
+])(
+  "warns that the cluster is not protected while $name accepts plaintext",
+  async ({ name, ...scenario }) => {
+    expect(summarizeFindings(await runCheck(scenario))).toContain(
+      `warn: the cluster is not protected: encryption is not enforced on ${name}`,
+    );
+  },
+);
 
 test("reports an agent without peers as a failure if it has seeds, and as a warning otherwise", async () => {
   expect(summarizeFindings(await runCheck({ alone: true }))).toContain(

@@ -44,3 +44,9 @@ test("adds hints about the RPC token and the encryption key to the suggested com
     "GOSSIPD_ENCRYPT_KEY",
   );
 });
+
+test("does not call gossip encrypted while encryption is being enabled", () => {
+  const hints = suggestJoinCommand({ ...agent, encryptionTransition: true }).hints.join();
+  expect(hints).toContain("Encryption is not enforced yet");
+  expect(hints).not.toContain("is encrypted");
+});

@@ -157,6 +157,12 @@ const agentSettings = {
   keyringFile: path({ flag: "keyring-file PATH" }).help(
     "File containing a JSON array of base64-encoded encryption keys. The first key is used to encrypt outgoing messages, and all keys are used to decrypt incoming messages. Only the agent's user should be able to read the file (mode 0600). Cannot be combined with -encrypt.",
   ),
+  encryptVerifyIncoming: toggle({ default: true }).help(
+    "Reject unencrypted gossip if a key is set (default true). Disable it only while enabling encryption on a running cluster. Not available in Serf.",
+  ),
+  encryptVerifyOutgoing: toggle({ default: true }).help(
+    "Encrypt outgoing gossip if a key is set (default true). Can be disabled only together with encrypt_verify_incoming. Not available in Serf.",
+  ),
   eventHandlers: list({
     flag: "event-handler [FILTER=]SCRIPT",
     reloadable: true,
@@ -180,7 +186,7 @@ const agentSettings = {
     "Address of a member to join at startup. If you specify several addresses, at least one join must succeed. If no join succeeds, the agent exits.",
   ),
   replayOnJoin: optIn({ flag: "replay" }).help(
-    "Replay user events that were sent before this agent joined.",
+    "Replay user events that were sent before this agent started.",
   ),
   retryJoin: addresses({ flag: "retry-join ADDR" }).help(
     "Address of a seed node to join. The agent retries until the join succeeds. If the seed later disappears from the cluster, the agent resolves the address again and rejoins. Use exec=COMMAND to read addresses from the output of a shell command. Names that start with an underscore are resolved as SRV records.",

@@ -24,6 +24,7 @@ export function findUnusableSettings(settings: Settings): string[] {
   const problems = [
     ...describeUnusablePaths(settings),
     ...describeKeyringMode(settings.keyringFile),
+    ...describeEncryptionTransition(settings),
     ...describePortConflicts(settings),
   ];
   return problems.map((problem) => `Warning: ${problem}`);
@@ -53,6 +54,17 @@ function describeKeyringMode(path: string): string[] {
   const mode = (stats.mode & 0o777).toString(8).padStart(4, "0");
   return [
     `keyring file ${path} is ${access} (mode ${mode}); run: chmod 600 ${shellQuoteIfNeeded(path)}`,
+  ];
+}
+
+function describeEncryptionTransition(settings: Settings): string[] {
+  if (settings.encryptVerifyIncoming) return [];
+  if (settings.encryptKey === "" && settings.keyringFile === "")
+    return ["encrypt_verify_incoming has no effect without a key; set encrypt_key or keyring_file"];
+  return [
+    settings.encryptVerifyOutgoing
+      ? "encrypt_verify_incoming is false, so unencrypted gossip is accepted; set it to true once encrypt_verify_outgoing is true on every member"
+      : "encrypt_verify_incoming and encrypt_verify_outgoing are false, so gossip is not encrypted; set encrypt_verify_outgoing to true once every member has the key",
   ];
 }
 

@@ -11,6 +11,11 @@ import { Keyring } from "../../wire/keyring.js";
 import type { Settings } from "../config/settings.js";
 import { replaceJsonInFile } from "./replace-json.js";
 
+type EncryptionSettings = Pick<
+  Settings,
+  "encryptKey" | "encryptVerifyIncoming" | "encryptVerifyOutgoing" | "keyringFile"
+>;
+
 /**
  * Thrown when both an encryption key and a keyring file are configured. The message matches Serf's.
  */
@@ -27,10 +32,26 @@ export class KeyringConflictError extends OperatorError {
  * Throws {@link OperatorError}. Error messages never contain a key.
  */
 export function loadKeyring(
-  settings: Pick<Settings, "encryptKey" | "keyringFile">,
+  settings: EncryptionSettings,
   warn?: WarningCallback,
 ): Keyring | undefined {
-  const { encryptKey, keyringFile } = settings;
+  const { encryptVerifyIncoming: verifyIncoming, encryptVerifyOutgoing: verifyOutgoing } = settings;
+  const keys = readKeys(settings, warn)?.keys();
+  return keys && new Keyring(keys, { verifyIncoming, verifyOutgoing });
+}
+
+/** Throws {@link OperatorError} if members with these settings would reject each other's messages. */
+export function checkEncryptionPolicy(settings: EncryptionSettings): void {
+  if (settings.encryptVerifyOutgoing || !settings.encryptVerifyIncoming) return;
+  throw new OperatorError(
+    "encrypt_verify_outgoing is false but encrypt_verify_incoming is true, so members would reject each other's messages; set encrypt_verify_incoming to false too",
+  );
+}
+
+function readKeys(
+  { encryptKey, keyringFile }: EncryptionSettings,
+  warn?: WarningCallback,
+): Keyring | undefined {
   if (keyringFile === "") return createKeyringFromKey(encryptKey);
   if (encryptKey !== "") throw new KeyringConflictError();
   const keys = readKeyringFile(keyringFile, warn);

@@ -23,7 +23,7 @@ import { isRpcExposedWithoutAuth } from "../config/rpc-exposure.js";
 import type { Settings } from "../config/settings.js";
 import { checkTagsFileConflict } from "../config/tags-file-conflict.js";
 import { readTagsFile } from "../disk/agent-files.js";
-import { loadKeyring } from "../disk/keyring-file.js";
+import { checkEncryptionPolicy, loadKeyring } from "../disk/keyring-file.js";
 import { nodeSnapshotFileSystem, snapshotFileExists } from "../disk/snapshot-disk.js";
 import { parseLogFormat } from "../log/log-format.js";
 import { parseLogLevel, parseSyslogFacility } from "../log/log-levels.js";
@@ -60,6 +60,7 @@ const checks: readonly SettingCheck[] = [
   createFieldCheck("advertise", resolveAdvertiseFlag),
   { fields: ["bind", "interface", "advertise"], run: checkAdvertiseAddress },
   { fields: ["encryptKey", "keyringFile"], run: loadKeyring },
+  { fields: ["encryptVerifyIncoming", "encryptVerifyOutgoing"], run: checkEncryptionPolicy },
   { fields: ["profile"], run: getTimingProfile },
   { fields: ["protocol"], run: checkProtocolVersion },
   { fields: ["nodeName", "validateNodeNames"], run: checkNodeName },

@@ -12,7 +12,7 @@ import type { AgentConfig } from "../config/config.js";
 import { type DnsServerConfig, parseDnsServerConfig } from "../config/dns-server-config.js";
 import { loadAndCheckLbConfig } from "../config/lb-config.js";
 import type { Settings } from "../config/settings.js";
-import { createKeyringFromKey } from "../disk/keyring-file.js";
+import { checkEncryptionPolicy, createKeyringFromKey } from "../disk/keyring-file.js";
 import { type MetricSinkAddresses, parseMetricSinkAddresses } from "../metrics/metric-servers.js";
 import {
   type PartialAdvertiseAddress,
@@ -72,6 +72,7 @@ export async function resolveStartupConfig(
     source && `Advertising '${formatIp(source)}', the source address of the route to the seeds`;
   // Validate `-encrypt` early. The keyring itself is loaded later.
   createKeyringFromKey(settings.encryptKey);
+  checkEncryptionPolicy(settings);
   const timing = getTimingProfile(settings);
   const warnings: string[] = [];
   // Serf silently ignores an invalid metrics address. For compatibility this is not fatal here

@@ -17,3 +17,10 @@ export interface KeyReport {
   /** Error message if the operation failed on some or all members, and undefined on success. */
   readonly error: string | undefined;
 }
+
+/**
+ * The response of a member that does not enforce encryption to any key operation. Anyone could have
+ * sent the request, and keys could cross the network in plaintext. Other agents match this text.
+ */
+export const encryptionNotEnforcedMessage =
+  "key operations are disabled while encrypt_verify_incoming or encrypt_verify_outgoing is false";

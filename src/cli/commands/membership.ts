@@ -11,7 +11,7 @@ export const joinCommand: CliCommand = {
     "Joins the agent to a cluster through one or more existing members. The command succeeds if at least one of them responds.",
   examples: { "Join a cluster through either of two members": "join 10.0.0.1 10.0.0.2:7946" },
   options: defineFlagsWithRpc({
-    "-replay": "Replay user events that were sent before the join.",
+    "-replay": "Replay user events that were sent before the agent started.",
   }),
   run: async (args, terminal) => {
     if (args.positionals.length === 0) {

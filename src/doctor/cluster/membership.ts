@@ -1,4 +1,5 @@
 import { formatAddress } from "../../base/cluster/address.js";
+import { encryptionNotEnforcedMessage } from "../../base/cluster/key-report.js";
 import type { Member } from "../../base/cluster/member.js";
 import { asOperatorErrorOrRethrow } from "../../base/errors.js";
 import { pluralize } from "../../base/text/format-text.js";
@@ -34,7 +35,13 @@ export interface ClusterCheckContext {
   /** Seed addresses, as written in the configuration. */
   readonly seeds: readonly string[];
   /** Undefined for a Serf agent. */
-  readonly setup: { readonly bound: string; readonly decryptionFailures?: number } | undefined;
+  readonly setup:
+    | {
+        readonly bound: string;
+        readonly decryptionFailures?: number;
+        readonly encryptionTransition?: boolean;
+      }
+    | undefined;
 }
 
 /** Maximum number of failed members to probe, all concurrently. The rest are only listed. */
@@ -228,12 +235,22 @@ async function checkQueryAcks(
 }
 
 /** Checks that every key is installed on every member. The keys themselves are never printed. */
-async function checkKeys({ agent, encrypted }: ClusterCheckContext): Promise<readonly Finding[]> {
+async function checkKeys({
+  agent,
+  encrypted,
+  self,
+  setup,
+}: ClusterCheckContext): Promise<readonly Finding[]> {
   const findings = new FindingCollector("keys", "encryption keys");
+  if (setup?.encryptionTransition === true) return reportUnenforced([self], findings);
   if (!encrypted) return findings.skip("gossip is not encrypted");
   const response = await agent.keys("list").catch(asOperatorErrorOrRethrow);
   if (response instanceof Error) return findings.skip(`cannot list keys: ${response.message}`);
   const { error, keys, messages, numNodes } = response;
+  const unenforced = [...messages.keys()].filter(
+    (name) => messages.get(name) === encryptionNotEnforcedMessage,
+  );
+  if (unenforced.length > 0) return reportUnenforced(unenforced, findings);
   const partial = [...keys.values()].filter((count) => count < numNodes);
   if (partial.length > 0) {
     const summary =
@@ -251,4 +268,19 @@ async function checkKeys({ agent, encrypted }: ClusterCheckContext): Promise<rea
   const memberErrors = [...messages].slice(0, 3).map(([name, text]) => `${name}: ${text}`);
   const cause = memberErrors.join("; ") || undefined;
   return findings.warn(`some members did not report their keys: ${error}`, { cause });
+}
+
+function reportUnenforced(
+  names: readonly string[],
+  findings: FindingCollector,
+): readonly Finding[] {
+  const members = formatNameList(
+    names.map((name) => ({ name })),
+    5,
+  );
+  return findings.warn(`the cluster is not protected: encryption is not enforced on ${members}`, {
+    cause: "the switch to encryption is not finished, so messages are accepted without the key",
+    remedy:
+      "once every member has the key, restart each with encrypt_verify_outgoing set to true, and then again with encrypt_verify_incoming set to true",
+  });
 }

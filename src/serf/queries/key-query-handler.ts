@@ -1,3 +1,4 @@
+import { encryptionNotEnforcedMessage } from "../../base/cluster/key-report.js";
 import { asOperatorErrorOrRethrow } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { encodeBase64 } from "../../base/text/base64.js";
@@ -50,6 +51,7 @@ export function handleKeyChange(
   }
   if (keyring === undefined)
     return failureResponse(log, "No keyring to modify (encryption not enabled)");
+  if (!keyring.isEnforced) return failureResponse(log, encryptionNotEnforcedMessage);
   log.info({}, `Received ${change}-key query`);
   const previousKeys = keyring.keys();
   try {
@@ -75,6 +77,7 @@ export function handleListKeys(
   const { keyring } = config;
   if (keyring === undefined)
     return failureResponse(log, "Keyring is empty (encryption not enabled)");
+  if (!keyring.isEnforced) return failureResponse(log, encryptionNotEnforcedMessage);
   log.info({}, "Received list-keys query");
   const keys = keyring.keys().map(encodeBase64);
   const primaryKey = encodeBase64(keyring.primary);

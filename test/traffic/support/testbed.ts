@@ -28,6 +28,8 @@ export interface TestbedOptions {
   readonly profile?: "lan" | "local";
   /** Additional flags for the balancer's agent. */
   readonly args?: readonly string[];
+  /** Additional flags for the agents of the web nodes. */
+  readonly nodeArgs?: readonly string[];
   /** Overrides for the balancer's config. */
   readonly balancer?: Readonly<Record<string, unknown>>;
   /** Overrides for the config of pool `web`. */
@@ -273,7 +275,7 @@ export class Testbed {
       ip,
       tags: { role: "web", port: String(webPort), ...tags },
       join: joins ? [this.balancer.gossip] : [],
-      args: [`-profile=${this.#options.profile ?? "lan"}`],
+      args: [`-profile=${this.#options.profile ?? "lan"}`, ...(this.#options.nodeArgs ?? [])],
       within: this.#commandPrefix(ip),
     });
     this.#children.push(agent);
