@@ -117,7 +117,8 @@ export class SnapshotFile {
   }
 
   /**
-   * Appends a record. A leave is synced to disk before this returns. Other records are flushed
+   * Appends a record. A leave is synced to disk before this returns. An event clock is written at
+   * once, so that an agent that is killed does not handle the event again. Other records are flushed
    * within 500 ms.
    */
   append(record: SnapshotRecord): void {
@@ -135,7 +136,8 @@ export class SnapshotFile {
     if (record.kind === "leave") {
       this.#hasLeft = true;
       this.#flush();
-    } else this.#scheduleFlush();
+    } else if (record.kind === "event-clock" && !this.#isFailing) this.#flush();
+    else this.#scheduleFlush();
   }
 
   /** Flushes pending lines and closes the file. */
@@ -156,12 +158,14 @@ export class SnapshotFile {
     });
   }
 
+  get #isFailing(): boolean {
+    return this.#writeErrors.isFailing || (this.#needsRewrite && this.#compactionErrors.isFailing);
+  }
+
   #scheduleFlush(): void {
     if (this.#cancelFlush !== undefined || this.#isClosed) return;
     const { now, schedule } = this.#deps;
-    const isFailing =
-      this.#writeErrors.isFailing || (this.#needsRewrite && this.#compactionErrors.isFailing);
-    const delay = this.#lastWrite + (isFailing ? retryInterval : flushInterval) - now();
+    const delay = this.#lastWrite + (this.#isFailing ? retryInterval : flushInterval) - now();
     if (delay <= 0) {
       this.#flush();
       return;

@@ -578,3 +578,9 @@ test("rejects an unusable snapshot path with an error that gives the reason", ()
   expect(failure("file/x")).toBe(`${prefix}/file/x: not a directory`);
   expect(failure("../../dev/null")).toContain("is not a regular file");
 });
+
+test("writes an event clock without waiting for the batch", () => {
+  const snapshot = new TestSnapshot();
+  snapshot.add(clock(1), clock(2), { kind: "event-clock", ltime: 7 });
+  expect(snapshot.text).toBe("clock: 1\nclock: 2\nevent-clock: 7\n");
+});
