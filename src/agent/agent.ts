@@ -43,6 +43,7 @@ export class Agent {
   #joining: Promise<unknown> = Promise.resolve();
   /** Set when a leave starts. Resolves when the only remaining step is to broadcast the leave. */
   #readyToLeave: Promise<void> | undefined;
+  #drained: Promise<void> | undefined;
   #leaveBroadcast: Promise<void> | undefined;
   #abortLeave: () => void = () => {};
   #isStopping = false;
@@ -92,7 +93,7 @@ export class Agent {
 
   private constructor(host: AgentEmbeddingOptions, resources: AgentResources) {
     this.context = createAgentContext(host, resources, () => this.#notifyMembersChanged());
-    this.api = createRpcApi(this.context, () => this.leave());
+    this.api = createRpcApi(this.context, () => this.#leaveForClient());
     this.#drain = new DrainCoordinator(this.context, this.api);
     this.#components = createAgentComponents(this.context, this.api, () => this.isLeaving);
     this.#pendingLeaveHooks = this.#components.toReversed();
@@ -172,10 +173,30 @@ export class Agent {
     return true;
   }
 
+  /**
+   * A request that arrives after the stop signal may come from the application's signal handler. It
+   * must not wait for the application to exit, because each would then wait for the other.
+   */
+  async #leaveForClient(): ReturnType<RpcApi["leave"]> {
+    if (!this.context.app?.isAwaitingExit) {
+      await this.leave();
+      return undefined;
+    }
+    await this.#drainOnce();
+    this.#leaveBroadcast ??= this.#broadcastLeave("permanent");
+    await this.#leaveBroadcast;
+    return "awaiting application";
+  }
+
+  async #drainOnce(): Promise<void> {
+    this.#drained ??= this.#drain.start();
+    await this.#drained;
+    this.#notifyLeave();
+  }
+
   async #drainAndStopApp(): Promise<void> {
     const startedAt = monotonicNow();
-    await this.#drain.start();
-    this.#notifyLeave();
+    await this.#drainOnce();
     await this.context.app?.stop(monotonicNow() - startedAt);
   }
 

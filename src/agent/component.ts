@@ -52,6 +52,8 @@ export interface SupervisedApp {
   stop(elapsed: Millis | undefined): Promise<void>;
   /** Kills the application immediately. */
   kill(): void;
+  /** Whether the application has been sent its stop signal and has not exited yet. */
+  readonly isAwaitingExit: boolean;
   readonly state: ApplicationStatus;
   /** The final exit status, or undefined if the application has not exited. */
   readonly status: number | undefined;

@@ -93,8 +93,11 @@ export interface RpcApi {
    * contacted successfully, and rejects with the individual errors if all of them failed.
    */
   join(existing: readonly string[], replay: boolean): Promise<number>;
-  /** Resolves when the leave is complete. The agent is still running at that point. */
-  leave(): Promise<void>;
+  /**
+   * Resolves when the leave is complete. The agent is still running at that point. If it is already
+   * waiting for its application to exit, the response must not wait for the shutdown.
+   */
+  leave(): Promise<"awaiting application" | undefined>;
   forceLeave(node: string, prune: boolean): Promise<void>;
   /** Removes the tags in `remove`, then applies `set`. */
   setTags(set: ReadonlyMap<string, string>, remove: readonly string[]): Promise<void>;

@@ -225,8 +225,7 @@ export class RpcSession {
       },
       join: async ({ existing, replay }) => ({ body: await api.join(existing, replay) }),
       leave: async () => {
-        await api.leave();
-        await shutDown();
+        if ((await api.leave()) !== "awaiting application") await shutDown();
       },
       "force-leave": ({ node, prune }) => api.forceLeave(node, prune),
       event: async ({ coalesce, name, payload }) => api.userEvent(name, payload, coalesce),

@@ -94,6 +94,11 @@ export class Supervisor {
     return this.#status;
   }
 
+  /** Whether the application has been told to stop and has not exited yet. */
+  get isAwaitingExit(): boolean {
+    return this.#isStopping && this.#status === undefined;
+  }
+
   /** The application's current state. See `ApplicationStatus` for the meaning of the fields. */
   get state() {
     const isRunning = this.#application !== undefined;

@@ -36,7 +36,7 @@ interface ApiContext {
 }
 
 /** Creates the API that RPC clients call. It keeps working after `leave` until the agent stops. */
-export function createRpcApi(context: ApiContext, leave: () => Promise<unknown>): RpcApi {
+export function createRpcApi(context: ApiContext, leave: RpcApi["leave"]): RpcApi {
   const { coordinates, driver, hub, join, log, logs, serf, tags, topics } = context;
   return {
     members: createMemberLister(serf),
@@ -58,7 +58,7 @@ export function createRpcApi(context: ApiContext, leave: () => Promise<unknown>)
 
     async leave() {
       logs.forComponent("agent.ipc").info({}, "Graceful leave triggered");
-      await leave();
+      return await leave();
     },
 
     forceLeave(node, prune) {

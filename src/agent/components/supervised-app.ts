@@ -54,6 +54,10 @@ function createSupervisedApp(
       return supervisor?.status;
     },
 
+    get isAwaitingExit() {
+      return supervisor?.isAwaitingExit ?? false;
+    },
+
     get state() {
       return {
         command: [program, ...args],
