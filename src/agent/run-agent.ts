@@ -9,6 +9,7 @@ import {
 import type { WarningCallback } from "../base/json/trailing-data.js";
 import { type Millis, seconds } from "../base/units.js";
 import type { LeaveKind } from "../serf/snapshot/snapshot-recorder.js";
+import { isInTerminalForeground } from "../system/processes.js";
 import { Agent } from "./agent.js";
 import { getBanner } from "./banner.js";
 import type { SupervisedApp } from "./component.js";
@@ -72,16 +73,15 @@ const signalExitWindow: Millis = seconds(10);
  * Forwarded signals that some applications treat as a request to stop. If the application exits
  * soon after one of them, the agent warns that the drain was skipped.
  */
-const possibleStopSignals: readonly NodeJS.Signals[] = ["SIGQUIT", "SIGUSR1", "SIGUSR2"];
+const possibleStopSignals: readonly NodeJS.Signals[] = [
+  "SIGQUIT",
+  "SIGUSR1",
+  "SIGUSR2",
+  "SIGWINCH",
+];
 
 /** Signals that the agent forwards to the application. SIGHUP also reloads the agent. */
-const forwardedSignals = [
-  "SIGHUP",
-  ...possibleStopSignals,
-  "SIGALRM",
-  "SIGWINCH",
-  "SIGCONT",
-] as const;
+const forwardedSignals = ["SIGHUP", ...possibleStopSignals, "SIGALRM", "SIGCONT"] as const;
 
 /**
  * Runs an agent until it is asked to stop or the application created by `createApp` exits. Resolves
@@ -135,6 +135,8 @@ class AgentRunner {
   #lastForwarded: { readonly signal: NodeJS.Signals; readonly at: number } | undefined;
   #agent: Agent | undefined;
   #app: SupervisedApp | undefined;
+  /** Set before the application starts, so that the signal also stops an agent that is starting. */
+  #stopSignal: NodeJS.Signals | undefined;
   #syslog: SyslogWriter | undefined;
 
   constructor(inputs: ConfigInputs, terminal: AgentTerminal) {
@@ -164,6 +166,7 @@ class AgentRunner {
       this.#output = omitProgress(this.#output);
     if (config.settings.enableSyslog) await this.#openSyslog(config.settings, logs);
     const app = createApp?.(config.settings);
+    this.#stopSignal = app?.stopSignal;
     const plan = await resolveStartupConfig(config, this.#warn);
     if (this.#isExiting) return;
     for (const notice of plan.notices) {
@@ -257,7 +260,7 @@ class AgentRunner {
     if (forwarded === undefined || performance.now() - forwarded.at > signalExitWindow) return;
     const { signal } = forwarded;
     this.#warn(
-      `Warning: the application exited after a forwarded ${signal}, so it was not drained from load balancers first. If this is the application's stop signal (the image's STOPSIGNAL), set -stop-signal ${signal.slice(3)}`,
+      `Warning: the application exited after a forwarded ${signal}, so it was not drained from load balancers first. If this is the application's stop signal (the image's STOPSIGNAL), set -stop-signal ${signal.slice(3)}, or add this line to the Dockerfile: ENV GOSSIPD_STOP_SIGNAL=${signal.slice(3)}`,
     );
   }
 
@@ -274,13 +277,15 @@ class AgentRunner {
    * instead.
    */
   forwardSignal(signal: NodeJS.Signals): void {
-    const app = this.#app;
-    if (app === undefined) return;
-    if (signal !== app.stopSignal) {
-      app.signal(signal);
-      if (possibleStopSignals.includes(signal))
-        this.#lastForwarded = { signal, at: performance.now() };
-    } else if (signal !== "SIGHUP") this.handleSignal("SIGTERM");
+    if (signal === this.#stopSignal) {
+      if (signal !== "SIGHUP") this.handleSignal("SIGTERM");
+      return;
+    }
+    if (this.#app === undefined) return;
+    this.#app.signal(signal);
+    const isResize = signal === "SIGWINCH" && isInTerminalForeground();
+    if (possibleStopSignals.includes(signal) && !isResize)
+      this.#lastForwarded = { signal, at: performance.now() };
   }
 
   /** Prints the metrics, which are empty if the agent has not started. */

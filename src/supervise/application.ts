@@ -40,6 +40,9 @@ const groupPollInterval: Millis = 20;
 /** The wrapper shell's exit status after Ctrl-C (128 + SIGINT). */
 const interruptedStatus = 130;
 
+/** In images such as distroless, CMD usually contains only the arguments of the entrypoint. */
+const entrypointHint = "; in a Dockerfile, CMD must start with the base image's ENTRYPOINT, if any";
+
 /**
  * One run of the supervised application, from spawn until its process group is empty.
  *
@@ -222,10 +225,9 @@ function describeSpawnFailure(
     reason: `${JSON.stringify(program)}: ${reason}`,
   });
   if (code === "ENOENT" && existingPath === undefined) {
-    return failure(
-      127,
-      program.includes("/") ? "no such file or directory" : "command not found in PATH",
-    );
+    if (program.includes("/")) return failure(127, "no such file or directory");
+    const looksLikeArgument = program.startsWith("-") || existsSync(program);
+    return failure(127, `command not found in PATH${looksLikeArgument ? entrypointHint : ""}`);
   }
   // ENOENT is also returned when the program exists but its interpreter or dynamic loader is
   // missing.
@@ -238,6 +240,9 @@ function describeSpawnFailure(
     return failure(126, "is a directory");
   }
   if (code === "EACCES")
-    return failure(126, "permission denied (the file is not executable by this user)");
+    return failure(
+      126,
+      `permission denied (the file is not executable by this user)${entrypointHint}`,
+    );
   return failure(126, formatSystemError(error));
 }

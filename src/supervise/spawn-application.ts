@@ -3,7 +3,7 @@ import { isatty } from "node:tty";
 import { findInPath } from "../system/paths.js";
 import { resolveSystemProgram, shellPath } from "../system/private-runtime.js";
 import type { Environment } from "../system/process-group.js";
-import { readProcessEntrySync } from "../system/processes.js";
+import { isInTerminalForeground } from "../system/processes.js";
 import { wrapWithListenPid } from "./socket-activation.js";
 
 /** The program to run and its arguments. They are not interpreted by a shell. */
@@ -47,10 +47,7 @@ exit "$status"`;
 export function shouldRunInForeground(launch: ApplicationLaunchSpec): boolean {
   // The wrapper shell uses descriptor 3, which socket activation also needs.
   if (!isatty(0) || !isatty(1) || launch.sockets?.length) return false;
-  if (!canWrapInShell(launch)) return false;
-  // Check that the agent's group is the terminal's foreground process group.
-  const self = readProcessEntrySync("self");
-  return self !== undefined && self.pgid === self.foregroundPgid;
+  return canWrapInShell(launch) && isInTerminalForeground();
 }
 
 /**

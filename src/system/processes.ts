@@ -201,3 +201,9 @@ export function readProcFile(path: string): Promise<string | undefined> {
 function readProcFileSync(pid: number | "self", name: string): string | undefined {
   return trySyscall(() => readFileSync(`/proc/${pid}/${name}`, "utf8"));
 }
+
+/** Whether this process is in the foreground process group of a terminal. */
+export function isInTerminalForeground(): boolean {
+  const self = readProcessEntrySync("self");
+  return self !== undefined && self.pgid === self.foregroundPgid;
+}

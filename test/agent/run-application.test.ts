@@ -2,6 +2,7 @@ import { chmodSync, existsSync, readFileSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { expect } from "vitest";
+import { gossipdBin } from "#harness/agent-process.js";
 import { eventually, pause } from "#harness/waiting.js";
 import { isProcessAlive, runTest } from "./run-process.js";
 
@@ -64,6 +65,16 @@ test.for([
     const proc = run([file]);
     expect(await proc.exited).toBe(126);
     expect(proc.stderr).toMatch(reason);
+  },
+);
+
+test.for(["-f", "server.js"])(
+  "points to the base image's entrypoint if the command is %s",
+  async (app, { directory, run }) => {
+    writeFileSync(join(directory, "server.js"), "");
+    const proc = run([app], { cwd: directory });
+    expect(await proc.exited).toBe(127);
+    expect(proc.stderr).toContain("CMD must start with the base image's ENTRYPOINT");
   },
 );
 
@@ -370,16 +381,22 @@ test("forwards HUP, QUIT, USR1, USR2, ALRM and WINCH to the application", async 
   expect(proc.stderr).not.toContain("Metrics");
 });
 
-test("suggests -stop-signal when a forwarded signal terminates the application", async ({
-  script,
-}) => {
-  const proc = script("trap 'exit 0' QUIT; echo up; while :; do sleep 0.05; done");
-  await proc.waitForOutput("up");
-  proc.signal("SIGQUIT");
-  expect(await proc.exited).toBe(0);
-  expect(proc.stderr).toContain("==> Warning: the application exited after a forwarded SIGQUIT");
-  expect(proc.stderr).toContain("set -stop-signal QUIT");
-});
+test.for(["QUIT", "USR1", "WINCH"] as const)(
+  "suggests -stop-signal when a forwarded %s terminates the application",
+  async (name, { script }) => {
+    const proc = script(`trap 'exit 0' ${name}; echo up; while :; do sleep 0.05; done`, {
+      detached: true,
+    });
+    await proc.waitForOutput("up");
+    proc.signal(`SIG${name}`);
+    expect(await proc.exited).toBe(0);
+    expect(proc.stderr).toContain(
+      `==> Warning: the application exited after a forwarded SIG${name}`,
+    );
+    expect(proc.stderr).toContain(`set -stop-signal ${name}`);
+    expect(proc.stderr).toContain(`ENV GOSSIPD_STOP_SIGNAL=${name}`);
+  },
+);
 
 test("leaves gracefully on the configured stop signal and sends it to the application", async ({
   script,
@@ -393,6 +410,34 @@ test("leaves gracefully on the configured stop signal and sends it to the applic
   expect(proc.stdout).toBe("up\nquit\n");
   expect(proc.stderr).toContain("requesting graceful leave");
 });
+
+test.for([
+  { trigger: "SIGTERM", leaveOnTerminate: "true" },
+  { trigger: "SIGTERM", leaveOnTerminate: "false" },
+  { trigger: "leave", leaveOnTerminate: "true" },
+])(
+  "lets the application call leave while $trigger stops it (leave_on_terminate: $leaveOnTerminate)",
+  async ({ leaveOnTerminate, trigger }, { directory, peer, script }) => {
+    const peerAgent = await peer();
+    const go = join(directory, "go");
+    const trap = `${process.execPath} ${gossipdBin} leave && until test -e ${go}; do sleep 0.05; done && exit 5`;
+    const proc = script(`trap '${trap}' TERM; echo trapped; while :; do sleep 0.05; done`, {
+      flags: [`-join=${peerAgent.ip}`, "-stop-timeout=10m"],
+      env: { GOSSIPD_LEAVE_ON_TERMINATE: leaveOnTerminate },
+    });
+    await proc.waitForOutput("trapped\n");
+    await proc.waitForOutput("Join completed");
+    const left = trigger === "leave" ? proc.cli("leave") : proc.signal("SIGTERM");
+    await proc.waitForOutput("Graceful leave complete");
+    await eventually(
+      "the member has left",
+      async () => (await peerAgent.statuses()).app === "left",
+    );
+    writeFileSync(go, "");
+    expect(await proc.exited).toBe(5);
+    if (trigger === "leave") expect(await left).toMatchObject({ code: 0 });
+  },
+);
 
 test("kills the application on a second SIGTERM", async ({ script }) => {
   const proc = script(ignoreTermScript);

@@ -17,18 +17,25 @@ interface RunOptions {
   /** Flags for `gossipd run`. */
   readonly flags?: readonly string[];
   readonly env?: Readonly<Record<string, string>>;
+  readonly cwd?: string;
   readonly input?: string;
+  /** Whether to detach the agent from the terminal in which the tests may run. */
+  readonly detached?: boolean;
 }
 
 /** A real `gossipd run` process with the member name `app` and its own loopback address. */
 class RunProcess extends AgentProcess {
-  constructor(app: readonly string[], { env = {}, flags = [], input = "" }: RunOptions) {
+  constructor(
+    app: readonly string[],
+    { env = {}, flags = [], input = "", ...options }: RunOptions,
+  ) {
     const args = ["-profile=local", ...flags, "--", ...app];
     super([process.execPath, gossipdBin, "run"], {
       name: "app",
       ip: freshIp(),
       args,
       env,
+      ...options,
       stdin: "pipe",
     });
     this.endInput(input);

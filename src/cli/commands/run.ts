@@ -80,7 +80,10 @@ Configuration:
   run: async (args, terminal) => {
     const [program, ...rest] = args.positionals;
     if (program === undefined || program === "") {
-      throw new UsageError("An application to run must be specified.");
+      throw new UsageError(
+        "An application to run must be specified.\n" +
+          `In a Dockerfile, ENTRYPOINT clears the base image's command, so add a CMD line after it, such as: CMD ["/docker-entrypoint.sh", "nginx", "-g", "daemon off;"]`,
+      );
     }
     const err = (text: string): void => terminal.err(text);
     warnIfPidOne(err);
