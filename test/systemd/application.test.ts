@@ -5,7 +5,8 @@ import type { Machine } from "./machine.js";
 /** Like sd_watchdog_enabled(3), the application ignores a watchdog that is meant for another PID. */
 const application = `#!/usr/lib/gossipd/node
 const { execFile } = require("node:child_process");
-const { existsSync } = require("node:fs");
+const { existsSync, writeFileSync } = require("node:fs");
+writeFileSync("/run/app.pid", String(process.pid));
 const { WATCHDOG_PID = process.pid } = process.env;
 const notify = (message) => execFile("systemd-notify", [message], () => {});
 require("node:http").createServer((_, response) => response.end()).listen(8080, () => notify("READY=1"));
@@ -41,6 +42,25 @@ test("one unit: keeps Type=notify and the watchdog working, and leaves at shutdo
   await machine.try("systemctl poweroff");
   await cluster.waitForMachine("left");
 });
+
+test.for([
+  "ExecStop=sh -c 'kill $$(cat /run/app.pid)'",
+  "KillSignal=SIGQUIT",
+  "RestartKillSignal=SIGQUIT",
+  "SendSIGHUP=yes",
+])(
+  "one unit: the application serves during the drain although its unit has %s",
+  async (setting) => {
+    const cluster = await Cluster.create();
+    const { machine } = cluster;
+    await installApplication(machine, `${setting}\nEnvironment=GOSSIPD_STOP_DELAY=1h`);
+    await machine.follow("systemd", "One unit");
+    await cluster.waitForMachine("alive", "ready");
+    await machine.run("systemctl restart --no-block app");
+    await cluster.waitForMachine("alive", "draining");
+    await machine.run("curl -fsS 127.0.0.1:8080");
+  },
+);
 
 test("two units: the member leaves before the application stops, and starts with it", async () => {
   const cluster = await Cluster.create();
