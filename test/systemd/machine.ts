@@ -26,8 +26,8 @@ export class Machine {
 
   /** Boots a machine that is destroyed when the test ends. */
   static async boot(): Promise<Machine> {
-    const { GOSSIPD_DEB: deb, SYSTEMD_TREE: tree } = process.env;
-    if (deb === undefined || tree === undefined)
+    const { GOSSIPD_ARCHIVE: archive, GOSSIPD_DEB: deb, SYSTEMD_TREE: tree } = process.env;
+    if (archive === undefined || deb === undefined || tree === undefined)
       throw new Error("run these tests with test/systemd/run.sh");
     const script = join(root, "test/systemd/boot.sh");
     const nspawn = new ManagedProcess("machine", [
@@ -35,6 +35,7 @@ export class Machine {
       tree,
       "switch",
       `--bind-ro=${deb}:/root/gossipd.deb`,
+      `--bind-ro=${archive}:/root/gossipd.tar.gz`,
     ]);
     onTestFinished(async () => void (await nspawn.stop()));
     await nspawn.waitFor("starts systemd", () => findInit(nspawn.pid) !== undefined);

@@ -1,22 +1,24 @@
 #!/usr/bin/env bash
 # Usage: test/systemd/run.sh [VITEST_ARGUMENT...]
 # Installs the Debian package on machines that run systemd, and follows the systemd guide on them.
-# Requires root, debootstrap and systemd-nspawn. Set GOSSIPD_DEB to test an existing package.
+# Requires root, debootstrap, systemd-nspawn and lintian. Set GOSSIPD_DEB and GOSSIPD_ARCHIVE to test
+# existing packages.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 # shellcheck source=test/versions/releases.sh
 . test/versions/releases.sh
 
-bootstrap_tree trixie-systemd trixie systemd systemd-sysv dbus haproxy nginx curl iproute2 procps openssl
+bootstrap_tree trixie-systemd trixie systemd systemd-sysv dbus haproxy nginx curl iproute2 procps openssl \
+  libnss-myhostname
 export SYSTEMD_TREE=$root/trixie-systemd
 
-if [ -z "${GOSSIPD_DEB:-}" ]; then
+if [ -z "${GOSSIPD_DEB:-}" ] || [ -z "${GOSSIPD_ARCHIVE:-}" ]; then
   packages=$(mktemp -d)
   trap 'rm -rf "$packages"' EXIT
-  npm run --silent package -- --only deb --out "$packages"
-  GOSSIPD_DEB=$(echo "$packages"/*.deb)
+  npm run --silent package -- --node "${TEST_PACKAGE_NODE:-$(node -p process.execPath)}" --out "$packages"
+  : "${GOSSIPD_DEB:=$(echo "$packages"/*.deb)}" "${GOSSIPD_ARCHIVE:=$(echo "$packages"/*.tar.gz)}"
 fi
-export GOSSIPD_DEB
+export GOSSIPD_DEB GOSSIPD_ARCHIVE
 
 # The machines and the other members share a bridge in a private network namespace.
 unshare --net sh -ec '
