@@ -5,7 +5,8 @@
 # Use it as a base image, or copy gossipd into any other image, including Alpine, distroless and scratch:
 #
 #   FROM gossipd
-#   COPY --from=gossipd /usr/local /usr/local
+#   COPY --from=gossipd /usr/local/bin/gossipd /usr/local/bin/gossipd
+#   COPY --from=gossipd /usr/local/lib/gossipd /usr/local/lib/gossipd
 #
 # gossipd is installed in /usr/local/lib/gossipd with its own Node.js, C library and shell, so it
 # neither needs nor conflicts with the application's. Licences are in /usr/local/lib/gossipd/licences.

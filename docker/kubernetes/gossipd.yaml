@@ -46,7 +46,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: web
-          # Replace with your image, built with: COPY --from=gossipd /usr/local /usr/local
+          # Replace with your image, which must contain gossipd (see docs/guides/containers.md).
           image: example.org/web:1
           command: ["gossipd", "run", "--"]
           args: ["/app/server", "--port", "8080"]

@@ -3,10 +3,12 @@
 #
 # Builds a local substitute for a public base image from Debian and npm packages, under the same
 # tag. This lets machines without access to an image registry test the Dockerfiles unmodified.
+# Each has the official image's entrypoint, command, stop signal, user, working directory and log links.
 # Requires root, docker and debootstrap, and npm for the node images.
 set -eu
 
-image=${1:?"usage: ${0##*/} debian:SUITE-slim|node:MAJOR-SUITE-slim|haproxy:TAG"}
+image=${1:?"usage: ${0##*/} debian:SUITE-slim|node:MAJOR-SUITE-slim|NAME:TAG"}
+stand_ins=$(dirname "$0")/stand-ins
 tmp_dir=$(mktemp -d)
 trap 'rm -rf "$tmp_dir"' EXIT
 
@@ -45,6 +47,7 @@ case $image in
     # Builds must trust the host's CA certificates, in case the registries are behind a TLS proxy.
     cp "${NODE_EXTRA_CA_CERTS:-/etc/ssl/certs/ca-certificates.crt}" "$tmp_dir/trusted.crt" 2> /dev/null ||
       : > "$tmp_dir/trusted.crt"
+    cp "$stand_ins/entrypoint.sh" "$tmp_dir"
     cat > "$tmp_dir/Dockerfile" << 'END'
 ARG BASE
 FROM ${BASE}
@@ -54,26 +57,18 @@ COPY npm/package /usr/local/lib/node_modules/npm
 COPY trusted.crt /etc/ssl/certs/trusted.crt
 RUN ln -s ../lib/node_modules/npm/bin/npm-cli.js /usr/local/bin/npm \
     && ln -s ../lib/node_modules/npm/bin/npx-cli.js /usr/local/bin/npx
-ENV NODE_EXTRA_CA_CERTS=/etc/ssl/certs/trusted.crt
+ENV NODE_EXTRA_CA_CERTS=/etc/ssl/certs/trusted.crt MAIN_PROGRAM=node
+COPY entrypoint.sh /usr/local/bin/docker-entrypoint.sh
+ENTRYPOINT ["docker-entrypoint.sh"]
 CMD ["node"]
 END
     docker build --quiet --build-arg "BASE=debian:$suite" -t "$image" "$tmp_dir" > /dev/null
     ;;
-  haproxy:*)
-    # Debian's HAProxy with the official image's user, stop signal and entry point, which adds -W -db.
-    docker image inspect debian:bookworm-slim > /dev/null 2>&1 || "$0" debian:bookworm-slim
-    cat > "$tmp_dir/Dockerfile" << 'END'
-FROM debian:bookworm-slim
-RUN apt-get update && apt-get install -y --no-install-recommends haproxy \
-    && groupmod --gid 99 haproxy && usermod --uid 99 --gid 99 haproxy \
-    && rm -rf /var/lib/apt/lists/* /etc/haproxy /etc/default/haproxy /run/haproxy
-STOPSIGNAL SIGUSR1
-USER haproxy
-WORKDIR /var/lib/haproxy
-ENTRYPOINT ["sh", "-c", "exec \"$0\" -W -db \"$@\""]
-CMD ["haproxy", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]
-END
-    docker build --quiet -t "$image" "$tmp_dir" > /dev/null
+  distroless:nodejs | haproxy:* | httpd:* | nginx:* | php:apache | php:fpm | python:*)
+    name=${image%:*}
+    [ "$name" != php ] || name=php-${image#*:}
+    docker image inspect debian:trixie-slim > /dev/null 2>&1 || "$0" debian:trixie-slim
+    docker build --quiet -t "$image" -f "$stand_ins/$name.Dockerfile" "$stand_ins" > /dev/null
     ;;
   *)
     echo "${0##*/}: cannot build a substitute for $image" >&2

@@ -4,7 +4,8 @@ FROM ${GOSSIPD_IMAGE} AS gossipd
 
 FROM debian:bookworm-slim
 RUN apt-get update && apt-get install -y --no-install-recommends haproxy socat && rm -rf /var/lib/apt/lists/*
-COPY --from=gossipd /usr/local /usr/local
+COPY --from=gossipd /usr/local/bin/gossipd /usr/local/bin/gossipd
+COPY --from=gossipd /usr/local/lib/gossipd /usr/local/lib/gossipd
 COPY balancer/haproxy.cfg /etc/haproxy/haproxy.cfg
 COPY balancer/agent.json /etc/gossipd/agent.json
 # gossipd runs as the haproxy user, so that it can write haproxy.cfg and use HAProxy's sockets.

@@ -3,7 +3,8 @@ ARG GOSSIPD_IMAGE=gossipd
 FROM ${GOSSIPD_IMAGE} AS gossipd
 
 FROM node:24-bookworm-slim
-COPY --from=gossipd /usr/local /usr/local
+COPY --from=gossipd /usr/local/bin/gossipd /usr/local/bin/gossipd
+COPY --from=gossipd /usr/local/lib/gossipd /usr/local/lib/gossipd
 RUN useradd --system --home-dir /nonexistent cache \
     && mkdir -p /opt/cache/bin /var/lib/cache/data /var/lib/cache/wal
 COPY cache_server.js /opt/cache/bin/cache_server

@@ -4,7 +4,8 @@ FROM ${GOSSIPD_IMAGE} AS gossipd
 
 FROM debian:bookworm-slim
 RUN apt-get update && apt-get install -y --no-install-recommends haproxy socat && rm -rf /var/lib/apt/lists/*
-COPY --from=gossipd /usr/local /usr/local
+COPY --from=gossipd /usr/local/bin/gossipd /usr/local/bin/gossipd
+COPY --from=gossipd /usr/local/lib/gossipd /usr/local/lib/gossipd
 COPY haproxy.cfg gossipd.json /etc/balancer/
 # gossipd needs write access to update the managed blocks in haproxy.cfg.
 RUN install -d -o haproxy -g haproxy /run/balancer /var/lib/gossipd \

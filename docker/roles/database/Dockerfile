@@ -11,7 +11,8 @@ RUN mkdir -p /etc/postgresql-common \
        postgresql-15 patroni python3-etcd curl \
     && rm -rf /var/lib/apt/lists/* \
     && install -d -o postgres -g postgres -m 700 /var/lib/postgresql/data
-COPY --from=gossipd /usr/local /usr/local
+COPY --from=gossipd /usr/local/bin/gossipd /usr/local/bin/gossipd
+COPY --from=gossipd /usr/local/lib/gossipd /usr/local/lib/gossipd
 COPY run-patroni patroni.yml role.sh create-images.sh /etc/patroni/
 USER postgres
 ENV PATRONICTL_CONFIG_FILE=/etc/patroni/patroni.yml PATH=/usr/lib/postgresql/15/bin:$PATH

@@ -6,7 +6,8 @@ FROM node:24-bookworm-slim
 WORKDIR /app
 COPY package.json package-lock.json ./
 RUN npm ci --omit=dev --no-audit --no-fund
-COPY --from=gossipd /usr/local /usr/local
+COPY --from=gossipd /usr/local/bin/gossipd /usr/local/bin/gossipd
+COPY --from=gossipd /usr/local/lib/gossipd /usr/local/lib/gossipd
 COPY *.js page.html ./
 RUN useradd --system --home-dir /nonexistent --shell /usr/sbin/nologin web
 USER web

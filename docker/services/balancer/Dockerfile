@@ -4,7 +4,8 @@ FROM ${GOSSIPD_IMAGE} AS gossipd
 
 FROM debian:bookworm-slim
 RUN apt-get update && apt-get install -y --no-install-recommends haproxy socat && rm -rf /var/lib/apt/lists/*
-COPY --from=gossipd /usr/local /usr/local
+COPY --from=gossipd /usr/local/bin/gossipd /usr/local/bin/gossipd
+COPY --from=gossipd /usr/local/lib/gossipd /usr/local/lib/gossipd
 # The sample from handlers/lb/services, which the gossipd image contains.
 COPY --from=gossipd /usr/local/lib/gossipd/node_modules/gossipd/handlers/lb/services/haproxy/haproxy.cfg /etc/haproxy/
 COPY agent.json /etc/gossipd/agent.json

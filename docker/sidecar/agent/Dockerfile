@@ -6,7 +6,8 @@ FROM ${GOSSIPD_IMAGE} AS gossipd
 
 FROM ${HAPROXY_IMAGE}
 USER root
-COPY --from=gossipd /usr/local /usr/local
+COPY --from=gossipd /usr/local/bin/gossipd /usr/local/bin/gossipd
+COPY --from=gossipd /usr/local/lib/gossipd /usr/local/lib/gossipd
 # The sample from handlers/lb, which the gossipd image contains.
 COPY --from=gossipd /usr/local/lib/gossipd/node_modules/gossipd/handlers/lb/haproxy.cfg /etc/haproxy/
 COPY agent.json /etc/gossipd/agent.json

@@ -6,7 +6,8 @@ RUN apt-get update && apt-get install -y --no-install-recommends haproxy socat &
 RUN apt-get update && apt-get install -y --no-install-recommends iproute2 iputils-arping && rm -rf /var/lib/apt/lists/*
 COPY haproxy.cfg /etc/haproxy/haproxy.cfg
 COPY elected/lb.json /etc/gossipd/lb.json
-COPY --from=gossipd /usr/local /usr/local
+COPY --from=gossipd /usr/local/bin/gossipd /usr/local/bin/gossipd
+COPY --from=gossipd /usr/local/lib/gossipd /usr/local/lib/gossipd
 RUN mkdir -p /run/haproxy
 EXPOSE 8080 7946/tcp 7946/udp
 # SIGUSR1 lets HAProxy finish in-flight requests.

@@ -22,12 +22,24 @@ export interface HostOptions {
   readonly image?: string;
 }
 
-/** Builds an image from Dockerfile lines with an empty build context. */
-export async function buildImage(tag: string, lines: readonly string[]): Promise<void> {
+/** Builds an image from Dockerfile lines with the given build context, or an empty one. */
+export async function buildImage(
+  tag: string,
+  lines: readonly string[],
+  context?: string,
+): Promise<void> {
   const directory = mkdtempSync(join(tmpdir(), "gossipd-image-"));
   try {
     writeFileSync(join(directory, "Dockerfile"), `${lines.join("\n")}\n`);
-    await docker("build", "--quiet", "-t", tag, directory);
+    await docker(
+      "build",
+      "--quiet",
+      "-t",
+      tag,
+      "-f",
+      join(directory, "Dockerfile"),
+      context ?? directory,
+    );
   } finally {
     rmSync(directory, { recursive: true });
   }

@@ -55,7 +55,13 @@ async function isEngineRunning(): Promise<boolean> {
 export async function ensureImage(image: string): Promise<void> {
   if (await succeeds(docker("image", "inspect", image))) return;
   if (await succeeds(timeStep(`pull ${image}`, () => docker("pull", "--quiet", image)))) return;
-  await timeStep(`build a substitute for ${image}`, () => run(standInScript, [image]));
+  await buildStandIn(image);
+}
+
+export async function buildStandIn(image: string): Promise<void> {
+  await timeStep(`build a substitute for ${image}`, () =>
+    run(standInScript, [image], { timeout: buildTimeout }),
+  );
 }
 
 async function succeeds(work: Promise<unknown>): Promise<boolean> {

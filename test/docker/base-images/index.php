@@ -1,0 +1,3 @@
+<?php
+header('x-served-by: ' . gethostname());
+header('content-length: 0');
