@@ -82,6 +82,45 @@ describe("draining a server of a command balancer", () => {
     expect((await open().observe()).servers).toEqual([]);
   });
 
+  test("waits for a draining server if it is unknown what the proxy had loaded", async () => {
+    const { driver } = createHarness();
+    const server = createServerEntry("web1", { admission: "drain", cause: "draining" });
+    await driver.reload(createState([server]), "without");
+    expect((await driver.observe()).servers).toMatchObject([{ node: "web1", state: "drain" }]);
+  });
+
+  test("waits for a server whose removal was interrupted by a restart", async () => {
+    const { driver, open } = createHarness();
+    await driver.reload(createState([createServerEntry("web1")]), "with");
+    const interrupted = driver.reload(createState([]), "without");
+    const restarted = open();
+    await Promise.all([interrupted, restarted.reload(createState([]), "without")]);
+    expect((await restarted.observe()).servers).toMatchObject([{ node: "web1", state: "drain" }]);
+  });
+
+  test("reloads after it restores a file that another program had replaced", async () => {
+    const { driver } = createHarness();
+    const desired = createState([createServerEntry("web1")]);
+    const replaced = "# gossipd begin web\n# gossipd end web\n";
+    const text = await driver.render(replaced, desired, await driver.observe());
+    await driver.reload(desired, text);
+    expect(await driver.render(replaced, desired, await driver.observe())).toBe(text);
+    const observed = await driver.observe();
+    expect(observed.process).toBe("");
+    expect(driver.plan(0, desired, text, observed).reload).toBeDefined();
+  });
+
+  test("does not end a drain at its deadline while the proxy may still be reloading", async () => {
+    const { addAndRemove, clock, driver } = createHarness();
+    await addAndRemove(createServerEntry("web1"));
+    const [live] = (await driver.observe()).servers;
+    await driver.closeConnections(live as LiveServer);
+    expect((await driver.observe()).servers).toHaveLength(1);
+    clock.now = 500;
+    await driver.closeConnections(live as LiveServer);
+    expect((await driver.observe()).servers).toEqual([]);
+  });
+
   test("ends the drain when the server returns to rotation", async () => {
     const { addAndRemove, driver } = createHarness();
     await addAndRemove(createServerEntry("web1"));

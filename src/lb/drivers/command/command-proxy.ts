@@ -6,7 +6,9 @@ import { replaceManagedBlocks } from "../../blocks/marker.js";
 import { renderTemplate } from "../../blocks/template.js";
 import type { BalancerConfig, GenericProxyConfig } from "../../config/config.js";
 import {
+  type DesiredServer,
   type DesiredState,
+  getPoolAddressKey,
   type LiveServer,
   type ProxyObservation,
   receivesTraffic,
@@ -29,7 +31,8 @@ const lastLoadKey = "command";
 const removedKey = "command-removed";
 
 interface LastLoad {
-  readonly version?: string;
+  /** Empty if it is unknown what the proxy has loaded. It may then have other servers as well. */
+  readonly version: string;
   readonly servers: readonly LiveServer[];
 }
 
@@ -52,7 +55,7 @@ export function createGenericProxyDriver(
   const { check, confirm, reload } = command;
   const { stateStore } = deps;
   const readLastLoad = (): LastLoad =>
-    storedLoad.parse(stateStore.read(lastLoadKey)) ?? { servers: [] };
+    storedLoad.parse(stateStore.read(lastLoadKey)) ?? { version: "", servers: [] };
   const blockLines = new CommandBlockLines(config, command);
   const drains = new CommandDrainMonitor(config, command, deps.now);
   const removed = storedServers.parse(stateStore.read(removedKey)) ?? [];
@@ -62,8 +65,8 @@ export function createGenericProxyDriver(
    * record the same servers again.
    */
   let beforeFailure: LastLoad | undefined;
-  /** The servers of the last reload, if it failed. */
-  let attempted: readonly LiveServer[] = [];
+  /** Whether the `confirm` command has failed since the last reload. */
+  let wasUnconfirmed = false;
   /** The desired state of the latest plan. */
   let planned: DesiredState | undefined;
 
@@ -88,26 +91,29 @@ export function createGenericProxyDriver(
     async observe(): Promise<ProxyObservation> {
       const { version, servers: loaded } = readLastLoad();
       const wasDraining = drains.servers.length > 0;
-      const servers = [...loaded, ...(await drains.observe())];
+      const servers = [...(version === "" ? [] : loaded), ...(await drains.observe())];
       if (wasDraining && drains.servers.length === 0) stateStore.write(removedKey, []);
-      const observation = { process: version ?? "", servers, oldWorkers: 0, error: undefined };
-      if (confirm === undefined || version === undefined) return observation;
+      const observation = { process: version, servers, oldWorkers: 0, error: undefined };
+      if (confirm === undefined || version === "") return observation;
       const confirmError = await runCommand(confirm, reloadTimeout).catch(asOperatorErrorOrRethrow);
       if (confirmError === undefined) return observation;
       // The program restarted or serves a different configuration. This is not an error; it
       // triggers a reload.
+      wasUnconfirmed = true;
       deps.log.debug({ reason: confirmError.message }, "confirm command failed");
       return { ...observation, process: "", servers: [] };
     },
 
     async render(current: string | undefined, desired: DesiredState): Promise<string> {
       const text = await renderText(current, desired);
+      const { version, servers: loaded } = readLastLoad();
+      if (version !== computeShortHash(text)) return text;
+      const servers = toLiveServers(desired);
+      // The proxy may have loaded the file on disk, so restoring the text is not enough.
+      if (current !== text) stateStore.write(lastLoadKey, { version: "", servers: loaded });
       // The servers can change while the file stays the same, for example when a new member reuses
       // an address. No reload follows, so the record of the loaded servers is updated here.
-      const { version, servers: loaded } = readLastLoad();
-      const servers = toLiveServers(desired);
-      if (version === computeShortHash(text) && !isDeepStrictEqual(servers, loaded))
-        recordLoad(loaded, { version, servers });
+      else if (!isDeepStrictEqual(servers, loaded)) recordLoad(loaded, { version, servers });
       return text;
     },
 
@@ -141,20 +147,24 @@ export function createGenericProxyDriver(
       const servers =
         beforeFailure?.version === version ? beforeFailure.servers : toLiveServers(desired);
       beforeFailure ??= readLastLoad();
-      // A failed reload may have been applied, and a member may have had a hand-written line.
-      const before = [...beforeFailure.servers, ...attempted];
-      if (beforeFailure.version === undefined)
-        before.push(...toLiveServers(desired, ({ inheritedLine }) => inheritedLine !== undefined));
-      attempted = servers;
-      // The live state is unknown until the reload and confirm commands succeed.
-      stateStore.write(lastLoadKey, undefined);
+      const isUnknown = beforeFailure.version === "" || wasUnconfirmed;
+      const unrecorded = isUnknown ? toLiveServers(desired, mayHaveServed) : [];
+      // The live state is unknown until the commands succeed, and a failed reload may be applied.
+      const candidates = [...readLastLoad().servers, ...unrecorded, ...servers];
+      const before = [...new Map(candidates.map((it) => [getPoolAddressKey(it), it])).values()];
+      stateStore.write(lastLoadKey, { version: "", servers: before });
       await runCommand(withFileName(reload, file), reloadTimeout);
       if (confirm !== undefined) await runCommand(confirm, reloadTimeout);
       recordLoad(before, { version, servers });
-      attempted = [];
+      wasUnconfirmed = false;
       beforeFailure = undefined;
     },
   };
+}
+
+/** Whether a proxy with an unknown configuration may have requests in flight on the server. */
+function mayHaveServed({ cause, inheritedLine }: DesiredServer): boolean {
+  return inheritedLine !== undefined || !["starting", "pending", "failed"].includes(cause);
 }
 
 function withFileName(argv: readonly string[], file: string): string[] {

@@ -92,11 +92,12 @@ export class CommandDrainMonitor {
     const connections = await listForeignConnections();
     const { kind, linger } = this.#command;
     return removed.flatMap(([server, removal]): LiveServer[] => {
-      const inUse = countConnections(connections, server);
+      const inUse = countConnections(connections ?? [], server);
       removal.wasSeen ||= inUse > 0;
       // A handler may only have scheduled the reload, so it always gets the full time.
       const wait = removal.wasSeen && kind === "command" ? Math.min(linger, reloadDelay) : linger;
-      const hasUncountedConnections = now < removal.removedAt + wait;
+      const hasUncountedConnections =
+        now < removal.removedAt + wait || (removal.wasSeen && connections === undefined);
       if (inUse > 0 || hasUncountedConnections)
         return [{ ...server, state: "drain", inUse, hasUncountedConnections }];
       this.#removed.delete(server);
@@ -117,13 +118,21 @@ export class CommandDrainMonitor {
       throw new OperatorError(
         `connections to ${server.name} are still open: ${failure}; ${remedies[this.#command.kind]}, or shorten the proxy's timeouts`,
       );
-    for (const known of this.servers) if (known.name === server.name) this.#removed.delete(known);
+    // Until the proxy has had time to reload, it may open new connections.
+    const settledAt = this.#now() - Math.min(this.#command.linger, reloadDelay);
+    for (const [known, { removedAt }] of this.#removed) {
+      if (known.name === server.name && (mayStayOpen || removedAt <= settledAt))
+        this.#removed.delete(known);
+    }
     return closed;
   }
 
   async #resetConnections(server: LiveServer): ReturnType<typeof closeWorkerConnections> {
-    if (countConnections(await listForeignConnections(), server) === 0)
-      return { closed: 0, failure: undefined };
+    const connections = await listForeignConnections();
+    const wasSeen = [...this.#removed].some(([{ name }, it]) => name === server.name && it.wasSeen);
+    if (connections === undefined && wasSeen)
+      return { closed: 0, failure: "cannot read the socket table" };
+    if (countConnections(connections ?? [], server) === 0) return { closed: 0, failure: undefined };
     const workers = openSocketWorkers(
       (await this.#findProxyProcesses()).map((process) => {
         const label = `process ${process.pid}`;
@@ -164,11 +173,14 @@ function countConnections(connections: readonly SocketTableRow[], server: Monito
   return server.isPortUnknown ? 0 : filterConnectionsTo(connections, server).length;
 }
 
-/** Returns the connections in this network namespace, except for the agent's own health checks. */
-async function listForeignConnections(): Promise<readonly SocketTableRow[]> {
+/**
+ * Returns the connections in this network namespace, except for the agent's own health checks, or
+ * undefined if the system does not show them.
+ */
+async function listForeignConnections(): Promise<readonly SocketTableRow[] | undefined> {
   // A check may end while the table is being read, or start just before it.
   const before = await readSocketInodes(process.pid);
-  const connections = (await listNamespaceConnections("self")) ?? [];
+  const connections = await listNamespaceConnections("self");
   const after = await readSocketInodes(process.pid);
-  return connections.filter(({ inode }) => !before?.has(inode) && !after?.has(inode));
+  return connections?.filter(({ inode }) => !before?.has(inode) && !after?.has(inode));
 }
