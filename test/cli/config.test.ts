@@ -68,7 +68,7 @@ describe("config check", () => {
       code: 0,
       lines: [
         "",
-        "The configuration is valid.",
+        "The agent would start, but part of the configuration is ignored or may not work as intended. See the warnings above.",
         `Warning: handler member-join=${plain} x: not executable`,
         `Warning: handler user:x=${missing}: file does not exist`,
         "Warning: the value of -tag (tags) includes literal quotes; remove them if they are unintended (flag -tag)",
@@ -122,6 +122,7 @@ describe("config check", () => {
         `Error decoding '${a}': '' has invalid keys: nodename, did you mean "node_name"?`,
         `Error decoding '${b}': unexpected end of file; check for a missing closing bracket or quote`,
         "Warning: 'query_size_limit' is too low. Setting to 1024",
+        "Warning: handler user=ok: ok was not found in the agent's PATH",
         "Invalid event script: Event 'foo' invoking 'x' (flag -event-handler)",
         "Invalid network interface: route ip+net: no such network interface: 'nonexistent0' (flag -iface)",
         "Invalid log level: LOUD. Valid log levels are: [TRACE DEBUG INFO WARN ERR] (flag -log-level)",

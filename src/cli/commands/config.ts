@@ -41,15 +41,12 @@ const checkCommand: CliCommand = {
   options: allFlags,
   run: async (args, terminal) => {
     const { config, errorLines: errors, hasMistakes } = await checkArguments(args, terminal);
-    const lines = [
-      ...config.warnings,
-      ...(await collectHandlerWarnings(config, terminal)),
-      ...errors,
-    ];
+    const handlerWarnings = await collectHandlerWarnings(config, terminal);
+    const lines = [...config.warnings, ...handlerWarnings, ...errors];
     for (const line of lines) terminal.out(`${escapeControlCharacters(line)}\n`);
     if (errors.length > 0) return 1;
     terminal.out(
-      hasMistakes
+      hasMistakes || handlerWarnings.length > 0
         ? "The agent would start, but part of the configuration is ignored or may not work as intended. See the warnings above.\n"
         : "The configuration is valid.\n",
     );
@@ -62,15 +59,14 @@ function checkArguments(args: ParsedArgs, terminal: Terminal): ReturnType<typeof
 }
 
 /**
- * Returns warnings for handler scripts that cannot be executed. Only scripts given by path are
- * checked, because the agent's PATH may differ from that of this process; `gossipd doctor` checks
- * the others.
+ * Returns warnings for handler scripts that cannot be executed. They are not errors, because the
+ * agent's PATH and working directory may differ from those of this process.
  */
 async function collectHandlerWarnings(
   { handlers }: AgentConfig,
   { env }: Terminal,
 ): Promise<string[]> {
-  const scripts = listConfiguredScripts(handlers).filter(({ script }) => script.includes("/"));
+  const scripts = listConfiguredScripts(handlers);
   if (scripts.length === 0) return [];
   const { checkHandler } = await import("../../doctor/handlers/handlers.js");
   const commandEnv = { cwd: process.cwd(), path: env.PATH ?? defaultSearchPath };
