@@ -4,6 +4,9 @@
 # another proxy. Members whose `state` tag is set to anything but "ready" (starting, draining,
 # maint) are omitted.
 #
+# With -handler-pool, it prints the servers that the agent has in rotation instead, and selects by
+# role only if BACKEND_ROLE is set.
+#
 # Usage: backends.sh [-]
 #
 # Environment:
@@ -26,6 +29,18 @@
 # serf print one field per line, and the indentation gives the nesting level.
 set -eu
 export LC_ALL=C role="${BACKEND_ROLE:-web}" port="${BACKEND_PORT:-80}"
+
+if [ -n "${SERF_POOL_SERVERS_OMITTED:-}" ]; then
+  echo "backends.sh: the pool is too large for SERF_POOL_SERVERS; use a state handler or -lb" >&2
+  exit 1
+elif [ -n "${SERF_POOL_SERVERS+set}" ]; then
+  # The agent has validated the names, addresses and ports.
+  printf '%s\n' "$SERF_POOL_SERVERS" | awk -F '\t' '
+    NF && (ENVIRON["BACKEND_ROLE"] == "" || $4 == ENVIRON["role"]) {
+      print $1, ($2 ~ /:/ ? "[" $2 "]" : $2), ($3 == "" ? ENVIRON["port"] : $3)
+    }'
+  exit
+fi
 
 members=$("${GOSSIPD:-gossipd}" members -format=json) || {
   echo "backends.sh: $members" >&2

@@ -2,7 +2,7 @@
 # Event handler that keeps the servers of an HAProxy backend in sync with the alive members.
 #
 # Usage:
-#   gossipd agent -event-handler '*=/etc/gossipd/haproxy.sh' ...
+#   gossipd agent -handler-pool role=web -event-handler '*=/etc/gossipd/haproxy.sh' ...
 #
 # Add the begin and end marker lines to the backend. On every membership event, the script
 # regenerates the lines between them and leaves the rest of the file unchanged. If all members have
@@ -14,8 +14,8 @@
 # Environment:
 #   GOSSIPD, BACKEND_ROLE, BACKEND_PORT  See backends.sh.
 #   HAPROXY_CFG             Config file (default: /etc/haproxy/haproxy.cfg).
-#   HAPROXY_BEGIN           Begin marker (default: "# gossipd begin").
-#   HAPROXY_END             End marker (default: "# gossipd end").
+#   HAPROXY_BEGIN           Begin marker (default: "# gossipd begin", optionally with the role).
+#   HAPROXY_END             End marker (default: "# gossipd end", optionally with the role).
 #   HAPROXY_SERVER_OPTIONS  Options appended to each server line, such as "check".
 #   HAPROXY_CHECK           Shell command that validates the config (default: haproxy -c -f "$1").
 #   HAPROXY_RELOAD          Shell command that reloads HAProxy (default: use the master socket if
@@ -35,9 +35,15 @@ master_command() {
   echo "$1" | socat -t 5 - "UNIX-CONNECT:$socket" 2>/dev/null
 }
 
-# Prints the master's reload count, followed by "0]" if the last reload succeeded.
+# Prints the master's reload count, its number of failed reloads and the first worker's PID. Before
+# HAProxy 2.5, a <relative PID> column precedes the reload count, and failures are not counted.
 reload_status() {
-  master_command 'show proc' | awk '$2 == "master" { print $3, $5 }'
+  master_command 'show proc' | awk '
+    /<relative PID>/ { offset = 1 }
+    /^# old workers/ { exit }
+    $2 == "master" { reloads = $(3 + offset); failed = $4 == "[failed:" ? $5 + 0 : "unknown" }
+    $2 == "worker" && !worker { worker = $1 }
+    END { if (reloads != "") print reloads, failed, worker + 0 }'
 }
 
 case ${1:-} in
@@ -69,7 +75,12 @@ case ${1:-} in
     while [ $((tries += 1)) -le 80 ]; do
       sleep 0.05
       after=$(reload_status)
-      if [ -n "$after" ] && [ "${after% *}" != "${before% *}" ]; then exec test "${after#* }" = '0]'; fi
+      case $after in
+        '' | "${before%% *} "*) ;;
+        *' unknown 0' | *" unknown ${before##* }") exit 1 ;;
+        *' unknown '* | *' 0 '*) exit 0 ;;
+        *) exit 1 ;;
+      esac
     done
     exit 1
     ;;

@@ -2,7 +2,7 @@
 # Event handler that keeps the servers of an nginx upstream in sync with the alive members.
 #
 # Usage:
-#   gossipd agent -event-handler '*=/etc/gossipd/nginx.sh' ...
+#   gossipd agent -handler-pool role=web -event-handler '*=/etc/gossipd/nginx.sh' ...
 #
 # Add the begin and end marker lines to the upstream. On every membership event, the script
 # regenerates the lines between them and leaves the rest of the file unchanged. nginx rejects a
@@ -16,8 +16,8 @@
 #   GOSSIPD, BACKEND_ROLE, BACKEND_PORT  See backends.sh.
 #   NGINX_CFG             Config file (default: /etc/nginx/nginx.conf). Must be the main file,
 #                         because it is validated as a complete configuration.
-#   NGINX_BEGIN           Begin marker (default: "# gossipd begin").
-#   NGINX_END             End marker (default: "# gossipd end").
+#   NGINX_BEGIN           Begin marker (default: "# gossipd begin", optionally with the role).
+#   NGINX_END             End marker (default: "# gossipd end", optionally with the role).
 #   NGINX_SERVER_OPTIONS  Parameters for each server (default: max_fails=1 fail_timeout=2s).
 #   NGINX_CHECK           Shell command that validates the config (default: nginx -t -q -c "$1").
 #   NGINX_RELOAD          Shell command that reloads nginx (default: send SIGHUP to the master
@@ -48,9 +48,11 @@ case ${1:-} in
     kill -HUP "$pid" || exit 2
     command -v pgrep >/dev/null || exit 0
     # nginx forks new workers only if it loaded the new configuration.
-    tries=0
-    while [ $((tries += 1)) -le 80 ]; do
+    tries=0 total=0
+    while [ $((tries += 1)) -le 80 ] && [ $((total += 1)) -le 6000 ]; do
       sleep 0.05
+      # The master blocks SIGHUP while it loads the configuration, which can take minutes.
+      if grep -qs '^SigBlk:.*[13579bdf]$' "/proc/$pid/status"; then tries=$((tries - 1)); fi
       for worker in $(pgrep -P "$pid"); do
         case $before in *" $worker "*) ;; *) exit 0 ;; esac
       done

@@ -36,5 +36,9 @@ case $script in
     ;;
 esac
 script=${ROUTER_DIR:-$(dirname -- "$(readlink -f -- "$0")")}/$script.sh
+# With -handler-pool, the leave script also handles failures unless they have their own script.
+if [ "$SERF_EVENT${SERF_POOL_SERVERS+ in pool}" = 'member-failed in pool' ] && [ ! -x "$script" ]; then
+  script=${script%/*}/member-leave.sh SERF_EVENT=member-leave
+fi
 [ -x "$script" ] || exit 0
 exec "$script"

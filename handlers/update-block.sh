@@ -143,6 +143,14 @@ seen=$cfg.gossipd-seen new=$cfg.gossipd-new old=$cfg.gossipd-old lock=$cfg.gossi
 export cfg seen
 [ -w "${cfg%/*}/" ] || die "cannot write to ${cfg%/*}"
 
+has_line() {
+  sed 's/^[[:space:]]*//; s/[[:space:]]*$//' "$cfg" | grep -qxF -e "$1"
+}
+
+# The built-in load balancer's markers end with the name of the pool, as in "# gossipd begin web".
+pool=${BACKEND_ROLE:-web}
+if ! has_line "$begin" && has_line "$begin $pool"; then begin="$begin $pool" end="$end $pool"; fi
+
 # Succeeds if the process is another run of this script. After a restart, the PID in a left-over lock
 # may belong to any program.
 is_other_run() {

@@ -39,6 +39,17 @@ describe.for(shells)("backends.sh in $name", (shell) => {
     expect(await sandbox.run("backends.sh")).toEqual({ status: 3, stdout: "", stderr: "" });
   });
 
+  test("lists the servers of the handler pool instead of the alive members", async () => {
+    const sandbox = new Sandbox(shell);
+    sandbox.setMembers([{ name: "silent" }]);
+    const pool = { SERF_POOL_SERVERS: "a\t10.0.0.2\t\tapi\nb\t2001:db8::5\t81\tweb" };
+    const run = (environment = {}) => sandbox.run("backends.sh", { ...pool, ...environment });
+    expect((await run()).stdout).toBe("a 10.0.0.2 80\nb [2001:db8::5] 81\n");
+    expect((await run({ BACKEND_ROLE: "api" })).stdout).toBe("a 10.0.0.2 80\n");
+    expect(await run({ SERF_POOL_SERVERS: "" })).toMatchObject({ status: 0, stdout: "" });
+    expect(await run({ SERF_POOL_SERVERS_OMITTED: "1" })).toMatchObject({ status: 1, stdout: "" });
+  });
+
   test("honours BACKEND_ROLE and BACKEND_PORT", async () => {
     const sandbox = new Sandbox(shell);
     sandbox.setMembers([

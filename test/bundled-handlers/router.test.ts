@@ -14,6 +14,15 @@ function createRouterSandbox(shell?: Shell): Sandbox {
 }
 
 describe.for(shells)("router.sh in $name", (shell) => {
+  test("passes a failure to the leave script only in a handler pool", async () => {
+    const sandbox = new Sandbox(shell);
+    sandbox.writeScript("member-leave.sh", 'echo "$SERF_EVENT"');
+    const environment = { SERF_EVENT: "member-failed", ROUTER_DIR: sandbox.path("") };
+    expect((await sandbox.run("router.sh", environment)).stdout).toBe("");
+    const inPool = { ...environment, SERF_POOL_SERVERS: "" };
+    expect((await sandbox.run("router.sh", inPool)).stdout).toBe("member-leave\n");
+  });
+
   test.for([
     { event: { SERF_EVENT: "member-join" }, script: "member-join" },
     { event: { SERF_EVENT: "member-failed" }, script: "member-failed" },

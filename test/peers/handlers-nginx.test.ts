@@ -1,4 +1,6 @@
+import { execFileSync } from "node:child_process";
 import { readFileSync, statSync } from "node:fs";
+import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { freshIp } from "#harness/loopback.js";
@@ -93,6 +95,21 @@ describe.skipIf(missing.length > 0)("nginx.sh with a real nginx", () => {
     // On reload, nginx 1.22 closes keep-alive connections just as clients reuse them, so use only
     // fresh connections.
     await expectLossless(sandbox, { kept: 0, fresh: 8 });
+  });
+
+  test("waits for a reload that takes longer than the time allowed for a failed one", async () => {
+    const sandbox = await startNginxSandbox();
+    // The master blocks while it opens a FIFO that has no writer.
+    const fifo = sandbox.path("slow.conf");
+    execFileSync("mkfifo", [fifo]);
+    sandbox.write("nginx.conf", `include "${fifo}";\n${sandbox.read("nginx.conf")}`);
+    // Counting the script's polls makes the test independent of the machine's speed.
+    sandbox.writeScript("bin/sleep", 'printf . >>"$DIR/polls"; exec /bin/sleep 0.02');
+    const update = sandbox.update([await startWebMember("web-a")], { NGINX_CHECK: "true" });
+    await eventually("the script has polled 100 times", () => sandbox.read("polls").length > 100);
+    await writeFile(fifo, "");
+    expect(await update).toEqual(silentSuccess);
+    await waitUntilServedBy(sandbox.target, ["web-a"]);
   });
 
   test("does not reload when nothing has changed", async () => {
