@@ -75,7 +75,8 @@ export const BalancerCard = memo(function BalancerCard(props: BalancerProps): JS
         <PoolServerTable key={pool.name} pool={pool} selected={selected} now={now} />
       ))}
       <p class="empty-note">
-        {pools.length === 0 && "No pools or services. "}Config file: {sanitizeText(file)}
+        {pools.length === 0 && "No pools or services. "}
+        {file === "" ? "Applied by the event handlers." : `Config file: ${sanitizeText(file)}`}
       </p>
     </details>
   );

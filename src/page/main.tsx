@@ -3,6 +3,7 @@ import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/ho
 import { BalancerCard } from "./balancer-card.js";
 import { sentenceToPlainText } from "./descriptions.js";
 import { sanitizeText } from "./format.js";
+import { HandlersCard } from "./handlers-card.js";
 import { ClockSkewContext, PageActionsContext, useIsNarrowViewport } from "./hooks.js";
 import { LegendDialog } from "./legend.js";
 import { MemberDetails } from "./member-details.js";
@@ -104,6 +105,7 @@ function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX
               onSearch={setSearch}
             />
             {isPhone && balancers}
+            {state.handlers.length > 0 && <HandlersCard handlers={state.handlers} />}
           </div>
           <div class="past">
             {member !== undefined && status !== undefined && (

@@ -192,13 +192,14 @@ export class AgentEventStreamClient {
     // A different version means that the agent was upgraded or downgraded, so reload to get the
     // matching page.
     if ((this.#state.self ?? self).version !== self.version) location.reload();
-    const [members, lb] = await Promise.all([
+    const [members, { handlers }, lb] = await Promise.all([
       this.#get<readonly MemberInfo[]>("v1/members", stream),
+      this.#get<Pick<PageState, "handlers">>("v1/handlers", stream),
       self.balancers.length > 0
         ? this.#get<LbStatus>("v1/lb", stream).catch(ignoreNotFound)
         : undefined,
     ]);
-    this.#update({ self, lb: lb?.balancers.length === 0 ? undefined : lb });
+    this.#update({ self, handlers, lb: lb?.balancers.length === 0 ? undefined : lb });
     this.#update(applyMemberUpdates(this.#state, "all", members));
   }
 

@@ -1,5 +1,6 @@
 import type { LbStatus } from "../lb/report/status.js";
 import type { EventHistoryEntry } from "../observe/event-history.js";
+import type { HandlerStatus } from "../observe/handler-run.js";
 import type { LocalAgentInfo, MemberInfo } from "../observe/member-info.js";
 import type { HistoryEntryJson, ServerSentEvents } from "../observe/server-sent-events.js";
 import { getMemberTag } from "./members.js";
@@ -31,6 +32,7 @@ export interface PageState {
    * no balancer.
    */
   readonly lb: LbStatus | undefined;
+  readonly handlers: readonly HandlerStatus[];
   /** How far the agent's clock is ahead of the browser's, in milliseconds. */
   readonly clockSkew: number;
 }
@@ -52,6 +54,7 @@ export const initialPageState: PageState = {
   members: new Map(),
   history: [],
   lb: undefined,
+  handlers: [],
   clockSkew: 0,
 };
 

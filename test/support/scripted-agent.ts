@@ -120,6 +120,8 @@ export class ScriptedAgent {
         return { ...this.self, balancers: this.lb?.balancers.map(({ name }) => name) ?? [] };
       case "/v1/chronicle":
         return { entries: this.#entries.filter(({ seq }) => seq > after) };
+      case "/v1/handlers":
+        return { handlers: [], journal: null };
       case "/v1/lb":
         return this.lb;
     }
