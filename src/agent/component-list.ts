@@ -87,6 +87,7 @@ function registerTopics(
   const { nodeName: self } = liveSettings.settings;
   const responseLimit = serf.responseSizeLimit;
   topics.on("members", (params) => ({ members: selfStatus.memberInfo.matching(params) }));
+  topics.on("lb-status", () => ({ status: context.lbComponent.status ?? null }));
   topics.on("self", () => selfStatus.info());
   topics.on("resolve", ({ name }) => dns.resolve(name, liveSettings.settings));
   registerMembershipViewQueries(context, serf, responseLimit);

@@ -189,7 +189,7 @@ function createMember(
   const defaultTags = new Map<string, string>(
     app === undefined ? [] : [[stateTagName, "starting"]],
   );
-  const maintenance = new MaintenanceMarker(settings, plan.lb?.stateDir, log);
+  const maintenance = new MaintenanceMarker(settings, plan.lb?.stateDir || undefined, log);
   const initialTags = maintenance.restore(files.tags);
   const tags = mergeTagLayers({
     defaults: defaultTags,
@@ -256,6 +256,7 @@ function wireMember(member: UnwiredMember): ConnectedStage {
     journal: openJournal(member),
     respond,
     handlerTimeout: settings.handlerTimeout,
+    hasPool: settings.handlerPool !== "",
     ownsProcess: member.ownsProcess,
     meter: metrics,
     environment,
@@ -301,6 +302,7 @@ function wireMember(member: UnwiredMember): ConnectedStage {
       watch: (names, onChange) => driver.dispatch((at) => serf.watchMembers(at, names, onChange)),
       isSuspected: (name) => serf.isLocallySuspected(name),
     },
+    poolHandlers: hub.pool,
     onReconciled: (round) => history.record(round),
   });
   const handleBuiltinQuery = createBuiltinQueryHandler({

@@ -37,7 +37,7 @@ export async function reloadAgent(
     // Always reload the load balancer configuration, because its file may have changed even if no
     // setting did.
     const [result] = await Promise.all([
-      lbComponent.reload(() => loadAndCheckLbConfig(config, warn)),
+      lbComponent.reload(() => loadAndCheckLbConfig(config, warn, liveSettings.settings)),
       dns.reload(config.settings),
     ]);
     if (result === "unchanged" && !settingsDiffer) log.info({}, "configuration is unchanged");

@@ -67,6 +67,7 @@ export interface AgentConfigSummary {
   readonly rpcAuth: string | undefined;
   /** Event handler specifications, as written in the configuration. */
   readonly handlerSpecs: readonly string[];
+  readonly hasHandlerPool: boolean;
   readonly seeds: readonly string[];
   /** Whether encryption keys are configured. */
   readonly encrypted: boolean;

@@ -145,6 +145,11 @@ export interface AgentOptions {
    * is kept only in memory.
    */
   readonly handlerJournal?: string | undefined;
+  /**
+   * Tag selector, such as `role=web`. Member and state handlers then run when a matching member
+   * enters or leaves rotation. Default: they follow the membership.
+   */
+  readonly handlerPool?: string | undefined;
 
   /**
    * Path to the load balancer configuration file (`lb.json`). The agent keeps the configured load

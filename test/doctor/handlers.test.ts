@@ -1,9 +1,23 @@
 import { describe, expect, test } from "vitest";
 import { getProgramName, parseFirstShellCommand } from "../../src/base/text/shell-words.js";
 import { checkHandler, checkHandlerRuns } from "../../src/doctor/handlers/handlers.js";
+import { checkMemberEventCoverage } from "../../src/doctor/handlers/member-events.js";
 import type { HandlerRun, HandlerStatus } from "../../src/observe/handler-run.js";
 import { handlersDir } from "../bundled-handlers/sandbox.js";
+import { member } from "../handlers/handler-events.js";
 import { formatProblems, summarizeFindings, TestDirectory } from "./helpers.js";
+
+test.for([
+  { filters: ["member-leave"], state: "ready", found: /none takes member-failed/ },
+  { filters: ["retry:member-join"], state: "starting", found: /still starting: web1/ },
+  { filters: ["member-join", "member-leave", "member-failed"], state: "ready", found: /^$/ },
+  { filters: ["member-join", "member-update"], state: "starting", found: /^$/ },
+])("reports $found for $filters beside a $state member", ({ filters, found, state }) => {
+  const peers = [member("web1", { tags: { role: "web", state } })];
+  const findings = checkMemberEventCoverage([{ filters, script: "x" }], peers);
+  expect(findings.map((finding) => finding.found).join()).toMatch(found);
+  for (const { remedy } of findings) expect(remedy.join()).toContain("-handler-pool");
+});
 
 test.for([
   ["/bin/x a b", ["/bin/x", "a", "b"], true],

@@ -31,9 +31,10 @@ const maxRerunWait: Millis = 60_000;
  */
 export function registerHandlerIntrospectionMethods(
   topics: IntrospectionRouter,
-  deps: HandlerTopicDeps,
+  { hub, members }: HandlerTopicDeps,
 ): () => HandlerStatus[] {
-  const { journal } = deps.hub;
+  const { journal, pool } = hub;
+  const deps = { hub, members: pool ? () => pool.members : members };
   const states = (): HandlerStatus[] =>
     deps.hub.scripts().map((script) => getHandlerState(deps, script));
   topics.on("handlers", () => ({ handlers: states(), journal: journal.path }));
@@ -59,7 +60,7 @@ function getHandlerState(
     script: journal.redactScript(script),
     filters,
     kind,
-    retries,
+    retries: retries || hub.pool?.countPending(configured) !== undefined,
     running: running === undefined ? null : toHandlerRun(running),
     waiting,
     resting: backoff
@@ -109,7 +110,7 @@ async function rerun(
   }
   const run =
     event === undefined
-      ? hub.stateHandlers.rerun(handler.script)
+      ? (hub.pool ?? hub.stateHandlers).rerun(handler.script)
       : hub.rerun(handler.script, { event, cause: "rerun", originalRunId: record.id });
   // If the rerun cannot be queued, the request fails immediately. If the script outlasts the wait,
   // the request returns and the script keeps running.

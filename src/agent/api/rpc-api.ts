@@ -30,7 +30,7 @@ interface ApiContext {
   readonly join: (addresses: readonly string[], replay: boolean) => Promise<JoinOutcome>;
   readonly recordContact: () => void;
   readonly tags: Pick<LocalTagStore, "update">;
-  readonly hub: Pick<ClusterEventDispatcher, "handlers" | "subscribe">;
+  readonly hub: Pick<ClusterEventDispatcher, "handlers" | "pool" | "subscribe">;
   readonly topics: Pick<IntrospectionRouter, "dispatch">;
   readonly lbComponent: Pick<LbComponent, "statusFile">;
 }
@@ -135,8 +135,10 @@ function collectStats({ lbComponent, coordinates, hub, serf }: ApiContext): RpcS
     ["tags", serf.local.tags],
     ["event_handlers", hub.handlers()],
   ]);
-  const path = lbComponent.statusFile;
-  if (path !== undefined) sections.set("load_balancer", new Map([["status_file", path]]));
+  const balancer = new Map<string, string>();
+  if (hub.pool !== undefined) balancer.set("handler_pool", "true");
+  if (lbComponent.statusFile !== undefined) balancer.set("status_file", lbComponent.statusFile);
+  if (balancer.size > 0) sections.set("load_balancer", balancer);
   return sections;
 }
 

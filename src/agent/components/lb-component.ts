@@ -1,7 +1,9 @@
 import { join } from "node:path";
+import { handlerBalancerName } from "../../base/cluster/pool-handlers.js";
 import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
+import type { HandlerPool } from "../../handlers/dispatch/handler-pool.js";
 import type { BalancerHost } from "../../lb/balancer-host.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import type { LoadBalancerDeps } from "../../lb/host.js";
@@ -35,6 +37,7 @@ export interface LbComponentDeps
   /** Returns false while the member list may be incomplete. */
   readonly isJoined: () => boolean;
   readonly tags: Pick<LocalTagStore, "setTransient">;
+  readonly poolHandlers?: HandlerPool | undefined;
   /** Watches the servers directly. Without it, the balancers rely on gossip alone. */
   readonly watcher?: {
     readonly watch: (names: readonly string[], onChange: () => void) => void;
@@ -62,6 +65,9 @@ export class LbComponent {
 
   constructor(deps: LbComponentDeps) {
     this.#deps = deps;
+    if (deps.poolHandlers === undefined) return;
+    deps.poolHandlers.onDeliveryNeeded = () =>
+      this.#getFreshHost()?.group.execute({ kind: "apply", balancer: handlerBalancerName });
   }
 
   /** Opens the load balancer if `config` is defined. Rejects with {@link OperatorError}. */
@@ -145,10 +151,11 @@ export class LbComponent {
   }
 
   /**
-   * Path of the status file that `info` reports, or undefined if load balancing is not configured.
+   * Path of the status file that `info` reports, or undefined if there is no state directory.
    */
   get statusFile(): string | undefined {
-    return this.#host && join(this.#host.config.stateDir, "status.json");
+    const directory = this.#host?.config.stateDir;
+    return directory ? join(directory, "status.json") : undefined;
   }
 
   /**
@@ -173,6 +180,7 @@ export class LbComponent {
   async #close(): Promise<void> {
     this.#cancelTick();
     this.#watch([]);
+    this.#deps.poolHandlers?.stop();
     // Wait for a pending reload, which may open a new load balancer.
     const stopped = this.#reloadQueue.then(() => this.#host?.stop());
     if (!(await resolvesWithin(stopTimeout, stopped))) {

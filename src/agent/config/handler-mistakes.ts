@@ -1,3 +1,5 @@
+import { existsSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { memberEventKinds } from "../../base/cluster/member.js";
 import { runIgnoringOperatorError } from "../../base/errors.js";
 import {
@@ -9,6 +11,7 @@ import {
 } from "../../base/input/input-mistakes.js";
 import { findClosestMatch } from "../../base/input/suggest.js";
 import { findTagNameMistake } from "../../base/input/tag-mistakes.js";
+import { parseFirstShellCommand } from "../../base/text/shell-words.js";
 import {
   type AnyHandlerSpec,
   formatEventFilter,
@@ -16,6 +19,7 @@ import {
   parseAnyHandlerSpec,
   type StateHandlerSpec,
 } from "../../handlers/dispatch/handler-spec.js";
+import type { Settings } from "./settings.js";
 
 const filterNames: readonly string[] = [...memberEventKinds, "user", "query", "state"];
 const memberEventPattern = memberEventKinds.join("|");
@@ -62,6 +66,35 @@ export function describeHandlerMistake(text: string): string | undefined {
   const specs = runIgnoringOperatorError(() => parseAnyHandlerSpec(text));
   if (specs === undefined) return describeMistypedFilter(text);
   return specs.map(describeSpecMistake).find(Boolean);
+}
+
+/** Returns warnings about member events that the handlers need, but are not registered for. */
+export function findMissingHandlerEvents({ eventHandlers, handlerPool }: Settings): string[] {
+  const specs = eventHandlers.flatMap(
+    (text) => runIgnoringOperatorError(() => parseAnyHandlerSpec(text)) ?? [],
+  );
+  const takes = (event: string) => (spec: AnyHandlerSpec) =>
+    isStateHandlerSpec(spec) || spec.filter.kind === "*" || spec.filter.kind === event;
+  if (handlerPool !== "") {
+    return ["member-join", "member-leave"]
+      .filter((event) => !specs.some(takes(event)))
+      .map(
+        (event) =>
+          `Warning: -handler-pool is set, but no handler takes ${event}, so such changes are confirmed without any effect; add -event-handler ${event}=SCRIPT`,
+      );
+  }
+  const bundled = specs.filter(({ script }) =>
+    parseFirstShellCommand(script).words.some(isBundledProxyScript),
+  );
+  if (!bundled.some(takes("member-join")) || bundled.some(takes("member-update"))) return [];
+  return [
+    "Warning: the bundled handler takes member-join but not member-update, so a server that becomes ready after it has joined is not added; set -handler-pool, or add member-update to the filter",
+  ];
+}
+
+function isBundledProxyScript(path: string): boolean {
+  const hasBundledName = /\/(member-join|member-leave|haproxy|nginx)\.sh$/.test(path);
+  return hasBundledName && existsSync(join(dirname(path), "backends.sh"));
 }
 
 function describeSpecMistake(spec: AnyHandlerSpec): string | undefined {

@@ -40,17 +40,37 @@ export async function loadLbConfig(
   return decodeLbConfig(loadBalancer, `${source.name}: load_balancer`, directory, warn);
 }
 
-/** Like {@link loadLbConfig}, but also warns about proxy files that cannot be managed at present. */
+/**
+ * Like {@link loadLbConfig}, but also warns about proxy files that cannot be managed at present, and
+ * adds the handler pool. A reload cannot change that pool, so it passes the `running` settings.
+ */
 export async function loadAndCheckLbConfig(
   config: AgentConfig,
   warn?: WarningCallback,
+  running = config.settings,
 ): Promise<LbConfig | undefined> {
   const lb = await loadLbConfig(config, warn);
-  if (lb === undefined || warn === undefined) return lb;
+  if (lb !== undefined && warn !== undefined) await warnAboutProxyFiles(lb, warn);
+  return await withHandlerPool(lb, running);
+}
+
+/** Adds the balancer for `-handler-pool`, if that is set. Rejects with {@link OperatorError}. */
+export async function withHandlerPool(
+  lb: LbConfig | undefined,
+  { handlerJournal, handlerPool, snapshotPath }: AgentConfig["settings"],
+): Promise<LbConfig | undefined> {
+  if (handlerPool === "") return lb;
+  const { addHandlerPool } = await lazyImport(
+    () => import("../../lb/config/handler-pool-config.js"),
+  );
+  const stateFile = snapshotPath || handlerJournal;
+  return addHandlerPool(lb, handlerPool, stateFile && resolve(`${stateFile}.pool`));
+}
+
+async function warnAboutProxyFiles({ balancers }: LbConfig, warn: WarningCallback): Promise<void> {
   const { findProxyFileProblem } = await lazyImport(() => import("../../lb/proxy-file-problem.js"));
-  for (const balancer of lb.balancers) {
+  for (const balancer of balancers) {
     const problem = findProxyFileProblem(balancer);
     if (problem !== undefined) warn(`Warning: ${problem}`);
   }
-  return lb;
 }

@@ -17,7 +17,7 @@ import {
   findListenAddressMistake,
   findSeedMistake,
 } from "./address-mistakes.js";
-import { describeHandlerMistake } from "./handler-mistakes.js";
+import { describeHandlerMistake, findMissingHandlerEvents } from "./handler-mistakes.js";
 import { type ConfigSource, formatConfigSource, type MergedSettings } from "./merge.js";
 import {
   findSettingByFlag,
@@ -79,6 +79,7 @@ const findersByField: Partial<Record<keyof Settings, MistakeFinder>> = {
   statsiteAddr: findHostPortMistake,
   checkTcp: findListenAddressMistake,
   checkHttp: findHttpCheckMistake,
+  handlerPool: (text) => (text === "" ? undefined : findSelectorMistake(text)),
   httpHosts: findHttpHostMistake,
   httpToken: (text) => findMistake(httpTokenRules, text),
 };
@@ -99,7 +100,11 @@ export function findSettingMistakes(
       return `Warning: ${formatOptionName(option)}: ${mistake}${from}`;
     }),
   );
-  return [...warnings, ...findUnusableSettings(merged.settings)];
+  return [
+    ...warnings,
+    ...findMissingHandlerEvents(merged.settings),
+    ...findUnusableSettings(merged.settings),
+  ];
 }
 
 function checkValues(

@@ -170,6 +170,9 @@ const agentSettings = {
   }).help(
     'Shell command to run for each event. An optional filter restricts the handler to specific event types. If the filter is "state", the handler runs whenever the list of alive members changes.',
   ),
+  handlerPool: text({ flag: "handler-pool SELECTOR" }).help(
+    "Tag selector, such as role=web, for the servers of a load balancer that the handlers manage. Member and state handlers then run when a matching member enters or leaves rotation, and a member that drains waits for them. Not available in Serf.",
+  ),
   handlerTimeout: limit({ flag: "handler-timeout DURATION", default: 60_000 }).help(
     "Maximum time that an event handler may run (default 60s; 0 disables the limit). When the timeout expires, the handler and its child processes are terminated.",
   ),

@@ -17,7 +17,7 @@ import { wrapSystemError } from "../../system/system-errors.js";
 import { type AgentConfig, type ConfigInputs, loadConfig } from "../config/config.js";
 import { tryOrReportError } from "../config/config-errors.js";
 import { parseDnsServerConfig } from "../config/dns-server-config.js";
-import { loadAndCheckLbConfig } from "../config/lb-config.js";
+import { loadAndCheckLbConfig, withHandlerPool } from "../config/lb-config.js";
 import { type ConfigSource, formatConfigSource, listConfigSources } from "../config/merge.js";
 import { isRpcExposedWithoutAuth } from "../config/rpc-exposure.js";
 import type { Settings } from "../config/settings.js";
@@ -81,6 +81,7 @@ const checks: readonly SettingCheck[] = [
   ),
   { fields: ["syslogFacility"], run: checkFacility },
   { fields: ["checkTcp", "checkHttp", "checkExec"], run: parseReadinessChecks },
+  { fields: ["handlerPool"], run: (settings) => withHandlerPool(undefined, settings) },
   createFieldCheck("restart", parseRestartPolicy),
   createFieldCheck("stopSignal", parseStopSignal),
   createFieldCheck("snapshotPath", checkSnapshotPath),
@@ -129,7 +130,8 @@ export async function checkConfig(inputs: ConfigInputs, loadLb = loadAndCheckLbC
   } catch (error) {
     // These messages already name their source.
     for (const line of asOperatorErrorOrRethrow(error).message.split("\n")) {
-      errors.set(line, { line, file: getLbConfigFile(config), isKeyError: false });
+      if (!errors.has(line))
+        errors.set(line, { line, file: getLbConfigFile(config), isKeyError: false });
     }
   }
   for (const field of ["startJoin", "retryJoin"] as const) {

@@ -148,6 +148,7 @@ async function summarizeAgentConfig(
     rpcAuth: settings.rpcAuth || undefined,
     gossip: bind && { host: formatIp(bind.address.ip), port: bind.address.port },
     handlerSpecs: settings.eventHandlers,
+    hasHandlerPool: settings.handlerPool !== "",
     seeds,
     encrypted: keyring !== undefined,
     lb: await loadLbConfig(config).catch(ignoreOperatorError),

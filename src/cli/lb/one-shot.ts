@@ -7,12 +7,12 @@ import { formatDuration } from "../../base/time/duration.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { ReconcilePreview } from "../../lb/host.js";
 import type { ActiveSafeguard } from "../../lb/model/state.js";
-import { readAgentLbStatus } from "../../lb/report/read-status.js";
 import { type BalancerStatus, formatBalancerCondition } from "../../lb/report/status.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
 import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
 import { defineFlagsWithRpc, rpcFlags, withAgentConnection } from "../rpc-options.js";
+import { fetchAgentLbStatus } from "./agent-status.js";
 import { isAwaitingJoin, isRetryProcess, retryWhileDue, spawnRetryProcess } from "./apply-retry.js";
 import { createLbTextLogger, fetchAgentReport, openBalancerHost } from "./host.js";
 import {
@@ -148,7 +148,8 @@ async function loadPreviews(
  * it has none.
  */
 async function fetchAgentLbFile(agent: RpcClient): Promise<string> {
-  if (readAgentLbStatus(await agent.stats()) === undefined) throw noBalancerRunningError;
+  if ((await fetchAgentLbStatus(agent, await agent.stats())) === undefined)
+    throw noBalancerRunningError;
   const { lbFile: file } = await agent.ask("setup", {});
   if (file !== null) return file;
   throw new OperatorError(

@@ -78,7 +78,7 @@ function formatBalancer(balancer: BalancerStatus, now: string, width: number): s
   const title = `${name} (${kind}): ${formatBalancerCondition(condition)} for ${formatTimeSpan(since, now)}${dryRun ? ", dry run" : ""}`;
   const history = formatFields({
     version: formatVersion(balancer, now),
-    file,
+    file: file || null,
     "last sync": last && formatLastSync(last, now),
     error: last !== null && reason === null ? formatLastError(last, now) : null,
     next: next && formatNextAction(next, now),

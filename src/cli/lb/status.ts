@@ -1,4 +1,5 @@
 import { countOccurrences, groupBy } from "../../base/collections.js";
+import { withErrorPrefixAsync } from "../../base/errors.js";
 import { sortEntriesByKey } from "../../base/text/compare-strings.js";
 import {
   escapeControlCharacters,
@@ -10,15 +11,11 @@ import {
   parseVirtualIpResponse,
 } from "../../lb/cluster/queries.js";
 import {
-  describeStatusStaleness,
   formatStatusAge,
   getStatusFilePath,
   isBalancerHealthy,
-  readAgentLbStatus,
   readLbStatus,
 } from "../../lb/report/read-status.js";
-import type { LbStatus } from "../../lb/report/status.js";
-import { isPidRunning } from "../../system/process-group.js";
 import { type CliCommand, defineFlags, type ParsedArgs, type Terminal } from "../command.js";
 import {
   createResultPrinter,
@@ -27,7 +24,8 @@ import {
   outputFormatFlag,
   parseOutputFormat,
 } from "../output.js";
-import { callAgent, rpcFlags, withAgentConnection } from "../rpc-options.js";
+import { rpcFlags, withAgentConnection } from "../rpc-options.js";
+import { assessStoredStatus, fetchAgentLbStatus, type LoadedLbStatus } from "./agent-status.js";
 import {
   getLbConfigPath,
   lbConfigFlags,
@@ -69,16 +67,15 @@ export const lbStatusCommand: CliCommand = {
 
 async function showLocalStatus(args: ParsedArgs, terminal: Terminal): Promise<number> {
   const format = parseOutputFormat(args);
-  const status = await loadStatus(args, terminal);
+  const { isOneShot, stale, status } = await loadStatus(args, terminal);
   const now = new Date();
-  const stale = describeStatusStaleness(status, now, isPidRunning);
   if (format === "json") terminal.out(`${formatGoJson({ ...status, stale: stale ?? null })}\n`);
   else {
     // Truncate only on a TTY. Files and pipes get full names.
     const width = (await terminal.screen())?.columns ?? Number.POSITIVE_INFINITY;
     terminal.out(formatLbStatus(status, now.toISOString(), width));
     if (stale !== undefined) terminal.out(`\nWarning: this status may be stale: ${stale}.\n`);
-    else if (status.keeper === null) {
+    else if (isOneShot) {
       const age = formatStatusAge(status.at, now);
       terminal.out(
         `\nNo balancer is running continuously. The last "gossipd lb apply" ran ${age} ago.\n`,
@@ -89,13 +86,15 @@ async function showLocalStatus(args: ParsedArgs, terminal: Terminal): Promise<nu
   return status.balancers.every(isBalancerHealthy) ? 0 : 1;
 }
 
-async function loadStatus(args: ParsedArgs, terminal: Terminal): Promise<LbStatus> {
+async function loadStatus(args: ParsedArgs, terminal: Terminal): Promise<LoadedLbStatus> {
   if (getLbConfigPath(args, terminal) !== undefined) {
     const { stateDir } = await loadLbConfigFromFlags(args, terminal);
-    return readLbStatus(getStatusFilePath(stateDir));
+    return assessStoredStatus(readLbStatus(getStatusFilePath(stateDir)));
   }
-  const stats = await callAgent(args, terminal, "Error querying agent", (agent) => agent.stats());
-  const status = readAgentLbStatus(stats);
+  const status = await withAgentConnection(args, terminal, async (agent) => {
+    const stats = await withErrorPrefixAsync("Error querying agent", () => agent.stats());
+    return await fetchAgentLbStatus(agent, stats);
+  });
   if (status !== undefined) return status;
   throw noBalancerRunningError;
 }

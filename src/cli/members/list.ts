@@ -2,9 +2,9 @@ import { formatAddress } from "../../base/cluster/address.js";
 import type { Member } from "../../base/cluster/member.js";
 import { ignoreOperatorError } from "../../base/errors.js";
 import { compareByName, sortEntriesByKey } from "../../base/text/compare-strings.js";
-import { readAgentLbStatus } from "../../lb/report/read-status.js";
 import type { MemberFilter } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
+import { fetchAgentLbStatus } from "../lb/agent-status.js";
 import {
   escapeControlCharacters,
   escapeControlsAndWhitespace,
@@ -99,9 +99,12 @@ export function toMemberJson(member: Member, { held }: Pick<MemberListing, "held
  * the agent has no balancer or its status file cannot be read from this machine.
  */
 async function fetchDampingHolds(agent: RpcClient): Promise<Map<string, DampingHold[]>> {
-  const status = await agent.stats().then(readAgentLbStatus).catch(ignoreOperatorError);
+  const loaded = await agent
+    .stats()
+    .then((stats) => fetchAgentLbStatus(agent, stats))
+    .catch(ignoreOperatorError);
   const held = new Map<string, DampingHold[]>();
-  for (const { name, damped } of status?.balancers ?? []) {
+  for (const { name, damped } of loaded?.status.balancers ?? []) {
     for (const { node, penalty, until } of damped) {
       if (until === null) continue;
       const hold = { balancer: name, penalty, until };

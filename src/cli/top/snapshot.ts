@@ -1,20 +1,15 @@
 import { formatAddress } from "../../base/cluster/address.js";
 import { estimateRttNanos } from "../../base/cluster/coordinate-distance.js";
 import type { Member } from "../../base/cluster/member.js";
-import {
-  ignoreOperatorError,
-  runIgnoringOperatorError,
-  withErrorPrefixAsync,
-} from "../../base/errors.js";
+import { ignoreOperatorError, withErrorPrefixAsync } from "../../base/errors.js";
 import { compareByName } from "../../base/text/compare-strings.js";
 import { type Millis, nanosPerMilli, seconds } from "../../base/units.js";
-import { describeStatusStaleness, readAgentLbStatus } from "../../lb/report/read-status.js";
 import type { BalancerStatus } from "../../lb/report/status.js";
 import type { HandlerStatus } from "../../observe/handler-run.js";
 import type { LocalAgentInfo, MemberInfo } from "../../observe/member-info.js";
 import type { MemberFilter, RpcStats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { isPidRunning } from "../../system/process-group.js";
+import { fetchAgentLbStatus } from "../lb/agent-status.js";
 import { toSortedObject } from "../output.js";
 import { fetchMembers, getAliveMemberNames } from "../rpc-requests.js";
 
@@ -78,7 +73,7 @@ export function createDashboardSnapshotFetcher(
         ? fetchSerfMembers(agent, node)
         : fetchGossipdMembers(agent, filter)),
       handlers: (self && (await agent.askIfSupported("handlers", {})))?.handlers ?? null,
-      balancers: readBalancerStatuses(stats),
+      balancers: await fetchBalancerStatuses(agent, stats),
     };
   };
 
@@ -134,9 +129,10 @@ async function estimateRtts(agent: RpcClient, node: string, members: readonly Me
   return rtts;
 }
 
-function readBalancerStatuses(stats: RpcStats): readonly BalancerStatus[] | null {
-  const status = runIgnoringOperatorError(() => readAgentLbStatus(stats));
-  const isFresh =
-    status !== undefined && describeStatusStaleness(status, new Date(), isPidRunning) === undefined;
-  return isFresh ? status.balancers : null;
+async function fetchBalancerStatuses(
+  agent: RpcClient,
+  stats: RpcStats,
+): Promise<readonly BalancerStatus[] | null> {
+  const loaded = await fetchAgentLbStatus(agent, stats).catch(ignoreOperatorError);
+  return loaded !== undefined && loaded.stale === undefined ? loaded.status.balancers : null;
 }

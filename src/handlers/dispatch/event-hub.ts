@@ -8,6 +8,7 @@ import type { MemberEvent, SerfEvent } from "../../serf/events.js";
 import { scheduleTimeout, type TimeoutScheduler } from "../../system/timers.js";
 import { HandlerJournal } from "../journal/handler-journal.js";
 import { type RunRecord, rebuildEventForRerun } from "../journal/run-record.js";
+import { HandlerPool } from "./handler-pool.js";
 import type { HandlerQueueCounters } from "./handler-queue.js";
 import {
   type AnyHandlerSpec,
@@ -36,6 +37,8 @@ export interface ClusterEventDispatcherOptions extends Omit<HandlerDeps, "journa
   /** The journal of handler runs. Defaults to an in-memory journal. */
   readonly journal?: HandlerJournal;
   readonly schedule?: TimeoutScheduler;
+  /** Whether member and state handlers follow a {@link HandlerPool} instead of the membership. */
+  readonly hasPool?: boolean;
 }
 
 type EventSink = (event: SerfEvent) => void;
@@ -54,6 +57,7 @@ const maxConcurrentRuns = 16;
 export class ClusterEventDispatcher {
   readonly journal: HandlerJournal;
   readonly stateHandlers: StateHandlerRunner;
+  readonly pool: HandlerPool | undefined;
   readonly #context: ClusterEventDispatcherOptions &
     HandlerWorkerContext & { readonly runner: ScriptRunner };
   readonly #sinks = new Set<EventSink>();
@@ -74,6 +78,9 @@ export class ClusterEventDispatcher {
     };
     this.#workers = new HandlerWorkerSet(this.#context);
     this.stateHandlers = new StateHandlerRunner(this.#context);
+    this.pool = options.hasPool
+      ? new HandlerPool({ ...this.#context, journal: this.journal })
+      : undefined;
   }
 
   /**
@@ -92,6 +99,7 @@ export class ClusterEventDispatcher {
     for (const sink of this.#sinks) sink(event);
     // A failure that was withheld enters the state handlers' list only now.
     if (event.kind === "member-failed") this.stateHandlers.onMembersChanged();
+    if (this.pool !== undefined && "members" in event) return;
     if (!this.#isStopped) this.#workers.enqueue(event);
   }
 
@@ -129,7 +137,8 @@ export class ClusterEventDispatcher {
     this.#specs = specs;
     this.journal.setHandlers(this.scripts());
     this.#workers.setHandlers(specs.filter(isEventHandlerSpec));
-    this.stateHandlers.replace(specs.filter(isStateHandlerSpec));
+    if (this.pool !== undefined) this.pool.setHandlers(specs);
+    else this.stateHandlers.replace(specs.filter(isStateHandlerSpec));
   }
 
   /**
@@ -153,12 +162,16 @@ export class ClusterEventDispatcher {
     waiting: number;
     backoff: RetryBackoff | undefined;
   } {
+    const pending = this.pool?.countPending({ kind, script }) ?? 0;
     if (kind === "state") {
       const backoff = this.stateHandlers.getBackoff(script);
-      return { waiting: backoff === undefined ? 0 : 1, backoff };
+      return { waiting: backoff === undefined ? pending : 1, backoff };
     }
     const { backoff, waiting = 0 } = this.#workers.findWorker(script) ?? {};
-    return { waiting, backoff: backoff?.script === script ? backoff : undefined };
+    return {
+      waiting: waiting + pending,
+      backoff: backoff?.script === script ? backoff : undefined,
+    };
   }
 
   /**
@@ -168,6 +181,7 @@ export class ClusterEventDispatcher {
    * rerun queue is full.
    */
   rerun(script: string, replay: ReplayedEvent): Promise<number | undefined> {
+    if (this.pool && "members" in replay.event) return this.pool.rerun(script, replay.event);
     return new Promise((done) => {
       const worker = this.#workers.findWorker(script);
       const handler = worker
@@ -184,6 +198,7 @@ export class ClusterEventDispatcher {
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.stateHandlers.stop();
+    this.pool?.stop();
     const waiting = this.#workers.stop();
     if (waiting > 0)
       this.#context.log.warn({ waiting }, "dropped queued handler events during shutdown");
@@ -206,6 +221,8 @@ export class ClusterEventDispatcher {
     // State runs and joins need no replay. After a restart, event handlers receive a join for every
     // alive member and state handlers receive the full member list.
     if (spec === undefined || kind === "state" || kind === "member-join") return;
+    // The pool keeps its own record of the pending departures.
+    if (this.pool !== undefined && kind.startsWith("member-")) return;
     const event = rebuildEventForRerun(record, members);
     if ("refusal" in event) {
       log.info(

@@ -91,6 +91,13 @@ export interface StateHandlerSpec {
   readonly script: string;
 }
 
+export function matchesStateFilter(
+  spec: StateHandlerSpec,
+  tags: StateHandlerSpec["tags"],
+): boolean {
+  return [...spec.tags].every(([tag, value]) => tags.get(tag) === value);
+}
+
 const stateSyntax = "state[+json][:TAG=VALUE{,TAG=VALUE}]=SCRIPT";
 const tagPattern = "[^=,]+=[^=,]*";
 const stateSpecPattern = new RegExp(`^(?::(${tagPattern}(?:,${tagPattern})*))?=(.*)$`, "s");

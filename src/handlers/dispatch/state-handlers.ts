@@ -3,7 +3,7 @@ import type { Member } from "../../base/cluster/member.js";
 import { formatDuration } from "../../base/time/duration.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { tagsEqual } from "../../serf/tags.js";
-import type { StateHandlerSpec } from "./handler-spec.js";
+import { matchesStateFilter, type StateHandlerSpec } from "./handler-spec.js";
 import type { HandlerDeps } from "./script-runner.js";
 import {
   computeHandlerRetryDelay,
@@ -214,7 +214,7 @@ function cancelBackoff(worker: StateWorker): void {
 }
 
 function matchesSpec(spec: StateHandlerSpec, { status, tags }: Member): boolean {
-  return status === "alive" && [...spec.tags].every(([tag, value]) => tags.get(tag) === value);
+  return status === "alive" && matchesStateFilter(spec, tags);
 }
 
 /**

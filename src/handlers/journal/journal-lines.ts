@@ -33,10 +33,10 @@ const headerLine = json.object({
 const seenLine = json.object({ script: json.string, present: json.strings });
 
 /**
- * Placeholder Serf and memberlist protocol versions for members read from the journal. The real
+ * Placeholder Serf and memberlist protocol versions for members that are rebuilt. The real
  * ones are not stored, because scripts never receive them.
  */
-const zeroVersions = {
+export const zeroVersions = {
   protocol: { min: 0, max: 0, current: 0 },
   delegate: { min: 0, max: 0, current: 0 },
 };

@@ -25,13 +25,16 @@ interface MemberListEvent {
 }
 
 /** The event that a handler script is invoked for. */
-export type HandlerEvent = SerfEvent | MemberListEvent;
+export type HandlerEvent = (SerfEvent | MemberListEvent) & {
+  /** With `-handler-pool`, all members that are in rotation. */
+  readonly pool?: readonly Member[] | undefined;
+};
 
 /**
- * Maximum size of SERF_MEMBER_PORTS, enough for about 2,000 members. Linux allows 128 KiB per
+ * Maximum size of a member list, enough for about 2,000 members. Linux allows 128 KiB per
  * variable and a quarter of the stack limit (usually 2 MiB) for the whole environment.
  */
-const maxMemberPortsBytes = 64 * 1024;
+const maxMemberListBytes = 64 * 1024;
 
 /**
  * Maximum length of a user event or query name in an environment variable, in UTF-16 code units (at
@@ -66,8 +69,9 @@ export function buildHandlerEnvironment(
     SERF_SELF_NAME: self.name,
     SERF_SELF_ROLE: self.tags.get("role") ?? "",
     ...("members" in event
-      ? buildMemberPortVariables(event.members)
+      ? buildListVariables("SERF_MEMBER_PORTS", event.members, formatGossipAddress)
       : buildMessageVariables(event)),
+    ...(event.pool && buildListVariables("SERF_POOL_SERVERS", event.pool, formatPoolServer)),
   });
   const values = variables.map(
     ([name, value]) => [name, value.replaceAll("\0", "\ufffd")] as const,
@@ -140,18 +144,32 @@ function buildMessageVariables({
     : { SERF_QUERY_NAME: name.slice(0, maxNameLength), SERF_QUERY_LTIME: String(ltime) };
 }
 
-function buildMemberPortVariables(members: readonly Member[]): Record<string, string> {
+function formatGossipAddress({ address }: Member): string {
+  return formatAddress(address);
+}
+
+function formatPoolServer({ address, tags }: Member): string {
+  const columns = ["port", "role"].map((tag) => escapeColumn(tags.get(tag) ?? ""));
+  return [formatIp(address.ip), ...columns].join("\t");
+}
+
+/** Builds a variable with one line per member, which consists of its name and `format`'s result. */
+function buildListVariables(
+  name: string,
+  members: readonly Member[],
+  format: (member: Member) => string,
+): Record<string, string> {
   const lines: string[] = [];
   let bytes = 0;
   for (const member of members) {
-    const line = `${escapeColumn(member.name)}\t${formatAddress(member.address)}`;
+    const line = `${escapeColumn(member.name)}\t${format(member)}`;
     bytes += Buffer.byteLength(line) + 1;
-    if (bytes > maxMemberPortsBytes) break;
+    if (bytes > maxMemberListBytes) break;
     lines.push(line);
   }
-  const ports = { SERF_MEMBER_PORTS: lines.join("\n") };
+  const list = { [name]: lines.join("\n") };
   const omitted = members.length - lines.length;
-  return omitted > 0 ? { ...ports, SERF_MEMBER_PORTS_OMITTED: String(omitted) } : ports;
+  return omitted > 0 ? { ...list, [`${name}_OMITTED`]: String(omitted) } : list;
 }
 
 function toTagVariableName(tag: string): string {

@@ -1,4 +1,5 @@
 import * as json from "../../base/json/json-schema.js";
+import type {} from "../../observe/introspection-topics.js";
 import { adminStateCauses, adminStates, safeguardKinds } from "../model/state.js";
 import {
   type MemberVerdict,
@@ -9,6 +10,18 @@ import {
 } from "../model/verdict.js";
 
 export type LbStatus = json.Infer<typeof lbStatusSchema>;
+
+// The method is declared here, because `observe` cannot import the load balancer's types.
+declare module "../../observe/introspection-topics.js" {
+  interface IntrospectionMethods {
+    /** Returns the load balancer's status, or null if the agent has no balancer. */
+    readonly "lb-status": {
+      readonly ask: Record<never, never>;
+      readonly answer: { readonly status: LbStatus | null };
+    };
+  }
+}
+
 export type VirtualIpStatus = json.Infer<typeof virtualIp>;
 export type BalancerStatus = json.Infer<typeof balancer>;
 export type ReconcileSummary = NonNullable<BalancerStatus["last"]>;
@@ -208,7 +221,7 @@ export const lbStatusSchema = json.component("LbStatus", "The status of all bala
   at: json.dateTime,
   /**
    * The process that maintains the file, and the deadline for its next heartbeat write. Null
-   * after a one-shot run.
+   * after a one-shot run, or if there is no file.
    */
   keeper: json.object({
     pid: json.integer,

@@ -27,6 +27,9 @@ const descriptions: Readonly<Record<string, string>> = {
     "Gossip address and port of each member that is passed on stdin, as one `NAME<TAB>ADDRESS:PORT` line per member. The value is truncated at 64 KiB. Serf does not set this variable.",
   SERF_MEMBER_PORTS_OMITTED:
     "Number of members omitted from `SERF_MEMBER_PORTS`. Set only if that variable was truncated.",
+  SERF_POOL_SERVERS:
+    "All servers that are in rotation, as one `NAME<TAB>ADDRESS<TAB>PORT<TAB>ROLE` line each. The last two fields are tags and may be empty. Set only with `-handler-pool`, and truncated at 64 KiB.",
+  SERF_POOL_SERVERS_OMITTED: "Number of servers omitted from `SERF_POOL_SERVERS`, if any.",
 };
 
 function createMember(name: string, host: number, tags: Readonly<Record<string, string>>): Member {
@@ -56,8 +59,8 @@ function renderVariables(member: Member): string {
   // There are enough members to truncate SERF_MEMBER_PORTS.
   const members = new Array<Member>(10_000).fill(member);
   const events = Object.entries({
-    "Member events": { kind: "member-join", members },
-    "state handlers": { kind: "state", members },
+    "Member events": { kind: "member-join", members, pool: members },
+    "state handlers": { kind: "state", members, pool: members },
     "User events": { kind: "user", name: "deploy", ltime: 1 },
     Queries: { kind: "query", name: "load", ltime: 1 },
   });

@@ -1,0 +1,35 @@
+import { describeStatusStaleness, readAgentLbStatus } from "../../lb/report/read-status.js";
+import type { LbStatus } from "../../lb/report/status.js";
+import type { RpcStats } from "../../rpc/api.js";
+import type { RpcClient } from "../../rpc/client.js";
+import { isPidRunning } from "../../system/process-group.js";
+
+export interface LoadedLbStatus {
+  readonly status: LbStatus;
+  /** Why the status is out of date, if it is. */
+  readonly stale: string | undefined;
+  /** Whether a one-shot command wrote the status. */
+  readonly isOneShot: boolean;
+}
+
+/**
+ * Returns the load balancer status of the agent that returned `stats`, or undefined if it has no
+ * balancer. Throws OperatorError.
+ */
+export async function fetchAgentLbStatus(
+  agent: RpcClient,
+  stats: RpcStats,
+): Promise<LoadedLbStatus | undefined> {
+  // A handler pool may have no state directory, and therefore no status file.
+  if (stats.get("load_balancer")?.has("handler_pool")) {
+    const { status } = await agent.ask("lb-status", {});
+    return status === null ? undefined : { status, stale: undefined, isOneShot: false };
+  }
+  const status = readAgentLbStatus(stats);
+  return status && assessStoredStatus(status);
+}
+
+export function assessStoredStatus(status: LbStatus): LoadedLbStatus {
+  const stale = describeStatusStaleness(status, new Date(), isPidRunning);
+  return { status, stale, isOneShot: status.keeper === null };
+}

@@ -1,0 +1,62 @@
+import { parseIp } from "../../base/cluster/address.js";
+import type { Member } from "../../base/cluster/member.js";
+import type { PoolServer, TargetServer } from "../../base/cluster/pool-handlers.js";
+import { compareByName } from "../../base/text/compare-strings.js";
+import type { Bytes } from "../../base/units.js";
+import { zeroVersions } from "../journal/journal-lines.js";
+import { getPoolServerKey } from "./applied-servers.js";
+
+export type DepartureKind = "member-leave" | "member-failed";
+
+/** The servers that the handlers should have, and why the others are out of rotation. */
+export class PoolTarget {
+  readonly wanted: readonly TargetServer[];
+  /** The servers that are out of rotation on purpose, and whose members may wait for that. */
+  readonly drained: readonly TargetServer[];
+  readonly #servers: ReadonlyMap<string, TargetServer>;
+  readonly #members: ReadonlyMap<string, Member>;
+
+  /** `known` supplies the gossip ports of servers that are missing from `members`. */
+  constructor(
+    servers: readonly TargetServer[],
+    members: readonly Member[],
+    known: readonly PoolServer[],
+  ) {
+    this.#members = new Map(members.map((member) => [member.name, member]));
+    const knownPorts = new Map(known.map(({ node, gossipPort }) => [node, gossipPort]));
+    const all = servers.map((server) => ({
+      ...server,
+      gossipPort: this.#members.get(server.node)?.address.port ?? knownPorts.get(server.node),
+    }));
+    this.#servers = new Map(all.map((server) => [getPoolServerKey(server), server]));
+    this.wanted = all.filter(({ rotation }) => rotation === "ready" || rotation === "held");
+    this.drained = all.filter(({ rotation }) => rotation === "drained");
+  }
+
+  /** Returns the event that reports the removal of a server that is not wanted. */
+  classifyDeparture(server: PoolServer): DepartureKind {
+    const rotation = this.#servers.get(getPoolServerKey(server))?.rotation;
+    if (rotation !== undefined) return rotation === "failed" ? "member-failed" : "member-leave";
+    const status = this.#members.get(server.node)?.status ?? "failed";
+    // A new member can take over an address before gossip has noticed that the old one is dead.
+    const isReplaced = [...this.#servers.values()].some(
+      ({ ip, node, gossipPort }) =>
+        node !== server.node && ip === server.ip && gossipPort === server.gossipPort,
+    );
+    const hasFailed = status === "failed" || (status === "alive" && isReplaced);
+    return hasFailed ? "member-failed" : "member-leave";
+  }
+}
+
+/** Converts servers to the members that a script receives, sorted by name. */
+export function toMembers(
+  servers: readonly PoolServer[],
+  status: Member["status"] = "alive",
+): Member[] {
+  const members = servers.map(({ node: name, ip, gossipPort: port = 0, tags }) => {
+    // The balancer has validated the address.
+    const address = { ip: parseIp(ip) as Bytes, port };
+    return { name, address, tags, status, ...zeroVersions };
+  });
+  return members.sort(compareByName);
+}
