@@ -4,6 +4,7 @@ import { benchCost, costUsage } from "./cost/run.js";
 import { benchDns } from "./dns.js";
 import { benchDocker, dockerUsage } from "./docker/run.js";
 import { benchFailover, failoverUsage } from "./failover/run.js";
+import { benchHandlerPool, handlerPoolUsage } from "./handlers/pool.js";
 import { benchHandlers, handlersUsage } from "./handlers/run.js";
 import { benchLbIdle } from "./lb/idle.js";
 import { benchLb, lbUsage } from "./lb/run.js";
@@ -17,7 +18,7 @@ import { benchStorm, stormUsage } from "./storm/run.js";
 const usage = `Usage: npm run bench -- BENCHMARK [OPTIONS]
 
 Benchmarks with real processes:
-${peersUsage}${churnUsage}${costUsage}${failoverUsage}${handlersUsage}${lbUsage}  lb-idle
+${peersUsage}${churnUsage}${costUsage}${failoverUsage}${handlersUsage}${handlerPoolUsage}${lbUsage}  lb-idle
       Measure the CPU usage of an idle load balancer.
   dns
       Measure DNS throughput and CPU usage.
@@ -56,6 +57,9 @@ switch (benchmark) {
     break;
   case "handlers":
     await benchHandlers(args);
+    break;
+  case "handler-pool":
+    await benchHandlerPool(args);
     break;
   case "lb-idle":
     await benchLbIdle();

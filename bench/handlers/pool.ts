@@ -1,0 +1,109 @@
+import { parseArgs } from "node:util";
+import type { Millis } from "#base/units.js";
+import type { AgentKind } from "#harness/agent-process.js";
+import { exitOnSignals } from "#harness/managed-process.js";
+import { eventually, pause } from "#harness/waiting.js";
+import { LoadGenerator } from "#traffic/load-client.js";
+import type { Network } from "#traffic/network.js";
+import { ScriptProxy } from "#traffic/script-proxy.js";
+import { SlowStartingServer } from "#traffic/slow-starting-server.js";
+import { withNetwork } from "../failover/network.js";
+import { BenchAgent } from "../peers/bench-agent.js";
+import { resolveCommand } from "../peers/kinds.js";
+import { parseInteger } from "../peers/options.js";
+import { median } from "../statistics.js";
+
+export const handlerPoolUsage = `  handler-pool [--rounds 3]
+      Count the requests that a join and a leave script lose in a deploy, and measure the time until
+      a silent host is removed, with and without -handler-pool, in turns with Serf. Needs root.
+`;
+
+interface Setup {
+  readonly kind: AgentKind;
+  readonly flags: readonly string[];
+}
+
+interface Sample {
+  readonly lost: number;
+  readonly removal: Millis;
+}
+
+const setups: Readonly<Record<string, Setup>> = {
+  Serf: { kind: "serf", flags: [] },
+  gossipd: { kind: "gossipd", flags: [] },
+  "gossipd with `-handler-pool`": { kind: "gossipd", flags: ["-handler-pool=role=web"] },
+};
+
+const poolSize = 3;
+
+export async function benchHandlerPool(args: readonly string[]): Promise<void> {
+  const options = { rounds: { type: "string", default: "3" } } as const;
+  const rounds = parseInteger(
+    "rounds",
+    parseArgs({ args: [...args], options }).values.rounds,
+    1,
+    25,
+  );
+  exitOnSignals();
+  const columns = Object.values(setups).map((setup) => ({ setup, samples: [] as Sample[] }));
+  for (let round = 0; round < rounds; round += 1) {
+    for (const { samples, setup } of columns)
+      samples.push(await withNetwork(1 + 2 * poolSize, (network) => measure(setup, network)));
+  }
+  const listMedians = (key: keyof Sample): number[] =>
+    columns.map(({ samples }) => median(samples.map((sample) => sample[key])));
+  const rows = [
+    ["The same two scripts", ...Object.keys(setups)],
+    ["---", ...columns.map(() => "---:")],
+    ["Requests lost while three servers are replaced", ...listMedians("lost")],
+    [
+      "A host goes silent, until the leave script starts",
+      ...listMedians("removal").map((millis) => `${(millis / 1_000).toFixed(2)} s`),
+    ],
+  ];
+  process.stdout.write(`Medians of ${rounds} rounds at 50 requests per second. HAProxy neither checks nor retries;
+"option redispatch" can hide the loss, but many configurations lack it.
+
+${rows.map((cells) => `| ${cells.join(" | ")} |\n`).join("")}`);
+}
+
+async function measure({ flags, kind }: Setup, network: Network): Promise<Sample> {
+  const host = network.host(0);
+  const proxy = new ScriptProxy("haproxy", host);
+  const servers: SlowStartingServer[] = [];
+  const load = LoadGenerator.start({ target: proxy.target, clients: { fresh: 5 }, rate: 50 });
+  const addServer = async (): Promise<void> => {
+    const index = servers.length + 1;
+    const name = `web${index}`;
+    const program = kind === "serf" ? kind : resolveCommand(kind);
+    servers.push(new SlowStartingServer({ ...network.host(index), name, program, seed: host.ip }));
+    await eventually(`${name} serves`, () => load.responseCount(name) > 0);
+  };
+  let agent: BenchAgent | undefined;
+  try {
+    await proxy.waitUntilStarted();
+    agent = await BenchAgent.start({
+      ...host,
+      kind,
+      name: "lb",
+      args: [...flags, ...proxy.handlerFlags],
+    });
+    await Promise.all(Array.from({ length: poolSize }, addServer));
+    const lostBefore = load.lost;
+    for (const old of [...servers]) {
+      await addServer();
+      await old.stop();
+    }
+    await eventually("the old servers are removed", () => proxy.listServers().length === poolSize);
+    // The random part keeps the failure from coinciding with the probe interval.
+    await pause(3_000 + 1_000 * Math.random());
+    const lost = (await load.stop()).lost.length - lostBefore;
+    const silentSince = Date.now();
+    network.setLink(network.host(servers.length), false);
+    const findRun = () => proxy.listRuns("member-failed", `web${servers.length}`)[0];
+    return { lost, removal: (await eventually("the leave script starts", findRun)) - silentSince };
+  } finally {
+    await Promise.all([load.stop(), agent?.end(), ...servers.map((server) => server.kill())]);
+    await proxy.stop();
+  }
+}

@@ -1,0 +1,118 @@
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { packageRoot } from "#harness/agent-process.js";
+import { ManagedProcess } from "#harness/managed-process.js";
+import type { Host } from "./network.js";
+
+export type ScriptProxyKind = keyof typeof proxies;
+
+/** Neither proxy checks its servers or retries a request, so every mistimed change loses requests. */
+const proxies = {
+  haproxy: {
+    head: (ip: string) => `defaults
+  mode http
+  retries 0
+  timeout connect 5s
+  timeout client 30s
+  timeout server 30s
+listen web
+  bind ${ip}:8000
+  balance roundrobin
+`,
+    line: "server $name $address:8080",
+    tail: "",
+    command: 'haproxy -W -S "$PWD/master" -p pid -f config',
+  },
+  nginx: {
+    head: (ip: string) => `daemon off; pid pid; error_log stderr; events {}
+http {
+  access_log off;
+  server { listen ${ip}:8000; location / { proxy_pass http://web; proxy_next_upstream off; } }
+  upstream web { server 127.0.0.1:1 down;
+`,
+    line: "server $address:8080 max_fails=0;",
+    tail: "}}\n",
+    command: 'nginx -p "$PWD" -c config',
+  },
+};
+
+/**
+ * A proxy whose servers are maintained by a join script and a leave script, as a Serf user would write
+ * them. Both return before their reload has finished.
+ */
+export class ScriptProxy {
+  readonly directory = mkdtempSync(join(tmpdir(), "gossipd-scripts-"));
+  readonly target: { readonly host: string; readonly port: number };
+  /** The flags that register the scripts with an agent. */
+  readonly handlerFlags = [
+    `-event-handler=member-join=${this.directory}/add`,
+    `-event-handler=member-leave,member-failed=${this.directory}/remove`,
+  ];
+  readonly #process: ManagedProcess;
+
+  constructor(kind: ScriptProxyKind, { ip, within }: Host) {
+    const { command, head, line, tail } = proxies[kind];
+    this.target = { host: ip, port: 8000 };
+    mkdirSync(join(this.directory, "servers"));
+    const createScript = (action: string): string => `#!/bin/sh
+cd '${this.directory}' || exit
+while read -r name address role _; do
+  [ "$role" = web ] || continue
+  echo "$(date +%s%3N) $SERF_EVENT $name" >>runs
+  . ./fault
+  ${action}
+done
+cat head servers/* tail >"config.$$" 2>/dev/null
+mv "config.$$" config
+export HAPROXY_MASTER_SOCKET=$PWD/master HAPROXY_PID_FILE=pid NGINX_PID_FILE=pid
+flock lock '${packageRoot}/handlers/${kind}.sh' reload >/dev/null 2>&1 &
+`;
+    this.#write({
+      head: head(ip),
+      tail,
+      config: head(ip) + tail,
+      runs: "",
+      fault: "",
+      // The files are named after addresses, so a departure that comes too late removes a successor.
+      add: createScript(`echo "${line} # $name" >"servers/$address"`),
+      remove: createScript('rm -f "servers/$address"'),
+    });
+    const options = { cwd: this.directory, within };
+    this.#process = new ManagedProcess(kind, ["sh", "-c", `exec ${command}`], options);
+  }
+
+  waitUntilStarted(): Promise<void> {
+    return this.#process.waitFor("starts", () => existsSync(join(this.directory, "pid")));
+  }
+
+  /** Sets a shell command that the scripts run before they handle the member `$name`. */
+  setFault(command: string): void {
+    this.#write({ fault: command });
+  }
+
+  /** Returns the sorted names of the servers in the proxy's configuration. */
+  listServers(): string[] {
+    return (this.#read("config").match(/(?<=# )\S+$/gm) ?? []).toSorted();
+  }
+
+  /** Returns the Unix times in milliseconds at which a script handled `event` for a member. */
+  listRuns(event: string, name: string): number[] {
+    const lines = this.#read("runs").split("\n");
+    return lines.filter((line) => line.endsWith(` ${event} ${name}`)).map(Number.parseFloat);
+  }
+
+  async stop(): Promise<void> {
+    await this.#process.stop();
+    rmSync(this.directory, { recursive: true, force: true });
+  }
+
+  #read(name: string): string {
+    return readFileSync(join(this.directory, name), "utf8");
+  }
+
+  #write(files: Readonly<Record<string, string>>): void {
+    for (const [name, text] of Object.entries(files))
+      writeFileSync(join(this.directory, name), text, { mode: 0o755 });
+  }
+}

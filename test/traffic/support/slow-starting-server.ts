@@ -1,0 +1,58 @@
+import { AgentProcess, agentCommands } from "#harness/agent-process.js";
+import { ManagedProcess } from "#harness/managed-process.js";
+import type { Host } from "./network.js";
+
+export interface SlowServerOptions extends Host {
+  readonly name: string;
+  readonly seed: string;
+  /** The command that runs gossipd, or "serf" for a Serf agent beside the application. */
+  readonly program: readonly string[] | "serf";
+  /** Additional flags for gossipd. */
+  readonly args?: readonly string[];
+}
+
+/** Listens after two seconds, and exits on SIGTERM without finishing its requests. */
+const application = `const [name, ip] = process.argv.slice(1);
+  const server = require("node:http").createServer((request, response) => {
+    response.setHeader("x-served-by", name);
+    setTimeout(() => response.end(name), request.url.startsWith("/slow") ? 300 : 0);
+  });
+  console.log("application pid", process.pid);
+  setTimeout(() => server.listen(8080, ip), 2000);`;
+
+/** A member with `role=web` whose application starts slowly. */
+export class SlowStartingServer {
+  readonly agent: AgentProcess;
+  /** Undefined if the agent supervises the application. */
+  readonly #application: ManagedProcess | undefined;
+
+  constructor({ args = [], program, seed, ...host }: SlowServerOptions) {
+    const command = [process.execPath, "-e", application, host.name, host.ip];
+    const options = { ...host, tags: { role: "web", port: "8080" }, join: [seed] };
+    if (program === "serf") {
+      this.#application = new ManagedProcess(host.name, command, host);
+      this.agent = new AgentProcess([...agentCommands.serf, "agent"], options);
+    } else {
+      const flags = [`-check-http=${host.ip}:8080/`, ...args, "--", ...command];
+      this.agent = new AgentProcess([...program, "run"], { ...options, args: flags });
+    }
+  }
+
+  get isSerf(): boolean {
+    return this.#application !== undefined;
+  }
+
+  /** Signals all processes at once, as when a container stops. Serf leaves only on SIGINT. */
+  async stop(): Promise<void> {
+    const signal = this.isSerf ? "SIGINT" : "SIGTERM";
+    await Promise.all([this.agent.stop(90_000, signal), this.#application?.stop()]);
+  }
+
+  async kill(): Promise<void> {
+    const [, pid] = /application pid (\d+)/.exec(this.agent.stdout) ?? [];
+    // The agent must not get the chance to leave when its application exits.
+    this.agent.freeze();
+    if (pid !== undefined && this.agent.isRunning) process.kill(Number(pid), "SIGKILL");
+    await Promise.all([this.agent.kill(), this.#application?.kill()]);
+  }
+}
