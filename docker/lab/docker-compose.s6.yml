@@ -23,7 +23,7 @@ services:
       dockerfile: s6/web/Dockerfile
     scale: 2
     environment:
-      GOSSIPD_TAGS: role=web
+      GOSSIPD_TAGS: role=web,port=3000
       GOSSIPD_RETRY_JOIN: ha,web
       GOSSIPD_ENCRYPT_KEY: ${GOSSIPD_ENCRYPT_KEY:-}
     cap_drop: [ALL]

@@ -52,9 +52,10 @@ test("skips members whose names contain a path, a space or a newline", async () 
     { interval: 500 },
   );
   await timeUntil(
-    "the handler has skipped them",
+    "the pool has rejected them",
     async () =>
-      (await readHandlerLog()).includes("skipping invalid name, address or port: two?words"),
+      JSON.parse(await lab.project.exec("ha", "gossipd lb status -format=json || :")).balancers[0]
+        .refused.length === 3,
     { interval: 500 },
   );
   expect(await readGeneratedFiles()).toEqual(before);

@@ -14,7 +14,7 @@ RUN mkdir -p /run/haproxy /nodes && chown -R haproxy: /etc/haproxy /run/haproxy 
 USER haproxy
 # Settings for the scripts in /handlers and the bundled handlers that they call.
 ENV HANDLERS=/usr/local/lib/gossipd/node_modules/gossipd/handlers \
-    BACKEND_ROLE=web BACKEND_PORT=3000 \
-    HAPROXY_SOCKET=/run/haproxy/admin.sock HAPROXY_MASTER_SOCKET=/run/haproxy/master.sock
+    BACKEND_PORT=3000 \
+    HAPROXY_MASTER_SOCKET=/run/haproxy/master.sock
 EXPOSE 8080 1936
 CMD ["s6-svscan", "/services"]

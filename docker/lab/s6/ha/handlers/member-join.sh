@@ -1,3 +1,3 @@
 #!/bin/sh
-# Runs when a member joins or changes its tags.
+# Runs when a server enters rotation.
 exec /handlers/update.sh

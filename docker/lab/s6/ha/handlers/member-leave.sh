@@ -1,3 +1,3 @@
 #!/bin/sh
-# Runs when a member leaves, fails or is reaped.
+# Runs when a server leaves rotation or fails.
 exec /handlers/update.sh

@@ -1,11 +1,11 @@
 #!/bin/sh
-# Writes one file per alive and ready member to /nodes, renders HAProxy's server lines from those
+# Writes one file per server in rotation to /nodes, renders HAProxy's server lines from those
 # files and server.template, and reloads HAProxy.
 #
-# The script reads the current member list and ignores the event, so lost, coalesced or duplicate
-# events are harmless. It relies on the bundled handlers in $HANDLERS:
+# The script reads the whole pool and ignores the event, so it is safe to run twice.
+# It relies on the bundled handlers in $HANDLERS:
 #
-# - backends.sh rejects names and addresses that are unsafe in a file name or config file.
+# - backends.sh lists the servers, whose names are safe in a file name or config file.
 # - update-block.sh takes a lock, calls this script back for the new lines, validates the config,
 #   replaces it atomically, and rolls back if the reload fails.
 set -eu
@@ -17,9 +17,7 @@ case ${1:-} in
       '# gossipd begin web' '# gossipd end web' "$0"
     ;;
   lines)
-    # backends.sh exits with 3 if no server is available and not all of them left gracefully. `set
-    # -e` propagates that status, which keeps the current list, minus the members that are gone.
-    servers=$(cat "$nodes"/* 2>/dev/null | sh "$HANDLERS/backends.sh" -)
+    servers=$(sh "$HANDLERS/backends.sh")
     printf '%s\n' "$servers" | while read -r name address port; do
       [ -n "$name" ] || continue
       echo "$name $address $port" > "$nodes/.new"
