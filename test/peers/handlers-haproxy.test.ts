@@ -99,6 +99,22 @@ const testedShells = shells.filter(({ name }) => name !== "bash");
 describe.skipIf(missing.length > 0).for(testedShells)(
   "haproxy.sh in $name with a real HAProxy",
   (shell) => {
+    test("the example scripts are idempotent, and keep the file if HAProxy rejects a change", async () => {
+      const sandbox = new HaproxySandbox("signal", shell);
+      await sandbox.start();
+      const original = sandbox.read("haproxy.cfg");
+      const run = (action: string, input: string) =>
+        sandbox.run(`examples/${action}-server.sh`, sandbox.environment, input);
+      const { ip, tags } = await startWebMember("web.a");
+      const line = `web.a\t${ip}\tweb\tadmin_port=1,port=${tags?.port},role=web\n`;
+      expect(await run("add", line + line)).toMatchObject({ status: 0 });
+      await waitUntilServedBy(sandbox.target, ["web.a"]);
+      expect(await run("add", "b\t127.0.0.1\tweb\tport=99999\n")).toMatchObject({ status: 1 });
+      expect(sandbox.read("haproxy.cfg")).toBe(`${original}    server web.a ${ip}:${tags?.port}\n`);
+      expect(await run("remove", line + line)).toMatchObject({ status: 0 });
+      expect(sandbox.read("haproxy.cfg")).toBe(original);
+    });
+
     test.for(["socket", "signal"] as const)(
       "adds and removes servers under load without lost requests (reload by %s)",
       async (reloadMethod) => {
