@@ -28,7 +28,8 @@ export const changeKinds = ["service", "host", "server", "admission"] as const;
 
 /**
  * The smallest difference between two states that can be left out. A server's line and its admin
- * state are separate changes, so that it can be drained even if its line has to stay as it is.
+ * state are separate changes, so that it can be drained even if its line has to stay as it is. A
+ * member's move to another address is one change, which has the key of the new server.
  */
 export interface StateChange {
   readonly kind: (typeof changeKinds)[number];
@@ -175,11 +176,34 @@ export class StateDiff {
       const line = { kind: "server", pool, id } as const;
       const [before, after] = this.findServers(line);
       const changes: StateChange[] = [];
-      if (formatLineValues(before) !== formatLineValues(after)) changes.push(line);
-      if (before && before.admission !== (after ?? toDeparted(before)).admission)
+      const move = this.#findMove(pool, id);
+      if (!move && formatLineValues(before) !== formatLineValues(after)) changes.push(line);
+      if (before && before.admission !== (move?.fallback ?? after ?? toDeparted(before)).admission)
         changes.push({ kind: "admission", pool, id });
       return changes;
     });
+  }
+
+  /**
+   * If the member of the server `id` has moved, returns the change that adds its new line, and the
+   * server that stays if that change is left out. A drain or a failure applies to it too.
+   */
+  #findMove(
+    pool: string,
+    id: string,
+  ): { change: StateChange; fallback: DesiredServer } | undefined {
+    const [before, after] = this.findServers({ kind: "server", pool, id });
+    const wanted = this.#to.pools.get(pool);
+    // An exclusive pool lists its primary's previous address as a rival.
+    if (!before || !wanted || (after && after.cause !== "rival")) return undefined;
+    if (before.admission === "out") return undefined;
+    const moved = groupByNode(wanted)
+      .get(before.node)
+      ?.find((server) => !this.#from.pools.get(pool)?.has(getServerKey(server)));
+    if (moved === undefined) return undefined;
+    const { admission, cause } = moved.cause === "pending" ? before : moved;
+    const change = { kind: "server", pool, id: getServerKey(moved) } as const;
+    return { change, fallback: { ...before, admission, cause } };
   }
 
   #omitServerChanges(pool: string, keys: ReadonlySet<string>): DesiredPool["servers"] {
@@ -187,7 +211,9 @@ export class StateDiff {
     let hasFormerPrimary = false;
     for (const id of this.#listServerKeys(pool)) {
       const isOmitted = (kind: StateChange["kind"]) => keys.has(getChangeKey({ kind, pool, id }));
-      const [before, after] = this.findServers({ kind: "server", pool, id });
+      const [before, target] = this.findServers({ kind: "server", pool, id });
+      const move = this.#findMove(pool, id);
+      const after = move && keys.has(getChangeKey(move.change)) ? move.fallback : target;
       const line = isOmitted("server") ? before : after;
       // The wanted servers come first, and replace a departed server that had their address.
       if (line === undefined || byAddress.has(getAddressKey(line))) continue;
@@ -235,6 +261,10 @@ const indexRouting = weakMemoize(
     services: new Map(services.map((service) => [service.pool, service])),
     hosts: new Map(services.flatMap(({ hosts, pool }) => hosts.map((host) => [host, pool]))),
   }),
+);
+
+const groupByNode = weakMemoize((servers: ReadonlyMap<string, DesiredServer>) =>
+  groupBy([...servers.values()], ({ node }) => node),
 );
 
 function isReady(server: DesiredServer | undefined): boolean {
