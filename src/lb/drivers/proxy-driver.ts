@@ -34,6 +34,16 @@ export class ProxyBusyError extends OperatorError {}
  */
 export class RuntimeFallbackError extends OperatorError {}
 
+/** Thrown when a server may still be in use after `closed` of its connections were closed. */
+export class IncompleteCloseError extends OperatorError {
+  readonly closed: number;
+
+  constructor(message: string, closed: number) {
+    super(message);
+    this.closed = closed;
+  }
+}
+
 /**
  * Driver for one kind of proxy and one configuration file. It encapsulates all differences between
  * HAProxy, nginx and other proxies.

@@ -279,9 +279,16 @@ export interface ProxyObservation {
   readonly isOutdated?: boolean;
   /**
    * True if the proxy's servers are unknown. A proxy that cannot be queried is assumed to have the
-   * servers of the file that it loaded, so this is set only while that file is unknown.
+   * servers of the file that it loaded, so this is set only while that file is unknown. Any
+   * {@link servers} are then an estimate, which can hasten a reload but supports no verdict.
    */
   readonly cannotListServers?: boolean;
+  /**
+   * Set while the observed process may be about to be replaced by one with unknown servers, as during
+   * another program's reload. It names what to wait for. The process still serves and can be updated,
+   * but nothing is confirmed.
+   */
+  readonly awaiting?: string | undefined;
   /**
    * Sorted by pool and name. A server that only old workers can still send requests to is listed
    * in the `drain` state.

@@ -1,6 +1,7 @@
 import { formatHostPort } from "../../base/cluster/address.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { findPoolConfig } from "../config/service-pools.js";
+import { IncompleteCloseError } from "../drivers/proxy-driver.js";
 import type { DesiredState, ProxyObservation, ProxyPlan } from "../model/state.js";
 import { getAddressKey } from "../model/state.js";
 import { formatErrorLine } from "../model/validation.js";
@@ -114,22 +115,24 @@ export class ConnectionCloser {
     const address = formatHostPort(live.ip, live.port);
     const fields = { balancer: config.name, pool: live.pool, member: node, address };
     drain.firstAttemptAt ??= host.now();
+    let connections = 0;
     try {
       const reported = yield* this.#tracker.trackChange(desired, runBalancerTask("close", live));
       // A connection that is slow to disappear must not be counted again when the close is repeated.
-      const connections = reported ?? (drain.wasClosed ? 0 : live.inUse);
+      connections = reported ?? (drain.wasClosed ? 0 : live.inUse);
       drain.wasClosed = true;
       drain.error = undefined;
       drain.nextAttemptAt = host.now() + repeatDelay;
-      if (connections === 0) return;
-      if (node !== undefined) deadlines.recordClosed(node, connections);
-      host.log.info({ ...fields, connections }, "closed connections to removed server");
     } catch (cause) {
+      if (cause instanceof IncompleteCloseError) connections = cause.closed;
       const error = formatErrorLine(cause);
       if (drain.error === undefined)
         host.log.warn({ ...fields, error }, "failed to close connections to removed server");
       drain.error = error;
       drain.nextAttemptAt = host.now() + retryDelay;
     }
+    if (connections === 0) return;
+    if (node !== undefined) deadlines.recordClosed(node, connections);
+    host.log.info({ ...fields, connections }, "closed connections to removed server");
   }
 }

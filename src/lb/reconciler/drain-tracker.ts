@@ -50,6 +50,8 @@ export class DrainTracker {
   /** The servers of the latest successful observation. `#isKnown` is false if a later one failed. */
   #servers: readonly LiveServer[] = [];
   #isKnown = false;
+  /** The servers of the latest observation, even if they support no verdict. */
+  #estimated: readonly LiveServer[] = [];
   /** Observations get a sequence number when they start, because they can complete out of order. */
   #lastSeq = 0;
   #newestRecordedSeq = 0;
@@ -64,6 +66,11 @@ export class DrainTracker {
    * including one that another program triggers, so they are kept across restarts.
    */
   #written: ServerSet | undefined;
+  /**
+   * Earlier values of {@link #written}. A reload that began before the file was replaced may still be
+   * loading one, until an observation with a sequence number above `after` shows otherwise.
+   */
+  #replaced: { readonly servers: ServerSet; readonly after: number }[] = [];
   /** Those of {@link #written} that the proxy has not been seen to serve. */
   #unloaded: ServerSet = new Set();
   /** The addresses for which `hasSharedTraffic` is true. Bounded by the proxy's server count. */
@@ -110,9 +117,15 @@ export class DrainTracker {
 
   /** Records that the config file has been written for `desired`. */
   recordWrite(desired: DesiredState): void {
-    this.#written = indexServing(desired);
-    this.#store.write(writtenKey, [...this.#written]);
-    this.#setUnloaded(this.#written);
+    const servers = indexServing(desired);
+    this.#setWritten(servers);
+    this.#store.write(writtenKey, [...servers]);
+    this.#setUnloaded(servers);
+  }
+
+  /** Records the servers that a file written by another program puts in rotation. */
+  recordExternalWrite(servers: readonly ServerIdentity[]): void {
+    this.#setWritten(new Set(servers.map(getKey)));
   }
 
   /**
@@ -128,12 +141,17 @@ export class DrainTracker {
     this.#newestRecordedSeq = seq;
     this.#snapshot = undefined;
     this.#unobservedChanges = this.#unobservedChanges.filter(({ after }) => after >= seq);
+    this.#replaced = this.#replaced.filter(({ after }) => after >= seq);
     // The driver for `command` proxies reports no process during a reload, so keep the previous
     // observation.
     if (this.hasUnobservedChanges && observed.error === undefined && observed.process === "")
       return;
+    this.#estimated = observed.servers;
     this.#isKnown =
-      observed.error === undefined && observed.process !== "" && !observed.cannotListServers;
+      observed.error === undefined &&
+      observed.process !== "" &&
+      !observed.cannotListServers &&
+      observed.awaiting === undefined;
     if (!this.#isKnown) return;
     this.#servers = observed.servers;
     this.#sharing = findSharingAddresses(observed.servers, this.#sharing);
@@ -155,8 +173,7 @@ export class DrainTracker {
     desired: DesiredState,
     admitsSticky: boolean,
   ): readonly (string | undefined)[] {
-    if (!this.#isKnown) return [];
-    return listRemovals(desired, this.#servers)
+    return listRemovals(desired, this.#estimated)
       .filter(({ live }) => !live.isOnlyInOldWorkers)
       .filter(({ live }) => live.state === "ready" || (admitsSticky && live.state === "drain"))
       .map(({ node }) => node);
@@ -174,7 +191,8 @@ export class DrainTracker {
     if (this.#planned?.frozen === false) goals.push(indexServing(this.#planned));
     const previous = this.#unobservedChanges.map(({ before }) => before);
     const additions = [this.#unloaded, ...goals, ...previous];
-    const written = this.#written === undefined ? [] : [this.#written];
+    const written = this.#replaced.map(({ servers }) => servers);
+    if (this.#written !== undefined) written.push(this.#written);
     const sharing = this.#sharing;
     return {
       servers: this.#servers,
@@ -185,6 +203,13 @@ export class DrainTracker {
         [...goals, ...(isFileStuck ? [] : written)].some((set) => !set.has(getKey(server))),
       hasSharedTraffic: (server) => sharing.has(getPoolAddressKey(server)),
     };
+  }
+
+  #setWritten(servers: ServerSet): void {
+    if (this.#written !== undefined && this.#written !== servers)
+      this.#replaced.push({ servers: this.#written, after: this.#lastSeq });
+    this.#written = servers;
+    this.#snapshot = undefined;
   }
 
   /** Records those of `servers` that the proxy does not serve as unloaded. */

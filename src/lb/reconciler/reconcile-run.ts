@@ -49,7 +49,7 @@ export type ReconcileResult =
    * progress.
    */
   | ({ readonly kind: "confirmed" } & Pick<ProxyPlan, "waits" | "recheckAfter">)
-  /** A reload is required but throttled. */
+  /** A reload is required but throttled, or one is in progress. */
   | ({ readonly kind: "waiting"; readonly action: string } & PostponedReload)
   /** The balancer is in dry-run mode. `action` lists the changes that would be made. */
   | { readonly kind: "dry run"; readonly action: readonly string[] }

@@ -1,4 +1,5 @@
 import { OperatorError } from "../../base/errors.js";
+import type { Millis } from "../../base/units.js";
 import { ConfigRejectedError, RuntimeFallbackError } from "../drivers/proxy-driver.js";
 import type { ReconcilePreview } from "../host.js";
 import type { DesiredState, ProxyObservation, ProxyPlan } from "../model/state.js";
@@ -23,6 +24,8 @@ const maxIterations = 40;
 /** Maximum number of times that the same plan is tried before the reconciliation fails. */
 const maxIdenticalPlans = 2;
 
+/** Polling interval while the proxy's process may be about to be replaced. */
+const reloadPollInterval: Millis = 100;
 /**
  * Reconciles one proxy with the desired state as a transaction: it writes the file, updates the
  * proxy, verifies the result and rolls back on failure.
@@ -184,6 +187,7 @@ export class Reconciler {
       const { goal, observed, plan } = update;
       const summary = describePlan(plan).join("; ");
       if (plan.steps.length === 0 && plan.reload === undefined) {
+        if (observed.awaiting !== undefined) return this.#postponeConfirmation(observed.awaiting);
         updater.drainTracker.confirm();
         yield* file.confirm(observed.process, state);
         return this.#confirm(run, plan, goal === planned && !file.isolator.isSearching);
@@ -200,6 +204,13 @@ export class Reconciler {
     throw new OperatorError(
       `the proxy did not reach the desired state after ${maxIterations} attempts`,
     );
+  }
+
+  #postponeConfirmation(reason: string): ReconcileResult {
+    this.#ctx.state.dispatch("diverge");
+    this.#isWaiting = true;
+    const at = this.#ctx.host.now() + reloadPollInterval;
+    return { kind: "waiting", action: "verify the live state", reason, at, error: undefined };
   }
 
   #confirm(run: ReconcileRecorder, plan: ProxyPlan, isComplete: boolean): ReconcileResult {
@@ -234,9 +245,9 @@ export class Reconciler {
    * proxy is back in sync.
    */
   *#findDrift(observed: ProxyObservation): Coroutine<string | undefined> {
-    if (observed.error !== undefined) {
+    if (observed.error !== undefined || observed.awaiting !== undefined) {
       this.#ctx.state.dispatch("diverge");
-      return observed.error;
+      return observed.error ?? `waiting for ${observed.awaiting}`;
     }
     const { config, counters, host } = this.#ctx;
     const desired = this.file.effectiveDesired();

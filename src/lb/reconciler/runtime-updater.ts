@@ -258,6 +258,7 @@ function isSameLiveState(a: ProxyObservation, b: ProxyObservation): boolean {
   return (
     a.error === b.error &&
     a.process === b.process &&
+    a.awaiting === b.awaiting &&
     a.oldWorkers === b.oldWorkers &&
     JSON.stringify(a.reloadFallbacks) === JSON.stringify(b.reloadFallbacks) &&
     a.servers.length === b.servers.length &&

@@ -20,7 +20,13 @@ import {
   type RuntimeStep,
   type StaticServer,
 } from "../../model/state.js";
-import { type ProxyDriver, type ProxyDriverDeps, RuntimeFallbackError } from "../proxy-driver.js";
+import {
+  ProxyBusyError,
+  type ProxyDriver,
+  type ProxyDriverDeps,
+  RuntimeFallbackError,
+} from "../proxy-driver.js";
+import { waitForIdleMaster } from "../shared/master-signals.js";
 import { isExclusivePool, selectCloseScope } from "../shared/removed-servers.js";
 import { isHandWritten, listBlockEntries } from "./blocks/block-entries.js";
 import { HaproxyConfigRenderer } from "./blocks/config-renderer.js";
@@ -252,13 +258,17 @@ export class HaproxyDriver implements ProxyDriver {
     );
   }
 
-  async closeConnections(server: LiveServer): Promise<undefined> {
+  async closeConnections(server: LiveServer): Promise<number | undefined> {
     const scope = selectCloseScope(this.#config, this.#running.owners.desired, server);
-    await this.#executor.closeConnections(this.#process, server, scope);
+    return await this.#executor.closeConnections(this.#process, server, scope);
   }
 
   async reload(desired: DesiredState, text: string): Promise<void> {
     await this.#launchWatcher.refresh();
+    // The worker of a reload that is already in progress would be mistaken for ours.
+    const master = this.#launchWatcher.launch.process;
+    if (master && !(await waitForIdleMaster(master.pid, "SIGUSR2", this.#config.reloadTimeout)))
+      throw new ProxyBusyError("HAProxy is already reloading");
     const next = this.#configs.parse(text);
     // Another program may have written new `bind` lines, and the changed file no longer shows where
     // HAProxy listens.
@@ -273,7 +283,9 @@ export class HaproxyDriver implements ProxyDriver {
     const deps = { ...this.#deps, config: this.#config, endpoints: this.#endpoints };
     await prepareAndReload(deps, next, pools, servers);
     const reloaded = await this.#running.observe(next, []).catch(ignoreOperatorError);
-    this.#loaded.record(reloaded?.process ?? "", next);
+    // HAProxy may have read a file that another program has written since.
+    if ((await this.#file.read())?.text === text)
+      this.#loaded.record(reloaded?.process ?? "", next);
   }
 
   async #readConfig(): Promise<ParsedHaproxyConfig | undefined> {

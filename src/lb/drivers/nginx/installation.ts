@@ -63,6 +63,11 @@ export class NginxInstanceLocator {
     this.#search = new ProcessLocator(() => locateNginx(target), now);
   }
 
+  /** The master that {@link findInstance} last found serving. */
+  get lastMaster(): NginxProcesses["master"] | undefined {
+    return this.#last?.processes.master;
+  }
+
   /** Returns the installation, whether or not nginx is running. `text` is the managed file. */
   async findInstallation(text: string): Promise<NginxInstallation> {
     return findNginxInstallation(this.#target, text, await this.#search.find());

@@ -2,7 +2,7 @@ import { stat } from "node:fs/promises";
 import { asOperatorErrorOrRethrow } from "../../../base/errors.js";
 import type { StructuredLogger } from "../../../base/log.js";
 import type { Instant, Millis } from "../../../base/units.js";
-import { readProcessStartTime } from "../../../system/processes.js";
+import { isStillRunning, readProcessStartTime } from "../../../system/processes.js";
 import type { BalancerConfig, NginxConfig } from "../../config/config.js";
 import { CachedFile } from "../../file/disk.js";
 import { type HealthCheckTransport, plainTcpTransport } from "../../health-check.js";
@@ -17,8 +17,10 @@ import {
   type StaticServer,
 } from "../../model/state.js";
 import { computeShortHash } from "../../model/text-hash.js";
-import type { ProxyDriver, ProxyDriverDeps } from "../proxy-driver.js";
-import { planReload } from "../shared/loaded-servers.js";
+import { ProxyBusyError, type ProxyDriver, type ProxyDriverDeps } from "../proxy-driver.js";
+import { planReload, toLiveServer } from "../shared/loaded-servers.js";
+import { waitForIdleMaster } from "../shared/master-signals.js";
+import { isExclusivePool } from "../shared/removed-servers.js";
 import { NginxConfigReader } from "./config-reader.js";
 import { validateNginxConfig } from "./config-validation.js";
 import { NginxInstanceLocator } from "./installation.js";
@@ -48,6 +50,9 @@ const startTimeError: Millis = 30;
  */
 const retryVerificationTimeout: Millis = 500;
 
+/** How long an observation waits for a busy master, which may only be reaping a worker. */
+const masterGrace: Millis = 250;
+
 /** Proxy driver for nginx, where every change needs a file write and a reload. */
 export class NginxDriver implements ProxyDriver {
   readonly #config: BalancerConfig;
@@ -64,6 +69,8 @@ export class NginxDriver implements ProxyDriver {
    * are the best guess for the workers, because gossipd may have written the file since.
    */
   #firstServers: readonly LiveServer[] = [];
+  /** When the master was last seen idle with recorded workers. Any newer ones read the file later. */
+  #idleAt: Millis = Number.POSITIVE_INFINITY;
   /** The desired state of the latest plan. */
   #desired: DesiredState | undefined;
   /** Whether the config lacked {@link emptyServiceRule} at the last render, which has been logged. */
@@ -87,9 +94,11 @@ export class NginxDriver implements ProxyDriver {
     try {
       text = (await this.#file.read())?.text ?? "";
       this.#blocks.noteVersion(text);
-      const { installation, processes } = await this.#locator.findInstance(text);
+      const startedAt = Date.now();
+      const { installation, isIdle, processes } = await this.#findIdleInstance(text, masterGrace);
       const { workers } = processes;
       const loaded = this.#workerConfigs.find(workers) ?? (await this.#infer(processes, text));
+      if (isIdle && loaded.generation !== undefined) this.#idleAt = startedAt;
       const process = computeProcessId(processes, loaded);
       await this.#reader.refreshFor(process, installation.mainFile);
       // This follows the other files, so that no transport is derived from the managed one alone.
@@ -105,6 +114,8 @@ export class NginxDriver implements ProxyDriver {
         error: undefined,
         process,
         isOutdated: loaded.isOutdated === true,
+        ...(loaded.generation === undefined && { cannotListServers: true }),
+        ...(!isIdle && { awaiting: "nginx to finish reloading" }),
         servers: servers
           .map((it) => this.#blocks.scaler.addNominalWeight(it))
           .sort(compareByPoolAndName),
@@ -112,6 +123,7 @@ export class NginxDriver implements ProxyDriver {
         loaded,
       };
     } catch (error) {
+      this.#idleAt = Number.POSITIVE_INFINITY;
       if (text !== undefined) this.#reader.setManagedText(text);
       return createFailedObservation(asOperatorErrorOrRethrow(error).message);
     }
@@ -124,7 +136,10 @@ export class NginxDriver implements ProxyDriver {
   }
 
   async render(current: string | undefined, desired: DesiredState): Promise<string> {
-    if (current !== undefined) this.#reader.setManagedText(current);
+    if (current !== undefined) {
+      this.#blocks.noteVersion(current);
+      this.#reader.setManagedText(current);
+    }
     const tree = this.#reader.getTree() ?? [];
     const text = await this.#blocks.render(current, desired, tree);
     if (desired.services !== undefined && this.#config.template === undefined)
@@ -165,22 +180,35 @@ export class NginxDriver implements ProxyDriver {
   }
 
   async reload(desired: DesiredState, text: string): Promise<void> {
-    const deadline = performance.now() + this.#config.reloadTimeout;
+    const { reloadTimeout } = this.#config;
+    const { installation, isIdle, processes } = await this.#findIdleInstance(text, reloadTimeout);
+    if (!isIdle) throw new ProxyBusyError("nginx is already reloading");
+    const deadline = performance.now() + reloadTimeout;
     const url = this.#nginx.generation;
-    const { installation, processes } = await this.#locator.findInstance(text);
     const loaded = this.#workerConfigs.find(processes.workers);
     const isRetry = loaded?.isUnverified === true && loaded.generation === this.#blocks.hash(text);
     // After a failed verification, new workers help only if the current ones have another config.
     if (url === undefined || !isRetry || (await reportsOtherGeneration(url, text))) {
       const ids = processes.workers.map(({ id }) => id);
       this.#oldWorkers.tracker.recordReload(desired, ids);
-      const after = await reloadNginx(processes, installation.errorLog, this.#config.reloadTimeout);
+      const after = await reloadNginx(processes, installation.errorLog, reloadTimeout);
+      if (this.#blocks.hash((await this.#file.read())?.text ?? "") !== this.#blocks.hash(text))
+        throw new ProxyBusyError(`another program changed ${this.#config.file} during the reload`);
       this.#recordLoaded(after, text, desired, url !== undefined);
     }
     if (url === undefined) return;
     const timeout = isRetry ? retryVerificationTimeout : Math.max(0, deadline - performance.now());
     await waitForConfigGeneration(url, text, timeout);
     this.#workerConfigs.markVerified();
+  }
+
+  /** Waits up to `timeout` for a reload in progress, and only then lists the workers. */
+  async #findIdleInstance(text: string, timeout: Millis) {
+    const master =
+      this.#locator.lastMaster ?? (await this.#locator.findInstance(text)).processes.master;
+    const isIdle =
+      !isStillRunning(master) || (await waitForIdleMaster(master.pid, "SIGHUP", timeout));
+    return { ...(await this.#locator.findInstance(text)), isIdle };
   }
 
   /** Checks the operator's part of the config, which may be in any file. */
@@ -218,7 +246,14 @@ export class NginxDriver implements ProxyDriver {
       servers: this.#blocks.parseServers(text).map(createMemberAssigner(desired)),
     };
     const assumed = this.#workerConfigs.last?.servers ?? [...loaded.servers, ...this.#firstServers];
-    this.#workerConfigs.record(loaded, workers, assumed);
+    // Workers that loaded an unknown file may also have any server that is out of rotation. An
+    // exclusive pool is left out, because a worker that has its former primary is terminated.
+    const possible = (desired?.pools ?? [])
+      .filter(({ name }) => !isExclusivePool(this.#config, name))
+      .flatMap(({ name: pool, servers }) =>
+        servers.flatMap((it) => (it.admission === "drain" && toLiveServer({ ...it, pool })) || []),
+      );
+    this.#workerConfigs.record(loaded, workers, [...assumed, ...possible]);
     return loaded;
   }
 
@@ -246,7 +281,10 @@ export class NginxDriver implements ProxyDriver {
     const { unchangedSince } = this.#blocks;
     const changedAt =
       ctimeMs > first + startTimeError ? ctimeMs : Math.min(ctimeMs, unchangedSince);
-    if (starts.length > 0 && first > changedAt + slack) return this.#recordLoaded(processes, text);
+    // No margin is enough if the blocks changed while a reload may have been in progress.
+    const isStable = unchangedSince <= this.#idleAt;
+    if (starts.length > 0 && isStable && first > changedAt + slack)
+      return this.#recordLoaded(processes, text);
     if (last === undefined && this.#firstServers.length === 0)
       this.#firstServers = this.#blocks.parseServers(text);
     const servers = last?.servers ?? this.#firstServers;

@@ -1,11 +1,6 @@
-// nginx reports nothing about its old workers, so their use of a removed server is read from /proc.
-//
-// An old worker closes its idle connections to servers, so each remaining one carries a request. It
-// may also have a client whose request it has not forwarded yet, such as a slow upload that it is
-// buffering. That request can still go to any server of the worker's config.
-import { ignoreOperatorError } from "../../../base/errors.js";
 import type { BalancerConfig } from "../../config/config.js";
 import type { DesiredState, LiveServer } from "../../model/state.js";
+import { IncompleteCloseError } from "../proxy-driver.js";
 import { describeMissingPools, OldWorkerTracker } from "../shared/old-worker-tracker.js";
 import { selectCloseScope, selectCountedServers } from "../shared/removed-servers.js";
 import { type ClientRules, openSocketWorkers } from "../shared/socket-workers.js";
@@ -81,17 +76,14 @@ export class NginxOldWorkers {
   /** Closes the connections to a removed server and returns how many were closed. */
   async closeConnections(server: LiveServer, desired: DesiredState | undefined): Promise<number> {
     const scope = selectCloseScope(this.#config, desired, server);
-    if (scope === "worker") return this.tracker.close(server, scope);
-    if (scope === "clients") {
-      // The deadline ends the wait for requests that have begun, but not for new ones.
-      const trees = [...this.#trees.values()];
-      const isPersistent = trees.some((it) => this.#findListeners(it, server.pool)?.isPersistent);
-      return this.tracker.close(server, isPersistent ? "clients" : "requests");
-    }
+    if (scope !== "connections") return this.tracker.close(server, scope);
     // Requests to a dead server fail anyway.
-    const closed = await this.tracker.close(server, scope).catch(ignoreOperatorError);
+    const closed = await this.tracker.close(server, scope).catch((error: unknown) => {
+      if (error instanceof IncompleteCloseError) return error.closed;
+      throw error;
+    });
     this.tracker.forget(server);
-    return closed ?? 0;
+    return closed;
   }
 
   #getClientRules(worker: NginxWorker): ClientRules {

@@ -8,6 +8,7 @@ import type { Millis } from "../../../base/units.js";
 import { probeUrl } from "../../../system/probe.js";
 import { quoteUntrusted, sanitizeLine } from "../../model/validation.js";
 import { ConfigRejectedError } from "../proxy-driver.js";
+import { isReloading } from "../shared/master-signals.js";
 import { signalMaster } from "../shared/process-locator.js";
 import { isFinalEmergency, listEmergencies } from "./error-messages.js";
 import { findNginxProcesses, isActiveWorker, type NginxProcesses } from "./processes.js";
@@ -53,10 +54,12 @@ export async function reloadNginx(
   const deadline = performance.now() + timeout;
   for (;;) {
     await sleep(pollInterval);
+    // The new workers may be those of another program's reload, which ours then follows.
+    const isIdle = !isReloading(pid, "SIGHUP");
     const current = await findNginxProcesses(pid);
     const isRunning = current?.master.id === id;
     const workers = current?.workers.filter(isActiveWorker) ?? [];
-    if (isRunning && workers.length > 0 && !workers.some((worker) => old.has(worker.id)))
+    if (isRunning && isIdle && workers.length > 0 && !workers.some((worker) => old.has(worker.id)))
       return current;
     const errors = listEmergencies(await readLog(errorLog, logged?.size).catch(() => ""));
     const suffix = formatEmergencies(errors);

@@ -1,6 +1,7 @@
-import { ignoreOperatorError, OperatorError } from "../../../base/errors.js";
+import { ignoreOperatorError } from "../../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../../base/units.js";
 import { type DesiredState, getPoolAddressKey, type LiveServer } from "../../model/state.js";
+import { IncompleteCloseError } from "../proxy-driver.js";
 import {
   type CloseScope,
   closeWorkerConnections,
@@ -144,7 +145,8 @@ export class OldWorkerTracker {
         .flatMap((match) => workers.map((worker) => ({ worker, server: match }))),
     );
     const { closed, failure } = await closeWorkerConnections(targets, scope);
-    if (failure !== undefined) throw new OperatorError(`${failure}; ${this.#remedy}`);
+    if (failure !== undefined)
+      throw new IncompleteCloseError(`${failure}; ${this.#remedy}`, closed);
     this.forget(server);
     return closed;
   }

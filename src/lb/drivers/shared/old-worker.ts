@@ -28,7 +28,7 @@ export interface WorkerActivity {
   mayAccept(pool: string): boolean;
   /** Like {@link mayAccept}, but also true if the worker may already hold such a request. */
   mayRoute(pool: string): boolean;
-  /** Whether the worker is known to have no requests in flight to any other server. */
+  /** Whether the worker is known to have no clients other than those of the server. */
   servesOnly(server: WorkerServer): boolean;
 }
 
@@ -52,11 +52,12 @@ export interface OldWorker {
  * How far to go to keep a worker from using a server. Each scope includes the ones before it.
  *
  * - `connections`: close its connections to the server.
- * - `requests`: if that fails, stop the worker, provided that it serves nothing else.
- * - `clients`: also require that no client can send it a new request for the server.
- * - `worker`: require that it cannot reach the server at all, and otherwise stop it in any case.
+ * - `clients`: if that fails, stop the worker, provided that it has no other clients. Fail while a
+ *   client can still send a request to the server. That client stays connected, because its request
+ *   may just as well go to another server.
+ * - `worker`: fence a former primary. Close the clients that may reach it, or else stop the worker.
  */
-export type CloseScope = "connections" | "requests" | "clients" | "worker";
+export type CloseScope = "connections" | "clients" | "worker";
 
 /** A server as one worker has it. */
 interface CloseTarget {
@@ -99,8 +100,9 @@ export async function closeWorkerConnections(
     known = seen.size;
     for (const { worker, server, activity } of remaining) {
       if (activity === undefined || !(await isOld(worker))) continue;
+      const includesClients = scope === "worker" && canReach(activity, server, scope);
       // A request also fails if the worker exits meanwhile, so only the final state counts.
-      await worker.close(server, canReach(activity, server, scope)).catch(ignoreOperatorError);
+      await worker.close(server, includesClients).catch(ignoreOperatorError);
     }
     await pollUntil(closeTimeout, async () => {
       remaining = await inspect(remaining);
@@ -111,7 +113,8 @@ export async function closeWorkerConnections(
     remaining.map(async ({ worker, server, activity, connections }) => {
       if (activity === undefined) return `cannot list the connections of ${worker.label}`;
       const mayStop =
-        scope === "worker" || (scope !== "connections" && activity.servesOnly(server));
+        scope === "worker" ||
+        (scope === "clients" && connections.length > 0 && activity.servesOnly(server));
       const isKnownToUse = !server.isGuessed || connections.length > 0;
       if (mayStop && isKnownToUse && (await stopWorker(worker))) return [];
       for (const id of connections) seen.delete(id);

@@ -96,9 +96,8 @@ export function deriveActivity(
     mayRoute: (pool) => mayAccept(pool) || mayHideRequest(pool),
     servesOnly: (server) =>
       filterConnectionsTo(outgoing, server).length === outgoing.length &&
-      (rules.canCloseClients
-        ? !isOpaque
-        : clients.length <= outgoing.length && !mayHideRequest(server.pool)),
+      clients.length <= outgoing.length &&
+      !mayHideRequest(server.pool),
   };
 }
 

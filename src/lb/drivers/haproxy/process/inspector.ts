@@ -1,9 +1,15 @@
-import { asOperatorErrorOrRethrow, ignoreOperatorError } from "../../../../base/errors.js";
+import {
+  asOperatorErrorOrRethrow,
+  ignoreOperatorError,
+  OperatorError,
+} from "../../../../base/errors.js";
 import type { StructuredLogger } from "../../../../base/log.js";
+import { getErrnoCode } from "../../../../base/system-errors.js";
 import { seconds } from "../../../../base/units.js";
 import { readInnerPid } from "../../../../system/namespaces.js";
 import { readProcessStartTime } from "../../../../system/processes.js";
 import type { BalancerConfig } from "../../../config/config.js";
+import { isReloading } from "../../shared/master-signals.js";
 import { isExclusivePool } from "../../shared/removed-servers.js";
 import type { ParsedHaproxyConfig } from "../config/parsed-config.js";
 import { AgentCheckTracker } from "../runtime/agent-check.js";
@@ -21,13 +27,13 @@ import type { HaproxyEndpoints } from "./endpoints.js";
 import type { HaproxyLaunchWatcher } from "./launch-watcher.js";
 import { type LoadTime, parseLoadTime } from "./loaded-config.js";
 import { HaproxyOldWorkers } from "./old-workers.js";
-import { listWorkers } from "./process-table.js";
+import { findMaster, listWorkers } from "./process-table.js";
 
 interface InspectorDeps {
   readonly balancer: BalancerConfig;
   readonly log: StructuredLogger;
   readonly endpoints: HaproxyEndpoints;
-  readonly launchWatcher: Pick<HaproxyLaunchWatcher, "noteServingProcess">;
+  readonly launchWatcher: Pick<HaproxyLaunchWatcher, "launch" | "noteServingProcess">;
   /** Returns true if `process` is known to have loaded `config`. */
   hasLoaded(process: string, config: ParsedHaproxyConfig): boolean;
 }
@@ -45,6 +51,7 @@ export class HaproxyInspector {
   #masterState: HaproxyMasterState | undefined;
   /** Number of consecutive failed requests to the master. */
   #masterFailures = 0;
+  #hasMasterResponded = false;
   #lastProcess = "";
   /** The servers that a process without a runtime API has, according to the file that it loaded. */
   #assumed: { readonly process: string; readonly servers: readonly HaproxyServer[] } | undefined;
@@ -72,6 +79,11 @@ export class HaproxyInspector {
     const pid = Number.parseInt(process, 10);
     if (process !== this.#lastProcess) await this.#deps.launchWatcher.noteServingProcess(pid);
     this.#lastProcess = process;
+    const master = await masterQuery;
+    const awaiting = await this.#detectReload(pid, master, config);
+    // The previous state still names the workers to track until a reload has ended.
+    if (!(master instanceof OperatorError)) this.#masterState = master;
+    else if (awaiting === undefined) this.#masterState = undefined;
     const oldWorkers = await this.oldWorkers.refresh(pid, this.#masterState, config);
     const servers = pools.length === 0 ? [] : await this.#listServers(observation, config, pools);
     const isUnknown = pools.length === 0 && !(config && this.#deps.hasLoaded(process, config));
@@ -83,6 +95,7 @@ export class HaproxyInspector {
       servers: servers ?? [],
       ...(observation.cannotListServers && { cannotListServers: !servers || isUnknown }),
       oldWorkers,
+      ...(awaiting !== undefined && { awaiting }),
       ...(isResyncing && { isResyncing }),
     };
   }
@@ -163,21 +176,43 @@ export class HaproxyInspector {
     return this.#assumed?.process === process ? this.#assumed.servers : undefined;
   }
 
-  /**
-   * Queries the master's state. The error of an unreachable master is logged once and not thrown.
-   * The first failure keeps the previous state, because the master is briefly unreachable after
-   * each reload.
-   */
-  async #queryMaster(): Promise<void> {
-    try {
-      this.#masterState = await this.#deps.endpoints.master?.state();
-      this.#masterFailures = 0;
-    } catch (error) {
-      const { message: reason } = asOperatorErrorOrRethrow(error);
-      this.#masterFailures += 1;
-      if (this.#masterFailures !== 2) return;
-      this.#masterState = undefined;
-      this.#deps.log.warn({ reason }, "HAProxy master is not responding");
+  /** Returns what to wait for, unless the worker that has responded as `pid` is known to stay. */
+  async #detectReload(
+    pid: number,
+    state: HaproxyMasterState | OperatorError | undefined,
+    config: ParsedHaproxyConfig | undefined,
+  ): Promise<string | undefined> {
+    const reload = "HAProxy to finish reloading";
+    const { endpoints, launchWatcher } = this.#deps;
+    const located = launchWatcher.launch.process;
+    if (located !== undefined && isReloading(located.pid, "SIGUSR2")) return reload;
+    if (state !== undefined && !(state instanceof OperatorError))
+      return (state.worker ?? pid) === pid ? undefined : reload;
+    const worker = await endpoints.findProcess(pid, config);
+    const master = worker ? await findMaster(worker) : located;
+    if (master !== undefined) {
+      if (isReloading(master.pid, "SIGUSR2")) return reload;
+      const [newest = worker] = await listWorkers(master.pid);
+      return newest?.id === worker?.id ? undefined : reload;
     }
+    if (state === undefined || worker !== undefined) return undefined;
+    // A reloading master refuses or ignores connections, but its socket stays accessible.
+    const isUnusable = ["ENOENT", "EACCES", "EPERM"].includes(getErrnoCode(state.cause) ?? "");
+    if (isUnusable && !this.#hasMasterResponded) return undefined;
+    return `HAProxy's master to respond (${state.message})`;
+  }
+
+  /**
+   * Returns the master's state or the reason why it is unreachable. The first failure is not logged,
+   * because the master is briefly unreachable during each reload.
+   */
+  async #queryMaster(): Promise<HaproxyMasterState | OperatorError | undefined> {
+    const result = await this.#deps.endpoints.master?.state().catch(asOperatorErrorOrRethrow);
+    if (!(result instanceof OperatorError)) {
+      this.#masterFailures = 0;
+      this.#hasMasterResponded = result !== undefined;
+    } else if (++this.#masterFailures === 2)
+      this.#deps.log.warn({ reason: result.message }, "HAProxy master is not responding");
+    return result;
   }
 }

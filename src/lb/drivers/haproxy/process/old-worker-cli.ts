@@ -110,11 +110,13 @@ export class CliOldWorker implements OldWorker {
     // A worker that is not stopping yet still accepts connections.
     const mayAccept = (pool: string): boolean =>
       !snapshot.isStopping || this.#hasWaitingClients(snapshot, pool);
+    const clientCount = snapshot.frontends.reduce((sum, it) => sum + it.clientCount, 0);
     return {
       listConnections: (server) => listSessions(server).map(({ id }) => `${this.id} ${id}`),
       mayAccept,
       mayRoute: mayAccept,
-      servesOnly: (server) => listSessions(server).length === snapshot.sessions.length,
+      servesOnly: (server) =>
+        listSessions(server).length >= Math.max(snapshot.sessions.length, clientCount),
     };
   }
 

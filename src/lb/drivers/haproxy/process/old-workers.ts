@@ -22,7 +22,11 @@ import { hasFreeSlotAddress } from "../config/server-lines.js";
 import type { HaproxyServer } from "../runtime/live-server.js";
 import type { HaproxyPoolLayout } from "../runtime/observe.js";
 import { type BackendServer, getShowInfoField } from "../runtime/responses.js";
-import type { HaproxyMasterState, MasterSocket } from "../runtime/sockets.js";
+import {
+  type HaproxyMasterState,
+  type MasterSocket,
+  WorkerNotFoundError,
+} from "../runtime/sockets.js";
 import type { HaproxyEndpoints } from "./endpoints.js";
 import { CliOldWorker, type WorkerRoutes } from "./old-worker-cli.js";
 import { findMaster, listWorkers } from "./process-table.js";
@@ -122,12 +126,17 @@ export class HaproxyOldWorkers {
       );
     // During a reload, the master may still name the previous worker as the current one.
     const pids = [state.worker ?? [], ...state.oldWorkers].flat();
-    // The master's list may be incomplete, so a worker is dropped only once it no longer responds.
+    // The master's list may be incomplete, so a worker is dropped only once it is known to be gone.
     for (const pid of this.#listKnownIds().map(Number)) {
       if (pid === current || pids.includes(pid)) continue;
-      const [info] =
-        (await master.worker(pid).send(["show info"]).catch(ignoreOperatorError)) ?? [];
-      if (getShowInfoField(info ?? "", "Pid") === String(pid)) pids.push(pid);
+      const mayBeRunning = await master
+        .worker(pid)
+        .send(["show info"])
+        .then(
+          ([info = ""]) => getShowInfoField(info, "Pid") === String(pid),
+          (error: unknown) => !(error instanceof WorkerNotFoundError),
+        );
+      if (mayBeRunning) pids.push(pid);
     }
     return pids.filter((pid) => pid !== current).map(open);
   }

@@ -17,6 +17,7 @@ import {
 } from "../../../../system/processes.js";
 import type { BalancerConfig } from "../../../config/config.js";
 import { ConfigRejectedError, ProxyBusyError, type ProxyDriverDeps } from "../../proxy-driver.js";
+import { isReloading } from "../../shared/master-signals.js";
 import { signalMaster } from "../../shared/process-locator.js";
 import { listSectionServers } from "../config/declared-servers.js";
 import type { ParsedHaproxyConfig } from "../config/parsed-config.js";
@@ -216,7 +217,11 @@ async function reloadViaSignal(
     const workers = await listPids();
     const newWorker = workers.find((pid) => !before.includes(pid));
     const old = workers.filter((pid) => before.includes(pid));
-    if (newWorker !== undefined && (await haveStoppedListening(old, newWorker)))
+    if (
+      newWorker !== undefined &&
+      !isReloading(master, "SIGUSR2") &&
+      (await haveStoppedListening(old, newWorker))
+    )
       return readInnerPid(newWorker);
     const isFinished =
       previousCandidate !== undefined || (waiting !== undefined && waiting !== initialWaitState);

@@ -2,6 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { asOperatorErrorOrRethrow, OperatorError } from "../../../../base/errors.js";
 import type { StructuredLogger } from "../../../../base/log.js";
 import type { Millis } from "../../../../base/units.js";
+import { IncompleteCloseError } from "../../proxy-driver.js";
 import type { CloseScope } from "../../shared/old-worker.js";
 import type { OldWorkerTracker } from "../../shared/old-worker-tracker.js";
 import {
@@ -84,9 +85,13 @@ export class RuntimeExecutor {
 
   /**
    * Closes all connections to a server that is out of rotation, as last observed in `process`.
-   * Throws OperatorError if any remain.
+   * Returns and throws as `ProxyDriver.closeConnections` does.
    */
-  async closeConnections(process: string, server: HaproxyServer, scope: CloseScope): Promise<void> {
+  async closeConnections(
+    process: string,
+    server: HaproxyServer,
+    scope: CloseScope,
+  ): Promise<number | undefined> {
     const { findAdminSocket, oldWorkers } = this.#deps;
     const [current] = toCurrentWorkerServer(server);
     let refusal: Refusal | undefined;
@@ -96,8 +101,13 @@ export class RuntimeExecutor {
       const step = { description: `${name}: close connections`, urgent: true, commands };
       [refusal] = await applyRuntimeSteps(await findAdminSocket(), [step], process);
     }
-    await oldWorkers.close(server, scope);
-    if (refusal !== undefined) throw new OperatorError(describeRefusal(refusal));
+    const own = refusal === undefined ? (current?.inUse ?? 0) : 0;
+    const old = await oldWorkers.close(server, scope).catch((error: unknown) => {
+      if (!(error instanceof IncompleteCloseError)) throw error;
+      throw new IncompleteCloseError(error.message, own + error.closed);
+    });
+    if (refusal !== undefined) throw new IncompleteCloseError(describeRefusal(refusal), old);
+    return old === 0 && server.oldWorkers === undefined ? undefined : own + old;
   }
 
   /**
@@ -105,10 +115,16 @@ export class RuntimeExecutor {
    * failure must not delay the failover. The engine then tries again, and reports the error.
    */
   async #fence(server: HaproxyServer): Promise<void> {
-    await this.#deps.oldWorkers.close(server, "worker").catch((error: unknown) => {
-      const fields = { pool: server.pool, error: asOperatorErrorOrRethrow(error).message };
-      this.#deps.log.debug(fields, "failed to close connections in old workers");
-    });
+    const { log, oldWorkers } = this.#deps;
+    const fields = { pool: server.pool, member: server.node };
+    try {
+      const connections = await oldWorkers.close(server, "worker");
+      if (connections > 0)
+        log.info({ ...fields, connections }, "closed connections to former primary");
+    } catch (cause) {
+      const error = asOperatorErrorOrRethrow(cause).message;
+      log.debug({ ...fields, error }, "failed to close connections in old workers");
+    }
   }
 }
 
