@@ -4,6 +4,7 @@ import {
   catchOperatorError,
   getErrorMessage,
   InvariantError,
+  ignoreOperatorError,
   OperatorError,
 } from "../base/errors.js";
 import { lazyImport } from "../base/lazy-import.js";
@@ -17,6 +18,7 @@ import {
   type ReloadQueue,
 } from "./executor.js";
 import { ConfigStore } from "./file/config-store.js";
+import { CachedFile } from "./file/disk.js";
 import { StateDir } from "./file/state-dir.js";
 import type { LbCommand, LoadBalancerDeps, ReconcilePreview } from "./host.js";
 import type { MembershipView } from "./model/state.js";
@@ -323,10 +325,17 @@ async function openBalancerResources(
       "repaired partially written config file",
     );
   }
+  // The first reconciliation reports a file that cannot be read.
+  const [text, template] = await Promise.all(
+    [file, config.template].map(
+      async (path) => path && (await new CachedFile(path).read().catch(ignoreOperatorError))?.text,
+    ),
+  );
   const writeAccess = reloads && store && { store, directory, reloads };
   return {
     proxy,
     stateStore,
+    initial: { text, template },
     execute: createBalancerTaskExecutor(config, proxy, writeAccess, host),
   };
 }

@@ -141,7 +141,10 @@ export async function readProcessStartTime(pid: number): Promise<Millis | undefi
  * Reads a signal or capability bit mask from /proc/PID/status. Returns undefined if it is
  * unavailable.
  */
-export function readProcStatusBitmask(pid: number, field: "CapEff" | "ShdPnd" | "SigBlk" | "SigIgn"): bigint | undefined {
+export function readProcStatusBitmask(
+  pid: number,
+  field: "CapEff" | "ShdPnd" | "SigBlk" | "SigIgn",
+): bigint | undefined {
   const mask = new RegExp(`^${field}:\\s*(\\w+)`, "m").exec(
     readProcFileSync(pid, "status") ?? "",
   )?.[1];

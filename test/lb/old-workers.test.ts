@@ -96,7 +96,7 @@ describe("a worker whose connections cannot be closed", () => {
     ["a former primary", "worker", { mayRoute: () => true }, false, true],
     ["a guessed former primary that it is connected to", "worker", connected, true, true],
     ["a guessed former primary", "worker", accepting, true, false],
-    ["its only server", "requests", dedicated, false, true],
+    ["its only server", "clients", dedicated, false, true],
     ["one of its servers", "clients", connected, false, false],
     ["a failed server", "connections", dedicated, false, false],
     ["a former primary if it cannot be inspected", "worker", undefined, false, false],

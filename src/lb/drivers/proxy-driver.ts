@@ -5,6 +5,7 @@ import type { HealthCheckTransport, runHealthCheck } from "../health-check.js";
 import type {
   DesiredPool,
   DesiredState,
+  FileRouting,
   LiveServer,
   ProxyObservation,
   ProxyPlan,
@@ -94,6 +95,9 @@ export interface ProxyDriver {
     text: string,
     pools?: readonly DesiredPool[],
   ): ReadonlyMap<string, readonly StaticServer[]>;
+
+  /** Reads back what {@link render} has put in `text`. Throws OperatorError if a pool has no block. */
+  readRouting?(text: string): FileRouting;
 
   /**
    * Returns `text` with its managed blocks copied from `source`. Only needed by drivers that manage

@@ -129,6 +129,18 @@ export interface StaticServer {
   readonly origin?: "generated" | "adopted";
 }
 
+/** A server that a generated line of the config file puts in rotation. */
+export interface FileServer extends Pick<LiveServer, "pool" | "node" | "ip" | "port" | "weight"> {
+  /** True if the line was written by hand, so that its weight is inherited. */
+  readonly isAdopted?: boolean;
+}
+
+/** What the generated parts of a config file route to. Weights are on the proxy's scale. */
+export interface FileRouting {
+  readonly servers: readonly FileServer[];
+  readonly routes: readonly { readonly pool: string; readonly host: string }[];
+}
+
 export interface DesiredPool {
   readonly name: string;
   /** Sorted by node, IP and port. Any live server that is not listed is drained. */

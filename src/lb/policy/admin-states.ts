@@ -114,12 +114,16 @@ function addAliveServers(
   return provisional.size === 0 && (otherServers > 0 || verified.some(isReady));
 }
 
-function addUpServer(ctx: PoolContext, { endpoint, initialCheck, state }: PoolEntry): void {
+function addUpServer(
+  ctx: PoolContext,
+  { endpoint, initialCheck, predecessor, state }: PoolEntry,
+): void {
   const { onSuspect } = ctx.pool;
   if (ctx.overrides.isForced(endpoint)) addDesiredServer(ctx, endpoint, "ready", "overridden");
   else if (state.name === "pending") {
     if (!initialCheck.isInFlight(ctx, endpoint))
       addDesiredServer(ctx, endpoint, "drain", "pending");
+    else if (predecessor !== undefined) addDesiredServer(ctx, predecessor, "ready", "alive");
   } else if (state.name === "alive") addDesiredServer(ctx, endpoint, "ready", "alive");
   else if (onSuspect === "weight")
     addDesiredServer(ctx, withReducedWeight(endpoint), "ready", "suspected");

@@ -105,6 +105,11 @@ export class ExclusivePoolPolicy implements PoolPolicy {
     return winner !== undefined;
   }
 
+  restore([endpoint, ...others]: readonly ServiceEndpoint[]): void {
+    if (endpoint === undefined || others.length > 0) return;
+    this.#current ??= { endpoint, lostAt: undefined, gone: false, checkFailed: false };
+  }
+
   releaseHeld(now: Instant): readonly string[] {
     const current = this.#current;
     if (current?.lostAt === undefined || current.gone) return [];

@@ -6,11 +6,14 @@ import { pluralize } from "../../base/text/format-text.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { BalancerConfig, PoolConfig } from "../config/config.js";
 import { createServicePoolConfig, getServiceName } from "../config/service-pools.js";
+import { isHostName } from "../model/host-names.js";
 import {
   type ActiveSafeguard,
   type DesiredPool,
   type DesiredServer,
   type DesiredService,
+  type FileRouting,
+  type FileServer,
   getAddressKey,
   type MembershipView,
   pickLeastRestricted,
@@ -27,6 +30,7 @@ import type {
   PolicyDecision,
 } from "./decision.js";
 import { ExclusivePoolPolicy } from "./exclusive-pool.js";
+import { restoreEndpoints } from "./file-servers.js";
 import { FlapDamping } from "./flap-damping.js";
 import { type PoolContext, type PoolPolicy, recordActiveSafeguard } from "./pool-context.js";
 import { PoolEntryTable } from "./pool-entries.js";
@@ -82,9 +86,15 @@ export class BalancerPolicy {
     this.#elapsed = Math.max(0, elapsed);
   }
 
-  decide(now: Instant, view: MembershipView, healthChecks: HealthCheckResults): PolicyDecision {
+  /** `readFile` is called once, when the warm-up ends, to complete the saved state. */
+  decide(
+    now: Instant,
+    view: MembershipView,
+    healthChecks: HealthCheckResults,
+    readFile?: () => FileRouting,
+  ): PolicyDecision {
     const serviceTable = this.#initialize(now);
-    this.#warmUp.update(now, view);
+    const written = this.#advanceWarmUp(now, view, readFile);
     if (this.#wasIsolated && !view.health.isolated) this.#reconnectedAt = now;
     this.#wasIsolated = view.health.isolated;
     const membersByName = indexMembersByName(view, this.#addressOwners.update(now, view));
@@ -131,6 +141,8 @@ export class BalancerPolicy {
         deadlines,
         flapped,
       };
+      const restored = written.get(name);
+      if (restored !== undefined) pool.restore(restoreEndpoints(ctx, restored));
       if (frozen) this.#previewDecision(pool, ctx);
       const isVerified = frozen || pool.decide(ctx);
       const servers = dedupeByAddress(ctx.servers.values());
@@ -210,6 +222,26 @@ export class BalancerPolicy {
       this.#pools.set(config.name, this.#createPool(config, savedAt, saved));
     }
     return this.#services;
+  }
+
+  /** If the warm-up ends now, restores the file's services and returns its servers by pool. */
+  #advanceWarmUp(
+    now: Instant,
+    view: MembershipView,
+    readFile?: () => FileRouting,
+  ): ReadonlyMap<string, readonly FileServer[]> {
+    const hadEnded = this.#warmUp.endedAt !== undefined;
+    this.#warmUp.update(now, view);
+    if (hadEnded || this.#warmUp.endedAt === undefined || readFile === undefined) return new Map();
+    const { routes, servers } = readFile();
+    const byPool = groupBy(servers, ({ pool }) => pool);
+    const services = [...byPool.keys()].flatMap((pool) => {
+      const name = getServiceName(this.#config, pool);
+      const hosts = new Set(routes.flatMap((route) => (route.pool === pool ? route.host : [])));
+      return name === undefined ? [] : { name, hosts: [...hosts].filter(isHostName) };
+    });
+    this.#services?.restore(services);
+    return byPool;
   }
 
   /** Returns the configured pools, followed by the pools of `known`. */

@@ -72,6 +72,9 @@ export interface PoolPolicy {
    * that were admitted to avoid an empty pool have not passed their initial health check.
    */
   decide(ctx: PoolContext): boolean;
+  /** Adds servers that are in rotation but not in the saved state. Call it before {@link decide}. */
+  restore(endpoints: readonly ServiceEndpoint[]): void;
+
   /** Takes all held servers out of rotation and returns their member names, sorted. */
   releaseHeld(now: Instant): readonly string[];
   /** Returns the pool's state as JSON, with times relative to `now`. */

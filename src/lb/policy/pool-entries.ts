@@ -3,6 +3,7 @@ import * as json from "../../base/json/json-schema.js";
 import { compareStrings } from "../../base/text/compare-strings.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { PoolConfig, PoolSafeguardConfig } from "../config/config.js";
+import { getAddressKey } from "../model/state.js";
 import type { PoolCandidate, ServiceEndpoint } from "./candidates.js";
 import { InitialCheck } from "./initial-check.js";
 import { PanicThreshold } from "./panic-threshold.js";
@@ -26,6 +27,8 @@ import {
 export class PoolEntry {
   endpoint: ServiceEndpoint;
   readonly initialCheck: InitialCheck;
+  /** The server that this one replaces, which stays in rotation while the first check is in flight. */
+  predecessor: ServiceEndpoint | undefined;
   #state: ServerState;
 
   constructor(endpoint: ServiceEndpoint, initialCheck: InitialCheck, state: ServerState) {
@@ -93,6 +96,16 @@ export class PoolEntryTable {
     this.panicThreshold = new PanicThreshold(guard, counted.length);
   }
 
+  /** Adds servers as if they had been saved while in rotation, unless their address has an entry. */
+  restore(endpoints: readonly ServiceEndpoint[]): void {
+    const known = new Set(this.all().map(({ endpoint }) => getAddressKey(endpoint)));
+    for (const endpoint of endpoints.filter((it) => !known.has(getAddressKey(it)))) {
+      const state = { name: "alive", checkFailed: false } as const;
+      this.#byKey.set(endpoint.key, new PoolEntry(endpoint, new InitialCheck(true, true), state));
+    }
+    this.panicThreshold.reset(this.all().filter(({ state }) => !isOut(state)).length);
+  }
+
   all(): PoolEntry[] {
     return [...this.#byKey.values()];
   }
@@ -111,10 +124,11 @@ export class PoolEntryTable {
    */
   update(ctx: PoolContext): readonly PoolEntry[] {
     const departing: PoolEntry[] = [];
+    const vacated = this.all().filter(({ endpoint }) => !ctx.candidates.byKey.has(endpoint.key));
     for (const entry of this.#byKey.values()) this.#updateEntry(entry, ctx, departing);
     this.#isFirstUpdate = false;
     for (const [key, candidate] of ctx.candidates.byKey) {
-      if (!this.#byKey.has(key)) this.#addEntry(candidate, ctx);
+      if (!this.#byKey.has(key)) this.#addEntry(candidate, ctx, vacated);
     }
     this.#pruneReleased(ctx);
     return departing;
@@ -174,7 +188,7 @@ export class PoolEntryTable {
     }
   }
 
-  #addEntry(candidate: PoolCandidate, ctx: PoolContext): void {
+  #addEntry(candidate: PoolCandidate, ctx: PoolContext, vacated: readonly PoolEntry[]): void {
     const { now, pool } = ctx;
     const requested = ctx.overrides.resolve(candidate);
     if (requested !== "ready" && requested !== "failed") return;
@@ -183,7 +197,9 @@ export class PoolEntryTable {
         ? { name: "pending", checkFailed: false }
         : { name: "absent", failure: createServerFailure("failed", now), releasedAt: now };
     const check = new InitialCheck(pool.probe === undefined, this.listed.has(candidate.key));
-    this.#byKey.set(candidate.key, new PoolEntry(candidate, check, state));
+    const entry = new PoolEntry(candidate, check, state);
+    entry.predecessor = vacated.find((it) => isPredecessor(it, candidate))?.endpoint;
+    this.#byKey.set(candidate.key, entry);
   }
 
   #pruneReleased(ctx: PoolContext): void {
@@ -195,6 +211,16 @@ export class PoolEntryTable {
       if (!ctx.candidates.byKey.has(key)) this.#byKey.delete(key);
     }
   }
+}
+
+/**
+ * Whether `candidate` continues the server of `entry`, so that the proxy should get both changes at
+ * once. A member with another IP address has restarted, so its previous server is gone.
+ */
+function isPredecessor({ endpoint, state }: PoolEntry, candidate: PoolCandidate): boolean {
+  if (state.name === "restored") return getAddressKey(endpoint) === getAddressKey(candidate);
+  const isSameHost = endpoint.ip === candidate.ip || !candidate.usesOwnAddress;
+  return state.name === "alive" && endpoint.node === candidate.node && isSameHost;
 }
 
 function hasFailed(entry: PoolEntry): boolean {

@@ -56,6 +56,19 @@ export class ServiceTable {
     );
   }
 
+  /** Adds the services of the config file that the saved state lacks. */
+  restore(services: readonly { readonly name: string; readonly hosts: readonly string[] }[]): void {
+    const taken = new Set(this.#entries.flatMap(({ hosts }) => hosts));
+    const saved = services
+      .filter(({ name }) => !this.#entries.some((entry) => entry.name === name))
+      .map(({ name, hosts }) => ({
+        name,
+        hosts: hosts.filter((host) => !taken.has(host)),
+        unclaimedFor: {},
+      }));
+    this.#entries = [...this.#entries, ...new ServiceTable(this.#window, 0, saved).#entries];
+  }
+
   get known(): readonly KnownService[] {
     return this.#entries;
   }

@@ -2,6 +2,7 @@ import { compareStrings } from "../../base/text/compare-strings.js";
 import { pluralize } from "../../base/text/format-text.js";
 import type { Instant } from "../../base/units.js";
 import { assignAdminStates } from "./admin-states.js";
+import type { ServiceEndpoint } from "./candidates.js";
 import {
   isBefore,
   type PoolContext,
@@ -66,6 +67,10 @@ export class SharedPoolPolicy implements PoolPolicy {
       if (state.failure.reason !== "refused") ctx.flapped.add(endpoint.node);
     }
     return entries.wasVerified;
+  }
+
+  restore(endpoints: readonly ServiceEndpoint[]): void {
+    this.#entries.restore(endpoints);
   }
 
   releaseHeld(now: Instant): readonly string[] {

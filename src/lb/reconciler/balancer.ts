@@ -3,7 +3,13 @@ import { isObject } from "../../base/json/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { BalancerConfig } from "../config/config.js";
 import type { BalancerCommand, ReconcilePreview } from "../host.js";
-import type { DesiredState, MembershipView } from "../model/state.js";
+import {
+  type DesiredState,
+  type FileRouting,
+  type FileServer,
+  getPoolAddressKey,
+  type MembershipView,
+} from "../model/state.js";
 import { BalancerPolicy } from "../policy/policy.js";
 import type { WarmUpConfig } from "../policy/warm-up.js";
 import {
@@ -54,7 +60,11 @@ const initialDesiredState: DesiredState = {
 };
 
 /** The resources that belong to a single balancer. */
-export type BalancerResources = Pick<ReconcilerContext, "proxy" | "stateStore" | "execute">;
+export interface BalancerResources
+  extends Pick<ReconcilerContext, "proxy" | "stateStore" | "execute"> {
+  /** The config file and its template at start-up. The warm-up can end before the first read. */
+  readonly initial?: { readonly text: string | undefined; readonly template?: string | undefined };
+}
 
 /**
  * The controller for one proxy. It computes the desired state and passes each decision to its
@@ -71,6 +81,7 @@ export class Balancer {
   readonly #healthChecker: HealthChecker;
   readonly #loop: ReconcileLoop;
   readonly #reporter: BalancerReporter;
+  readonly #initial: BalancerResources["initial"];
   #policy: BalancerPolicy;
   #view: MembershipView | undefined;
   #decideAt = noDeadline;
@@ -84,6 +95,7 @@ export class Balancer {
   constructor(config: BalancerConfig, shared: SharedBalancerDeps, resources: BalancerResources) {
     this.config = config;
     this.#shared = shared;
+    this.#initial = resources.initial;
     const { host } = shared;
     this.#ctx = {
       ...resources,
@@ -274,7 +286,9 @@ export class Balancer {
     if (this.#view === undefined) return;
     const { onStatusChange, host } = this.#shared;
     const now = host.now();
-    const decision = this.#policy.decide(now, this.#view, this.#healthChecker);
+    const decision = this.#policy.decide(now, this.#view, this.#healthChecker, () =>
+      this.#readServedRouting(),
+    );
     this.#decideAt = decision.deadline ?? noDeadline;
     this.#healthChecker.setTargets(decision.checkTargets);
     this.#loop.setDesired(now, decision.desired, cause);
@@ -283,6 +297,24 @@ export class Balancer {
     this.#cooldownUntil =
       now + Math.max(minDecisionInterval, (1 + decisionCooldownFactor) * (host.now() - now));
     this.#scheduler.reschedule();
+  }
+
+  /** Returns the servers of the file that may be those of members, and may be in rotation. */
+  #readServedRouting(): FileRouting {
+    const { file, updater } = this.#loop.reconciler;
+    const { servers = [], routes = [] } = file.readRouting(file.text ?? this.#initial?.text) ?? {};
+    const live = updater.drainTracker.snapshot()?.servers.filter(({ state }) => state === "ready");
+    const served = live && new Set(live.map(getPoolAddressKey));
+    // A stale file must not bring back a server that the proxy or the saved state has dropped.
+    const isServed = (server: FileServer): boolean =>
+      server.weight > 0 && (served?.has(getPoolAddressKey(server)) ?? file.version === undefined);
+    // A template can have fixed servers. A line without a name counts only if the state is lost.
+    const fixed = new Set(this.#initial?.template?.match(/[\w.:]+/g));
+    const isFixed = ({ node, ip, port }: FileServer): boolean =>
+      (node === undefined && file.version !== undefined) ||
+      fixed.has(ip) ||
+      fixed.has(`${ip}:${port}`);
+    return { routes, servers: servers.filter((server) => isServed(server) && !isFixed(server)) };
   }
 
   /** Creates the policy from the state that an earlier process saved, if any. */

@@ -1,6 +1,7 @@
 import { groupBy, weakMemoize } from "../../base/collections.js";
 import {
   type DesiredState,
+  type FileServer,
   getPoolAddressKey,
   getServerKey,
   type LiveServer,
@@ -123,9 +124,13 @@ export class DrainTracker {
     this.#setUnloaded(servers);
   }
 
-  /** Records the servers that a file written by another program puts in rotation. */
-  recordExternalWrite(servers: readonly ServerIdentity[]): void {
-    this.#setWritten(new Set(servers.map(getKey)));
+  /**
+   * Records the servers that a file written by another program puts in rotation. The file is ignored
+   * if it does not name their members.
+   */
+  recordExternalWrite(servers: readonly FileServer[]): void {
+    if (servers.every(({ node }) => node !== undefined))
+      this.#setWritten(new Set(servers.map(getKey)));
   }
 
   /**
@@ -146,7 +151,7 @@ export class DrainTracker {
     // observation.
     if (this.hasUnobservedChanges && observed.error === undefined && observed.process === "")
       return;
-    this.#estimated = observed.servers;
+    this.#estimated = observed.error === undefined ? observed.servers : [];
     this.#isKnown =
       observed.error === undefined &&
       observed.process !== "" &&

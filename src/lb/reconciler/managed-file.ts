@@ -1,8 +1,8 @@
 import { weakMemoize } from "../../base/collections.js";
-import { getErrorMessage } from "../../base/errors.js";
+import { getErrorMessage, runIgnoringOperatorError } from "../../base/errors.js";
 import * as json from "../../base/json/json-schema.js";
 import { joinBlockLines } from "../blocks/block-contents.js";
-import type { DesiredState, ProxyObservation } from "../model/state.js";
+import type { DesiredState, FileRouting, ProxyObservation } from "../model/state.js";
 import { computeShortHash, hashText } from "../model/text-hash.js";
 import { ChangeIsolator, type ConfigTrial, type SelectedConfig } from "./change-isolator.js";
 import { ConfigValidator } from "./config-validator.js";
@@ -52,6 +52,17 @@ export class ManagedConfigFile {
   /** Whether the proxy is confirmed to serve the current contents. */
   get isConfirmed(): boolean {
     return this.#managedHash === this.#confirmedHash;
+  }
+
+  /** Whether another program has written the file since gossipd did, or gossipd never has. */
+  get isForeign(): boolean {
+    return this.text !== undefined && hashText(this.text) !== this.#managedHash;
+  }
+
+  /** Returns what the generated lines of `text` route to, or undefined if they cannot be read. */
+  readRouting(text = this.text): FileRouting | undefined {
+    if (text === undefined) return undefined;
+    return runIgnoringOperatorError(() => this.#ctx.proxy.readRouting?.(text));
   }
 
   /**

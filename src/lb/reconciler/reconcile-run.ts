@@ -19,7 +19,7 @@ export interface ReconcilerContext {
   /** The driver's methods that do no I/O. `perform` is only tested for presence. */
   readonly proxy: Pick<
     ProxyDriver,
-    "checkTransport" | "listStaticServers" | "perform" | "plan" | "shape"
+    "checkTransport" | "listStaticServers" | "perform" | "plan" | "readRouting" | "shape"
   >;
   readonly state: ReconcilerState;
   readonly deadlines: DrainDeadlines;

@@ -99,7 +99,7 @@ export class Reconciler {
     try {
       const observed = yield* this.updater.poll();
       if (!this.#ctx.state.isIn("idle", "failed")) return undefined;
-      yield* this.file.read();
+      yield* this.#readFile();
       return yield* this.#findDrift(observed);
     } catch (error) {
       return formatErrorLine(error);
@@ -114,6 +114,15 @@ export class Reconciler {
     yield* this.file.read();
     const observed = yield* this.updater.observe();
     return yield* this.#preview(this.file.effectiveDesired(), observed);
+  }
+
+  /** Reads the file. Any reload applies it, so its servers affect the verdicts whoever wrote it. */
+  *#readFile(): Coroutine<void> {
+    const { file } = this;
+    const before = file.text;
+    yield* file.read();
+    const routing = file.text !== before && file.isForeign ? file.readRouting() : undefined;
+    if (routing !== undefined) this.updater.drainTracker.recordExternalWrite(routing.servers);
   }
 
   *#preview(desired: DesiredState, observation: ProxyObservation): Coroutine<ReconcilePreview> {
@@ -140,7 +149,7 @@ export class Reconciler {
     }
     yield* this.#reloader.finishRollback(requested);
     const observed = yield* updater.observe();
-    yield* file.read();
+    yield* this.#readFile();
     const desired = file.effectiveDesired(requested);
     const drift = yield* this.#findDrift(observed);
     if (observed.error === undefined && observed.isOutdated !== true) {

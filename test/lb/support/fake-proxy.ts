@@ -8,6 +8,7 @@ import {
 } from "../../../src/lb/drivers/proxy-driver.js";
 import type {
   DesiredState,
+  FileRouting,
   LiveServer,
   ProxyObservation,
   ProxyPlan,
@@ -149,6 +150,19 @@ export class FakeProxy implements ProxyDriver {
       ),
     );
     return [...unmanaged, ...managed, ""].join("\n");
+  }
+
+  readRouting(text: string): FileRouting {
+    const servers = text
+      .split("\n")
+      .filter(isServer)
+      .flatMap((line) => {
+        const [, pool = "", node, ip = "", port, weight, admission] = line.split(" ");
+        return admission === "ready"
+          ? { pool, node, ip, port: Number(port), weight: Number(weight) }
+          : [];
+      });
+    return { servers, routes: [] };
   }
 
   copyManagedBlocks(text: string, source: string): string {

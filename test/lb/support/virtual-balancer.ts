@@ -118,7 +118,12 @@ export class VirtualBalancer {
     };
     const executor = createBalancerTaskExecutor(this.config, this.proxy, writeAccess, host);
     const execute = this.#options.wrapExecutor?.(executor) ?? executor;
-    this.balancer = new Balancer(this.config, shared, { proxy: this.proxy, stateStore, execute });
+    this.balancer = new Balancer(this.config, shared, {
+      proxy: this.proxy,
+      stateStore,
+      execute,
+      initial: { text: this.file.text },
+    });
     return this.balancer;
   }
 

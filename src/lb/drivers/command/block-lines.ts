@@ -7,10 +7,14 @@ import { findPoolConfig } from "../../config/service-pools.js";
 import {
   type DesiredPool,
   type DesiredServer,
+  type FileRouting,
+  type FileServer,
   receivesTraffic,
   type StaticServer,
 } from "../../model/state.js";
 import { computeShortHash } from "../../model/text-hash.js";
+import { defaultWeight } from "../../model/weights.js";
+import { toLiveServer } from "../shared/loaded-servers.js";
 
 /**
  * Renders and recognises the server lines of a `command` balancer.
@@ -47,6 +51,45 @@ export class CommandBlockLines {
         return [name, this.#listStatics(block, members)];
       }),
     );
+  }
+
+  readRouting(text: string): FileRouting {
+    const servers =
+      this.#config.template === undefined
+        ? [...this.#readBlocks(text)].flatMap(([pool, lines]) => this.#parseOwnLines(pool, lines))
+        : this.#findRenderedServers(text);
+    return { servers, routes: [] };
+  }
+
+  #parseOwnLines(pool: string, lines: readonly string[]): readonly FileServer[] {
+    const record = parseBlockRecord(lines);
+    const [owned, adopted] = [new Set(record?.owns), new Set(record?.adopted)];
+    const pattern = compileLineFormat(this.#command.line);
+    return lines.flatMap((line) => {
+      const isAdopted = adopted.has(hashLine(line));
+      if (!isAdopted && !owned.has(hashLine(line))) return [];
+      const values = (isAdopted ? undefined : pattern.exec(line)?.groups) ?? {};
+      const { host, port = findPoolConfig(this.#config, pool)?.port } = findAddress(
+        values.h ?? line,
+      );
+      const { n: node, a: ip = host, w: weight = defaultWeight } = values;
+      const server = toLiveServer({ pool, node, ip, port: values.p ?? port, weight });
+      return server === undefined ? [] : { ...server, isAdopted };
+    });
+  }
+
+  /** In the output of a template, only a port that belongs to a single pool identifies a server. */
+  #findRenderedServers(text: string): readonly FileServer[] {
+    const { pools, services } = this.#config;
+    if (services !== undefined) return [];
+    return text.split(/[\s,]+/).flatMap((word) => {
+      const { host: ip, port } = findAddress(word);
+      const [pool, other] = pools.filter((candidate) => candidate.port === port);
+      if (pool === undefined || other !== undefined) return [];
+      return (
+        toLiveServer({ pool: pool.name, ip, port, weight: pool.weight ?? defaultWeight }) ?? []
+      );
+    });
   }
 
   #listStatics(
@@ -137,6 +180,18 @@ function expandLineFormat(line: string, { node, ip, port, weight }: DesiredServe
   const h = formatHostPort(ip, port);
   const values: Record<string, unknown> = { n: node, a: ip, p: port, w: weight, h, "%": "%" };
   return line.replace(/%([napwh%])/g, (_, letter: string) => String(values[letter]));
+}
+
+/** Returns a pattern for the results of {@link expandLineFormat}, with a group per placeholder. */
+function compileLineFormat(format: string): RegExp {
+  const seen = new Set<string>();
+  const source = format.trim().replace(/%([napwh%])|\W/g, (text, letter?: string) => {
+    if (letter === undefined || letter === "%") return `\\${text[0]}`;
+    if (seen.has(letter)) return `\\k<${letter}>`;
+    seen.add(letter);
+    return `(?<${letter}>${"pw".includes(letter) ? "\\d" : "\\S"}+)`;
+  });
+  return new RegExp(`^${source}$`);
 }
 
 /** Returns the first `HOST:PORT` in a line, or else its first IPv4 address. */

@@ -120,6 +120,8 @@ export function createGenericProxyDriver(
     listStaticServers: (text, pools) =>
       template === undefined ? blockLines.listStaticServers(text, pools) : new Map(),
 
+    readRouting: (text) => blockLines.readRouting(text),
+
     shape: (text) => text,
 
     async check(staged) {

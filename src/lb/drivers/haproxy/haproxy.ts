@@ -13,6 +13,7 @@ import {
   createFailedObservation,
   type DesiredPool,
   type DesiredState,
+  type FileRouting,
   type LiveServer,
   listOfflinePools,
   type ProxyObservation,
@@ -31,6 +32,7 @@ import { isExclusivePool, selectCloseScope } from "../shared/removed-servers.js"
 import { isHandWritten, listBlockEntries } from "./blocks/block-entries.js";
 import { HaproxyConfigRenderer } from "./blocks/config-renderer.js";
 import { LineModeSelector } from "./blocks/line-mode.js";
+import { parseServiceRoutes } from "./blocks/service-blocks.js";
 import { getBackendBehavior } from "./config/backend-behavior.js";
 import { computeEffectiveBinds, parseBindKey, rejectBindChanges } from "./config/binds.js";
 import { findPoolLocation, HaproxyConfigCache } from "./config/config-cache.js";
@@ -48,7 +50,7 @@ import { HaproxyLaunchWatcher } from "./process/launch-watcher.js";
 import { LoadedConfigTracker } from "./process/loaded-config.js";
 import { prepareAndReload } from "./process/reloader.js";
 import { RuntimeExecutor } from "./runtime/executor.js";
-import { type HaproxyObservation, listSlotUsers } from "./runtime/live-server.js";
+import { createLineServer, type HaproxyObservation, listSlotUsers } from "./runtime/live-server.js";
 import type { HaproxyPoolLayout } from "./runtime/observe.js";
 import { HaproxyPlanner } from "./runtime/planner.js";
 import {
@@ -188,6 +190,20 @@ export class HaproxyDriver implements ProxyDriver {
     pools?: readonly DesiredPool[],
   ): ReadonlyMap<string, readonly StaticServer[]> {
     return this.#renderer.listStaticServers(this.#configs.parse(text), pools);
+  }
+
+  readRouting(text: string): FileRouting {
+    const servers = this.#configs
+      .requirePools(this.#configs.parse(text))
+      .flatMap(({ pool, lines }) =>
+        lines
+          .filter(({ disabled }) => !disabled)
+          .map((line) => ({
+            ...createLineServer(pool, line),
+            isAdopted: line.adopted !== undefined,
+          })),
+      );
+    return { servers, routes: parseServiceRoutes(text) };
   }
 
   copyManagedBlocks(text: string, source: string): string {

@@ -15,7 +15,13 @@ import { renderTemplate } from "../../blocks/template.js";
 import type { BalancerConfig } from "../../config/config.js";
 import { findPoolConfig, getServiceName } from "../../config/service-pools.js";
 import { servicesBlock } from "../../model/block-names.js";
-import type { DesiredPool, DesiredState, LiveServer, StaticServer } from "../../model/state.js";
+import type {
+  DesiredPool,
+  DesiredState,
+  FileRouting,
+  LiveServer,
+  StaticServer,
+} from "../../model/state.js";
 import type { StateStore } from "../../model/state-store.js";
 import { computeShortHash } from "../../model/text-hash.js";
 import { PoolScaler } from "../shared/pool-scaler.js";
@@ -28,7 +34,7 @@ import {
   parseServerLines,
   parseUpstreamServers,
 } from "./server-lines.js";
-import { renderServicesBlock, requireServicesBlock } from "./service-block.js";
+import { parseHostMap, renderServicesBlock, requireServicesBlock } from "./service-block.js";
 import { extractUpstreamLines } from "./upstreams.js";
 
 /** Name of the managed block in the location that reports the live config generation. */
@@ -209,6 +215,17 @@ export class NginxManagedBlocks {
     return [...this.#readPools(text)].flatMap(([pool, lines]) =>
       parseUpstreamServers(pool, lines, hasMember),
     );
+  }
+
+  readRouting(text: string): FileRouting {
+    const statics = this.listStaticServers(text);
+    const servers = this.parseServers(text).flatMap((server) => {
+      const { pool, ip, port } = server;
+      const line = statics.get(pool)?.find((it) => it.host === ip && it.port === port);
+      if (line === undefined) return server;
+      return line.origin === "adopted" ? { ...server, isAdopted: true } : [];
+    });
+    return { servers, routes: parseHostMap(text) };
   }
 
   /** Returns the blocks of the configured pools, and those of `optional` that `text` has. */

@@ -11,6 +11,7 @@ import {
   createFailedObservation,
   type DesiredPool,
   type DesiredState,
+  type FileRouting,
   type LiveServer,
   type ProxyObservation,
   type ProxyPlan,
@@ -152,6 +153,10 @@ export class NginxDriver implements ProxyDriver {
     pools?: readonly DesiredPool[],
   ): ReadonlyMap<string, readonly StaticServer[]> {
     return this.#blocks.listStaticServers(text, pools);
+  }
+
+  readRouting(text: string): FileRouting {
+    return this.#blocks.readRouting(text);
   }
 
   copyManagedBlocks(text: string, source: string): string {

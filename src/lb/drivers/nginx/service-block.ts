@@ -1,7 +1,7 @@
 import { listServicesInRotation, requireNamedBlocks } from "../../blocks/service-markers.js";
 import { servicePoolPrefix } from "../../config/service-pools.js";
 import { servicesBlock } from "../../model/block-names.js";
-import type { DesiredState } from "../../model/state.js";
+import type { DesiredState, FileRouting } from "../../model/state.js";
 import {
   type Directive,
   flattenDirectives,
@@ -51,6 +51,15 @@ export function renderServicesBlock(
     ...formatBlock(`upstream ${emptyUpstream}`, [placeholderLine]),
     ...upstreams,
   ];
+}
+
+/** Returns the hosts in the map that {@link renderServicesBlock} has written to `text`. */
+export function parseHostMap(text: string): FileRouting["routes"] {
+  const entries = text.matchAll(/^[ \t]*~\^(\S+)\$ (\S+);/gm);
+  return Array.from(entries, ([, host = "", pool = ""]) => ({
+    pool,
+    host: host.replaceAll("\\", ""),
+  }));
 }
 
 /**

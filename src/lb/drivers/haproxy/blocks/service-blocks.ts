@@ -2,7 +2,7 @@ import { listBlockNames, type ManagedBlock, replaceManagedBlocks } from "../../.
 import { requireNamedBlocks } from "../../../blocks/service-markers.js";
 import { servicePoolPrefix } from "../../../config/service-pools.js";
 import { routesBlock, servicesBlock } from "../../../model/block-names.js";
-import type { DesiredService } from "../../../model/state.js";
+import type { DesiredService, FileRouting } from "../../../model/state.js";
 import {
   type ConfigSection,
   formatSectionHeader,
@@ -109,4 +109,10 @@ export function replaceServiceBlocks(
     [routesBlock, rules],
   ]);
   return replaceManagedBlocks(text, blocks, { optional: [...blocks.keys()] });
+}
+
+/** Returns the hosts of the rules in `text` that have the form of {@link replaceServiceBlocks}. */
+export function parseServiceRoutes(text: string): FileRouting["routes"] {
+  const rules = text.matchAll(/^[ \t]*use_backend (\S+) if \{ .* (\S+) \}/gm);
+  return Array.from(rules, ([, pool = "", host = ""]) => ({ pool, host }));
 }

@@ -1,0 +1,42 @@
+// The state directory can be empty or older than the config file, as in a new container. The servers
+// in the file are then restored like saved ones, so that a member list that does not have them yet is
+// no reason to remove them.
+
+import { type FileServer, getAddressKey } from "../model/state.js";
+import { defaultWeight } from "../model/weights.js";
+import type { ServiceEndpoint } from "./candidates.js";
+import type { PoolContext } from "./pool-context.js";
+import { savedEndpoint } from "./saved-state.js";
+
+/** The largest nominal weight. */
+const maxWeight = 256;
+
+/**
+ * Returns the endpoints for a pool's `servers` in the file. A line that names no member belongs to
+ * the candidate with its address, or else is named after that address.
+ */
+export function restoreEndpoints(
+  { candidates, pool }: Pick<PoolContext, "candidates" | "pool">,
+  servers: readonly FileServer[],
+): readonly ServiceEndpoint[] {
+  const owners = new Map([...candidates.byKey.values()].map((it) => [getAddressKey(it), it]));
+  const poolWeight = pool.weight ?? defaultWeight;
+  const weights = servers.flatMap(({ isAdopted, weight }) => (isAdopted ? [] : weight));
+  const scale = pool.weight === undefined ? defaultWeight / findUnitWeight(weights) : 1;
+  return servers.slice(0, pool.maxServers).flatMap((server) => {
+    const { ip, port } = server;
+    const owner = owners.get(getAddressKey(server));
+    if (owner !== undefined) return owner;
+    const node = server.node ?? `ip-${ip}-${port}`.replaceAll(":", "-");
+    const weight = server.isAdopted ? poolWeight : Math.max(1, Math.round(server.weight * scale));
+    const tags = weight === poolWeight ? {} : { [pool.weightTag]: String(weight) };
+    return savedEndpoint.parse({ node, ip, port, weight, tags }) ?? [];
+  });
+}
+
+/** Returns the weight in the file that stands for the default. Any choice preserves the ratios. */
+function findUnitWeight(weights: readonly number[]): number {
+  const [smallest, largest] = [Math.min(...weights), Math.max(...weights)];
+  const unit = weights.includes(defaultWeight) ? defaultWeight : smallest;
+  return (largest / unit) * defaultWeight <= maxWeight ? unit : largest;
+}
