@@ -33,6 +33,10 @@ const stateQueryTimeout: Millis = seconds(6);
 /** How long to wait for a response to `lb-state-stored` after the member's ack. */
 const storedResponseTimeout: Millis = 500;
 
+/** How long to wait for another member's new tags, and how often to look for them. */
+const gossipTimeout: Millis = seconds(3);
+const gossipPollInterval: Millis = 50;
+
 export const drainCommand = createStateCommand(
   "drain",
   "draining",
@@ -100,9 +104,11 @@ async function changeState(
   if (node === self)
     await withErrorPrefixAsync("Error setting tags", () => setLocalState(agent, state));
   else await setRemoteState(agent, node, state);
-  terminal.out(
-    `${escapeControlCharacters(node)} is ${state === "maint" ? "in maintenance" : state}\n`,
-  );
+  const description =
+    state === "ready"
+      ? await describeReadiness(agent, node, node === self ? 0 : gossipTimeout)
+      : state.replace("maint", "in maintenance");
+  terminal.out(`${escapeControlCharacters(node)} is ${description}\n`);
   const timeout = args.duration("timeout");
   const wait: DrainWait = {
     node,
@@ -116,6 +122,22 @@ async function changeState(
     if (state !== "ready" && timeout !== undefined) await announceDeadline(wait, agent, terminal);
     return 0;
   });
+}
+
+/** Describes a member after `ready`. Under `gossipd run`, its readiness checks decide its state. */
+async function describeReadiness(agent: RpcClient, node: string, timeout: Millis): Promise<string> {
+  const deadline = performance.now() + timeout;
+  for (;;) {
+    const members = await withErrorPrefixAsync("Error getting members", () => agent.members());
+    const state = members.find(({ name }) => name === node)?.tags.get(stateTagName) ?? "ready";
+    if (state === "ready") return state;
+    if (performance.now() >= deadline) {
+      return state === "starting"
+        ? "starting, and enters rotation once its readiness checks pass"
+        : `still listed with state=${escapeControlCharacters(state)}`;
+    }
+    await sleep(gossipPollInterval);
+  }
 }
 
 async function waitForBalancers(

@@ -20,7 +20,7 @@ export function toLiveServer(values: Readonly<Record<string, unknown>>): LiveSer
   const port = validatePort(String(values.port)).value;
   const weight = Number(values.weight);
   if (typeof pool !== "string" || !ip || !port || !Number.isSafeInteger(weight)) return undefined;
-  const node = validateNodeName(String(values.node ?? "")).value;
+  const node = validateNodeName(String(values.node)).value;
   const name = formatHostPort(ip, port);
   return { pool, name, ip, port, weight, node, state: "ready", up: true, inUse: 0 };
 }
