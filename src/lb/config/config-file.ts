@@ -6,7 +6,7 @@ import { parseFirstJsonValue } from "../../base/json/json-value.js";
 import type { WarningCallback } from "../../base/json/trailing-data.js";
 import { pluralize } from "../../base/text/format-text.js";
 import { readTextFile } from "../../system/read-text.js";
-import { routesBlock, servicesBlock } from "../model/block-names.js";
+import { generationBlock, routesBlock, servicesBlock } from "../model/block-names.js";
 import type { BalancerConfig, LbConfig, PoolConfig, ProxyConfig, ProxyKind } from "./config.js";
 import {
   balancerConfigSchema,
@@ -219,6 +219,11 @@ function buildBalancerConfig(
   if (!pools.every((pool) => pool !== invalidValue)) return invalidValue;
   rejectDuplicates(pools, "name", poolsLocation);
   if (services !== undefined) rejectReservedPoolNames(pools, poolsLocation);
+  const index = pools.findIndex(({ name }) => name === generationBlock);
+  if (index >= 0 && proxy.kind === "nginx" && proxy.generation && template === undefined) {
+    const message = `"${generationBlock}" is reserved when the "generation" key is set; choose another name for the pool and its markers`;
+    poolsLocation.item(index).key("name").reject(message);
+  }
   if (services !== undefined && proxy.kind === "command" && template === undefined) {
     const message = `requires "template" for kind command, because gossipd cannot write routes in this proxy's syntax; see the Caddy and Traefik examples in handlers/lb`;
     location.key("services").reject(message);

@@ -1,4 +1,4 @@
-// Names of the managed blocks that gossipd writes when `services` is set.
+// Names of the managed blocks that belong to no pool.
 
 /** The block that holds the backends or upstreams of all services. */
 export const servicesBlock = "services";
@@ -8,3 +8,6 @@ export const servicesBlock = "services";
  * several times, because each frontend needs its own.
  */
 export const routesBlock = "routes";
+
+/** The block in the nginx location that reports the live config generation. */
+export const generationBlock = "generation";

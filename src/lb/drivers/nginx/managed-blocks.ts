@@ -14,7 +14,7 @@ import { requireServicePools } from "../../blocks/service-markers.js";
 import { renderTemplate } from "../../blocks/template.js";
 import type { BalancerConfig } from "../../config/config.js";
 import { findPoolConfig, getServiceName } from "../../config/service-pools.js";
-import { servicesBlock } from "../../model/block-names.js";
+import { generationBlock, servicesBlock } from "../../model/block-names.js";
 import type {
   DesiredPool,
   DesiredState,
@@ -36,9 +36,6 @@ import {
 } from "./server-lines.js";
 import { parseHostMap, renderServicesBlock, requireServicesBlock } from "./service-block.js";
 import { extractUpstreamLines } from "./upstreams.js";
-
-/** Name of the managed block in the location that reports the live config generation. */
-const generationBlock = "generation";
 
 type BlockLines = ReadonlyMap<string, readonly string[]>;
 
@@ -74,7 +71,8 @@ export class NginxManagedBlocks {
     this.#config = config;
     this.#generationUrl = generationUrl;
     this.#pools = config.pools.map(({ name }) => name);
-    this.#otherBlocks = config.services ? [generationBlock, servicesBlock] : [generationBlock];
+    const others = config.services ? [generationBlock, servicesBlock] : [generationBlock];
+    this.#otherBlocks = others.filter((name) => !this.#pools.includes(name));
     this.scaler = new PoolScaler(config, stateStore);
   }
 
@@ -120,6 +118,7 @@ export class NginxManagedBlocks {
     }
     const options = { file, optional: this.#otherBlocks };
     const text = replaceManagedBlocks(current, blocks, options);
+    if (this.#pools.includes(generationBlock)) return text;
     const generation = new Map([[generationBlock, [`return 200 "${this.hash(text)}\\n";`]]]);
     return replaceManagedBlocks(text, generation, options);
   }
@@ -167,7 +166,7 @@ export class NginxManagedBlocks {
   shape(text: string): string {
     if (this.#config.template !== undefined) return text;
     const reduceBlock = (name: string, lines: readonly string[]): readonly string[] => {
-      if (name === generationBlock) return [];
+      if (name === generationBlock && !this.#pools.includes(name)) return [];
       // The members of all services have the same options, and their upstreams are never empty.
       if (!this.#pools.includes(name)) return lines.filter((line) => !line.endsWith(ownLineSuffix));
       const servers = parseServerLines(lines).map((line) =>
@@ -196,7 +195,7 @@ export class NginxManagedBlocks {
   hash(text: string): string {
     if (this.#config.template !== undefined) return computeShortHash(stripBlockRecords(text));
     const blocks = this.#readBlocks(text);
-    blocks.delete(generationBlock);
+    if (!this.#pools.includes(generationBlock)) blocks.delete(generationBlock);
     return computeConfigGeneration(blocks);
   }
 
