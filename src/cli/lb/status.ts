@@ -140,6 +140,8 @@ interface BalancerSummary {
    */
   readonly serving: Readonly<Record<string, number>>;
   readonly agrees: boolean;
+  /** Set if the balancers have the same servers, but hash a client to different ones. */
+  readonly hashesDiffer?: true;
 }
 
 function summarizeByName(rows: readonly BalancerRow[]): BalancerSummary[] {
@@ -153,7 +155,16 @@ function summarizeByName(rows: readonly BalancerRow[]): BalancerSummary[] {
             (row) => row.form !== form || (row.version === version && row.applied === version),
           ),
       );
-      return { balancer, members: instances.length, serving: Object.fromEntries(counts), agrees };
+      const summary = {
+        balancer,
+        members: instances.length,
+        serving: Object.fromEntries(counts),
+        agrees,
+      };
+      const layouts = new Set(instances.flatMap(({ hashLayout }) => hashLayout ?? []));
+      return agrees && layouts.size > 1
+        ? { ...summary, agrees: false, hashesDiffer: true }
+        : summary;
     },
   );
 }
@@ -188,6 +199,9 @@ function formatVirtualIpSummary({ address, holders, others }: VirtualIpSummary):
   return `${escapeControlsAndWhitespace(address)}: held by ${holderNames}${rest.join("")}\n`;
 }
 
+const hashRemedy =
+  ', but they hash the same client to different servers; set "mode": "reload" in each lb.json, which moves clients once, and list any hand-written servers in the same order';
+
 function formatClusterStatus(
   rows: readonly BalancerRow[],
   groups: readonly BalancerSummary[],
@@ -205,12 +219,12 @@ function formatClusterStatus(
   const missing = unresponsive
     .map((member) => `${escapeControlsAndWhitespace(member)} did not respond\n`)
     .join("");
-  const summaries = groups.map(({ balancer, members, serving, agrees }) => {
+  const summaries = groups.map(({ balancer, members, serving, agrees, hashesDiffer }) => {
     const counts = Object.entries(serving).map(
       ([version, count]) => `${count} of ${members} on ${version}`,
     );
     const verdict = agrees ? "agree" : "differ";
-    return `${balancer}: ${verdict}, ${counts.join(", ")}`;
+    return `${balancer}: ${verdict}, ${counts.join(", ")}${hashesDiffer ? hashRemedy : ""}`;
   });
   const lines = formatColumns(table).replace(/ +$/gm, "");
   return `${lines}\n${missing}${summaries.map((line) => `${escapeControlCharacters(line)}\n`).join("")}`;

@@ -41,6 +41,8 @@ const statusLine = json.object({
   unserved: json.count.orUndefined,
   /** The names of all those members, or undefined if they are unknown or too many to send. */
   missing: json.array(json.unknown.transform(String)).orUndefined,
+  /** See {@link BalancerStatus.hashLayout}. */
+  hashLayout: json.string.orUndefined,
   v: json.integer.orUndefined,
 });
 
@@ -124,7 +126,7 @@ function formatStatusResponse({ balancers, virtualIp }: LbStatus): string | unde
   const lineCount = sorted.length + first.length;
   const maxReasonLength = Math.floor(maxResponseBytes / Math.max(1, lineCount)) - 240;
   const lines = sorted.map((status) => toStatusLine(status, maxReasonLength));
-  const brief = lines.map(({ missing, ...line }) => line);
+  const brief = lines.map(({ hashLayout, missing, ...line }) => line);
   return serializeLines([...first, ...lines], [...first, ...brief]);
 }
 
@@ -147,6 +149,7 @@ function toStatusLine(status: BalancerStatus, maxReasonLength: number): StatusLi
     ...(condition !== "in step" && { condition }),
     ...(missing.length > 0 && { unserved: missing.length }),
     ...((missing.length > 0 || condition !== "in step") && { missing }),
+    ...(status.hashLayout && { hashLayout: status.hashLayout }),
   };
 }
 

@@ -308,6 +308,11 @@ export interface ProxyObservation {
   readonly servers: readonly LiveServer[];
   /** The pools that are updated by reloads because the runtime API cannot update them. */
   readonly reloadFallbacks?: readonly { readonly pool: string; readonly reason: string }[];
+  /**
+   * A hash of the servers' positions in the pools that hash their clients, if there are any. Proxies
+   * with the same servers and different layouts send a client to different servers.
+   */
+  readonly hashLayout?: string;
   /** Number of workers from earlier configurations that are still finishing their connections. */
   readonly oldWorkers: number;
 }

@@ -199,6 +199,7 @@ export class BalancerReporter {
       holds: holds.map((hold) => ({ ...hold, until: this.#toWallClock(hold.until) })),
       refused,
       reloadFallbacks: observed?.reloadFallbacks ?? [],
+      ...(observed?.hashLayout && { hashLayout: observed.hashLayout }),
       damped: this.#damped.map((member) => ({ ...member, until: this.#toWallClock(member.until) })),
       process: observed === undefined || proxyError !== undefined ? null : observed.process,
       lingering: observed?.oldWorkers ?? 0,

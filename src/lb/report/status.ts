@@ -130,6 +130,8 @@ const balancer = json.component("Balancer", "The status of one balancer.", {
    * status of an earlier release.
    */
   reloadFallbacks: json.array(json.object({ pool: json.string, reason: json.string })).optional,
+  /** Identifies the servers' positions in the pools that hash their clients, if there are any. */
+  hashLayout: json.string.optional,
   pools: json.array(
     json.object({
       name: json.string,

@@ -4,12 +4,13 @@ import {
   type ConfigSection,
   findDirectives,
   findEffectiveDirective,
+  getSetting,
   listScopes,
   type ParsedHaproxyConfig,
   type PoolLocation,
 } from "./parsed-config.js";
 import type { ServerLine } from "./server-lines.js";
-import { isOptionEnabled } from "./server-options.js";
+import { getOptionValue, isOptionEnabled } from "./server-options.js";
 
 /** The settings of a backend that affect runtime updates, and that the runtime API does not report. */
 export interface BackendBehavior {
@@ -53,6 +54,15 @@ export function honoursDisabled(location: PoolLocation, { options }: ServerLine)
     getBackendBehavior(location).forcedPersistence === undefined &&
     !isOptionEnabled(words, "agent-check")
   );
+}
+
+/** Returns what places a server in a backend's hash, unless it is the address or there is no hash. */
+export function findHashKey(location: PoolLocation): "position" | "id" | undefined {
+  const { algorithm } = getBackendBehavior(location);
+  if (!/^(source|uri|url_param|hdr|rdp-cookie|hash)\b/.test(algorithm)) return undefined;
+  if (getSetting(location.section, "hash-type") !== "consistent") return "position";
+  const options = `${getPoolServerDefaults(location)} ${location.lines[0]?.options ?? ""}`;
+  return getOptionValue(options, "hash-key")?.startsWith("addr") ? undefined : "id";
 }
 
 /** Returns false only if the config shows that `frontend` never sends a request to `backend`. */

@@ -1,5 +1,6 @@
 import { seconds } from "../../../../base/units.js";
-import { compareByPoolAndName } from "../../../model/state.js";
+import { compareByPoolAndName, getAddressKey } from "../../../model/state.js";
+import { computeShortHash } from "../../../model/text-hash.js";
 import type { ServerLine } from "../config/server-lines.js";
 import type { HaproxyObservation, HaproxyServer } from "./live-server.js";
 import {
@@ -22,6 +23,8 @@ export interface HaproxyPoolLayout {
   readonly unmanaged?: ReadonlySet<string>;
   /** Names of the static servers, which are inside the markers but belong to no member. */
   readonly statics?: ReadonlySet<string>;
+  /** What determines the clients of a server, if the backend hashes them. */
+  readonly hashKey?: "position" | "id" | undefined;
 }
 
 /** Reads the live state of `pools` from the runtime API. Throws OperatorError. */
@@ -60,9 +63,37 @@ export async function observeHaproxy(
         return { ...server, ...load, pool, node, ...(isStatic && { isStatic }) };
       });
   });
+  const hashLayout = computeHashLayout(pools, servers);
   servers.sort(compareByPoolAndName);
   const version = getShowInfoField(info, "Version");
-  return { error: undefined, process, version, servers, oldWorkers: 0, missingBackends };
+  return {
+    error: undefined,
+    process,
+    version,
+    servers,
+    oldWorkers: 0,
+    missingBackends,
+    ...(hashLayout && { hashLayout }),
+  };
+}
+
+/** `servers` must be in the order in which HAProxy lists them. */
+function computeHashLayout(
+  pools: readonly HaproxyPoolLayout[],
+  servers: readonly HaproxyServer[],
+): string | undefined {
+  const layouts = pools.flatMap(({ hashKey, pool }) => {
+    if (hashKey === undefined) return [];
+    const ready = servers.filter((server) => server.pool === pool && server.state === "ready");
+    // A single server gets every client, wherever it is.
+    if (ready.length < 2) return [];
+    if (hashKey === "position") return ready.map(getAddressKey).join();
+    return ready
+      .map((server) => `${server.id} ${getAddressKey(server)}`)
+      .sort()
+      .join();
+  });
+  return layouts.length === 0 ? undefined : computeShortHash(layouts.sort().join("\n"));
 }
 
 const statColumns = [

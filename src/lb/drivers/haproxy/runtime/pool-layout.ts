@@ -2,6 +2,7 @@ import { groupBy } from "../../../../base/collections.js";
 import type { BalancerConfig } from "../../../config/config.js";
 import { getServiceName } from "../../../config/service-pools.js";
 import { type DesiredPool, getAddressKey } from "../../../model/state.js";
+import { findHashKey } from "../config/backend-behavior.js";
 import { listSectionServers } from "../config/declared-servers.js";
 import type { PoolLocation } from "../config/parsed-config.js";
 import type { ServerLine } from "../config/server-lines.js";
@@ -34,7 +35,8 @@ export function listRetiredLayouts(
  * Sorts the servers in each pool's backend into managed, static and unmanaged ones.
  */
 export function buildPoolLayouts(locations: readonly PoolLocation[]): readonly HaproxyPoolLayout[] {
-  return locations.map(({ pool, section, lines, lineNumbers, isGenerated }) => {
+  return locations.map((location) => {
+    const { pool, section, lines, lineNumbers, isGenerated } = location;
     const managed = new Set(lines.map(({ name }) => name));
     const unmanaged = new Set<string>();
     const statics = new Set<string>();
@@ -43,7 +45,14 @@ export function buildPoolLayouts(locations: readonly PoolLocation[]): readonly H
       const isStatic = !isGenerated && !disabled && lineNumbers.has(line);
       (isStatic ? statics : unmanaged).add(name);
     }
-    return { pool, backend: section.name, lines, unmanaged, statics };
+    return {
+      pool,
+      backend: section.name,
+      lines,
+      unmanaged,
+      statics,
+      hashKey: findHashKey(location),
+    };
   });
 }
 
