@@ -2,7 +2,7 @@ import { dirname, resolve } from "node:path";
 import { ignoreOperatorError, OperatorError } from "../../../base/errors.js";
 import type { Instant } from "../../../base/units.js";
 import type { ProcessEntry } from "../../../system/processes.js";
-import { findUntrustedOwner } from "../../../system/trust.js";
+import { findUntrustedOwner, isProtectedPath } from "../../../system/trust.js";
 import { CachedFile, ignoreMissingFile, toFileSystemError } from "../../file/disk.js";
 import {
   findProxy,
@@ -199,7 +199,9 @@ async function resolveInstallation(
   if (pidFile === undefined) {
     throw new OperatorError(`${mainFile} has no pid directive; set "pid_file"`);
   }
-  const pidFileChosenBy = target.pidFile === undefined ? runAs?.uid : undefined;
+  // Whoever can replace a directory on the way to the named file chooses which file is read.
+  const isNamed = target.pidFile !== undefined && (await isProtectedPath(resolve(prefix, pidFile)));
+  const pidFileChosenBy = isNamed ? undefined : runAs?.uid;
   return { ...paths, pidFile: resolve(prefix, pidFile), pidFileChosenBy };
 }
 

@@ -285,7 +285,7 @@ export async function resolvePidFile(
   const [processUid] = readProcStatusNumbers(pid, "Uid");
   if (chosenBy !== undefined && chosenBy !== processUid) {
     throw new OperatorError(
-      `${path} refers to process ${pid} of user ${processUid}, which is not known to load the config of user ${chosenBy}; if it does, set "pid_file" to that path`,
+      `${path} refers to process ${pid} of user ${processUid}, which is not known to load the config of user ${chosenBy}; if it does, set "pid_file" to a path that this user cannot change`,
     );
   }
   if (uid !== undefined && (isTrustedUser(uid) || uid === processUid)) return entry;

@@ -123,7 +123,21 @@ export class ParsedHaproxyConfig {
    * configured.
    */
   get stateFile(): string | undefined {
-    const name = this.global("server-state-file").at(-1)?.words[1];
+    return this.#resolveStateFile(this.global("server-state-file").at(-1)?.words[1]);
+  }
+
+  /** Paths of the server state files that backends load, including those of single backends. */
+  get loadedStateFiles(): readonly string[] {
+    const paths = this.backends.flatMap((section) => {
+      const scope = getSetting(section, "load-server-state-from-file");
+      if (scope !== "local") return (scope === "global" && this.stateFile) || [];
+      const name = getSetting(section, "server-state-file-name") ?? "use-backend-name";
+      return this.#resolveStateFile(name === "use-backend-name" ? section.name : name) ?? [];
+    });
+    return [...new Set(paths)];
+  }
+
+  #resolveStateFile(name: string | undefined): string | undefined {
     if (name === undefined || name.startsWith("/")) return name;
     const base = this.global("server-state-base").at(-1)?.words[1];
     return this.#resolve(base === undefined ? name : `${base}/${name}`);

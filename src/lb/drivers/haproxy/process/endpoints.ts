@@ -4,6 +4,7 @@ import { getErrnoCode } from "../../../../base/system-errors.js";
 import { findByInnerPid } from "../../../../system/namespaces.js";
 import { trySyscall } from "../../../../system/paths.js";
 import type { ProcessEntry } from "../../../../system/processes.js";
+import { isProtectedPath } from "../../../../system/trust.js";
 import type { HaproxyConfig } from "../../../config/config.js";
 import type { ParsedHaproxyConfig } from "../config/parsed-config.js";
 import { MasterSocket, type RuntimeApi, RuntimeSocket } from "../runtime/sockets.js";
@@ -37,14 +38,21 @@ export class HaproxyEndpoints {
     const detected = pidFile === undefined ? launch.masterSocket : undefined;
     // Without a process, the path is the Debian package's default, which no other user has chosen.
     const path = masterSocket ?? (launch.process ? this.#acceptSocket(detected) : detected);
-    return path === undefined ? undefined : new MasterSocket(path, this.#settings.socketTimeout);
+    const owner = masterSocket === undefined && launch.process ? launch.untrustedUid : undefined;
+    return path === undefined
+      ? undefined
+      : new MasterSocket(path, this.#settings.socketTimeout, owner);
   }
 
   /** Returns the current worker's runtime API for queries, or undefined if there is none. */
   querySocket(config: ParsedHaproxyConfig | undefined): RuntimeApi | undefined {
     const path = this.#settings.socket ?? this.#acceptSocket(config?.statsSocket);
+    const owner =
+      this.#settings.socket === undefined ? this.#launchWatcher.launch.untrustedUid : undefined;
     const stats =
-      path === undefined ? undefined : new RuntimeSocket(path, this.#settings.socketTimeout);
+      path === undefined
+        ? undefined
+        : new RuntimeSocket(path, this.#settings.socketTimeout, { owner });
     const viaMaster = this.master?.worker();
     if (stats === undefined || viaMaster === undefined) return stats ?? viaMaster;
     return {
@@ -77,7 +85,8 @@ export class HaproxyEndpoints {
     if (named === undefined && process !== undefined)
       return await requireHaproxyMaster(process.pid);
     const path = named ?? config?.pidFile ?? pidFile;
-    const chosenBy = path === named || path === pidFile ? undefined : untrustedUid;
+    const isOurs = named === undefined ? path === pidFile : await isProtectedPath(named);
+    const chosenBy = isOurs ? undefined : untrustedUid;
     if (path !== undefined) return await readMasterPid(path, process, chosenBy);
     throw new OperatorError(
       `cannot find a running HAProxy process that uses ${this.#launchWatcher.file}${refusal ? ` (${refusal})` : ""}; start it with -W -S PATH and set "master_socket" to that path, or, if it shares the agent's PID namespace, set "pid_file" to the path passed to -p`,
@@ -105,6 +114,12 @@ export class HaproxyEndpoints {
     return this.#settings.stateFile ?? (isTrusted ? config.stateFile : undefined);
   }
 
+  /** Returns all server state files that HAProxy loads and that we may change. */
+  listStateFiles(config: ParsedHaproxyConfig): readonly string[] {
+    const isTrusted = this.#launchWatcher.launch.untrustedUid === undefined;
+    return [this.#settings.stateFile ?? [], isTrusted ? config.loadedStateFiles : []].flat();
+  }
+
   /** Explains why {@link querySocket} has returned no socket. */
   createNoSocketError(config: ParsedHaproxyConfig | undefined): OperatorError {
     const { file, launch } = this.#launchWatcher;
@@ -115,7 +130,10 @@ export class HaproxyEndpoints {
     );
   }
 
-  /** Keeps a less privileged user from directing our commands to the socket of another user. */
+  /**
+   * Keeps a less privileged user from directing our commands to the socket of another user. Each
+   * connection checks the owner again, because that user can replace the path at any time.
+   */
   #acceptSocket(path: string | undefined): string | undefined {
     const { untrustedUid } = this.#launchWatcher.launch;
     if (path === undefined || untrustedUid === undefined) return path;

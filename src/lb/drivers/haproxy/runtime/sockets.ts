@@ -1,4 +1,5 @@
-import { createConnection } from "node:net";
+import { closeSync, fstatSync, openSync } from "node:fs";
+import { createConnection, Socket } from "node:net";
 import { createDeferred } from "../../../../base/deferred.js";
 import { assert, OperatorError, type OperatorErrorCode } from "../../../../base/errors.js";
 import { pluralize } from "../../../../base/text/format-text.js";
@@ -27,13 +28,37 @@ type SocketKind = keyof typeof hints;
 /** Maximum total size of the responses on one connection. 5,000 servers take about 3 MB. */
 const maxResponseBytes = 64 * 1024 * 1024;
 
+/** Linux's O_PATH, which opens a socket file without connecting to it. Node.js has no constant. */
+const openPathOnly = 0o10000000;
+
+/**
+ * Connects to a Unix socket, provided that it belongs to `owner` if one is given. The check and the
+ * connection use the same descriptor, so that the path cannot be redirected between them.
+ */
+function openSocket(path: string, owner: number | undefined): Socket {
+  if (owner === undefined) return createConnection({ path });
+  try {
+    const fd = openSync(path, openPathOnly);
+    const socket = new Socket().once("close", () => closeSync(fd));
+    if (fstatSync(fd).uid === owner) return socket.connect({ path: `/proc/self/fd/${fd}` });
+    return socket.destroy(new Error(`does not belong to user ${owner}`));
+  } catch (error) {
+    return new Socket().destroy(error as Error);
+  }
+}
+
 /**
  * Opens a connection and collects what it receives. `outcome` resolves with that text once `succeed`
  * is called, and the connection is then destroyed. `describeMissing` describes the missing response
  * for the timeout error.
  */
-function connect(kind: SocketKind, path: string, timeout: Millis, describeMissing: () => string) {
-  const socket = createConnection({ path }).setEncoding("utf8");
+function connect(
+  kind: SocketKind,
+  { path, owner }: RuntimeSocket | MasterSocket,
+  timeout: Millis,
+  describeMissing: () => string,
+) {
+  const socket = openSocket(path, owner).setEncoding("utf8");
   const { promise, resolve, reject } = createDeferred<string>();
   const fail = (detail: string, cause?: unknown, code?: OperatorErrorCode): void =>
     reject(new OperatorError(`${kind} socket ${path}: ${detail}`, { cause, code }));
@@ -83,6 +108,8 @@ const forwardingTime: Millis = 5;
  */
 export class RuntimeSocket {
   readonly path: string;
+  /** The user to whom the socket must belong, if any. */
+  readonly owner: number | undefined;
   readonly #timeout: Millis;
   readonly #workerPrefix: string | undefined;
 
@@ -90,7 +117,12 @@ export class RuntimeSocket {
    * `timeout` applies to a whole batch. If `path` is a master socket, `workerPrefix` selects the
    * worker: `@1` for the current one, or `@!PID`.
    */
-  constructor(path: string, timeout: Millis, workerPrefix?: string) {
+  constructor(
+    path: string,
+    timeout: Millis,
+    { owner, workerPrefix }: { owner?: number | undefined; workerPrefix?: string } = {},
+  ) {
+    this.owner = owner;
     this.path = path;
     this.#timeout = timeout;
     this.#workerPrefix = workerPrefix;
@@ -120,7 +152,7 @@ export class RuntimeSocket {
       socket.connecting ? "no connection" : `only ${progress()}`;
     const { socket, outcome, succeed, fail } = connect(
       kind,
-      this.path,
+      this,
       this.#timeout + (prefix === undefined ? 0 : forwardingTime * commands.length),
       describeMissing,
     );
@@ -184,16 +216,20 @@ export interface HaproxyMasterState {
  */
 export class MasterSocket {
   readonly path: string;
+  /** The user to whom the socket must belong, if any. */
+  readonly owner: number | undefined;
   readonly #timeout: Millis;
 
-  constructor(path: string, timeout: Millis) {
+  constructor(path: string, timeout: Millis, owner?: number) {
+    this.owner = owner;
     this.path = path;
     this.#timeout = timeout;
   }
 
   /** Returns the runtime API of the worker with the PID `pid`, or else of the current worker. */
   worker(pid?: number): RuntimeSocket {
-    return new RuntimeSocket(this.path, this.#timeout, pid === undefined ? "@1" : `@!${pid}`);
+    const workerPrefix = pid === undefined ? "@1" : `@!${pid}`;
+    return new RuntimeSocket(this.path, this.#timeout, { owner: this.owner, workerPrefix });
   }
 
   /** Runs `show proc`. Throws OperatorError if the response is missing or malformed. */
@@ -214,7 +250,7 @@ export class MasterSocket {
    */
   async send(command: string, timeout = this.#timeout): Promise<string> {
     assertSafeCommand(command);
-    const { socket, outcome, succeed } = connect("master", this.path, timeout, () => "no response");
+    const { socket, outcome, succeed } = connect("master", this, timeout, () => "no response");
     // Half-close the connection after the command, because the master otherwise keeps it open.
     socket.once("connect", () => socket.end(`${command}\n`));
     socket.once("end", succeed);
