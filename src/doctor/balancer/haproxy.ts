@@ -20,7 +20,9 @@ import { validateHaproxyConfig } from "../../lb/drivers/haproxy/process/config-v
 import { HaproxyEndpoints } from "../../lb/drivers/haproxy/process/endpoints.js";
 import type { HaproxyLaunchInfo } from "../../lb/drivers/haproxy/process/launch-discovery.js";
 import { HaproxyLaunchWatcher } from "../../lb/drivers/haproxy/process/launch-watcher.js";
+import { readServerStateFile } from "../../lb/drivers/haproxy/process/leftover-state-file.js";
 import { isHaproxyProcess } from "../../lb/drivers/haproxy/process/process-table.js";
+import { listOverriddenServers } from "../../lb/drivers/haproxy/process/server-state-file.js";
 import { parseStatRows } from "../../lb/drivers/haproxy/runtime/responses.js";
 import type { MasterSocket, RuntimeApi } from "../../lb/drivers/haproxy/runtime/sockets.js";
 import {
@@ -128,7 +130,25 @@ async function checkHaproxyProcess(
   const stateFile = endpoints.findStateFile(parsed);
   for (const { summary, remedy } of listReloadLosses(parsed, stateFile, flags))
     loaded.warn(summary, { remedy });
+  await checkStateFiles(processContext);
   return running.all;
+}
+
+/** Warns of a leftover server state file that the balancer has not been able to correct. */
+async function checkStateFiles({ loaded, parsed }: ProcessCheckContext): Promise<void> {
+  const enabled = listDeclaredServers(parsed).filter(
+    ({ disabled, ip, port }) => !disabled && ip && port,
+  );
+  for (const path of parsed.loadedStateFiles) {
+    const [server] = listOverriddenServers(await readServerStateFile(path), enabled);
+    if (server === undefined) continue;
+    loaded.warn(
+      `the next reload takes an outdated address for ${server.backend}/${server.name} from ${path}`,
+      {
+        remedy: `remove ${path}, and make your reload script remove it after each reload`,
+      },
+    );
+  }
 }
 
 interface ProcessCheckContext extends ProxyCheckContext {

@@ -47,9 +47,11 @@ import {
 import { HaproxyEndpoints } from "./process/endpoints.js";
 import { HaproxyInspector } from "./process/inspector.js";
 import { HaproxyLaunchWatcher } from "./process/launch-watcher.js";
+import { dropChangedServers } from "./process/leftover-state-file.js";
 import { LoadedConfigTracker } from "./process/loaded-config.js";
 import { prepareAndReload } from "./process/reloader.js";
 import { RuntimeExecutor } from "./runtime/executor.js";
+import { FailingServers } from "./runtime/failing-servers.js";
 import { createLineServer, type HaproxyObservation, listSlotUsers } from "./runtime/live-server.js";
 import type { HaproxyPoolLayout } from "./runtime/observe.js";
 import { HaproxyPlanner } from "./runtime/planner.js";
@@ -74,6 +76,7 @@ export class HaproxyDriver implements ProxyDriver {
   readonly #loaded: LoadedConfigTracker;
   readonly #running: HaproxyInspector;
   readonly #planner = new HaproxyPlanner();
+  readonly #failing: FailingServers;
   readonly #executor: RuntimeExecutor;
   readonly #listReloadLosses = weakMemoize((config: ParsedHaproxyConfig) => {
     const stateFile = this.#endpoints.findStateFile(config);
@@ -121,6 +124,7 @@ export class HaproxyDriver implements ProxyDriver {
       launchWatcher: this.#launchWatcher,
       hasLoaded: (process, parsed) => this.#loaded.has(process, parsed),
     });
+    this.#failing = new FailingServers(stateStore);
     this.#executor = new RuntimeExecutor({
       log,
       oldWorkers: this.#running.oldWorkers.tracker,
@@ -135,6 +139,7 @@ export class HaproxyDriver implements ProxyDriver {
       const { version, ...observed } = await this.#running.observe(config, layouts);
       const { process } = observed;
       this.#process = process;
+      this.#failing.update(observed.servers);
       if (config === undefined) return observed;
       if (version !== undefined) this.#modes.pruneFallbacks(version, this.#poolLocations);
       this.#version = version ?? "";
@@ -262,6 +267,9 @@ export class HaproxyDriver implements ProxyDriver {
     const config = this.#diskConfig;
     const process = this.#process;
     const failures = await this.#executor.perform(process, steps);
+    const changed = steps.flatMap(({ commands }) => commands);
+    for (const path of config ? this.#endpoints.listStateFiles(config) : [])
+      await dropChangedServers(path, changed, this.#deps.log);
     // A process with an outdated config may reject commands that the new config allows, and the
     // pending reload applies the change anyway.
     if (failures.size === 0 || config === undefined || !this.#loaded.has(process, config)) return;
@@ -291,10 +299,10 @@ export class HaproxyDriver implements ProxyDriver {
     const loadedBinds = this.#loaded.get(this.#process)?.binds.map(parseBindKey);
     if (loadedBinds !== undefined)
       await verifyNewBinds(this.#launchWatcher, next.binds, loadedBinds);
-    const pools = this.#planPools(next, desired, this.#configs.locatePools(next));
     // This also records the outgoing worker's final servers, which cannot be queried later without
     // a master socket.
     const { servers } = await this.observe();
+    const pools = this.#planPools(next, desired, this.#configs.locatePools(next));
     this.#running.oldWorkers.recordReload(desired);
     const deps = { ...this.#deps, config: this.#config, endpoints: this.#endpoints };
     await prepareAndReload(deps, next, pools, servers);
@@ -332,10 +340,12 @@ export class HaproxyDriver implements ProxyDriver {
     return locations.flatMap((location) => {
       const pool = desiredPools.get(location.pool);
       if (pool === undefined) return [];
+      const lines = matchServerLinesToMembers(location, pool);
       return {
         pool: pool.name,
         backend: location.section.name,
-        lines: matchServerLinesToMembers(location, pool),
+        lines,
+        failing: this.#failing.selectNames(location, lines),
         desired: pool,
         exclusive: isExclusivePool(this.#config, pool.name),
         behavior: getBackendBehavior(location),

@@ -42,6 +42,8 @@ export function planReloadHandover(
       }
       const state = pool.behavior?.closesSessionsInMaintenance ? "drain" : "maint";
       commands.push(`set server ${path} state ${state}`);
+      if (pool.failing?.has(server.name))
+        undo.push(`set server ${path} state drain`, `set server ${path} health down`);
       undo.push(`set server ${path} state ready`);
       if (server.agent !== undefined) undo.push(`enable agent ${path}`);
     }

@@ -33,6 +33,7 @@ import { planReloadHandover } from "./reload-handover.js";
 import {
   buildMarkDownCommands,
   filterServerStates,
+  listFailingServers,
   listServersWithDesiredAdminState,
   removeServerStateFile,
   writeServerStateFile,
@@ -104,7 +105,9 @@ export async function prepareAndReload(
     await trySend(handover.commands);
     await reloadHaproxy({ file, master, stats, timeout, now });
     // The first check of a server can be a whole interval away, and until then it gets traffic.
-    await trySend(buildMarkDownCommands(states, unsaved));
+    const unsavedPools = pools.filter((pool) => unsaved.some((it) => it.backend === pool.backend));
+    const returning = listFailingServers(unsavedPools).map((it) => `set server ${it} health down`);
+    await trySend([...new Set([...buildMarkDownCommands(states, unsaved), ...returning])]);
   } catch (error) {
     await trySend(handover.undo);
     throw error;

@@ -19,6 +19,8 @@ export interface ServerWithDesiredAdminState extends DeclaredServer {
    * preserved.
    */
   readonly admission: AdminState | undefined;
+  /** Whether the server must start as down, even if the previous worker was not checking it. */
+  readonly isFailing?: boolean;
 }
 
 /** A row of `show servers state` by column name, in the order of the columns. */
@@ -38,11 +40,36 @@ export function filterServerStates(
   dump: string,
   targets: readonly ServerWithDesiredAdminState[],
 ): string | undefined {
-  const rows = matchRows(dump, targets).flatMap(({ row, target }) => {
+  const kept = matchRows(dump, targets).flatMap(({ row, target }) => {
     const changes = computeOverrides(row, target);
-    return changes === undefined ? [] : Object.values({ ...row, ...changes }).join(" ");
+    if (changes === undefined || (target.isFailing && row.srv_op_state !== "0")) return [];
+    return { target, line: Object.values({ ...row, ...changes }).join(" ") };
   });
+  const saved = new Set(kept.map(({ target }) => target));
+  const returning = targets.filter((target) => target.isFailing && !saved.has(target));
+  const rows = [
+    ...kept.map(({ line }) => line),
+    ...returning.flatMap((it) => formatDownRow(dump, it)),
+  ];
   return rows.length === 0 ? undefined : `${[...dump.split("\n", 2), ...rows].join("\n")}\n`;
+}
+
+/** Returns a row in the format of `dump` for an enabled server that has failed its health check. */
+function formatDownRow(dump: string, server: DeclaredServer): string | [] {
+  const { agentChecked, backend, host, id = 0, name, port, weight = 1 } = server;
+  const cells: Readonly<Record<string, string | number>> = {
+    ...{ be_name: backend, srv_id: id, srv_name: name, srv_addr: host, srv_port: port },
+    ...{ srv_uweight: weight, srv_iweight: weight },
+    // The result is CHK_RES_FAILED, and the checks are configured and enabled.
+    ...{ srv_check_status: 1, srv_check_result: 2, srv_check_state: 6 },
+    srv_agent_state: agentChecked ? 22 : 0,
+    srv_fqdn: "-",
+    srvrecord: "-",
+  };
+  // The later columns are optional, and would override the TLS and check settings of the line.
+  const columns = listColumns(dump);
+  const needed = columns.slice(0, columns.indexOf("srvrecord") + 1);
+  return needed.map((column) => cells[column] ?? 0).join(" ") || [];
 }
 
 /**
@@ -62,17 +89,40 @@ export function buildMarkDownCommands(
 
 /** Returns the rows of a dump whose server is among `targets` with the same name and address. */
 function matchRows<Target extends DeclaredServer>(dump: string, targets: readonly Target[]) {
-  const [version, header = "", ...lines] = dump.split("\n");
-  if (version?.trim() !== "1" || !header.startsWith("# ")) return [];
-  const columns = header.slice(2).trim().split(" ");
+  return matchRowsByName(dump, targets).filter(({ row, target }) => isSameServer(row, target));
+}
+
+/** Returns the `targets` to which loading `dump` would give another address or port. */
+export function listOverriddenServers(
+  dump: string,
+  targets: readonly DeclaredServer[],
+): readonly DeclaredServer[] {
+  return matchRowsByName(dump, targets).flatMap(({ row, target }) =>
+    isSameServer(row, target) ? [] : target,
+  );
+}
+
+function matchRowsByName<Target extends DeclaredServer>(dump: string, targets: readonly Target[]) {
+  const columns = listColumns(dump);
   const known = new Map(targets.map((target) => [`${target.backend}/${target.name}`, target]));
-  return lines.flatMap((line) => {
-    const cells = line.trim().split(" ");
-    if (cells.length !== columns.length) return [];
-    const row: StateRow = Object.fromEntries(columns.map((name, index) => [name, cells[index]]));
-    const target = known.get(`${row.be_name}/${row.srv_name}`);
-    return target !== undefined && isSameServer(row, target) ? { row, target } : [];
-  });
+  return dump
+    .split("\n")
+    .slice(2)
+    .flatMap((line) => {
+      const cells = line.trim().split(" ");
+      if (cells.length !== columns.length) return [];
+      const row: StateRow = Object.fromEntries(columns.map((name, index) => [name, cells[index]]));
+      const target = known.get(`${row.be_name}/${row.srv_name}`);
+      return target === undefined ? [] : { row, target };
+    });
+}
+
+/** Returns the names of a dump's columns, or none if its format is unknown. */
+function listColumns(dump: string): readonly string[] {
+  const [version, header = ""] = dump.split("\n", 2);
+  return version?.trim() === "1" && header.startsWith("# ")
+    ? header.slice(2).trim().split(" ")
+    : [];
 }
 
 function isSameServer(row: StateRow, { host, ip, port }: DeclaredServer): boolean {
@@ -163,8 +213,19 @@ export function listServersWithDesiredAdminState(
       stateByServer.set(`${pool.backend}/${line.name}`, admission);
     }
   }
+  const failing = new Set(listFailingServers(pools));
   return listDeclaredServers(config).map((server) => ({
     ...server,
+    isFailing: failing.has(`${server.backend}/${server.name}`),
     admission: stateByServer.get(`${server.backend}/${server.name}`),
   }));
+}
+
+/** Returns the `BACKEND/NAME` of the enabled servers that must start as down. */
+export function listFailingServers(pools: readonly PoolPlanInput[]): readonly string[] {
+  return pools.flatMap(({ backend, failing, lines }) =>
+    lines.flatMap(({ disabled, name }) =>
+      !disabled && failing?.has(name) ? `${backend}/${name}` : [],
+    ),
+  );
 }

@@ -27,6 +27,8 @@ export interface PoolPlanInput extends HaproxyPoolLayout {
   readonly serverDefaults?: string;
   /** How the servers are updated. The default is slot mode. */
   readonly mode?: ServerLineMode;
+  /** The names of the servers that must stay down until they pass HAProxy's health check. */
+  readonly failing?: ReadonlySet<string>;
 }
 
 /**

@@ -101,7 +101,13 @@ function planAdmission(
       : [formatSetAddressCommand(path, slot.ip, slot.port)];
     const options = `${pool.serverDefaults ?? ""} ${line?.options ?? ""}`;
     const handover = live.agent === undefined ? [] : buildAgentHandoverCommands(path, options);
-    const commands = [...setup, ...setWeight, `set server ${path} state ready`, ...handover];
+    const ready = `set server ${path} state ready`;
+    // Leaving maintenance marks the server as up, and so does the handover. `drain` keeps requests
+    // away until that has been corrected.
+    const enable = pool.failing?.has(live.name)
+      ? [`set server ${path} state drain`, ...handover, `set server ${path} health down`, ready]
+      : [ready, ...handover];
+    const commands = [...setup, ...setWeight, ...enable];
     return createAction("admit", slot, `ready (${detail})`, commands);
   }
   if (setWeight.length === 0) return { kind: "done" };
