@@ -4,6 +4,7 @@ import { History } from "./support/history.js";
 import {
   createChaosProfile,
   createCommandProfile,
+  createUncertaintyProfile,
   gossipProfile,
   policyProfile,
 } from "./support/history-profiles.js";
@@ -24,6 +25,14 @@ test.for(withBothUpdateMethods(3))(
   "the proxy agrees whenever wait, ready or drain would succeed (SEED=$seed, runtime $runtime)",
   async ({ seed, runtime }) => {
     const history = await History.start(createCommandProfile(runtime), seed);
+    await history.run(300);
+  },
+);
+
+test.for(withBothUpdateMethods(3))(
+  "confirms, closes and removes nothing on incomplete knowledge (SEED=$seed, runtime $runtime)",
+  async ({ seed, runtime }) => {
+    const history = await History.start(createUncertaintyProfile(runtime), seed);
     await history.run(300);
   },
 );

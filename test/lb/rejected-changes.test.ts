@@ -433,3 +433,33 @@ describe("a server that only a reload rejects", () => {
     expect(harness.status).toMatchObject({ condition: "in step", refused: [] });
   });
 });
+
+describe.for(["check", "reload"] as const)("a move that the %s rejects", (stage) => {
+  test.for([
+    ["the only server", ["web1"], {}],
+    [
+      "one of two probed servers",
+      ["web1", "web2"],
+      { probe: { path: undefined, timeout: 900, tries: 1 } },
+    ],
+    ["a primary", ["web1"], { exclusive: { epochTag: "role_epoch", noPrimary: "hold" } }],
+  ] as const)("keeps the old line of %s, which can still be drained", async ([, nodes, keys]) => {
+    const pools = sampleBalancer().pools.map((pool) => ({ ...pool, ...keys }));
+    const harness = new StrictBalancer(stage, false, { pools });
+    harness.checkDuration = 500;
+    harness.setRules("deny 8081");
+    for (const node of nodes) harness.setMember(node);
+    await harness.settle(nodes);
+    await harness.host.advance(minutes(1));
+    harness.setMember("web1", { tag: ["port", "8081"] });
+    await harness.settle(nodes, ["web/web1"]);
+    expect(harness.proxy.server("web1").port).toBe(80);
+    harness.setMember("web1", { tag: ["state", "draining"] });
+    await harness.host.advance(minutes(1));
+    expect(harness.proxy.ready).toEqual(nodes.slice(1));
+    harness.setRules();
+    harness.setMember("web1", { tag: ["state", "ready"] });
+    await harness.settle(nodes);
+    expect(harness.proxy.servers.find(({ state }) => state === "ready")?.port).toBe(8081);
+  });
+});

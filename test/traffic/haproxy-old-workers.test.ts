@@ -69,9 +69,29 @@ describe.for([
     const draining = scenario.desired("drain", "ready");
     await harness.applyChanges(draining);
     expect(await scenario.findServer("web1")).toMatchObject({ state: "drain", inUse: 0 });
+    const closing = harness.proxy.closeConnections(await scenario.findServer("web1"));
+    await expect(closing).rejects.toThrow("has clients that can still send requests");
     expect(await client.send()).toMatchObject({ server: "web1", willClose: true });
     await harness.converge(draining);
     expect(await scenario.findServer("web1")).toMatchObject({ state: "maint" });
+  });
+
+  testWithHaproxy("closes and counts the server's request, but not a queued one", async () => {
+    const backend = ["default-server maxconn 1", "timeout queue 1m", "option http-server-close"];
+    const scenario = await HaproxyScenario.start({ balancer, backend });
+    const { haproxy, harness, webs } = scenario;
+    await harness.converge(scenario.desired("ready", "ready"));
+    await Promise.all([scenario.send("/held"), scenario.send("/held")]);
+    const queued = scenario.send();
+    await timeUntil("the request is queued", async () =>
+      (await haproxy.command("show stat")).includes("web,BACKEND,1,"),
+    );
+    await harness.applyChanges(scenario.desired("drain", "ready"));
+    await scenario.reloadExternally();
+    const closing = harness.proxy.closeConnections(await scenario.findServer("web1"));
+    await expect(closing).rejects.toMatchObject({ closed: 1 });
+    await webs[1].release();
+    expect((await queued).server).toBe("web2");
   });
 
   testWithHaproxy("sees a buffered upload beside another HTTP/2 stream", async () => {

@@ -119,11 +119,12 @@ describe.skipIf(missingPrograms("nginx", "ss").length > 0)("draining an nginx se
   });
 
   test("keeps listing the server while an old worker is still receiving a request for it", async () => {
-    const { harness, web1, startUpload, listServers, waitForRequests } = await startNginx();
+    const { harness, web1, startUpload, listServers, close, waitForRequests } = await startNginx();
     const upload = await startUpload();
     expect((await harness.apply([])).servers).toMatchObject([
       { state: "drain", inUse: 0, hasUncountedConnections: true },
     ]);
+    await expect(close()).rejects.toThrow("has clients that can still send requests");
     upload.write("x");
     await waitForRequests(web1, 1);
     expect(await listServers()).toMatchObject([{ inUse: 1 }]);

@@ -1,4 +1,4 @@
-import { chmodSync, chownSync, copyFileSync, readFileSync } from "node:fs";
+import { chmodSync, chownSync, copyFileSync, readFileSync, symlinkSync } from "node:fs";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
@@ -214,6 +214,20 @@ describe.skipIf(isUnavailable)(
       expect(await named.endpoints.findMasterPid(parsed)).toBe(pid);
     });
 
+    test("sends nothing to root's socket through a symlink that appears after the check", async () => {
+      const [root, user] = [new ProxyFiles(), new ProxyFiles()];
+      await startProxy(root, ["haproxy", "-W", "-f", writeHaproxyConfig(root, root)]);
+      const config = writeHaproxyConfig(user, user);
+      chownSync(config, nobody, nobody);
+      const { endpoints, parsed } = await openEndpoints(config);
+      const socket = endpoints.querySocket(parsed);
+      await expect(socket?.send(["show cli level"])).rejects.toThrow("not found");
+      symlinkSync(root.path("admin"), user.path("admin"));
+      await expect(socket?.send(["show cli level"])).rejects.toThrow("does not belong to user");
+      chownSync(root.path("admin"), nobody, nobody);
+      expect(await socket?.send(["show cli level"])).toEqual(["admin"]);
+    });
+
     test("reaches root's HAProxy as soon as it loads that config", async () => {
       const files = new ProxyFiles();
       const config = writeHaproxyConfig(files, files);
@@ -236,7 +250,7 @@ describe.skipIf(isUnavailable)(
       return pid;
     }
 
-    test("reaches an unrelated nginx only if lb.json names the PID file", async () => {
+    test("reaches an unrelated nginx only if lb.json names a PID file that the user cannot replace", async () => {
       const [root, user] = [new ProxyFiles(), new ProxyFiles()];
       root.writeNginxConfig();
       const pid = await startNginx(root);
@@ -249,6 +263,10 @@ describe.skipIf(isUnavailable)(
       const installation = await findNginxInstallation(target, text, launch);
       expect(installation.runAs?.uid).toBe(nobody);
       await expect(requireNginxProcesses(installation)).rejects.toThrow("not known to load");
+      const replaceable = await findNginxInstallation({ ...target, pidFile }, text, launch);
+      await expect(requireNginxProcesses(replaceable)).rejects.toThrow("cannot change");
+      chownSync(root.run, 0, 0);
+      chmodSync(root.run, 0o755);
       const named = await findNginxInstallation({ ...target, pidFile }, text, launch);
       expect((await requireNginxProcesses(named)).master.pid).toBe(pid);
       expect(named.runAs?.uid).toBe(nobody);

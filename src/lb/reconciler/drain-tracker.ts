@@ -120,7 +120,6 @@ export class DrainTracker {
   recordWrite(desired: DesiredState): void {
     const servers = indexServing(desired);
     this.#setWritten(servers);
-    this.#store.write(writtenKey, [...servers]);
     this.#setUnloaded(servers);
   }
 
@@ -214,6 +213,7 @@ export class DrainTracker {
     if (this.#written !== undefined && this.#written !== servers)
       this.#replaced.push({ servers: this.#written, after: this.#lastSeq });
     this.#written = servers;
+    this.#store.write(writtenKey, [...servers]);
     this.#snapshot = undefined;
   }
 

@@ -2,10 +2,12 @@ import { OperatorError } from "../../../src/base/errors.js";
 import type { Instant, Millis } from "../../../src/base/units.js";
 import {
   ConfigRejectedError,
+  IncompleteCloseError,
   ProxyBusyError,
   type ProxyDriver,
   RuntimeFallbackError,
 } from "../../../src/lb/drivers/proxy-driver.js";
+import { closeWorkerConnections } from "../../../src/lb/drivers/shared/old-worker.js";
 import type {
   DesiredState,
   FileRouting,
@@ -14,6 +16,7 @@ import type {
   ProxyPlan,
   RuntimeStep,
 } from "../../../src/lb/model/state.js";
+import type { QueuedWorker } from "./queued-worker.js";
 
 type DriverMethod = "observe" | "render" | "check" | "perform" | "reload" | "close";
 
@@ -49,6 +52,7 @@ export class FakeProxy implements ProxyDriver {
   oldWorkers = 0;
   /** Servers that only old workers still use, by name. */
   readonly oldServers = new Map<string, LiveServer>();
+  readonly queuedWorkers: QueuedWorker[] = [];
   reloadFallbacks: ProxyObservation["reloadFallbacks"];
   isDown = false;
   /** Simulates an external reload in progress. */
@@ -113,6 +117,15 @@ export class FakeProxy implements ProxyDriver {
     this.#load(text);
   }
 
+  /** Simulates an external reload that reads `text` now, and starts its worker after `duration`. */
+  async reloadSlowly(text: string, duration: Millis): Promise<void> {
+    if (this.isLoading) return;
+    this.isLoading = true;
+    await this.#host.sleep(duration);
+    this.isLoading = false;
+    this.reloadNow(text);
+  }
+
   async observe(only?: "process"): Promise<ProxyObservation> {
     await this.#call("observe");
     if (only === "process") return { ...this.observeNow(), servers: [] };
@@ -129,9 +142,23 @@ export class FakeProxy implements ProxyDriver {
       (server): LiveServer => ({ ...server, up: true }),
     );
     servers.push(...this.oldServers.values());
+    const isReady = ({ ip }: LiveServer) =>
+      servers.some((it) => it.ip === ip && it.state === "ready");
+    servers.push(
+      ...this.queuedWorkers.flatMap((it) => it.listServers()).filter((it) => !isReady(it)),
+    );
+    const awaiting = this.isLoading ? "the reload" : undefined;
     const { isOutdated, oldWorkers, reloadFallbacks } = this;
     const process = String(this.#process);
-    return { error: undefined, process, isOutdated, servers, oldWorkers, reloadFallbacks };
+    return {
+      error: undefined,
+      process,
+      awaiting,
+      isOutdated,
+      servers,
+      oldWorkers,
+      reloadFallbacks,
+    };
   }
 
   async render(current: string | undefined, desired: DesiredState): Promise<string> {
@@ -237,8 +264,17 @@ export class FakeProxy implements ProxyDriver {
     this.onChange();
   }
 
-  async closeConnections({ name }: LiveServer): Promise<undefined> {
+  async closeConnections({ name }: LiveServer): Promise<number | undefined> {
     await this.#call("close");
+    const worker = this.queuedWorkers.find(({ server }) => server.name === name);
+    if (worker !== undefined) {
+      const { closed, failure } = await closeWorkerConnections(
+        [{ worker, server: worker.server }],
+        "clients",
+      );
+      if (failure !== undefined) throw new IncompleteCloseError(failure, closed);
+      return closed;
+    }
     const server = this.#servers.get(name);
     if (server !== undefined) server.inUse = 0;
     this.oldServers.delete(name);

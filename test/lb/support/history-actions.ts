@@ -1,6 +1,7 @@
 import { type Millis, seconds } from "../../../src/base/units.js";
 import type { LbMember } from "../../../src/lb/model/state.js";
 import type { GossipCluster } from "./gossip-cluster.js";
+import { QueuedWorker } from "./queued-worker.js";
 import type { World } from "./world.js";
 
 /**
@@ -182,16 +183,49 @@ const hostActions = {
   },
   async restartAgent(world) {
     const { harness } = world;
-    let isStopped = false;
-    void harness.balancer.stop().then(() => {
-      isStopped = true;
-    });
-    await harness.host.until("the end of the agent", () => isStopped);
+    await harness.stop();
     harness.open();
     harness.pushView();
     // The restarted balancer warms up and must not remove servers that it has not seen yet.
     world.faultUntil = Math.max(world.faultUntil, world.now);
     return "restart of the agent";
+  },
+  /** Starts an agent without state, which takes five seconds to discover some of the members. */
+  async loseState(world) {
+    const { harness } = world;
+    const names = [...harness.members.keys()].filter(() => world.randomBelow(3) > 0);
+    await harness.restartWithoutState(names);
+    harness.host.after(seconds(5), () => {
+      for (const name of names) harness.undiscovered.delete(name);
+      harness.pushView();
+    });
+    return `loss of the state, and of ${names.join()}`;
+  },
+  reloadSlowly(world) {
+    void world.harness.proxy.reloadSlowly(world.text, world.pick([50, 700, 5_000]));
+    return "slow external reload";
+  },
+  /** Installs one of the last versions of the file, as a deployment tool with a stale copy would. */
+  replaceFile(world) {
+    world.edit(world.pick(world.harness.file.history.slice(-5)).split("\n"));
+    return "replacement of the file";
+  },
+  /** Leaves an old worker with a stream to the member, and with a request in its queue. */
+  queueRequest(world, node) {
+    const { host, proxy } = world.harness;
+    const server = proxy.servers.find((item) => item.node === node && item.state === "ready");
+    if (server === undefined) return "no request";
+    const worker = new QueuedWorker({ ...server, name: `old ${world.takeNumber()}`, up: true });
+    proxy.queuedWorkers.push(worker);
+    host.after(seconds(8), () => {
+      if (worker.request === "queued") worker.request = "answered";
+    });
+    return `queued request beside a stream to ${node}`;
+  },
+  drainWithDeadline(world, node) {
+    const description = memberActions.drain(world, node);
+    world.harness.balancer.execute({ kind: "drain", node, deadline: world.now + seconds(2) });
+    return description;
   },
   /** Replaces the balancer in the middle of a task. It needs a world with real gossip. */
   killAgent({ harness }) {

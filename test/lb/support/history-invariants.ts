@@ -82,19 +82,19 @@ export function converges(world: World): Invariant {
 
 /**
  * Whenever `wait`, `ready` or `drain` would report success for one of `nodes`, the proxy agrees, and
- * goes on agreeing until that member changes.
+ * goes on agreeing until that member changes or another program replaces the file.
  */
 export function commandsAreTruthful(nodes: readonly string[]): (world: World) => Invariant {
   return ({ harness }) => {
     const commands = new BalancerCommands(harness);
     const successes = { wait: 0, ready: 0, drain: 0 };
     /** The last command that reported success for each member. A change replaces the member object. */
-    const reported = new WeakMap<object, keyof typeof successes>();
+    let reported = new WeakMap<object, keyof typeof successes>();
 
     const checkNode = async (node: string): Promise<void> => {
       const member = harness.members.get(node) ?? expect.unreachable();
       const { ip, status, tags } = member;
-      if (status !== "alive") return;
+      if (status !== "alive" || harness.file.hasUnseenEdit) return;
       const record = (command: keyof typeof successes): void => {
         reported.set(member, command);
         successes[command] += 1;
@@ -110,14 +110,18 @@ export function commandsAreTruthful(nodes: readonly string[]): (world: World) =>
       const servers = [...harness.proxy.servers, ...harness.proxy.oldServers.values()].filter(
         (server) => server.node === node,
       );
+      const isQueued = harness.proxy.queuedWorkers.some((it) => it.listServers()[0]?.node === node);
       const agrees =
         command === "drain"
-          ? servers.every(({ inUse, state }) => state !== "ready" && inUse === 0)
+          ? !isQueued && servers.every(({ inUse, state }) => state !== "ready" && inUse === 0)
           : !tags.has("port") && servers.some((item) => item.state === "ready" && item.ip === ip);
       if (!agrees) expect.fail(`${command} succeeded for ${node}, but: ${JSON.stringify(servers)}`);
     };
 
     return {
+      onAction(name) {
+        if (name === "replaceFile") reported = new WeakMap();
+      },
       async check() {
         for (const node of nodes) await checkNode(node);
       },
@@ -127,4 +131,31 @@ export function commandsAreTruthful(nodes: readonly string[]): (world: World) =>
       },
     };
   };
+}
+
+/** A deadline closes no request that has no server yet, and each closed stream is logged. */
+export function closesOnlyKnownConnections({ harness: { host, proxy } }: World): Invariant {
+  return {
+    check() {
+      if (proxy.queuedWorkers.some(({ request }) => request === "aborted"))
+        expect.fail("a queued request was aborted");
+    },
+    checkSettled() {
+      const closed = proxy.queuedWorkers.filter(({ hasStream }) => !hasStream);
+      expect(closed.length).toBeGreaterThan(0);
+      expect(host.log.lines.filter(({ fields }) => fields.connections === 1)).toHaveLength(
+        closed.length,
+      );
+    },
+  };
+}
+
+/** The members `nodes`, which never change, stay in rotation whatever the agent knows of them. */
+export function keepsServing(nodes: readonly string[]): (world: World) => Invariant {
+  return ({ harness: { proxy } }) => ({
+    check() {
+      const missing = nodes.filter((node) => !proxy.ready.includes(node));
+      if (missing.length > 0) expect.fail(`${missing.join()} left the rotation without a cause`);
+    },
+  });
 }

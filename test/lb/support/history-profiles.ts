@@ -2,9 +2,11 @@ import { minutes, seconds } from "../../../src/base/units.js";
 import type { HistoryProfile } from "./history.js";
 import { type ActionName, clusterSize, maxFaultDuration } from "./history-actions.js";
 import {
+  closesOnlyKnownConnections,
   commandsAreTruthful,
   converges,
   keepsFileValid,
+  keepsServing,
   preservesOperatorLines,
   removesServersWithin,
 } from "./history-invariants.js";
@@ -77,6 +79,36 @@ export function createCommandProfile(runtime: boolean): HistoryProfile {
     checkInterval: { first: 5, max: 200 },
     invariants: [...fileInvariants, commandsAreTruthful(nodes)],
     ending: { actions: [], duration: 0 },
+  };
+}
+
+/**
+ * Everything that leaves the balancer with incomplete knowledge: another program's reloads and files,
+ * lost state, partial member lists and queued requests.
+ */
+export function createUncertaintyProfile(runtime: boolean): HistoryProfile {
+  const [nodes, stable] = [listWebServers(1, 3), listWebServers(8, 9)];
+  return {
+    ...createCommandProfile(runtime),
+    world: { members: [...nodes, ...stable], runtime },
+    actions: byWeight({
+      ready: 4,
+      drainWithDeadline: 4,
+      queueRequest: 2,
+      reloadSlowly: 3,
+      replaceFile: 1,
+      loseState: 1,
+      restartAgent: 1,
+      wait: 3,
+    }),
+    invariants: [
+      ...fileInvariants,
+      commandsAreTruthful(nodes),
+      closesOnlyKnownConnections,
+      keepsServing(stable),
+      converges,
+    ],
+    ending: { actions: [], duration: minutes(1) },
   };
 }
 

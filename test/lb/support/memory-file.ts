@@ -19,6 +19,11 @@ export class MemoryFile implements ConfigFileStore {
     this.text = text;
   }
 
+  /** Whether the file has changed since the balancer last read or wrote it. */
+  get hasUnseenEdit(): boolean {
+    return this.text !== this.#lastSeen;
+  }
+
   async read(): Promise<string | undefined> {
     this.#failIf("read");
     this.#lastSeen = this.text;

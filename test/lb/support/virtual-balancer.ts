@@ -48,6 +48,8 @@ export class VirtualBalancer {
   /** The agent's health, as the next view reports it. */
   health = { isolated: false, awareness: 0 };
   joined = true;
+  /** The members that the agent has not discovered yet. */
+  readonly undiscovered = new Set<string>();
   readonly config: BalancerConfig;
   readonly #options: VirtualBalancerOptions;
   readonly #storedState = new Map<string, unknown>();
@@ -127,6 +129,24 @@ export class VirtualBalancer {
     return this.balancer;
   }
 
+  /** Stops the balancer, and waits for its running tasks. */
+  async stop(): Promise<void> {
+    let isStopped = false;
+    void this.balancer.stop().then(() => {
+      isStopped = true;
+    });
+    await this.host.until("the end of the agent", () => isStopped);
+  }
+
+  /** Restarts with an empty state directory, and with a member list that lacks `undiscovered`. */
+  async restartWithoutState(undiscovered: readonly string[]): Promise<void> {
+    await this.stop();
+    this.#storedState.clear();
+    for (const name of undiscovered) this.undiscovered.add(name);
+    this.open();
+    this.pushView();
+  }
+
   /** Simulates a crash and restart. The old balancer cannot save any more state. */
   async crashAndRestart(): Promise<void> {
     const killed = this.balancer;
@@ -154,7 +174,7 @@ export class VirtualBalancer {
 
   pushView(): void {
     const { health, joined } = this;
-    const members = [...this.members.values()];
+    const members = [...this.members.values()].filter(({ name }) => !this.undiscovered.has(name));
     this.balancer.update({ self: "lb1", members, health, joined }, 0);
   }
 

@@ -106,7 +106,10 @@ export async function closeWorkerConnections(
     }
     await pollUntil(closeTimeout, async () => {
       remaining = await inspect(remaining);
-      return remaining.length === 0;
+      // A client that stays connected is not worth waiting for.
+      return remaining.every(
+        (it) => scope !== "worker" && it.activity && it.connections.length === 0,
+      );
     });
   }
   const failures = await Promise.all(
