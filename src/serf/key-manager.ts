@@ -2,6 +2,7 @@ import type { KeyOperation, KeyReport } from "../base/cluster/key-report.js";
 import { encryptionNotEnforcedMessage } from "../base/cluster/key-report.js";
 import { asOperatorErrorOrRethrow, OperatorError } from "../base/errors.js";
 import type { Bytes, Instant } from "../base/units.js";
+import { isDeadOrLeft } from "../swim/members/member.js";
 import { emptyBytes } from "../wire/bytes.js";
 import { DecodeError, tryDecode } from "../wire/errors.js";
 import { decodeSerfMessage, encodeSerfMessage } from "../wire/serf-codec.js";
@@ -68,7 +69,7 @@ function runKeyQuery(
   done: (now: Instant, report: KeyReport) => void,
 ): void {
   /**
-   * Messages by member name. There is at most one per response, and `QueryManager` limits the
+   * Messages by member name. There is at most one per member or response, and `QueryManager` limits the
    * number of responses.
    */
   const messages = new Map<string, string>();
@@ -80,7 +81,11 @@ function runKeyQuery(
     numResponses: 0,
     numErrors: 0,
   };
+  const silent = new Set(
+    [...swim.members.all()].flatMap((it) => (isDeadOrLeft(it) ? [] : it.name)),
+  );
   const addResponse = (from: string, { keys: installedKeys, message, result }: KeyResult): void => {
+    silent.delete(from);
     tally.numResponses += 1;
     if (!result) tally.numErrors += 1;
     else if (message !== "")
@@ -99,7 +104,12 @@ function runKeyQuery(
         addResponse(from, decodeKeyResponse(payload));
         if (tally.numResponses === tally.numNodes) query.end(time);
       },
-      handleDone: (time) => done(time, { ...tally, error: summarizeErrors(tally) }),
+      handleDone: (time) => {
+        const error = summarizeErrors(tally);
+        // Serf reports only how many members did not respond.
+        if (error !== undefined) for (const node of silent) messages.set(node, "no response");
+        done(time, { ...tally, error });
+      },
     });
   } catch (error) {
     done(now, { ...tally, numNodes: 0, error: asOperatorErrorOrRethrow(error).message });

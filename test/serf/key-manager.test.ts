@@ -104,6 +104,7 @@ describe("key reports", () => {
     encrypted.cluster.run(1);
     expect(result.report).toMatchObject({
       error: "2/3 nodes reported success",
+      messages: new Map([[silent?.node.name, "no response"]]),
       numNodes: 3,
       numResponses: 2,
       numErrors: 0,
@@ -154,7 +155,7 @@ describe("key reports", () => {
     encrypted.add("c", [oldKey, newKey]);
     expect(encrypted.runKeyOperation("use", newKey)).toMatchObject({
       error: "2/3 nodes reported success",
-      messages: new Map(),
+      messages: new Map([["b", "no response"]]),
     });
   });
 
