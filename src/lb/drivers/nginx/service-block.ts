@@ -25,6 +25,9 @@ const emptyUpstream = `${servicePoolPrefix}no_servers`;
 /** The directive that makes a location answer 503 for a service without servers. */
 export const emptyServiceRule = `if (${upstreamVariable} = ${emptyUpstream}) { return 503; }`;
 
+/** nginx must close an idle connection before the application does, or it can lose a POST on it. */
+const keepaliveLines = ["keepalive 32;", "keepalive_timeout 1s;"];
+
 const position = "directly inside the http block";
 
 /**
@@ -40,7 +43,7 @@ export function renderServicesBlock(
 ): readonly string[] {
   const serving = new Set(listServicesInRotation(desired));
   const upstreams = [...serving].flatMap(({ pool }) =>
-    formatBlock(`upstream ${pool}`, [...getServerLines(pool), "keepalive 32;"]),
+    formatBlock(`upstream ${pool}`, [...getServerLines(pool), ...keepaliveLines]),
   );
   const entries = (desired.services ?? []).flatMap((service) => {
     const upstream = serving.has(service) ? service.pool : emptyUpstream;
