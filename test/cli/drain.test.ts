@@ -244,3 +244,11 @@ test("drain exits with 1 when interrupted", async () => {
   terminal.interrupt();
   expect(await result).toEqual(failureResult("web1 is draining\n"));
 });
+
+test("ready does not call a member ready while its state is starting", async () => {
+  const fakeAgent = await startFakeCluster();
+  fakeAgent.api.memberList = [member("web1", { tags: { state: "starting" } })];
+  expect(await runCliCommand(fakeAgent, "ready", "-no-wait")).toEqual(
+    successResult("web1 is starting, and enters rotation once its readiness checks pass\n"),
+  );
+});

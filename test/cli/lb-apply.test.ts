@@ -392,7 +392,9 @@ describe("an incomplete member list", () => {
       expect(await fixture.runLb("render")).toMatchObject({ code: 0, stderr: refusal.stderr });
       const diff = await fixture.runLb("diff");
       expect(diff.stderr).toContain(reason);
-      expect(diff.code).toBe(diff.stdout.includes("@@") ? 1 : 0);
+      expect(diff.stdout).not.toContain("@@");
+      // Without saved state, it is unknown what the proxy has loaded.
+      expect(diff.code).toBe(diff.stdout.includes("reload") ? 1 : 0);
       expect([fixture.text, fixture.reloads]).toEqual([served, 1]);
     },
   );

@@ -366,6 +366,24 @@ edge: agree, 2 of 2 on ${version}
     });
   });
 
+  test.for([
+    ["another", "b", 1, /edge: differ, .* set "mode": "reload"/],
+    ["the same", "a", 0, /edge: agree/],
+    ["no", undefined, 0, /edge: agree/],
+  ] as const)(
+    "compares a balancer that reports %s hash layout",
+    async ([, hashLayout, code, text]) => {
+      const fakeAgent = await startFakeCluster({
+        lb1: statusLine("edge", { hashLayout: "a" }),
+        lb2: statusLine("edge", { hashLayout }),
+      });
+      expect(await runCliCommand(fakeAgent, "lb", "status", "-all")).toMatchObject({
+        code,
+        stdout: expect.stringMatching(text),
+      });
+    },
+  );
+
   test("reports a paused balancer and exits with 1", async () => {
     const fakeAgent = await startFakeCluster({ lb1: statusLine("edge", { condition: "paused" }) });
     expect(await runCliCommand(fakeAgent, "lb", "status", "-all")).toMatchObject({

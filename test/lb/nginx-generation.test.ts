@@ -2,6 +2,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
+import { decodeLbConfig } from "../../src/lb/config/config-file.js";
 import { waitForConfigGeneration } from "../../src/lb/drivers/nginx/reload.js";
 
 const [older, newer] = ["0123456789ab", "ba9876543210"];
@@ -56,4 +57,10 @@ test("reports the connection error when nothing listens", async () => {
   await expect(refused).rejects.toThrow(
     "http://127.0.0.1:1/ did not return the new config generation (last result: connect ECONNREFUSED",
   );
+});
+
+test("refuses a pool named generation if the generation URL needs that block", () => {
+  const pools = [{ members: "role=generation" }];
+  const balancers = [{ config: "/nginx.conf", generation: "http://127.0.0.1/", pools }];
+  expect(() => decodeLbConfig({ balancers }, "lb.json")).toThrow('"generation" is reserved');
 });

@@ -223,6 +223,16 @@ describe.skipIf(missing.length > 0)("doctor with a managed HAProxy", () => {
     expect(diff.stdout).toContain(`edge: warning: ${warning}`);
   });
 
+  test("warns of a leftover server state file with an outdated address", async () => {
+    const { stateFile } = haproxy.layout;
+    const dump = await haproxy.command("show servers state");
+    onTestFinished(() => rmSync(stateFile));
+    writeFileSync(stateFile, dump);
+    expect(formatFindings(await diagnoseRunning())).not.toContain("outdated address");
+    writeFileSync(stateFile, dump.replace(/ - \d+ - /g, " - 1 - "));
+    expect(formatFindings(await diagnoseRunning())).toContain("outdated address");
+  });
+
   test("suggests running 'gossipd ready' when the last member of a pool is drained", async () => {
     await web1.cli(["tags", "-set", "state=draining"]);
     await eventually("it is drained", async () =>
