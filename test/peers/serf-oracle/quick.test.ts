@@ -1,0 +1,13 @@
+import { expect, test } from "vitest";
+import { compareWithSerf, readManual } from "./compare.js";
+import { scenarios } from "./scenarios.js";
+
+compareWithSerf(scenarios.filter(({ isSlow }) => !isSlow));
+
+test("every extension of SWIM and Serf has a scenario", () => {
+  const section = /^## Extensions.*?^## /ms.exec(readManual("architecture.md"))?.[0] ?? "";
+  const documented = Array.from(section.matchAll(/^\| ([^|(]+) \(`src/gm), ([, name]) => name);
+  expect(new Set(scenarios.flatMap(({ extensions = [] }) => extensions))).toEqual(
+    new Set(documented),
+  );
+});
