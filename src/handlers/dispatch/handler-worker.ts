@@ -68,10 +68,6 @@ export class HandlerWorker {
     this.#context = context;
   }
 
-  get handlers(): readonly EventHandlerSpec[] {
-    return this.#handlers;
-  }
-
   get busy(): boolean {
     return this.#processing !== undefined;
   }
@@ -120,7 +116,14 @@ export class HandlerWorker {
       else request.done(undefined);
     }
     const backoff = this.#backoff;
-    if (backoff !== undefined && !this.#isRetried(backoff.script, backoff.event)) backoff.end();
+    if (backoff !== undefined && !this.#isRetried(backoff.script, backoff.event)) {
+      const { run, script } = backoff;
+      this.#context.log.warn(
+        { script, run },
+        "handler was changed or removed; no longer retrying its failed run",
+      );
+      backoff.end();
+    }
     if (this.#handlers.length > 0) return;
     const waiting = this.#queue.clear();
     if (waiting > 0)

@@ -3,7 +3,7 @@ import type { SerfEvent } from "../../serf/events.js";
 import type { HandlerQueueCounters } from "./handler-queue.js";
 import {
   type EventHandlerSpec,
-  formatEventFilter,
+  listConfiguredScripts,
   matchesJoinLeaveAndFailedEvents,
 } from "./handler-spec.js";
 import { HandlerWorker } from "./handler-worker.js";
@@ -39,14 +39,13 @@ export class HandlerWorkerSet {
   }
 
   setHandlers(specs: readonly EventHandlerSpec[]): void {
+    const edit = findEditedScript(this.#specs, specs);
     this.#specs = specs;
     const assigned = new Map<EventHandlerSpec, HandlerWorker>();
-    const taken: HandlerWorker[] = [];
     for (const group of groupHandlersByWorker(specs)) {
-      const current = group.map(
-        (spec) => this.findWorker(spec.script) ?? this.#findReplaced(spec, taken),
+      const current = group.map(({ script }) =>
+        this.findWorker(script === edit?.to ? edit.from : script),
       );
-      taken.push(...current.filter((worker) => worker !== undefined));
       const home = current.find((worker) => worker?.busy) ?? new HandlerWorker([], this.#context);
       for (const spec of group)
         assigned.set(spec, home.busy ? (this.findWorker(spec.script) ?? home) : home);
@@ -69,22 +68,25 @@ export class HandlerWorkerSet {
   stop(): number {
     return this.#workers.reduce((sum, worker) => sum + worker.stop(), 0);
   }
+}
 
-  /**
-   * Finds the worker of a removed script that had the same filter as a new one. A handler whose
-   * command line was edited thus keeps its backlog.
-   */
-  #findReplaced(
-    { filter }: EventHandlerSpec,
-    taken: readonly HandlerWorker[],
-  ): HandlerWorker | undefined {
-    const isReplaced = (old: EventHandlerSpec): boolean =>
-      formatEventFilter(old.filter) === formatEventFilter(filter) &&
-      !this.#specs.some(({ script }) => script === old.script);
-    const candidates = this.#workers.filter((worker) => worker.handlers.some(isReplaced));
-    // If several handlers were edited, they are paired in configuration order.
-    return candidates.find((worker) => !taken.includes(worker)) ?? candidates[0];
-  }
+/**
+ * Recognises a reload that replaces exactly one script with another for the same events. As in Serf,
+ * the new script then receives the backlog. With more changes, a guess could give a script events
+ * that it has already handled.
+ */
+function findEditedScript(
+  before: readonly EventHandlerSpec[],
+  after: readonly EventHandlerSpec[],
+): { from: string; to: string } | undefined {
+  const subtract = (specs: typeof before, others: typeof before) =>
+    listConfiguredScripts(
+      specs.filter((spec) => others.every(({ script }) => script !== spec.script)),
+    );
+  const [removed, added] = [subtract(before, after), subtract(after, before)];
+  const [[from], [to]] = [removed, added];
+  if (from === undefined || to === undefined || removed.length + added.length > 2) return undefined;
+  return `${from.filters}` === `${to.filters}` ? { from: from.script, to: to.script } : undefined;
 }
 
 /**

@@ -203,14 +203,22 @@ describe("reloading", () => {
     expect(started).toEqual(["a user one", "b user one", "a user two", "a user three"]);
   });
 
-  test("passes each backlog to the edited command line with the same filter", async () => {
-    const { started, workers, send, finish } = createWorkers("a", "b");
-    await send(userEvent("one"), userEvent("two"));
-    for (const script of "aa") await finish(script);
-    workers.setHandlers(specs("A", "B"));
-    for (const script of "bB") await finish(script);
-    expect(started).toEqual(["a user one", "b user one", "a user two", "B user two"]);
-  });
+  test.for([
+    { after: ["a", "B"], received: ["B user two"] },
+    { after: ["a", "user=B"], received: [] },
+    { after: ["A"], received: [] },
+    { after: ["a", "B", "C"], received: [] },
+  ])(
+    "passes the backlog of b on only if it alone was edited: $after",
+    async ({ after, received }) => {
+      const { started, workers, send, finish } = createWorkers("b", "a");
+      await send(userEvent("one"), userEvent("two"));
+      for (const script of "aa") await finish(script);
+      workers.setHandlers(specs(...after));
+      await finish("b");
+      expect(started).toEqual(["b user one", "a user one", "a user two", ...received]);
+    },
+  );
 
   test("continues a retry, and ends it when a later event supersedes it", async () => {
     const { started, workers, send, finish, advance } = createWorkers("retry:*=a");
