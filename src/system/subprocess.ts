@@ -3,7 +3,7 @@ import { closeSync } from "node:fs";
 import { Socket } from "node:net";
 import type { Readable, Writable } from "node:stream";
 import { createDeferred } from "../base/deferred.js";
-import type { Bytes } from "../base/units.js";
+import { type Bytes, type Millis, seconds } from "../base/units.js";
 import { createPipes } from "./anonymous-pipes.js";
 import { type Environment, signalGroup } from "./process-group.js";
 
@@ -32,6 +32,9 @@ export interface SubprocessExit {
   /** The error, if the process could not be spawned. */
   readonly spawnError?: unknown;
 }
+
+/** How long a background process may take to read the rest of the input after the child has exited. */
+const lateReaderTimeout: Millis = seconds(60);
 
 /** Running children that were started with `killOnExit`. */
 const childrenToKillOnExit = new Set<Subprocess>();
@@ -165,8 +168,7 @@ export class Subprocess {
     for (const stream of this.#outputs) {
       if (!stream.destroyed) await new Promise((resolve) => stream.once("close", resolve));
     }
-    // A background process may hold the input without ever reading it.
-    if (this.#unreadInputFd === undefined) this.#input?.destroy();
+    if (this.hasPendingInput) setTimeout(() => this.#input?.destroy(), lateReaderTimeout).unref();
     childrenToKillOnExit.delete(this);
     return exit;
   }

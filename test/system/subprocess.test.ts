@@ -1,8 +1,10 @@
 import { execFileSync } from "node:child_process";
+import { readFileSync, writeFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { readProcessEntry } from "../../src/system/processes.js";
 import { Subprocess } from "../../src/system/subprocess.js";
+import { tempDir } from "../agent/temp-dir.js";
 
 const module = new URL("../../dist/system/subprocess.js", import.meta.url);
 
@@ -83,6 +85,14 @@ describe.runIf(process.platform === "linux")("on Linux", () => {
     const { child, result } = start("read -r _", { stdin, keepUnreadInput: true });
     await result;
     expect(await child.countUnreadInput()).toBe(300_000);
+  });
+
+  test("delivers the whole input to a background process that reads it after the child has exited", async () => {
+    const cwd = tempDir();
+    const reader = "(until [ -e go ]; do sleep 0.02; done; wc -c <&3 >size) >/dev/null 2>&1 &";
+    await start(`exec 3<&0; : >size; ${reader}`, { cwd, stdin: Buffer.alloc(300_000) }).result;
+    writeFileSync(`${cwd}/go`, "");
+    await expect.poll(() => readFileSync(`${cwd}/size`, "utf8")).toBe("300000\n");
   });
 
   test("leaks no descriptor, whether or not the spawn succeeds", () => {
