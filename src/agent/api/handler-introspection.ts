@@ -1,3 +1,5 @@
+import { isSameAddress } from "../../base/cluster/address.js";
+import type { Member } from "../../base/cluster/member.js";
 import { OperatorError } from "../../base/errors.js";
 import { getProgramName } from "../../base/text/shell-words.js";
 import type { Millis } from "../../base/units.js";
@@ -6,6 +8,7 @@ import type { ConfiguredScript } from "../../handlers/dispatch/handler-spec.js";
 import type { HandlerDeps } from "../../handlers/dispatch/script-runner.js";
 import type { HandlerJournal } from "../../handlers/journal/handler-journal.js";
 import {
+  isDepartureEvent,
   type RunRecord,
   rebuildEventForRerun,
   toHandlerRun,
@@ -14,6 +17,7 @@ import { maxMemberNamesPerEvent } from "../../observe/agent-event.js";
 import { formatIsoTime } from "../../observe/event-history.js";
 import type { HandlerRerunResult, HandlerStatus } from "../../observe/handler-run.js";
 import type { IntrospectionMethods } from "../../observe/introspection-topics.js";
+import type { SerfEvent } from "../../serf/events.js";
 import { raceTimeout } from "../../system/timers.js";
 import { monotonicNow } from "../net/driver.js";
 import type { IntrospectionRouter } from "../queries/introspection.js";
@@ -108,6 +112,11 @@ async function rerun(
   if (event !== undefined && "refusal" in event) {
     throw new OperatorError(`cannot rerun handler run ${record.id}: ${event.refusal}`);
   }
+  const successor = event && findSuccessor(event, members() ?? []);
+  ensure(
+    successor === undefined,
+    `cannot rerun handler run ${record.id}: ${successor?.name} now has the address of a departed member, and the script could remove it`,
+  );
   const run =
     event === undefined
       ? (hub.pool ?? hub.stateHandlers).rerun(handler.script)
@@ -178,4 +187,13 @@ function findRunsByScript(
 
 function ensure(condition: boolean, message: string): asserts condition {
   if (!condition) throw new OperatorError(message);
+}
+
+/** Finds an alive member at the address of a member whose departure the event reports. */
+function findSuccessor(event: SerfEvent, members: readonly Member[]): Member | undefined {
+  const departed = "members" in event && isDepartureEvent(event.kind) ? event.members : [];
+  return members.find(
+    ({ address, status }) =>
+      status === "alive" && departed.some((old) => isSameAddress(old.address, address)),
+  );
 }

@@ -57,7 +57,8 @@ function setUpTopics(
 
 const joined = (...names: string[]) =>
   memberEvent("member-join", ...names.map((name) => member(name)));
-const failedMember = (name: string) => member(name, { status: "failed", tags: { role: "web" } });
+const failedMember = (name: string) =>
+  member(name, { port: 7947, status: "failed", tags: { role: "web" } });
 
 test("reports each handler's script, filters, counters and the members from its delivered events", async () => {
   const { request, hub, waitForRuns } = setUpTopics(
@@ -336,4 +337,12 @@ describe("handler crash recovery", () => {
     await eventually("a run", () => readOutput("in") !== "");
     expect(readOutput("in")).toBe("new\t10.0.0.1\t\t\nx\t10.0.0.1\t\t\n");
   });
+});
+
+test("refuses to rerun a departure once another member has taken over the address", async () => {
+  const view = [failedMember("old"), member("new", { port: 7947 })];
+  const { request, hub, waitForRuns } = setUpTopics(["member-failed=false"], { view });
+  hub.dispatch(memberEvent("member-failed", failedMember("old")));
+  await waitForRuns(1);
+  await expect(request("handlers-rerun", { id: 1 })).rejects.toThrow("new now has the address");
 });
