@@ -1,5 +1,6 @@
 import { benchChurn, churnUsage } from "./churn/run.js";
 import { benchCodec } from "./codec.js";
+import { benchIdle, idleUsage } from "./cost/idle.js";
 import { benchCost, costUsage } from "./cost/run.js";
 import { benchDns } from "./dns.js";
 import { benchDocker, dockerUsage } from "./docker/run.js";
@@ -18,7 +19,7 @@ import { benchStorm, stormUsage } from "./storm/run.js";
 const usage = `Usage: npm run bench -- BENCHMARK [OPTIONS]
 
 Benchmarks with real processes:
-${peersUsage}${churnUsage}${costUsage}${failoverUsage}${handlersUsage}${handlerPoolUsage}${lbUsage}  lb-idle
+${peersUsage}${churnUsage}${costUsage}${failoverUsage}${handlersUsage}${handlerPoolUsage}${idleUsage}${lbUsage}  lb-idle
       Measure the CPU usage of an idle load balancer.
   dns
       Measure DNS throughput and CPU usage.
@@ -60,6 +61,9 @@ switch (benchmark) {
     break;
   case "handler-pool":
     await benchHandlerPool(args);
+    break;
+  case "idle":
+    await benchIdle(args);
     break;
   case "lb-idle":
     await benchLbIdle();
