@@ -8,12 +8,8 @@ import { createRpcApi } from "./api/rpc-api.js";
 import type { AgentComponent } from "./component.js";
 import { createAgentComponents } from "./component-list.js";
 import { DrainCoordinator } from "./components/drain.js";
-import {
-  type AgentContext,
-  type AgentEmbeddingOptions,
-  type AgentResources,
-  createAgentContext,
-} from "./context.js";
+import type { AgentContext, AgentEmbeddingOptions, AgentResources } from "./context.js";
+import { createAgentContext } from "./create-context.js";
 import { recoverSnapshot } from "./disk/snapshot-recovery.js";
 import { openMetricSinks } from "./metrics/metric-servers.js";
 import { MetricsAggregator } from "./metrics/metrics.js";

@@ -1,4 +1,3 @@
-import { stateTagName } from "../base/cluster/member.js";
 import { memberReportQueryName } from "../observe/why/member-report.js";
 import type { RpcApi } from "../rpc/api.js";
 import { RpcServer } from "../rpc/server.js";
@@ -39,10 +38,7 @@ export function createAgentComponents(
     return [...startJoin, ...retryJoin];
   });
   registerTopics(context, selfStatus, prober);
-  const health = createHealthFileWriter(process.env, context.listeners, () => {
-    const { name, tags } = serf.local;
-    return { name, state: tags.get(stateTagName) ?? "", self: selfStatus.info() };
-  });
+  const health = createHealthFileWriter(process.env, context.listeners, () => selfStatus.health());
   return [
     // Closed last, because that completes a `leave` request, after which a new agent must be able
     // to use the ports and files.

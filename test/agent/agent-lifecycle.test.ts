@@ -28,7 +28,7 @@ const components: Readonly<
   metrics: { of: MetricsAggregator.prototype, calls: ["close"] },
   poll: { of: MetricsPoller.prototype, calls: ["stop"] },
   snapshot: { of: SnapshotFile.prototype, calls: ["close"] },
-  standing: { of: AgentStatusReporter.prototype, calls: ["start", "stop"] },
+  standing: { of: AgentStatusReporter.prototype, calls: ["start"] },
   hub: { of: ClusterEventDispatcher.prototype, calls: ["setHandlers", "stop"] },
   journal: { of: HandlerJournal.prototype, calls: ["close"] },
   balancing: { of: LbComponent.prototype, calls: ["open", "start", "reload", "stop"] },

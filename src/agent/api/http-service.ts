@@ -16,7 +16,7 @@ import type { AgentStatusReporter } from "../status/self-status.js";
  * The HTTP service's dependencies. They include most of `MetricSource`, which is passed on to the
  * Prometheus exporter.
  */
-interface ServiceContext extends Omit<MetricSource, "http" | "loop" | "now"> {
+interface ServiceContext extends Omit<MetricSource, "http" | "now"> {
   readonly logs: Pick<LogRouter, "forComponent">;
   readonly plan: Pick<AgentStartupConfig, "connections" | "http">;
   readonly liveSettings: Pick<ReloadableSettings, "settings">;
@@ -24,7 +24,7 @@ interface ServiceContext extends Omit<MetricSource, "http" | "loop" | "now"> {
   readonly listeners: Pick<ListenAddresses, "http">;
   readonly lbComponent: Pick<LbComponent, "runCommand" | "status">;
   readonly api: HttpServerDeps["api"];
-  readonly selfStatus: Pick<AgentStatusReporter, "memberInfo" | "loop">;
+  readonly selfStatus: Pick<AgentStatusReporter, "memberInfo">;
   readonly isLeaving: () => boolean;
 }
 
@@ -78,7 +78,6 @@ export function createHttpComponent(context: ServiceContext): AgentComponent {
       scrape ??= createPrometheusExporter({
         ...context,
         now: monotonicNow,
-        loop: selfStatus.loop,
         http: server,
       });
     }

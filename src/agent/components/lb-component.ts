@@ -80,8 +80,7 @@ export class LbComponent {
    */
   start(): void {
     this.#isRunning = true;
-    this.#advertise();
-    this.#tick();
+    this.#activateHost();
   }
 
   /** Schedules an asynchronous update after a membership change. */
@@ -223,7 +222,7 @@ export class LbComponent {
     } finally {
       void previous?.withdraw(this.#host);
       if (this.#host === undefined) this.#watch([]);
-      this.#advertise();
+      this.#activateHost();
       this.onMembersChanged();
     }
   }
@@ -245,14 +244,16 @@ export class LbComponent {
     }
   }
 
-  #advertise(): void {
-    if (this.#isRunning && this.#stopped === undefined) void this.#host?.advertise();
+  #activateHost(): void {
+    this.#cancelTick();
+    if (this.#host === undefined || !this.#isRunning || this.#stopped !== undefined) return;
+    void this.#host.advertise();
+    this.#tick();
   }
 
   #tick(): void {
     this.#cancelTick = this.#deps.schedule(healthInterval, () => {
-      if (this.#host !== undefined && this.#serializeHealth() !== this.#lastHealth)
-        this.onMembersChanged();
+      if (this.#serializeHealth() !== this.#lastHealth) this.onMembersChanged();
       this.#tick();
     });
   }

@@ -16,16 +16,18 @@ import { chooseAdvertiseIp, getInterfaceBindIp } from "./interfaces.js";
 import { findSourceAddress, type RouteFinder, systemRouteFinder } from "./source-address.js";
 
 /**
- * Interval for polling the host's addresses. It is short enough to notice a change before peers
- * declare this member dead.
+ * Time without an ack after which the host's address is checked. It is short enough to notice a
+ * change before peers declare this member dead. It ends after the next probe's timeout, because
+ * Node.js would wake up for its earliest timer even if that was cancelled.
  */
-const pollInterval: Millis = seconds(1);
+const pollInterval: Millis = 1_600;
 
 /**
- * While no peer is alive, the advertise address is selected again after this many polls, even if
- * the host still has the current address.
+ * The number of polls after which the address is checked even though the route is unchanged. If no
+ * peer is alive, it is then selected again. An agent without peers or seeds has nobody to tell, and
+ * waits longer.
  */
-const pollsBetweenReselects = 10;
+const pollsBetweenFullChecks = { connected: 10, alone: 60 };
 
 /** Timeout for resolving seed names. */
 const lookupTimeout: Millis = seconds(1);
@@ -46,7 +48,7 @@ export interface AddressMonitorDeps {
   readonly plan: AddressPolicy;
   /** The initial bind address. */
   readonly bound: Address;
-  readonly serf: Pick<Serf, "local" | "members">;
+  readonly serf: Pick<Serf, "health" | "local" | "members">;
   readonly history: Pick<EventHistory, "record">;
   readonly seeds: readonly string[];
   /** Advertises a new address to the cluster. */
@@ -61,11 +63,18 @@ export interface AddressMonitorDeps {
  * Tracks the agent's bind and advertise addresses when the host's address changes, for example
  * through DHCP or a container network change. An automatically chosen address follows the host. An
  * explicitly configured address is kept, and its loss is logged.
+ *
+ * Listing the interfaces takes milliseconds on a container host, so it is the last of three steps.
+ * Acks show that the address works. Without them, the monitor polls the source address of a route,
+ * and it lists the interfaces when that changes.
  */
 export class AddressMonitor {
   readonly #deps: Required<AddressMonitorDeps>;
   #bound: Address;
-  #pollCount = 0;
+  #pollsSinceFullCheck = 0;
+  /** The source address of the route when the interfaces were last listed. */
+  #checkedSource: Bytes | undefined;
+  #isPolling = false;
   /** Whether the host had the advertised address at the last poll. Always false behind NAT. */
   #hadAddress = false;
   #successor: Address | undefined;
@@ -106,26 +115,51 @@ export class AddressMonitor {
     this.#cancelPoll = undefined;
   }
 
+  /**
+   * Postpones the next poll, because a peer has sent an ack to the advertised address. Serf 0.8 sends
+   * it to the packet's source instead, but its suspicions then degrade the local health.
+   */
+  onAck(): void {
+    if (this.#cancelPoll === undefined || this.#isPolling || this.#successor !== undefined) return;
+    const { routes, serf } = this.#deps;
+    if (serf.health(routes.now()).awareness === 0) this.#schedulePoll();
+  }
+
   #schedulePoll(): void {
+    this.#cancelPoll?.();
     this.#cancelPoll = this.#deps.schedule(pollInterval, () => void this.#poll());
   }
 
   async #poll(): Promise<void> {
-    const { log, plan } = this.#deps;
-    this.#pollCount += 1;
+    this.#isPolling = true;
     try {
-      if (plan.boundInterface !== undefined) await this.#followInterface(plan.boundInterface);
-      else if (plan.autoSelectsAddress) await this.#followHost();
-      else await this.#reportLostAddress();
+      await this.#checkAddress();
     } catch (error) {
       // The failure is expected while the host has lost its old address and not yet received a new
       // one, so log it only at debug level.
-      log.debug(
+      this.#deps.log.debug(
         { reason: asOperatorErrorOrRethrow(error).message },
         "waiting for a new IP address to be assigned to this host",
       );
     }
+    this.#isPolling = false;
     if (this.#cancelPoll !== undefined) this.#schedulePoll();
+  }
+
+  async #checkAddress(): Promise<void> {
+    const { plan, routes, seeds } = this.#deps;
+    const [peer] = this.#peers();
+    const source = await routes.getSourceAddress(peer?.address ?? this.advertised);
+    const situation = peer === undefined && seeds.length === 0 ? "alone" : "connected";
+    this.#pollsSinceFullCheck += 1;
+    const isDue = this.#pollsSinceFullCheck >= pollsBetweenFullChecks[situation];
+    if (isDue) this.#pollsSinceFullCheck = 0;
+    else if (source && this.#checkedSource && isSameIp(source, this.#checkedSource)) return;
+    this.#checkedSource = undefined;
+    if (plan.boundInterface !== undefined) await this.#followInterface(plan.boundInterface);
+    else if (plan.autoSelectsAddress) await this.#followHost(isDue);
+    else await this.#reportLostAddress();
+    this.#checkedSource = source;
   }
 
   async #followInterface(name: string): Promise<void> {
@@ -138,11 +172,10 @@ export class AddressMonitor {
     if (plan.autoSelectsAddress) this.#advertise(bound.ip);
   }
 
-  async #followHost(): Promise<void> {
+  async #followHost(mayReselect: boolean): Promise<void> {
     const { ip } = this.advertised;
-    const hasNoAlivePeers = (): boolean => this.#peers().every(({ status }) => status !== "alive");
-    const isDue = this.#pollCount % pollsBetweenReselects === 0 && hasNoAlivePeers();
-    if (this.#hostHasIp(ip) && !isDue) return;
+    const shouldReselect = mayReselect && this.#peers().every(({ status }) => status !== "alive");
+    if (!shouldReselect && this.#hostHasIp(ip)) return;
     const chosen = await this.#chooseAddress();
     // Automatically chosen addresses use the 16-byte form. See `resolveAdvertisedAddress`.
     if (chosen !== undefined && !isSameIp(chosen, ip)) this.#advertise(toIpv4MappedIp(chosen));

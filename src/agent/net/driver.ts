@@ -1,7 +1,7 @@
 import { performance } from "node:perf_hooks";
 import { type Address, isSameAddress } from "../../base/cluster/address.js";
 import { OperatorError } from "../../base/errors.js";
-import { type Bytes, type Instant, maxTimerDelay } from "../../base/units.js";
+import { type Bytes, type Instant, type Millis, maxTimerDelay } from "../../base/units.js";
 import type { SerfEvent, SerfOutput } from "../../serf/events.js";
 import type { Serf } from "../../serf/serf.js";
 import type { SnapshotRecord } from "../../serf/snapshot/snapshot.js";
@@ -17,6 +17,8 @@ export interface SerfDriverDeps extends GossipSockets {
   readonly onEvent: (event: SerfEvent) => void;
   /** Called for each snapshot record, if a snapshot is configured. */
   readonly onRecord?: (record: SnapshotRecord) => void;
+  /** Called when the timer fires, with the time by which it is late. */
+  readonly onTimer?: (at: Instant, delay: Millis) => void;
   /** Called when this node has lost a name conflict and must shut down. */
   readonly onStop: (reason: string) => void;
 }
@@ -74,6 +76,10 @@ export class SerfDriver {
     await closeGossipSockets(old);
   }
 
+  get isStopped(): boolean {
+    return this.#stopped !== undefined;
+  }
+
   /** The number of datagrams that could not be sent. */
   get sendErrors(): number {
     return this.#sockets.udp.sendErrors;
@@ -101,10 +107,11 @@ export class SerfDriver {
    * error propagates.
    */
   dispatch<Result>(input: (now: Instant) => Result): Result {
+    const now = monotonicNow();
     try {
-      return input(monotonicNow());
+      return input(now);
     } finally {
-      this.#flushOutputs();
+      this.#flushOutputs(now);
     }
   }
 
@@ -127,7 +134,7 @@ export class SerfDriver {
     await this.#stopped;
   }
 
-  #flushOutputs(): void {
+  #flushOutputs(inputAt: Instant): void {
     // Guard against reentrancy. If an event triggers another input, the outer loop executes its
     // outputs after the current ones.
     if (this.#isFlushing || this.#stopped !== undefined) return;
@@ -139,7 +146,7 @@ export class SerfDriver {
     } finally {
       this.#isFlushing = false;
     }
-    this.#armTimer();
+    this.#armTimer(inputAt);
   }
 
   #execute(output: SerfOutput): void {
@@ -187,13 +194,18 @@ export class SerfDriver {
    * Arms the timer for the next deadline. An early wakeup is harmless, so the timer is only reset
    * for an earlier deadline.
    */
-  #armTimer(): void {
+  #armTimer(inputAt: Instant): void {
     const deadline = this.#serf.deadline();
     if (deadline === undefined || deadline >= this.#armedFor) return;
     clearTimeout(this.#timer);
     this.#armedFor = deadline;
     const delay = Math.min(Math.max(Math.ceil(deadline - monotonicNow()), 0), maxTimerDelay);
-    this.#timer = setTimeout(() => this.#onTimer(maxReadTurns), delay);
+    this.#timer = setTimeout(() => {
+      const now = monotonicNow();
+      // A deadline can lie before the input that set it.
+      this.#deps.onTimer?.(now, Math.max(0, now - Math.max(deadline, inputAt)));
+      this.#onTimer(maxReadTurns);
+    }, delay);
   }
 
   /**

@@ -1,8 +1,10 @@
 import { resolve } from "node:path";
 import { formatAddress } from "../../base/cluster/address.js";
+import { stateTagName } from "../../base/cluster/member.js";
 import type { ClusterEventDispatcher } from "../../handlers/dispatch/event-hub.js";
 import { type AgentDiagnosticInfo, reportedEnvVars } from "../../observe/agent-setup.js";
 import { type EventHistory, formatIsoTime } from "../../observe/event-history.js";
+import type { AgentHealthInput } from "../../observe/health.js";
 import type { LocalAgentInfo } from "../../observe/member-info.js";
 import type { Serf } from "../../serf/serf.js";
 import type { AgentComponent } from "../component.js";
@@ -13,7 +15,7 @@ import type { ReloadableSettings } from "../config/reloadable-settings.js";
 import { isRpcExposedWithoutAuth } from "../config/rpc-exposure.js";
 import type { InitialTagsAndKeyring } from "../disk/agent-files.js";
 import type { InitialJoinTracker } from "../member/initial-join-tracker.js";
-import { EventLoopMonitor } from "../metrics/event-loop-monitor.js";
+import type { EventLoopMonitor } from "../metrics/event-loop-monitor.js";
 import { isOwnAddress } from "../net/address-diagnosis.js";
 import type { AddressMonitor } from "../net/address-monitor.js";
 import type { ListenAddresses } from "../net/addresses.js";
@@ -27,6 +29,7 @@ const maxAddressConflicts = 8;
 
 export interface AgentStatusReporterDeps {
   readonly serf: Serf;
+  readonly loop: Pick<EventLoopMonitor, "delays">;
   readonly history: Pick<EventHistory, "getLastRttSample" | "record" | "since">;
   /** Whether network coordinates are enabled. */
   readonly coordinates: boolean;
@@ -47,18 +50,16 @@ export interface AgentStatusReporterDeps {
  */
 export class AgentStatusReporter implements AgentComponent {
   readonly memberInfo: ReturnType<typeof createMemberInfoProvider>;
-  readonly loop: EventLoopMonitor;
   readonly #context: AgentStatusReporterDeps;
   readonly #startedAt = Date.now();
+  /** Determined once per membership change, because that lists all of the host's interfaces. */
+  #addressConflicts: readonly string[] | undefined;
 
   constructor(context: AgentStatusReporterDeps) {
     this.memberInfo = createMemberInfoProvider({
       ...context,
       now: monotonicNow,
       wallClock: Date.now,
-    });
-    this.loop = new EventLoopMonitor((stall) => {
-      context.history.record({ kind: "stalled", node: context.serf.local.name, ...stall });
     });
     this.#context = context;
   }
@@ -67,7 +68,23 @@ export class AgentStatusReporter implements AgentComponent {
     const { history, serf } = this.#context;
     const { address, name: node } = serf.local;
     history.record({ kind: "started", node, address: formatAddress(address) });
-    this.loop.start();
+  }
+
+  onMembersChanged(): void {
+    this.#addressConflicts = undefined;
+  }
+
+  /** Returns the inputs of a health check. Unlike {@link info}, this is cheap enough to poll. */
+  health(): AgentHealthInput {
+    const { joinState, serf } = this.#context;
+    this.#addressConflicts ??= this.#findAddressConflicts();
+    const self = {
+      joined: joinState.hasJoined,
+      isolated: serf.health(monotonicNow()).isolated,
+      addressConflicts: this.#addressConflicts,
+      members: this.memberInfo.counts(),
+    };
+    return { name: serf.local.name, state: serf.local.tags.get(stateTagName) ?? "", self };
   }
 
   info(): LocalAgentInfo {
@@ -86,7 +103,7 @@ export class AgentStatusReporter implements AgentComponent {
       health,
       isolated,
       addressConflicts: this.#findAddressConflicts(),
-      loopDelayMillis: this.loop.delays(),
+      loopDelayMillis: this.#context.loop.delays(),
       rssBytes: process.memoryUsage.rss(),
       members: this.memberInfo.counts(),
       balancers: lbComponent.names,
@@ -132,10 +149,6 @@ export class AgentStatusReporter implements AgentComponent {
       folder: process.cwd(),
       environment: Object.fromEntries(environment),
     };
-  }
-
-  stop(): void {
-    this.loop.stop();
   }
 
   #findAddressConflicts(): string[] {

@@ -11,31 +11,23 @@ interface Tick {
 }
 
 /** Creates a monitor with fake clocks and a timer that the test fires. */
-function createMonitor() {
+function createMonitor(interval = 200) {
   let at = 0;
   let wall = 1e12;
   let cpuTime = 0;
-  let due: { readonly delay: number; readonly run: () => void } | undefined;
   const stalls: { how: string; took: number }[] = [];
-  const monitor = new EventLoopMonitor((stall) => stalls.push(stall), {
-    read: () => ({ at, wall, cpuTime }),
-    schedule: (delay, run) => {
-      due = { delay, run };
-      return () => {
-        due = undefined;
-      };
-    },
-  });
-  monitor.start();
+  const monitor = new EventLoopMonitor(
+    500,
+    (stall) => stalls.push(stall),
+    () => ({ at, wall, cpuTime }),
+  );
   const tick = ({ late, work = 0, jump = 0 }: Tick): void => {
-    if (due === undefined) throw new Error("nobody waits");
-    const elapsed = due.delay + late;
-    at += elapsed;
-    wall += elapsed + jump;
+    at += interval + late;
+    wall += interval + late + jump;
     cpuTime += work;
-    due.run();
+    monitor.recordTimer(at, late);
   };
-  return { monitor, stalls, tick, isWaiting: () => due !== undefined };
+  return { monitor, stalls, tick };
 }
 
 test.for<{ what: string; span: Tick; told: object[] }>([
@@ -82,15 +74,16 @@ test("computes delay percentiles over the last minute", () => {
   const { tick, monitor } = createMonitor();
   expect(monitor.delays()).toEqual({ p50: 0, p99: 0, max: 0 });
   tick({ late: 250 });
-  for (let count = 1; count < 300; count += 1) tick({ late: count < 4 ? 90 : 1.04 });
+  for (let count = 1; count < 290; count += 1) tick({ late: count < 4 ? 90 : 1.04 });
   expect(monitor.delays()).toEqual({ p50: 1, p99: 90, max: 250 });
   for (let count = 0; count < 300; count += 1) tick({ late: 2 });
   expect(monitor.delays()).toEqual({ p50: 2, p99: 2, max: 2 });
 });
 
-test("stopping the event loop monitor cancels its timer", () => {
-  const { isWaiting, tick, monitor } = createMonitor();
-  tick({ late: 0 });
-  monitor.stop();
-  expect(isWaiting()).toBe(false);
+test("skips timers that follow each other closely, unless they show a stall", () => {
+  const { tick, monitor, stalls } = createMonitor(3);
+  tick({ late: 20 });
+  expect(monitor.delays().max).toBe(0);
+  tick({ late: 300 });
+  expect(stalls).toEqual([{ how: "paused", took: 300 }]);
 });

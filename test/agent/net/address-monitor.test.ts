@@ -25,6 +25,9 @@ class Harness {
   readonly lost: string[] = [];
   readonly monitor: AddressMonitor;
   host: Host;
+  awareness = 0;
+  listings = 0;
+  timersStarted = 0;
   #self: Member;
   #run: () => void = () => {};
 
@@ -44,6 +47,7 @@ class Harness {
         get local() {
           return self();
         },
+        health: () => ({ isolated: false, awareness: this.awareness }),
         members: () => [
           this.#self,
           ...Object.entries(this.host.peers ?? {}).map(([at, status]) => member(at, at, status)),
@@ -62,13 +66,17 @@ class Harness {
       routes: {
         now: () => 0,
         wait: async () => {},
-        hostAddresses: () => this.host.addresses.map(parseTestIp),
+        hostAddresses: () => {
+          this.listings += 1;
+          return this.host.addresses.map(parseTestIp);
+        },
         resolveSeeds: async (seeds) => seeds.map(address),
         getSourceAddress: async () =>
           [this.host.source ?? this.host.addresses[0] ?? []].flat().map(parseTestIp)[0],
         canConnect: async () => false,
       },
       schedule: (_delay, run) => {
+        this.timersStarted += 1;
         this.#run = run;
         return () => {
           this.#run = () => {};
@@ -182,4 +190,39 @@ test("keeps polling when the host's addresses cannot be read", async () => {
   harness.host = { addresses: ["10.0.0.9"] };
   await harness.poll();
   expect(harness.advertised).toEqual(["10.0.0.9:7946"]);
+});
+
+test("postpones the poll on each ack, unless the local health is degraded or it has stopped", () => {
+  const harness = new Harness({ addresses: ["10.0.0.1"] });
+  harness.monitor.onAck();
+  expect(harness.timersStarted).toBe(2);
+  harness.awareness = 1;
+  harness.monitor.onAck();
+  harness.awareness = 0;
+  harness.monitor.stop();
+  harness.monitor.onAck();
+  expect(harness.timersStarted).toBe(2);
+});
+
+test("lists the interfaces only when the route's source address changes", async () => {
+  const harness = new Harness({ addresses: ["10.0.0.1"] });
+  await harness.poll();
+  harness.listings = 0;
+  await harness.poll(50);
+  expect(harness.listings).toBe(0);
+  harness.host = { addresses: ["10.0.0.9"] };
+  await harness.poll();
+  expect(harness.advertised).toEqual(["10.0.0.9:7946"]);
+});
+
+test("notices the loss of a secondary address, which no route uses as its source", async () => {
+  const host = {
+    peers: { "10.0.0.5:7946": "alive" },
+    plan: { autoSelectsAddress: false },
+  } as const;
+  const harness = new Harness({ ...host, addresses: ["10.0.0.2", "10.0.0.1"] });
+  await harness.poll();
+  harness.host = { ...host, addresses: ["10.0.0.2"] };
+  await harness.poll(10);
+  expect(harness.lost).toEqual(["10.0.0.1:7946 10.0.0.2:7946"]);
 });

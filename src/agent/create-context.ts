@@ -1,0 +1,288 @@
+import { EventEmitter } from "node:events";
+import type { Address } from "../base/cluster/address.js";
+import { isPublicIp } from "../base/cluster/ip-ranges.js";
+import { stateTagName } from "../base/cluster/member.js";
+import { encodeBase64 } from "../base/text/base64.js";
+import { ClusterEventDispatcher } from "../handlers/dispatch/event-hub.js";
+import { HandlerJournal } from "../handlers/journal/handler-journal.js";
+import { getInheritedEnvironment } from "../handlers/script/handler-input.js";
+import type { RpcApi } from "../rpc/api.js";
+import type { SerfEvent } from "../serf/events.js";
+import { Serf } from "../serf/serf.js";
+import type { JoinResult } from "../swim/join.js";
+import { scheduleTimeout } from "../system/timers.js";
+import { DnsComponent } from "./components/dns-component.js";
+import { IdleGcScheduler, v8GcHooks } from "./components/idle-gc.js";
+import { LbComponent } from "./components/lb-component.js";
+import { ReloadableSettings } from "./config/reloadable-settings.js";
+import type { AgentContext, AgentEmbeddingOptions, AgentResources } from "./context.js";
+import { saveKeyring } from "./disk/keyring-file.js";
+import { InitialJoinTracker } from "./member/initial-join-tracker.js";
+import { LocalTagStore, mergeTagLayers } from "./member/local-tags.js";
+import { MaintenanceMarker } from "./member/maintenance-marker.js";
+import { EventLoopMonitor } from "./metrics/event-loop-monitor.js";
+import { AddressMonitor } from "./net/address-monitor.js";
+import { type ListenAddresses, resolveAdvertisedAddress } from "./net/addresses.js";
+import { monotonicNow, SerfDriver } from "./net/driver.js";
+import { createJoinFunction } from "./net/join-targets.js";
+import { MdnsComponent } from "./net/mdns-component.js";
+import { generateNonce } from "./net/nonce.js";
+import { openGossipSockets } from "./net/sockets.js";
+import { buildSerfConfig } from "./preflight/startup-config.js";
+import { createBuiltinQueryHandler } from "./queries/builtin-queries.js";
+import { createIntrospectionServices } from "./queries/introspection.js";
+
+/** The outputs of the protocol for components that are created after it, because they also drive it. */
+type ProtocolOutputs = EventEmitter<{ ack: []; event: [SerfEvent] }>;
+
+/** The local node, on which every other component depends. */
+interface LocalNode
+  extends Pick<AgentContext, "driver" | "history" | "log" | "loop" | "serf" | "tags"> {
+  /** The gossip address at start-up, with the port that the system assigned. */
+  readonly bound: Address;
+  readonly maintenance: MaintenanceMarker;
+  readonly outputs: ProtocolOutputs;
+}
+
+/**
+ * Creates the agent's services in dependency order, without starting them. `onMembersChanged` is
+ * called when the member list changes and when the initial join completes. Throws `OperatorError`.
+ */
+export function createAgentContext(
+  host: AgentEmbeddingOptions,
+  resources: AgentResources,
+  onMembersChanged: () => void,
+): AgentContext {
+  const { logs, ownsProcess, plan } = host;
+  const { handlers, settings } = plan.config;
+  const { metrics, snapshot } = resources;
+  const introspection = createIntrospectionServices();
+  const node = createLocalNode(host, resources, introspection.history, onMembersChanged);
+  const { bound, driver, history, log, loop, maintenance, outputs, serf, tags } = node;
+
+  // Joining the cluster.
+  const joinState = new InitialJoinTracker(
+    serf,
+    settings,
+    snapshot?.state.alive.keys() ?? [],
+    monotonicNow,
+  );
+  const recordContact = (): void => {
+    if (joinState.recordContact()) onMembersChanged();
+  };
+  const contact = (targets: readonly Address[], replay: boolean): Promise<JoinResult> =>
+    new Promise((resolve) => {
+      driver.dispatch((at) => serf.join(at, targets, replay, resolve));
+    });
+  const join = createJoinFunction({ log, bindPort: bound.port, contact });
+  const members = () => (joinState.hasJoined ? serf.members() : undefined);
+
+  // Consumers of the member list and of events.
+  const listeners: ListenAddresses = { rpc: "", http: [] };
+  const environment = () => getInheritedEnvironment(process.env, listeners.rpc);
+  const respond: RpcApi["respond"] = (id, payload) =>
+    driver.dispatch((at) => serf.respond(at, id, payload));
+  const hub = new ClusterEventDispatcher({
+    log,
+    now: monotonicNow,
+    self: () => serf.local,
+    // State handlers learn of a failure no sooner than event handlers do.
+    members: () =>
+      members()?.map((each) =>
+        serf.isFailureWithheld(each.name) ? { ...each, status: "alive" } : each,
+      ),
+    record: (event) => history.record(event),
+    journal: openJournal(host, node),
+    respond,
+    handlerTimeout: settings.handlerTimeout,
+    hasPool: settings.handlerPool !== "",
+    ownsProcess,
+    meter: metrics,
+    environment,
+  });
+  hub.setHandlers(handlers);
+  const view = {
+    now: monotonicNow,
+    schedule: scheduleTimeout,
+    serf,
+    isJoined: () => joinState.hasJoined,
+  };
+  const dns = new DnsComponent({ ...view, log: logs.forComponent("agent.dns"), plan: plan.dns });
+  const lbComponent = new LbComponent({
+    ...view,
+    log: logs.forComponent("agent.lb"),
+    tags,
+    watcher: {
+      watch: (names, onChange) => driver.dispatch((at) => serf.watchMembers(at, names, onChange)),
+      isSuspected: (name) => serf.isLocallySuspected(name),
+    },
+    poolHandlers: hub.pool,
+    onReconciled: (round) => history.record(round),
+  });
+  const handleBuiltinQuery = createBuiltinQueryHandler({
+    log,
+    self: settings.nodeName,
+    tags,
+    respond,
+    isMaintenanceStored: () => maintenance.isStored,
+    lbComponent,
+    peerQueries: introspection.peerQueries,
+  });
+  outputs.on("event", (event) => {
+    if (event.kind !== "query" || !handleBuiltinQuery(event)) hub.dispatch(event);
+  });
+
+  // Components that follow changes to the configuration, the host and the process.
+  const liveSettings = new ReloadableSettings(settings, { hub, log, logs, tags });
+  const mdns = new MdnsComponent({ live: liveSettings, logs, serf });
+  const addressMonitor = new AddressMonitor({
+    log,
+    plan,
+    bound,
+    serf,
+    history,
+    seeds: [...settings.startJoin, ...settings.retryJoin],
+    move: (to) => {
+      driver.dispatch((at) => serf.move(at, to));
+      mdns.onAddressChanged();
+    },
+    listen: async (to) =>
+      await driver.replaceSockets(
+        await openGossipSockets(to, plan.connections, logs.forComponent("memberlist")),
+      ),
+  });
+  const idleGc = ownsProcess
+    ? new IdleGcScheduler({ ...v8GcHooks, now: monotonicNow, schedule: scheduleTimeout })
+    : undefined;
+  outputs.on("ack", () => {
+    addressMonitor.onAck();
+    idleGc?.onAck();
+  });
+
+  return {
+    ...host,
+    ...resources,
+    ...introspection,
+    log,
+    serf,
+    driver,
+    loop,
+    tags,
+    coordinates: !settings.disableCoordinates,
+    joinState,
+    recordContact,
+    join,
+    members,
+    listeners,
+    environment,
+    hub,
+    dns,
+    lbComponent,
+    liveSettings,
+    mdns,
+    addressMonitor,
+    idleGc,
+  };
+}
+
+/** Creates the Serf state machine with its tags, and connects it to the sockets and the snapshot. */
+function createLocalNode(
+  { app, exit, files, logs, plan }: AgentEmbeddingOptions,
+  { metrics, snapshot, sockets }: AgentResources,
+  history: AgentContext["history"],
+  onMembersChanged: () => void,
+): LocalNode {
+  const { settings } = plan.config;
+  const log = logs.forComponent("agent");
+  const swimLog = logs.forComponent("memberlist");
+  const bound = { ip: plan.bind.ip, port: sockets.tcp.bound.port };
+  const advertised = resolveAdvertisedAddress(plan.advertise, bound);
+  if (isPublicIp(advertised.ip) && files.keyring?.isEnforced !== true) {
+    swimLog.warn({}, "Binding to public address without encryption!");
+  }
+
+  // A member with a supervised application advertises `starting` until the application is ready.
+  const defaultTags = new Map<string, string>(
+    app === undefined ? [] : [[stateTagName, "starting"]],
+  );
+  const maintenance = new MaintenanceMarker(settings, plan.lb?.stateDir || undefined, log);
+  const initialTags = maintenance.restore(files.tags);
+  const advertisedTags = mergeTagLayers({
+    defaults: defaultTags,
+    persistent: initialTags,
+    transient: new Map(),
+  });
+  const localConfig = {
+    advertise: advertised,
+    bindPort: bound.port,
+    keyring: files.keyring,
+    tags: advertisedTags,
+  };
+
+  const outputs: ProtocolOutputs = new EventEmitter();
+  const config = buildSerfConfig(plan, { ...localConfig, snapshot: snapshot?.state });
+  const serf = new Serf(config, {
+    random: { next: Math.random },
+    logs: { serf: logs.forComponent("serf"), swim: swimLog },
+    nonce: generateNonce,
+    meter: metrics,
+    observe: (observation) => {
+      history.observe(observation);
+      if (observation.kind === "acked") outputs.emit("ack");
+    },
+    onMembersChanged,
+    saveKeyring: (keys) => {
+      if (settings.keyringFile !== "") saveKeyring(settings.keyringFile, keys);
+    },
+  });
+  const loop = new EventLoopMonitor(config.timing.probeTimeout, (stall) => {
+    history.record({ kind: "stalled", node: serf.local.name, ...stall });
+  });
+  const driver = new SerfDriver(serf, {
+    ...sockets,
+    onTimer: (at, delay) => loop.recordTimer(at, delay),
+    onEvent: (event) => outputs.emit("event", event),
+    onRecord: (record) => {
+      const startedAt = performance.now();
+      snapshot?.file?.append(record);
+      metrics.sample("serf.snapshot.appendLine", performance.now() - startedAt);
+    },
+    onStop: (reason) => {
+      log.error({}, `Agent is stopping: ${reason}`);
+      exit("failed", reason);
+    },
+  });
+  const { tags: configured, tagsFile: file } = settings;
+  const tags = new LocalTagStore({
+    serf,
+    driver,
+    file,
+    configured,
+    defaults: defaultTags,
+    initial: initialTags,
+    onUpdate: (persistent, configuredNow) => maintenance.update(persistent, configuredNow),
+  });
+  return { bound, driver, history, log, loop, maintenance, outputs, serf, tags };
+}
+
+/** Opens the handler journal according to the settings. Throws `OperatorError`. */
+function openJournal(
+  { files, plan }: AgentEmbeddingOptions,
+  { history, log }: Pick<AgentContext, "history" | "log">,
+): HandlerJournal {
+  const { encryptKey, handlerJournal, httpToken, rpcAuth } = plan.config.settings;
+  return new HandlerJournal({
+    log,
+    now: monotonicNow,
+    wallClock: () => Date.now(),
+    path: handlerJournal === "" ? undefined : handlerJournal,
+    // Evaluated on each use, because keys can be installed and removed at runtime.
+    secrets: () => [
+      encryptKey,
+      rpcAuth,
+      httpToken,
+      ...(files.keyring?.keys().map(encodeBase64) ?? []),
+    ],
+    onRunFinished: (event) => history.record(event),
+  });
+}
