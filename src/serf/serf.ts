@@ -169,6 +169,11 @@ export class Serf {
     seeds.start(now);
   }
 
+  /** Calls `callback` once every seed and the snapshot have been tried. See {@link FirstAttempts}. */
+  afterFirstAttempts(callback: () => void): void {
+    this.#ctx.firstAttempts.whenSettled(callback);
+  }
+
   /**
    * Changes the advertised address and notifies all members, including Serf agents (see
    * `NameReclaimer`).

@@ -4,9 +4,11 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { gossipdBin } from "#harness/agent-process.js";
+import { gossipdBin, rpcPort } from "#harness/agent-process.js";
 import { freshIp } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
+import { RpcClient } from "../../src/rpc/client.js";
+import { hasExited } from "../handlers/handler-scripts.js";
 import { agentTest, getOutputLines, waitForOutput } from "./agent-process.js";
 
 const test = agentTest.concurrent;
@@ -110,14 +112,33 @@ test.for([
   },
 );
 
-test("terminates running handlers on shutdown", async ({ directory, start }) => {
+test("exits without terminating a running handler", async ({ directory, start }) => {
   const pid = join(directory, "pid");
   const script = `echo $$ > ${pid}.new; mv ${pid}.new ${pid}; exec sleep 60`;
   const agent = await start([`-event-handler=member-join=${script}`]);
   const child = await eventually("the handler runs", () => readPid(pid));
   agent.signal("SIGTERM");
   expect(await agent.exited).toBe(0);
-  expect(() => process.kill(child, 0)).toThrow("ESRCH");
+  expect(hasExited(child)).toBe(false);
+  process.kill(child);
+});
+
+test("rejects an event once gossip has stopped, while it waits for a handler", async ({
+  directory,
+  start,
+}) => {
+  const pid = join(directory, "pid");
+  const script = `echo $$ > ${pid}.new; mv ${pid}.new ${pid}; exec sleep 60`;
+  const env = { GOSSIPD_LEAVE_ON_TERMINATE: "false" };
+  const agent = await start([`-event-handler=member-join=${script}`], { env });
+  const child = await eventually("the handler runs", () => readPid(pid));
+  const client = await RpcClient.connect({ host: agent.ip, port: rpcPort, authKey: "" });
+  agent.signal("SIGTERM");
+  await waitForOutput(agent, "Shutdown without a Leave");
+  // On a busy machine, the agent may close the connection first.
+  await expect(client.userEvent("deploy", Buffer.alloc(0), false)).rejects.toThrow();
+  client.close();
+  process.kill(child);
 });
 
 function readPid(path: string): number | undefined {

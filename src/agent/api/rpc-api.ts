@@ -24,7 +24,7 @@ interface ApiContext {
   readonly log: StructuredLogger;
   readonly logs: Pick<LogRouter, "monitor" | "forComponent">;
   readonly serf: Serf;
-  readonly driver: Pick<SerfDriver, "runCommand" | "dispatch">;
+  readonly driver: Pick<SerfDriver, "runCommand" | "dispatch" | "isStopped">;
   /** Whether network coordinates are enabled. */
   readonly coordinates: boolean;
   readonly join: (addresses: readonly string[], replay: boolean) => Promise<JoinOutcome>;
@@ -52,7 +52,8 @@ export function createRpcApi(context: ApiContext, leave: RpcApi["leave"]): RpcAp
       const { contacted, failures } = await join(existing, replay);
       if (contacted === 0 && failures.length > 0)
         throw new OperatorError(formatErrorList(failures), { code: "GOSSIPD_ERR_JOIN_FAILED" });
-      if (contacted > 0) context.recordContact();
+      // The contact may have been this agent itself.
+      if (contacted > 0) serf.afterFirstAttempts(context.recordContact);
       return contacted;
     },
 
@@ -67,6 +68,8 @@ export function createRpcApi(context: ApiContext, leave: RpcApi["leave"]): RpcAp
     },
 
     userEvent(name, payload, coalesce) {
+      if (driver.isStopped)
+        throw new OperatorError("the agent is shutting down and cannot send events");
       log.debug({ coalesce }, `Requesting user event send: ${name}`);
       driver.dispatch((at) => serf.userEvent(at, name, payload, coalesce));
     },
