@@ -145,12 +145,11 @@ test("calls the lifecycle hooks in order on start, reload, leave and stop", asyn
     hub.stop
     journal.close
     http.close
-    rpc.close
-    standing.stop
     driver.stop
     snapshot.close
     poll.stop
-    metrics.close"
+    metrics.close
+    rpc.close"
   `);
 });
 
@@ -178,12 +177,11 @@ test("skips the leave broadcast when a second signal arrives during shutdown", a
     hub.stop
     journal.close
     http.close
-    rpc.close
-    standing.stop
     driver.stop
     snapshot.close
     poll.stop
-    metrics.close"
+    metrics.close
+    rpc.close"
   `);
 });
 
@@ -201,11 +199,10 @@ test("stops without leaving when leave_on_terminate is false", async () => {
     hub.stop
     journal.close
     http.close
-    rpc.close
-    standing.stop
     driver.stop
     snapshot.close
     poll.stop
-    metrics.close"
+    metrics.close
+    rpc.close"
   `);
 });
