@@ -27,5 +27,5 @@ test("the page shows each handler's last result, its backlog and the output of a
   await expect
     .poll(() => readCells("echo"))
     .toEqual([expect.stringMatching(/^ok member-join/), "0"]);
-  expect(await getPageViolations(page)).toEqual([]);
+  expect(getPageViolations(page)).toEqual({ errors: [], externalRequests: [] });
 });
