@@ -32,7 +32,12 @@ import type {
 import { ExclusivePoolPolicy } from "./exclusive-pool.js";
 import { restoreEndpoints } from "./file-servers.js";
 import { FlapDamping } from "./flap-damping.js";
-import { type PoolContext, type PoolPolicy, recordActiveSafeguard } from "./pool-context.js";
+import {
+  type PoolContext,
+  type PoolPolicy,
+  recordActiveSafeguard,
+  requestHealthCheck,
+} from "./pool-context.js";
 import { PoolEntryTable } from "./pool-entries.js";
 import { resolveServices } from "./service-claims.js";
 import { ServiceTable } from "./service-table.js";
@@ -259,6 +264,10 @@ export class BalancerPolicy {
     const now = this.#start;
     const trial: PoolContext = { ...ctx, now, holds: [], deadlines: [], flapped: new Set() };
     this.#createPool(ctx.pool, now, pool.serialize(now)).decide(trial);
+    // Members without a port need no check, so they would be the only servers of the first decision
+    // unless the results for the others are at hand.
+    if (ctx.pool.isHandlerPool)
+      for (const candidate of ctx.candidates.byKey.values()) requestHealthCheck(ctx, candidate);
     ctx.holds.push(...trial.holds.map((trialHold) => ({ ...trialHold, until: undefined })));
     const reason = "waiting for the agent to join the cluster and for membership to stabilise";
     if (!ctx.holds.some(({ kind }) => kind === "warm-up"))

@@ -1,5 +1,4 @@
 import { basename } from "node:path";
-import { OperatorError } from "../../../base/errors.js";
 import type { Instant, Millis } from "../../../base/units.js";
 import { hasListeningSocket } from "../../../system/listening-sockets.js";
 import { listProcesses, type ProcessEntry, readProcessArgs } from "../../../system/processes.js";
@@ -11,6 +10,7 @@ import type {
   HandlerProxyConfig,
 } from "../../config/config.js";
 import { getPoolAddressKey, type LiveServer } from "../../model/state.js";
+import { IncompleteCloseError } from "../proxy-driver.js";
 import { closeWorkerConnections } from "../shared/old-worker.js";
 import { selectCountedServers } from "../shared/removed-servers.js";
 import { type ClientRules, openSocketWorkers } from "../shared/socket-workers.js";
@@ -115,8 +115,9 @@ export class CommandDrainMonitor {
   async closeConnections(server: LiveServer, mayStayOpen: boolean): Promise<number> {
     const { closed, failure } = await this.#resetConnections(server);
     if (failure !== undefined && !mayStayOpen)
-      throw new OperatorError(
+      throw new IncompleteCloseError(
         `connections to ${server.name} are still open: ${failure}; ${remedies[this.#command.kind]}, or shorten the proxy's timeouts`,
+        closed,
       );
     // Until the proxy has had time to reload, it may open new connections.
     const settledAt = this.#now() - Math.min(this.#command.linger, reloadDelay);
