@@ -56,7 +56,8 @@ test.for([
     await installApplication(machine, `${setting}\nEnvironment=GOSSIPD_STOP_DELAY=1h`);
     await machine.follow("systemd", "One unit");
     await cluster.waitForMachine("alive", "ready");
-    await machine.run("systemctl restart --no-block app");
+    const verb = setting.startsWith("Restart") ? "restart" : "stop";
+    await machine.run(`systemctl ${verb} --no-block app`);
     await cluster.waitForMachine("alive", "draining");
     await machine.run("curl -fsS 127.0.0.1:8080");
   },
