@@ -127,3 +127,16 @@ test.for([false, true])(
     expect(harness.balancer.drainStatus("web3").state).toBe("out");
   },
 );
+
+test("counts a replaced file until an observation that started after the write", () => {
+  const tracker = createTracker();
+  const server = { ...serving.servers[0], node: "web1" };
+  const idle = { ...serving, servers: [] };
+  tracker.recordExternalWrite([server]);
+  const earlier = tracker.startObservation();
+  tracker.recordWrite(draining);
+  tracker.recordObservation(earlier, idle);
+  expect(tracker.snapshot()?.mayBeAdded(server, false)).toBe(true);
+  tracker.recordObservation(tracker.startObservation(), idle);
+  expect(tracker.snapshot()?.mayBeAdded(server, false)).toBe(false);
+});

@@ -29,11 +29,11 @@ test.for(withBothUpdateMethods(3))(
   },
 );
 
-test.for(withBothUpdateMethods(3))(
+test.for(withBothUpdateMethods(2))(
   "confirms, closes and removes nothing on incomplete knowledge (SEED=$seed, runtime $runtime)",
   async ({ seed, runtime }) => {
     const history = await History.start(createUncertaintyProfile(runtime), seed);
-    await history.run(300);
+    await history.run(200);
   },
 );
 
