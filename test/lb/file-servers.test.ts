@@ -100,3 +100,14 @@ test("does not enable a server of a stale file that the proxy does not serve", a
   await harness.host.advance(5_000);
   expect(harness.proxy.ready).toEqual(["web1"]);
 });
+
+test("does not report a server as out while another program's file enables it", async () => {
+  const harness = await createSyncedBalancer(["web1", "web2"]);
+  const stale = harness.file.text;
+  harness.setMember("web2", { tag: ["state", "draining"] });
+  await harness.host.until("out", () => harness.balancer.drainStatus("web2").state === "out");
+  harness.balancer.execute({ kind: "pause" });
+  harness.file.text = stale;
+  await harness.host.advance(5_000);
+  expect(harness.balancer.drainStatus("web2").state).toBe("draining");
+});
