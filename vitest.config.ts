@@ -5,31 +5,17 @@ import { BaseSequencer, type TestSpecification } from "vitest/node";
 
 const root = import.meta.dirname;
 
-/**
- * Tests that need nothing but Node.js, but too much time for `npm test`: seeded simulations, fault
- * sweeps and processes that wait out real timeouts. They run in the `long` project.
- */
-const longTests = [
-  "test/long/**/*.test.ts",
-  "test/agent/{agent-drain,agent-end,run-application,run-terminal,stuck-agent}.test.ts",
-  "test/agent/handler-blocked.test.ts",
-  "test/cli/simulate.test.ts",
-  "test/bundled-handlers/update-block.test.ts",
-  "test/lb/{config-store,histories,hostile-render,policy-load}.test.ts",
-  "test/lb/rejected-changes.test.ts",
-  "test/serf/{address-change-churn,address-change-lossy,partition}.test.ts",
-  "test/serf/{name-conflict-resolver,name-reclaimer}.test.ts",
-  "test/sim/{history,isolation,mutants,rejoin,scenario,swarm}.test.ts",
-  "test/observe/why.test.ts",
-  "test/swim/cluster.test.ts",
-  "test/{swim,wire}/fuzz.test.ts",
-];
+/** The directories whose tests need nothing but Node.js. CONTRIBUTING.md describes the layout. */
+const nodeOnly = "test/{unit,process,tooling,releases}";
+
+/** Seeded simulations, fault sweeps and real timeouts, which take too much time for `npm test`. */
+const longTests = [`${nodeOnly}/**/*.long.test.ts`];
 
 /** Coverage is collected from the sources, so a coverage run does not use the compiler's output. */
 const measuresCoverage = process.argv.includes("--coverage");
 
 /** These tests mock modules that `src` imports, which only works when they import the sources. */
-const mockingTests = /\/(interface-address|mdns-component|no-descriptors)\.test\.ts$/;
+const mockingTests = /\.mock(\.long)?\.test\.ts$/;
 
 /**
  * Resolves the tests' imports of `src` to the compiler's output, which saves a tenth of the run time.
@@ -95,14 +81,8 @@ export default defineConfig({
         test: {
           ...compiled,
           name: "fast",
-          include: ["test/**/*.test.ts"],
-          exclude: [
-            ...longTests,
-            "test/peers/**",
-            "test/traffic/**",
-            "test/docker/**",
-            "test/systemd/**",
-          ],
+          include: [`${nodeOnly}/**/*.test.ts`],
+          exclude: longTests,
         },
       },
       {
@@ -113,7 +93,7 @@ export default defineConfig({
         test: {
           ...timeouts,
           name: "peers",
-          include: ["test/peers/**/*.test.ts"],
+          include: ["test/{peers,browser,manual,packaging}/**/*.test.ts"],
           // Each file starts a cluster of real processes, which are mostly idle.
           maxWorkers: 4,
           env: { TEST_WAIT_TIMEOUT_MS: "90000" },

@@ -18,11 +18,6 @@ reports=$(mktemp -d)
 stage_results=()
 failed_stages=0
 
-mapfile -t gate_tests < <(grep '^[^#]' .ci/gate-tests)
-for file in "${gate_tests[@]}"; do
-  [ -f "$file" ] || { echo ".ci/gate-tests: $file does not exist" >&2; exit 2; }
-done
-
 # apt_install PACKAGE...: installs the Debian packages that are missing.
 apt_install() {
   local package missing=()

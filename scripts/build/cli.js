@@ -29,7 +29,7 @@ export async function bundleCli(outdir) {
     splitting: true,
     plugins: [...programOptions.plugins, lazyImports(/^(node:|re2js$)/)],
   });
-  // test/cli/bundle.test.ts checks this import graph for modules that a command loads too early.
+  // test/process/cli/bundle.test.ts checks this import graph for modules that a command loads too early.
   writeFileSync(`${modulesDir}/metafile.json`, JSON.stringify(result.metafile));
 
   const entry = resolve(modulesDir, "main.js");

@@ -21,7 +21,7 @@ Tests mutants of the given directories or files in src.
   --sample N        Number of mutants to test (default: all)
   --seed N          Seed that selects the sample (default 1)
   --tests FILTER    Run the test files whose path contains FILTER; can be repeated
-                    (default: test/NAME/ for each PATH in src/NAME)
+                    (default: test/unit/NAME/ for each PATH in src/NAME)
   --budget SECONDS  Maximum test time for one mutant; slower tests are left out (default 10)`;
 
 function createPlan(): Plan {
@@ -47,7 +47,7 @@ function createPlan(): Plan {
   printMessage(`Selected ${sample.size} of ${all.length} mutants with seed ${seed}`);
   return {
     mutants: all.filter((mutant) => sample.has(mutant)),
-    testFilters: values.tests ?? paths.map((path) => `test/${path.split("/")[1]}/`),
+    testFilters: values.tests ?? paths.map((path) => `test/unit/${path.split("/")[1]}/`),
     budget,
   };
 }

@@ -6,10 +6,10 @@ import { gossipdBin } from "#harness/agent-process.js";
 import { ManagedProcess } from "#harness/managed-process.js";
 import { eventually } from "#harness/waiting.js";
 import { Agent, waitForMemberStatuses } from "../support/agents.js";
+import { type DoctorResult, formatFindings, listFailures } from "../support/doctor-command.js";
 import { missingPrograms } from "../support/programs.js";
 import { type DropRule, type Host, Network } from "../traffic/support/network.js";
 import { WebProcess } from "../traffic/support/web-process.js";
-import { type DoctorResult, formatFindings, listFailures } from "./doctor-helpers.js";
 
 const missing = missingPrograms("ip");
 const shouldSkip = missing.length > 0 || process.getuid?.() !== 0;

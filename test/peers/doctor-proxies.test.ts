@@ -6,17 +6,17 @@ import { freshIp, freshNet } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
 import { createHaproxyInspector } from "../../src/doctor/balancer/haproxy.js";
 import { Agent, runCli, waitForMemberStatuses } from "../support/agents.js";
-import { missingPrograms } from "../support/programs.js";
-import { Haproxy } from "../traffic/support/haproxy.js";
-import { Nginx } from "../traffic/support/nginx.js";
-import { WebProcess } from "../traffic/support/web-process.js";
 import {
   type DoctorResult,
   formatFindings,
   listFailures,
   pathWithSbin,
   runDoctor,
-} from "./doctor-helpers.js";
+} from "../support/doctor-command.js";
+import { missingPrograms } from "../support/programs.js";
+import { Haproxy } from "../traffic/support/haproxy.js";
+import { Nginx } from "../traffic/support/nginx.js";
+import { WebProcess } from "../traffic/support/web-process.js";
 
 const missing = missingPrograms("haproxy", "nginx", "keepalived");
 

@@ -16,17 +16,17 @@ import { gossipdBin } from "#harness/agent-process.js";
 import { freshNet } from "#harness/loopback.js";
 import { ManagedProcess } from "#harness/managed-process.js";
 import { eventually } from "#harness/waiting.js";
-import { handlersDir } from "../bundled-handlers/sandbox.js";
 import { Agent, waitForMemberStatuses } from "../support/agents.js";
-import { missingPrograms } from "../support/programs.js";
-import { defaultsSection, globalSection, Haproxy } from "../traffic/support/haproxy.js";
 import {
   formatFindings,
   listFailures,
   pathWithSbin,
   runDoctor,
   runDoctorText,
-} from "./doctor-helpers.js";
+} from "../support/doctor-command.js";
+import { handlersDir } from "../support/handler-sandbox.js";
+import { missingPrograms } from "../support/programs.js";
+import { defaultsSection, globalSection, Haproxy } from "../traffic/support/haproxy.js";
 
 const missing = missingPrograms("haproxy", "serf", "socat");
 

@@ -6,16 +6,16 @@ import { describe, expect, test } from "vitest";
 import { freshIp } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
 import {
-  hostileMembers,
-  membersWithHostileTags,
-  unrelatedMembers,
-} from "../bundled-handlers/hostile.js";
-import {
   handlersDir,
   type ListedMember,
   Sandbox,
   type ScriptResult,
-} from "../bundled-handlers/sandbox.js";
+} from "../support/handler-sandbox.js";
+import {
+  hostileMembers,
+  membersWithHostileTags,
+  unrelatedMembers,
+} from "../support/hostile-members.js";
 import { findProgram, missingPrograms } from "../support/programs.js";
 import {
   expectLossless,

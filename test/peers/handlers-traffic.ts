@@ -4,7 +4,7 @@ import { expect, onTestFinished } from "vitest";
 import { freshIp } from "#harness/loopback.js";
 import { ManagedProcess } from "#harness/managed-process.js";
 import { defaultWaitTimeout, eventually } from "#harness/waiting.js";
-import type { ListedMember, Sandbox, ScriptResult } from "../bundled-handlers/sandbox.js";
+import type { ListedMember, Sandbox, ScriptResult } from "../support/handler-sandbox.js";
 import { createOrigin } from "../support/origin.js";
 
 /**

@@ -4,7 +4,7 @@ import { fileURLToPath } from "node:url";
 import { expect } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import type { ServerStatus } from "../../src/lb/report/status.js";
-import { agentTest } from "../agent/agent-process.js";
+import { agentTest } from "../support/agent-fixture.js";
 import { runCli } from "../support/agents.js";
 
 /** One directory per version, containing the files that ./record captured from that release. */

@@ -36,7 +36,7 @@ const defaultHost: DocHost = { name: "host1", address: "192.0.2.7" };
 
 const blockOrDirective = /^```(\S*)\n(.*?)^```$|^<!-- test (\w+):\s(.*?)\s*-->$/gms;
 
-/** These commands install or test gossipd itself. test/install.sh and the scripts in .ci cover them. */
+/** These commands install or test gossipd itself. test/packaging/install.sh and the scripts in .ci cover them. */
 const installCommands = /^(?:npm (?:ci|install|run|test)|npx|(?:sudo )?apt-get)\b.*\n/gm;
 
 /** The sandbox has no container engine. test/docker covers the images and the example stacks. */

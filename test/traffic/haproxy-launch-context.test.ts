@@ -8,8 +8,8 @@ import { getPoolServerDefaults } from "../../src/lb/drivers/haproxy/config/decla
 import { ParsedHaproxyConfig } from "../../src/lb/drivers/haproxy/config/parsed-config.js";
 import { validateHaproxyConfig } from "../../src/lb/drivers/haproxy/process/config-validation.js";
 import { HaproxyLaunchWatcher } from "../../src/lb/drivers/haproxy/process/launch-watcher.js";
-import { tempDir } from "../agent/temp-dir.js";
 import { missingPrograms } from "../support/programs.js";
+import { tempDir } from "../support/temp-dir.js";
 
 const testWithHaproxy = test.skipIf(missingPrograms("haproxy").length > 0);
 

@@ -7,7 +7,7 @@ import { gossipdBin, packageRoot } from "#harness/agent-process.js";
 import { freshNet } from "#harness/loopback.js";
 import { ManagedProcess } from "#harness/managed-process.js";
 import { timeUntil } from "#harness/waiting.js";
-import { hostileMembers } from "../bundled-handlers/hostile.js";
+import { hostileMembers } from "../support/hostile-members.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
 import { ClusterAgent } from "./support/cluster-agent.js";

@@ -2,10 +2,10 @@ import { expect } from "vitest";
 import { eventually, pause } from "#harness/waiting.js";
 import type { AgentEvent } from "../../src/observe/agent-event.js";
 import type { EventHistoryEntry } from "../../src/observe/event-history.js";
-import { agentTest } from "../agent/agent-process.js";
-import { httpUrl, openEventStream, startHttpAgent } from "../agent/http-client.js";
-import { formatGetRequest, RawHttpClient } from "../http/raw-client.js";
+import { agentTest } from "../support/agent-fixture.js";
 import type { Agent } from "../support/agents.js";
+import { formatGetRequest, RawHttpClient } from "../support/http/raw-client.js";
+import { httpUrl, openEventStream, startHttpAgent } from "../support/http-client.js";
 
 const streamTarget = 500;
 

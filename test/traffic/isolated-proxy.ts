@@ -4,7 +4,7 @@ import { chmodSync, chownSync, mkdirSync, readFileSync, writeFileSync } from "no
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
 import { freshIp } from "#harness/loopback.js";
-import { tempDir } from "../agent/temp-dir.js";
+import { tempDir } from "../support/temp-dir.js";
 
 export const nobody = 65_534;
 

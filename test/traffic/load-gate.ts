@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { onTestFinished } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { trySyscall } from "../../src/system/paths.js";
-import { tempDir } from "../agent/temp-dir.js";
+import { tempDir } from "../support/temp-dir.js";
 
 /** An empty file for a proxy's config to include. It can hold up a reload for as long as a test needs. */
 export class LoadGate {

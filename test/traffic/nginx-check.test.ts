@@ -3,8 +3,8 @@ import { dirname, join } from "node:path";
 import { describe, expect, test, vi } from "vitest";
 import { packageRoot } from "#harness/agent-process.js";
 import { validateNginxConfig } from "../../src/lb/drivers/nginx/config-validation.js";
-import { tempDir } from "../agent/temp-dir.js";
 import { missingPrograms } from "../support/programs.js";
+import { tempDir } from "../support/temp-dir.js";
 
 const timeout = 20_000;
 

@@ -11,9 +11,9 @@ import { timeUntil } from "#harness/waiting.js";
 import { findNginxProcesses } from "../../src/lb/drivers/nginx/processes.js";
 import type { LiveServer } from "../../src/lb/model/state.js";
 import { listTcpConnections } from "../../src/system/tcp-connections.js";
-import { tempDir } from "../agent/temp-dir.js";
 import { createOrigin } from "../support/origin.js";
 import { findProgram, missingPrograms } from "../support/programs.js";
+import { tempDir } from "../support/temp-dir.js";
 import { makeServer, NginxDriverHarness } from "./nginx-driver-harness.js";
 import { recommendedNginxConfig } from "./support/nginx.js";
 

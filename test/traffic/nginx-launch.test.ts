@@ -9,10 +9,10 @@ import { decodeLbConfig } from "../../src/lb/config/config-file.js";
 import { NginxDriver } from "../../src/lb/drivers/nginx/nginx.js";
 import { findNginxProcesses } from "../../src/lb/drivers/nginx/processes.js";
 import { readProcessEntry } from "../../src/system/processes.js";
-import { tempDir } from "../agent/temp-dir.js";
-import { createMemoryStore } from "../lb/support/samples.js";
+import { createMemoryStore } from "../support/lb/samples.js";
 import { missingPrograms } from "../support/programs.js";
 import { RecordedLog } from "../support/recorded-log.js";
+import { tempDir } from "../support/temp-dir.js";
 import { makeServer } from "./nginx-driver-harness.js";
 
 const ip = freshIp();

@@ -8,8 +8,8 @@ cd "$(dirname "$0")/../.."
 . test/versions/releases.sh
 releases=(trixie sid)
 traffic=(
-  samples haproxy-start haproxy-runtime haproxy-rollback haproxy-adoption haproxy-round-robin
-  nginx nginx-drain service-routes service-tags dns vip
+  samples haproxy-start haproxy-runtime haproxy-rollback.gate haproxy-adoption haproxy-round-robin
+  nginx.gate nginx-drain service-routes service-tags.gate dns vip
 )
 peers=(address-change)
 

@@ -38,7 +38,7 @@ import {
  * identical to its own records, because merging them has no effect.
  *
  * A node must behave exactly as it does with the default codecs, and must send the same bytes.
- * test/sim/push-pull-codecs.test.ts compares the two. Only `ClusterSimulator.populate` installs
+ * test/unit/sim/engine/push-pull-codecs.test.ts compares the two. Only `ClusterSimulator.populate` installs
  * these codecs; the seeded fault-injection tests use the default ones.
  */
 

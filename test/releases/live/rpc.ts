@@ -1,5 +1,5 @@
 import { eventually } from "#harness/waiting.js";
-import { RawRpcClient } from "../../rpc/raw-client.js";
+import { RawRpcClient } from "../../support/rpc/raw-client.js";
 import { type RunningAgent, rpcToken } from "./agent.js";
 import { isRecord, listFieldPaths } from "./sample.js";
 

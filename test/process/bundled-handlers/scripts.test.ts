@@ -1,0 +1,87 @@
+import { spawnSync } from "node:child_process";
+import { readdirSync, readFileSync, statSync } from "node:fs";
+import { join } from "node:path";
+import { describe, expect, test } from "vitest";
+import { handlersDir, Sandbox } from "../../support/handler-sandbox.js";
+import { findProgram, missingPrograms } from "../../support/programs.js";
+
+const scripts = readdirSync(handlersDir, { recursive: true, encoding: "utf8" }).filter((name) =>
+  name.endsWith(".sh"),
+);
+
+test("ships the documented handler scripts", () => {
+  expect(scripts).toEqual(
+    expect.arrayContaining([
+      "haproxy.sh",
+      "log.sh",
+      "member-join.sh",
+      "member-leave.sh",
+      "nginx.sh",
+      "router.sh",
+    ]),
+  );
+});
+
+test.for(scripts)("%s is an executable POSIX sh script", (name) => {
+  const text = readFileSync(join(handlersDir, name), "utf8");
+  expect(statSync(join(handlersDir, name)).mode & 0o111).toBe(0o111);
+  expect(text.startsWith("#!/bin/sh\n")).toBe(true);
+  expect(Math.max(...text.split("\n").map(({ length }) => length))).toBeLessThanOrEqual(110);
+});
+
+const shellcheck = findProgram("shellcheck") ?? "shellcheck";
+
+test.skipIf(missingPrograms("shellcheck").length > 0)("all scripts pass shellcheck", () => {
+  const { stdout, status } = spawnSync(shellcheck, ["-s", "sh", ...scripts], {
+    cwd: handlersDir,
+    encoding: "utf8",
+  });
+  expect({ stdout, status }).toEqual({ stdout: "", status: 0 });
+});
+
+describe.for(["member-join.sh", "member-leave.sh"])("%s", (name) => {
+  test("updates the managed block in the HAProxy config, as haproxy.sh does", async () => {
+    const sandbox = new Sandbox();
+    sandbox.setMembers([{ name: "web1" }]);
+    sandbox.write("proxy.cfg", "# gossipd begin\n# gossipd end\n");
+    const environment = {
+      SERF_EVENT: name.slice(0, -3),
+      HAPROXY_CFG: sandbox.path("proxy.cfg"),
+      HAPROXY_CHECK: "true",
+      HAPROXY_RELOAD: "true",
+    };
+    expect(await sandbox.run(name, environment)).toEqual({ status: 0, stdout: "", stderr: "" });
+    expect(sandbox.read("proxy.cfg")).toContain("server web1 10.0.0.1:80\n");
+  });
+});
+
+test.for([
+  ["haproxy.sh", "HAPROXY"],
+  ["nginx.sh", "NGINX"],
+] as const)("%s accepts the markers that end with the role", async ([name, prefix]) => {
+  const sandbox = new Sandbox();
+  sandbox.setMembers([{ name: "web1" }]);
+  const other = "# gossipd begin db\n# gossipd end db\n";
+  sandbox.write("proxy.cfg", `${other}  # gossipd begin web\n  # gossipd end web\n`);
+  await sandbox.run(name, {
+    [`${prefix}_CFG`]: sandbox.path("proxy.cfg"),
+    [`${prefix}_CHECK`]: "true",
+    [`${prefix}_RELOAD`]: "true",
+  });
+  expect(sandbox.read("proxy.cfg")).toMatch(new RegExp(`^${other}.*begin web\n.*10.0.0.1:80`));
+});
+
+test.for([
+  { workers: "# workers\n12 worker 1 0 0d 2.4.0\n# old workers\n11 worker [was: 1] 1", status: 0 },
+  { workers: "# workers\n# old workers\n11 worker [was: 1] 1 0d 2.4.0", status: 1 },
+  { workers: "# workers\n11 worker 1 1 0d 2.4.0", status: 1 },
+])("haproxy.sh exits with $status if HAProxy 2.4 lists $workers", async ({ workers, status }) => {
+  const sandbox = new Sandbox();
+  const header = "#<PID> <type> <relative PID> <reloads> <uptime> <version>";
+  sandbox.write("proc", `${header}\n10 master 0 0 0d 2.4.0\n# workers\n11 worker 1 0 0d 2.4.0\n`);
+  sandbox.write("next", `${header}\n10 master 0 1 0d 2.4.0\n${workers}\n`);
+  sandbox.writeScript("socat", "if grep -q reload; then cp next proc; else cat proc; fi");
+  const cwd = sandbox.path("");
+  const env = { PATH: `${cwd}:${process.env.PATH}` };
+  expect(spawnSync(join(handlersDir, "haproxy.sh"), ["reload"], { cwd, env }).status).toBe(status);
+});

@@ -1,0 +1,41 @@
+import { httpRoutes } from "../../../src/http/app.js";
+import { buildOpenApiDocument } from "../../../src/http/openapi.js";
+import { type Schema, validateSchema } from "../json-schema.js";
+
+export const openapi = buildOpenApiDocument(httpRoutes);
+
+interface Operation {
+  readonly responses: Readonly<
+    Record<string, { readonly content: Readonly<Record<string, { readonly schema: Schema }>> }>
+  >;
+}
+
+/** The documented operations, by path and lower-case method. */
+export const paths = openapi.paths as unknown as Readonly<
+  Record<string, Readonly<Record<string, Operation>>>
+>;
+
+const schemas = openapi.components.schemas as Readonly<Record<string, Schema>>;
+
+/** Validates `value` against the named schema and returns the errors. */
+export function validateAgainstSchema(name: string, value: unknown): string[] {
+  return validateSchema(schemas[name] as Schema, value, schemas);
+}
+
+/**
+ * Validates a response against the OpenAPI document and returns the errors. `type` is the media
+ * type without parameters.
+ */
+export function validateResponse(
+  method: string,
+  path: string,
+  status: number,
+  type: string,
+  text: string,
+): string[] {
+  const operation = paths[path.replace(/\?.*/, "")]?.[method.toLowerCase()];
+  const schema = operation?.responses[String(status)]?.content[type]?.schema;
+  if (schema === undefined) return [`${method} ${path} ${status} with ${type} is not documented`];
+  if (type === "text/event-stream") return [];
+  return validateSchema(schema, type === "application/json" ? JSON.parse(text) : text, schemas);
+}

@@ -1,0 +1,31 @@
+import { join } from "node:path";
+import { openProxyDriver } from "../../../src/lb/balancer-group.js";
+import { decodeLbConfig } from "../../../src/lb/config/config-file.js";
+import type { DesiredPool, DesiredServer, DesiredState } from "../../../src/lb/model/state.js";
+import { RecordedLog } from "../recorded-log.js";
+import { tempDir } from "../temp-dir.js";
+import { createMemoryStore } from "./samples.js";
+
+/** Opens an HAProxy driver for rendering and planning. `balancer` holds keys of `lb.json`. */
+export async function openHaproxyDriver(balancer: object) {
+  const directory = tempDir();
+  const balancers = [{ kind: "haproxy", config: join(directory, "proxy.cfg"), ...balancer }];
+  const [config] = decodeLbConfig({ balancers, state_dir: directory }, "test").balancers;
+  if (config === undefined) throw new Error("no balancer");
+  const deps = { log: new RecordedLog(), now: () => 0, stateStore: createMemoryStore() };
+  return await openProxyDriver(config, deps);
+}
+
+export function formatBlock(name: string, ...lines: string[]): string {
+  return [`# gossipd begin ${name}`, ...lines, `# gossipd end ${name}`, ""].join("\n");
+}
+
+export function createMember(number: number, changes: Partial<DesiredServer> = {}): DesiredServer {
+  const address = { node: `db${number}`, ip: `10.0.${number >> 8}.${number & 255}`, port: 80 };
+  const state = { admission: "ready", cause: "alive" } as const;
+  return { ...address, ...state, weight: 100, tags: new Map(), ...changes };
+}
+
+export function createDesired(pools: readonly DesiredPool[]): DesiredState {
+  return { pools, version: "0", refused: [], holds: [], frozen: false };
+}

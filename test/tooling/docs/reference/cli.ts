@@ -1,0 +1,75 @@
+import { settingDefinitions } from "../../../../src/agent/config/settings.js";
+import {
+  type FlagSpec,
+  getNonInheritedFlags,
+  type Subcommand,
+} from "../../../../src/cli/command.js";
+import {
+  flattenCommandTree,
+  loadCommandTree,
+} from "../../../../src/cli/completion/command-tree.js";
+import { commandRegistry } from "../../../../src/cli/registry.js";
+import { blocks, code, codeBlock, prose, type Sections, table } from "./markdown.js";
+
+export async function renderCli(): Promise<Sections> {
+  const tree = await loadCommandTree(commandRegistry);
+  const commands = flattenCommandTree(tree.toSorted((a, b) => (a.name < b.name ? -1 : 1)));
+  // The flags of "members" that every RPC client shares are listed once instead of per command.
+  const rpcFlags = tree
+    .flatMap(({ name, command }) => (name === "members" ? command.options : []))
+    .filter(({ flag }) => flag.startsWith("rpc-"));
+  return {
+    index: renderIndex(tree),
+    "rpc-flags": renderFlags(rpcFlags),
+    commands: blocks(...commands.map((entry) => renderCommand(entry, rpcFlags))),
+  };
+}
+
+function renderIndex(entries: readonly Subcommand[]): string {
+  const rows = entries.map(({ command: { name }, summary }) => [
+    `[${code(name)}](#gossipd-${name.replaceAll(" ", "-")})`,
+    prose(summary),
+  ]);
+  return table(["Command", "Description"], rows);
+}
+
+function renderCommand({ command }: Subcommand, rpcFlags: readonly FlagSpec[]): string {
+  const { description, epilogue, name, subcommands = [], usage } = command;
+  const flags = getNonInheritedFlags(command);
+  const specific = flags.filter(({ help }) => !rpcFlags.some((shared) => shared.help === help));
+  // The configuration reference describes the agent's settings, so their flags only link to it.
+  const links = new Map(["agent", "run"].includes(name) ? specific.flatMap(linkToSetting) : []);
+  const examples = Object.entries(command.examples).map(
+    ([title, args]) => `- ${prose(title)}: ${code(`gossipd ${args}`)}`,
+  );
+  return blocks(
+    `${name.includes(" ") ? "###" : "##"} gossipd ${name}`,
+    codeBlock("text", `gossipd ${name} ${usage}`),
+    prose(description),
+    renderIndex(subcommands),
+    renderFlags(specific.filter(({ flag }) => !links.has(flag))),
+    links.size === 0
+      ? undefined
+      : `Flags that set a [configuration key](configuration.md): ${[...links.values()].join(", ")}.`,
+    specific.length < flags.length ? "Also accepts the [RPC flags](#rpc-flags)." : undefined,
+    examples.length === 1 ? "Example:" : "Examples:",
+    examples.join("\n"),
+    epilogue && codeBlock("text", epilogue),
+  );
+}
+
+/** Returns the flag's name and a link to its configuration key, or nothing if it has no key. */
+function linkToSetting({ flag }: FlagSpec): [string, string][] {
+  const setting = settingDefinitions.find((one) => one.flag === flag && one.key !== undefined);
+  if (setting === undefined) return [];
+  const anchor = setting.name.toLowerCase().replaceAll(".", "");
+  return [[flag, `[${code(`-${flag}`)}](configuration.md#${anchor})`]];
+}
+
+function renderFlags(flags: readonly FlagSpec[]): string {
+  const rows = flags.map(({ flag, help, kind, placeholder = "VALUE", repeatable }) => [
+    code(kind === "switch" ? `-${flag}` : `-${flag} ${placeholder}`),
+    prose(repeatable === true ? `${help} Can be repeated.` : help),
+  ]);
+  return table(["Flag", "Description"], rows);
+}

@@ -1,0 +1,80 @@
+import { expect, test } from "vitest";
+import { readDocPage } from "../../../support/doc-pages.js";
+
+/**
+ * Reads a numeric constant or property from a source file, so that modules need not export their
+ * private limits. The value must be a literal or a product of literals.
+ */
+function readConstant(file: string, name: string): number {
+  const pattern = new RegExp(`\\b${name}(?: =|:) (\\d[\\d_ *]*)[,;]`);
+  const expression = pattern.exec(readDocPage(`src/${file}.ts`))?.[1];
+  if (expression === undefined) throw new Error(`src/${file}.ts has no constant ${name}`);
+  const factors = expression.replaceAll("_", "").split("*");
+  return factors.reduce((product, factor) => product * Number(factor), 1);
+}
+
+/** Returns the numbers in the second column of the row with this label, with sizes in bytes. */
+function readDocumentedValues(label: string): number[] {
+  const rows = readDocPage("docs/reference/limits.md").split("\n");
+  const cell = rows.find((row) => row.startsWith(`| ${label} |`))?.split("|")[2] ?? "";
+  const units: Readonly<Record<string, number>> = { KiB: 1_024, MiB: 1_048_576 };
+  return Array.from(
+    cell.matchAll(/(\d[\d,]*)(?: ([KM]iB))?/g),
+    ([, digits = "", unit = ""]) => Number(digits.replaceAll(",", "")) * (units[unit] ?? 1),
+  );
+}
+
+test.for<[label: string, file: string, constant: string]>([
+  ["Encoded tags of a member", "wire/limits", "maxMetaBytes"],
+  ["Member name, with `validate_node_names`", "swim/members/member", "maxNodeNameLength"],
+  ["User event name and payload", "serf/user-events", "maxUserEventBytes"],
+  ["Regular expression in a query filter", "serf/queries/pattern-cache", "maxExpressionLength"],
+  ["Regular expression in a member filter", "agent/member/member-list", "maxPatternLength"],
+  ["Queued keyring operations", "serf/key-manager", "maxQueuedOperations"],
+  ["Configuration, keyring, tags or `-lb` file", "system/read-text", "defaultMaxBytes"],
+  ["Snapshot", "agent/disk/snapshot-recovery", "maxSnapshotBytes"],
+  ["Quarantined copies of one file", "system/quarantine", "maxQuarantinedFiles"],
+  ["Handler journal", "handlers/journal/handler-journal", "maxRuns"],
+  ["Balancers per agent", "lb/config/config-keys", "maxBalancers"],
+  ["Pools per balancer", "lb/config/config-keys", "maxPools"],
+  ["Servers per pool", "lb/config/config-keys", "serverLimit"],
+  ["Proxy configuration file", "lb/file/disk", "maxFileBytes"],
+  ["Template", "lb/blocks/template", "parseLimit"],
+  ["Template", "lb/blocks/template", "maxTags"],
+  ["Tag value in a proxy configuration", "lb/model/validation", "maxTagLength"],
+  ["Inbound gossip connections", "agent/net/connection-limits", "gossip"],
+  [
+    "Inbound connections with a partial message",
+    "swim/transport/stream-manager",
+    "maxInboundReading",
+  ],
+  [
+    "Inbound connections with a partial message",
+    "swim/transport/stream-manager",
+    "maxInboundBytes",
+  ],
+  ["Outbound gossip connections", "agent/net/connection-limits", "dialled"],
+  ["Attempts to join missing seeds", "serf/extensions/seed-joiner", "maxAttemptsPerRound"],
+  ["Members found by one mDNS lookup", "agent/net/mdns", "maxPeers"],
+  ["RPC connections", "rpc/host", "connections"],
+  ["RPC request", "rpc/host", "requestBytes"],
+  ["Streams and queries per RPC connection", "rpc/host", "streams"],
+  ["Streams and queries per RPC connection", "rpc/host", "runningQueries"],
+  ["Records queued for an RPC stream", "rpc/host", "queuedRecords"],
+  ["HTTP connections", "agent/net/connection-limits", "http"],
+  ["HTTP request", "http/host", "headerBytes"],
+  ["HTTP request", "http/host", "bodyBytes"],
+  ["Concurrent queries over HTTP", "http/host", "queries"],
+  ["DNS query rate", "agent/net/dns-server", "maxQueriesPerSecond"],
+  ["DNS connections", "agent/net/dns-server", "maxConnections"],
+  ["DNS queries held until the agent has joined", "agent/net/dns-server", "maxPendingQueries"],
+  ["Queued user events and queries", "handlers/dispatch/handler-queue", "messages"],
+  ["Queued user events and queries", "handlers/dispatch/handler-queue", "payloadBytes"],
+  ["Queued member changes", "handlers/dispatch/handler-queue", "members"],
+  ["Concurrent handler runs", "handlers/dispatch/event-hub", "maxConcurrentRuns"],
+  ["Captured handler output", "handlers/script/script-run", "maxOutputBytes"],
+  ["Readiness checks of an application", "supervise/checks", "maxChecks"],
+  ["Log output waiting for a slow reader", "system/non-blocking-writer", "maxBufferedBytes"],
+])("the documented limit %j matches src/%s.ts (%s)", ([label, file, constant]) => {
+  expect(readDocumentedValues(label)).toContain(readConstant(file, constant));
+});

@@ -1,0 +1,22 @@
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import { readDocPage, root } from "../../support/doc-pages.js";
+
+const pages = ["docs/architecture.md", "CONTRIBUTING.md"];
+
+test.for(pages)("every source path in %s exists", (page) => {
+  const paths = readDocPage(page).match(/(?<=`)(?:src|test|scripts|\.ci)\/[\w./-]+(?=`)/g) ?? [];
+  expect(paths).not.toEqual([]);
+  expect(paths.filter((path) => !existsSync(join(root, path)))).toEqual([]);
+});
+
+test("every identifier that the architecture page attributes to a source file appears in that file", () => {
+  const text = readDocPage("docs/architecture.md");
+  const references = [...text.matchAll(/`(?:\w+\.)?(\w+)`\s+(?:in\s+|\()`(src\/[\w./-]+\.ts)`/g)];
+  expect(references).not.toEqual([]);
+  const stale = references.filter(
+    ([, name, file = ""]) => !new RegExp(`\\b${name}\\b`).test(readDocPage(file)),
+  );
+  expect(stale.map(([reference]) => reference)).toEqual([]);
+});

@@ -1,0 +1,118 @@
+import { spawnSync } from "node:child_process";
+import { randomInt } from "node:crypto";
+import { existsSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { fileURLToPath } from "node:url";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { createHealthFileWriter } from "../../../../src/agent/components/health-file.js";
+import type { AgentHealthInput } from "../../../../src/observe/health.js";
+import { asUnprivilegedUser } from "../../../support/ordinary-user.js";
+
+const launcher = fileURLToPath(new URL("../../../../docker/image/gossipd.sh", import.meta.url));
+
+/**
+ * The launcher's result when it falls back to querying the agent. That fails with 127 here, because
+ * the image's Node.js is missing.
+ */
+const fallback = { status: 127, stdout: "" };
+
+/** Creates a health file component and a function that runs the image's launcher against it. */
+function setUpHealthFile(overrides: Partial<AgentHealthInput> = {}) {
+  let health: AgentHealthInput = { name: "web", state: "", self: undefined, ...overrides };
+  const address = `127.0.0.1:${randomInt(2 ** 40)}`;
+  const path = `/dev/shm/gossipd-health-${address}`;
+  const env: NodeJS.ProcessEnv = { GOSSIPD_HEALTH_FILE: path };
+  const file = createHealthFileWriter(env, { rpc: "127.0.0.1:7373" }, () => health);
+  if (file === undefined) throw new Error("no file");
+  onTestFinished(() => file.stop());
+  file.listen();
+  const run = (...args: readonly string[]) => {
+    const { status, stdout } = spawnSync("sh", [launcher, "gossipd", "", ...args], {
+      env: { SERF_RPC_ADDR: address },
+      encoding: "utf8",
+    });
+    return { status, stdout };
+  };
+  const setState = (state: string): void => {
+    health = { ...health, state };
+    file.onMembersChanged();
+  };
+  return { setState, env, file, path, run };
+}
+
+test.for([
+  [{}, "web is healthy: responding to RPC"],
+  [{ state: "ready" }, "web is healthy: responding to RPC, state ready"],
+  [{ name: " a\\tb $(id) * " }, " a\\tb $(id) *  is healthy: responding to RPC"],
+  [{ name: "two\nlines" }, "two\\nlines is healthy: responding to RPC"],
+] as const)(
+  "health prints the message from the health file when the agent's health is %j",
+  ([health, text]) => {
+    expect(setUpHealthFile(health).run("health")).toEqual({ status: 0, stdout: `${text}\n` });
+  },
+);
+
+test("health -ready reads the health file, and other flags make it query the agent", () => {
+  const { run } = setUpHealthFile({ state: "maint" });
+  expect(run("health").status).toBe(0);
+  const stdout = "web is not ready: its state is maint\n";
+  expect(run("health", "-ready")).toEqual({ status: 1, stdout });
+  expect(run("health", "-timeout", "1s")).toEqual(fallback);
+});
+
+test("writes a state change immediately once the minimum write interval has passed", () => {
+  vi.useFakeTimers({ toFake: ["performance"] });
+  onTestFinished(() => void vi.useRealTimers());
+  const { setState, run } = setUpHealthFile({ state: "starting" });
+  expect(run("health").status).toBe(1);
+  vi.advanceTimersByTime(100);
+  setState("ready");
+  expect(run("health").status).toBe(0);
+});
+
+test.for<[string, (text: string) => string]>([
+  ["stale", (text) => text.replace(/^\d+/, "1")],
+  ["from a process that has exited", (text) => text.replace(/ \d+ /, " 999999999 ")],
+  ["from an earlier process with the same PID", (text) => text.replace(/\d+(?=\n)/, "7")],
+  ["truncated", (text) => text.slice(0, text.indexOf("\n"))],
+])("the health command falls back to querying the agent if the health file is %s", ([, change]) => {
+  const { path, run } = setUpHealthFile();
+  writeFileSync(path, change(readFileSync(path, "utf8")));
+  expect(run("health")).toEqual(fallback);
+});
+
+test("the health command falls back to querying the agent if the health file is a symlink", () => {
+  const { path, run } = setUpHealthFile();
+  renameSync(path, `${path}.real`);
+  onTestFinished(() => rmSync(`${path}.real`));
+  symlinkSync(`${path}.real`, path);
+  expect(run("health")).toEqual(fallback);
+});
+
+test("stops cleanly and removes its temporary file when another user owns the health file", () => {
+  const { file, path } = setUpHealthFile();
+  const foreign = readFileSync(path);
+  asUnprivilegedUser(() => {
+    file.listen();
+    file.stop();
+  });
+  if (process.geteuid?.() === 0) expect(readFileSync(path)).toEqual(foreign);
+  expect(existsSync(`${path}.${process.pid}`)).toBe(false);
+  rmSync(path, { force: true });
+});
+
+test("removes the health file on stop and hides its variable from handlers", () => {
+  const { env, file, path, run } = setUpHealthFile();
+  expect(env).toEqual({});
+  file.stop();
+  expect(existsSync(path)).toBe(false);
+  expect(run("health")).toEqual(fallback);
+});
+
+test("writes no health file if the agent does not listen on the default RPC address", () => {
+  const path = `/dev/shm/gossipd-health-${randomInt(2 ** 40)}`;
+  const listeners = { rpc: "127.0.0.1:7374" };
+  createHealthFileWriter({ GOSSIPD_HEALTH_FILE: path }, listeners, () =>
+    expect.fail("asked"),
+  )?.listen();
+  expect(existsSync(path)).toBe(false);
+});

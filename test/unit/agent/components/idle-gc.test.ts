@@ -1,0 +1,116 @@
+import { expect, test } from "vitest";
+import { IdleGcScheduler, v8GcHooks } from "../../../../src/agent/components/idle-gc.js";
+import { minutes, seconds } from "../../../../src/base/units.js";
+
+const megabyte = 2 ** 20;
+
+/** Simulates a process with `held` bytes of heap, of which `needed` survive a collection. */
+function createFakeProcess() {
+  let at = 0;
+  let due: { readonly at: number; readonly run: () => void } | undefined;
+  const memory = { held: 20 * megabyte, needed: 10 * megabyte };
+  const collections: number[] = [];
+  const idleGc = new IdleGcScheduler({
+    now: () => at,
+    schedule: (delay, run) => {
+      const timer = { at: at + delay, run };
+      due = timer;
+      return () => {
+        if (due === timer) due = undefined;
+      };
+    },
+    committedBytes: () => memory.held,
+    collect: () => {
+      collections.push(at);
+      memory.held = memory.needed;
+    },
+  });
+  const advance = (millis: number): void => {
+    const end = at + millis;
+    while (due !== undefined && due.at <= end) {
+      const { run } = due;
+      at = due.at;
+      due = undefined;
+      run();
+    }
+    at = end;
+  };
+  return { collections, memory, advance, idleGc };
+}
+
+test("runs garbage collection right after the next probe ack once the agent is idle", () => {
+  const { collections, advance, idleGc } = createFakeProcess();
+  idleGc.start();
+  idleGc.onAck();
+  advance(seconds(3.5));
+  expect(collections).toEqual([]);
+  idleGc.onAck();
+  advance(0);
+  expect(collections).toEqual([seconds(3.5)]);
+});
+
+test("runs garbage collection after the ack timeout when no probe ack arrives", () => {
+  const { collections, advance, idleGc } = createFakeProcess();
+  idleGc.start();
+  advance(seconds(10));
+  expect(collections).toEqual([seconds(6)]);
+});
+
+test("postpones garbage collection if membership changes while waiting for a probe ack", () => {
+  const { collections, advance, idleGc } = createFakeProcess();
+  idleGc.start();
+  advance(seconds(4));
+  idleGc.onMembersChanged();
+  idleGc.onAck();
+  advance(seconds(10));
+  expect(collections).toEqual([seconds(10)]);
+});
+
+test("does not run garbage collection while members keep joining", () => {
+  const { collections, memory, advance, idleGc } = createFakeProcess();
+  idleGc.start();
+  advance(minutes(1));
+  memory.held += 30 * megabyte;
+  for (let member = 0; member < 20; member += 1) {
+    idleGc.onMembersChanged();
+    advance(seconds(1));
+  }
+  expect(collections).toHaveLength(1);
+  advance(seconds(6));
+  expect(collections).toHaveLength(2);
+});
+
+test("runs garbage collection only once heap growth exceeds the threshold", () => {
+  const { collections, memory, advance, idleGc } = createFakeProcess();
+  idleGc.start();
+  advance(minutes(1));
+  memory.held += megabyte / 2;
+  idleGc.onMembersChanged();
+  advance(minutes(8));
+  expect(collections).toHaveLength(1);
+  memory.held += megabyte / 2;
+  advance(minutes(6));
+  expect(collections).toHaveLength(2);
+});
+
+test("does not run garbage collection after being stopped", () => {
+  const { collections, advance, idleGc } = createFakeProcess();
+  idleGc.start();
+  advance(seconds(4));
+  idleGc.stop();
+  idleGc.onAck();
+  advance(minutes(10));
+  expect(collections).toEqual([]);
+});
+
+test("releases unreachable objects with the real garbage collector", () => {
+  // Keep the objects reachable until they are measured, so that V8 does not collect them first.
+  const retained = new Set<object>();
+  const fill = (): void =>
+    void retained.add(Array.from({ length: 1e6 }, (_, index) => ({ index })));
+  fill();
+  const before = v8GcHooks.committedBytes();
+  retained.clear();
+  v8GcHooks.collect();
+  expect(v8GcHooks.committedBytes()).toBeLessThan(before - 2 * megabyte);
+});

@@ -1,0 +1,80 @@
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import fc from "fast-check";
+import { describe, expect, test } from "vitest";
+import { throwConfigError } from "../../../../src/agent/config/config-errors.js";
+import { readConfigPaths } from "../../../../src/agent/config/config-file.js";
+import { readTagsFile } from "../../../../src/agent/disk/agent-files.js";
+import { loadKeyring } from "../../../../src/agent/disk/keyring-file.js";
+import { readMembersFile } from "../../../../src/cli/handlers/members-file.js";
+import { readJournal } from "../../../../src/handlers/journal/journal-file.js";
+import { readLbConfig } from "../../../../src/lb/config/config-file.js";
+import { createRecordingLog } from "../../../support/handler-events.js";
+import { tempDir } from "../../../support/temp-dir.js";
+import "../../../support/seed.js";
+
+const lb =
+  '{"balancers": [{"kind": "haproxy", "config": "/h", "pools": [{"members": "role=web"}]}]}';
+
+const encodings = fc.constantFrom(
+  (text: string) => Buffer.from(text),
+  (text: string) => Buffer.from(`\ufeff${text}`),
+  (text: string) => Buffer.from(`\ufeff${text}`, "utf16le"),
+  (text: string) => Buffer.from(`\ufeff${text}`, "utf16le").swap16(),
+);
+const lineEnds = fc.constantFrom("\n", "\r\n");
+/** Trailing whitespace to append to a file. */
+const endings = fc.constantFrom("", "\n", "\n\n", " \n\t\n");
+
+/** Every kind of text file that gossipd reads, with its reader and sample content. */
+const readers = [
+  {
+    file: "config file",
+    read: (path: string) => readConfigPaths([path], throwConfigError),
+    text: '{\n"node_name": "Zürich"\n}',
+  },
+  {
+    file: "keyring file",
+    read: (path: string) => loadKeyring({ encryptKey: "", keyringFile: path }),
+    text: '["AAAAAAAAAAAAAAAAAAAAAA=="]',
+  },
+  { file: "tags file", read: readTagsFile, text: '{\n"role":\n"Zürich"}' },
+  {
+    file: "member list",
+    read: readMembersFile,
+    text: '[{"name": "日本",\n"addr": "10.0.0.1"}]',
+  },
+  { file: "load balancer config", read: readLbConfig, text: lb },
+  {
+    file: "handler journal",
+    read: (path: string) => readJournal(path, createRecordingLog()),
+    text: '{"gossipdHandlerJournal":1,"nextId":1}\n',
+  },
+] as const;
+
+describe.for(readers)("text encodings of the $file", ({ file, read, text }) => {
+  const writeTempFile = (bytes: string | Buffer): string => {
+    const path = join(tempDir(), "file");
+    writeFileSync(path, bytes);
+    return path;
+  };
+
+  test("parses to the same result regardless of byte order mark, line endings and trailing whitespace", () => {
+    const parse = (path: string) => JSON.stringify(read(path)).replaceAll(path, "");
+    const expected = parse(writeTempFile(text));
+    fc.assert(
+      fc.property(encodings, lineEnds, endings, (encode, lineEnd, ending) => {
+        const content = `${text.trimEnd()}${ending}`.replaceAll("\n", lineEnd);
+        expect(parse(writeTempFile(encode(content)))).toBe(expected);
+      }),
+      { numRuns: 30 },
+    );
+  });
+
+  // The journal is written by the agent, so it has no hint about encodings.
+  if (file === "handler journal") return;
+  test("rejects UTF-16 without a byte order mark and suggests UTF-8", () => {
+    const path = writeTempFile(Buffer.from(text, "utf16le"));
+    expect(() => read(path)).toThrow(/UTF-16 without a byte-order mark; save it as UTF-8/);
+  });
+});

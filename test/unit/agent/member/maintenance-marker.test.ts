@@ -1,0 +1,55 @@
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { MaintenanceMarker } from "../../../../src/agent/member/maintenance-marker.js";
+import { RecordedLog } from "../../../support/recorded-log.js";
+
+const none = new Map<string, string>();
+const inState = (state: string) => new Map([["state", state]]);
+
+function createDirectory(): string {
+  const directory = mkdtempSync(join(tmpdir(), "gossipd-maint-"));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  return directory;
+}
+
+function open(snapshotPath: string, stateDir?: string, log = new RecordedLog()) {
+  return new MaintenanceMarker({ snapshotPath, tags: none, tagsFile: "" }, stateDir, log);
+}
+
+test.for(["snapshot", "state directory"])(
+  "restores maintenance from the %s until the state changes",
+  (place) => {
+    const directory = createDirectory();
+    const start = () => (place === "snapshot" ? open(join(directory, "s")) : open("", directory));
+    start().update(inState("maint"), none);
+    const restarted = start();
+    expect([restarted.isStored, restarted.restore(none)]).toEqual([true, inState("maint")]);
+    restarted.update(inState("draining"), none);
+    expect(start().restore(none)).toEqual(none);
+  },
+);
+
+test("does not store maintenance that comes from the configuration", () => {
+  const directory = createDirectory();
+  const marker = open("", directory);
+  marker.update(inState("maint"), inState("maint"));
+  expect(marker.isStored).toBe(true);
+  expect(open("", directory).restore(none)).toEqual(none);
+});
+
+test("reports maintenance as not stored if there is no marker path or the write fails", () => {
+  const log = new RecordedLog();
+  for (const marker of [open(""), open("", join(createDirectory(), "missing"), log)]) {
+    marker.update(inState("maint"), none);
+    expect(marker.isStored).toBe(false);
+  }
+  expect(log.messagesAt("error")).toEqual(["failed to update the maintenance marker"]);
+});
+
+test("stores state=maintenance like state=maint", () => {
+  const directory = createDirectory();
+  open("", directory).update(inState("maintenance"), none);
+  expect(open("", directory).restore(none)).toEqual(inState("maint"));
+});

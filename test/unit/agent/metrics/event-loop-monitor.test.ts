@@ -1,0 +1,89 @@
+import { expect, test } from "vitest";
+import { EventLoopMonitor } from "../../../../src/agent/metrics/event-loop-monitor.js";
+
+interface Tick {
+  /** How late the next timer fires. */
+  readonly late: number;
+  /** CPU time used before the timer fires. */
+  readonly work?: number;
+  /** How far the wall clock jumps relative to the monotonic clock. */
+  readonly jump?: number;
+}
+
+/** Creates a monitor with fake clocks and a timer that the test fires. */
+function createMonitor(interval = 200) {
+  let at = 0;
+  let wall = 1e12;
+  let cpuTime = 0;
+  const stalls: { how: string; took: number }[] = [];
+  const monitor = new EventLoopMonitor(
+    500,
+    (stall) => stalls.push(stall),
+    () => ({ at, wall, cpuTime }),
+  );
+  const tick = ({ late, work = 0, jump = 0 }: Tick): void => {
+    at += interval + late;
+    wall += interval + late + jump;
+    cpuTime += work;
+    monitor.recordTimer(at, late);
+  };
+  return { monitor, stalls, tick };
+}
+
+test.for<{ what: string; span: Tick; told: object[] }>([
+  { what: "a slightly late timer", span: { late: 250, work: 450 }, told: [] },
+  {
+    what: "a long synchronous task",
+    span: { late: 400, work: 390 },
+    told: [{ how: "busy", took: 400 }],
+  },
+  {
+    what: "a paused process",
+    span: { late: 9_000, work: 20 },
+    told: [{ how: "paused", took: 9_000 }],
+  },
+  {
+    what: "a suspended host",
+    span: { late: 1, jump: 60_000 },
+    told: [{ how: "clock", took: 60_000 }],
+  },
+  {
+    what: "a backward clock jump",
+    span: { late: 1, jump: -5_000 },
+    told: [{ how: "clock", took: 5_000 }],
+  },
+  { what: "a small clock adjustment", span: { late: 1, jump: 400 }, told: [] },
+])("the event loop monitor reports the stalls $told after $what", ({ span, told }) => {
+  const { tick, stalls } = createMonitor();
+  tick({ late: 0 });
+  tick(span);
+  tick({ late: 1 });
+  expect(stalls).toEqual(told);
+});
+
+test("after reporting a stall, reports only longer ones for the next 10 s", () => {
+  const { tick, stalls } = createMonitor();
+  for (const late of [500, 400, 500, 600, 300]) tick({ late });
+  expect(stalls.map(({ took }) => took)).toEqual([500, 600]);
+  for (let time = 0; time < 10_000; time += 200) tick({ late: 0 });
+  tick({ late: 300 });
+  expect(stalls.map(({ took }) => took)).toEqual([500, 600, 300]);
+});
+
+test("computes delay percentiles over the last minute", () => {
+  const { tick, monitor } = createMonitor();
+  expect(monitor.delays()).toEqual({ p50: 0, p99: 0, max: 0 });
+  tick({ late: 250 });
+  for (let count = 1; count < 290; count += 1) tick({ late: count < 4 ? 90 : 1.04 });
+  expect(monitor.delays()).toEqual({ p50: 1, p99: 90, max: 250 });
+  for (let count = 0; count < 300; count += 1) tick({ late: 2 });
+  expect(monitor.delays()).toEqual({ p50: 2, p99: 2, max: 2 });
+});
+
+test("skips timers that follow each other closely, unless they show a stall", () => {
+  const { tick, monitor, stalls } = createMonitor(3);
+  tick({ late: 20 });
+  expect(monitor.delays().max).toBe(0);
+  tick({ late: 300 });
+  expect(stalls).toEqual([{ how: "paused", took: 300 }]);
+});

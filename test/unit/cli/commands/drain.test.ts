@@ -1,0 +1,259 @@
+import { describe, expect, test } from "vitest";
+import { eventually } from "#harness/waiting.js";
+import type { RpcQueryRecord } from "../../../../src/rpc/api.js";
+import { member } from "../../../support/rpc/scripted-api.js";
+import { TestRpcServer } from "../../../support/rpc/test-server.js";
+import {
+  failureResult,
+  runCliCommand,
+  startCommand,
+  successResult,
+} from "../../../support/run-command.js";
+
+const responseFrom = (from: string, text: string): RpcQueryRecord => {
+  return { kind: "response", from, payload: Buffer.from(text) };
+};
+const done: RpcQueryRecord = { kind: "done" };
+
+const drainStatusLine = (balancer: string, state: string, inUse = 0, node = "web1"): string =>
+  `${JSON.stringify({ balancer, node, state, inUse })}\n`;
+
+/** Gives the query `name` its own replies, and keeps it out of the recorded calls. */
+function respondTo(
+  { api }: TestRpcServer,
+  name: string,
+  reply: (payload: string) => readonly RpcQueryRecord[],
+): void {
+  const query = api.query.bind(api);
+  api.query = (params, sink) => {
+    if (params.name !== name) return query(params, sink);
+    const records = reply(Buffer.from(params.payload).toString());
+    setImmediate(() => {
+      for (const record of records) sink(record);
+    });
+    return () => {};
+  };
+}
+
+/** Starts a fake agent web1 in a cluster with balancers. Every query gets the same `replies`. */
+async function startFakeCluster(...replies: readonly RpcQueryRecord[]): Promise<TestRpcServer> {
+  const fakeAgent = await TestRpcServer.start();
+  fakeAgent.api.statsSections = new Map([["agent", new Map([["name", "web1"]])]]);
+  fakeAgent.api.memberList = [
+    member("lb1", { tags: { balancer: "edge" } }),
+    member("lb2", { tags: { balancer: "edge" }, status: "left" }),
+    member("web1", { tags: { role: "web" } }),
+    member("web 2", { tags: { role: "web" } }),
+    member("web3", { status: "left" }),
+  ];
+  fakeAgent.api.replies = replies;
+  respondTo(fakeAgent, "lb-state-stored", (node) => [responseFrom(node, "true\n"), done]);
+  return fakeAgent;
+}
+
+const hex = (text: string): string => Buffer.from(text).toString("hex");
+
+describe.for([
+  { command: "drain", state: "draining", set: '[["state","draining"]] []', expectedState: "out" },
+  { command: "maint", state: "maint", set: '[["state","maint"]] []', expectedState: "out" },
+  { command: "ready", state: "ready", set: '[] ["state"]', expectedState: "serving" },
+])("gossipd $command", ({ command, set, state, expectedState }) => {
+  const label = state === "maint" ? "in maintenance" : state;
+
+  const outcome =
+    expectedState === "out" ? "is no longer receiving requests" : "is receiving requests";
+
+  test("sets the local tag, queries the alive balancers and prints their responses", async () => {
+    const fakeAgent = await startFakeCluster(
+      responseFrom("lb1", drainStatusLine("edge", expectedState)),
+      done,
+    );
+    expect(await runCliCommand(fakeAgent, command)).toEqual(
+      successResult(`web1 is ${label}\nedge on lb1: ${expectedState}\nweb1 ${outcome}\n`),
+    );
+    expect(fakeAgent.api.calls).toEqual([
+      `setTags ${set}`,
+      'membersFiltered  alive [["balancer","[\\\\s\\\\S]+"]]',
+      `query lb-drained ${hex("web1")} [[],[["balancer","."]]] false,0,1000`,
+      'membersFiltered  failed [["balancer","[\\\\s\\\\S]+"]]',
+    ]);
+  });
+
+  test.for([
+    { others: "another balancer confirms", status: "alive", code: 0, result: `web1 ${outcome}` },
+    {
+      others: "no balancer is alive",
+      status: "left",
+      code: 1,
+      result: "No load balancer confirmed",
+    },
+  ] as const)("warns about a failed balancer and exits with $code if $others", async (row) => {
+    const fakeAgent = await startFakeCluster(
+      responseFrom("lb1", drainStatusLine("edge", expectedState)),
+      done,
+    );
+    fakeAgent.api.memberList = [
+      member("lb1", { tags: { balancer: "edge" }, status: row.status }),
+      member("lb2", { tags: { balancer: "edge" }, status: "failed" }),
+    ];
+    expect(await runCliCommand(fakeAgent, command)).toMatchObject({
+      code: row.code,
+      stdout: expect.stringContaining(row.result),
+      stderr: expect.stringContaining("Warning: the agent on lb2 has failed."),
+    });
+  });
+
+  test("exits with 1 and lists the balancers that did not acknowledge", async () => {
+    const pendingState = expectedState === "out" ? "serving" : "draining";
+    const fakeAgent = await startFakeCluster(
+      responseFrom("lb1", drainStatusLine("edge", pendingState, 1)),
+      done,
+    );
+    expect(await runCliCommand(fakeAgent, command, "-timeout=0.3s")).toEqual(
+      failureResult(
+        `web1 is ${label}\nedge on lb1: ${pendingState}, 1 request in flight\n` +
+          "Timed out after 300ms waiting for edge on lb1\n",
+      ),
+    );
+  });
+
+  test("returns immediately when the cluster has no balancers", async () => {
+    const fakeAgent = await startFakeCluster();
+    fakeAgent.api.memberList = [member("web1")];
+    expect(await runCliCommand(fakeAgent, command)).toEqual(
+      successResult(
+        `web1 is ${label}\nNo load balancers to wait for (no member has a balancer tag).\n`,
+      ),
+    );
+  });
+
+  test("with -no-wait, sets the state tag without waiting for the balancers", async () => {
+    const fakeAgent = await startFakeCluster();
+    expect(await runCliCommand(fakeAgent, command, "-no-wait")).toEqual(
+      successResult(`web1 is ${label}\n`),
+    );
+    expect(fakeAgent.api.calls).toEqual([`setTags ${set}`]);
+  });
+
+  test("sends an lb-state query to change another member's tag", async () => {
+    const fakeAgent = await startFakeCluster(responseFrom("web 2", `${state}\n`), done);
+    expect(await runCliCommand(fakeAgent, command, "-no-wait", "web 2")).toEqual(
+      successResult(`web 2 is ${label}\n`),
+    );
+    expect(fakeAgent.api.calls).toEqual([
+      `query lb-state ${hex(`web 2 ${state}`)} [["web 2"],[]] false,0,6000`,
+    ]);
+  });
+
+  test('suggests running "serf tags" when the target member does not respond', async () => {
+    const fakeAgent = await startFakeCluster(done);
+    const tagFlags = state === "ready" ? "-delete state" : `-set state=${state}`;
+    expect(await runCliCommand(fakeAgent, command, "web 2")).toEqual(
+      failureResult(
+        `web 2 did not respond. If it is a Serf agent, run this on its host: serf tags ${tagFlags}\n`,
+      ),
+    );
+  });
+});
+
+test.for([
+  ["nobody", 'Unknown member "nobody". Run "gossipd members" to list the members.\n'],
+  ["web3", "Cannot change the state of web3 because it is not alive (status: left).\n"],
+  ["no\nbody", 'Unknown member "no\\nbody". Run "gossipd members" to list the members.\n'],
+])("drain %j fails for an unknown or departed member", async ([node, text]) => {
+  expect(await runCliCommand(await startFakeCluster(), "drain", node as string)).toEqual(
+    failureResult(text as string),
+  );
+});
+
+test("drain prints the target member's error with control characters escaped", async () => {
+  const fakeAgent = await startFakeCluster(
+    responseFrom("web 2", "error: tags too long\u001b[2J\n"),
+    done,
+  );
+  expect(await runCliCommand(fakeAgent, "drain", "web 2")).toEqual(
+    failureResult("web 2 rejected the request: error: tags too long\\x1b[2J\n"),
+  );
+});
+
+test("drain prints the number of closed connections and warns about emptied pools", async () => {
+  const response = { balancer: "edge", node: "web1", state: "out", closed: 2, emptied: ["web"] };
+  const fakeAgent = await startFakeCluster(responseFrom("lb1", JSON.stringify(response)), done);
+  expect(await runCliCommand(fakeAgent, "drain")).toMatchObject({
+    code: 0,
+    stdout: expect.stringContaining("edge on lb1: out, 2 connections closed\n"),
+    stderr: "Warning: pool web of edge on lb1 is empty, because no other member is in rotation.\n",
+  });
+});
+
+test.for([
+  ["edge: drain deadline set", /^$/],
+  ["error: invalid kind", /lb1 did not accept the timeout/],
+] as const)(
+  "drain -no-wait sends its timeout and handles the response %j",
+  async ([text, stderr]) => {
+    const fakeAgent = await startFakeCluster();
+    const orders: unknown[] = [];
+    respondTo(fakeAgent, "lb-order", (payload) => {
+      orders.push(JSON.parse(payload));
+      return [responseFrom("lb1", text), done];
+    });
+    const result = await runCliCommand(fakeAgent, "drain", "-no-wait", "-timeout=60s");
+    expect(result).toMatchObject({ code: 0, stderr: expect.stringMatching(stderr) });
+    expect(orders).toEqual([
+      { kind: "drain", node: "web1", for: expect.stringMatching(/^\d+ms$/) },
+    ]);
+  },
+);
+
+test.for([
+  { replies: [responseFrom("web1", "false\n"), done], warning: "web1 cannot save its state" },
+  { replies: [done], warning: "web1 did not confirm that maintenance mode was saved" },
+])("maint warns that $warning", async ({ replies, warning }) => {
+  const fakeAgent = await startFakeCluster();
+  respondTo(fakeAgent, "lb-state-stored", () => replies);
+  const result = await runCliCommand(fakeAgent, "maint", "-no-wait");
+  expect(result).toMatchObject({ code: 0, stderr: expect.stringContaining(warning) });
+});
+
+test("drain rejects more than one node", async () => {
+  const result = await runCliCommand(await startFakeCluster(), "drain", "a", "b");
+  expect(result.code).toBe(1);
+  expect(result.stdout).toMatch(
+    /^Too many arguments\. Specify at most one member\.\n\nUsage: gossipd drain \[options\] \[NODE\]/,
+  );
+});
+
+test("drain shows a progress line on a TTY and clears it afterwards", async () => {
+  const fakeAgent = await startFakeCluster(
+    responseFrom("lb1", drainStatusLine("edge", "draining", 3)),
+  );
+  const { result, terminal } = startCommand(fakeAgent, "drain", "-timeout=20s");
+  terminal.stderrColumns = 60;
+  await eventually("the progress line", () => terminal.stderr !== "");
+  expect(terminal.stderr).toBe("\rWaiting for edge on lb1 (draining, 3 requests in flight)\x1b[K");
+  fakeAgent.api.replies = [responseFrom("lb1", drainStatusLine("edge", "out")), done];
+  expect(await result).toMatchObject({ code: 0 });
+  expect(terminal.stderr).toSatisfy((text: string) => text.endsWith("\r\x1b[K"));
+});
+
+test("drain exits with 1 when interrupted", async () => {
+  const fakeAgent = await startFakeCluster(
+    responseFrom("lb1", drainStatusLine("edge", "serving")),
+    done,
+  );
+  const { result, terminal } = startCommand(fakeAgent, "drain");
+  await eventually("the first query", () =>
+    fakeAgent.api.calls.some((call) => call.startsWith("query")),
+  );
+  terminal.interrupt();
+  expect(await result).toEqual(failureResult("web1 is draining\n"));
+});
+
+test("ready does not call a member ready while its state is starting", async () => {
+  const fakeAgent = await startFakeCluster();
+  fakeAgent.api.memberList = [member("web1", { tags: { state: "starting" } })];
+  expect(await runCliCommand(fakeAgent, "ready", "-no-wait")).toEqual(
+    successResult("web1 is starting, and enters rotation once its readiness checks pass\n"),
+  );
+});

@@ -1,0 +1,45 @@
+import { expect, test } from "vitest";
+import { checkPool } from "../../../../src/doctor/balancer/pools.js";
+import { ApplicationProblemCache } from "../../../../src/doctor/peer-client.js";
+import { findPoolConfig } from "../../../../src/lb/config/service-pools.js";
+import type { BalancerStatus, ServerStatus } from "../../../../src/lb/report/status.js";
+import { balancerStatus, serverStatus } from "../../../support/balancer-status.js";
+import { createView } from "../../../support/lb/policy.js";
+import { serviceMember, servicesBalancer } from "../../../support/lb/services.js";
+import { summarizeFindings } from "../helpers.js";
+
+const pool = "gossipd_api";
+
+function withVerdict(verdict: ServerStatus["verdict"], reason: string | null = null) {
+  const servers = [serverStatus("api1", { verdict, reason })];
+  return balancerStatus({ pools: [{ name: pool, servers, free: 0 }] });
+}
+
+const awaitingProbe = balancerStatus({
+  unserved: [{ pool, node: "api1", verdict: "pending", reason: "not probed" }],
+});
+
+test.for<[string, BalancerStatus | undefined, string]>([
+  ["ready", withVerdict("serving"), "ok: 1 serving"],
+  ["draining", withVerdict("serving", "manual override"), "ok: 1 serving"],
+  ["ready", withVerdict("down", "L7STS"), "fail: no member is serving: api1 is down (L7STS)"],
+  ["ready", withVerdict("out"), "fail: no member is serving: api1 is out"],
+  ["ready", awaitingProbe, "fail: no member is serving: api1 is pending (not probed)"],
+  [
+    "ready",
+    withVerdict("unknown"),
+    "skipped: the balancer does not know whether a member is serving",
+  ],
+  ["ready", { ...withVerdict("pending"), dryRun: true }, "ok: 1 member ready"],
+  ["ready", { ...withVerdict("pending"), version: null }, "ok: 1 member ready"],
+  ["draining", undefined, "fail: no member is ready: api1 (draining)"],
+])(
+  "takes the result for a %s member from its verdict, if there is one (%#)",
+  async ([state, status, expected]) => {
+    const balancer = servicesBalancer();
+    const view = createView([serviceMember("api1", state === "ready" ? {} : { state })]);
+    const deps = { applications: new ApplicationProblemCache(undefined) };
+    const findings = await checkPool(balancer, findPoolConfig(balancer, pool), status, view, deps);
+    expect(summarizeFindings(findings)).toEqual([expected]);
+  },
+);

@@ -1,0 +1,61 @@
+import { expect, test } from "vitest";
+import { checkServices } from "../../../../src/doctor/balancer/service-routes.js";
+import { ApplicationProblemCache } from "../../../../src/doctor/peer-client.js";
+import type { LbMember } from "../../../../src/lb/model/state.js";
+import { createView } from "../../../support/lb/policy.js";
+import { serviceMember, servicesBalancer } from "../../../support/lb/services.js";
+import { summarizeFindings } from "../helpers.js";
+
+const www = "www.apps.test";
+
+/** Checks the services of `members`. `hosts` are the hosts of each pool in the balancer's status. */
+async function runCheck(members: readonly LbMember[], hosts: Record<string, string[]> = {}) {
+  const pools = Object.entries(hosts).map(([name, list]) => ({ name, hosts: list }));
+  const deps = { applications: new ApplicationProblemCache(undefined) };
+  const findings = await checkServices(
+    servicesBalancer(),
+    { pools },
+    undefined,
+    createView(members),
+    deps,
+  );
+  return summarizeFindings(findings);
+}
+
+test("checks the pool of each service", async () => {
+  expect(
+    await runCheck([
+      serviceMember("api1"),
+      serviceMember("shop2", { port: "x" }),
+      serviceMember("shop3"),
+    ]),
+  ).toEqual([
+    "ok: 2 services announced",
+    "ok: 1 member ready",
+    expect.stringMatching(/^fail: member shop2 was rejected: tag port/),
+  ]);
+});
+
+test("reports every rejected claim", async () => {
+  const members = Array.from({ length: 12 }, (_, index) => serviceMember(`API${index + 1}`));
+  const lines = await runCheck(members);
+  expect(lines).toHaveLength(12);
+  expect(lines[0]).toMatch(
+    /^fail: the service tags of member API1 were rejected: tag role: "API" is not/,
+  );
+});
+
+test("takes the holder of a contested host from the balancer's status", async () => {
+  const members = [serviceMember("api1", { host: www }), serviceMember("shop2", { host: www })];
+  const lines = await runCheck(members, { gossipd_shop: [www] });
+  expect(lines.filter((line) => line.startsWith("fail"))).toEqual([
+    expect.stringMatching(/member api1 .* is held by service shop/),
+  ]);
+});
+
+test("only warns about an empty service, and about the absence of any service", async () => {
+  expect(await runCheck([], { gossipd_api: [www] })).toEqual([
+    "warn: service api has no alive members",
+  ]);
+  expect(await runCheck([])).toEqual(['warn: no member matches the selector "public=true"']);
+});

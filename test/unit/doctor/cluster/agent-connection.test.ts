@@ -1,0 +1,42 @@
+import { Socket } from "node:net";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { asOperatorErrorOrRethrow } from "../../../../src/base/errors.js";
+import {
+  checkAgent,
+  openAgentConnection,
+} from "../../../../src/doctor/cluster/agent-connection.js";
+import type { DoctorOptions } from "../../../../src/doctor/options.js";
+import { TestRpcServer } from "../../../support/rpc/test-server.js";
+
+/** Refuses every connection of this test before any DNS lookup or network traffic. */
+function refuseConnections(): void {
+  const spy = vi.spyOn(Socket.prototype, "connect").mockImplementation(function (this: Socket) {
+    return this.destroy(Object.assign(new Error("refused"), { code: "ECONNREFUSED" }));
+  });
+  onTestFinished(() => spy.mockRestore());
+}
+
+async function diagnose(target: DoctorOptions["target"]) {
+  const options = { target, agentConfig: { isConfigured: false }, proxyConfigs: [], services: [] };
+  const examination = options as unknown as DoctorOptions;
+  return checkAgent(
+    examination,
+    await openAgentConnection(examination).catch(asOperatorErrorOrRethrow),
+  );
+}
+
+test('reports a stopped agent as not running even if its host name contains "auth"', async () => {
+  refuseConnections();
+  const [finding] = await diagnose({ host: "auth-1", port: 7373, authKey: "" });
+  expect(finding?.found).toBe("not running: dial tcp auth-1:7373: connect: connection refused");
+  expect(finding?.remedy.join()).not.toContain("-rpc-auth");
+});
+
+test.for(["", "wrong"])(
+  "suggests -rpc-auth when the agent rejects the token %j",
+  async (authKey) => {
+    const { port } = await TestRpcServer.start({ authKey: "secret" });
+    const [finding] = await diagnose({ host: "127.0.0.1", port, authKey });
+    expect(finding?.remedy.join()).toContain("-rpc-auth");
+  },
+);

@@ -1,0 +1,387 @@
+import { expect, test } from "vitest";
+import type { KeyReport } from "../../../../src/base/cluster/key-report.js";
+import { encryptionNotEnforcedMessage } from "../../../../src/base/cluster/key-report.js";
+import type { MemberStatus } from "../../../../src/base/cluster/member.js";
+import {
+  type ClusterCheckContext,
+  checkCluster,
+} from "../../../../src/doctor/cluster/membership.js";
+import { FindingCollector } from "../../../../src/doctor/finding.js";
+import { checkReadableFile } from "../../../../src/doctor/host/paths.js";
+import { PeerDiagnosticsClient } from "../../../../src/doctor/peer-client.js";
+import type { AgentEvent } from "../../../../src/observe/agent-event.js";
+import type { AddressDiagnosis, Reachability } from "../../../../src/observe/reachability.js";
+import { RpcClient } from "../../../../src/rpc/client.js";
+import { member } from "../../../support/rpc/scripted-api.js";
+import { TestRpcServer } from "../../../support/rpc/test-server.js";
+import { formatProblems, summarizeFindings } from "../helpers.js";
+
+const reachable: Reachability = { address: "127.0.0.1:7946", tcp: "answers", udp: "answers" };
+
+interface Scenario {
+  /** web1's response to the reach query. Undefined means that it does not respond. */
+  readonly response?: unknown;
+  readonly reach?: Reachability;
+  /** The diagnosis of this agent's address when it probes web1, and when it probes a seed. */
+  readonly verdict?: AddressDiagnosis["verdict"];
+  readonly seedVerdict?: AddressDiagnosis["verdict"];
+  /** Whether web1 has never acked a probe. */
+  readonly isNeverAcked?: boolean;
+  readonly status?: MemberStatus;
+  readonly encrypted?: boolean;
+  readonly keys?: Partial<KeyReport>;
+  readonly seeds?: readonly string[];
+  readonly alone?: boolean;
+  /** The advertised addresses of this agent and the other member. Both default to loopback. */
+  readonly ips?: readonly [self: number[], other: number[]];
+  readonly setup?: ClusterCheckContext["setup"];
+  /** Whether web1 acknowledges queries. Default: true. */
+  readonly acks?: boolean;
+  /** Name of the other member. Default: web1. */
+  readonly name?: string;
+  /** The agent's event history. */
+  readonly events?: readonly AgentEvent[];
+  /** Names of additional failed members. */
+  readonly failedNames?: readonly string[];
+  /** Number of concurrent probes that must be in flight before the agent responds to any. */
+  readonly minConcurrentProbes?: number;
+}
+
+/** Checks a two-member cluster that is healthy except as `scenario` specifies. */
+async function runCheck(scenario: Scenario = {}) {
+  const fakeAgent = await TestRpcServer.start();
+  const { api } = fakeAgent;
+  const {
+    alone = false,
+    events = [],
+    ips = [
+      [127, 0, 0, 1],
+      [127, 0, 0, 2],
+    ],
+    failedNames = [],
+    name = "web1",
+    reach = reachable,
+    status = "alive",
+  } = scenario;
+  const otherMembers = alone ? [] : [member(name, { status, ip: ips[1] })];
+  api.memberList = [
+    member("self", { ip: ips[0] }),
+    ...otherMembers,
+    ...failedNames.map((failedName) => member(failedName, { status: "failed", ip: ips[1] })),
+  ];
+  const waiting: (() => void)[] = [];
+  api.ask = async (topic) => {
+    if (topic === "chronicle")
+      return { entries: events.map((deed, at) => ({ seq: at, at, deed })) };
+    if (topic === "members" && scenario.isNeverAcked)
+      return { members: [{ name, address: "10.0.0.1:1", lastAckedAt: null }] };
+    if (topic === "seeds" && scenario.seedVerdict) {
+      const targets = [{ reach: reachable, local: diagnose(scenario.seedVerdict) }];
+      return { seeds: [{ seed: "db", error: null, targets }] };
+    }
+    if (topic !== "reach") return {};
+    await new Promise<void>((resolve) => {
+      waiting.push(resolve);
+      if (waiting.length >= (scenario.minConcurrentProbes ?? 1))
+        for (const release of waiting) release();
+    });
+    return { reach, local: scenario.verdict && diagnose(scenario.verdict) };
+  };
+  const body = "response" in scenario ? scenario.response : createReachResponse({});
+  const response = {
+    kind: "response" as const,
+    from: "web1",
+    // Serialised lazily, because the timestamp is compared with the local clock.
+    get payload() {
+      return Buffer.from(JSON.stringify(body) ?? "");
+    },
+  };
+  api.replies = [
+    ...(scenario.acks === false ? [] : [{ kind: "ack" as const, from: "web1" }]),
+    ...(body === undefined ? [] : [response]),
+    { kind: "done" },
+  ];
+  api.report = { ...api.report, ...scenario.keys };
+  const connect = (): Promise<RpcClient> =>
+    RpcClient.connect({ host: "127.0.0.1", port: fakeAgent.port, authKey: "" });
+  const agent = await connect();
+  try {
+    const { encrypted = false, seeds = [], setup } = scenario;
+    const members = await agent.members();
+    const peers = new PeerDiagnosticsClient(agent, "self", connect);
+    return await checkCluster({ agent, self: "self", members, peers, encrypted, seeds, setup });
+  } finally {
+    agent.close();
+  }
+}
+
+function diagnose(verdict: AddressDiagnosis["verdict"]): AddressDiagnosis {
+  return { verdict, advertised: "172.17.0.2:7946", seenAs: "192.0.2.7" };
+}
+
+const createReachResponse = (overrides: object): object => ({
+  get now() {
+    return Date.now();
+  },
+  alive: 2,
+  reach: reachable,
+  port: null,
+  ...overrides,
+});
+
+test("puts -- before a member name that looks like a flag in a suggested command", async () => {
+  const refused: Reachability = { address: "127.0.0.2:7946", tcp: "refused", udp: "silent" };
+  const report = formatProblems(
+    await runCheck({ name: "-prune", status: "failed", reach: refused }),
+  );
+  expect(report).toContain("gossipd force-leave -- -prune");
+});
+
+test("prefixes a file name that looks like a flag with ./ in a suggested command", () => {
+  const findings = new FindingCollector("proxy-files", "file");
+  expect(checkReadableFile("-no-such", findings, "handlers/haproxy.cfg")).toBe(false);
+  expect(formatProblems(findings.all)).toMatch(
+    /install -D \/\S+\/handlers\/haproxy\.cfg \.\/-no-such/,
+  );
+});
+
+test("reports no problems when all members respond", async () => {
+  expect(formatProblems(await runCheck())).toBe("");
+  expect(summarizeFindings(await runCheck())).toContain("ok: synchronised with 1 peer");
+});
+
+test.for([
+  { ms: 60_000, expectedText: "ahead of" },
+  { ms: -60_000, expectedText: "behind" },
+])("warns about a clock skew of $ms ms", async ({ ms, expectedText }) => {
+  const report = formatProblems(
+    await runCheck({
+      response: createReachResponse({
+        get now() {
+          return Date.now() + ms;
+        },
+      }),
+    }),
+  );
+  expect(report).toMatch(
+    new RegExp(`the clock on web1 is (59|60)\\.\\ds ${expectedText} the local clock`),
+  );
+  expect(report).toContain("timedatectl");
+});
+
+test("warns when a peer sees a different number of alive members", async () => {
+  expect(formatProblems(await runCheck({ response: createReachResponse({ alive: 5 }) }))).toContain(
+    "sees 2 live members, but web1 sees 5",
+  );
+});
+
+test.for([
+  [{ tcp: "answers", udp: "silent" }, "127.0.0.1:7946 is unreachable over UDP from web1"],
+  [{ tcp: "refused", udp: "answers" }, "127.0.0.1:7946 is unreachable over TCP from web1"],
+  [
+    { tcp: "silent", udp: "silent" },
+    "no peer can reach self at its advertised address 127.0.0.1:7946",
+  ],
+] as const)("reports inbound connectivity problems for %j", async ([results, expected]) => {
+  expect(
+    formatProblems(
+      await runCheck({ response: createReachResponse({ reach: { ...reachable, ...results } }) }),
+    ),
+  ).toContain(expected);
+});
+
+test("ignores malformed responses to the reachability query", async () => {
+  for (const response of [
+    7,
+    {},
+    { now: "x" },
+    [],
+    createReachResponse({ reach: { address: 1 } }),
+    createReachResponse({ port: { listens: "x" } }),
+  ]) {
+    const findings = await runCheck({ response });
+    expect(formatProblems(findings)).toBe("");
+  }
+});
+
+test("diagnoses whether a member failed because of a split cluster, blocked UDP or a stopped agent", async () => {
+  const failed = { status: "failed" } as const;
+  expect(formatProblems(await runCheck(failed))).toContain("the cluster is partitioned");
+  const tcp = { ...reachable, udp: "silent" as const };
+  expect(formatProblems(await runCheck({ ...failed, reach: tcp }))).toContain(
+    "reachable over TCP but not over UDP",
+  );
+  const ended = { ...reachable, tcp: "refused" as const, udp: "refused" as const };
+  expect(formatProblems(await runCheck({ ...failed, reach: ended }))).toContain(
+    "its agent stopped without leaving",
+  );
+});
+
+test("diagnoses an address change rather than a firewall when a failed member sends packets from a new address", async () => {
+  const reach: Reachability = { ...reachable, tcp: "silent", udp: "silent" };
+  const strayed = {
+    kind: "strayed",
+    node: "web1",
+    held: "10.0.0.1:1",
+    seen: "10.0.0.2:1",
+  } as const;
+  const back = { kind: "appeared", node: "web1", address: "10.0.0.1:1", incarnation: 3 } as const;
+  const report = formatProblems(await runCheck({ status: "failed", reach, events: [strayed] }));
+  expect(report).toContain(
+    "marked as failed, but its packets are arriving from a different address (10.0.0.2:1)",
+  );
+  expect(report).not.toContain("firewall");
+  const later = formatProblems(
+    await runCheck({ status: "failed", reach, events: [strayed, back] }),
+  );
+  expect(later).toContain("firewall");
+  const flapping = formatProblems(
+    await runCheck({ status: "failed", reach, events: [strayed, back], isNeverAcked: true }),
+  );
+  expect(flapping).toBe(report);
+});
+
+test("probes at most 64 failed members concurrently and lists the others without probing them", async () => {
+  const names = Array.from({ length: 70 }, (_, index) => `web${index}`);
+  const reach: Reachability = { ...reachable, tcp: "refused", udp: "refused" };
+  const findings = await runCheck({
+    alone: true,
+    failedNames: names,
+    reach,
+    minConcurrentProbes: 64,
+  });
+  const probed = findings.filter(({ found: summary }) =>
+    summary.includes("not responding (connection refused)"),
+  );
+  expect(probed).toHaveLength(64);
+  expect(formatProblems(findings)).toContain(
+    "6 more members marked as failed: web64, web65, web66, web67, web68, web69",
+  );
+});
+
+test("reports how many keys are missing on some members without printing the keys", async () => {
+  const key = "MDEyMzQ1Njc4OWFiY2RlRg==";
+  const everywhere = { keys: new Map([[key, 2]]) };
+  expect(formatProblems(await runCheck({ encrypted: true, keys: everywhere }))).toBe("");
+  const partial = {
+    keys: new Map([
+      [key, 2],
+      ["b", 1],
+    ]),
+  };
+  const findings = await runCheck({ encrypted: true, keys: partial });
+  expect(formatProblems(findings)).toContain("1 of 2 keys is not installed on all 2 members");
+  expect(JSON.stringify(findings)).not.toContain(key);
+});
+
+test.for([
+  { name: "self", setup: { bound: "127.0.0.1:7946", encryptionTransition: true } },
+  {
+    name: "web1",
+    encrypted: true,
+    keys: {
+      keys: new Map([["a", 1]]),
+      messages: new Map([["web1", encryptionNotEnforcedMessage]]),
+    },
+  },
+])(
+  "warns that the cluster is not protected while $name accepts plaintext",
+  async ({ name, ...scenario }) => {
+    expect(summarizeFindings(await runCheck(scenario))).toContain(
+      `warn: the cluster is not protected: encryption is not enforced on ${name}`,
+    );
+  },
+);
+
+test("reports an agent without peers as a failure if it has seeds, and as a warning otherwise", async () => {
+  expect(summarizeFindings(await runCheck({ alone: true }))).toContain(
+    "warn: the agent has no live peers",
+  );
+  const report = formatProblems(await runCheck({ alone: true, seeds: ["seed.internal"] }));
+  expect(report).toContain("has not joined any of the configured seed nodes: seed.internal");
+});
+
+const [loopback, remote, otherRemote] = [
+  [127, 0, 0, 1],
+  [198, 51, 100, 1],
+  [198, 51, 100, 2],
+];
+const noReply = { acks: false, response: undefined };
+const mute: Reachability = { ...reachable, tcp: "mute", udp: "silent" };
+
+const silent: Reachability = { ...reachable, tcp: "silent", udp: "silent" };
+
+test.for<[string, Scenario, string]>([
+  ["NAT", { ...noReply, verdict: "nat" }, "restart the agent with -advertise 192.0.2.7"],
+  ["NAT with a failed peer", { status: "failed", verdict: "nat" }, "behind NAT"],
+  ["NAT on both sides", { ...noReply, reach: silent, seedVerdict: "nat" }, "seed db sees it as"],
+  ["the wrong network", { ...noReply, verdict: "other-network" }, "on several networks"],
+  ["another host's address", { ...noReply, verdict: "foreign" }, "does not belong to this host"],
+  ["missing port forwarding", { ...noReply, verdict: "forwarded" }, "-p PORT:PORT/udp"],
+  ["a peer with a local address", { ...noReply, verdict: "self" }, "this agent probes itself"],
+  ["a shared address", { ...noReply, ips: [remote, remote] }, "the same address: self, web1"],
+  [
+    "an address shared with a failed member",
+    { status: "failed", ips: [remote, remote] },
+    "the same address: self, web1",
+  ],
+  [
+    "an alive peer behind NAT",
+    {
+      ...noReply,
+      reach: silent,
+      events: [{ kind: "strayed", node: "web1", held: "10.0.0.1:1", seen: "10.0.0.2:1" }],
+    },
+    "on web1: restart the agent with 10.0.0.2:1 in -advertise",
+  ],
+  [
+    "a loopback bind",
+    { ...noReply, ips: [otherRemote, remote], setup: { bound: "[::1]:7946" } },
+    "is bound to the loopback address [::1]:7946",
+  ],
+  [
+    "an advertised loopback address",
+    { status: "failed", ips: [loopback, remote], setup: { bound: "0.0.0.0:7946" } },
+    "advertises the loopback address 127.0.0.1:7946",
+  ],
+  ["an alive peer on loopback", { ...noReply, ips: [remote, loopback] }, "advertises a loopback"],
+  [
+    "a failed peer on loopback",
+    { status: "failed", ips: [remote, loopback] },
+    "advertises a loopback",
+  ],
+  ["an alive peer with another key", { ...noReply, reach: mute }, "different encryption keys"],
+  [
+    "a failed peer with another key",
+    { status: "failed", reach: mute },
+    "different encryption keys",
+  ],
+  [
+    "a peer with another primary key",
+    { reach: mute, response: createReachResponse({ reach: mute }) },
+    "different encryption keys",
+  ],
+  [
+    "a join with the wrong key",
+    { alone: true, setup: { bound: "0.0.0.0:7946", decryptionFailures: 3 } },
+    "failed to decrypt 3 messages",
+  ],
+])("diagnoses %s without blaming a firewall", async ([, scenario, expected]) => {
+  const report = formatProblems(await runCheck(scenario));
+  expect(report).toContain(expected);
+  expect(report).not.toMatch(/firewall|iptables|allow TCP/);
+});
+
+test.for([
+  ["correct", /the advertised address is correct, so a firewall/],
+  ["unknown", /behind NAT or on a container bridge, or a firewall/],
+] as const)(
+  "mentions a firewall after the address if the verdict is %s",
+  async ([verdict, cause]) => {
+    expect(formatProblems(await runCheck({ ...noReply, verdict }))).toMatch(cause);
+  },
+);
+
+test("does not question the address of an agent that its peers can reach", async () => {
+  expect(formatProblems(await runCheck({ verdict: "nat" }))).toBe("");
+});

@@ -1,0 +1,143 @@
+import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
+import { expect, onTestFinished, test } from "vitest";
+import { checkApplication, parsePortTag } from "../../../../src/doctor/startup/application.js";
+import type { ApplicationStatus } from "../../../../src/observe/agent-setup.js";
+import { closedPort } from "../../../support/ports.js";
+import { formatProblems, summarizeFindings, TestDirectory } from "../helpers.js";
+
+const exitedState: ApplicationStatus = {
+  command: ["/bin/sleep"],
+  folder: "/",
+  phase: "waiting",
+  pid: null,
+  restart: "always",
+  restarts: 3,
+  lastEnd: "exit status 1",
+  nextStart: 3_200,
+  checks: [],
+  isReady: false,
+  complaint: null,
+};
+
+async function runCheck(overrides: Partial<ApplicationStatus>, port?: number) {
+  const portTag = port?.toString();
+  return await checkApplication({ ...exitedState, ...overrides }, "/usr/bin:/bin", portTag);
+}
+
+/** Spawns a process that listens on a free port, and returns that port. */
+async function spawnListener(host = "0.0.0.0"): Promise<{ child: ChildProcess; port: number }> {
+  const script = `require("net").createServer().listen(0, "${host}", function () { console.log(this.address().port) })`;
+  const child = spawn(process.execPath, ["-e", script], { stdio: ["ignore", "pipe", "inherit"] });
+  onTestFinished(() => void child.kill());
+  const [output] = (await once(child.stdout as NodeJS.ReadableStream, "data")) as [Buffer];
+  return { child, port: Number(output) };
+}
+
+const tcpCheck = (port: number) => ({ kind: "tcp" as const, target: `127.0.0.1:${port}` });
+
+test("lists a missing executable first, followed by the application's exit status and restart delay", async () => {
+  const dir = new TestDirectory();
+  const findings = await runCheck({ command: [`${dir.path}/bin/server`, "--port", "80"] });
+  expect(summarizeFindings(findings)).toEqual([
+    "fail: file does not exist",
+    "warn: not running: exit status 1, restarted 3 times; it will be restarted in 4s",
+  ]);
+});
+
+test("reports an exited application as a failure even if all of its files exist", async () => {
+  const report = formatProblems(await runCheck({ lastEnd: "ended by SIGKILL" }));
+  expect(report).toContain("not running: ended by SIGKILL");
+  expect(report).toContain("exceeding its memory limit");
+  expect(formatProblems(await runCheck({ phase: "ended" }))).toContain("it will not be restarted");
+});
+
+test("suggests copying node2.yaml to the missing config path when the command has the argument node2", async () => {
+  const dir = new TestDirectory();
+  for (const node of ["node1", "node2", "node3"]) dir.writeFile(`config/${node}.yaml`, "");
+  const config = `${dir.path}/config/cache_config.yaml`;
+  const command = ["/bin/sleep", "--config", config, "--node-id", "node2"];
+  const report = formatProblems(await runCheck({ command }));
+  expect(report).toContain(`cp ${dir.path}/config/node2.yaml ${config}`);
+});
+
+test("checks the program inside a sh -c command", async () => {
+  const command = ["/bin/sh", "-c", "exec /nowhere/at/all --x"];
+  expect(formatProblems(await runCheck({ command }))).toContain("program /nowhere/at/all");
+});
+
+test("reports a port mismatch with the config line or argument that causes it", async () => {
+  const dir = new TestDirectory();
+  const { child, port } = await spawnListener();
+  const expectedPort = closedPort;
+  const config = dir.writeFile("a.yaml", `# cache\nlisten_port: ${port}\n`, 0o644);
+  const state = {
+    command: ["/bin/sleep", "--config", config],
+    phase: "running" as const,
+    pid: child.pid ?? null,
+    lastEnd: null,
+    nextStart: null,
+    checks: [tcpCheck(expectedPort)],
+  };
+  const report = formatProblems(await runCheck(state, expectedPort));
+  expect(report).toContain(
+    `listening on port ${port}, but the readiness check -check-tcp 127.0.0.1:${expectedPort} and the member's tag port=${expectedPort} expect port ${expectedPort}`,
+  );
+  expect(report).toContain(`line 2 of ${config} contains "listen_port: ${port}"`);
+  expect(report).toContain(`sed -i '2s/${port}/${expectedPort}/' ${config}`);
+  expect(report).toContain(`kill ${child.pid}`);
+  const withoutRestart = formatProblems(await runCheck({ ...state, restart: "no" }, expectedPort));
+  expect(withoutRestart).not.toContain(`kill ${child.pid}`);
+  expect(withoutRestart).toContain(
+    'restart "gossipd run", or the service or container that runs it',
+  );
+  const portInArgs = { ...state, command: ["/bin/sleep", "--port", String(port)] };
+  expect(formatProblems(await runCheck(portInArgs, expectedPort))).toContain(
+    `the command line contains "--port ${port}"\nchange ${port} to ${expectedPort} in the command line`,
+  );
+});
+
+test("reports an application that listens only on 127.0.0.1 or on no port", async () => {
+  const { child, port } = await spawnListener("127.0.0.1");
+  const running = { phase: "running" as const, pid: child.pid ?? null };
+  expect(formatProblems(await runCheck(running, port))).toContain("on loopback only");
+  const sleeper = spawn("/bin/sleep", ["60"]);
+  onTestFinished(() => void sleeper.kill());
+  const nowhere = await runCheck({ phase: "running", pid: sleeper.pid ?? null }, 80);
+  expect(formatProblems(nowhere)).toContain(
+    "running but not listening on any port; the member's tag port=80",
+  );
+});
+
+test("reports a failing readiness check with its error, and a check that has not run yet as skipped", async () => {
+  const { child, port } = await spawnListener();
+  const running = { phase: "running" as const, pid: child.pid ?? null };
+  const http = { kind: "http" as const, target: `http://127.0.0.1:${port}/health` };
+  const complaint = `${http.target}: status 500`;
+  expect(formatProblems(await runCheck({ ...running, checks: [http], complaint }))).toContain(
+    `running but not ready: ${complaint}`,
+  );
+  expect(summarizeFindings(await runCheck({ ...running, checks: [tcpCheck(port)] }))).toEqual([
+    `skipped: running; -check-tcp 127.0.0.1:${port} has not been checked yet`,
+  ]);
+});
+
+test("downgrades a missing path to a warning while the application is ready", async () => {
+  const { child, port } = await spawnListener();
+  const command = ["/bin/sleep", "--data-dir", "/nowhere/at/all"];
+  const findings = await runCheck(
+    { phase: "running", pid: child.pid ?? null, command, isReady: true },
+    port,
+  );
+  expect(summarizeFindings(findings)).toEqual(["warn: directory does not exist", "ok: running"]);
+});
+
+test.for([
+  ["8081", 8081],
+  ["0", undefined],
+  ["65536", undefined],
+  ["80x", undefined],
+  [undefined, undefined],
+] as const)("parses the tag port=%s as %s", ([text, port]) => {
+  expect(parsePortTag(text)).toBe(port);
+});

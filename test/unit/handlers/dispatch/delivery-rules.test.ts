@@ -1,0 +1,167 @@
+import { setImmediate } from "node:timers/promises";
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import { parseEventHandlerSpec } from "../../../../src/handlers/dispatch/handler-spec.js";
+import { ScriptLocks, Semaphore } from "../../../../src/handlers/dispatch/worker-context.js";
+import { HandlerWorkerSet } from "../../../../src/handlers/dispatch/worker-set.js";
+import "../../../support/seed.js";
+import { createRecordingLog, member, userEvent } from "../../../support/handler-events.js";
+import { createTestSerfContext, runTimers } from "../../../support/serf-context.js";
+
+/* Checks the rules under "Delivery" in docs/reference/handlers.md, from the coalescer to the scripts. */
+
+const permanentHandlers = [
+  "retry:member-join,member-update,user=add",
+  "retry:member-leave,member-failed=remove",
+  "retry:*=all",
+];
+
+/** Reloads add and remove these. `other` moves in and out of the worker of `add` and `remove`. */
+const otherHandlers = [
+  [],
+  ["*=other"],
+  ["retry:member-join=other"],
+  ["member-leave=third", "other"],
+];
+
+/** What a user's scripts maintain: members by name, a list of addresses, and a log of user events. */
+class ScriptState {
+  readonly members = new Map();
+  readonly addresses = new Set();
+  readonly messages = [];
+  readonly repeatedJoins = [];
+
+  apply(event) {
+    if (event.kind === "user") this.messages.push(event.name);
+    for (const { address, name, tags } of event.members ?? []) {
+      const host = address.ip[3];
+      if (event.kind === "member-join") {
+        if (this.members.has(name)) this.repeatedJoins.push(name);
+        this.addresses.add(host);
+      }
+      if (event.kind === "member-leave" || event.kind === "member-failed") {
+        this.members.delete(name);
+        this.addresses.delete(host);
+      } else this.members.set(name, [host, tags.get("version")]);
+    }
+  }
+}
+
+class World {
+  readonly expected = new ScriptState();
+  readonly states = { pair: new ScriptState(), all: new ScriptState() };
+  readonly overlaps = [];
+  readonly #alive = new Map();
+  readonly #running = new Map();
+  #now = 0;
+  #version = 0;
+  readonly #serf = createTestSerfContext({
+    config: { coalescePeriod: 3_000, quiescentPeriod: 1_000 },
+    emit: (event) => this.workers.enqueue(event),
+  });
+  readonly workers = new HandlerWorkerSet({
+    log: createRecordingLog(),
+    now: () => this.#now,
+    semaphore: new Semaphore(16),
+    scriptLocks: new ScriptLocks(),
+    schedule: (delay, run) => {
+      this.#serf.timers.at(this.#now + delay, run);
+      return () => {};
+    },
+    runner: {
+      giveUp() {},
+      run: (script, event, { attempt }) =>
+        new Promise((resolve) => {
+          if (this.#running.has(script)) this.overlaps.push(script);
+          this.#running.set(script, { event, attempt, resolve });
+        }),
+    },
+  });
+
+  /** Starts a member on a free host, or changes a running one. */
+  churn(name, host, kind, cause) {
+    const before = this.#alive.get(name);
+    if (before === undefined && this.expected.addresses.has(host)) return;
+    const ip = before?.address.ip ?? [10, 0, 0, host];
+    const next = member(name, { ip, tags: { version: `${this.#version++}` } });
+    let change = { kind: "member-join", member: next };
+    if (before !== undefined && kind === "member-update") change = { kind, member: next, before };
+    else if (before !== undefined)
+      change = { kind, member: before, cause: kind === "member-failed" ? cause : undefined };
+    if (change.member === next) this.#alive.set(name, next);
+    else this.#alive.delete(name);
+    this.expected.apply({ kind: change.kind, members: [change.member] });
+    this.#serf.memberEvents.handle(this.#now, change);
+  }
+
+  send() {
+    const event = userEvent(`${this.#version++}`);
+    this.expected.apply(event);
+    this.workers.enqueue(event);
+  }
+
+  reload(others) {
+    this.workers.setHandlers([...others, ...permanentHandlers].flatMap(parseEventHandlerSpec));
+  }
+
+  wait(time) {
+    this.#now += time;
+    runTimers(this.#serf, this.#now);
+  }
+
+  /** Ends the running scripts. A run fails before it changes anything, and at most three times. */
+  finish(shouldFail) {
+    for (const [script, { attempt, event, resolve }] of this.#running) {
+      const isOk = !shouldFail || attempt > 3;
+      if (isOk) this.states[["add", "remove"].includes(script) ? "pair" : script]?.apply(event);
+      resolve({ id: 0, isOk });
+    }
+    this.#running.clear();
+  }
+
+  async settle() {
+    do {
+      this.finish(false);
+      this.wait(60_000);
+      await setImmediate();
+    } while (this.#running.size > 0);
+  }
+}
+
+const action = (weight, name, ...args) => ({
+  weight,
+  arbitrary: fc.tuple(fc.constant(name), ...args),
+});
+const actions = fc.oneof(
+  action(
+    8,
+    "churn",
+    fc.constantFrom("a", "b", "c"),
+    fc.integer({ min: 1, max: 3 }),
+    fc.constantFrom("member-leave", "member-failed", "member-update"),
+    fc.constantFrom("timeout", "crash"),
+  ),
+  action(5, "wait", fc.constantFrom(60, 1_000, 4_000)),
+  action(2, "finish", fc.boolean()),
+  action(1, "reload", fc.constantFrom(...otherHandlers)),
+  action(1, "send"),
+);
+
+test("slow and failing scripts end up with the right members, addresses and user events despite reloads", async () => {
+  let merged = 0;
+  const property = fc.asyncProperty(
+    fc.array(actions, { maxLength: 80, size: "max" }),
+    async (steps) => {
+      const world = new World();
+      for (const [name, ...args] of [["reload", []], ...steps, ["settle"]]) {
+        await world[name](...args);
+        await setImmediate();
+      }
+      expect(world.states).toEqual({ pair: world.expected, all: world.expected });
+      expect(world.overlaps).toEqual([]);
+      merged += world.workers.counters.merged;
+    },
+  );
+  await fc.assert(property, { numRuns: 1_000 });
+  expect(merged).toBeGreaterThan(1_000);
+});

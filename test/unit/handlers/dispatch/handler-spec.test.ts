@@ -1,0 +1,90 @@
+import { describe, expect, test } from "vitest";
+import { OperatorError } from "../../../../src/base/errors.js";
+import {
+  formatEventFilter,
+  matchesEventFilter,
+  parseEventHandlerSpec,
+  parseStreamFilters,
+} from "../../../../src/handlers/dispatch/handler-spec.js";
+import type { SerfEvent } from "../../../../src/serf/events.js";
+import { member, memberEvent, query, userEvent } from "../../../support/handler-events.js";
+
+describe("parseEventHandlerSpec", () => {
+  test.for([
+    { text: "x.sh", handlers: ["* -> x.sh"] },
+    { text: "=x.sh", handlers: ["* -> x.sh"] },
+    { text: "*=FOO=1 x.sh", handlers: ["* -> FOO=1 x.sh"] },
+    { text: "member-join=x.sh", handlers: ["member-join -> x.sh"] },
+    {
+      text: "member-leave,member-failed=x.sh -v",
+      handlers: ["member-leave -> x.sh -v", "member-failed -> x.sh -v"],
+    },
+    {
+      text: "member-join,member-join=x",
+      handlers: ["member-join -> x", "member-join -> x"],
+    },
+    { text: "*,user=x", handlers: ["* -> x", "user -> x"] },
+    { text: "user:deploy,query:load=x", handlers: ["user:deploy -> x", "query:load -> x"] },
+    { text: "user:,query:=x", handlers: ["user -> x", "query -> x"] },
+    { text: "user:a:b=x", handlers: ["user:a:b -> x"] },
+    { text: "member-reap,member-update=", handlers: ["member-reap -> ", "member-update -> "] },
+  ])("parses the handler $text", ({ text, handlers }) => {
+    const parsed = parseEventHandlerSpec(text);
+    expect(parsed.map(({ filter, script }) => `${formatEventFilter(filter)} -> ${script}`)).toEqual(
+      handlers,
+    );
+  });
+
+  test.for([
+    { text: "FOO=1 x.sh", named: "Event 'FOO' invoking '1 x.sh'" },
+    { text: "member-join,nope=x.sh", named: "Event 'nope' invoking 'x.sh'" },
+    { text: "member-join, user=x.sh", named: "Event ' user' invoking 'x.sh'" },
+    { text: "Member-Join=x.sh", named: "Event 'Member-Join' invoking 'x.sh'" },
+    { text: ",=x.sh", named: "Event '' invoking 'x.sh'" },
+    { text: "member-join:web=x.sh", named: "Event 'member-join:web' invoking 'x.sh'" },
+    { text: "constructor=x.sh", named: "Event 'constructor' invoking 'x.sh'" },
+  ])("rejects the handler $text", ({ text, named }) => {
+    expect(() => parseEventHandlerSpec(text)).toThrow(
+      new OperatorError(`Invalid event script: ${named}`),
+    );
+  });
+
+  test('parseStreamFilters accepts the handler filter syntax and throws "Invalid event filter" for an unknown filter', () => {
+    expect(parseStreamFilters("member-join,user:x").map(formatEventFilter)).toEqual([
+      "member-join",
+      "user:x",
+    ]);
+    expect(parseStreamFilters("").map(formatEventFilter)).toEqual(["*"]);
+    expect(() => parseStreamFilters("nope")).toThrow(new OperatorError("Invalid event filter"));
+  });
+});
+
+test("matches exactly the events that a filter names", () => {
+  const events: SerfEvent[] = [
+    memberEvent("member-join", member("a")),
+    memberEvent("member-leave", member("a")),
+    memberEvent("member-failed", member("a")),
+    memberEvent("member-update", member("a")),
+    memberEvent("member-reap", member("a")),
+    userEvent("deploy"),
+    userEvent("Deploy"),
+    userEvent("deploy-2"),
+    query("load"),
+    query("deploy"),
+  ];
+  const matching = (filterText: string): string[] =>
+    events
+      .filter((event) =>
+        parseStreamFilters(filterText).some((filter) => matchesEventFilter(filter, event)),
+      )
+      .map((event) => ("name" in event ? `${event.kind}:${event.name}` : event.kind));
+  expect(matching("*")).toHaveLength(events.length);
+  expect(matching("member-join")).toEqual(["member-join"]);
+  expect(matching("member-leave,member-failed")).toEqual(["member-leave", "member-failed"]);
+  expect(matching("member-update,member-reap")).toEqual(["member-update", "member-reap"]);
+  expect(matching("user")).toEqual(["user:deploy", "user:Deploy", "user:deploy-2"]);
+  expect(matching("user:deploy")).toEqual(["user:deploy"]);
+  expect(matching("query")).toEqual(["query:load", "query:deploy"]);
+  expect(matching("query:load")).toEqual(["query:load"]);
+  expect(matching("user:dep*")).toEqual([]);
+});

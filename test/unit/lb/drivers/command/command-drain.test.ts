@@ -1,0 +1,207 @@
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { type AddressInfo, createServer } from "node:net";
+import { join } from "node:path";
+import { describe, expect, onTestFinished, test } from "vitest";
+import { stripBlockRecords } from "../../../../../src/lb/blocks/block-record.js";
+import { decodeLbConfig } from "../../../../../src/lb/config/config-file.js";
+import { createGenericProxyDriver } from "../../../../../src/lb/drivers/command/command-proxy.js";
+import type {
+  DesiredPool,
+  DesiredServer,
+  DesiredState,
+  LiveServer,
+} from "../../../../../src/lb/model/state.js";
+import { applyInheritedOptions } from "../../../../../src/lb/policy/adoption-record.js";
+import { createMemoryStore } from "../../../../support/lb/samples.js";
+import { RecordedLog } from "../../../../support/recorded-log.js";
+import { tempDir } from "../../../../support/temp-dir.js";
+
+function createServerEntry(node: string, overrides: Partial<DesiredServer> = {}): DesiredServer {
+  const usual = {
+    ip: "10.0.0.1",
+    port: 80,
+    weight: 100,
+    admission: "ready",
+    cause: "alive",
+  } as const;
+  return { node, tags: new Map(), ...usual, ...overrides };
+}
+
+function createState(servers: DesiredServer[], rest: Partial<DesiredPool> = {}): DesiredState {
+  const pools = [{ name: "web", servers, ...rest }];
+  return { pools, version: "0123456789ab", refused: [], holds: [], frozen: false };
+}
+
+function createHarness() {
+  const balancer = {
+    config: join(tempDir(), "proxy.conf"),
+    reload: ["true"],
+    line: "to %h",
+    linger: "60s",
+    pools: [{ members: "role=web" }],
+  };
+  const [config] = decodeLbConfig({ balancers: [balancer] }, "test").balancers;
+  const command = config?.proxy;
+  if (config === undefined || command?.kind !== "command") throw new Error("wrong kind");
+  const clock = { now: 0 };
+  const deps = { log: new RecordedLog(), now: () => clock.now, stateStore: createMemoryStore() };
+  const open = () => createGenericProxyDriver(config, command, deps);
+  const driver = open();
+  const addAndRemove = async (server: DesiredServer): Promise<void> => {
+    await driver.reload(createState([server]), "with");
+    await driver.reload(createState([]), "without");
+  };
+  return { clock, driver, open, addAndRemove, stateStore: deps.stateStore };
+}
+
+/** Starts a server, and another process that is connected to it. */
+async function startConnection() {
+  const listener = createServer((socket) => socket.on("error", () => {})).listen(0, "127.0.0.1");
+  await once(listener, "listening");
+  const { port } = listener.address() as AddressInfo;
+  const client = spawn(process.execPath, ["-e", `net.connect(${port}, "127.0.0.1")`]);
+  onTestFinished(() => {
+    client.kill();
+    listener.close();
+  });
+  const [socket] = await once(listener, "connection");
+  return { client, socket, server: createServerEntry("web1", { ip: "127.0.0.1", port }) };
+}
+
+describe("draining a server of a command balancer", () => {
+  test("waits for the linger period if no connection is visible, even after a restart", async () => {
+    const { addAndRemove, clock, driver, open } = createHarness();
+    await addAndRemove(createServerEntry("web1"));
+    const draining = [{ node: "web1", state: "drain", inUse: 0, hasUncountedConnections: true }];
+    expect((await open().observe()).servers).toMatchObject(draining);
+    clock.now = 59_999;
+    expect((await driver.observe()).servers).toMatchObject(draining);
+    clock.now = 60_000;
+    expect((await driver.observe()).servers).toEqual([]);
+    expect((await open().observe()).servers).toEqual([]);
+  });
+
+  test("waits for a draining server if it is unknown what the proxy had loaded", async () => {
+    const { driver } = createHarness();
+    const server = createServerEntry("web1", { admission: "drain", cause: "draining" });
+    await driver.reload(createState([server]), "without");
+    expect((await driver.observe()).servers).toMatchObject([{ node: "web1", state: "drain" }]);
+  });
+
+  test("waits for a server whose removal was interrupted by a restart", async () => {
+    const { driver, open } = createHarness();
+    await driver.reload(createState([createServerEntry("web1")]), "with");
+    const interrupted = driver.reload(createState([]), "without");
+    const restarted = open();
+    await Promise.all([interrupted, restarted.reload(createState([]), "without")]);
+    expect((await restarted.observe()).servers).toMatchObject([{ node: "web1", state: "drain" }]);
+  });
+
+  test("reloads after it restores a file that another program had replaced", async () => {
+    const { driver } = createHarness();
+    const desired = createState([createServerEntry("web1")]);
+    const replaced = "# gossipd begin web\n# gossipd end web\n";
+    const text = await driver.render(replaced, desired, await driver.observe());
+    await driver.reload(desired, text);
+    expect(await driver.render(replaced, desired, await driver.observe())).toBe(text);
+    const observed = await driver.observe();
+    expect(observed.process).toBe("");
+    expect(driver.plan(0, desired, text, observed).reload).toBeDefined();
+  });
+
+  test("does not end a drain at its deadline while the proxy may still be reloading", async () => {
+    const { addAndRemove, clock, driver } = createHarness();
+    await addAndRemove(createServerEntry("web1"));
+    const [live] = (await driver.observe()).servers;
+    await driver.closeConnections(live as LiveServer);
+    expect((await driver.observe()).servers).toHaveLength(1);
+    clock.now = 500;
+    await driver.closeConnections(live as LiveServer);
+    expect((await driver.observe()).servers).toEqual([]);
+  });
+
+  test("ends the drain when the server returns to rotation", async () => {
+    const { addAndRemove, driver } = createHarness();
+    await addAndRemove(createServerEntry("web1"));
+    await driver.reload(createState([createServerEntry("web1")]), "with");
+    expect((await driver.observe()).servers).toMatchObject([{ state: "ready" }]);
+  });
+
+  test.runIf(process.platform === "linux")(
+    "follows a visible connection instead of waiting for linger",
+    async () => {
+      const { addAndRemove, clock, driver } = createHarness();
+      const { client, server } = await startConnection();
+      await addAndRemove(server);
+      clock.now = 1_000;
+      expect((await driver.observe()).servers).toMatchObject([{ state: "drain", inUse: 1 }]);
+      client.kill();
+      await once(client, "exit");
+      expect((await driver.observe()).servers).toEqual([]);
+    },
+  );
+
+  test.runIf(process.platform === "linux")(
+    "keeps following a server whose connection cannot be attributed to the proxy",
+    async () => {
+      const { addAndRemove, driver } = createHarness();
+      const { server, socket } = await startConnection();
+      await addAndRemove(server);
+      const [live] = (await driver.observe()).servers;
+      await expect(driver.closeConnections(live as LiveServer)).rejects.toThrow(/still open/);
+      const observed = await driver.observe();
+      expect(observed.servers).toMatchObject([{ state: "drain", inUse: 1 }]);
+      // Nobody waits for the connections of a server that has failed.
+      driver.plan(0, createState([{ ...server, admission: "out" }]), "without", observed);
+      expect(await driver.closeConnections(live as LiveServer)).toBe(0);
+      expect(socket.destroyed).toBe(false);
+      expect((await driver.observe()).servers).toEqual([]);
+    },
+  );
+});
+
+describe("hand-written lines of a command balancer", () => {
+  const wrap = (...lines: string[]): string =>
+    ["# gossipd begin web", ...lines, "# gossipd end web", ""].join("\n");
+
+  test("keeps static lines and inherited lines, and distinguishes them from generated lines", async () => {
+    const { driver, open } = createHarness();
+    const current = wrap("to app1:80 max 5", "# a comment", "to 10.0.0.2:80");
+    const [named, plain] = driver.listStaticServers?.(current).get("web") ?? [];
+    expect([named, plain]).toMatchObject([
+      { host: "app1", port: 80 },
+      { host: "10.0.0.2", port: 80 },
+    ]);
+    const servers = [
+      createServerEntry("a", { ip: "10.0.0.3" }),
+      createServerEntry("b", { inheritedLine: named.line, inheritedOptions: "" }),
+    ];
+    const desired = createState(servers, { staticServers: [plain] });
+    const text = await driver.render(current, desired, await driver.observe());
+    expect(stripBlockRecords(text)).toBe(
+      wrap("to app1:80 max 5", "to 10.0.0.2:80", "to 10.0.0.3:80"),
+    );
+    expect(open().listStaticServers?.(text).get("web")).toEqual([
+      { ...named, origin: "adopted" },
+      plain,
+    ]);
+  });
+
+  test("writes the configured format for a member whose address no longer matches its adopted line", async () => {
+    const { driver } = createHarness();
+    const line = "to 10.0.0.1:80 max 5";
+    const inheritance = { node: "a", ip: "10.0.0.1", port: 80, line, options: "" };
+    const render = async (changes: Partial<DesiredServer>, inheritances = [inheritance]) => {
+      const servers = applyInheritedOptions([createServerEntry("a", changes)], inheritances);
+      const desired = createState([...servers]);
+      return stripBlockRecords(await driver.render(wrap(line), desired, await driver.observe()));
+    };
+    expect(await render({})).toBe(wrap(line));
+    expect(await render({ ip: "10.0.0.7" })).toBe(wrap("to 10.0.0.7:80"));
+    expect(await render({ port: 81 })).toBe(wrap("to 10.0.0.1:81"));
+    const named = { ...inheritance, line: "to app:80" };
+    const inheritors = [named, { ...named, node: "b", ip: "10.0.0.2" }];
+    expect(await render({}, inheritors)).toBe(wrap("to 10.0.0.1:80"));
+  });
+});

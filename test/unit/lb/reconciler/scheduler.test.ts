@@ -1,0 +1,56 @@
+import { describe, expect, test } from "vitest";
+import { noDeadline, Scheduler } from "../../../../src/lb/reconciler/scheduler.js";
+import { VirtualHost } from "../../../support/lb/virtual-host.js";
+
+function createScheduler() {
+  const host = new VirtualHost();
+  const start = host.now();
+  const scheduler = new Scheduler(host);
+  const calls: string[] = [];
+  const record = (name: string) => (): void => void calls.push(`${name} ${host.now() - start}`);
+  return { calls, host, record, scheduler, start };
+}
+
+test("runs timers before jobs, and jobs in the order in which they were added", async () => {
+  const { calls, host, record, scheduler, start } = createScheduler();
+  for (const [name, delay] of Object.entries({ late: 30, first: 10, second: 10 })) {
+    let due = start + delay;
+    const run = (): void => {
+      due = noDeadline;
+      record(name)();
+    };
+    scheduler.add({ due: () => due, run });
+  }
+  scheduler.at(start + 10, record("timer"));
+  scheduler.at(start - 5, record("overdue"));
+  await host.advance(100);
+  expect(calls).toEqual(["overdue 0", "timer 10", "first 10", "second 10", "late 30"]);
+});
+
+test("leaves no timer behind after stop, and sets no new one", () => {
+  const { host, record, scheduler, start } = createScheduler();
+  scheduler.at(start + 10, record("before"));
+  scheduler.stop();
+  expect(host.nextTimerAt).toBe(noDeadline);
+  scheduler.at(start + 10, record("after"));
+  expect(host.nextTimerAt).toBe(noDeadline);
+});
+
+describe("waitUntil", () => {
+  test.for([
+    { trueAfter: 0, resolvedAfter: 0 },
+    { trueAfter: 20, resolvedAfter: 20 },
+    { trueAfter: 80, resolvedAfter: 50 },
+  ])(
+    "with a deadline of 50 ms resolves after $resolvedAfter ms if the condition holds after $trueAfter ms",
+    async ({ resolvedAfter, trueAfter }) => {
+      const { calls, host, record, scheduler, start } = createScheduler();
+      scheduler.at(start + trueAfter, () => {});
+      void scheduler
+        .waitUntil(start + 50, () => host.now() >= start + trueAfter)
+        .then(record("ok"));
+      await host.advance(100);
+      expect(calls).toEqual([`ok ${resolvedAfter}`]);
+    },
+  );
+});

@@ -1,0 +1,40 @@
+import { afterAll, expect, test, vi } from "vitest";
+import type { VirtualIpConfig } from "../../../../src/lb/config/config.js";
+import { InterfaceAddressManager } from "../../../../src/lb/vip/interface-address.js";
+import { RecordedLog } from "../../../support/recorded-log.js";
+
+// Test files share a module cache, so reset it before and after mocking.
+vi.hoisted(() => vi.resetModules());
+afterAll(() => {
+  vi.doUnmock("../../../../src/lb/drivers/shared/run-program.js");
+  vi.doUnmock("node:os");
+  vi.resetModules();
+});
+
+/** Mocks an `ip` command that succeeds without changing anything. */
+vi.mock("../../../../src/lb/drivers/shared/run-program.js", () => ({
+  runProgram: async (_argv: string[], { onStdout }: { onStdout?: (chunk: Buffer) => void }) => {
+    onStdout?.(Buffer.from("2: nowhere0: <UP> mtu 1500\n    inet 192.0.2.1/24 scope global\n"));
+    return { code: 0, output: "" };
+  },
+}));
+
+vi.mock("node:os", () => ({
+  networkInterfaces: () => ({ nowhere0: [{ address: "192.0.2.1", cidr: "192.0.2.1/24" }] }),
+}));
+
+test.for([
+  { address: "192.0.2.2/24", step: "add", error: "192.0.2.2 could not be added" },
+  { address: "192.0.2.1/24", step: "remove", error: "192.0.2.1 could not be removed" },
+] as const)(
+  'rejects with "$error" when the ip command has no effect',
+  async ({ address, step, error }) => {
+    const interfaceAddress = new InterfaceAddressManager(
+      { address } as VirtualIpConfig,
+      new RecordedLog(),
+    );
+    await expect(interfaceAddress[step]()).rejects.toThrow(
+      `${error}: the ip command succeeded, but the interface's addresses did not change`,
+    );
+  },
+);

@@ -1,0 +1,30 @@
+import { expect, test } from "vitest";
+import { decodeLbConfig } from "../../../src/lb/config/config-file.js";
+import type { LbMember } from "../../../src/lb/model/state.js";
+import { selectWatchedMembers } from "../../../src/lb/watched-members.js";
+
+const member = (name: string, role: string, status: LbMember["status"] = "alive"): LbMember => ({
+  name,
+  status,
+  ip: "10.0.0.1",
+  tags: new Map([["role", role]]),
+  suspected: false,
+});
+
+test("watches the alive members of the pools that can act on a local suspicion", () => {
+  const pools = [
+    { name: "web", members: "role=web", port: 80 },
+    { name: "unchecked", members: "role=cache", port: 80, probe: false },
+    { name: "patient", members: "role=db", port: 80, on_suspect: "none" },
+  ];
+  const balancer = { name: "edge", kind: "command", config: "/proxy.cfg", reload: ["true"], pools };
+  const config = decodeLbConfig({ state_dir: "/state", balancers: [balancer] }, "test");
+  const members = [
+    member("web1", "web"),
+    member("web2", "web", "failed"),
+    member("cache1", "cache"),
+    member("db1", "db"),
+    member("job1", "job"),
+  ];
+  expect(selectWatchedMembers(config, members)).toEqual(["web1"]);
+});

@@ -1,0 +1,18 @@
+import { expect, test } from "vitest";
+import type { AgentEvent } from "../../../src/observe/agent-event.js";
+import { EventHistory } from "../../../src/observe/event-history.js";
+
+function handlerEvent(event: string, failure?: string): AgentEvent {
+  return { kind: "handler", run: 1, script: "a", event, nodes: [], count: 0, took: 1, failure };
+}
+
+test("emits successful query handler runs to listeners without storing them", () => {
+  const history = new EventHistory(() => 5, 4);
+  const emitted: number[] = [];
+  history.subscribe(({ seq }) => emitted.push(seq));
+  history.record(handlerEvent("member-join"));
+  for (let count = 0; count < 100; count += 1) history.record(handlerEvent("query:load"));
+  history.record(handlerEvent("query:load", "exit status 1"));
+  expect(emitted).toHaveLength(102);
+  expect(history.since(0).map(({ seq }) => seq)).toEqual([1, 102]);
+});

@@ -1,0 +1,140 @@
+import { expect, test } from "vitest";
+import type { BalancerStatus } from "../../../src/lb/report/status.js";
+import type { AgentEvent } from "../../../src/observe/agent-event.js";
+import type { LocalAgentInfo, MemberInfo } from "../../../src/observe/member-info.js";
+import { sentenceToPlainText } from "../../../src/page/descriptions.js";
+import { buildHeadlines } from "../../../src/page/overview.js";
+import { initialPageState, type PageState } from "../../../src/page/state.js";
+import { balancerStatus, serverStatus } from "../../support/balancer-status.js";
+import { memberInfo } from "../../support/scripted-agent.js";
+
+const now = 10_000_000;
+const self = { joined: true, isolated: false } as LocalAgentInfo;
+const [a, b, c] = [memberInfo("a"), memberInfo("b"), memberInfo("c")];
+const failed = (member: MemberInfo): MemberInfo => ({ ...member, status: "failed" });
+
+const gone = { kind: "gone", state: "failed", by: "a", incarnation: 1, confirmations: 1 } as const;
+const lost = {
+  kind: "probe",
+  outcome: "lost",
+  took: 1_000,
+  helpers: [],
+  nacks: 0,
+  unheard: false,
+} as const;
+const ran = { kind: "handler", run: 1, event: "state", nodes: [], count: 0, took: 1 } as const;
+
+function headlines(
+  members: readonly MemberInfo[],
+  past: readonly (readonly [secondsAgo: number, deed: AgentEvent])[] = [],
+  state: Partial<PageState> = {},
+): readonly string[] {
+  const history = past.map(([ago, deed], seq) => ({ seq, at: now - ago * 1_000, deed }));
+  const lines = buildHeadlines({ ...initialPageState, self, history, ...state }, members, now);
+  return lines.map(({ parts, tone }) => `${tone}: ${sentenceToPlainText(parts)}`);
+}
+
+function withBalancer(overrides: Partial<BalancerStatus>): Partial<PageState> {
+  const balancers = [balancerStatus(overrides)];
+  const [at, keeper, virtualIp] = ["2026-01-01T00:00:00.000Z", null, null];
+  return { lb: { at, keeper, self: "a", joined: true, virtualIp, balancers } };
+}
+
+test("reports a failure with its member, age and cause", () => {
+  const refused: AgentEvent = { ...gone, node: "b", why: "refused" };
+  expect(headlines([a, failed(b)], [[40, refused]])).toEqual([
+    "bad: b failed 40 s ago: connection refused",
+  ]);
+  const silent: AgentEvent = { ...lost, node: "b", tcp: "silent" };
+  const timeout: AgentEvent = { ...gone, node: "b", why: "timeout" };
+  const past = [
+    [9, silent],
+    [5, timeout],
+  ] as const;
+  expect(headlines([a, failed(b)], past)).toEqual([
+    "bad: b failed 5 s ago: accepts connections but does not respond",
+  ]);
+  expect(headlines([a, failed(b)])).toEqual(["bad: b failed"]);
+});
+
+test("lists the most recent of several failures first", () => {
+  const past = [
+    [90, { ...gone, node: "c", why: "refused" }],
+    [70, { ...gone, node: "b", why: "refused" }],
+  ] as const;
+  expect(headlines([a, failed(c), failed(b)], past)).toEqual([
+    "bad: b and c failed, most recently 1 min ago",
+  ]);
+});
+
+test('lists failures before suspicions and shows "All members are alive" only when there are no problems', () => {
+  const suspected = { ...c, suspectedBy: ["a", "b"] };
+  const leaving: MemberInfo = { ...a, status: "leaving" };
+  expect(headlines([leaving, failed(b), suspected])).toEqual([
+    "bad: b failed",
+    "warn: c is suspected by a and b",
+    "good: a is leaving",
+  ]);
+  expect(headlines([a, b, { ...c, status: "left" }])).toEqual(["good: All 2 members are alive"]);
+  expect(headlines([a])).toEqual(["good: This agent is the only live member"]);
+  expect(headlines([a, b], [], { self: { ...self, isolated: true } })[0]).toBe(
+    "bad: This agent cannot reach any other member and may be isolated",
+  );
+});
+
+test.for<[Partial<BalancerStatus>, string]>([
+  [{ ok: false, reason: "unknown keyword 'sever'" }, "bad: Balancer edge: unknown keyword 'sever'"],
+  [
+    pool({ desired: { admission: "drain", cause: "draining" } }),
+    "warn: Balancer edge: b is pending (still receives new requests)",
+  ],
+  [pool({ served: null }), "warn: Balancer edge: b is pending (not in rotation yet)"],
+  [pool({ weight: 9 }), "warn: Balancer edge: b is pending (weight 9 is not applied yet)"],
+  [
+    { unserved: [{ pool: "web", node: "b", verdict: "rejected", reason: "no port" }] },
+    "warn: Balancer edge: b is rejected (no port)",
+  ],
+  [pool({}), "good: All 2 members are alive"],
+])(
+  "summarises the balancer's status in the page headline (case %#, %s)",
+  ([overrides, expected]) => {
+    expect(headlines([a, b], [], withBalancer(overrides))).toEqual([expected]);
+  },
+);
+
+function pool(overrides: Parameters<typeof serverStatus>[1]): Partial<BalancerStatus> {
+  return { pools: [{ name: "web", servers: [serverStatus("b", overrides)], free: 0 }] };
+}
+
+test("shows a headline for a failed handler until it succeeds or an hour has passed", () => {
+  const bad: AgentEvent = { ...ran, script: "lb.sh", failure: "exit status 2" };
+  const good: AgentEvent = { ...ran, script: "lb.sh" };
+  expect(headlines([a, b], [[9, bad]])).toEqual([
+    "warn: Handler lb.sh failed 9 s ago: exit status 2",
+  ]);
+  const allClear = ["good: All 2 members are alive"];
+  const past = [
+    [9, bad],
+    [5, good],
+  ] as const;
+  expect(headlines([a, b], past)).toEqual(allClear);
+  expect(headlines([a, b], [[4_000, bad]])).toEqual(allClear);
+});
+
+test("omits relative times from headlines when the current time is not given", () => {
+  const history = [{ seq: 1, at: 1, deed: { ...gone, node: "b", why: "refused" } as const }];
+  const [first] = buildHeadlines({ ...initialPageState, self, history }, [a, failed(b)]);
+  expect(sentenceToPlainText(first?.parts ?? [])).toBe("b failed: connection refused");
+});
+
+test('lists drained members and members in maintenance below the "All members are alive" headline', () => {
+  const drained = { ...b, tags: { state: "draining" }, isOut: true };
+  const state = withBalancer(
+    pool({ desired: { admission: "drain", cause: "draining" }, served: null }),
+  );
+  expect(headlines([a, drained, { ...c, tags: { state: "maint" } }], [], state)).toEqual([
+    "good: All 3 members are alive",
+    "good: b is out of rotation",
+    "good: c is in maintenance",
+  ]);
+});

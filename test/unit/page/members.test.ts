@@ -1,0 +1,74 @@
+import { describe, expect, test } from "vitest";
+import type { MemberInfo } from "../../../src/observe/member-info.js";
+import {
+  createSearchFilter,
+  type DisplayMember,
+  type DisplayStatus,
+  getDisplayStatus,
+  isSearchActive,
+  type SortColumn,
+  sortMembers,
+} from "../../../src/page/members.js";
+import { memberInfo } from "../../support/scripted-agent.js";
+
+const members: readonly MemberInfo[] = [
+  memberInfo("web-10", { tags: { role: "web", dc: "east" }, lastRttMillis: 3 }),
+  memberInfo("web-9", { tags: { role: "web", dc: "west" }, lastRttMillis: null, rttMillis: 1 }),
+  memberInfo("db-1", { status: "failed", lastRttMillis: null, rttMillis: null }),
+  memberInfo("db-2", { suspectedBy: ["web-9"], lastRttMillis: 2, address: "10.9.8.7:7946" }),
+  memberInfo("old", { status: "left", suspectedBy: ["web-9"], lastRttMillis: 9 }),
+];
+
+test.for<[Partial<DisplayMember>, DisplayStatus]>([
+  [{}, "alive"],
+  [{ suspectedBy: ["a"] }, "suspected"],
+  [{ status: "leaving", suspectedBy: ["a"] }, "suspected"],
+  [{ status: "leaving" }, "leaving"],
+  [{ status: "failed", suspectedBy: ["a"] }, "failed"],
+  [{ status: "none" }, "alive"],
+  [{ tags: { state: "ready" } }, "alive"],
+  [{ tags: { state: "starting" } }, "starting"],
+  [{ tags: { state: "draining" } }, "draining"],
+  [{ tags: { state: "draining" }, isOut: true }, "out"],
+  [{ tags: { state: "maint" } }, "maintenance"],
+  [{ tags: { state: "draining" }, suspectedBy: ["a"] }, "suspected"],
+  [{ tags: { state: "maint" }, status: "failed" }, "failed"],
+])("a member with %o is displayed as %s", ([overrides, status]) => {
+  expect(getDisplayStatus({ ...memberInfo("n"), ...overrides })).toBe(status);
+});
+
+describe("member search", () => {
+  test.for<[string, readonly DisplayStatus[], readonly string[]]>([
+    ["", [], ["web-10", "web-9", "db-1", "db-2", "old"]],
+    ["WEB", [], ["web-10", "web-9"]],
+    ["role=web dc=w", [], ["web-9"]],
+    ["10.9", [], ["db-2"]],
+    ["east", [], ["web-10"]],
+    ["role=", [], ["web-10", "web-9"]],
+    ["", ["failed", "suspected"], ["db-1", "db-2"]],
+    ["2", ["suspected"], ["db-2"]],
+    ["nobody", [], []],
+  ])(
+    "searching for %j with the status filter %j returns the members %j",
+    ([text, statuses, names]) => {
+      const matches = members.filter(createSearchFilter({ text, statuses }));
+      expect(matches.map(({ name }) => name)).toEqual(names);
+    },
+  );
+
+  test("treats a blank search as inactive", () => {
+    expect(isSearchActive({ text: "  ", statuses: [] })).toBe(false);
+    expect(isSearchActive({ text: "a", statuses: [] })).toBe(true);
+  });
+});
+
+test.for<[SortColumn, boolean, readonly string[]]>([
+  ["name", false, ["db-1", "db-2", "old", "web-9", "web-10"]],
+  ["name", true, ["web-10", "web-9", "old", "db-2", "db-1"]],
+  ["status", false, ["db-1", "db-2", "old", "web-9", "web-10"]],
+  ["role", false, ["web-9", "web-10", "db-1", "db-2", "old"]],
+  ["rtt", false, ["web-9", "db-2", "web-10", "old", "db-1"]],
+  ["rtt", true, ["old", "web-10", "db-2", "web-9", "db-1"]],
+])("sorting by %s (descending: %s) gives %j", ([column, descending, names]) => {
+  expect(sortMembers(members, { column, descending }).map(({ name }) => name)).toEqual(names);
+});

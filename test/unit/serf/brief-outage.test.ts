@@ -1,0 +1,20 @@
+import { expect, test } from "vitest";
+import { SerfCluster } from "../../support/serf-cluster.js";
+
+test.for([3, 4])(
+  "an event and a tag change that are sent into a 100 ms outage reach all %i members",
+  (size) => {
+    for (let seed = 1; seed <= 10; seed += 1) {
+      const cluster = new SerfCluster({ seed });
+      const nodes = cluster.addJoined(["a", "b", "c", "d"].slice(0, size));
+      cluster.loss = 1;
+      nodes[0].serf.userEvent(cluster.now, "deploy", new Uint8Array(), false);
+      nodes[0].serf.setTags(cluster.now, new Map([["role", "web"]]), () => {});
+      cluster.run(100);
+      cluster.loss = 0;
+      cluster.run(1_000);
+      for (const { serf, userEvents } of nodes)
+        expect([userEvents, serf.member("a")?.tags.get("role")]).toEqual([["deploy"], "web"]);
+    }
+  },
+);

@@ -1,0 +1,47 @@
+import { describe, expect, test } from "vitest";
+import { seconds } from "../../../src/base/units.js";
+import { type ClusterNode, SerfCluster } from "../../support/serf-cluster.js";
+
+/**
+ * Makes the nodes leave `stagger` ms apart. Returns how long each leave took and the warnings
+ * logged.
+ */
+function leaveTogether(
+  names: readonly string[],
+  stagger: number,
+  seed: number,
+): { took: number[]; warnings: string[] } {
+  const cluster = new SerfCluster({ seed });
+  const nodes = cluster.addJoined(names);
+  const took: number[] = [];
+  const leave = (node: ClusterNode, index: number): void => {
+    const start = cluster.now;
+    node.serf.leave(start, () => {
+      took[index] = cluster.now - start;
+    });
+    cluster.flush(node);
+    cluster.run(stagger);
+  };
+  nodes.forEach(leave);
+  cluster.run(seconds(10));
+  return { took, warnings: nodes.flatMap(({ log }) => log.messagesAt("warn")) };
+}
+
+describe.for([0, 150, 400, 700, 1_000, 1_300])("members leaving %i ms apart", (stagger) => {
+  test.for([1, 2, 3, 4, 5])(
+    "completes every leave within 3 s without a timeout (SEED=%i)",
+    (seed) => {
+      for (const names of [
+        ["a", "b"],
+        ["a", "b", "c"],
+        ["a", "b", "c", "d", "e"],
+      ]) {
+        const { took, warnings } = leaveTogether(names, stagger, seed);
+        expect(took).toHaveLength(names.length);
+        // Two broadcasts of four gossip intervals each, plus one second of leavePropagateDelay.
+        expect(Math.max(...took)).toBeLessThan(seconds(3));
+        expect(warnings.filter((line) => line.includes("timeout"))).toEqual([]);
+      }
+    },
+  );
+});

@@ -1,0 +1,136 @@
+import { describe, expect, test } from "vitest";
+import type { Millis } from "../../../src/base/units.js";
+import type { NodeOptions } from "../../support/serf-cluster.js";
+import { peerAddress, SerfHarness } from "../../support/serf-harness.js";
+
+const crash = { from: "other (crash)" };
+
+/** Returns a node that knows the members a and b and has been quiet for a while. */
+function startQuiet(options: NodeOptions = {}): SerfHarness {
+  const local = new SerfHarness(options);
+  local.receiveAlive("a", 2);
+  local.receiveAlive("b", 3);
+  takeEvents(local, 1_001);
+  return local;
+}
+
+/** Runs for `duration` and returns the member events since the last call. */
+function takeEvents(local: SerfHarness, duration: Millis): string[] {
+  local.run(duration);
+  const events = local.node.memberEvents;
+  local.node.events.length = 0;
+  return events;
+}
+
+const changes = [
+  { event: "member-join c", apply: (local: SerfHarness) => local.receiveAlive("c", 4) },
+  { event: "member-leave a", apply: (local: SerfHarness) => local.receiveDead("a", { from: "a" }) },
+  { event: "member-failed a", apply: (local: SerfHarness) => local.receiveDead("a", crash) },
+];
+
+test.for(changes)("emits $event after 50 ms in a quiet cluster, and only once", (change) => {
+  const local = startQuiet();
+  change.apply(local);
+  expect(takeEvents(local, 51)).toEqual([change.event]);
+  expect(takeEvents(local, 2_000)).toEqual([]);
+});
+
+test("merges the first 50 ms of a burst into one event and coalesces the rest", () => {
+  const local = startQuiet();
+  local.receiveAlive("c", 4);
+  local.run(30);
+  local.receiveAlive("d", 5);
+  expect(takeEvents(local, 100)).toEqual(["member-join c d"]);
+  local.receiveAlive("e", 6);
+  local.run(900);
+  local.receiveAlive("f", 7);
+  expect(takeEvents(local, 999)).toEqual([]);
+  expect(takeEvents(local, 2)).toEqual(["member-join e f"]);
+});
+
+test("emits a failure and a join for a member that crashes and is back within a second", () => {
+  const local = startQuiet();
+  local.receiveDead("a", crash);
+  local.run(500);
+  local.receiveAlive("a", 2, { incarnation: 9 });
+  expect(takeEvents(local, 1_001)).toEqual(["member-failed a", "member-join a"]);
+});
+
+describe("a failure declared by timeout", () => {
+  test("is withheld for a second, even if another change is emitted immediately", () => {
+    const local = startQuiet();
+    local.receiveAlive("c", 4);
+    local.receiveDead("a");
+    expect(takeEvents(local, 999)).toEqual(["member-join c"]);
+    expect(local.serf.isFailureWithheld("a")).toBe(true);
+    expect(takeEvents(local, 2)).toEqual(["member-failed a"]);
+    expect(local.serf.isFailureWithheld("a")).toBe(false);
+  });
+
+  test("is never emitted if the member refutes it in time", () => {
+    const local = startQuiet();
+    local.receiveDead("a");
+    local.run(900);
+    local.receiveAlive("a", 2, { incarnation: 9 });
+    expect(takeEvents(local, 2_000)).toEqual([]);
+  });
+});
+
+describe("at start-up", () => {
+  test("the local join waits for the members that are discovered within a second", () => {
+    const local = new SerfHarness();
+    local.run(500);
+    local.receiveAlive("a", 2);
+    expect(takeEvents(local, 1_001)).toEqual(["member-join a self"]);
+  });
+
+  test.for([
+    { what: "wait if the node is still trying to join", isJoining: true, events: [] },
+    { what: "are emitted immediately on a seed", isJoining: false, events: ["member-join a"] },
+  ])("the first peers $what", ({ isJoining, events }) => {
+    const local = new SerfHarness();
+    if (isJoining) local.serf.join(0, [peerAddress(7)], false, () => {});
+    takeEvents(local, 5_000);
+    local.receiveAlive("a", 2);
+    expect(takeEvents(local, 999)).toEqual(events);
+  });
+});
+
+describe("without immediate events", () => {
+  const options = { immediateEvents: false };
+
+  test.for(changes.slice(0, 2))("emits $event after a second", (change) => {
+    const local = startQuiet(options);
+    change.apply(local);
+    expect(takeEvents(local, 999)).toEqual([]);
+    expect(takeEvents(local, 2)).toEqual([change.event]);
+  });
+
+  test.for([
+    {
+      what: "emits a crash after the suspicion timeout",
+      isBack: false,
+      events: ["member-failed a"],
+    },
+    { what: "hides a crash if the member is back by then", isBack: true, events: [] },
+  ])("$what", ({ isBack, events }) => {
+    const local = new SerfHarness(options);
+    local.receiveAlive("a", 2);
+    takeEvents(local, 1_001);
+    local.receiveDead("a", crash);
+    expect(takeEvents(local, 4_500)).toEqual([]);
+    if (isBack) local.receiveAlive("a", 2, { incarnation: 9 });
+    expect(takeEvents(local, 1_001)).toEqual(events);
+  });
+});
+
+test.for([
+  { what: "a timeout", options: {}, dead: {} },
+  { what: "a crash without immediate events", options: { immediateEvents: false }, dead: crash },
+])("a join does not overtake $what that is withheld for the same address", ({ options, dead }) => {
+  const local = startQuiet(options);
+  local.receiveDead("a", dead);
+  local.receiveAlive("c", 2);
+  expect(takeEvents(local, 999)).toEqual([]);
+  expect(takeEvents(local, 2)).toEqual(["member-failed a", "member-join c"]);
+});

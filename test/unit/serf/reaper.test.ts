@@ -1,0 +1,110 @@
+import { expect, test } from "vitest";
+import type { Address } from "../../../src/base/cluster/address.js";
+import { TimerQueue } from "../../../src/base/time/timers.js";
+import { hours, seconds } from "../../../src/base/units.js";
+import { Membership } from "../../../src/serf/membership.js";
+import { startReaper } from "../../../src/serf/reaper.js";
+import { decodeSerfMessage } from "../../../src/wire/serf-codec.js";
+import { swimMember } from "../../support/members.js";
+import { RecordedLog } from "../../support/recorded-log.js";
+import { createTestSerfContext } from "../../support/serf-context.js";
+
+/**
+ * Starts a reaper with `here` active and `failed` failed members. The random source always returns
+ * `chance`.
+ */
+function setupReaper({ here = 1, failed = 0, chance = 0 }) {
+  const timers = new TimerQueue();
+  const log = new RecordedLog();
+  const reconnects: { now: number; to: Address | undefined }[] = [];
+  const reminded: string[] = [];
+  const parts = createTestSerfContext({
+    timers,
+    log,
+    random: { next: () => chance },
+    swim: {
+      sendUser: (_to, bytes) => {
+        const message = decodeSerfMessage(bytes);
+        if (message.kind === "leave") reminded.push(message.node);
+      },
+      rejoin: (now, { address }) => void reconnects.push({ now, to: address }),
+    },
+  });
+  const membership = new Membership(parts);
+  membership.handleJoin(0, swimMember("self"));
+  for (let index = 1; index < here; index += 1) membership.handleJoin(0, swimMember(`h${index}`));
+  for (let index = 0; index < failed; index += 1) {
+    membership.handleJoin(0, swimMember(`f${index}`, { host: 2 + index }));
+    membership.handleLeave(0, swimMember(`f${index}`, { host: 2 + index }));
+  }
+  startReaper({ ...parts, membership }, 0);
+  const runUntil = (end: number): void => {
+    for (let due = timers.deadline(); due !== undefined && due <= end; due = timers.deadline()) {
+      timers.runDue(due);
+    }
+  };
+  return { log, membership, reconnects, reminded, runUntil };
+}
+
+test.for([
+  { here: 10, failed: 0, chance: 0, tried: 0 },
+  { here: 10, failed: 2, chance: 0.2, tried: 1 },
+  { here: 10, failed: 2, chance: 0.21, tried: 0 },
+  { here: 1, failed: 3, chance: 0.99, tried: 1 },
+])(
+  "makes $tried reconnect attempts with $here active members, $failed failed members and a random draw of $chance",
+  (row) => {
+    const { log, reconnects, runUntil } = setupReaper(row);
+    runUntil(seconds(30));
+    expect(reconnects).toHaveLength(row.tried);
+    expect(
+      log.messagesAt("info").filter((line) => line.startsWith("attempting reconnect to f")),
+    ).toHaveLength(row.tried);
+  },
+);
+
+test("retries a failed member every 30 s until it is reaped after 24 h", () => {
+  const { membership, reconnects, runUntil } = setupReaper({ failed: 1 });
+  runUntil(seconds(90));
+  const to = swimMember("f0", { host: 2 }).address;
+  expect(reconnects).toEqual([30_000, 60_000, 90_000].map((now) => ({ now, to })));
+  runUntil(hours(24));
+  expect(membership.get("f0")).toBeDefined();
+  runUntil(hours(24) + seconds(15));
+  expect(membership.get("f0")).toBeUndefined();
+});
+
+test("resends the leave intent to a member that stays in the leaving state across two checks", () => {
+  const { membership, reminded, runUntil } = setupReaper({ here: 4 });
+  const leave = (node: string, ltime: number): void => {
+    membership.handleLeaveIntent(0, { kind: "leave", ltime, node, prune: false }, false);
+  };
+  leave("h1", 3);
+  leave("h2", 4);
+  leave("self", 5);
+  runUntil(seconds(5));
+  expect(reminded).toEqual([]);
+  membership.handleLeave(seconds(6), swimMember("h2"));
+  leave("h3", 6);
+  runUntil(seconds(10));
+  expect(reminded).toEqual(["h1"]);
+  membership.handleJoinIntent(seconds(11), { kind: "join", ltime: 7, node: "h1" });
+  runUntil(seconds(15));
+  expect(reminded).toEqual(["h1", "h3"]);
+});
+
+test.for([{ isLeaving: false }, { isLeaving: true }])(
+  "does not reconnect to an address that an active member has (leaving: $isLeaving)",
+  ({ isLeaving }) => {
+    const { membership, reconnects, runUntil } = setupReaper({ failed: 1 });
+    membership.handleJoin(0, swimMember("successor", { host: 2 }));
+    if (isLeaving)
+      membership.handleLeaveIntent(
+        0,
+        { kind: "leave", ltime: 3, node: "successor", prune: false },
+        true,
+      );
+    runUntil(seconds(30));
+    expect(reconnects).toEqual([]);
+  },
+);

@@ -1,0 +1,13 @@
+import { expect, test } from "vitest";
+import { seconds } from "../../../src/base/units.js";
+import { seeds } from "../../support/seeds.js";
+import { runRejoinScenario } from "./rejoin-scenario.js";
+
+test.for(seeds(12))(
+  "members converge into one cluster after random stops and restarts (SEED=%i)",
+  (seed) => {
+    const { apart, story, togetherAfter } = runRejoinScenario(seed);
+    expect(togetherAfter, story.join("\n")).toBeLessThan(seconds(35));
+    expect(apart).toEqual([]);
+  },
+);

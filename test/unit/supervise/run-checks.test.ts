@@ -1,0 +1,117 @@
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { createServer, type Server } from "node:http";
+import type { AddressInfo } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { eventually } from "#harness/waiting.js";
+import type { ReadinessCheck } from "../../../src/supervise/checks.js";
+import { runReadinessChecks } from "../../../src/supervise/run-checks.js";
+import { closedPort } from "../../support/ports.js";
+import { isProcessAlive } from "../../support/run-fixture.js";
+
+const defaultTimeout = 5_000;
+
+function tcpCheck(port: number): ReadinessCheck {
+  return { kind: "tcp", target: `127.0.0.1:${port}`, host: "127.0.0.1", port };
+}
+
+function runCheck(check: ReadinessCheck, timeout = defaultTimeout): Promise<string | undefined> {
+  return runReadinessChecks([check], timeout, { ...process.env, GIVEN: "given" });
+}
+
+describe("exec checks", () => {
+  const exec = (command: string): ReadinessCheck => ({ kind: "exec", target: command });
+
+  test.for<{ command: string; fault: string | undefined }>([
+    { command: 'test "$GIVEN" = given', fault: undefined },
+    { command: "exit 3", fault: "exit 3: exit status 3" },
+    { command: "kill -9 $$", fault: "kill -9 $$: terminated by SIGKILL" },
+  ])("an exec check that runs $command reports $fault", async ({ command, fault }) => {
+    expect(await runCheck(exec(command))).toBe(fault);
+  });
+
+  test("includes the last output line in the failure", async () => {
+    expect(await runCheck(exec("echo one; echo two >&2; exit 1"))).toMatch(/: exit status 1: two$/);
+  });
+
+  test("kills a check command that times out, along with its child processes", async () => {
+    const directory = mkdtempSync(join(tmpdir(), "gossipd-ask-"));
+    const file = join(directory, "pids");
+    expect(await runCheck(exec(`echo $$ >> ${file}; sleep 60`), 500)).toMatch(
+      /: timed out after 500ms$/,
+    );
+    expect(await runCheck(exec(`sleep 60 & echo $! >> ${file}`))).toBeUndefined();
+    const pids = readFileSync(file, "utf8").trim().split("\n").map(Number);
+    rmSync(directory, { recursive: true });
+    expect(pids.length).toBe(2);
+    await eventually("both are gone", () => !pids.some(isProcessAlive));
+  });
+});
+
+describe("TCP and HTTP checks", () => {
+  let server: Server;
+  let port: number;
+  let status = 200;
+
+  beforeAll(async () => {
+    server = createServer((request, response) => {
+      if (request.url === "/silent") return;
+      response.writeHead(status, { location: "http://127.0.0.1:1/" }).end("x".repeat(100_000));
+    });
+    await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
+    port = (server.address() as AddressInfo).port;
+  });
+  afterAll(() => {
+    server.closeAllConnections();
+    server.close();
+  });
+
+  const url = (path = "/"): string => `http://127.0.0.1:${port}${path}`;
+
+  test("passes a TCP check when the port is listening", async () => {
+    expect(await runCheck(tcpCheck(port))).toBeUndefined();
+  });
+
+  test("fails with connection refused when the port is closed", async () => {
+    expect(await runCheck(tcpCheck(closedPort))).toBe(
+      `TCP 127.0.0.1:${closedPort}: connection refused`,
+    );
+    expect(await runCheck({ kind: "http", target: `http://127.0.0.1:${closedPort}/` })).toBe(
+      `GET http://127.0.0.1:${closedPort}/: connection refused`,
+    );
+  });
+
+  test.for([
+    { given: 200, isWell: true },
+    { given: 204, isWell: true },
+    { given: 302, isWell: true },
+    { given: 404, isWell: false },
+    { given: 503, isWell: false },
+  ])(
+    "an HTTP check evaluates response status $given (passes: $isWell)",
+    async ({ given, isWell }) => {
+      status = given;
+      const failure = isWell ? undefined : `GET ${url()}: status ${given}`;
+      expect(await runCheck({ kind: "http", target: url() })).toBe(failure);
+    },
+  );
+
+  test("fails an HTTP check that times out", async () => {
+    expect(await runCheck({ kind: "http", target: url("/silent") }, 200)).toBe(
+      `GET ${url("/silent")}: timed out after 200ms`,
+    );
+  });
+
+  test("reports the first failure when several checks fail", async () => {
+    status = 200;
+    const checks: ReadinessCheck[] = [
+      { kind: "http", target: url() },
+      { kind: "exec", target: "exit 1" },
+      { kind: "exec", target: "exit 2" },
+    ];
+    expect(await runReadinessChecks(checks, defaultTimeout, process.env)).toBe(
+      "exit 1: exit status 1",
+    );
+  });
+});

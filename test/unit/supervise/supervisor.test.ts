@@ -1,0 +1,329 @@
+import { expect, test } from "vitest";
+import { TimerQueue } from "../../../src/base/time/timers.js";
+import type { ApplicationExit, SupervisedApplication } from "../../../src/supervise/application.js";
+import { parseRestartPolicy } from "../../../src/supervise/restart-policy.js";
+import { Supervisor, type SupervisorConfig } from "../../../src/supervise/supervisor.js";
+import { RecordedLog } from "../../support/recorded-log.js";
+
+/** An application whose exit the test controls. */
+class FakeApplication implements SupervisedApplication {
+  readonly pid = 7;
+  readonly started: Promise<void>;
+  readonly orphaned: Promise<void>;
+  readonly ended: Promise<ApplicationExit>;
+  readonly received: string[] = [];
+  exit: (exit: ApplicationExit) => void = () => {};
+  orphanWorkers: () => void = () => {};
+
+  constructor(canStart: boolean) {
+    this.started = canStart ? Promise.resolve() : new Promise(() => {});
+    this.orphaned = new Promise((resolve) => {
+      this.orphanWorkers = resolve;
+    });
+    this.ended = new Promise((resolve) => {
+      this.exit = resolve;
+    });
+  }
+
+  signal(signal: NodeJS.Signals): void {
+    this.received.push(signal);
+  }
+
+  stop(signal: NodeJS.Signals, grace: number): void {
+    this.received.push(`${signal} to all, ${grace} ms`);
+  }
+
+  kill(): void {
+    this.received.push("killed");
+  }
+}
+
+/** Runs a supervisor in virtual time and records the applications that it starts. */
+class Harness {
+  readonly log = new RecordedLog();
+  readonly apps: FakeApplication[] = [];
+  /** The supervisor's callbacks with their virtual times, such as `123 ready` or `456 over 1`. */
+  readonly events: string[] = [];
+  readonly supervisor: Supervisor;
+  /** The result of the next checks. Undefined means that they pass. */
+  checkFailure: string | undefined;
+  checks = 0;
+  isStartable = true;
+  #now = 0;
+  readonly #timers = new TimerQueue();
+
+  constructor(restart: string, config: Partial<SupervisorConfig> = {}) {
+    const record = (event: string): void => void this.events.push(`${this.#now} ${event}`);
+    this.supervisor = new Supervisor(
+      {
+        restart: parseRestartPolicy(restart),
+        hasChecks: false,
+        interval: 1_000,
+        rise: 1,
+        fall: 3,
+        ...config,
+      },
+      {
+        log: this.log,
+        now: () => this.#now,
+        after: (delay, run) => {
+          let isCancelled = false;
+          this.#timers.at(this.#now + delay, () => {
+            if (!isCancelled) run();
+          });
+          return () => {
+            isCancelled = true;
+          };
+        },
+        start: () => {
+          const app = new FakeApplication(this.isStartable);
+          this.apps.push(app);
+          return app;
+        },
+        check: () => {
+          this.checks += 1;
+          return Promise.resolve(this.checkFailure);
+        },
+        onReadyChange: (isReady) => record(isReady ? "ready" : "starting"),
+        onExit: (status) => record(`over ${status}`),
+      },
+    );
+  }
+
+  async start(): Promise<this> {
+    this.supervisor.start();
+    await flushPromises();
+    return this;
+  }
+
+  /** The most recently started application. */
+  get app(): FakeApplication {
+    return this.apps.at(-1) as FakeApplication;
+  }
+
+  async exit(exit: ApplicationExit): Promise<void> {
+    this.app.exit(exit);
+    await flushPromises();
+  }
+
+  async advance(time: number): Promise<void> {
+    const end = this.#now + time;
+    for (;;) {
+      const next = this.#timers.deadline();
+      if (next === undefined || next > end) break;
+      this.#now = next;
+      this.#timers.runDue(next);
+      await flushPromises();
+    }
+    this.#now = end;
+  }
+}
+
+/** Waits until pending promise callbacks have run. */
+function flushPromises(): Promise<void> {
+  return new Promise((resolve) => setImmediate(resolve));
+}
+
+const failed: ApplicationExit = { kind: "exited", status: 1 };
+
+test("the supervisor's status includes the application's phase, last exit and next restart time", async () => {
+  const harness = new Harness("always", { hasChecks: true });
+  harness.checkFailure = "TCP 127.0.0.1:80: connection refused";
+  await harness.start();
+  const running = { phase: "running", pid: 7, restarts: 0, lastEnd: null, nextStart: null };
+  const { checkFailure } = harness;
+  expect(harness.supervisor.state).toEqual({ ...running, isReady: false, complaint: checkFailure });
+  await harness.exit(failed);
+  await harness.advance(40);
+  const waiting = { phase: "waiting", pid: null, lastEnd: "exit status 1", nextStart: 60 };
+  expect(harness.supervisor.state).toMatchObject({ ...waiting, complaint: null });
+  harness.checkFailure = undefined;
+  await harness.advance(60);
+  const restarted = { phase: "running", restarts: 1, isReady: true, complaint: null };
+  expect(harness.supervisor.state).toMatchObject(restarted);
+});
+
+test("reports phase 'ended' when the application exits and is not restarted", async () => {
+  const harness = await new Harness("no").start();
+  await harness.exit(failed);
+  const ended = { phase: "ended", lastEnd: "exit status 1", isReady: false };
+  expect(harness.supervisor.state).toMatchObject(ended);
+});
+
+test("clears the next restart time when stopped during backoff", async () => {
+  const harness = await new Harness("always").start();
+  await harness.exit(failed);
+  harness.supervisor.stop("SIGTERM", 1_000);
+  expect(harness.supervisor.state).toMatchObject({ phase: "ended", nextStart: null });
+});
+
+test("marks an application that has no checks as ready when it starts, and reports its exit status", async () => {
+  const harness = await new Harness("no").start();
+  expect(harness.events).toEqual(["0 ready"]);
+  await harness.advance(50);
+  await harness.exit({ kind: "signalled", signal: "SIGKILL" });
+  expect(harness.events).toEqual(["0 ready", "50 over 137"]);
+  expect(harness.supervisor.status).toBe(137);
+});
+
+test("runs the checks every 200 ms until the application is ready, then at the configured interval", async () => {
+  const harness = new Harness("no", { hasChecks: true });
+  harness.checkFailure = "TCP 127.0.0.1:80: connection refused";
+  await harness.start();
+  await harness.advance(1_000);
+  expect(harness.events).toEqual([]);
+  expect(harness.checks).toBe(6);
+  harness.checkFailure = undefined;
+  await harness.advance(5_000);
+  expect(harness.events).toEqual(["1200 ready"]);
+  // Once ready, the application is checked every second.
+  expect(harness.checks).toBe(6 + 5);
+});
+
+test("logs each distinct check failure once", async () => {
+  const harness = new Harness("no", { hasChecks: true });
+  harness.checkFailure = "refused";
+  await harness.start();
+  await harness.advance(2_000);
+  harness.checkFailure = "status 503";
+  await harness.advance(2_000);
+  const failures = harness.log.lines.filter(
+    ({ message }) => message === "application is not ready yet",
+  );
+  expect(failures.map(({ fields }) => fields.reason)).toEqual(["refused", "status 503"]);
+});
+
+test("marks the application as not ready after three consecutive failed checks but not after two", async () => {
+  const harness = await new Harness("no", { hasChecks: true }).start();
+  harness.checkFailure = "status 500";
+  await harness.advance(2_000);
+  harness.checkFailure = undefined;
+  await harness.advance(1_000);
+  expect(harness.events).toEqual(["0 ready"]);
+  harness.checkFailure = "status 500";
+  await harness.advance(3_000);
+  harness.checkFailure = undefined;
+  await harness.advance(1_000);
+  expect(harness.events).toEqual(["0 ready", "6000 starting", "6200 ready"]);
+});
+
+test("keeps a restarted application in the starting state until its checks pass", async () => {
+  const harness = await new Harness("on-failure", { hasChecks: true }).start();
+  harness.checkFailure = "refused";
+  await harness.exit(failed);
+  expect(harness.events).toEqual(["0 ready", "0 starting"]);
+  await harness.advance(99);
+  expect(harness.apps.length).toBe(1);
+  await harness.advance(1);
+  expect(harness.apps.length).toBe(2);
+  harness.checkFailure = undefined;
+  await harness.advance(200);
+  expect(harness.events.at(-1)).toBe("300 ready");
+});
+
+test("does not mark a crash-looping application as ready when it has no checks", async () => {
+  const harness = await new Harness("always").start();
+  for (const delay of [100, 200, 400, 800]) {
+    await harness.exit(failed);
+    await harness.advance(delay);
+    await harness.advance(500);
+  }
+  expect(harness.apps.length).toBe(5);
+  expect(harness.events).toEqual(["0 ready", "0 starting"]);
+  await harness.advance(500);
+  expect(harness.events.at(-1)).toMatch(/ ready$/);
+});
+
+test("ignores the result of a check that was in flight when the application exited", async () => {
+  const harness = new Harness("always", { hasChecks: true });
+  harness.supervisor.start();
+  harness.app.exit(failed);
+  await flushPromises();
+  expect(harness.events).toEqual([]);
+});
+
+test.for([true, false])(
+  "marks the application as not ready when its main process exits while workers are still running (checks: %s)",
+  async (isChecked) => {
+    const harness = await new Harness("always", { hasChecks: isChecked, interval: 1_000 }).start();
+    harness.app.orphanWorkers();
+    await flushPromises();
+    await harness.advance(2_000);
+    expect(harness.events).toEqual(["0 ready", "0 starting"]);
+    expect(harness.checks).toBe(isChecked ? 1 : 0);
+    await harness.exit(failed);
+    // The second run also loses its main process shortly after it starts.
+    await harness.advance(100);
+    harness.app.orphanWorkers();
+    await flushPromises();
+    await harness.advance(5_000);
+    expect(harness.events.slice(2)).toEqual(isChecked ? ["2100 ready", "2100 starting"] : []);
+  },
+);
+
+test("retries a failed spawn according to the policy and then exits with 127", async () => {
+  const missing: ApplicationExit = { kind: "not started", status: 127, reason: "no such program" };
+  const harness = new Harness("on-failure:1");
+  harness.isStartable = false;
+  await harness.start();
+  await harness.exit(missing);
+  await harness.advance(100);
+  await harness.exit(missing);
+  expect(harness.apps.length).toBe(2);
+  expect(harness.events).toEqual(["100 over 127"]);
+  expect(harness.log.messagesAt("error")).toEqual(["failed to start application"]);
+});
+
+test("does not restart a stopped application and reports its exit status", async () => {
+  const harness = await new Harness("always").start();
+  harness.supervisor.stop("SIGQUIT", 2_000);
+  harness.supervisor.stop("SIGTERM", 5);
+  expect(harness.app.received).toEqual(["SIGQUIT to all, 2000 ms"]);
+  await harness.exit({ kind: "exited", status: 0 });
+  await harness.advance(60_000);
+  expect(harness.events).toEqual(["0 ready", "0 over 0"]);
+  expect(harness.apps.length).toBe(1);
+});
+
+test("reports the last exit status when stopped during backoff", async () => {
+  const harness = await new Harness("always").start();
+  await harness.exit(failed);
+  harness.supervisor.stop("SIGTERM", 2_000);
+  await harness.advance(60_000);
+  expect(harness.events).toEqual(["0 ready", "0 starting", "0 over 1"]);
+  expect(harness.apps.length).toBe(1);
+});
+
+test("kills the application when kill is called during a graceful stop", async () => {
+  const harness = await new Harness("no").start();
+  harness.supervisor.stop("SIGTERM", 2_000);
+  harness.supervisor.kill();
+  expect(harness.app.received).toEqual(["SIGTERM to all, 2000 ms", "killed"]);
+});
+
+test("forwards SIGHUP to the application", async () => {
+  const harness = await new Harness("no").start();
+  harness.supervisor.signal("SIGHUP");
+  expect(harness.app.received).toEqual(["SIGHUP"]);
+});
+
+test.for<{ rise: number; fall: number; history: string; states: string }>([
+  { rise: 1, fall: 3, history: "--+", states: "ssR" },
+  { rise: 3, fall: 1, history: "++-+++-", states: "sssssRs" },
+  { rise: 1, fall: 3, history: "+--+--+---", states: "RRRRRRRRRs" },
+  { rise: 2, fall: 2, history: "++--+-++", states: "sRRssssR" },
+])(
+  "with rise $rise and fall $fall, the check results $history produce the readiness sequence $states",
+  async ({ fall, history, rise, states }) => {
+    const harness = new Harness("no", { hasChecks: true, interval: 100, rise, fall });
+    let observed = "";
+    for (const check of history) {
+      harness.checkFailure = check === "+" ? undefined : "refused";
+      await (observed === "" ? harness.start() : harness.advance(100));
+      observed += harness.supervisor.state.isReady ? "R" : "s";
+    }
+    expect(observed).toBe(states);
+    const changes = [...states].filter((state, index) => state !== (states[index - 1] ?? "s"));
+    expect(harness.events).toHaveLength(changes.length);
+  },
+);

@@ -1,0 +1,45 @@
+import { expect, test } from "vitest";
+import { handleAlive } from "../../../../src/swim/alive.js";
+import { pickEstablishedPeers } from "../../../../src/swim/base-context.js";
+import { createSwimContext } from "../../../../src/swim/context.js";
+import { isEstablished, validateNodeName } from "../../../../src/swim/members/member.js";
+import { handleSuspectMessage } from "../../../../src/swim/suspect-dead.js";
+import { swimMember } from "../../../support/members.js";
+import { listPeers, makeSuspectMessage } from "../../../support/swim-fixtures.js";
+import {
+  makeAliveMessage,
+  noBytes,
+  swimConfig,
+  TestDelegate,
+  TestHost,
+} from "../../../support/swim-host.js";
+
+test.for([
+  { name: "web-1.example", error: undefined },
+  { name: "a".repeat(128), error: undefined },
+  { name: "a".repeat(129), error: expect.stringContaining("129 characters") },
+  { name: "web_1", error: expect.stringContaining("invalid characters") },
+])("validates the node name $name", ({ error, name }) => {
+  expect(validateNodeName(name)).toEqual(error);
+});
+
+test("considers a member established ten seconds after its last change", () => {
+  expect([9_999, 10_000].map((now) => isEstablished(swimMember("a"), now))).toEqual([false, true]);
+});
+
+test.for([
+  { now: 10_000, count: 2, picked: ["m2", "m3"] },
+  { now: 10_000, count: 3, picked: ["m2", "m3", expect.stringMatching(/m[67]/)] },
+  { now: 20_000, count: 9, picked: ["m2", "m3", "m6", "m7"] },
+])("prefers established alive peers when it picks $count at $now ms", ({ count, now, picked }) => {
+  const ctx = createSwimContext(swimConfig(), new TestHost(), new TestDelegate(), () => {});
+  ctx.self.setAlive(0, noBytes);
+  for (const name of listPeers(4)) handleAlive(ctx, 0, makeAliveMessage(name));
+  for (const name of ["m6", "m7"]) handleAlive(ctx, 5_000, makeAliveMessage(name));
+  handleSuspectMessage(ctx, 0, makeSuspectMessage("m4"));
+  expect(
+    pickEstablishedPeers(ctx, now, count, "m5")
+      .map(({ name }) => name)
+      .sort(),
+  ).toEqual(picked);
+});

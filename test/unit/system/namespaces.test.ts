@@ -1,0 +1,41 @@
+import { type ChildProcess, spawn, spawnSync } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { sharesRootDirectory } from "../../../src/system/namespaces.js";
+
+const unshareCommand = ["unshare", "-rm", "sh", "-c"] as const;
+const hasTools = "command -v mount && command -v pivot_root";
+const canUnshare =
+  spawnSync(unshareCommand[0], [...unshareCommand.slice(1), hasTools]).status === 0;
+
+/** Spawns a shell and waits for its ready line. The shell exits when its stdin is closed. */
+async function spawnShell(...[program = "", ...args]: readonly string[]): Promise<ChildProcess> {
+  const child = spawn(program, args, { stdio: ["pipe", "pipe", "inherit"] });
+  onTestFinished(() => void child.stdin.end());
+  await once(child.stdout, "data");
+  return child;
+}
+
+test("sharesRootDirectory returns true for a process with the same root", async () => {
+  const { pid = 0 } = await spawnShell("sh", "-c", "echo ready; read end");
+  expect(await sharesRootDirectory(pid)).toBe(true);
+});
+
+test.skipIf(!canUnshare)(
+  "sharesRootDirectory returns false for a process after pivot_root",
+  async () => {
+    const root = mkdtempSync(join(tmpdir(), "gossipd-root-"));
+    onTestFinished(() => rmSync(root, { recursive: true, force: true }));
+    const enter = 'mount -t tmpfs none "$1" && cd "$1" && mkdir old && pivot_root . old && cd /';
+    const { pid = 0 } = await spawnShell(
+      ...unshareCommand,
+      `${enter} && echo ready && read end`,
+      "sh",
+      root,
+    );
+    expect(await sharesRootDirectory(pid)).toBe(false);
+  },
+);

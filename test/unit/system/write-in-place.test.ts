@@ -1,0 +1,47 @@
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import * as fc from "fast-check";
+import { expect, test } from "vitest";
+import { planInPlaceWrites, writeFileInPlace } from "../../../src/system/write-in-place.js";
+
+test("planInPlaceWrites reserves space first and leaves the complete old or new text after each write", () => {
+  fc.assert(
+    fc.property(
+      fc.string({ unit: "binary-ascii" }),
+      fc.string({ unit: "binary-ascii" }),
+      (old, text) => {
+        let file = Buffer.from(old);
+        const bytes = Buffer.from(text);
+        const [reserve, overwrite] = planInPlaceWrites(bytes, file.length);
+        for (const write of [reserve, overwrite]) {
+          if (write === undefined) throw new Error("two writes");
+          file = Buffer.concat([
+            file.subarray(0, write.position),
+            write.bytes,
+            file.subarray(write.position + write.bytes.length),
+          ]);
+          expect([old, text]).toContain(
+            file.toString().slice(0, write === reserve ? old.length : text.length),
+          );
+          expect(file.toString().slice(write === reserve ? old.length : text.length)).toMatch(
+            /^\n*$/,
+          );
+          expect(file.length).toBe(Math.max(old.length, text.length));
+        }
+      },
+    ),
+  );
+});
+
+test.for(["", "short", "a text that is longer than the one that was there"])(
+  "writeFileInPlace replaces the content with %j",
+  (text) => {
+    const directory = mkdtempSync(join(tmpdir(), "gossipd-"));
+    const path = join(directory, "file");
+    writeFileSync(path, "what was there before");
+    writeFileInPlace(path, Buffer.from(text));
+    expect(readFileSync(path, "utf8")).toBe(text);
+    rmSync(directory, { recursive: true });
+  },
+);

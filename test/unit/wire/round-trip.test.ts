@@ -1,0 +1,114 @@
+import fc from "fast-check";
+import { describe, expect, test } from "vitest";
+import { packCompound } from "../../../src/wire/compound.js";
+import { openPacket, sealPacket } from "../../../src/wire/envelope.js";
+import { Keyring } from "../../../src/wire/keyring.js";
+import { compressFrame } from "../../../src/wire/lzw.js";
+import { decodePacket, encodePacketMessage } from "../../../src/wire/packet.js";
+import {
+  decodeAckPayload,
+  decodeQueryFilter,
+  decodeSerfMessage,
+  decodeTags,
+  encodeAckPayload,
+  encodeQueryFilter,
+  encodeSerfMessage,
+  encodeTags,
+} from "../../../src/wire/serf-codec.js";
+import { encodeStreamMessage, StreamReader } from "../../../src/wire/stream.js";
+import {
+  coordinate,
+  filter,
+  packetMessage,
+  serfMessage,
+  streamMessage,
+  tagMap,
+} from "./arbitraries.js";
+import { capturedKey, unhex } from "./vectors.js";
+
+const keyring = fc.constantFrom(undefined, new Keyring([capturedKey]));
+const label = fc.constantFrom("", "blue");
+const nonce = (): Uint8Array => unhex("000102030405060708090a0b");
+
+describe("codec round trips", () => {
+  test("round-trips packets with any messages and envelope options", () => {
+    const messages = fc.array(packetMessage, { minLength: 1, maxLength: 10 });
+    const sealing = fc.record({
+      compression: fc.boolean(),
+      checksum: fc.boolean(),
+      keyring,
+      label,
+      nonce: fc.constant(nonce),
+    });
+    fc.assert(
+      fc.property(messages, sealing, (input, options) => {
+        const frame = packCompound(input.map(encodePacketMessage));
+        const result = decodePacket(openPacket(sealPacket(frame, options), options));
+        expect(result.errors).toEqual([]);
+        expect(result.messages).toStrictEqual(input);
+      }),
+      { numRuns: 300 },
+    );
+  });
+
+  test("round-trips compound messages nested inside compressed frames and other compound messages", () => {
+    const messages = fc.array(packetMessage, { minLength: 1, maxLength: 3 });
+    fc.assert(
+      fc.property(fc.array(messages, { minLength: 1, maxLength: 4 }), (groups) => {
+        const compounds = groups.map((group) => packCompound(group.map(encodePacketMessage)));
+        const frame = compressFrame(packCompound(compounds.map(compressFrame)));
+        expect(decodePacket(frame)).toEqual({ messages: groups.flat(), errors: [] });
+      }),
+    );
+  });
+
+  test("round-trips any stream message with any envelope options", () => {
+    const sealing = fc.record({
+      compression: fc.boolean(),
+      keyring,
+      label,
+      isInitiator: fc.boolean(),
+      nonce: fc.constant(nonce),
+    });
+    fc.assert(
+      fc.property(streamMessage, sealing, (input, options) => {
+        const reader = new StreamReader({ ...options, isInitiator: !options.isInitiator });
+        expect(reader.feed(encodeStreamMessage(input, options))).toStrictEqual(input);
+      }),
+      { numRuns: 300 },
+    );
+  });
+
+  test("round-trips every kind of Serf message", () => {
+    fc.assert(
+      fc.property(serfMessage, (input) => {
+        expect(decodeSerfMessage(encodeSerfMessage(input))).toStrictEqual(input);
+      }),
+      { numRuns: 500 },
+    );
+  });
+
+  test("round-trips query filters", () => {
+    fc.assert(
+      fc.property(filter, (input) => {
+        expect(decodeQueryFilter(encodeQueryFilter(input))).toStrictEqual(input);
+      }),
+    );
+  });
+
+  test("round-trips tags", () => {
+    fc.assert(
+      fc.property(tagMap, (input) => {
+        expect(decodeTags(encodeTags(input, 5))).toEqual(input);
+      }),
+    );
+  });
+
+  test("round-trips coordinates without loss of precision", () => {
+    fc.assert(
+      fc.property(coordinate, (input) => {
+        expect(decodeAckPayload(encodeAckPayload(input))).toStrictEqual(input);
+      }),
+    );
+  });
+});
