@@ -149,6 +149,11 @@ has_line() {
 
 # The built-in load balancer's markers end with the name of the pool, as in "# gossipd begin web".
 pool=${BACKEND_ROLE:-web}
+if [ -z "${BACKEND_ROLE:-}" ] && [ -n "${SERF_POOL_SERVERS+set}" ] && ! has_line "$begin"; then
+  # The servers of a handler pool can have any role, so only a sole block is known to be theirs.
+  pool=$(awk '{ $1 = $1 } $0 == ENVIRON["begin"] " " $NF { printf "%s%s", n++ ? " " : "", $NF }' "$cfg")
+  case $pool in *' '*) die "$cfg has several blocks ($pool); set BACKEND_ROLE to select one" ;; esac
+fi
 if ! has_line "$begin" && has_line "$begin $pool"; then begin="$begin $pool" end="$end $pool"; fi
 
 # Succeeds if the process is another run of this script. After a restart, the PID in a left-over lock

@@ -8,7 +8,8 @@ while read -r name address tags; do
   port=$(printf ',%s,\n' "$tags" | sed -n 's/.*[[:space:],]port=\([0-9]*\),.*/\1/p')
   line="    server $name $address:${port:-80}"
   # Dropping the member's previous line makes the script safe to run twice.
-  config=$(printf '%s\n' "$config" | grep -vF " server $name " && echo "$line")
+  config=$(printf '%s\n' "$config" | tac |
+    awk -v name="$name" '/^(backend|listen)/ { done = 1 } done || $1 " " $2 != "server " name' | tac && echo "$line")
 done
 cp -p "$file" "$file.new"
 printf '%s\n' "$config" >"$file.new"

@@ -1,10 +1,11 @@
 #!/bin/sh
-# A member-leave handler for -handler-pool. It removes the lines that add-server.sh wrote.
+# A member-leave handler for -handler-pool. It removes each member from the last section of the file.
 set -eu
 file=${HAPROXY_CFG:-/etc/haproxy/haproxy.cfg}
 config=$(cat "$file")
 while read -r name _; do
-  config=$(printf '%s\n' "$config" | grep -vF " server $name ")
+  config=$(printf '%s\n' "$config" | tac |
+    awk -v name="$name" '/^(backend|listen)/ { done = 1 } done || $1 " " $2 != "server " name' | tac)
 done
 cp -p "$file" "$file.new"
 printf '%s\n' "$config" >"$file.new"

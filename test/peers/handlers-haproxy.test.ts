@@ -1,5 +1,5 @@
 import { spawnSync } from "node:child_process";
-import { chmodSync, chownSync, copyFileSync, existsSync, statSync } from "node:fs";
+import { chmodSync, chownSync, copyFileSync, existsSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { freshIp } from "#harness/loopback.js";
@@ -113,6 +113,30 @@ describe.skipIf(missing.length > 0).for(testedShells)(
       expect(sandbox.read("haproxy.cfg")).toBe(`${original}    server web.a ${ip}:${tags?.port}\n`);
       expect(await run("remove", line + line)).toMatchObject({ status: 0 });
       expect(sandbox.read("haproxy.cfg")).toBe(original);
+      const twoBackends = `${original}    server web.a ${ip}:1\nbackend last\n`;
+      writeFileSync(sandbox.path("haproxy.cfg"), `${twoBackends}\tserver\tweb.a ${ip}:2\n`);
+      expect(await run("remove", line)).toMatchObject({ status: 0 });
+      expect(sandbox.read("haproxy.cfg")).toBe(twoBackends);
+    });
+
+    test("a handler pool fills a sole named block, and refuses to choose between two", async () => {
+      const sandbox = new HaproxySandbox("socket", shell);
+      await sandbox.start();
+      const base = sandbox.read("haproxy.cfg").replace(/^\s*# gossipd (begin|end).*$/gm, "");
+      const run = (...pools: string[]) => {
+        const blocks = pools.map(
+          (it) => `backend ${it}2\n# gossipd begin ${it}\n# gossipd end ${it}\n`,
+        );
+        writeFileSync(sandbox.path("haproxy.cfg"), base + blocks.join(""));
+        const pool = { SERF_EVENT: "member-join", SERF_POOL_SERVERS: "a\t127.0.0.1\t81\tapi" };
+        return sandbox.run("haproxy.sh", { ...sandbox.environment, ...pool });
+      };
+      expect(await run("web", "api")).toMatchObject({
+        status: 1,
+        stderr: expect.stringContaining("BACKEND_ROLE"),
+      });
+      expect(await run("api")).toMatchObject({ status: 0 });
+      expect(sandbox.read("haproxy.cfg")).toMatch(/begin api\n\s*server a/);
     });
 
     test.for(["socket", "signal"] as const)(
