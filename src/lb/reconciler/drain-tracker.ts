@@ -124,12 +124,13 @@ export class DrainTracker {
   }
 
   /**
-   * Records the servers that a file written by another program puts in rotation. The file is ignored
-   * if it does not name their members.
+   * Records the servers that a file written by another program puts in rotation. A line that does
+   * not name its member may stand for any of the previous servers, so those are then kept.
    */
   recordExternalWrite(servers: readonly FileServer[]): void {
-    if (servers.every(({ node }) => node !== undefined))
-      this.#setWritten(new Set(servers.map(getKey)));
+    const named = servers.filter(({ node }) => node !== undefined);
+    const kept = named.length < servers.length ? (this.#written ?? []) : [];
+    this.#setWritten(new Set([...kept, ...named.map(getKey)]));
   }
 
   /**
