@@ -1,6 +1,8 @@
 // The contract between the two halves of `-handler-pool`. The load balancer decides which servers
 // are in rotation, and the event handlers apply that decision.
 
+import type { AbortSignalLike } from "../abort-signal.js";
+
 /** The name of the balancer that runs the handler pool. */
 export const handlerBalancerName = "handlers";
 
@@ -41,7 +43,7 @@ export interface PoolHandlers {
   readonly isApplied: boolean;
   /**
    * Runs the handlers for the changes that they have not applied. Rejects with `OperatorError` if a
-   * change remains. Failed changes are not tried again once `isSuperseded` returns true.
+   * change remains. Failed changes are not tried again once `superseded` has aborted.
    */
-  deliver(isSuperseded: () => boolean): Promise<void>;
+  deliver(superseded: AbortSignalLike): Promise<void>;
 }

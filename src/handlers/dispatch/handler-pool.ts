@@ -1,3 +1,4 @@
+import type { AbortSignalLike } from "../../base/abort-signal.js";
 import { type Member, memberEventKinds } from "../../base/cluster/member.js";
 import type { PoolHandlers, PoolServer, TargetServer } from "../../base/cluster/pool-handlers.js";
 import { groupBy } from "../../base/collections.js";
@@ -17,6 +18,7 @@ import {
   type Delivery,
   deliverToGroup,
   listChanges,
+  listPoolForRun,
   type PoolScript,
   selectServers,
 } from "./pool-delivery.js";
@@ -67,7 +69,7 @@ export class HandlerPool implements PoolHandlers {
   }
 
   get isApplied(): boolean {
-    return this.#scripts.every((it) => !it.needsFirstRun && this.#listChanges(it).length === 0);
+    return this.#scripts.every((it) => this.#listChanges(it).length === 0);
   }
 
   /** Replaces the handlers. A new script receives every join, and the pending departures. */
@@ -93,14 +95,17 @@ export class HandlerPool implements PoolHandlers {
   }
 
   restore(servers: readonly PoolServer[]): void {
-    if (this.#target !== undefined) return;
-    for (const script of this.#scripts) script.applied.assume(selectServers(script, servers));
+    if (this.#target === undefined) this.#assume(servers);
   }
 
   setTarget(servers: readonly TargetServer[]): void {
-    const target = new PoolTarget(servers, this.#context.members() ?? [], this.listServers());
-    // The previous agent may have added these servers, so only a departure confirms their drain.
-    this.restore(target.drained);
+    const target = new PoolTarget(
+      servers,
+      this.#context.members() ?? [],
+      this.listServers(),
+      this.#target,
+    );
+    this.#assume(target.inheritedDrains);
     this.#target = target;
     this.#departures = new Map(
       Array.from(this.#indexPending("departure"), ([key, server]) => [
@@ -118,17 +123,20 @@ export class HandlerPool implements PoolHandlers {
     return Array.from(servers, ([key, server]) => ({ ...server, isJoinPending: joins.has(key) }));
   }
 
-  async deliver(isSuperseded: () => boolean): Promise<void> {
+  async deliver(superseded: AbortSignalLike): Promise<void> {
     const failures = new Map<PoolScript, string>();
     const delivery: Delivery = {
       wanted: this.#target?.wanted ?? [],
       getDepartureKind: (it) => this.#departures.get(getPoolServerKey(it)) ?? "member-leave",
-      isSuperseded: () => this.#isStopped || isSuperseded(),
+      isSuperseded: () => this.#isStopped || superseded.aborted,
       run: async (script, event, attempt) => {
         const origin = { attempt, cause: attempt > 1 ? "retry" : "event", again: true } as const;
-        const run = await this.#run(script, event, origin);
-        const failure = run && this.#context.journal.getRun(run.id)?.end?.failure;
-        if (failure) failures.set(script, failure);
+        // The retry of a run that timed out probably hangs too, and must not hold up a new change.
+        const signal = attempt > 1 && script.hasTimedOut ? superseded : undefined;
+        const run = await this.#run(script, event, origin, signal);
+        const end = run && this.#context.journal.getRun(run.id)?.end;
+        if (end?.failure) failures.set(script, end.failure);
+        if (end?.failure && !signal?.aborted) script.hasTimedOut = end.result === "timed out";
         return run?.isOk === true;
       },
     };
@@ -140,7 +148,7 @@ export class HandlerPool implements PoolHandlers {
     if (this.isApplied) return;
     if (this.#isStopped) throw new OperatorError("the agent stopped before its handlers finished");
     const errors = [...failures].flatMap(([it, failure]) => this.#describeFailure(it, failure));
-    if (errors.length > 0 || isSuperseded()) {
+    if (errors.length > 0 || superseded.aborted) {
       const summary = errors.join("; ") || "a handler has failed";
       throw new OperatorError(`${summary}; see "gossipd handlers log -failed -output"`);
     }
@@ -198,10 +206,20 @@ export class HandlerPool implements PoolHandlers {
     );
     if (found !== undefined) return found;
     const applied = new AppliedServers();
-    const needsFirstRun = state !== undefined;
-    const created: PoolScript = { script, state, applied, needsFirstRun, events: new Set() };
+    const created: PoolScript = {
+      script,
+      state,
+      applied,
+      hasSucceeded: false,
+      hasTimedOut: false,
+      events: new Set(),
+    };
     applied.assume(selectServers(created, this.listServers()));
     return created;
+  }
+
+  #assume(servers: readonly PoolServer[]): void {
+    for (const script of this.#scripts) script.applied.assume(selectServers(script, servers));
   }
 
   #listChanges(script: PoolScript) {
@@ -228,15 +246,22 @@ export class HandlerPool implements PoolHandlers {
   }
 
   async #run(
-    { script }: PoolScript,
+    handler: PoolScript,
     event: HandlerEvent,
     origin: HandlerRunOrigin,
+    signal?: AbortSignalLike,
   ): Promise<CompletedRun | undefined> {
     const { now, runner, schedule, scriptLocks, semaphore } = this.#context;
     const pause = this.#pausedUntil - now();
     if (pause > 0) await new Promise<void>((resolve) => schedule(pause, resolve));
-    const input = { ...event, pool: this.members };
-    const start = async () => (this.#isStopped ? undefined : runner.run(script, input, origin));
+    const { script } = handler;
+    const group = this.#groups.find((scripts) => scripts.includes(handler)) ?? [];
+    const input = {
+      ...event,
+      pool: toMembers(listPoolForRun(group, this.#target?.wanted ?? [], event)),
+    };
+    const start = async () =>
+      this.#isStopped || signal?.aborted ? undefined : runner.run(script, input, origin, signal);
     const run = await scriptLocks.run(script, () => semaphore.run(start));
     if (run?.isOk) this.#pausedUntil = now() + reloadPause;
     return run;
@@ -246,9 +271,9 @@ export class HandlerPool implements PoolHandlers {
   #describeFailure(script: PoolScript, failure: string): string | [] {
     const { journal } = this.#context;
     const nodes = this.#listChanges(script).map(({ server }) => server.node);
-    if (nodes.length === 0 && !script.needsFirstRun) return [];
+    if (nodes.length === 0) return [];
     const name = journal.getPublicName(journal.redactScript(script.script));
-    const members = nodes.slice(0, maxNamedMembers).join(", ") || "an empty pool";
+    const members = nodes.slice(0, maxNamedMembers).join(", ");
     return `handler ${name} failed for ${members}: ${failure}`;
   }
 }

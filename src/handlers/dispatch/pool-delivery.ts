@@ -12,8 +12,9 @@ export interface PoolScript {
   events: ReadonlySet<MemberEventKind>;
   readonly state: StateHandlerSpec | undefined;
   readonly applied: AppliedServers;
-  /** True until a state handler has succeeded once, which it must do even for an empty pool. */
-  needsFirstRun: boolean;
+  hasSucceeded: boolean;
+  /** Whether its last failure was a timeout. */
+  hasTimedOut: boolean;
 }
 
 /** The inputs of one attempt to bring the scripts up to date. */
@@ -45,6 +46,25 @@ export function selectServers<Server extends PoolServer>(
 
 export function listChanges(script: PoolScript, wanted: readonly TargetServer[]): PoolChange[] {
   return script.applied.listChanges(selectServers(script, wanted));
+}
+
+/**
+ * Returns the whole pool for a script that rewrites its list on every event. A server whose join has
+ * failed is included only in its own retries, so that it cannot make every other change fail.
+ */
+export function listPoolForRun(
+  group: readonly PoolScript[],
+  wanted: readonly TargetServer[],
+  event: HandlerEvent,
+): readonly TargetServer[] {
+  const names = new Set("members" in event ? event.members.map(({ name }) => name) : []);
+  const pool = wanted.filter(
+    (server) =>
+      names.has(server.node) ||
+      group.every(({ applied }) => applied.countAttempts({ kind: "join", server }) === 0),
+  );
+  // If every join has failed, the servers are not the cause.
+  return pool.length > 0 ? pool : wanted;
 }
 
 /** Runs a group of scripts that maintain the same list, one at a time. */
@@ -93,15 +113,14 @@ async function deliverState(script: PoolScript, delivery: Delivery): Promise<voi
       else if (change.kind === "join") list.delete(key);
       else list.set(key, script.applied.get(change.server) ?? change.server);
     }
-    if (included.length === 0 && !script.needsFirstRun) return true;
+    if (included.length === 0) return true;
     // The script may still have the servers from before a restart, and must not lose them all.
-    if (script.needsFirstRun && list.size === 0 && wanted.length > 0) return false;
+    if (!script.hasSucceeded && list.size === 0 && wanted.length > 0) return false;
     const members = toMembers([...list.values()]);
     const event = { kind: "state", members, json: script.state?.json === true } as const;
     return await applyChanges(script, included, event, delivery);
   };
-  const changes = script.applied.listChanges(wanted);
-  await (changes.length === 0 ? apply([]) : applyInBatches(script, changes, delivery, apply));
+  await applyInBatches(script, script.applied.listChanges(wanted), delivery, apply);
 }
 
 /**
@@ -136,6 +155,6 @@ async function applyChanges(
   const attempt = Math.max(1, ...changes.map((change) => applied.countAttempts(change)));
   if (event !== undefined && !(await delivery.run(script, event, attempt))) return false;
   for (const change of changes) applied.recordSuccess(change);
-  script.needsFirstRun = false;
+  script.hasSucceeded = true;
   return true;
 }

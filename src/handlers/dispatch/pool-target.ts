@@ -11,8 +11,13 @@ export type DepartureKind = "member-leave" | "member-failed";
 /** The servers that the handlers should have, and why the others are out of rotation. */
 export class PoolTarget {
   readonly wanted: readonly TargetServer[];
-  /** The servers that are out of rotation on purpose, and whose members may wait for that. */
-  readonly drained: readonly TargetServer[];
+  /**
+   * The drained servers that a previous agent may have added, and for which this one has delivered
+   * nothing yet. Only a departure confirms their drain.
+   */
+  readonly inheritedDrains: readonly TargetServer[];
+  /** The keys of the servers that have been waiting or failed since the first target. */
+  readonly #undelivered: ReadonlySet<string>;
   readonly #servers: ReadonlyMap<string, TargetServer>;
   readonly #members: ReadonlyMap<string, Member>;
 
@@ -21,6 +26,7 @@ export class PoolTarget {
     servers: readonly TargetServer[],
     members: readonly Member[],
     known: readonly PoolServer[],
+    previous: PoolTarget | undefined,
   ) {
     this.#members = new Map(members.map((member) => [member.name, member]));
     const knownPorts = new Map(known.map(({ node, gossipPort }) => [node, gossipPort]));
@@ -30,7 +36,17 @@ export class PoolTarget {
     }));
     this.#servers = new Map(all.map((server) => [getPoolServerKey(server), server]));
     this.wanted = all.filter(({ rotation }) => rotation === "ready" || rotation === "held");
-    this.drained = all.filter(({ rotation }) => rotation === "drained");
+    const isUndelivered = ([key, { rotation }]: [string, TargetServer]): boolean =>
+      previous === undefined ||
+      previous.#undelivered.has(key) ||
+      (rotation === "drained" && !previous.#servers.has(key));
+    const undelivered = [...this.#servers].filter(isUndelivered).map(([, server]) => server);
+    this.inheritedDrains = undelivered.filter(({ rotation }) => rotation === "drained");
+    this.#undelivered = new Set(
+      undelivered
+        .filter(({ rotation }) => rotation === "waiting" || rotation === "failed")
+        .map(getPoolServerKey),
+    );
   }
 
   /** Returns the event that reports the removal of a server that is not wanted. */

@@ -1,3 +1,4 @@
+import type { AbortSignalLike } from "../../base/abort-signal.js";
 import type { Member } from "../../base/cluster/member.js";
 import { catchOperatorError } from "../../base/errors.js";
 import type { LogFields, StructuredLogger } from "../../base/log.js";
@@ -53,7 +54,7 @@ export interface CompletedRun {
 /** Time that {@link ScriptRunner.stop} gives scripts to finish. */
 const stopGrace: Millis = seconds(3);
 
-/** Delay between SIGTERM and SIGKILL during shutdown. */
+/** Delay between SIGTERM and SIGKILL when a run is ended before its timeout. */
 const killGrace: Millis = seconds(1);
 
 /**
@@ -80,13 +81,14 @@ export class ScriptRunner {
   }
 
   /**
-   * Runs a script to completion. Resolves with undefined if the runner has been stopped. Never
-   * rejects.
+   * Runs a script until it ends or `signal` aborts. Resolves with undefined if the runner has been
+   * stopped. Never rejects.
    */
   async run(
     script: string,
     event: HandlerEvent,
     origin: HandlerRunOrigin,
+    signal?: AbortSignalLike,
   ): Promise<CompletedRun | undefined> {
     if (this.#isStopped) return undefined;
     const { environment, journal, log, meter, now, schedule, self } = this.#host;
@@ -105,7 +107,10 @@ export class ScriptRunner {
     });
     this.#running.add(run);
     const startedAt = now();
+    const stop = (): void => run.stop(killGrace);
+    signal?.addEventListener("abort", stop);
     const result = await run.result;
+    signal?.removeEventListener("abort", stop);
     const duration = now() - startedAt;
     cancelWarning();
     meter?.sample(`agent.invoke.${script}`, duration);

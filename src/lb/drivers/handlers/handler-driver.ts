@@ -50,7 +50,8 @@ export function createHandlerDriver(
   /** The desired servers by key. Undefined during the warm-up, when nothing is known yet. */
   let target: ReadonlyMap<string, DesiredServer> | undefined;
   let listed: readonly MonitoredServer[] = [];
-  let latestVersion = "";
+  /** The newest version of the desired state. The next version aborts its controller. */
+  let latest = { version: "", superseded: new AbortController() };
   handlers.restore(savedServers.parse(stateStore.read(serversKey)) ?? []);
 
   /** Reads what the handlers have applied, and starts a drain for each server that they removed. */
@@ -103,7 +104,10 @@ export function createHandlerDriver(
     async check() {},
 
     plan(_now, desired, _text, observed) {
-      latestVersion = desired.version;
+      if (desired.version !== latest.version) {
+        latest.superseded.abort();
+        latest = { version: desired.version, superseded: new AbortController() };
+      }
       const reason = handlers.isApplied ? undefined : "the handlers have changes to apply";
       const draining = observed.servers.filter((it) => it.inUse > 0 || it.hasUncountedConnections);
       return planReload(reason, draining);
@@ -112,7 +116,10 @@ export function createHandlerDriver(
     closeConnections: (server) =>
       drains.closeConnections(server, target?.get(getServerKey(server))?.admission === "out"),
 
-    reload: ({ version }) => handlers.deliver(() => latestVersion !== version).finally(refresh),
+    reload: ({ version }) =>
+      handlers
+        .deliver(version === latest.version ? latest.superseded.signal : AbortSignal.abort())
+        .finally(refresh),
   };
 }
 

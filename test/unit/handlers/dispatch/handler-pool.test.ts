@@ -23,7 +23,7 @@ const [a, b, c] = [server("a"), server("b"), server("c")];
 
 function createPool(handlers: readonly string[]) {
   let time = 0;
-  const { dir, hub, readOutput } = createTestHub(handlers, {
+  const { advance, gate, dir, hub, readOutput } = createTestHub(handlers, {
     hasPool: true,
     members: () => ["a", "b", "c"].map((name) => member(name)),
     // The clock jumps, which skips the pause between runs.
@@ -31,14 +31,18 @@ function createPool(handlers: readonly string[]) {
   });
   const pool = hub.pool as HandlerPool;
   /** Returns the runs of one delivery, followed by "failed" if a change remains. */
-  const deliver = async (servers: TargetServer[], fault = "never", isSuperseded = false) => {
+  const deliver = async (
+    servers: TargetServer[],
+    fault = "never",
+    superseded = new AbortController().signal,
+  ) => {
     writeFileSync(join(dir, "log"), "");
     writeFileSync(join(dir, "fault"), fault);
     pool.setTarget(servers);
-    const result = await pool.deliver(() => isSuperseded).catch(() => "failed");
+    const result = await pool.deliver(superseded).catch(() => "failed");
     return [...readOutput("log").split("\n"), result].filter(Boolean);
   };
-  return { deliver, hub, pool };
+  return { advance, gate, deliver, hub, pool };
 }
 
 describe("member handlers", () => {
@@ -87,7 +91,7 @@ describe("member handlers", () => {
     const { deliver, pool } = createPool([...addAndRemove, `member-join=${script("other")}`]);
     await deliver([a, b, c], "add.* b");
     expect(pool.listServers().filter((it) => it.isJoinPending)).toMatchObject([{ node: "b" }]);
-    expect(await deliver([a, b, c], "never", true)).toEqual(["failed"]);
+    expect(await deliver([a, b, c], "never", AbortSignal.abort())).toEqual(["failed"]);
     expect(await deliver([a, b, c])).toEqual(["add member-join b"]);
   });
 
@@ -113,6 +117,48 @@ describe("member handlers", () => {
     expect(await deliver([a])).toEqual(["remove member-leave d"]);
   });
 
+  test("receive one leave for a drained server that a previous agent may have added", async () => {
+    const { deliver } = createPool(addAndRemove);
+    const as = (rotation, ...servers) => servers.map((it) => ({ ...it, rotation }));
+    await deliver(as("waiting", a));
+    await deliver(as("waiting", a, c));
+    expect(await deliver(as("drained", a, b, c))).toEqual(["remove member-leave a b"]);
+    expect(await deliver(as("drained", a, b, c))).toEqual([]);
+  });
+
+  test("find a server whose join has failed in SERF_POOL_SERVERS only during its retries", async () => {
+    const rewrite = (label) => `echo "$SERF_POOL_SERVERS" | { ${script(label)}; }`;
+    const { deliver } = createPool([
+      `member-join=${rewrite("add")}`,
+      `member-leave=${rewrite("remove")}`,
+    ]);
+    await deliver([a, b]);
+    await deliver([a, b, c], " c");
+    expect(await deliver([a, c], " c")).toEqual([
+      "remove member-leave a",
+      "add member-join a c",
+      "failed",
+    ]);
+  });
+
+  test("are terminated for a new change while they retry a run that timed out", async () => {
+    const hang = 'grep -q ^b || exit 0; read _ <"$DIR/started"; exec sleep 600';
+    const { advance, deliver, gate } = createPool(addAndRemove.with(0, `member-join=${hang}`));
+    const started = gate("started");
+    await deliver([a]);
+    const change = new AbortController();
+    for (const end of [() => advance(60_000), () => change.abort()]) {
+      const delivery = deliver([a, b], "never", change.signal);
+      await started();
+      await end();
+      expect(await delivery).toEqual(["failed"]);
+    }
+    expect(await deliver([b], "never", AbortSignal.abort())).toEqual([
+      "remove member-leave a",
+      "failed",
+    ]);
+  });
+
   test("pass a pending departure on to the script that replaces a broken one", async () => {
     const { deliver, hub } = createPool(addAndRemove);
     await deliver([a, b]);
@@ -132,13 +178,14 @@ describe("member handlers", () => {
 });
 
 describe("state handlers", () => {
-  test("run once for an empty pool, and once for each new list that matches their filter", async () => {
+  test("do not start with an empty list, and run once for each new list that matches their filter", async () => {
     const { deliver } = createPool([`state:zone=x=${script("render")}`]);
     const tags = new Map([["zone", "x"]]);
-    expect(await deliver([])).toEqual(["render state"]);
+    expect(await deliver([])).toEqual([]);
     expect(await deliver([c])).toEqual([]);
     expect(await deliver([{ ...a, tags }, c])).toEqual(["render state a"]);
     expect(await deliver([a, { ...b, tags }])).toEqual(["render state b"]);
+    expect(await deliver([])).toEqual(["render state"]);
   });
 
   test("apply the other changes if one member makes them fail", async () => {
