@@ -52,7 +52,10 @@ export function findGossipAddressMistake(text: string): string | undefined {
 /** Describes a mistake in a seed of the form `[name/]host[:port]`, or in an SRV name. */
 export function findSeedMistake(text: string): string | undefined {
   const service = parseSrvName(text);
-  if (service !== undefined && isHostName(service)) return undefined;
+  if (service !== undefined && isHostName(service)) {
+    if (service === text || !service.startsWith("_")) return undefined;
+    return `has a redundant prefix; use ${service}, which is also looked up as an SRV record`;
+  }
   if (text.includes("="))
     return "is treated as a host name; to discover seeds with a command, use exec=COMMAND";
   const hostPort = text.replace(/^[^\s,;:/]+\//, "");

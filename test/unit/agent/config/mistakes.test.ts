@@ -110,6 +110,12 @@ test.for([
     expect(load(`${flag}=${address}`).mistakes).toEqual([expect.stringMatching(/is not a valid/)]);
 });
 
+test("warns that an SRV name needs no dnssrv+ prefix", () => {
+  expect(load("-retry-join=dnssrv+_serf._tcp.web").mistakes).toEqual([
+    expect.stringContaining("redundant prefix; use _serf._tcp.web"),
+  ]);
+});
+
 test.for([
   "web1",
   "WEB1.example.com.",
@@ -151,7 +157,8 @@ test.for([
   "-bind=:7946",
   "-advertise=fd00:10:244::1234",
   "-retry-join=web1/10.0.0.1:7946",
-  "-retry-join=dnssrv+_gossip._tcp.example.com",
+  "-retry-join=_gossip._tcp.example.com",
+  "-retry-join=dnssrv+gossip.service.consul",
   '-retry-join=exec=echo "$A", b',
   "-retry-max=0",
   "-rejoin=false",
