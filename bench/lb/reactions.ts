@@ -4,7 +4,7 @@ import { freshNet } from "#harness/loopback.js";
 import { timeUntil } from "#harness/waiting.js";
 import { BalancerGroup } from "#lb/balancer-group.js";
 import { readLbConfig } from "#lb/config/config-file.js";
-import type { LbMember } from "#lb/model/state.js";
+import type { LbMember } from "#lb/model/membership-view.js";
 import { noopLogger } from "#sim/sim-process.js";
 import { runCrashScenario } from "#traffic/crash.js";
 import { Haproxy, recommendedConfig, waitForServers } from "#traffic/haproxy.js";

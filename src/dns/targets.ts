@@ -1,7 +1,7 @@
 import { formatIp, parseIp, unmapIpv4 } from "../base/cluster/address.js";
 import { hash32 } from "../base/random.js";
 import type { Bytes } from "../base/units.js";
-import type { LbMember } from "../lb/model/state.js";
+import type { LbMember } from "../lb/model/membership-view.js";
 import {
   type ValidationResult,
   validateIp,

@@ -1,5 +1,5 @@
 import * as json from "../base/json/json-schema.js";
-import { adminStates } from "../lb/model/state.js";
+import { adminStates } from "../lb/model/desired-state.js";
 import type { Resolution } from "../observe/resolution.js";
 
 const resolvedPlace = json.component("ResolvedPlace", "A target of a DNS name.", {

@@ -21,7 +21,7 @@ import { ConfigStore } from "./file/config-store.js";
 import { CachedFile } from "./file/disk.js";
 import { StateDir } from "./file/state-dir.js";
 import type { LbCommand, LoadBalancerDeps, ReconcilePreview } from "./host.js";
-import type { MembershipView } from "./model/state.js";
+import type { MembershipView } from "./model/membership-view.js";
 import { Balancer, type BalancerResources } from "./reconciler/balancer.js";
 import { roundMillis } from "./reconciler/reconcile-run.js";
 import { AuditLog } from "./report/audit-log.js";

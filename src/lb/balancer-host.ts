@@ -16,7 +16,7 @@ import {
   memberListProblemDescriptions,
   UntrustedMemberListError,
 } from "./member-list-trust.js";
-import type { MembershipView } from "./model/state.js";
+import type { MembershipView } from "./model/membership-view.js";
 import { vipClaimTag } from "./model/vip-claim.js";
 import { WarmUpGate } from "./policy/warm-up.js";
 import { getStatusFilePath, readLbStatus } from "./report/read-status.js";

@@ -11,7 +11,7 @@ import type { ConfigStore } from "./file/config-store.js";
 import { CachedFile, nodeFileSystem, toFileSystemError, writePrivateFile } from "./file/disk.js";
 import { runHealthCheck } from "./health-check.js";
 import type { LoadBalancerDeps } from "./host.js";
-import { createFailedObservation } from "./model/state.js";
+import { createFailedObservation } from "./model/live-state.js";
 import { formatErrorLine } from "./model/validation.js";
 import type { BalancerTasks, TaskExecutor } from "./reconciler/coroutine.js";
 import { resolveHosts } from "./resolve-hosts.js";

@@ -5,7 +5,8 @@ import type { BalancerReconciledEvent } from "../observe/agent-event.js";
 import type { BalancerConfig } from "./config/config.js";
 import type { ProxyDriver, ProxyDriverDeps } from "./drivers/proxy-driver.js";
 import type { runHealthCheck } from "./health-check.js";
-import type { DesiredState, ProxyObservation, ProxyPlan } from "./model/state.js";
+import type { DesiredState } from "./model/desired-state.js";
+import type { ProxyObservation, ProxyPlan } from "./model/live-state.js";
 import type { PolicyCommand } from "./policy/decision.js";
 
 /** The services that the load balancer needs from its host process. */

@@ -1,7 +1,7 @@
 import { getHealthCheck, type LbConfig } from "./config/config.js";
 import { listPoolSettings } from "./config/service-pools.js";
+import type { LbMember } from "./model/membership-view.js";
 import { matchesSelector } from "./model/selector.js";
-import type { LbMember } from "./model/state.js";
 
 /**
  * Returns the names of the members that the agent should watch directly: the alive members of every

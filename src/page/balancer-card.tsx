@@ -1,6 +1,6 @@
 import type { JSX } from "preact";
 import { useEffect, useRef } from "preact/hooks";
-import { serviceClaimsPool } from "../lb/model/state.js";
+import { serviceClaimsPool } from "../lb/model/desired-state.js";
 import { summarizeVerdicts } from "../lb/model/verdict.js";
 import {
   type BalancerStatus,

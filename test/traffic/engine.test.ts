@@ -18,7 +18,7 @@ import { timeUntil } from "#harness/waiting.js";
 import type { Millis } from "../../src/base/units.js";
 import { BalancerGroup } from "../../src/lb/balancer-group.js";
 import { readLbConfig } from "../../src/lb/config/config-file.js";
-import type { LbMember } from "../../src/lb/model/state.js";
+import type { LbMember } from "../../src/lb/model/membership-view.js";
 import type { BalancerStatus } from "../../src/lb/report/status.js";
 import { missingPrograms } from "../support/programs.js";
 import { RecordedLog } from "../support/recorded-log.js";

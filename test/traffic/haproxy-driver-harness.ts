@@ -5,13 +5,8 @@ import type { BalancerConfig } from "../../src/lb/config/config.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
 import { HaproxyDriver } from "../../src/lb/drivers/haproxy/haproxy.js";
 import { RuntimeFallbackError } from "../../src/lb/drivers/proxy-driver.js";
-import type {
-  AdminState,
-  DesiredServer,
-  DesiredState,
-  ProxyObservation,
-  ProxyPlan,
-} from "../../src/lb/model/state.js";
+import type { AdminState, DesiredServer, DesiredState } from "../../src/lb/model/desired-state.js";
+import type { ProxyObservation, ProxyPlan } from "../../src/lb/model/live-state.js";
 import type { StateStore } from "../../src/lb/model/state-store.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import type { HaproxyLayout } from "./support/haproxy.js";

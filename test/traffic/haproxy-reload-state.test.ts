@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
-import type { DesiredState } from "../../src/lb/model/state.js";
+import type { DesiredState } from "../../src/lb/model/desired-state.js";
 import { missingPrograms } from "../support/programs.js";
 import {
   HaproxyDriverHarness,

@@ -5,7 +5,7 @@ import { freshNet } from "#harness/loopback.js";
 import { timeUntil } from "#harness/waiting.js";
 import { isSuccessReply } from "../../src/lb/drivers/haproxy/runtime/responses.js";
 import { RuntimeSocket } from "../../src/lb/drivers/haproxy/runtime/sockets.js";
-import type { DesiredServer } from "../../src/lb/model/state.js";
+import type { DesiredServer } from "../../src/lb/model/desired-state.js";
 import { missingPrograms } from "../support/programs.js";
 import { desiredServer, SlotRunner, type SlotRunnerOptions } from "./slot-runner.js";
 import { startLoad } from "./start-load.js";

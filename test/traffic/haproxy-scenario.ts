@@ -1,7 +1,8 @@
 import { request } from "node:http";
 import { expect, onTestFinished } from "vitest";
 import { timeUntil } from "#harness/waiting.js";
-import type { AdminState, DesiredState, LiveServer } from "../../src/lb/model/state.js";
+import type { AdminState, DesiredState } from "../../src/lb/model/desired-state.js";
+import type { LiveServer } from "../../src/lb/model/live-state.js";
 import {
   HaproxyDriverHarness,
   makeBalancerConfig,

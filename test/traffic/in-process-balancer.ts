@@ -5,7 +5,7 @@ import { onTestFinished } from "vitest";
 import { timeUntil } from "#harness/waiting.js";
 import { BalancerGroup } from "../../src/lb/balancer-group.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
-import type { LbMember } from "../../src/lb/model/state.js";
+import type { LbMember } from "../../src/lb/model/membership-view.js";
 import type { BalancerStatus } from "../../src/lb/report/status.js";
 import { RecordedLog } from "../support/recorded-log.js";
 

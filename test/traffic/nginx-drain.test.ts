@@ -9,7 +9,7 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { freshIp } from "#harness/loopback.js";
 import { timeUntil } from "#harness/waiting.js";
 import { findNginxProcesses } from "../../src/lb/drivers/nginx/processes.js";
-import type { LiveServer } from "../../src/lb/model/state.js";
+import type { LiveServer } from "../../src/lb/model/live-state.js";
 import { listTcpConnections } from "../../src/system/tcp-connections.js";
 import { createOrigin } from "../support/origin.js";
 import { findProgram, missingPrograms } from "../support/programs.js";

@@ -7,12 +7,8 @@ import { decodeLbConfig } from "../../src/lb/config/config-file.js";
 import { NginxDriver } from "../../src/lb/drivers/nginx/nginx.js";
 import type { ProxyDriver } from "../../src/lb/drivers/proxy-driver.js";
 import { ConfigStore } from "../../src/lb/file/config-store.js";
-import type {
-  DesiredPool,
-  DesiredServer,
-  DesiredState,
-  ProxyObservation,
-} from "../../src/lb/model/state.js";
+import type { DesiredPool, DesiredServer, DesiredState } from "../../src/lb/model/desired-state.js";
+import type { ProxyObservation } from "../../src/lb/model/live-state.js";
 import type { StateStore } from "../../src/lb/model/state-store.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { Nginx, type NginxLayout, recommendedNginxConfig } from "./support/nginx.js";

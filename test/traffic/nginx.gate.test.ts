@@ -7,7 +7,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { freshIp } from "#harness/loopback.js";
 import { timeUntil } from "#harness/waiting.js";
 import { findNginxProcesses } from "../../src/lb/drivers/nginx/processes.js";
-import type { DesiredServer } from "../../src/lb/model/state.js";
+import type { DesiredServer } from "../../src/lb/model/desired-state.js";
 import { missingPrograms } from "../support/programs.js";
 import { tempDir } from "../support/temp-dir.js";
 import { makeServer, NginxDriverHarness, nginxWithGeneration } from "./nginx-driver-harness.js";

@@ -6,12 +6,9 @@ import { freshIp } from "#harness/loopback.js";
 import { openProxyDriver } from "../../src/lb/balancer-group.js";
 import type { BalancerConfig } from "../../src/lb/config/config.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
-import {
-  createFailedObservation,
-  type DesiredState,
-  type LbMember,
-  receivesTraffic,
-} from "../../src/lb/model/state.js";
+import { type DesiredState, receivesTraffic } from "../../src/lb/model/desired-state.js";
+import { createFailedObservation } from "../../src/lb/model/live-state.js";
+import type { LbMember } from "../../src/lb/model/membership-view.js";
 import { BalancerPolicy } from "../../src/lb/policy/policy.js";
 import { findProgram, missingPrograms } from "../support/programs.js";
 import { RecordedLog } from "../support/recorded-log.js";

@@ -20,13 +20,12 @@ import {
 } from "../../src/lb/drivers/haproxy/runtime/runtime-plan.js";
 import type { PoolPlanInput } from "../../src/lb/drivers/haproxy/runtime/server-slots.js";
 import { RuntimeSocket } from "../../src/lb/drivers/haproxy/runtime/sockets.js";
-import {
-  type AdminState,
-  type AdminStateCause,
-  createFailedObservation,
-  type DesiredServer,
-  type ProxyObservation,
-} from "../../src/lb/model/state.js";
+import type {
+  AdminState,
+  AdminStateCause,
+  DesiredServer,
+} from "../../src/lb/model/desired-state.js";
+import { createFailedObservation, type ProxyObservation } from "../../src/lb/model/live-state.js";
 import { type Haproxy, parseShowProc, sendSocketCommand } from "./support/haproxy.js";
 
 export interface SlotRunnerOptions {

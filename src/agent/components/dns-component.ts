@@ -12,7 +12,7 @@ import type { StructuredLogger } from "../../base/log.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import type { DnsMembershipSnapshot, DnsNameIndex } from "../../dns/name-index.js";
 import type { DnsZone } from "../../dns/responder.js";
-import type { LbMember } from "../../lb/model/state.js";
+import type { LbMember } from "../../lb/model/membership-view.js";
 import type { Resolution } from "../../observe/resolution.js";
 import type { Serf } from "../../serf/serf.js";
 import type { TimeoutScheduler } from "../../system/timers.js";

@@ -4,7 +4,7 @@ import { escapeControlCharacters } from "../../base/text/escape-controls.js";
 import type { BalancerHost, BalancerHostOptions } from "../../lb/balancer-host.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import type { AgentReport } from "../../lb/member-list-trust.js";
-import { toLbMember } from "../../lb/model/state.js";
+import { toLbMember } from "../../lb/model/membership-view.js";
 import type { RpcStats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { formatLocalTime } from "../../system/timers.js";

@@ -6,7 +6,7 @@ import {
 import { formatDuration } from "../../base/time/duration.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { ReconcilePreview } from "../../lb/host.js";
-import type { ActiveSafeguard } from "../../lb/model/state.js";
+import type { ActiveSafeguard } from "../../lb/model/desired-state.js";
 import { type BalancerStatus, formatBalancerCondition } from "../../lb/report/status.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";

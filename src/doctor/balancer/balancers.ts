@@ -4,7 +4,7 @@ import { shellQuoteIfNeeded } from "../../base/text/shell-words.js";
 import { formatDuration } from "../../base/time/duration.js";
 import type { LbStatusResponse } from "../../lb/cluster/queries.js";
 import type { BalancerConfig, LbConfig } from "../../lb/config/config.js";
-import type { MembershipView } from "../../lb/model/state.js";
+import type { MembershipView } from "../../lb/model/membership-view.js";
 import { describeStatusStaleness } from "../../lb/report/read-status.js";
 import {
   type BalancerStatus,

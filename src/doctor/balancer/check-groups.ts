@@ -8,7 +8,7 @@ import type { LbConfig } from "../../lb/config/config.js";
 import { detectProxyKind, readLbConfig } from "../../lb/config/config-file.js";
 import { listDeclaredServers } from "../../lb/drivers/haproxy/config/declared-servers.js";
 import { ParsedHaproxyConfig } from "../../lb/drivers/haproxy/config/parsed-config.js";
-import { toLbMember } from "../../lb/model/state.js";
+import { toLbMember } from "../../lb/model/membership-view.js";
 import { getStatusFilePath, readLbStatus } from "../../lb/report/read-status.js";
 import type { AgentDiagnosticInfo } from "../../observe/agent-setup.js";
 import { listProcessTreeListeners } from "../../system/listening-sockets.js";

@@ -1,8 +1,8 @@
 import { formatTruncatedList, pluralize } from "../../base/text/format-text.js";
 import { shellQuoteIfNeeded } from "../../base/text/shell-words.js";
 import type { BalancerConfig, PoolConfig } from "../../lb/config/config.js";
+import type { MembershipView } from "../../lb/model/membership-view.js";
 import { matchesSelector } from "../../lb/model/selector.js";
-import type { MembershipView } from "../../lb/model/state.js";
 import { formatVerdict, summarizeVerdicts } from "../../lb/model/verdict.js";
 import {
   indexMembersByName,

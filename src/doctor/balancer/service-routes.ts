@@ -1,7 +1,8 @@
 import { pluralize } from "../../base/text/format-text.js";
 import type { BalancerConfig } from "../../lb/config/config.js";
 import { createServicePoolConfig, getServiceName } from "../../lb/config/service-pools.js";
-import { type MembershipView, serviceClaimsPool } from "../../lb/model/state.js";
+import { serviceClaimsPool } from "../../lb/model/desired-state.js";
+import type { MembershipView } from "../../lb/model/membership-view.js";
 import { indexMembersByName } from "../../lb/policy/candidates.js";
 import { resolveServices } from "../../lb/policy/service-claims.js";
 import type { BalancerStatus } from "../../lb/report/status.js";

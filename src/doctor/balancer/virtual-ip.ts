@@ -2,7 +2,7 @@ import { readFile } from "node:fs/promises";
 import { parseFirstShellCommand, shellQuoteIfNeeded } from "../../base/text/shell-words.js";
 import { type LbConfig, stripPrefixLength } from "../../lb/config/config.js";
 import { runProgram } from "../../lb/drivers/shared/run-program.js";
-import type { MembershipView } from "../../lb/model/state.js";
+import type { MembershipView } from "../../lb/model/membership-view.js";
 import { parseVipClaim, vipClaimTag } from "../../lb/model/vip-claim.js";
 import type { LbStatus } from "../../lb/report/status.js";
 import { getPathKind } from "../../system/paths.js";

@@ -1,5 +1,9 @@
 import { OperatorError } from "../../base/errors.js";
-import { type DesiredService, type DesiredState, listServingPools } from "../model/state.js";
+import {
+  type DesiredService,
+  type DesiredState,
+  listServingPools,
+} from "../model/desired-state.js";
 import { findManagedBlocks, formatMarkers, type ManagedBlock } from "./marker.js";
 
 /** Returns the blocks called `name` in file order. Throws OperatorError for unbalanced markers. */

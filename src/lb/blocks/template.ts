@@ -18,7 +18,7 @@ import { lazyImport } from "../../base/lazy-import.js";
 import { formatTruncatedList } from "../../base/text/format-text.js";
 import { readRegularFile } from "../../system/read-text.js";
 import { isWorldWritable } from "../../system/trust.js";
-import type { DesiredPool, DesiredServer, DesiredState } from "../model/state.js";
+import type { DesiredPool, DesiredServer, DesiredState } from "../model/desired-state.js";
 import {
   filterSafeMemberTags,
   sanitizeLine,

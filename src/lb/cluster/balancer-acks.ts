@@ -1,6 +1,6 @@
 import { balancerTagName, listBalancerNames } from "../../base/cluster/member.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
-import type { LbMember } from "../model/state.js";
+import type { LbMember } from "../model/membership-view.js";
 import { isInService } from "../model/verdict.js";
 import type { DrainResponse } from "../report/status.js";
 import { lbCommandErrorPrefix, parseDrainResponses, type WireLbCommand } from "./queries.js";

@@ -5,7 +5,7 @@ import { parseDuration } from "../../base/time/duration.js";
 import type { Bytes, Instant } from "../../base/units.js";
 import type { BalancerGroup } from "../balancer-group.js";
 import type { LbCommand } from "../host.js";
-import { type AdminState, adminStates } from "../model/state.js";
+import { type AdminState, adminStates } from "../model/desired-state.js";
 import { isInService, trafficStates } from "../model/verdict.js";
 import { holdsVirtualIp } from "../model/vip-claim.js";
 import {

@@ -2,16 +2,14 @@ import { OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import type { Instant } from "../../base/units.js";
 import type { HealthCheckTransport, runHealthCheck } from "../health-check.js";
+import type { DesiredPool, DesiredState, StaticServer } from "../model/desired-state.js";
 import type {
-  DesiredPool,
-  DesiredState,
   FileRouting,
   LiveServer,
   ProxyObservation,
   ProxyPlan,
   RuntimeStep,
-  StaticServer,
-} from "../model/state.js";
+} from "../model/live-state.js";
 import type { StateStore } from "../model/state-store.js";
 
 /**

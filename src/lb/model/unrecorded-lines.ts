@@ -1,5 +1,6 @@
 import { groupBy } from "../../base/collections.js";
-import { type DesiredPool, getServerKey, type LiveServer } from "./state.js";
+import type { DesiredPool } from "./desired-state.js";
+import { getServerKey, type LiveServer } from "./live-state.js";
 
 /** A server line whose comment names a member. */
 export type WrittenServer = Pick<LiveServer, "node" | "ip" | "port" | "weight">;

@@ -1,5 +1,6 @@
 import { formatHostPort } from "../../base/cluster/address.js";
-import type { AdminStateCause, DesiredServer, LiveServer } from "./state.js";
+import type { AdminStateCause, DesiredServer } from "./desired-state.js";
+import type { LiveServer } from "./live-state.js";
 
 /**
  * A balancer's conclusion about one member in one pool, in order of decreasing severity. Commands

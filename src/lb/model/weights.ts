@@ -1,4 +1,5 @@
-import { type DesiredPool, type DesiredServer, getServerKey, type LiveServer } from "./state.js";
+import type { DesiredPool, DesiredServer } from "./desired-state.js";
+import { getServerKey, type LiveServer } from "./live-state.js";
 import type { WrittenServer } from "./unrecorded-lines.js";
 import { chooseWeightFactor } from "./weight-factor.js";
 

@@ -1,7 +1,7 @@
 import { groupBy } from "../../base/collections.js";
 import { compareStrings } from "../../base/text/compare-strings.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
-import type { LbMember, MembershipView } from "../model/state.js";
+import type { LbMember, MembershipView } from "../model/membership-view.js";
 
 /**
  * How long a member stays evicted after another takes over its gossip address, unless the cluster

@@ -2,7 +2,7 @@ import { OperatorError } from "../../base/errors.js";
 import * as json from "../../base/json/json-schema.js";
 import { formatDuration } from "../../base/time/duration.js";
 import type { Instant, Millis } from "../../base/units.js";
-import { type AdminState, adminStates } from "../model/state.js";
+import { type AdminState, adminStates } from "../model/desired-state.js";
 import { sanitizeLine, validateNodeName } from "../model/validation.js";
 import type { PoolCandidate, RequestedServerState, ServiceEndpoint } from "./candidates.js";
 import type { PolicyCommand } from "./decision.js";

@@ -1,6 +1,7 @@
 import { groupBy } from "../../base/collections.js";
 import * as json from "../../base/json/json-schema.js";
-import { type DesiredServer, getAddressKey, pickLeastRestricted } from "../model/state.js";
+import { type DesiredServer, pickLeastRestricted } from "../model/desired-state.js";
+import { getAddressKey } from "../model/live-state.js";
 
 /** Maximum number of inheritances per pool. The oldest are dropped first. */
 const maxInheritances = 10_000;

@@ -4,10 +4,10 @@ import {
   type ActiveSafeguard,
   type DesiredPool,
   type DesiredServer,
-  getAddressKey,
   receivesTraffic,
   type StaticServer,
-} from "../model/state.js";
+} from "../model/desired-state.js";
+import { getAddressKey } from "../model/live-state.js";
 import { sanitizeLine } from "../model/validation.js";
 import {
   type AdoptionRecord,

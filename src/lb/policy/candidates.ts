@@ -6,15 +6,10 @@ import {
 import { groupBy, weakMemoize } from "../../base/collections.js";
 import { compareStrings } from "../../base/text/compare-strings.js";
 import { getHealthCheck, type PoolConfig } from "../config/config.js";
+import type { DesiredServer, MemberRejection } from "../model/desired-state.js";
+import { getAddressKey, getServerKey } from "../model/live-state.js";
+import type { LbMember, MembershipView } from "../model/membership-view.js";
 import { matchesSelector } from "../model/selector.js";
-import {
-  type DesiredServer,
-  getAddressKey,
-  getServerKey,
-  type LbMember,
-  type MemberRejection,
-  type MembershipView,
-} from "../model/state.js";
 import {
   filterSafeMemberTags,
   quoteUntrusted,

@@ -1,6 +1,6 @@
 import type { Instant } from "../../base/units.js";
 import type { HealthCheckConfig } from "../config/config.js";
-import type { AdminState, DesiredState } from "../model/state.js";
+import type { AdminState, DesiredState } from "../model/desired-state.js";
 
 /** The result of evaluating the policy for one membership view. */
 export interface PolicyDecision {

@@ -2,7 +2,7 @@
 // in the file are then restored like saved ones, so that a member list that does not have them yet is
 // no reason to remove them.
 
-import { type FileServer, getAddressKey } from "../model/state.js";
+import { type FileServer, getAddressKey } from "../model/live-state.js";
 import { defaultWeight } from "../model/weights.js";
 import type { ServiceEndpoint } from "./candidates.js";
 import type { PoolContext } from "./pool-context.js";

@@ -6,18 +6,16 @@ import { pluralize } from "../../base/text/format-text.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { BalancerConfig, PoolConfig } from "../config/config.js";
 import { createServicePoolConfig, getServiceName } from "../config/service-pools.js";
-import { isHostName } from "../model/host-names.js";
 import {
   type ActiveSafeguard,
   type DesiredPool,
   type DesiredServer,
   type DesiredService,
-  type FileRouting,
-  type FileServer,
-  getAddressKey,
-  type MembershipView,
   pickLeastRestricted,
-} from "../model/state.js";
+} from "../model/desired-state.js";
+import { isHostName } from "../model/host-names.js";
+import { type FileRouting, type FileServer, getAddressKey } from "../model/live-state.js";
+import type { MembershipView } from "../model/membership-view.js";
 import { computeShortHash } from "../model/text-hash.js";
 import { sanitizeLine } from "../model/validation.js";
 import { AddressOwnerTracker } from "./address-owner-tracker.js";

@@ -12,7 +12,7 @@ import type {
   AdminState,
   AdminStateCause,
   DesiredServer,
-} from "../model/state.js";
+} from "../model/desired-state.js";
 import type { AdminOverrides } from "./admin-overrides.js";
 import type { PoolCandidates, ServiceEndpoint } from "./candidates.js";
 import {

@@ -3,7 +3,7 @@ import * as json from "../../base/json/json-schema.js";
 import { compareStrings } from "../../base/text/compare-strings.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { PoolConfig, PoolSafeguardConfig } from "../config/config.js";
-import { getAddressKey } from "../model/state.js";
+import { getAddressKey } from "../model/live-state.js";
 import type { PoolCandidate, ServiceEndpoint } from "./candidates.js";
 import { InitialCheck } from "./initial-check.js";
 import { PanicThreshold } from "./panic-threshold.js";

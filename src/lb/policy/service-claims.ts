@@ -4,19 +4,19 @@ import { formatTruncatedList } from "../../base/text/format-text.js";
 import type { ServicesConfig } from "../config/config.js";
 import { getServicePoolName } from "../config/service-pools.js";
 import {
+  type DesiredService,
+  type MemberRejection,
+  serviceClaimsPool,
+} from "../model/desired-state.js";
+import {
   expandHostPattern,
   isDnsLabel,
   isHostName,
   matchesHostPattern,
   toLowerCaseHost,
 } from "../model/host-names.js";
+import type { LbMember } from "../model/membership-view.js";
 import { matchesSelector } from "../model/selector.js";
-import {
-  type DesiredService,
-  type LbMember,
-  type MemberRejection,
-  serviceClaimsPool,
-} from "../model/state.js";
 import {
   quoteUntrusted,
   sanitizeLine,

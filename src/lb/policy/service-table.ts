@@ -4,7 +4,7 @@ import { pluralize } from "../../base/text/format-text.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { maxPools } from "../config/config-keys.js";
 import { getServicePoolName } from "../config/service-pools.js";
-import { type DesiredPool, listServingPools } from "../model/state.js";
+import { type DesiredPool, listServingPools } from "../model/desired-state.js";
 import { parseSavedList, savedDuration } from "./saved-state.js";
 import { type KnownService, type ResolvedServices, validateServiceName } from "./service-claims.js";
 

@@ -3,7 +3,6 @@ import * as json from "../../base/json/json-schema.js";
 import { compareStrings } from "../../base/text/compare-strings.js";
 import { maxPools } from "../config/config-keys.js";
 import { getServicePoolName, servicePoolPrefix } from "../config/service-pools.js";
-import { isHostName } from "../model/host-names.js";
 import {
   adminStateCauses,
   adminStates,
@@ -11,11 +10,11 @@ import {
   type DesiredServer,
   type DesiredService,
   type DesiredState,
-  getAddressKey,
-  getServerKey,
   type MemberRejection,
   serviceClaimsPool,
-} from "../model/state.js";
+} from "../model/desired-state.js";
+import { isHostName } from "../model/host-names.js";
+import { getAddressKey, getServerKey } from "../model/live-state.js";
 import { computeShortHash } from "../model/text-hash.js";
 import { compareServers } from "./candidates.js";
 import { endpointFields, serializeEndpoint } from "./saved-state.js";

@@ -1,6 +1,6 @@
 import { normalizeIp } from "../../base/cluster/address.js";
 import { groupBy } from "../../base/collections.js";
-import type { DesiredServer, StaticServer } from "../model/state.js";
+import type { DesiredServer, StaticServer } from "../model/desired-state.js";
 
 /** The IP addresses of host names. Names that do not resolve are absent. */
 export type ResolvedHosts = ReadonlyMap<string, readonly string[]>;

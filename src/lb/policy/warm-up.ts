@@ -1,6 +1,6 @@
 import type { Instant } from "../../base/units.js";
 import type { LbConfig } from "../config/config.js";
-import type { MembershipView } from "../model/state.js";
+import type { MembershipView } from "../model/membership-view.js";
 
 /**
  * The warm-up timing from {@link LbConfig}. Both values are 0 for a one-shot run that must not

@@ -4,10 +4,10 @@ import { type BalancerReconciledEvent, maxMemberNamesPerEvent } from "../../obse
 import {
   type DesiredState,
   type MemberRejection,
-  type MembershipView,
-  type ProxyObservation,
   serviceClaimsPool,
-} from "../model/state.js";
+} from "../model/desired-state.js";
+import type { ProxyObservation } from "../model/live-state.js";
+import type { MembershipView } from "../model/membership-view.js";
 import { explainDelay } from "../model/verdict.js";
 import type { PolicyDecision } from "../policy/decision.js";
 import type { AuditLog } from "../report/audit-log.js";

@@ -3,13 +3,9 @@ import { isObject } from "../../base/json/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { BalancerConfig } from "../config/config.js";
 import type { BalancerCommand, ReconcilePreview } from "../host.js";
-import {
-  type DesiredState,
-  type FileRouting,
-  type FileServer,
-  getPoolAddressKey,
-  type MembershipView,
-} from "../model/state.js";
+import type { DesiredState } from "../model/desired-state.js";
+import { type FileRouting, type FileServer, getPoolAddressKey } from "../model/live-state.js";
+import type { MembershipView } from "../model/membership-view.js";
 import { BalancerPolicy } from "../policy/policy.js";
 import type { WarmUpConfig } from "../policy/warm-up.js";
 import {

@@ -1,4 +1,5 @@
-import type { DesiredState, LiveServer, ProxyObservation, RuntimeStep } from "../model/state.js";
+import type { DesiredState } from "../model/desired-state.js";
+import type { LiveServer, ProxyObservation, RuntimeStep } from "../model/live-state.js";
 import type { HealthCheckTarget } from "../policy/decision.js";
 
 /**

@@ -1,7 +1,7 @@
 import { setLruEntry } from "../../base/collections.js";
 import type { Instant } from "../../base/units.js";
 import { getDrainLimit, type PoolConfig } from "../config/config.js";
-import { type DesiredState, receivesTraffic } from "../model/state.js";
+import { type DesiredState, receivesTraffic } from "../model/desired-state.js";
 
 /**
  * Maximum number of nodes whose drain is remembered, because a peer can name any node in a request.

@@ -1,13 +1,12 @@
 import { groupBy, weakMemoize } from "../../base/collections.js";
+import { type DesiredState, receivesTraffic } from "../model/desired-state.js";
 import {
-  type DesiredState,
   type FileServer,
   getPoolAddressKey,
   getServerKey,
   type LiveServer,
   type ProxyObservation,
-  receivesTraffic,
-} from "../model/state.js";
+} from "../model/live-state.js";
 import type { StateStore } from "../model/state-store.js";
 import { isActive } from "../model/verdict.js";
 import type { Coroutine } from "./coroutine.js";

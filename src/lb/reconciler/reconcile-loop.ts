@@ -3,10 +3,10 @@ import type { LbConfig } from "../config/config.js";
 import type { LoadBalancerDeps } from "../host.js";
 import {
   type DesiredState,
-  getServerKey,
   hasStricterAdminState,
   indexPoolServers,
-} from "../model/state.js";
+} from "../model/desired-state.js";
+import { getServerKey } from "../model/live-state.js";
 import type { AuditLog } from "../report/audit-log.js";
 import type { NextBalancerAction } from "../report/status.js";
 import { type Coroutine, startCoroutine, type TaskExecutor } from "./coroutine.js";

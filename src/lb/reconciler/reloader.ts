@@ -1,7 +1,7 @@
 import { OperatorError } from "../../base/errors.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { ConfigRejectedError, ProxyBusyError } from "../drivers/proxy-driver.js";
-import { type DesiredState, listOfflinePools } from "../model/state.js";
+import { type DesiredState, listOfflinePools } from "../model/desired-state.js";
 import { formatErrorLine } from "../model/validation.js";
 import type { Coroutine } from "./coroutine.js";
 import type { ManagedConfigFile } from "./managed-file.js";

@@ -1,8 +1,9 @@
 import { normalizeIp } from "../../base/cluster/address.js";
 import { groupBy } from "../../base/collections.js";
 import { servicePoolPrefix } from "../config/service-pools.js";
-import type { DesiredPool, DesiredServer, DesiredState, LiveServer } from "../model/state.js";
-import { getAddressKey } from "../model/state.js";
+import type { DesiredPool, DesiredServer, DesiredState } from "../model/desired-state.js";
+import type { LiveServer } from "../model/live-state.js";
+import { getAddressKey } from "../model/live-state.js";
 import { isActive } from "../model/verdict.js";
 
 /** A live server that must receive no requests in the desired state. */

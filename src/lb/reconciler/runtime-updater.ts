@@ -3,13 +3,15 @@ import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { ProxyBusyError, RuntimeFallbackError } from "../drivers/proxy-driver.js";
 import {
   type DesiredState,
-  getServerKey,
   hasStricterAdminState,
   indexPoolServers,
+} from "../model/desired-state.js";
+import {
+  getServerKey,
   type LiveServer,
   type ProxyObservation,
   type ProxyPlan,
-} from "../model/state.js";
+} from "../model/live-state.js";
 import { ConnectionCloser } from "./connection-closer.js";
 import { type Coroutine, Mutex, runBalancerTask } from "./coroutine.js";
 import { DrainTracker } from "./drain-tracker.js";

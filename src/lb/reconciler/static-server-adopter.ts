@@ -4,7 +4,12 @@ import { pluralize } from "../../base/text/format-text.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { listBlockWords } from "../blocks/block-contents.js";
 import { findPoolConfig, getServiceName } from "../config/service-pools.js";
-import type { DesiredPool, DesiredServer, DesiredState, StaticServer } from "../model/state.js";
+import type {
+  DesiredPool,
+  DesiredServer,
+  DesiredState,
+  StaticServer,
+} from "../model/desired-state.js";
 import { type Adoption, adoptStaticServers, formatStaticServers } from "../policy/adoption.js";
 import {
   type AdoptionRecord,

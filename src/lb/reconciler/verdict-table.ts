@@ -2,19 +2,16 @@ import { isDrainingOrInMaintenance } from "../../base/cluster/member.js";
 import { groupBy, weakMemoize } from "../../base/collections.js";
 import type { BalancerConfig } from "../config/config.js";
 import { getServicePoolName } from "../config/service-pools.js";
-import { matchesSelector } from "../model/selector.js";
 import {
   type DesiredPool,
   type DesiredServer,
   type DesiredState,
-  getAddressKey,
-  getServerKey,
-  type LbMember,
-  type LiveServer,
-  type MembershipView,
   receivesTraffic,
   serviceClaimsPool,
-} from "../model/state.js";
+} from "../model/desired-state.js";
+import { getAddressKey, getServerKey, type LiveServer } from "../model/live-state.js";
+import type { LbMember, MembershipView } from "../model/membership-view.js";
+import { matchesSelector } from "../model/selector.js";
 import { sanitizeLine } from "../model/validation.js";
 import {
   compareBySeverity,

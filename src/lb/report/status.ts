@@ -1,6 +1,6 @@
 import * as json from "../../base/json/json-schema.js";
 import type {} from "../../observe/introspection-topics.js";
-import { adminStateCauses, adminStates, safeguardKinds } from "../model/state.js";
+import { adminStateCauses, adminStates, safeguardKinds } from "../model/desired-state.js";
 import {
   type MemberVerdict,
   needsAttention,

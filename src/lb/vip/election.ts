@@ -2,7 +2,7 @@ import { getMemberServiceState, stateTagName } from "../../base/cluster/member.j
 import { computeBackoff } from "../../base/time/backoff.js";
 import { type Instant, type Millis, minutes, seconds } from "../../base/units.js";
 import { type LbConfig, stripPrefixLength, type VirtualIpConfig } from "../config/config.js";
-import type { LbMember, MembershipView } from "../model/state.js";
+import type { LbMember, MembershipView } from "../model/membership-view.js";
 import {
   compareVipClaims,
   getNextElectionTerm,

@@ -1,5 +1,5 @@
 import { type Instant, type Millis, seconds } from "../../base/units.js";
-import type { LbMember, MembershipView } from "../model/state.js";
+import type { LbMember, MembershipView } from "../model/membership-view.js";
 
 /** Members that have been down for this long no longer count towards the quorum. */
 const memberExpiry: Millis = seconds(60);

@@ -3,7 +3,7 @@ import type { Millis } from "../../base/units.js";
 import { stripPrefixLength } from "../config/config.js";
 import { runHealthCheck } from "../health-check.js";
 import type { LoadBalancerDeps } from "../host.js";
-import type { MembershipView } from "../model/state.js";
+import type { MembershipView } from "../model/membership-view.js";
 import { formatVipClaim, holdsVirtualIp, type VipClaimState } from "../model/vip-claim.js";
 import type { VirtualIpStatus } from "../report/status.js";
 import {

@@ -8,14 +8,14 @@ import {
   RuntimeFallbackError,
 } from "../../../src/lb/drivers/proxy-driver.js";
 import { closeWorkerConnections } from "../../../src/lb/drivers/shared/old-worker.js";
+import type { DesiredState } from "../../../src/lb/model/desired-state.js";
 import type {
-  DesiredState,
   FileRouting,
   LiveServer,
   ProxyObservation,
   ProxyPlan,
   RuntimeStep,
-} from "../../../src/lb/model/state.js";
+} from "../../../src/lb/model/live-state.js";
 import type { QueuedWorker } from "./queued-worker.js";
 
 type DriverMethod = "observe" | "render" | "check" | "perform" | "reload" | "close";

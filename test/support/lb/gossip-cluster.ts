@@ -1,7 +1,7 @@
 import { getLbMembers } from "../../../src/agent/member/member-list.js";
 import { formatIp } from "../../../src/base/cluster/address.js";
 import { type Instant, type Millis, seconds } from "../../../src/base/units.js";
-import type { LbMember } from "../../../src/lb/model/state.js";
+import type { LbMember } from "../../../src/lb/model/membership-view.js";
 import type { HealthCheckTarget } from "../../../src/lb/policy/decision.js";
 import {
   ClusterSimulator,

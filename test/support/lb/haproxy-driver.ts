@@ -1,7 +1,11 @@
 import { join } from "node:path";
 import { openProxyDriver } from "../../../src/lb/balancer-group.js";
 import { decodeLbConfig } from "../../../src/lb/config/config-file.js";
-import type { DesiredPool, DesiredServer, DesiredState } from "../../../src/lb/model/state.js";
+import type {
+  DesiredPool,
+  DesiredServer,
+  DesiredState,
+} from "../../../src/lb/model/desired-state.js";
 import { RecordedLog } from "../recorded-log.js";
 import { tempDir } from "../temp-dir.js";
 import { createMemoryStore } from "./samples.js";

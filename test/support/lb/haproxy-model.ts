@@ -3,7 +3,7 @@ import {
   type ServerLine,
 } from "../../../src/lb/drivers/haproxy/config/server-lines.js";
 import { isSuccessReply } from "../../../src/lb/drivers/haproxy/runtime/responses.js";
-import type { LiveServer } from "../../../src/lb/model/state.js";
+import type { LiveServer } from "../../../src/lb/model/live-state.js";
 
 interface ModelServer {
   ip: string;

@@ -1,6 +1,7 @@
 import type { BalancerConfig, PoolConfig } from "../../../src/lb/config/config.js";
+import type { DesiredServer } from "../../../src/lb/model/desired-state.js";
+import type { LbMember, MembershipView } from "../../../src/lb/model/membership-view.js";
 import { parseSelector } from "../../../src/lb/model/selector.js";
-import type { DesiredServer, LbMember, MembershipView } from "../../../src/lb/model/state.js";
 import type {
   HealthCheckResults,
   PolicyCommand,

@@ -4,7 +4,7 @@ import type {
   AdminStateCause,
   DesiredServer,
   DesiredState,
-} from "../../../src/lb/model/state.js";
+} from "../../../src/lb/model/desired-state.js";
 import type { StateStore } from "../../../src/lb/model/state-store.js";
 import { hashText } from "../../../src/lb/model/text-hash.js";
 

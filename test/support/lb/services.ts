@@ -1,6 +1,7 @@
 import type { BalancerConfig } from "../../../src/lb/config/config.js";
 import { decodeLbConfig } from "../../../src/lb/config/config-file.js";
-import type { DesiredService, LbMember } from "../../../src/lb/model/state.js";
+import type { DesiredService } from "../../../src/lb/model/desired-state.js";
+import type { LbMember } from "../../../src/lb/model/membership-view.js";
 import { type MemberOverrides, member } from "./policy.js";
 
 /** Creates a balancer that serves the members with `public=true` under `*.apps.test`. */

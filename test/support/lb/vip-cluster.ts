@@ -1,6 +1,6 @@
 import type { Millis } from "../../../src/base/units.js";
 import type { VirtualIpConfig } from "../../../src/lb/config/config.js";
-import type { LbMember, MembershipView } from "../../../src/lb/model/state.js";
+import type { LbMember, MembershipView } from "../../../src/lb/model/membership-view.js";
 import type { VirtualIpAddressManager } from "../../../src/lb/vip/interface-address.js";
 import { VirtualIpController } from "../../../src/lb/vip/virtual-ip.js";
 import type { BalancerReconciledEvent } from "../../../src/observe/agent-event.js";

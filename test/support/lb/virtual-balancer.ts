@@ -2,7 +2,7 @@ import { OperatorError } from "../../../src/base/errors.js";
 import type { Millis } from "../../../src/base/units.js";
 import type { BalancerConfig, LbConfig } from "../../../src/lb/config/config.js";
 import { createBalancerTaskExecutor, createReloadQueue } from "../../../src/lb/executor.js";
-import type { LbMember } from "../../../src/lb/model/state.js";
+import type { LbMember } from "../../../src/lb/model/membership-view.js";
 import type { HealthCheckTarget } from "../../../src/lb/policy/decision.js";
 import { Balancer } from "../../../src/lb/reconciler/balancer.js";
 import type { TaskExecutor } from "../../../src/lb/reconciler/coroutine.js";

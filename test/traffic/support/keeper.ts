@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { BalancerGroup } from "#lb/balancer-group.js";
 import { readLbConfig } from "#lb/config/config-file.js";
-import type { LbMember, MembershipView } from "#lb/model/state.js";
+import type { LbMember, MembershipView } from "#lb/model/membership-view.js";
 
 /**
  * Usage: `keeper.js CONFIG MEMBERS [CRASH_AT]`

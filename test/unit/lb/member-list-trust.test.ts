@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { decodeLbConfig } from "../../../src/lb/config/config-file.js";
 import { findMemberListProblem } from "../../../src/lb/member-list-trust.js";
-import type { LbMember } from "../../../src/lb/model/state.js";
+import type { LbMember } from "../../../src/lb/model/membership-view.js";
 
 interface Case {
   readonly title: string;

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { decodeLbConfig } from "../../../src/lb/config/config-file.js";
-import type { LbMember } from "../../../src/lb/model/state.js";
+import type { LbMember } from "../../../src/lb/model/membership-view.js";
 import { selectWatchedMembers } from "../../../src/lb/watched-members.js";
 
 const member = (name: string, role: string, status: LbMember["status"] = "alive"): LbMember => ({

@@ -1,4 +1,4 @@
-import { adminStateCauses, adminStates } from "../../../lb/model/state.js";
+import { adminStateCauses, adminStates } from "../../../lb/model/desired-state.js";
 import { isInService } from "../../../lb/model/verdict.js";
 import {
   type BalancerStatus,

@@ -7,11 +7,10 @@ import { findPoolConfig } from "../../config/service-pools.js";
 import {
   type DesiredPool,
   type DesiredServer,
-  type FileRouting,
-  type FileServer,
   receivesTraffic,
   type StaticServer,
-} from "../../model/state.js";
+} from "../../model/desired-state.js";
+import type { FileRouting, FileServer } from "../../model/live-state.js";
 import { computeShortHash } from "../../model/text-hash.js";
 import { defaultWeight } from "../../model/weights.js";
 import { toLiveServer } from "../shared/loaded-servers.js";

@@ -8,11 +8,13 @@ import type { BalancerConfig, GenericProxyConfig } from "../../config/config.js"
 import {
   type DesiredServer,
   type DesiredState,
+  receivesTraffic,
+} from "../../model/desired-state.js";
+import {
   getPoolAddressKey,
   type LiveServer,
   type ProxyObservation,
-  receivesTraffic,
-} from "../../model/state.js";
+} from "../../model/live-state.js";
 import { computeShortHash } from "../../model/text-hash.js";
 import { ConfigRejectedError, type ProxyDriver, type ProxyDriverDeps } from "../proxy-driver.js";
 import { planReload, storedServers, toLiveServer } from "../shared/loaded-servers.js";

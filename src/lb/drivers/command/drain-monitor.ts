@@ -9,7 +9,7 @@ import type {
   GenericProxyConfig,
   HandlerProxyConfig,
 } from "../../config/config.js";
-import { getPoolAddressKey, type LiveServer } from "../../model/state.js";
+import { getPoolAddressKey, type LiveServer } from "../../model/live-state.js";
 import { IncompleteCloseError } from "../proxy-driver.js";
 import { closeWorkerConnections } from "../shared/old-worker.js";
 import { selectCountedServers } from "../shared/removed-servers.js";

@@ -6,12 +6,8 @@ import {
   hasServicePort,
   type PoolConfig,
 } from "../../config/config.js";
-import {
-  type DesiredServer,
-  getServerKey,
-  indexPoolServers,
-  type ProxyObservation,
-} from "../../model/state.js";
+import { type DesiredServer, indexPoolServers } from "../../model/desired-state.js";
+import { getServerKey, type ProxyObservation } from "../../model/live-state.js";
 import { defaultWeight } from "../../model/weights.js";
 import { endpointFields } from "../../policy/saved-state.js";
 import { CommandDrainMonitor, type MonitoredServer } from "../command/drain-monitor.js";

@@ -1,5 +1,6 @@
 import { connectOnlyTransport, runHealthCheck } from "../../health-check.js";
-import { type DesiredServer, getAddressKey } from "../../model/state.js";
+import type { DesiredServer } from "../../model/desired-state.js";
+import { getAddressKey } from "../../model/live-state.js";
 import type { HealthCheckTarget } from "../../policy/decision.js";
 
 /**

@@ -10,17 +10,19 @@ import type { BalancerConfig, HaproxyConfig } from "../../config/config.js";
 import { CachedFile } from "../../file/disk.js";
 import type { HealthCheckTransport } from "../../health-check.js";
 import {
-  createFailedObservation,
   type DesiredPool,
   type DesiredState,
+  listOfflinePools,
+  type StaticServer,
+} from "../../model/desired-state.js";
+import {
+  createFailedObservation,
   type FileRouting,
   type LiveServer,
-  listOfflinePools,
   type ProxyObservation,
   type ProxyPlan,
   type RuntimeStep,
-  type StaticServer,
-} from "../../model/state.js";
+} from "../../model/live-state.js";
 import {
   ProxyBusyError,
   type ProxyDriver,

@@ -15,13 +15,8 @@ import { renderTemplate } from "../../blocks/template.js";
 import type { BalancerConfig } from "../../config/config.js";
 import { findPoolConfig, getServiceName } from "../../config/service-pools.js";
 import { generationBlock, servicesBlock } from "../../model/block-names.js";
-import type {
-  DesiredPool,
-  DesiredState,
-  FileRouting,
-  LiveServer,
-  StaticServer,
-} from "../../model/state.js";
+import type { DesiredPool, DesiredState, StaticServer } from "../../model/desired-state.js";
+import type { FileRouting, LiveServer } from "../../model/live-state.js";
 import type { StateStore } from "../../model/state-store.js";
 import { computeShortHash } from "../../model/text-hash.js";
 import { PoolScaler } from "../shared/pool-scaler.js";

@@ -6,17 +6,15 @@ import { isStillRunning, readProcessStartTime } from "../../../system/processes.
 import type { BalancerConfig, NginxConfig } from "../../config/config.js";
 import { CachedFile } from "../../file/disk.js";
 import { type HealthCheckTransport, plainTcpTransport } from "../../health-check.js";
+import type { DesiredPool, DesiredState, StaticServer } from "../../model/desired-state.js";
 import {
   compareByPoolAndName,
   createFailedObservation,
-  type DesiredPool,
-  type DesiredState,
   type FileRouting,
   type LiveServer,
   type ProxyObservation,
   type ProxyPlan,
-  type StaticServer,
-} from "../../model/state.js";
+} from "../../model/live-state.js";
 import { computeShortHash } from "../../model/text-hash.js";
 import { ProxyBusyError, type ProxyDriver, type ProxyDriverDeps } from "../proxy-driver.js";
 import { planReload, toLiveServer } from "../shared/loaded-servers.js";

@@ -1,5 +1,6 @@
 import type { BalancerConfig } from "../../config/config.js";
-import type { DesiredState, LiveServer } from "../../model/state.js";
+import type { DesiredState } from "../../model/desired-state.js";
+import type { LiveServer } from "../../model/live-state.js";
 import { IncompleteCloseError } from "../proxy-driver.js";
 import { describeMissingPools, OldWorkerTracker } from "../shared/old-worker-tracker.js";
 import { selectCloseScope, selectCountedServers } from "../shared/removed-servers.js";

@@ -1,5 +1,9 @@
 import { formatHostPort } from "../../../base/cluster/address.js";
-import { type DesiredPool, type DesiredServer, receivesTraffic } from "../../model/state.js";
+import {
+  type DesiredPool,
+  type DesiredServer,
+  receivesTraffic,
+} from "../../model/desired-state.js";
 import { computeShortHash } from "../../model/text-hash.js";
 import {
   isDownByOperator,

@@ -1,4 +1,5 @@
-import type { DesiredState, LiveServer, StaticServer } from "../../model/state.js";
+import type { DesiredState, StaticServer } from "../../model/desired-state.js";
+import type { LiveServer } from "../../model/live-state.js";
 import { validateIp, validateNodeName } from "../../model/validation.js";
 import { toLiveServer } from "../shared/loaded-servers.js";
 import { parseNginxConfig } from "./config-parser.js";

@@ -1,7 +1,8 @@
 import { listServicesInRotation, requireNamedBlocks } from "../../blocks/service-markers.js";
 import { servicePoolPrefix } from "../../config/service-pools.js";
 import { servicesBlock } from "../../model/block-names.js";
-import type { DesiredState, FileRouting } from "../../model/state.js";
+import type { DesiredState } from "../../model/desired-state.js";
+import type { FileRouting } from "../../model/live-state.js";
 import {
   type Directive,
   flattenDirectives,

@@ -1,6 +1,6 @@
 import { lenientArray, object, onlyTrue, string } from "../../../base/json/json-schema.js";
 import { isStillRunning } from "../../../system/processes.js";
-import { getPoolAddressKey, type LiveServer } from "../../model/state.js";
+import { getPoolAddressKey, type LiveServer } from "../../model/live-state.js";
 import type { StateStore } from "../../model/state-store.js";
 import { storedServers } from "../shared/loaded-servers.js";
 import { isActiveWorker, type NginxWorker } from "./processes.js";

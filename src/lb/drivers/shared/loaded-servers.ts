@@ -4,7 +4,7 @@ import { formatHostPort } from "../../../base/cluster/address.js";
 import { isObject } from "../../../base/json/json-object.js";
 import { lenientArray, type Schema, unknown } from "../../../base/json/json-schema.js";
 import type { Millis } from "../../../base/units.js";
-import type { LiveServer, ProxyPlan } from "../../model/state.js";
+import type { LiveServer, ProxyPlan } from "../../model/live-state.js";
 import { validateIp, validateNodeName, validatePort } from "../../model/validation.js";
 
 /** Interval at which a removed server's connections are counted. */

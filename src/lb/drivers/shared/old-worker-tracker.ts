@@ -1,6 +1,7 @@
 import { ignoreOperatorError } from "../../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../../base/units.js";
-import { type DesiredState, getPoolAddressKey, type LiveServer } from "../../model/state.js";
+import type { DesiredState } from "../../model/desired-state.js";
+import { getPoolAddressKey, type LiveServer } from "../../model/live-state.js";
 import { IncompleteCloseError } from "../proxy-driver.js";
 import {
   type CloseScope,

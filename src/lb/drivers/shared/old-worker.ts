@@ -10,7 +10,7 @@ import { ignoreOperatorError } from "../../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../../base/units.js";
 import { trySyscall } from "../../../system/paths.js";
 import { isStillRunning, type ProcessEntry } from "../../../system/processes.js";
-import type { LiveServer } from "../../model/state.js";
+import type { LiveServer } from "../../model/live-state.js";
 
 /** A server in the configuration of an old worker. */
 export interface WorkerServer extends Pick<LiveServer, "pool" | "name" | "ip" | "port"> {

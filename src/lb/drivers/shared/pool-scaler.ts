@@ -7,7 +7,8 @@ import {
 } from "../../blocks/block-record.js";
 import type { BalancerConfig } from "../../config/config.js";
 import { findPoolConfig, getServiceName } from "../../config/service-pools.js";
-import type { DesiredPool, LiveServer } from "../../model/state.js";
+import type { DesiredPool } from "../../model/desired-state.js";
+import type { LiveServer } from "../../model/live-state.js";
 import type { StateStore } from "../../model/state-store.js";
 import type { WrittenServer } from "../../model/unrecorded-lines.js";
 import {

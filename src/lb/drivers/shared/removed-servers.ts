@@ -1,11 +1,7 @@
 import type { BalancerConfig } from "../../config/config.js";
 import { findPoolConfig } from "../../config/service-pools.js";
-import {
-  type DesiredState,
-  getAddressKey,
-  getPoolAddressKey,
-  type LiveServer,
-} from "../../model/state.js";
+import type { DesiredState } from "../../model/desired-state.js";
+import { getAddressKey, getPoolAddressKey, type LiveServer } from "../../model/live-state.js";
 import type { CloseScope } from "./old-worker.js";
 
 /**

@@ -7,7 +7,7 @@ import { BalancerGroup } from "../../../../src/lb/balancer-group.js";
 import { BalancerHost } from "../../../../src/lb/balancer-host.js";
 import { decodeLbConfig } from "../../../../src/lb/config/config-file.js";
 import type { LbCommand } from "../../../../src/lb/host.js";
-import type { MembershipView } from "../../../../src/lb/model/state.js";
+import type { MembershipView } from "../../../../src/lb/model/membership-view.js";
 import { RpcClient } from "../../../../src/rpc/client.js";
 import { RecordedLog } from "../../../support/recorded-log.js";
 import { member } from "../../../support/rpc/scripted-api.js";

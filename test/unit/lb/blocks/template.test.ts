@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../../../src/base/errors.js";
 import { renderTemplate } from "../../../../src/lb/blocks/template.js";
-import type { DesiredServer, DesiredState } from "../../../../src/lb/model/state.js";
+import type { DesiredServer, DesiredState } from "../../../../src/lb/model/desired-state.js";
 import { tempDir } from "../../../support/temp-dir.js";
 
 function server(node: string, ip: string, overrides: Partial<DesiredServer> = {}): DesiredServer {

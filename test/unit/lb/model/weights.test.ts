@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import type { DesiredServer } from "../../../../src/lb/model/state.js";
+import type { DesiredServer } from "../../../../src/lb/model/desired-state.js";
 import { scalePoolWeights, type WeightContext } from "../../../../src/lb/model/weights.js";
 
 /** A weight tag, the options that a member inherited, or null for a member that has neither. */

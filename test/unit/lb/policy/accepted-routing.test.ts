@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { maxPools } from "../../../../src/lb/config/config-keys.js";
-import type { DesiredService } from "../../../../src/lb/model/state.js";
+import type { DesiredService } from "../../../../src/lb/model/desired-state.js";
 import {
   inferRouting,
   parseRouting,

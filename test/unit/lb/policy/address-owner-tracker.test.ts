@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import type { LbMember } from "../../../../src/lb/model/state.js";
+import type { LbMember } from "../../../../src/lb/model/membership-view.js";
 import { AddressOwnerTracker } from "../../../../src/lb/policy/address-owner-tracker.js";
 import { createView, member } from "../../../support/lb/policy.js";
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import type { DesiredServer, StaticServer } from "../../../../src/lb/model/state.js";
+import type { DesiredServer, StaticServer } from "../../../../src/lb/model/desired-state.js";
 import {
   type AdoptionInput,
   adoptStaticServers,

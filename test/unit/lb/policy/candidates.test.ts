@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 import type { PoolConfig } from "../../../../src/lb/config/config.js";
-import type { LbMember, MemberRejection } from "../../../../src/lb/model/state.js";
+import type { MemberRejection } from "../../../../src/lb/model/desired-state.js";
+import type { LbMember } from "../../../../src/lb/model/membership-view.js";
 import { indexMembersByName, PoolCandidates } from "../../../../src/lb/policy/candidates.js";
 import {
   createView,

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { BalancerConfig, PoolConfig } from "../../../../src/lb/config/config.js";
-import type { LbMember } from "../../../../src/lb/model/state.js";
+import type { LbMember } from "../../../../src/lb/model/membership-view.js";
 import type { PolicyDecision } from "../../../../src/lb/policy/decision.js";
 import { BalancerPolicy } from "../../../../src/lb/policy/policy.js";
 import {

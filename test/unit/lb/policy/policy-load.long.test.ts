@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import type { BalancerConfig } from "../../../../src/lb/config/config.js";
+import type { LbMember } from "../../../../src/lb/model/membership-view.js";
 import { parseSelector } from "../../../../src/lb/model/selector.js";
-import type { LbMember } from "../../../../src/lb/model/state.js";
 import {
   edgeConfig,
   member,

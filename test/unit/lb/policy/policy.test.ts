@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import type { BalancerConfig, PoolConfig } from "../../../../src/lb/config/config.js";
-import type { LbMember } from "../../../../src/lb/model/state.js";
+import type { LbMember } from "../../../../src/lb/model/membership-view.js";
 import { BalancerPolicy } from "../../../../src/lb/policy/policy.js";
 import {
   createView,

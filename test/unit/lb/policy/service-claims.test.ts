@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import type { LbMember } from "../../../../src/lb/model/state.js";
+import type { LbMember } from "../../../../src/lb/model/membership-view.js";
 import { indexMembersByName } from "../../../../src/lb/policy/candidates.js";
 import { maxTaggedHosts, resolveServices } from "../../../../src/lb/policy/service-claims.js";
 import { createView } from "../../../support/lb/policy.js";

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import type { LbMember } from "../../../../src/lb/model/state.js";
+import type { LbMember } from "../../../../src/lb/model/membership-view.js";
 import type { PolicyDecision } from "../../../../src/lb/policy/decision.js";
 import { BalancerPolicy } from "../../../../src/lb/policy/policy.js";
 import { selectWatchedMembers } from "../../../../src/lb/watched-members.js";

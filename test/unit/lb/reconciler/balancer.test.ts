@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../../../src/base/errors.js";
-import type { LbMember } from "../../../../src/lb/model/state.js";
+import type { LbMember } from "../../../../src/lb/model/membership-view.js";
 import type { BalancerStatus } from "../../../../src/lb/report/status.js";
 import { createView, webMembers } from "../../../support/lb/policy.js";
 import {

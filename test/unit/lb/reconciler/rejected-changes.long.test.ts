@@ -4,7 +4,7 @@ import { randomIntBelow, SeededRandom } from "../../../../src/base/random.js";
 import { minutes } from "../../../../src/base/units.js";
 import type { BalancerConfig } from "../../../../src/lb/config/config.js";
 import { ConfigRejectedError } from "../../../../src/lb/drivers/proxy-driver.js";
-import type { DesiredState } from "../../../../src/lb/model/state.js";
+import type { DesiredState } from "../../../../src/lb/model/desired-state.js";
 import { sampleBalancer } from "../../../support/lb/samples.js";
 import { serviceMember, servicesBalancer } from "../../../support/lb/services.js";
 import { VirtualBalancer } from "../../../support/lb/virtual-balancer.js";

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
-import type { AdminState, LiveServer } from "../../../../src/lb/model/state.js";
+import type { AdminState } from "../../../../src/lb/model/desired-state.js";
+import type { LiveServer } from "../../../../src/lb/model/live-state.js";
 import { listRemovals } from "../../../../src/lb/reconciler/removals.js";
 import { sampleDesiredState } from "../../../support/lb/samples.js";
 

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { BalancerConfig } from "../../../../src/lb/config/config.js";
-import type { DesiredState, StaticServer } from "../../../../src/lb/model/state.js";
+import type { DesiredState, StaticServer } from "../../../../src/lb/model/desired-state.js";
 import type { ReconcilerContext } from "../../../../src/lb/reconciler/reconcile-run.js";
 import { StaticServerAdopter } from "../../../../src/lb/reconciler/static-server-adopter.js";
 import { tcpCheck, webPool } from "../../../support/lb/policy.js";

@@ -1,5 +1,6 @@
 import { groupBy, weakMemoize } from "../../../../base/collections.js";
-import { type DesiredPool, type DesiredServer, getServerKey } from "../../../model/state.js";
+import type { DesiredPool, DesiredServer } from "../../../model/desired-state.js";
+import { getServerKey } from "../../../model/live-state.js";
 import { computeShortHash } from "../../../model/text-hash.js";
 import {
   getSetting,

@@ -11,9 +11,9 @@ import type {
   DesiredPool,
   DesiredService,
   DesiredState,
-  LiveServer,
   StaticServer,
-} from "../../../model/state.js";
+} from "../../../model/desired-state.js";
+import type { LiveServer } from "../../../model/live-state.js";
 import { computeShortHash, hashText } from "../../../model/text-hash.js";
 import type { ProxyDriverDeps } from "../../proxy-driver.js";
 import { PoolScaler } from "../../shared/pool-scaler.js";

@@ -2,7 +2,7 @@ import { weakMemoize } from "../../../../base/collections.js";
 import * as json from "../../../../base/json/json-schema.js";
 import type { BalancerConfig, HaproxyConfig } from "../../../config/config.js";
 import { findPoolConfig } from "../../../config/service-pools.js";
-import type { ProxyObservation } from "../../../model/state.js";
+import type { ProxyObservation } from "../../../model/live-state.js";
 import type { StateStore } from "../../../model/state-store.js";
 import { hashText } from "../../../model/text-hash.js";
 import { recallKeptDefaults } from "../../shared/pool-scaler.js";

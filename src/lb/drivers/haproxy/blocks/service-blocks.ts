@@ -2,7 +2,8 @@ import { listBlockNames, type ManagedBlock, replaceManagedBlocks } from "../../.
 import { requireNamedBlocks } from "../../../blocks/service-markers.js";
 import { servicePoolPrefix } from "../../../config/service-pools.js";
 import { routesBlock, servicesBlock } from "../../../model/block-names.js";
-import type { DesiredService, FileRouting } from "../../../model/state.js";
+import type { DesiredService } from "../../../model/desired-state.js";
+import type { FileRouting } from "../../../model/live-state.js";
 import {
   type ConfigSection,
   formatSectionHeader,

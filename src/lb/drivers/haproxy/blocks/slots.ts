@@ -1,12 +1,7 @@
 import { groupBy } from "../../../../base/collections.js";
 import type { Millis } from "../../../../base/units.js";
-import {
-  type DesiredPool,
-  type DesiredServer,
-  getAddressKey,
-  getServerKey,
-  type LiveServer,
-} from "../../../model/state.js";
+import type { DesiredPool, DesiredServer } from "../../../model/desired-state.js";
+import { getAddressKey, getServerKey, type LiveServer } from "../../../model/live-state.js";
 import {
   formatSlotName,
   hasFreeSlotAddress,

@@ -3,11 +3,8 @@ import { ignoreOperatorError } from "../../../../base/errors.js";
 import { readInnerPid } from "../../../../system/namespaces.js";
 import { isStillRunning, type ProcessEntry } from "../../../../system/processes.js";
 import type { BalancerConfig } from "../../../config/config.js";
-import {
-  compareByPoolAndName,
-  type DesiredState,
-  getPoolAddressKey,
-} from "../../../model/state.js";
+import type { DesiredState } from "../../../model/desired-state.js";
+import { compareByPoolAndName, getPoolAddressKey } from "../../../model/live-state.js";
 import type { OldWorker, WorkerServer } from "../../shared/old-worker.js";
 import {
   OldWorkerTracker,

@@ -1,5 +1,5 @@
 import { groupBy } from "../../../../base/collections.js";
-import { getAddressKey, getServerKey } from "../../../model/state.js";
+import { getAddressKey, getServerKey } from "../../../model/live-state.js";
 import { type HaproxyServer, listManagedServers } from "../runtime/live-server.js";
 import { indexMembers, type PoolPlanInput } from "../runtime/server-slots.js";
 

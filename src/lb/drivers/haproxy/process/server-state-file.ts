@@ -6,7 +6,8 @@ import {
   toFileSystemError,
   writePrivateFile,
 } from "../../../file/disk.js";
-import { type AdminState, getServerKey } from "../../../model/state.js";
+import type { AdminState } from "../../../model/desired-state.js";
+import { getServerKey } from "../../../model/live-state.js";
 import { type DeclaredServer, listDeclaredServers } from "../config/declared-servers.js";
 import type { ParsedHaproxyConfig } from "../config/parsed-config.js";
 import { adminStateBits, agentStateBits, maintenanceStateMask } from "../runtime/responses.js";

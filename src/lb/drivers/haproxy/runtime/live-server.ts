@@ -1,5 +1,5 @@
 import type { Millis } from "../../../../base/units.js";
-import type { LiveServer, ProxyObservation, RuntimeStep } from "../../../model/state.js";
+import type { LiveServer, ProxyObservation, RuntimeStep } from "../../../model/live-state.js";
 import type { ServerLine } from "../config/server-lines.js";
 
 /** A live server, with the details that only the HAProxy driver uses. */

@@ -1,5 +1,5 @@
 import { seconds } from "../../../../base/units.js";
-import { compareByPoolAndName, getAddressKey } from "../../../model/state.js";
+import { compareByPoolAndName, getAddressKey } from "../../../model/live-state.js";
 import { computeShortHash } from "../../../model/text-hash.js";
 import type { ServerLine } from "../config/server-lines.js";
 import type { HaproxyObservation, HaproxyServer } from "./live-server.js";

@@ -1,5 +1,5 @@
 import { type Instant, type Millis, seconds } from "../../../../base/units.js";
-import type { ProxyPlan } from "../../../model/state.js";
+import type { ProxyPlan } from "../../../model/live-state.js";
 import { describeMissingPools } from "../../shared/old-worker-tracker.js";
 import type { ServerLine } from "../config/server-lines.js";
 import {

@@ -1,7 +1,8 @@
 import { groupBy } from "../../../../base/collections.js";
 import type { BalancerConfig } from "../../../config/config.js";
 import { getServiceName } from "../../../config/service-pools.js";
-import { type DesiredPool, getAddressKey } from "../../../model/state.js";
+import type { DesiredPool } from "../../../model/desired-state.js";
+import { getAddressKey } from "../../../model/live-state.js";
 import { findHashKey } from "../config/backend-behavior.js";
 import { listSectionServers } from "../config/declared-servers.js";
 import type { PoolLocation } from "../config/parsed-config.js";

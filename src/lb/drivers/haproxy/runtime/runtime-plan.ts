@@ -1,7 +1,8 @@
 import { groupBy } from "../../../../base/collections.js";
 import { pluralize } from "../../../../base/text/format-text.js";
 import type { Instant, Millis } from "../../../../base/units.js";
-import { getPoolAddressKey, type ProxyPlan, receivesTraffic } from "../../../model/state.js";
+import { receivesTraffic } from "../../../model/desired-state.js";
+import { getPoolAddressKey, type ProxyPlan } from "../../../model/live-state.js";
 import type { HaproxyServer, HaproxyStep } from "./live-server.js";
 import { addRequeueCommands } from "./round-robin.js";
 import { buildServerSlots, type PoolPlanInput, type ServerSlot } from "./server-slots.js";

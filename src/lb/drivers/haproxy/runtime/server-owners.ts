@@ -1,4 +1,5 @@
-import { type DesiredState, getPoolAddressKey } from "../../../model/state.js";
+import type { DesiredState } from "../../../model/desired-state.js";
+import { getPoolAddressKey } from "../../../model/live-state.js";
 import { type HaproxyServer, isIdle } from "./live-server.js";
 import type { HaproxyPoolLayout } from "./observe.js";
 

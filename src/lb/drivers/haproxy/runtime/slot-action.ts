@@ -1,6 +1,6 @@
 import { pluralize } from "../../../../base/text/format-text.js";
 import { type Millis, seconds } from "../../../../base/units.js";
-import type { LiveServer } from "../../../model/state.js";
+import type { LiveServer } from "../../../model/live-state.js";
 import { buildAgentHandoverCommands } from "./agent-check.js";
 import { formatSetAddressCommand } from "./executor.js";
 import { isIdle } from "./live-server.js";

@@ -10,8 +10,8 @@ import type {
   DesiredPool,
   DesiredServer,
   DesiredState,
-  LiveServer,
-} from "../../../../../src/lb/model/state.js";
+} from "../../../../../src/lb/model/desired-state.js";
+import type { LiveServer } from "../../../../../src/lb/model/live-state.js";
 import { applyInheritedOptions } from "../../../../../src/lb/policy/adoption-record.js";
 import { createMemoryStore } from "../../../../support/lb/samples.js";
 import { RecordedLog } from "../../../../support/recorded-log.js";

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import type { GenericProxyConfig } from "../../../../../src/lb/config/config.js";
 import { createGenericProxyDriver } from "../../../../../src/lb/drivers/command/command-proxy.js";
 import type { ProxyDriver } from "../../../../../src/lb/drivers/proxy-driver.js";
-import type { DesiredServer, DesiredState } from "../../../../../src/lb/model/state.js";
+import type { DesiredServer, DesiredState } from "../../../../../src/lb/model/desired-state.js";
 import type { StateStore } from "../../../../../src/lb/model/state-store.js";
 import { createMemoryStore, sampleBalancer } from "../../../../support/lb/samples.js";
 import { RecordedLog } from "../../../../support/recorded-log.js";

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { findManagedBlocks, replaceManagedBlocks } from "../../../../../src/lb/blocks/marker.js";
 import { listDeclaredServers } from "../../../../../src/lb/drivers/haproxy/config/declared-servers.js";
 import { ParsedHaproxyConfig } from "../../../../../src/lb/drivers/haproxy/config/parsed-config.js";
-import type { DesiredState } from "../../../../../src/lb/model/state.js";
+import type { DesiredState } from "../../../../../src/lb/model/desired-state.js";
 import {
   createDesired,
   createMember,

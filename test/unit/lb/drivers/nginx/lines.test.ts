@@ -8,7 +8,7 @@ import {
   parseServerLines,
   parseUpstreamServers,
 } from "../../../../../src/lb/drivers/nginx/server-lines.js";
-import type { DesiredServer } from "../../../../../src/lb/model/state.js";
+import type { DesiredServer } from "../../../../../src/lb/model/desired-state.js";
 import { createMemoryStore, sampleBalancer } from "../../../../support/lb/samples.js";
 
 function server(node: string, overrides: Partial<DesiredServer> = {}): DesiredServer {

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { NginxWorker } from "../../../../../src/lb/drivers/nginx/processes.js";
 import { WorkerConfigTracker } from "../../../../../src/lb/drivers/nginx/worker-config-tracker.js";
-import type { LiveServer } from "../../../../../src/lb/model/state.js";
+import type { LiveServer } from "../../../../../src/lb/model/live-state.js";
 import type { StateStore } from "../../../../../src/lb/model/state-store.js";
 
 function createJsonStore(): StateStore {

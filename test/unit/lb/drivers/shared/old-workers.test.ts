@@ -9,7 +9,8 @@ import {
   type ClientRules,
   deriveActivity,
 } from "../../../../../src/lb/drivers/shared/socket-workers.js";
-import type { DesiredState, LiveServer } from "../../../../../src/lb/model/state.js";
+import type { DesiredState } from "../../../../../src/lb/model/desired-state.js";
+import type { LiveServer } from "../../../../../src/lb/model/live-state.js";
 import type { TcpConnection } from "../../../../../src/system/tcp-connections.js";
 
 function createServer(number: number, pool = "web"): LiveServer {

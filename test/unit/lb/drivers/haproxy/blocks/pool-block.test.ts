@@ -11,7 +11,8 @@ import {
 import type { ServerLineMode } from "../../../../../../src/lb/drivers/haproxy/config/server-lines.js";
 import { PoolScaler } from "../../../../../../src/lb/drivers/shared/pool-scaler.js";
 import { connectOnlyTransport, plainTcpTransport } from "../../../../../../src/lb/health-check.js";
-import type { DesiredServer, LiveServer } from "../../../../../../src/lb/model/state.js";
+import type { DesiredServer } from "../../../../../../src/lb/model/desired-state.js";
+import type { LiveServer } from "../../../../../../src/lb/model/live-state.js";
 import { createMemoryStore, sampleBalancer } from "../../../../../support/lb/samples.js";
 
 const modes = ["slots", "dynamic", "named"] as const;

@@ -4,10 +4,8 @@ import { describe, expect, test } from "vitest";
 import { openProxyDriver } from "../../../../../../src/lb/balancer-group.js";
 import { findManagedBlocks } from "../../../../../../src/lb/blocks/marker.js";
 import { decodeLbConfig } from "../../../../../../src/lb/config/config-file.js";
-import {
-  createFailedObservation,
-  type DesiredState,
-} from "../../../../../../src/lb/model/state.js";
+import type { DesiredState } from "../../../../../../src/lb/model/desired-state.js";
+import { createFailedObservation } from "../../../../../../src/lb/model/live-state.js";
 import { RecordedLog } from "../../../../../support/recorded-log.js";
 import { tempDir } from "../../../../../support/temp-dir.js";
 

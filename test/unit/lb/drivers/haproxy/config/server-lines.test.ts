@@ -9,7 +9,8 @@ import {
   type ServerLine,
   stripRuntimeSettingsFromServerLine,
 } from "../../../../../../src/lb/drivers/haproxy/config/server-lines.js";
-import { type DesiredServer, getServerKey } from "../../../../../../src/lb/model/state.js";
+import type { DesiredServer } from "../../../../../../src/lb/model/desired-state.js";
+import { getServerKey } from "../../../../../../src/lb/model/live-state.js";
 import "../../../../../support/seed.js";
 
 const web1: ServerLine = {

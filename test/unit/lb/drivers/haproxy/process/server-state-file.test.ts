@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { listDeclaredServers } from "../../../../../../src/lb/drivers/haproxy/config/declared-servers.js";
 import { ParsedHaproxyConfig } from "../../../../../../src/lb/drivers/haproxy/config/parsed-config.js";
 import { filterServerStates } from "../../../../../../src/lb/drivers/haproxy/process/server-state-file.js";
-import type { AdminState } from "../../../../../../src/lb/model/state.js";
+import type { AdminState } from "../../../../../../src/lb/model/desired-state.js";
 
 /** The column header of HAProxy 2.6. */
 const header =

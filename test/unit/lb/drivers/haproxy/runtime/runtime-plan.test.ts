@@ -14,14 +14,16 @@ import {
   planRuntimeUpdates,
 } from "../../../../../../src/lb/drivers/haproxy/runtime/runtime-plan.js";
 import type { PoolPlanInput } from "../../../../../../src/lb/drivers/haproxy/runtime/server-slots.js";
+import type {
+  AdminState,
+  AdminStateCause,
+  DesiredServer,
+} from "../../../../../../src/lb/model/desired-state.js";
 import {
-  type AdminState,
-  type AdminStateCause,
   createFailedObservation,
-  type DesiredServer,
   getServerKey,
   type LiveServer,
-} from "../../../../../../src/lb/model/state.js";
+} from "../../../../../../src/lb/model/live-state.js";
 import { HaproxyModel } from "../../../../../support/lb/haproxy-model.js";
 import { createMemoryStore, sampleDesiredState } from "../../../../../support/lb/samples.js";
 import { RecordedLog } from "../../../../../support/recorded-log.js";

@@ -4,10 +4,8 @@ import { expect, test } from "vitest";
 import { listDeclaredServers } from "../../../../../../src/lb/drivers/haproxy/config/declared-servers.js";
 import { ParsedHaproxyConfig } from "../../../../../../src/lb/drivers/haproxy/config/parsed-config.js";
 import { ServerOwners } from "../../../../../../src/lb/drivers/haproxy/runtime/server-owners.js";
-import {
-  createFailedObservation,
-  type DesiredServer,
-} from "../../../../../../src/lb/model/state.js";
+import type { DesiredServer } from "../../../../../../src/lb/model/desired-state.js";
+import { createFailedObservation } from "../../../../../../src/lb/model/live-state.js";
 import {
   createDesired,
   createMember,

@@ -3,7 +3,7 @@ import { getBackendBehavior } from "../../../../../../src/lb/drivers/haproxy/con
 import { ParsedHaproxyConfig } from "../../../../../../src/lb/drivers/haproxy/config/parsed-config.js";
 import type { HaproxyServer } from "../../../../../../src/lb/drivers/haproxy/runtime/live-server.js";
 import { planRuntimeUpdates } from "../../../../../../src/lb/drivers/haproxy/runtime/runtime-plan.js";
-import type { AdminStateCause } from "../../../../../../src/lb/model/state.js";
+import type { AdminStateCause } from "../../../../../../src/lb/model/desired-state.js";
 
 /** Returns the next commands for a slot whose member has `cause`, or else "reload" or "wait". */
 function planSlot(
