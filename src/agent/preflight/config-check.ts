@@ -117,7 +117,10 @@ export async function checkConfig(inputs: ConfigInputs, loadLb = loadAndCheckLbC
   const mistakes = new Set<string>();
   const warn: WarningCallback = (warning) => mistakes.add(warning);
   const config = loadConfig(inputs, onError, warn);
+  const isIncomplete = errors.size > 0;
   for (const { fields, run } of checks) {
+    // The input that could not be read may be what sets the address.
+    if (isIncomplete && run === checkAdvertiseAddress) continue;
     try {
       await run(config.settings, warn);
     } catch (error) {

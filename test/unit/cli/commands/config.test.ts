@@ -1,6 +1,8 @@
 import { chmodSync, symlinkSync } from "node:fs";
+import { syncBuiltinESMExports } from "node:module";
+import os from "node:os";
 import { join } from "node:path";
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { runCommandLine } from "../../../../src/cli/main.js";
 import { FakeTerminal } from "../../../support/fake-terminal.js";
 import { tempDir } from "../../../support/temp-dir.js";
@@ -25,6 +27,22 @@ describe("config check", () => {
       stdout: "The configuration is valid.\n",
       stderr: "",
     });
+  });
+
+  test("reports a missing address only if the whole configuration could be read", async () => {
+    const interfaces = vi.spyOn(os, "networkInterfaces").mockReturnValue({});
+    syncBuiltinESMExports();
+    onTestFinished(() => {
+      interfaces.mockRestore();
+      syncBuiltinESMExports();
+    });
+    const directory = tempDir({ "agent.json": '{ "bind": "127.0.0.1", }' });
+    const { code, stdout } = await runConfig(["check", `-config-dir=${directory}`]);
+    expect({ code, lines: stdout.trim().split("\n") }).toEqual({
+      code: 1,
+      lines: [expect.stringContaining("agent.json")],
+    });
+    expect((await runConfig(["check"])).stdout).toContain("cannot determine an address");
   });
 
   test("prints warnings and still exits with 0", async () => {
