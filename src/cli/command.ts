@@ -151,6 +151,11 @@ export interface CliCommand {
    */
   readonly examples: Readonly<Record<string, string>>;
   readonly options: readonly FlagSpec[];
+  /**
+   * The flags that most users need, for a command that has many. Its help then starts with the
+   * examples and these flags, and shows only the first sentence about each other flag.
+   */
+  readonly commonFlags?: readonly string[];
   /** Shell completion hint for the positional arguments. */
   readonly positionals?: CompletionHint;
   /**

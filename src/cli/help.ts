@@ -1,4 +1,4 @@
-import { Command as HelpPage, Option } from "commander";
+import { Help, Command as HelpPage, Option } from "commander";
 import { type CliCommand, type FlagSpec, getNonInheritedFlags } from "./command.js";
 import { formatColumns } from "./output.js";
 
@@ -9,10 +9,31 @@ export function formatCommandHelp(program: string, command: CliCommand): string 
   const examples = Object.entries(command.examples).map(
     ([title, args]) => `  ${title}:\n    ${program} ${args}`,
   );
-  return formatPage(program, { ...command, options: getNonInheritedFlags(command) }, [
-    `Examples:\n${examples.join("\n")}`,
-    command.epilogue,
+  const examplesSection = `Examples:\n${examples.join("\n")}`;
+  const options = getNonInheritedFlags(command);
+  const { commonFlags, epilogue } = command;
+  if (commonFlags === undefined)
+    return formatPage(program, { ...command, options }, [examplesSection, epilogue]);
+  const common = commonFlags.flatMap((name) => options.filter(({ flag }) => flag === name));
+  const others = options
+    .filter((option) => !common.includes(option))
+    .map((option) => ({ ...option, help: option.help.replace(/(?<=\.) [A-Z].*/, "") }));
+  return formatPage(program, { ...command, options: [] }, [
+    examplesSection,
+    formatFlagSection("Common options:", common),
+    formatFlagSection("Other options:", others),
+    epilogue,
   ]);
+}
+
+function formatFlagSection(heading: string, flags: readonly FlagSpec[]): string {
+  const layout = Object.assign(new Help(), { helpWidth: width });
+  const options = flags.map(toCommanderOption);
+  const termWidth = Math.max(...options.map((option) => formatOptionTerm(option).length));
+  const rows = options.map((option) =>
+    layout.formatItem(formatOptionTerm(option), termWidth, option.description, layout),
+  );
+  return [heading, ...rows].join("\n");
 }
 
 /**

@@ -146,7 +146,7 @@ const agentSettings = {
     "Tag to set on this member, as a key-value pair.",
   ),
   role: text({ flag: "role ROLE", reloadable: true, library: false }).help(
-    "Deprecated. Use -tag role=ROLE instead.",
+    "Deprecated: use -tag role=ROLE instead.",
   ),
   tagsFile: path({ flag: "tags-file PATH" }).help(
     "File in which to persist tags across restarts. The file is rewritten whenever the tags change. This option cannot be used if tags are also set through flags, environment variables or configuration files.",
@@ -180,7 +180,7 @@ const agentSettings = {
     "File in which to persist the history of handler runs across restarts. The file is limited to a few megabytes and is readable only by its owner. Not available in Serf.",
   ),
   lbFile: path({ flag: "lb FILE", reloadable: true }).help(
-    "Path to a JSON file that defines the load balancers that the agent keeps in sync with the cluster. To define the load balancers inline instead, use the load_balancer configuration key. Not available in Serf.",
+    "JSON file that defines the load balancers that the agent keeps in sync with the cluster. To define the load balancers inline instead, use the load_balancer configuration key. Not available in Serf.",
   ),
   loadBalancer: object({ reloadable: true }).help(
     "Inline load balancer configuration, in the same format as the -lb file.",
@@ -198,7 +198,7 @@ const agentSettings = {
     "Maximum delay between -retry-join attempts (default 30s, minimum 1s). The delay increases after each failed attempt until it reaches this value.",
   ),
   retryMaxAttempts: integer({ flag: "retry-max COUNT" }).help(
-    "Maximum time to keep retrying the -retry-join addresses, expressed as a number of retry intervals. If no join has succeeded by then, the agent exits. If set to 0 (the default), the agent retries indefinitely.",
+    "Maximum time to keep trying -retry-join, as a number of retry intervals. If no join has succeeded by then, the agent exits. If set to 0 (the default), the agent retries indefinitely.",
   ),
   profile: token({
     flag: "profile lan|wan|local",
@@ -222,7 +222,7 @@ const agentSettings = {
     "Disable direct pings from a load balancer to the servers in its pools. By default, a load balancer pings each server every 100ms, so that it stops using an unresponsive host before the cluster has detected the failure. Not available in Serf.",
   ),
   serverConnections: onByDefault("enable_server_connections", "disable-server-connections").help(
-    "Disable the TCP connections that a load balancer keeps open to the servers in its pools. The load balancer uses these connections to detect a crashed agent within milliseconds. Not available in Serf.",
+    "Disable the TCP connections that a load balancer keeps open to its servers. The load balancer uses these connections to detect a crashed agent within milliseconds. Not available in Serf.",
   ),
   neighbourConnections: onByDefault(
     "enable_neighbour_connections",
@@ -231,13 +231,13 @@ const agentSettings = {
     "Disable the TCP connections that each agent keeps open to three other members. The agent uses these connections to detect a crash without waiting for the suspicion timeout. Not available in Serf.",
   ),
   immediateEvents: onByDefault("enable_immediate_events", "disable-immediate-events").help(
-    "Deliver member events with Serf's timing: wait for a quiet second before every event, and for the suspicion timeout before reporting a crash. By default, the first change after a quiet second is delivered immediately, so an agent that crashes and restarts is reported as failed and then joined. Not available in Serf.",
+    "Deliver member events with Serf's timing. The agent then waits for a quiet second before every event, and for the suspicion timeout before reporting a crash. By default, the first change after a quiet second is delivered immediately, so an agent that crashes and restarts is reported as failed and then joined. Not available in Serf.",
   ),
   maxPacketSize: integer({ flag: "max-packet-size BYTES" }).help(
     "Maximum UDP payload of a gossip or statsd packet in bytes, from 512 to 65507. On every member, set this option to the network's MTU minus 48 bytes (for example, 1232 for an MTU of 1280). Events, queries, responses and tags that do not fit in a packet are rejected. By default, gossip packets are limited to 1405 bytes, as in Serf, and larger query responses rely on IP fragmentation. Not available in Serf.",
   ),
   broadcastTimeout: duration({ flag: "broadcast-timeout DURATION", default: 5_000 }).help(
-    "Maximum time to wait for a leave, force-leave or tag change to be broadcast (default 5s, minimum 1s).",
+    "Timeout for broadcasting a leave, force-leave or tag change (default 5s, minimum 1s).",
   ),
   rpcAddr: token({ flag: "rpc-addr ADDR", default: "127.0.0.1:7373", value: "address" }).help(
     "Address to bind the RPC listener to (default 127.0.0.1:7373).",
@@ -246,7 +246,7 @@ const agentSettings = {
     "Token that RPC clients must present to authenticate (default: no authentication).",
   ),
   httpAddr: addresses({ flag: "http-addr ADDR" }).help(
-    "Address to bind the HTTP API to, as HOST:PORT, PORT or unix:/PATH. If only a port is specified, the API binds to 127.0.0.1. The API is disabled by default. Not available in Serf.",
+    "Address of the HTTP API, as HOST:PORT, PORT or unix:/PATH. If only a port is specified, the API binds to 127.0.0.1. The API is disabled by default. Not available in Serf.",
   ),
   httpToken: token({ secret: true }).help(
     "Bearer token required for HTTP requests that change state. If no token is set, these requests are accepted only over a Unix socket.",
@@ -255,7 +255,7 @@ const agentSettings = {
     "Additional hostnames that browsers may use to reach the HTTP server. The host's own names and names on the local network are always allowed.",
   ),
   dnsAddr: addresses({ flag: "dns-addr ADDR" }).help(
-    "Address to bind the DNS server (UDP and TCP) to, as HOST:PORT or PORT. If only a port is specified, the server binds to 127.0.0.1. The DNS server is disabled by default. A name such as web.gossipd resolves to the ready members that have the tag role=web. Not available in Serf.",
+    "Address of the DNS server (UDP and TCP), as HOST:PORT or PORT. If only a port is specified, the server binds to 127.0.0.1. The DNS server is disabled by default. A name such as web.gossipd resolves to the ready members that have the tag role=web. Not available in Serf.",
   ),
   dnsDomain: token({ default: "gossipd", reloadable: true }).help(
     "Domain under which DNS names are served (default gossipd).",
@@ -293,7 +293,7 @@ const agentSettings = {
     "Whether to skip the graceful leave and exit immediately on SIGINT (default false).",
   ),
   drainTimeout: limit({ flag: "drain-timeout DURATION", default: 6_000, reloadable: true }).help(
-    'Maximum time to wait for load balancers to drain this member during a graceful leave (default 6s; 0 disables draining). The load balancers close any connections that are still open after this time, unless the pool sets drain_limit. Any member that has the "balancer" tag is treated as a load balancer. Not available in Serf.',
+    'Maximum time for load balancers to drain this member before it leaves (default 6s). A value of 0 disables draining. The load balancers close any connections that are still open after this time, unless the pool sets drain_limit. Any member that has the "balancer" tag is treated as a load balancer. Not available in Serf.',
   ),
   reconnectInterval: duration({ default: 30_000 }).help(
     "Interval between attempts to reconnect to failed members (default 30s).",
@@ -315,7 +315,7 @@ const agentSettings = {
     "This key is accepted for compatibility with Serf. It has no effect because none of the messages contain a timestamp.",
   ),
   userEventSizeLimit: integer({ default: 512 }).help(
-    "Maximum size of a user event in bytes (default 512, maximum 9216).",
+    "Maximum size of an encoded user event in bytes (default 512, maximum 9216).",
   ),
   querySizeLimit: integer({ default: 1_024 }).help(
     "Maximum size of a query in bytes (default 1024).",
@@ -324,7 +324,7 @@ const agentSettings = {
     "Maximum size of a query response in bytes (default 1024).",
   ),
   snapshotPath: path({ flag: "snapshot PATH" }).help(
-    "File in which to persist known members and Lamport clocks, so that the agent can rejoin the cluster after a restart.",
+    "State file that lets the agent rejoin the cluster after a restart. It holds the known members and the Lamport clocks.",
   ),
   rejoinAfterLeave: optIn({ flag: "rejoin" }).help(
     "Rejoin the cluster recorded in the snapshot even after a graceful leave.",
@@ -396,7 +396,7 @@ const runSettings = {
     "Send the stop signal to the application's main process only, so that it can shut down its own workers. Processes that remain after -stop-timeout are still killed.",
   ),
   stopDelay: limit({ flag: "stop-delay DURATION" }).help(
-    "Minimum time that the member remains in the draining state before the stop signal is sent (default 0). Use this option with load balancers that do not acknowledge a drain, such as those managed by Serf handler scripts.",
+    "Minimum time that the member remains in the draining state before the stop signal is sent (default 0). Use this option with clients that follow readiness but do not acknowledge a drain, such as DNS clients. It does not help a member-leave handler, whose agent needs -handler-pool.",
   ),
   stopTimeout: duration({ flag: "stop-timeout DURATION" }).help(
     "Time to wait after the stop signal before killing the application. The default is 7s minus the time spent draining, with a minimum of 1s. This allows the shutdown to complete within Docker's 10s grace period.",

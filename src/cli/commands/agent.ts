@@ -28,71 +28,39 @@ export const agentCommand: CliCommand = {
     "Runs an agent in the foreground until it is stopped. The agent is a member of the cluster: " +
     "it detects when other members join, leave or fail, and runs event handlers.",
   examples: {
-    "Start the first member of a cluster": "agent -node web1 -bind 10.0.0.1",
-    "Start a second member and join the cluster": "agent -node web2 -tag role=web -join 10.0.0.1",
+    "Run a script when web servers enter or leave a load balancer's rotation":
+      "agent -handler-pool role=web -event-handler ./update-proxy.sh",
+    "Join the cluster as a web server": "agent -tag role=web -tag port=8080 -retry-join 10.0.0.1",
     "Run a script whenever a member joins": "agent -event-handler member-join=./on-join.sh",
-    "Keep HAProxy or nginx in sync with the cluster": "agent -join 10.0.0.1 -lb lb.json",
   },
   options: agentFlags,
+  commonFlags: [
+    "node",
+    "bind",
+    "advertise",
+    "retry-join",
+    "tag",
+    "event-handler",
+    "handler-pool",
+    "encrypt",
+    "config-file",
+    "log-level",
+  ],
   epilogue: `Event handlers:
 
-  -event-handler accepts the following forms. SCRIPT is a shell command. It
-  receives the event type in SERF_EVENT and the event data on standard input.
+  SCRIPT receives the event type in SERF_EVENT and the members or payload on
+  standard input. FILTER is a comma-separated list of member-join, member-leave,
+  member-failed, member-update, member-reap, user[:NAME] and query[:NAME].
+  Prefix it with retry: to retry failed runs. Use "gossipd handlers test" to try
+  a script, and "gossipd handlers log" to see its runs.
 
-  SCRIPT
-      Runs for every event.
+Configuration:
 
-  FILTER=SCRIPT
-      Runs for the event types in FILTER, a comma-separated list of member-join,
-      member-leave, member-failed, member-update, member-reap, user, query or *.
-      user:NAME and query:NAME match a user event or query by name.
-
-  retry:FILTER=SCRIPT
-      Retries a failed run with exponential backoff from 1s to 60s, for up to 10
-      attempts. New events are queued and coalesced in the meantime. A retry
-      omits members that have since joined or left, and a query is dropped once
-      its deadline has passed. With -handler-journal, leave and failure events
-      whose handlers were interrupted by a crash are replayed on restart. Not
-      available in Serf.
-
-  state=SCRIPT
-      Runs at startup and whenever the list of alive members changes. The script
-      receives the full list and is retried until it exits with status 0. Runs
-      never overlap, and each run receives the current list. Use
-      state:TAG=VALUE,TAG=VALUE=SCRIPT to filter by tags, and use state+json
-      instead of state to receive the list as JSON. Not available in Serf.
-
-  Use "gossipd handlers" to see the status of each handler, and
-  "gossipd handlers test" to test a script.
-
-Configuration files:
-
-  Each file contains a JSON object. Every flag except -config-file and
-  -config-dir has an equivalent key:
-${wrapIndented(formatKeysWithFlags())}
-
-  These keys have no flag:
-${formatKeysWithoutFlags()}
-
-  Keys that correspond to "gossipd run" flags are also accepted.
-
-Environment variables:
-
-  To set a key with an environment variable, convert the key to upper case,
-  replace dots with underscores and add the prefix GOSSIPD_, as in
-  GOSSIPD_NODE_NAME or GOSSIPD_MDNS_INTERFACE. GOSSIPD_CONFIG lists
-  configuration files and directories. Environment variables override
-  configuration files, and flags override both. Empty variables are ignored.
-
-  Write a list as a JSON array or with one item per line. Addresses can also be
-  separated by commas. Write tags as a JSON object, or as KEY=VALUE pairs
-  separated by commas or newlines.
-
-  Handlers inherit the agent's environment, except for GOSSIPD_ENCRYPT_KEY,
-  GOSSIPD_RPC_AUTH and GOSSIPD_HTTP_TOKEN.
-
-  Use "gossipd config check" to validate a configuration, and
-  "gossipd config show" to see where each value comes from.`,
+  Settings can also come from JSON files and from variables such as
+  GOSSIPD_NODE_NAME. Variables override files, and flags override both.
+  "gossipd config show" lists every key, including those without a flag, and
+  "gossipd config check" validates them. For details, see configuration.md and
+  handlers.md in the directory that "gossipd path docs/reference" prints.`,
   run: async (args, terminal) => {
     warnIfPidOne((text) => terminal.err(text));
     terminal.enableLogMode();
@@ -129,23 +97,4 @@ function toFlagSpecs(option: SettingDefinition): FlagSpec[] {
 function toFlagKind({ kind }: SettingDefinition): FlagKind {
   if (kind === "switch" || kind === "toggle") return "switch";
   return kind === "integer" ? "integer" : "text";
-}
-
-function formatKeysWithFlags(): string {
-  const pairs = settingDefinitions.flatMap(({ flag, key, runOnly }) =>
-    flag === undefined || key === undefined || runOnly ? [] : [`${key} (-${flag})`],
-  );
-  return pairs.join(", ");
-}
-
-function formatKeysWithoutFlags(): string {
-  const fileOnly = settingDefinitions.filter(
-    ({ flag, key }) => flag === undefined && key !== undefined,
-  );
-  return fileOnly.map(({ key, help }) => wrapIndented(`${key}: ${help}`)).join("\n");
-}
-
-/** Wraps `text` to 80 columns with a hanging indent. */
-function wrapIndented(text: string): string {
-  return `    ${text.match(/\S.{0,72}(?= |$)|\S+/g)?.join("\n      ")}`;
 }

@@ -36,3 +36,16 @@ describe.for(commands)("$name", ({ examples, name }) => {
     if (command.subcommands !== undefined) expect(positionals).toEqual([]);
   });
 });
+
+test("agent -h shows examples, ten common flags, and every other flag in at most two lines", async () => {
+  const terminal = new FakeTerminal({});
+  await runCommandLine(["agent", "-h"], terminal);
+  const [, , examples, ...sections] = terminal.stdout.split("\n\n");
+  const [common = [], others = []] = sections.map((text) => text.split(/\n(?= {2}-)/).slice(1));
+  expect(examples).toMatch(/^Examples:/);
+  expect(common).toHaveLength(10);
+  expect(others.filter((entry) => entry.split("\n").length > 2)).toEqual([]);
+  expect(common.length + others.length).toBe(
+    commands.find(({ name }) => name === "agent")?.options.length,
+  );
+});

@@ -39,7 +39,7 @@ export const gossipMetricFamilies: MetricFamilies = {
     isolated:
       "gossipd_isolated Whether the agent is isolated (1) or not (0). The agent is isolated if it expects other members to be alive but cannot reach any of them.",
     awareness:
-      "gossipd_health_score Lifeguard local health score, from 0 (healthy) to 8 (most degraded).",
+      "gossipd_health_score Lifeguard local health score, from 0 (healthy) to 7 (most degraded).",
   }),
   ...createMetricFamiliesFromFields(({ serf }) => serf.swimCounters, {
     conflicts:
