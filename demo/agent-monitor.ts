@@ -1,4 +1,4 @@
-// Reports what the balancer's agent is doing, based on its log and the proxy's config file.
+// Reports what the balancer's agent is doing, based on its log and the files that it changes.
 import { readFileSync } from "node:fs";
 import type { Millis } from "#base/units.js";
 import { paint, printEvent } from "./screen.js";
@@ -49,11 +49,20 @@ export function diffLines(before: string, current: string) {
   };
 }
 
-/** Polls the proxy's config file and prints each change until `signal` is aborted. */
-export function watchConfigFile(file: string, signal: AbortSignal): void {
+/** Prints each handler run and each change to the proxy's config file until `signal` is aborted. */
+export function watchFiles(file: string, traceFile: string, signal: AbortSignal): void {
   let before = readOrEmpty(file);
+  let printedLines = 0;
   const timer = setInterval(() => {
     const current = readOrEmpty(file);
+    // The trace is read last, so that a change is never printed before the run that made it.
+    const trace = readOrEmpty(traceFile).split("\n").slice(0, -1);
+    for (const line of trace.slice(printedLines))
+      printEvent(
+        line.startsWith("SERF_EVENT=") ? "handler" : "  stdin",
+        line.replaceAll("\t", "  "),
+      );
+    printedLines = trace.length;
     if (current === before) return;
     const { added, removed } = diffLines(omitDisabledServers(before), omitDisabledServers(current));
     for (const line of removed) printEvent("config", paint(`- ${line}`, "red"));

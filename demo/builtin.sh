@@ -1,6 +1,6 @@
 #!/bin/sh
-# Event handler that keeps the server list of the demo's built-in proxy in sync with the alive
-# members, as handlers/haproxy.sh does for HAProxy.
+# Event handler that keeps the server list of the demo's built-in proxy in sync with the
+# cluster, as handlers/haproxy.sh does for HAProxy.
 #
 # Environment:
 #   BACKENDS       Path of handlers/backends.sh, which lists the servers.

@@ -1,5 +1,7 @@
+import { execFile } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { promisify } from "node:util";
 import { shellQuote } from "#base/text/shell-words.js";
 import type { Millis } from "#base/units.js";
 import { AgentProcess, type AgentProcessOptions, packageRoot } from "#harness/agent-process.js";
@@ -9,7 +11,7 @@ import { reportLogLine } from "./agent-monitor.js";
 import { type DemoEnvironment, startServer } from "./environment.js";
 import type { ClusterChange, DemoStep } from "./expectation.js";
 import type { DemoProxy } from "./load-balancer.js";
-import { printEvent } from "./screen.js";
+import { printEvent, printLine } from "./screen.js";
 
 /** The balancer uses host number 10, and each web node that starts gets the next one. */
 const balancerHost = 10;
@@ -30,6 +32,7 @@ export class DemoCluster {
   readonly #running = new Map<string, { server: ManagedProcess; agent: ManagedProcess }>();
   /** Gossip address of the balancer's agent, which all other agents join. */
   #seed = "";
+  #balancerRpcAddress = "";
   #nextHost = balancerHost;
 
   constructor(environment: DemoEnvironment, useDistinctIps: boolean) {
@@ -47,7 +50,7 @@ export class DemoCluster {
   async startBalancerAgent(proxy: DemoProxy): Promise<void> {
     const ip = this.#nextIp();
     const args =
-      this.#environment.mode === "lb" ? this.#configureLb(proxy) : configureHandler(proxy);
+      this.#environment.mode === "lb" ? this.#configureLb(proxy) : this.#configureHandler(proxy);
     if (this.#environment.usesGossipd) {
       const address = `127.0.0.1:${await findFreePort("127.0.0.1")}`;
       args.push("-http-addr", address);
@@ -59,10 +62,28 @@ export class DemoCluster {
       ip,
       tags,
       args,
-      env: proxy.env,
+      env: { ...proxy.env, HANDLER_TRACE: this.#environment.traceFile },
       onLine: reportLogLine,
     });
     this.#seed = agent.gossip;
+    this.#balancerRpcAddress = agent.rpc;
+  }
+
+  /** Runs `gossipd members` on the balancer's agent and prints its output. */
+  async printMembers(): Promise<void> {
+    const args = ["members", `-rpc-addr=${this.#balancerRpcAddress}`];
+    const { stdout } = await promisify(execFile)(this.#environment.gossipd, args);
+    printEvent("members", "$ gossipd members");
+    for (const line of stdout.trimEnd().split("\n")) printLine(`        ${line.trimEnd()}`);
+  }
+
+  /** Returns the agent flags that run the proxy's handler. Its output is logged at debug level. */
+  #configureHandler({ handler }: DemoProxy): string[] {
+    const pool = this.#environment.usesGossipd ? ["-handler-pool", "role=web"] : [];
+    printEvent("agent", ["$ gossipd agent", ...pool, "\\"].join(" "));
+    printEvent("", `    -event-handler ${handler}`);
+    const command = ["demo/trace.sh", handler].map((path) => shellQuote(join(packageRoot, path)));
+    return [...pool, "-event-handler", `*=${command.join(" ")}`, "-log-level", "debug"];
   }
 
   /** Writes `lb.json` and returns the agent flags that load it. */
@@ -74,7 +95,7 @@ export class DemoCluster {
       balancers: [{ ...balancer, config: configFile, pools }],
     };
     writeFileSync(file, `${JSON.stringify(config, null, 2)}\n`);
-    printEvent("agent", `gossipd agent -lb ${file}`);
+    printEvent("agent", `$ gossipd agent -lb ${file}`);
     return ["-lb", file];
   }
 
@@ -138,10 +159,4 @@ export class DemoCluster {
     const agentOptions = { ...options, port, rpcPort, env, detached: true };
     return new AgentProcess([gossipd, "agent"], agentOptions).waitUntilStarted(agentStartTimeout);
   }
-}
-
-/** Returns the agent flags that run the proxy's event handler. Its output is logged at debug level. */
-function configureHandler({ handler }: DemoProxy): string[] {
-  printEvent("agent", `gossipd agent -event-handler ${handler}`);
-  return ["-event-handler", `*=${shellQuote(join(packageRoot, handler))}`, "-log-level", "debug"];
 }

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { OperatorError } from "#base/errors.js";
 import type { Millis } from "#base/units.js";
 import { findFreePort, hasFullLoopbackRange } from "#harness/loopback.js";
-import { watchConfigFile } from "./agent-monitor.js";
+import { watchFiles } from "./agent-monitor.js";
 import { startBuiltin } from "./builtin.js";
 import { DemoCluster } from "./cluster.js";
 import type { DemoEnvironment } from "./environment.js";
@@ -21,7 +21,7 @@ import { formatStepTitle, StepRunner } from "./step-runner.js";
 const keyLabels = ["add", "stop", "kill", "restart", "help", "quit"] as const;
 
 const modeTitles: Readonly<Record<DemoMode, string>> = {
-  handler: "Shell handler (--mode handler): a script rewrites the config and reloads the proxy",
+  handler: "Shell handler: a script rewrites the config and reloads the proxy",
   lb: "Built-in load balancer (--mode lb): the agent keeps the proxy in sync itself",
 };
 
@@ -57,7 +57,7 @@ export async function runDemo(
   const listen = { ip, port: await findFreePort(ip), statusPort: await findFreePort(ip) };
   const proxy = await startLoadBalancer(options.proxy, environment, listen);
   printEvent("proxy", `${proxy.title} is listening on http://${ip}:${listen.port}`);
-  watchConfigFile(proxy.configFile, signal);
+  watchFiles(proxy.configFile, environment.traceFile, signal);
   const cluster = new DemoCluster(environment, useDistinctIps);
   await cluster.startBalancerAgent(proxy);
   const runner = new StepRunner(cluster, proxy, signal);

@@ -23,6 +23,8 @@ export class DemoEnvironment {
   readonly directory: string;
   /** Path of the `gossipd` wrapper script. */
   readonly gossipd: string;
+  /** The file in which `trace.sh` records handler runs. */
+  readonly traceFile: string;
   readonly path: string;
   /** False if another program, such as Serf, replaces gossipd. */
   readonly usesGossipd: boolean;
@@ -46,6 +48,7 @@ export class DemoEnvironment {
     }
     this.usesGossipd = agent === undefined;
     this.directory = mkdtempSync(join(tmpdir(), "gossipd-demo-"));
+    this.traceFile = this.file("handler-trace");
     mkdirSync(join(this.directory, "bin"));
     this.gossipd = join(this.directory, "bin", "gossipd");
     const argv = agentPath === undefined ? [process.execPath, gossipdBin] : [resolve(agentPath)];

@@ -16,7 +16,7 @@ type NodeLists = Pick<DemoCluster, "running" | "stopped">;
 
 const keyHelp = [
   "a  add a web node",
-  "s  stop the selected node gracefully (leave the cluster, then stop the server)",
+  "s  stop the selected node gracefully (drain, leave, stop)",
   "k  kill the selected node's agent and server with SIGKILL",
   "r  restart the last stopped node at a new address",
   "1-9  select web1 to web9    h  show this help    q  quit",

@@ -27,7 +27,7 @@ Options:
                    a request fails unexpectedly.
   --mode MODE      How the proxy is updated: "handler" runs a shell event handler, and "lb" uses the
                    agent's built-in load balancer (-lb). By default, a scripted run shows both in
-                   turn and an interactive run uses "lb".
+                   turn and an interactive run uses "handler".
   --proxy NAME     Proxy to run: haproxy, nginx, builtin (a minimal proxy in Node.js) or auto, which
                    picks the first of these that is available (default auto).
   --agent PROGRAM  Run PROGRAM, such as serf, instead of gossipd. Implies --mode handler.
@@ -52,7 +52,7 @@ export function selectModes(
 ): readonly DemoMode[] {
   if (mode !== undefined) return [mode];
   if (agent !== undefined) return ["handler"];
-  return isScripted ? modeNames : ["lb"];
+  return isScripted ? modeNames : ["handler"];
 }
 
 function parseChoice<Choice extends string>(

@@ -78,7 +78,7 @@ export function formatSummary(phases: readonly Phase[]): string[] {
   const width = (column: number) => Math.max(...lines.map((line) => line[column]?.length ?? 0));
   const padded = (cell: string, column: number) =>
     column === 0 ? cell.padEnd(width(column)) : cell.padStart(width(column));
-  return lines.map((line) => line.map(padded).join("   "));
+  return lines.map((line) => line.map(padded).join("  "));
 }
 
 /** Returns whether the run passed, with its errors by phase or a success message. */
@@ -89,9 +89,7 @@ export function evaluateRun(phases: readonly Phase[]): { passed: boolean; lines:
   if (errors.length > 0) return { passed: false, lines: errors };
   const crashes = phases.filter((phase) => !phase.graceful);
   const lost = crashes.reduce((sum, phase) => sum + phase.tally.lost, 0);
-  const lines = [
-    "The proxy converged after every step, and no request failed during a graceful change.",
-  ];
+  const lines = ["The proxy converged after every step, and no graceful change lost a request."];
   if (crashes.length > 0)
     lines.push(
       `${pluralize(lost, "request")} failed because of kill -9, and none after the proxy had converged.`,

@@ -3,9 +3,9 @@
 # starts the demo.
 set -eu
 cat <<'TEXT'
-This demo runs three web servers and a proxy, each with an agent, and counts failed requests.
-Stop or kill servers and watch the proxy follow the cluster. It is updated by a shell handler
-(npm run demo -- --mode handler) or by the agent's built-in load balancer (--mode lb).
+This demo runs three web servers and a proxy, each with an agent, and counts
+failed requests. Stop or kill servers and watch a shell handler update the
+proxy. For the built-in load balancer, use: npm run demo -- --mode lb
 TEXT
 if ! [ node_modules/.package-lock.json -nt package-lock.json ]; then
   echo "Installing build dependencies (first run only, about a minute) ..."

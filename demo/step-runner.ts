@@ -48,12 +48,14 @@ export class StepRunner {
   async start(names: readonly string[]): Promise<void> {
     const steps = names.map((name): DemoStep => ({ kind: "add", name }));
     await this.#runPhase(`start ${pluralize(names.length, "node")}`, "add", steps);
+    await this.#cluster.printMembers();
   }
 
   /** Runs `step` and resolves when the balancer has converged or timed out. */
   async perform(step: DemoStep): Promise<Phase> {
     const phase = await this.#runPhase(formatStepTitle(step), step.kind, [step]);
     if (step.kind === "stop") await this.#stopWhenDrained(step.name);
+    await this.#cluster.printMembers();
     return phase;
   }
 
@@ -123,6 +125,5 @@ export class StepRunner {
 
 /** Returns the title of the phase that runs a step. */
 export function formatStepTitle({ kind, name }: DemoStep): string {
-  if (kind === "kill") return `kill -9 ${name}`;
-  return kind === "restart" ? `restart ${name} (new address)` : `${kind} ${name}`;
+  return kind === "kill" ? `kill -9 ${name}` : `${kind} ${name}`;
 }

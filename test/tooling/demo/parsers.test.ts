@@ -91,7 +91,7 @@ test("parses options and rejects unknown options and proxies", () => {
 
 test.for([
   { args: [], isScripted: true, modes: ["handler", "lb"] },
-  { args: [], isScripted: false, modes: ["lb"] },
+  { args: [], isScripted: false, modes: ["handler"] },
   { args: ["--mode", "handler"], isScripted: false, modes: ["handler"] },
   { args: ["--mode", "lb"], isScripted: true, modes: ["lb"] },
   { args: ["--agent", "serf"], isScripted: true, modes: ["handler"] },

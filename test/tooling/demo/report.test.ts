@@ -33,14 +33,14 @@ test("summarises a passing run as a table and a success message", () => {
   crash.add(succeeded(1_200, "web2"));
   crash.add(lost(1_300));
   expect(formatSummary([start, crash])).toEqual([
-    "step           converged   succeeded   web1   web2   slowest   failed",
-    "start 1 node       0.5 s           1      1      -      7 ms        0",
-    "kill -9 web2       0.5 s           2      1      1      7 ms        1",
+    "step          converged  succeeded  web1  web2  slowest  failed",
+    "start 1 node      0.5 s          1     1     -     7 ms       0",
+    "kill -9 web2      0.5 s          2     1     1     7 ms       1",
   ]);
   expect(evaluateRun([start, crash])).toEqual({
     passed: true,
     lines: [
-      "The proxy converged after every step, and no request failed during a graceful change.",
+      "The proxy converged after every step, and no graceful change lost a request.",
       "1 request failed because of kill -9, and none after the proxy had converged.",
     ],
   });
