@@ -1,8 +1,11 @@
 // Builds the recipe in the containers guide with each row of its table of base images.
+import { chmodSync } from "node:fs";
+import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { timeUntil } from "#harness/waiting.js";
-import { readDocPage } from "../support/doc-pages.js";
+import { readCodeBlocks, readDocPage, readHereDocument } from "../support/doc-pages.js";
+import { tempDir } from "../support/temp-dir.js";
 import { startLoad } from "../traffic/start-load.js";
 import { buildImage } from "./image/hosts.js";
 import { TestContainer } from "./run/container.js";
@@ -132,6 +135,43 @@ test.for(rows)(
     );
   },
 );
+
+test("the README's image behind the tutorial's balancer loses no request on docker stop", {
+  timeout: buildTimeout,
+}, async () => {
+  const read = (file: string): string => readHereDocument("docs/tutorial.md", file);
+  const readDockerfile = (page: string): string =>
+    readCodeBlocks(page, "dockerfile")
+      .join("")
+      .replaceAll("--from=gossipd", `--from=${gossipdImage}`);
+  const directory = tempDir({
+    "haproxy.cfg": read("haproxy.cfg"),
+    "web.cfg": "backend web\n",
+    "add.sh": read("add.sh"),
+    "remove.sh": read("remove.sh"),
+  });
+  for (const script of ["add.sh", "remove.sh"]) chmodSync(join(directory, script), 0o755);
+  const { from, line } = applications.node as Application;
+  await ensureImage(from);
+  await buildImage(balancerImage, [readDockerfile("docs/tutorial.md")], directory);
+  await buildImage(webImage, [`FROM ${from}`, line, readDockerfile("README.md")], context);
+  const balancer = await start("balancer", balancerImage);
+  const web1 = await start("web1", webImage);
+  await start("web2", webImage);
+  await balancer.exec("gossipd wait -members 2 -tag role=web -tag state=ready -lb-applied");
+  const target = { host: await balancer.address(), port: 8000 };
+  // Before HAProxy 2.7, the scripts return before the reload has finished.
+  await timeUntil(
+    "HAProxy has a server",
+    async () => (await fetch(`http://${target.host}:${target.port}/`)).ok,
+  );
+  const load = startLoad({ target, rate: 100, clients: { fresh: 4, kept: 4 } });
+  await timeUntil("web1 serves", () => load.responseCount("web1") > 20);
+
+  await web1.stop();
+  await load.waitForRequests(100);
+  expect((await load.stop()).lost).toEqual([]);
+});
 
 test("names the missing CMD if the Dockerfile relies on the inherited one", async () => {
   await buildImage(webImage, ["FROM haproxy:lts", ...recipe]);

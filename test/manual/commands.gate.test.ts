@@ -29,6 +29,8 @@ describe.runIf(canRunPages)("shell commands in the documentation", () => {
   const pages = docPages.filter(
     (page) => page !== "docs/benchmarks.md" && readDocScript(page).steps.length > 0,
   );
+  // The longest pages start first, so that none of them runs alone at the end.
+  pages.sort((a, b) => readDocScript(b).steps.length - readDocScript(a).steps.length);
 
   test.concurrent.for(pages)("all commands in %s succeed in order", async (page, { signal }) => {
     const { code, output } = await runInSandbox(readDocScript(page), signal);

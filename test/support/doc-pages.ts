@@ -26,3 +26,10 @@ export function readCodeBlocks(page: string, language: string): readonly string[
   const blocks = readDocPage(page).matchAll(/^```(\S*)\n(.*?)^```$/gms);
   return Array.from(blocks).flatMap(([, tag, text = ""]) => (tag === language ? [text] : []));
 }
+
+/** Returns the text that the page writes to `file` with a quoted here-document. */
+export function readHereDocument(page: string, file: string): string {
+  const text = readDocPage(page).split(`cat >${file} <<'EOF'\n`)[1]?.split(/^EOF$/m)[0];
+  if (text === undefined) throw new Error(`${page} does not create ${file}`);
+  return text;
+}

@@ -9,7 +9,7 @@ cd "$(dirname "$0")/../.."
 . test/versions/releases.sh
 
 bootstrap_tree trixie-systemd trixie systemd systemd-sysv dbus haproxy nginx curl iproute2 procps openssl \
-  libnss-myhostname
+  libnss-myhostname socat
 export SYSTEMD_TREE=$root/trixie-systemd
 
 if [ -z "${GOSSIPD_DEB:-}" ] || [ -z "${GOSSIPD_ARCHIVE:-}" ]; then

@@ -1,20 +1,19 @@
 import { expect, test } from "vitest";
-import { readCodeBlocks } from "../support/doc-pages.js";
+import { readHereDocument } from "../support/doc-pages.js";
 import { Cluster } from "./cluster.js";
 
 /** Boots a machine with the files from the tutorial's earlier steps, and configures its agent. */
 async function createTutorialCluster(): Promise<Cluster> {
   const cluster = await Cluster.create();
   const { machine } = cluster;
-  const createServer = readCodeBlocks("docs/tutorial.md", "sh")
-    .join("")
-    .match(/^cat >server\.cjs.*?^EOF$/ms);
+  for (const file of ["server.cjs", "haproxy.cfg", "add.sh", "remove.sh"])
+    await machine.write(file, readHereDocument("docs/tutorial.md", file));
   await machine.run(`
     . /etc/gossipd/gossipd.env
     echo "[\\"$GOSSIPD_ENCRYPT_KEY\\"]" >keyring.json
     rm -r /etc/gossipd
     ln -s /usr/lib/gossipd/node /usr/local/bin/node
-    ${createServer}`);
+    echo 'backend web' >web.cfg`);
   await machine.follow("../tutorial", "Configure every host");
   return cluster;
 }
@@ -33,8 +32,11 @@ test("the tutorial's app service joins, rotates its key and stops cleanly", asyn
   expect(await machine.show("app", "Result")).toBe("success");
 });
 
-test("the tutorial's load balancer routes to a member", async () => {
+test("the tutorial's load balancer routes to a member and drains it", async () => {
   const { machine } = await createTutorialCluster();
   await machine.follow("../tutorial", "Start the load balancer");
-  expect(await machine.run("curl -fsS http://127.0.0.1/")).toBe("web1");
+  expect(await machine.run("curl -fsS http://127.0.0.1:8000/")).toBe("web1");
+  await machine.run("gossipd drain web1");
+  expect((await machine.try("curl -fsS http://127.0.0.1:8000/")).output).toContain("503");
+  await machine.run("systemctl reload haproxy");
 });

@@ -1,12 +1,18 @@
 import { existsSync } from "node:fs";
-import { dirname, join, normalize } from "node:path";
+import { dirname, join, normalize, relative } from "node:path";
 import { expect, test } from "vitest";
 import manifest from "../../../package.json" with { type: "json" };
 import { FlagError, HelpRequestedError, parseArguments } from "../../../src/cli/argv.js";
 import type { CliCommand } from "../../../src/cli/command.js";
 import { commandRegistry } from "../../../src/cli/registry.js";
 import { decodeLbConfig } from "../../../src/lb/config/config-file.js";
-import { docPages, readCodeBlocks, readDocPage, root } from "../../support/doc-pages.js";
+import {
+  docPages,
+  readCodeBlocks,
+  readDocPage,
+  readHereDocument,
+  root,
+} from "../../support/doc-pages.js";
 
 const linkedPages = [...docPages, "CONTRIBUTING.md", "SECURITY.md"];
 
@@ -45,9 +51,17 @@ test.for(linkedPages)("all links in %s resolve, also in the published package", 
   expect(broken).toEqual([]);
 });
 
-test("the README links to every page", () => {
+test("the README and the tutorial show the same scripts", () => {
+  for (const file of ["add.sh", "remove.sh"])
+    expect(readHereDocument("README.md", file)).toBe(readHereDocument("docs/tutorial.md", file));
+});
+
+test("the index links to every page", () => {
+  const index = "docs/README.md";
   const pages = [...docPages.filter((page) => page.startsWith("docs/")), "CONTRIBUTING.md"];
-  const missing = pages.filter((page) => !readDocPage("README.md").includes(`](${page})`));
+  const missing = pages.filter(
+    (page) => page !== index && !readDocPage(index).includes(`](${relative("docs", page)})`),
+  );
   expect(missing).toEqual([]);
 });
 
