@@ -47,6 +47,8 @@ test.for<{ given: Partial<ReadinessCheckSettings>; fault: RegExp }>([
     fault: /^-check-http \(check_http\): invalid target "99999\/"/,
   },
   { given: { checkHttp: ["ht tp"] }, fault: /invalid target/ },
+  { given: { checkHttp: ["0/"] }, fault: /invalid target/ },
+  { given: { checkExec: ["a\0b"] }, fault: /NUL characters/ },
   {
     given: { checkExec: [" "] },
     fault: /^-check-exec \(check_exec\): the command must not be empty/,
@@ -58,4 +60,11 @@ test.for<{ given: Partial<ReadinessCheckSettings>; fault: RegExp }>([
 ])("rejects the invalid check settings $given", ({ given, fault }) => {
   expect(() => parseReadinessChecks({ ...noChecks, ...given })).toThrow(OperatorError);
   expect(() => parseReadinessChecks({ ...noChecks, ...given })).toThrow(fault);
+});
+
+test("accepts 32 checks, including the lowest and the highest port", () => {
+  const given = { ...noChecks, checkTcp: ["1", "65535"], checkExec: Array(30).fill("true") };
+  const checks = parseReadinessChecks(given);
+  expect(checks).toHaveLength(32);
+  expect(checks.at(-1)).toEqual({ kind: "exec", target: "true" });
 });

@@ -35,6 +35,17 @@ describe("exec checks", () => {
     expect(await runCheck(exec("echo one; echo two >&2; exit 1"))).toMatch(/: exit status 1: two$/);
   });
 
+  test("trims the last output line", async () => {
+    expect(await runCheck(exec('echo one; echo "  two"; exit 1'))).toMatch(/status 1: two$/);
+  });
+
+  test("reports at most 100 characters of the command and 512 bytes of its output", async () => {
+    const command = `printf ${"x".repeat(600)}; exit 1`;
+    expect(await runCheck(exec(command))).toBe(
+      `${command.slice(0, 100)}: exit status 1: ${"x".repeat(512)}`,
+    );
+  });
+
   test("kills a check command that times out, along with its child processes", async () => {
     const directory = mkdtempSync(join(tmpdir(), "gossipd-ask-"));
     const file = join(directory, "pids");
@@ -86,6 +97,7 @@ describe("TCP and HTTP checks", () => {
     { given: 200, isWell: true },
     { given: 204, isWell: true },
     { given: 302, isWell: true },
+    { given: 400, isWell: false },
     { given: 404, isWell: false },
     { given: 503, isWell: false },
   ])(

@@ -1,8 +1,13 @@
 import { expect, test } from "vitest";
+import { createDeferred } from "../../../src/base/deferred.js";
 import { TimerQueue } from "../../../src/base/time/timers.js";
 import type { ApplicationExit, SupervisedApplication } from "../../../src/supervise/application.js";
 import { parseRestartPolicy } from "../../../src/supervise/restart-policy.js";
-import { Supervisor, type SupervisorConfig } from "../../../src/supervise/supervisor.js";
+import {
+  initialSupervisorState,
+  Supervisor,
+  type SupervisorConfig,
+} from "../../../src/supervise/supervisor.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 
 /** An application whose exit the test controls. */
@@ -46,7 +51,7 @@ class Harness {
   readonly events: string[] = [];
   readonly supervisor: Supervisor;
   /** The result of the next checks. Undefined means that they pass. */
-  checkFailure: string | undefined;
+  checkFailure: string | undefined | Promise<undefined>;
   checks = 0;
   isStartable = true;
   #now = 0;
@@ -327,3 +332,103 @@ test.for<{ rise: number; fall: number; history: string; states: string }>([
     expect(harness.events).toHaveLength(changes.length);
   },
 );
+
+test("the initial state is that of a supervisor that has not started, with phase 'waiting'", () => {
+  expect(initialSupervisorState).toEqual({
+    ...new Harness("no").supervisor.state,
+    phase: "waiting",
+  });
+});
+
+test("exits with 0 and starts nothing when stopped before the start", async () => {
+  const harness = new Harness("always");
+  harness.supervisor.stop("SIGTERM", 1_000);
+  await harness.start();
+  expect([harness.events, harness.apps]).toEqual([["0 over 0"], []]);
+});
+
+test("awaits the exit of a killed application and does not restart it", async () => {
+  const harness = await new Harness("always").start();
+  expect(harness.supervisor.isAwaitingExit).toBe(false);
+  harness.supervisor.kill();
+  expect(harness.supervisor.isAwaitingExit).toBe(true);
+  harness.app.orphanWorkers();
+  await harness.exit({ kind: "signalled", signal: "SIGKILL" });
+  expect(harness.supervisor.isAwaitingExit).toBe(false);
+  expect(harness.events).toEqual(["0 ready", "0 over 137"]);
+  expect(harness.log.lines.at(-1)?.message).toBe("application stopped");
+});
+
+test("does not mark an application as ready if it is stopped while it is spawned", async () => {
+  const harness = new Harness("no");
+  harness.supervisor.start();
+  harness.supervisor.stop("SIGTERM", 1_000);
+  await flushPromises();
+  expect(harness.events).toEqual([]);
+});
+
+test("runs no checks after a stop", async () => {
+  const harness = await new Harness("no", { hasChecks: true }).start();
+  harness.supervisor.stop("SIGTERM", 5_000);
+  await harness.advance(3_000);
+  expect(harness.checks).toBe(1);
+});
+
+test.for<[string, (harness: Harness) => void]>([
+  ["a stop", ({ supervisor }) => supervisor.stop("SIGTERM", 1_000)],
+  ["the exit of the main process", ({ app }) => app.orphanWorkers()],
+])("ignores a check that passes after %s", async ([, interrupt]) => {
+  const harness = new Harness("no", { hasChecks: true });
+  const check = createDeferred<undefined>();
+  harness.checkFailure = check.promise;
+  interrupt(await harness.start());
+  await flushPromises();
+  check.resolve(undefined);
+  await flushPromises();
+  expect(harness.events).toEqual([]);
+});
+
+test.for([
+  ["no", { kind: "exited", status: 0 }, "info", "exit status 0"],
+  ["no", failed, "warn", "exit status 1"],
+  ["always", { kind: "interrupted", status: 130 }, "warn", "interrupted from the terminal"],
+] as const)(
+  "with policy %s, %j is final and logged at level %s",
+  async ([policy, exit, level, reason]) => {
+    const harness = await new Harness(policy).start();
+    await harness.exit(exit);
+    expect(harness.supervisor.status).toBe(exit.status);
+    expect(harness.log.lines.at(-1)).toMatchObject({
+      level,
+      message: "application exited",
+      fields: { reason },
+    });
+  },
+);
+
+test("logs each change of the application once, with times relative to its start", async () => {
+  const harness = new Harness("always", { hasChecks: true });
+  await harness.advance(500);
+  harness.checkFailure = "refused";
+  await harness.start();
+  harness.checkFailure = undefined;
+  await harness.advance(1_200);
+  expect(harness.supervisor.state.complaint).toBeNull();
+  harness.checkFailure = "status 500";
+  await harness.advance(4_000);
+  harness.app.orphanWorkers();
+  await harness.exit(failed);
+  expect(harness.log.lines.map(({ fields, message }) => [message, fields])).toEqual([
+    ["application started", {}],
+    ["application is not ready yet", { reason: "refused" }],
+    ["application is ready", { elapsedMs: 200 }],
+    ["application is no longer ready", { reason: "status 500" }],
+    ["application exited; terminating its remaining child processes", {}],
+    [
+      "application exited; restarting",
+      { reason: "exit status 1", uptimeMs: 5_200, backoffMs: 100 },
+    ],
+  ]);
+  await harness.advance(100);
+  expect(harness.supervisor.state).toMatchObject({ phase: "running", nextStart: null });
+});

@@ -1,10 +1,13 @@
-import { execFileSync } from "node:child_process";
+import childProcess, { execFileSync } from "node:child_process";
+import { once } from "node:events";
 import { chmodSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
+import { Watchdog } from "../../../src/supervise/watchdog.js";
 import { isProcessAlive } from "../../support/run-fixture.js";
 import { tempDir } from "../../support/temp-dir.js";
+import { replaceBuiltin } from "./replace-builtin.js";
 
 const watchdogUrl = new URL("../../../dist/supervise/watchdog.js", import.meta.url);
 
@@ -37,4 +40,52 @@ test("kills a starting application even if one of its processes exits before it 
   expect(pid).toBeGreaterThan(0);
   onTestFinished(() => void (isProcessAlive(pid) && process.kill(pid, "SIGKILL")));
   await eventually("the application is gone", () => !isProcessAlive(pid));
+});
+
+/** Starts a watchdog and an application. Ending the shell's stdin imitates the agent's death. */
+function startWatched() {
+  const { spawn } = childProcess;
+  const spy = replaceBuiltin(childProcess, "spawn", spawn);
+  const watchdog = new Watchdog();
+  const env = watchdog.prepareSpawn(process.env);
+  const application = spawn("sleep", ["300"], { env, detached: true, stdio: "ignore" });
+  const shell = spy.mock.results[0].value;
+  onTestFinished(() => {
+    for (const child of [shell, application]) child.kill("SIGKILL");
+  });
+  /** Returns SIGTERM if the watchdog terminated the application, and otherwise SIGUSR2. */
+  const getFatalSignal = async () => {
+    const exited = once(application, "exit");
+    await once(shell, "exit");
+    application.kill("SIGUSR2");
+    return (await exited)[1];
+  };
+  return { application, getFatalSignal, shell, watchdog };
+}
+
+test.for([true, false])(
+  "terminates the application when the agent dies (PID known: %s)",
+  async (isKnown) => {
+    const { application, getFatalSignal, shell, watchdog } = startWatched();
+    if (isKnown) watchdog.watch(application.pid);
+    shell.stdin.end();
+    expect(await getFatalSignal()).toBe("SIGTERM");
+  },
+);
+
+test("leaves the application running when it is closed", async () => {
+  const { application, getFatalSignal, watchdog } = startWatched();
+  watchdog.watch(application.pid);
+  watchdog.close();
+  expect(await getFatalSignal()).toBe("SIGUSR2");
+});
+
+test("leads its own process group, so that it survives a SIGKILL to the agent's group", () => {
+  expect(process.kill(-startWatched().shell.pid, 0)).toBe(true);
+});
+
+test("does not crash the agent if the shell or its pipe fails", () => {
+  const { shell } = startWatched();
+  expect(() => shell.emit("error", new Error("spawn EAGAIN"))).not.toThrow();
+  expect(() => shell.stdin.emit("error", new Error("write EPIPE"))).not.toThrow();
 });
