@@ -152,3 +152,36 @@ export function getAddressKey({ ip, port }: Pick<LiveServer, "ip" | "port">): st
 export function getPoolAddressKey(server: Pick<LiveServer, "pool" | "ip" | "port">): string {
   return `${server.pool} ${getAddressKey(server)}`;
 }
+
+/** Whether two lists are equal, apart from the fields that change with time alone. */
+export function isSameServerList(a: readonly LiveServer[], b: readonly LiveServer[]): boolean {
+  return (
+    a === b || (a.length === b.length && a.every((server, index) => isSameServer(server, b[index])))
+  );
+}
+
+function isSameServer(a: LiveServer, b: LiveServer | undefined): boolean {
+  return comparedFields.every((key) => a[key] === b?.[key]);
+}
+
+/** The type makes sure that a new field is not forgotten, which would leave a verdict outdated. */
+const comparedFields = Object.keys({
+  pool: true,
+  name: true,
+  node: true,
+  ip: true,
+  port: true,
+  weight: true,
+  nominalWeight: true,
+  state: true,
+  up: true,
+  passesCheck: true,
+  inUse: true,
+  hasUncountedConnections: true,
+  isOnlyInOldWorkers: true,
+  isMissingInOldWorkers: true,
+  isStatic: true,
+} satisfies Record<
+  Exclude<keyof LiveServer, "idle" | "unchangedFor">,
+  true
+>) as (keyof LiveServer)[];

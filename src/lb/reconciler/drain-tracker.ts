@@ -4,6 +4,7 @@ import {
   type FileServer,
   getPoolAddressKey,
   getServerKey,
+  isSameServerList,
   type LiveServer,
   type ProxyObservation,
 } from "../model/live-state.js";
@@ -76,7 +77,7 @@ export class DrainTracker {
   /** The addresses for which `hasSharedTraffic` is true. Bounded by the proxy's server count. */
   #sharing: ReadonlySet<string> = new Set();
   /** Cleared whenever one of its inputs changes. */
-  #snapshot: ProxySnapshot | undefined;
+  #snapshot: (ProxySnapshot & { readonly planned: DesiredState | undefined }) | undefined;
 
   constructor(store: StateStore) {
     this.#store = store;
@@ -89,7 +90,6 @@ export class DrainTracker {
   /** Sets the state that a reconciliation applies. It can add servers that are removed meanwhile. */
   setPlanned(planned: DesiredState | undefined): void {
     this.#planned = planned;
-    this.#snapshot = undefined;
   }
 
   /** Whether the proxy has been changed since its servers were last observed. */
@@ -143,7 +143,8 @@ export class DrainTracker {
   recordObservation(seq: number, observed: ProxyObservation): void {
     if (seq < this.#newestRecordedSeq) return;
     this.#newestRecordedSeq = seq;
-    this.#snapshot = undefined;
+    const wasSettled = this.#isKnown && !this.hasUnobservedChanges && this.#replaced.length === 0;
+    if (!wasSettled) this.#snapshot = undefined;
     this.#unobservedChanges = this.#unobservedChanges.filter(({ after }) => after >= seq);
     this.#replaced = this.#replaced.filter(({ after }) => after >= seq);
     // The driver for `command` proxies reports no process during a reload, so keep the previous
@@ -156,7 +157,8 @@ export class DrainTracker {
       observed.process !== "" &&
       !observed.cannotListServers &&
       observed.awaiting === undefined;
-    if (!this.#isKnown) return;
+    if (!this.#isKnown || (wasSettled && isSameServerList(this.#servers, observed.servers))) return;
+    this.#snapshot = undefined;
     this.#servers = observed.servers;
     this.#sharing = findSharingAddresses(observed.servers, this.#sharing);
     if (this.#unloaded.size > 0) this.#setUnloaded(this.#unloaded);
@@ -186,7 +188,8 @@ export class DrainTracker {
   /** Returns the same object until something changes, or undefined if the proxy's state is unknown. */
   snapshot(): ProxySnapshot | undefined {
     if (!this.#isKnown) return undefined;
-    this.#snapshot ??= this.#createSnapshot();
+    if (this.#snapshot === undefined || this.#snapshot.planned !== this.#planned)
+      this.#snapshot = { ...this.#createSnapshot(), planned: this.#planned };
     return this.#snapshot;
   }
 

@@ -8,7 +8,7 @@ import {
 } from "../model/desired-state.js";
 import {
   getServerKey,
-  type LiveServer,
+  isSameServerList,
   type ProxyObservation,
   type ProxyPlan,
 } from "../model/live-state.js";
@@ -237,34 +237,14 @@ function clampToLatest(planned: DesiredState, newest: DesiredState): DesiredStat
   return { ...planned, pools };
 }
 
-/** The server fields that appear in the status or affect a drain. */
-const statusFields = [
-  "name",
-  "pool",
-  "node",
-  "ip",
-  "port",
-  "weight",
-  "nominalWeight",
-  "hasUncountedConnections",
-  "isMissingInOldWorkers",
-  "state",
-  "up",
-  "inUse",
-] as const;
-
 /** Returns true if two observations are equal in all fields that the status shows. */
 function isSameLiveState(a: ProxyObservation, b: ProxyObservation): boolean {
-  const isSameServer = (server: LiveServer, index: number): boolean =>
-    statusFields.every((key) => server[key] === b.servers[index]?.[key]);
   return (
     a.error === b.error &&
     a.process === b.process &&
     a.awaiting === b.awaiting &&
     a.oldWorkers === b.oldWorkers &&
     JSON.stringify(a.reloadFallbacks) === JSON.stringify(b.reloadFallbacks) &&
-    a.servers.length === b.servers.length &&
-    // Most polls of a large pool reuse the previous list.
-    (a.servers === b.servers || a.servers.every(isSameServer))
+    isSameServerList(a.servers, b.servers)
   );
 }

@@ -54,13 +54,13 @@ export async function observeHaproxy(
     const byName = new Map(lines.map((line) => [line.name, line]));
     return (byBackend.get(backend) ?? [])
       .filter(({ name }) => unmanaged?.has(name) !== true)
-      .map(({ isInMaintenance: _, ...server }): HaproxyServer => {
+      .map((server): HaproxyServer => {
         // The file determines a slot's owner, unless the live address differs from the file's.
         const line = byName.get(server.name);
         const node = line?.ip === server.ip && line.port === server.port ? line.node : undefined;
         const isStatic = statics?.has(server.name) === true;
         const load = parseUsage(usage.get(`${backend}/${server.name}`));
-        return { ...server, ...load, pool, node, ...(isStatic && { isStatic }) };
+        return { pool, node, ...server, ...load, ...(isStatic && { isStatic }) };
       });
   });
   const hashLayout = computeHashLayout(pools, servers);

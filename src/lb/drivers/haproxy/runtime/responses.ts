@@ -179,7 +179,8 @@ function pickColumns<Column extends string>(
   return lines.map((line) => {
     const row = { ...empty };
     const match = pattern.exec(line);
-    for (const [index, name] of captured.entries()) row[name] = unquote(match?.[index + 1] ?? "");
+    let group = 1;
+    for (const name of captured) row[name] = unquote(match?.[group++] ?? "");
     return row;
   });
 }
