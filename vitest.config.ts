@@ -36,8 +36,10 @@ const compiledSources: Plugin = {
   },
 };
 
-/** Timeouts only end a test that hangs. They are far above what a test needs on a loaded machine. */
-const timeouts = {
+/** Options of every project. */
+const common = {
+  setupFiles: ["test/support/setup/seed.ts"],
+  // Timeouts only end a test that hangs. They are far above what a test needs on a loaded machine.
   testTimeout: 240_000,
   hookTimeout: 240_000,
   expect: { poll: { timeout: 60_000 } },
@@ -45,9 +47,9 @@ const timeouts = {
 
 /** Options of the projects that import the compiler's output. */
 const compiled = {
-  ...timeouts,
+  ...common,
   // Recompiles what has changed, for a test file that is run by hand.
-  globalSetup: ["test/support/build.ts"],
+  globalSetup: ["test/support/setup/build.ts"],
   server: { deps: { external: [/\/dist\//] } },
   // Many tests wait for child processes, so there are more workers than cores.
   maxWorkers: availableParallelism() + 2,
@@ -91,7 +93,7 @@ export default defineConfig({
       },
       {
         test: {
-          ...timeouts,
+          ...common,
           name: "peers",
           include: ["test/{peers,browser,manual,packaging}/**/*.test.ts"],
           // Each file starts a cluster of real processes, which are mostly idle.
@@ -101,7 +103,7 @@ export default defineConfig({
       },
       {
         test: {
-          ...timeouts,
+          ...common,
           name: "traffic",
           include: ["test/traffic/**/*.test.ts"],
           // Each file puts real proxies under load and needs the cores for itself.
@@ -110,7 +112,7 @@ export default defineConfig({
       },
       {
         test: {
-          ...timeouts,
+          ...common,
           name: "systemd",
           include: ["test/systemd/**/*.test.ts"],
           // All tests use the addresses from the guide.
@@ -119,7 +121,7 @@ export default defineConfig({
       },
       {
         test: {
-          ...timeouts,
+          ...common,
           name: "docker",
           // Each file's beforeAll builds images, which takes minutes without a cache.
           hookTimeout: 900_000,

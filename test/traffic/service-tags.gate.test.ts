@@ -10,9 +10,9 @@ import { type DesiredState, receivesTraffic } from "../../src/lb/model/desired-s
 import { createFailedObservation } from "../../src/lb/model/live-state.js";
 import type { LbMember } from "../../src/lb/model/membership-view.js";
 import { BalancerPolicy } from "../../src/lb/policy/policy.js";
+import { anyCharacter } from "../support/arbitraries.js";
 import { findProgram, missingPrograms } from "../support/programs.js";
 import { RecordedLog } from "../support/recorded-log.js";
-import { anyCharacter } from "../support/seed.js";
 import { MemoryStateStore } from "./haproxy-driver-harness.js";
 import { globalSection, Haproxy } from "./support/haproxy.js";
 import { Nginx, recommendedNginxConfig } from "./support/nginx.js";

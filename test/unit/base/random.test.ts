@@ -6,7 +6,6 @@ import {
   SeededRandom,
   shuffle,
 } from "../../../src/base/random.js";
-import "../../support/seed.js";
 
 const takeNumbers = (random: RandomSource, count: number): number[] =>
   Array.from({ length: count }, () => random.next());

@@ -7,7 +7,7 @@ import {
   formatGoJson,
   toSortedObject,
 } from "../../../src/cli/output.js";
-import { anyCharacter } from "../../support/seed.js";
+import { anyCharacter } from "../../support/arbitraries.js";
 
 test("formatColumns pads every column except the last to its widest cell", () => {
   const rows = [

@@ -1,10 +1,9 @@
-import { encodeSerfMessage } from "../../../src/wire/serf-codec.js";
-import "../../support/seed.js";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { KeyReport } from "../../../src/base/cluster/key-report.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import { type Bytes, seconds } from "../../../src/base/units.js";
+import { encodeSerfMessage } from "../../../src/wire/serf-codec.js";
 import type { KeyResponse } from "../../../src/wire/serf-messages.js";
 import { EncryptedCluster } from "../../support/encrypted-cluster.js";
 import type { ClusterNode } from "../../support/serf-cluster.js";

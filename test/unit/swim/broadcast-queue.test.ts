@@ -171,7 +171,7 @@ test("matches the reference model for any sequence of adds and takes", () => {
         expect(queue.length).toBe(model.items.length);
       }
     }),
-    { seed: 7, numRuns: 200 },
+    { numRuns: 200 },
   );
 });
 

@@ -11,7 +11,7 @@ import type { PacketMessage, StreamMessage } from "../../../src/wire/swim-messag
 import { address, SwimHarness, stockVersions, text } from "../../support/swim-host.js";
 
 const from = address("10.0.0.2:7946");
-const runs = { seed: 11, numRuns: 150 };
+const runs = { numRuns: 150 };
 
 /** A small set of names, including the local one, so that messages interact. */
 const name = fc.constantFrom("me", "m2", "m3", "m4", "", "__proto__", "x".repeat(1_500));

@@ -8,7 +8,6 @@ import type {
   StreamMessage,
 } from "../../../src/wire/swim-messages.js";
 import { decodeText } from "../../../src/wire/text.js";
-import "../../support/seed.js";
 
 /** Like `fc.record`, but never generates null-prototype objects. */
 const record = <T>(model: { [K in keyof T]: fc.Arbitrary<T[K]> }): fc.Arbitrary<T> =>

@@ -3,7 +3,6 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { lzwCompress, lzwDecompress } from "../../../src/wire/lzw.js";
 import { expectBytes, hex, loadVectors, unhex } from "./vectors.js";
-import "../../support/seed.js";
 
 interface Vector {
   readonly plain?: string;

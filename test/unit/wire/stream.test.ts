@@ -12,7 +12,6 @@ import {
 } from "../../../src/wire/stream.js";
 import type { PushPullMessage, StreamMessage } from "../../../src/wire/swim-messages.js";
 import { capturedKey, concat, hex, unhex } from "./vectors.js";
-import "../../support/seed.js";
 
 const keyring = new Keyring([capturedKey]);
 const nonce = (): Uint8Array => unhex("000102030405060708090a0b");

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { decodeText, encodeText } from "../../../src/wire/text.js";
-import { anyCharacter } from "../../support/seed.js";
+import { anyCharacter } from "../../support/arbitraries.js";
 import { hex, unhex } from "./vectors.js";
 
 describe("encodeText and decodeText", () => {

@@ -11,7 +11,6 @@ import { readJournal } from "../../../../src/handlers/journal/journal-file.js";
 import { readLbConfig } from "../../../../src/lb/config/config-file.js";
 import { createRecordingLog } from "../../../support/handler-events.js";
 import { tempDir } from "../../../support/temp-dir.js";
-import "../../../support/seed.js";
 
 const lb =
   '{"balancers": [{"kind": "haproxy", "config": "/h", "pools": [{"members": "role=web"}]}]}';

@@ -10,7 +10,6 @@ import {
   toIpv4MappedIp,
   unmapIpv4,
 } from "../../../../src/base/cluster/address.js";
-import "../../../support/seed.js";
 
 const bytes = (hex: string): Uint8Array => Uint8Array.from(Buffer.from(hex, "hex"));
 

@@ -1,7 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { DeadlineQueue } from "../../../../src/base/time/deadline-queue.js";
-import "../../../support/seed.js";
 
 test("pops items in time order, and in insertion order for equal times", () => {
   const times = fc.array(fc.integer({ min: 0, max: 20 }), { maxLength: 3_000 });

@@ -1,7 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { TimerQueue } from "../../../../src/base/time/timers.js";
-import "../../../support/seed.js";
 
 /**
  * Schedules a timer for each of `instants`. Returns an array that collects the index of each timer

@@ -10,10 +10,10 @@ import {
   formatMembersCsv,
   renderMembersTemplate,
 } from "../../../../src/cli/members/formats.js";
+import { anyCharacter } from "../../../support/arbitraries.js";
 import { member } from "../../../support/rpc/scripted-api.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";
 import { runCliCommand } from "../../../support/run-command.js";
-import { anyCharacter } from "../../../support/seed.js";
 
 const cluster = [
   member("web-2", { ip: [10, 0, 0, 2], port: 7947, tags: { role: "web", "data-center": "b" } }),

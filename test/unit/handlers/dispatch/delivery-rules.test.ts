@@ -4,7 +4,6 @@ import { expect, test } from "vitest";
 import { parseEventHandlerSpec } from "../../../../src/handlers/dispatch/handler-spec.js";
 import { ScriptLocks, Semaphore } from "../../../../src/handlers/dispatch/worker-context.js";
 import { HandlerWorkerSet } from "../../../../src/handlers/dispatch/worker-set.js";
-import "../../../support/seed.js";
 import { createRecordingLog, member, userEvent } from "../../../support/handler-events.js";
 import { createTestSerfContext, runTimers } from "../../../support/serf-context.js";
 

@@ -6,7 +6,6 @@ import { timingProfiles } from "../../../../src/swim/config.js";
 import { serverListFilters } from "../../../support/model-script.js";
 import { SerfHarness } from "../../../support/serf-harness.js";
 import { SlowScript } from "../../../support/slow-script.js";
-import "../../../support/seed.js";
 
 /** An action on a member, followed by a pause. */
 interface Step {

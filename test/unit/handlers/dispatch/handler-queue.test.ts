@@ -298,7 +298,7 @@ describe("HandlerQueue properties", () => {
         expect(queue.dropped).toBe(0);
         merged += queue.merged;
       }),
-      { seed: 1, numRuns: 1_000 },
+      { numRuns: 1_000 },
     );
     expect(merged).toBeGreaterThan(1_000);
   });

@@ -12,9 +12,9 @@ import { parseUpstreamServers } from "../../../../src/lb/drivers/nginx/server-li
 import type { DesiredState } from "../../../../src/lb/model/desired-state.js";
 import type { LbMember } from "../../../../src/lb/model/membership-view.js";
 import { BalancerPolicy } from "../../../../src/lb/policy/policy.js";
+import { anyCharacter } from "../../../support/arbitraries.js";
 import { hostileMembers, unrelatedMembers } from "../../../support/hostile-members.js";
 import { RecordedLog } from "../../../support/recorded-log.js";
-import { anyCharacter } from "../../../support/seed.js";
 import { tempDir } from "../../../support/temp-dir.js";
 
 /** Strings that could break out of a token, line or block in any file that we write. */
@@ -167,7 +167,7 @@ function expectValidServers(desired: DesiredState, view: readonly LbMember[]): v
   }
 }
 
-const settings = { seed: 1, numRuns: 400 };
+const settings = { numRuns: 400 };
 
 /** Weights are left out, because the drivers rescale them. */
 function expectedServers(desired: DesiredState, readyOnly: boolean): string[] {

@@ -6,7 +6,7 @@ import {
   findManagedBlocks,
   replaceManagedBlocks,
 } from "../../../../src/lb/blocks/marker.js";
-import { anyCharacter } from "../../../support/seed.js";
+import { anyCharacter } from "../../../support/arbitraries.js";
 
 const file = `backend web
   balance leastconn

@@ -290,6 +290,6 @@ test("the file always holds a complete version after repeated crashes", {
       expect(validContents).toContain(await store.read());
       expect(validContents).toContain(text());
     }),
-    { seed: 1, numRuns: 40 },
+    { numRuns: 40 },
   );
 });

@@ -9,7 +9,7 @@ import {
   validateTagValue,
   validateWeight,
 } from "../../../../src/lb/model/validation.js";
-import { anyCharacter } from "../../../support/seed.js";
+import { anyCharacter } from "../../../support/arbitraries.js";
 
 describe("validateNodeName", () => {
   test.for(["web1", "web-1.example.com", "_a", "10.0.0.1:80", "a".repeat(128)])(

@@ -16,7 +16,6 @@ import {
   settleConfig,
   tcpCheck,
 } from "../../../support/lb/policy.js";
-import "../../../support/seed.js";
 
 function withPrimary(changes: Partial<PoolConfig> = {}): BalancerConfig {
   return { ...edgeConfig, pools: [{ ...primaryPool, ...changes }] };

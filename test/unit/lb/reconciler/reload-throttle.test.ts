@@ -3,7 +3,6 @@ import { describe, expect, test } from "vitest";
 import type { Instant } from "../../../../src/base/units.js";
 import type { ReloadThrottleConfig } from "../../../../src/lb/config/config.js";
 import { ReloadThrottle } from "../../../../src/lb/reconciler/reload-throttle.js";
-import "../../../support/seed.js";
 
 const config: ReloadThrottleConfig = {
   quiet: 50,

@@ -13,7 +13,7 @@ import {
   parseMemberListDigestResponse,
   parseMemberListPageResponse,
 } from "../../../../src/observe/view/view-query.js";
-import { anyCharacter } from "../../../support/seed.js";
+import { anyCharacter } from "../../../support/arbitraries.js";
 
 function entry(name: string, overrides: Partial<MemberDigestEntry> = {}): MemberDigestEntry {
   return {

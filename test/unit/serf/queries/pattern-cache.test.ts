@@ -6,7 +6,6 @@ import {
   estimateRegexCost,
   PatternCache,
 } from "../../../../src/serf/queries/pattern-cache.js";
-import "../../../support/seed.js";
 
 test.for([
   { expression: "^web$", text: "web", matches: true },

@@ -1,4 +1,3 @@
-import "../../../support/seed.js";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../../../src/base/errors.js";

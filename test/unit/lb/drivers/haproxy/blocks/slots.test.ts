@@ -12,7 +12,6 @@ import {
 } from "../../../../../../src/lb/drivers/haproxy/config/server-lines.js";
 import type { AdminState, DesiredServer } from "../../../../../../src/lb/model/desired-state.js";
 import { getServerKey, type LiveServer } from "../../../../../../src/lb/model/live-state.js";
-import "../../../../../support/seed.js";
 
 /** Parses a desired server on port 80, such as `web1 10.0.0.1` or `web1 10.0.0.1 drain`. */
 function member(text: string): DesiredServer {

@@ -11,7 +11,6 @@ import {
 } from "../../../../../../src/lb/drivers/haproxy/config/server-lines.js";
 import type { DesiredServer } from "../../../../../../src/lb/model/desired-state.js";
 import { getServerKey } from "../../../../../../src/lb/model/live-state.js";
-import "../../../../../support/seed.js";
 
 const web1: ServerLine = {
   name: "s01",

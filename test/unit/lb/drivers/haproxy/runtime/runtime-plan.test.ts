@@ -28,7 +28,6 @@ import { HaproxyModel } from "../../../../../support/lb/haproxy-model.js";
 import { createMemoryStore, sampleDesiredState } from "../../../../../support/lb/samples.js";
 import { RecordedLog } from "../../../../../support/recorded-log.js";
 import { tempDir } from "../../../../../support/temp-dir.js";
-import "../../../../../support/seed.js";
 
 /** Parses a desired server such as `web1 10.0.0.1` or `web1 10.0.0.1 drain suspected 50`. */
 function member(text: string): DesiredServer {
