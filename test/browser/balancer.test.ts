@@ -1,9 +1,9 @@
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { createServer } from "node:http";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { freshNet } from "#harness/loopback.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { Agent, runCli } from "../support/agents.js";
 import { startBrowser } from "../support/browser.js";
 import { getPageViolations, openPage } from "../support/open-page.js";
@@ -11,7 +11,7 @@ import { Haproxy } from "../traffic/support/haproxy.js";
 
 test("the page shows the verdicts for HAProxy's servers during a drain, maintenance and drift", async () => {
   const ip = freshNet();
-  const directory = mkdtempSync(join(tmpdir(), "gossipd-page-"));
+  const directory = createTempDir("page");
   const haproxy = await Haproxy.start({ ip: ip(1) });
   const file = join(directory, "lb.json");
   const pool = { name: "web", members: "role=web", port: 8080 };
@@ -87,6 +87,6 @@ test("the page shows the verdicts for HAProxy's servers during a drain, maintena
     await Promise.all(agents.map((agent) => agent.end()));
     await haproxy.stop();
     for (const service of services) service.close().closeAllConnections();
-    rmSync(directory, { recursive: true, force: true });
+    removeTempDir(directory);
   }
 });

@@ -1,10 +1,10 @@
 import { type SpawnOptionsWithoutStdio, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { gossipdBin } from "#harness/agent-process.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { docPages, readCodeBlocks, root } from "../support/doc-pages.js";
 import { type DocScript, readDocScript } from "../support/doc-script.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
@@ -70,7 +70,7 @@ describe.runIf(missingPrograms("zsh").length === 0)("pasting into zsh", () => {
 
 /** Runs a page's steps in private namespaces, so that no process, file or packet leaks out. */
 async function runInSandbox(script: DocScript, signal: AbortSignal): Promise<ProcessResult> {
-  const sandbox = mkdtempSync(join(tmpdir(), "gossipd-docs-"));
+  const sandbox = createTempDir("docs");
   try {
     const prefix = join(sandbox, "npm");
     for (const directory of ["bin", "lib/node_modules"]) {
@@ -94,7 +94,7 @@ async function runInSandbox(script: DocScript, signal: AbortSignal): Promise<Pro
     const command = [...namespaces, join(sandboxScripts, "network.sh"), ...hosts];
     return await runProcess("unshare", command, { env, signal });
   } finally {
-    rmSync(sandbox, { recursive: true, force: true });
+    removeTempDir(sandbox);
   }
 }
 

@@ -4,7 +4,6 @@ import { once } from "node:events";
 import {
   chmodSync,
   mkdirSync,
-  mkdtempSync,
   readdirSync,
   readFileSync,
   renameSync,
@@ -17,6 +16,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { packageRoot } from "#harness/agent-process.js";
 import { freshIp } from "#harness/loopback.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import manifest from "../../package.json" with { type: "json" };
 import { findProgram, missingNamespaces, missingPrograms } from "../support/programs.js";
 import { gossipd, home, Root } from "./root.js";
@@ -41,7 +41,7 @@ describe.runIf(canRun)("npm run package", () => {
     join(release, readdirSync(release).find((name) => name.endsWith(suffix)) ?? suffix);
 
   beforeAll(() => {
-    work = mkdtempSync(join(tmpdir(), "gossipd-package-test-"));
+    work = createTempDir("package-test");
     release = join(work, "release");
     // The packages must be usable by everyone, whatever the umask of the user who builds them.
     const command = ["-c", 'umask 077 && exec "$@"', "sh", process.execPath, packager];
@@ -52,7 +52,7 @@ describe.runIf(canRun)("npm run package", () => {
     busybox = join(unpacked, home, "lib/busybox");
   });
 
-  afterAll(() => rmSync(work, { recursive: true }));
+  afterAll(() => removeTempDir(work));
 
   test("writes an archive, a Debian package and their checksums", () => {
     const arch = execFileSync("dpkg", ["--print-architecture"], { encoding: "utf8" }).trim();

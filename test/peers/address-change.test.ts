@@ -1,9 +1,9 @@
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { AgentKind } from "#harness/agent-process.js";
 import { freshNet } from "#harness/loopback.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { eventually, pause } from "#harness/waiting.js";
 import { Agent, type CliMember } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
@@ -38,7 +38,7 @@ const serfObservationTime = 75_000;
 
 describe.skipIf(missingPrograms("serf").length > 0)("a node that restarts at a new address", () => {
   const ip = freshNet();
-  const directory = mkdtempSync(join(tmpdir(), "gossipd-return-"));
+  const directory = createTempDir("return");
   const allStarted: Agent[] = [];
   /** The observing agents. They are Serf agents at first, and later suites add gossipd agents. */
   const peers: Agent[] = [];
@@ -166,7 +166,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("a node that restarts at a n
 
   afterAll(async () => {
     for (const agent of allStarted) await agent.end();
-    rmSync(directory, { recursive: true, force: true });
+    removeTempDir(directory);
     const lines = rounds.map(({ kind, moment, outcome }) => `  ${kind}, ${moment}: ${outcome}`);
     process.stdout.write(`back among three Serf agents, since its start:\n${lines.join("\n")}\n`);
   });

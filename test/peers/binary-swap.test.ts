@@ -1,9 +1,9 @@
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import type { AgentKind } from "#harness/agent-process.js";
 import { freshNet } from "#harness/loopback.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { eventually, pollUntil } from "#harness/waiting.js";
 import { Agent } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
@@ -14,7 +14,7 @@ const name = "node one";
 
 /** An agent's on-disk state, which Serf and gossipd share. */
 class AgentFiles {
-  readonly #directory = mkdtempSync(join(tmpdir(), "gossipd-swap-"));
+  readonly #directory = createTempDir("swap");
 
   constructor(rejoin: boolean) {
     writeFileSync(this.#path("keyring"), JSON.stringify([firstKey]));
@@ -26,7 +26,7 @@ class AgentFiles {
       log_level: "debug",
     };
     writeFileSync(this.#path("config.json"), JSON.stringify(config));
-    onTestFinished(() => rmSync(this.#directory, { recursive: true, force: true }));
+    onTestFinished(() => removeTempDir(this.#directory));
   }
 
   get flags(): string[] {

@@ -1,9 +1,7 @@
 import { randomBytes } from "node:crypto";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { freshNet } from "#harness/loopback.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { eventually, pause } from "#harness/waiting.js";
 import { randomIntBelow, SeededRandom } from "../../src/base/random.js";
 import { EventLedger } from "../support/churn-ledger.js";
@@ -24,14 +22,14 @@ const propagationTime = 3_000;
 /** Long enough for failure detection and for push/pull to repair what gossip missed. */
 const settleTimeout = 180_000;
 
-const directory = mkdtempSync(join(tmpdir(), "gossipd-churn-"));
+const directory = createTempDir("churn");
 const nodes: ChurnNode[] = [];
 const ledger = new EventLedger();
 const random = new SeededRandom(seed);
 
 afterAll(async () => {
   for (const { processes } of nodes) for (const agent of processes) await agent.end();
-  rmSync(directory, { recursive: true });
+  removeTempDir(directory);
 });
 
 const pick = <T>(items: readonly T[]): T => items[randomIntBelow(random, items.length)] as T;

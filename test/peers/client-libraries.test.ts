@@ -1,11 +1,11 @@
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { connect, type Done, type NodeSerf, type NodeSerfStream } from "node-serf";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { AgentKind } from "#harness/agent-process.js";
 import { freshNet } from "#harness/loopback.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { eventually } from "#harness/waiting.js";
 import { Agent } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
@@ -212,7 +212,7 @@ async function runSerfRpc(agent: Agent): Promise<Outcomes> {
 
 describe.skipIf(missingPrograms("serf").length > 0)("third-party RPC client libraries", () => {
   const ip = freshNet();
-  const directory = mkdtempSync(join(tmpdir(), "gossipd-libraries-"));
+  const directory = createTempDir("libraries");
   const agents = new Map<AgentKind, Agent>();
 
   beforeAll(async () => {
@@ -226,7 +226,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("third-party RPC client libr
 
   afterAll(async () => {
     for (const agent of agents.values()) await agent.end();
-    rmSync(directory, { recursive: true, force: true });
+    removeTempDir(directory);
   });
 
   async function runAgainstBoth(library: (agent: Agent) => Promise<Outcomes>): Promise<Outcomes[]> {

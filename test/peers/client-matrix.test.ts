@@ -1,9 +1,9 @@
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { AgentKind } from "#harness/agent-process.js";
 import { freshNet } from "#harness/loopback.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { eventually } from "#harness/waiting.js";
 import { Agent, runCli, waitForMemberStatuses } from "../support/agents.js";
 import {
@@ -48,7 +48,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
     const ip = freshNet();
     const agents = new Map<AgentKind, Agent>();
     const started: Agent[] = [];
-    const directory = mkdtempSync(join(tmpdir(), "gossipd-matrix-"));
+    const directory = createTempDir("matrix");
     const holdFile = join(directory, "hold");
     let matrix: ClientMatrix;
     let host = 1;
@@ -107,7 +107,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
 
     afterAll(async () => {
       for (const agent of started) await agent.end();
-      rmSync(directory, { recursive: true, force: true });
+      removeTempDir(directory);
     });
 
     test.concurrent.each([

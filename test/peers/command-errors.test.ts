@@ -1,9 +1,9 @@
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { AgentKind } from "#harness/agent-process.js";
 import { freshNet } from "#harness/loopback.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { Agent, type CliResult, runCli } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 
@@ -45,7 +45,7 @@ function firstLine(text: string): string {
 
 describe.skipIf(missingPrograms("serf").length > 0)("CLI error compatibility with Serf", () => {
   const ip = freshNet();
-  const directory = mkdtempSync(join(tmpdir(), "gossipd-errors-"));
+  const directory = createTempDir("errors");
   const agents: Agent[] = [];
 
   beforeAll(async () => {
@@ -62,7 +62,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI error compatibility wit
 
   afterAll(async () => {
     for (const agent of agents) await agent.end();
-    rmSync(directory, { recursive: true, force: true });
+    removeTempDir(directory);
   });
 
   /** Runs both CLIs with the same arguments and returns gossipd's result first. */

@@ -1,11 +1,11 @@
 import { execFile } from "node:child_process";
-import { chmodSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { chmodSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { gossipdBin } from "#harness/agent-process.js";
 import { freshIp, freshNet } from "#harness/loopback.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { eventually } from "#harness/waiting.js";
 import { Agent, runCli } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
@@ -22,7 +22,7 @@ describe.for<Shell>(["bash", "zsh", "fish"])("%s completion", (shell) => {
 
   beforeAll(async () => {
     if (missing) return;
-    directory = mkdtempSync(join(tmpdir(), "gossipd-test-"));
+    directory = createTempDir();
     const { stdout } = await runCli("gossipd", ["completion", shell]);
     writeFileSync(join(directory, "script"), stdout);
     mkdirSync(join(directory, "bin"));
@@ -41,7 +41,7 @@ describe.for<Shell>(["bash", "zsh", "fish"])("%s completion", (shell) => {
   });
 
   afterAll(() => {
-    if (directory !== "") rmSync(directory, { recursive: true });
+    if (directory !== "") removeTempDir(directory);
   });
 
   /**

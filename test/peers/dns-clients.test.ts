@@ -1,8 +1,8 @@
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { createTempDir } from "#harness/temp-dir.js";
 import { eventually } from "#harness/waiting.js";
 import { Agent } from "../support/agents.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
@@ -79,7 +79,7 @@ rights=+net_bind_service,+net_raw,+setpcap
 SYSTEMD_LOG_LEVEL=warning exec setpriv --reuid nobody --inh-caps $rights --ambient-caps $rights systemd-resolved`;
 
 describe.skipIf(shouldSkip)("DNS clients and resolvers from docs/guides/dns.md", () => {
-  const directory = mkdtempSync(join(tmpdir(), "gossipd-dns-"));
+  const directory = createTempDir("dns");
   const agents: Agent[] = [];
   const children: ChildProcess[] = [];
   let network: Network;

@@ -1,9 +1,9 @@
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { gossipdBin } from "#harness/agent-process.js";
 import { ManagedProcess } from "#harness/managed-process.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { eventually } from "#harness/waiting.js";
 import { Agent, waitForMemberStatuses } from "../support/agents.js";
 import { type DoctorResult, formatFindings, listFailures } from "../support/doctor-command.js";
@@ -16,7 +16,7 @@ const shouldSkip = missing.length > 0 || process.getuid?.() !== 0;
 
 /** Three hosts in network namespaces. Doctor runs on the first. */
 describe.skipIf(shouldSkip)("doctor network checks", () => {
-  const directory = mkdtempSync(join(tmpdir(), "gossipd-doctor-"));
+  const directory = createTempDir("doctor");
   const agents: Agent[] = [];
   const cleanups: (() => void)[] = [];
   const webs: WebProcess[] = [];
@@ -51,7 +51,7 @@ describe.skipIf(shouldSkip)("doctor network checks", () => {
   afterAll(async () => {
     for (const agent of agents) await agent.end();
     network?.remove();
-    rmSync(directory, { recursive: true, force: true });
+    removeTempDir(directory);
   });
 
   /** Drops the matching packets until the test ends. */

@@ -1,8 +1,9 @@
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { networkInterfaces, tmpdir } from "node:os";
+import { readFileSync, rmSync, writeFileSync } from "node:fs";
+import { networkInterfaces } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { freshIp, freshNet } from "#harness/loopback.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { eventually } from "#harness/waiting.js";
 import { createHaproxyInspector } from "../../src/doctor/balancer/haproxy.js";
 import { Agent, runCli, waitForMemberStatuses } from "../support/agents.js";
@@ -22,7 +23,7 @@ const missing = missingPrograms("haproxy", "nginx", "keepalived");
 
 describe.skipIf(missing.length > 0)("doctor with a managed HAProxy", () => {
   const ip = freshNet();
-  const directory = mkdtempSync(join(tmpdir(), "gossipd-doctor-"));
+  const directory = createTempDir("doctor");
   const agents: Agent[] = [];
   const config = join(directory, "agent.json");
   let haproxy: Haproxy;
@@ -66,7 +67,7 @@ describe.skipIf(missing.length > 0)("doctor with a managed HAProxy", () => {
     for (const agent of agents) await agent.end();
     await haproxy?.stop();
     await web?.child.kill();
-    rmSync(directory, { recursive: true, force: true });
+    removeTempDir(directory);
   });
 
   async function start(name: string, host: number, args: readonly string[]): Promise<Agent> {
@@ -298,8 +299,8 @@ http {
 });
 
 describe.skipIf(missing.length > 0)("doctor with keepalived", () => {
-  const directory = mkdtempSync(join(tmpdir(), "gossipd-doctor-"));
-  afterAll(() => rmSync(directory, { recursive: true, force: true }));
+  const directory = createTempDir("doctor");
+  afterAll(() => removeTempDir(directory));
 
   async function diagnoseConfig(text: string): Promise<string> {
     const file = join(directory, "keepalived.conf");

@@ -1,20 +1,12 @@
 import { once } from "node:events";
-import {
-  chmodSync,
-  copyFileSync,
-  mkdirSync,
-  mkdtempSync,
-  renameSync,
-  rmSync,
-  writeFileSync,
-} from "node:fs";
+import { chmodSync, copyFileSync, mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { gossipdBin } from "#harness/agent-process.js";
 import { freshNet } from "#harness/loopback.js";
 import { ManagedProcess } from "#harness/managed-process.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { eventually } from "#harness/waiting.js";
 import { Agent, waitForMemberStatuses } from "../support/agents.js";
 import {
@@ -46,7 +38,7 @@ describe.skipIf(missing.length > 0)(
   "doctor with TCP services behind a handler-managed HAProxy",
   () => {
     const ip = freshNet();
-    const directory = mkdtempSync(join(tmpdir(), "gossipd-doctor-"));
+    const directory = createTempDir("doctor");
     const agents: Agent[] = [];
     let services: ManagedProcess[] = [];
     let haproxy: Haproxy;
@@ -96,7 +88,7 @@ backend cache
     afterAll(async () => {
       for (const agent of agents) await agent.end();
       await haproxy?.stop();
-      rmSync(directory, { recursive: true, force: true });
+      removeTempDir(directory);
     });
 
     async function start(

@@ -1,12 +1,12 @@
 import { once } from "node:events";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { get, type IncomingMessage } from "node:http";
 import type { AddressInfo } from "node:net";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { gossipdBin } from "#harness/agent-process.js";
 import { freshNet } from "#harness/loopback.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { defaultWaitTimeout, eventually } from "#harness/waiting.js";
 import { Agent, type CliResult, runCli } from "../support/agents.js";
 import { handlersDir } from "../support/handler-sandbox.js";
@@ -25,7 +25,7 @@ const missing = missingPrograms("serf", "haproxy", "socat");
  */
 describe.skipIf(missing.length > 0)("drain acknowledgement by balancers", () => {
   const ip = freshNet();
-  const directory = mkdtempSync(join(tmpdir(), "gossipd-drain-"));
+  const directory = createTempDir("drain");
   const agents: Agent[] = [];
   const webs: WebProcess[] = [];
   let hostCount = 2;
@@ -89,7 +89,7 @@ describe.skipIf(missing.length > 0)("drain acknowledgement by balancers", () => 
   afterAll(async () => {
     for (const agent of agents) await agent.end();
     for (const proxy of proxies) await proxy.stop();
-    rmSync(directory, { recursive: true, force: true });
+    removeTempDir(directory);
   });
 
   async function start(

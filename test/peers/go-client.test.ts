@@ -1,12 +1,12 @@
 import { execFile } from "node:child_process";
-import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { AgentKind } from "#harness/agent-process.js";
 import { freshNet } from "#harness/loopback.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { Agent } from "../support/agents.js";
 import { findProgram, missingPrograms } from "../support/programs.js";
 
@@ -52,7 +52,7 @@ function isToolchainMissing(): boolean {
 }
 
 describe.skipIf(isToolchainMissing())("Serf's Go client package", () => {
-  const directory = mkdtempSync(join(tmpdir(), "gossipd-go-"));
+  const directory = createTempDir("go");
   const program = join(directory, "go-client");
   const agents: Agent[] = [];
   const outcomes = new Map<AgentKind, Outcome[]>();
@@ -109,7 +109,7 @@ describe.skipIf(isToolchainMissing())("Serf's Go client package", () => {
 
   afterAll(async () => {
     for (const agent of agents) await agent.end();
-    rmSync(directory, { recursive: true, force: true });
+    removeTempDir(directory);
   });
 
   test("Serf's Go RPC client gets the same results from gossipd as from Serf", () => {

@@ -1,9 +1,9 @@
-import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { rpcPort } from "#harness/agent-process.js";
 import { freshNet } from "#harness/loopback.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { eventually } from "#harness/waiting.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { Agent } from "../support/agents.js";
@@ -62,7 +62,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
   "handler contract compatibility with Serf",
   () => {
     const ip = freshNet();
-    const dir = mkdtempSync(join(tmpdir(), "gossipd-contract-"));
+    const dir = createTempDir("contract");
     const agents: Agent[] = [];
     let serfAgent: Agent;
     let gossipdAgent: Agent;
@@ -154,7 +154,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
 
     afterAll(async () => {
       await Promise.all(agents.map((agent) => agent.end()));
-      rmSync(dir, { recursive: true });
+      removeTempDir(dir);
     });
 
     test("passes the same input for member join, update, failed, leave and reap events", async () => {

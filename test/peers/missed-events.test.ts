@@ -1,11 +1,11 @@
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { freshNet } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
 import { Agent, type AgentOptions, waitForMemberStatuses } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
+import { tempDir } from "../support/temp-dir.js";
 
 async function start(options: AgentOptions): Promise<Agent> {
   const agent = await Agent.start(options);
@@ -39,8 +39,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("an agent that lists itself 
     "skips old events and, after a crash, handles missed ones ($kind peers, $flag)",
     async ({ kind, flag }) => {
       const ip = freshNet();
-      const directory = mkdtempSync(join(tmpdir(), "gossipd-events-"));
-      onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
+      const directory = tempDir();
       const snapshot = join(directory, "snapshot");
       const seed = await start({ kind, name: "seed", ip: ip(1) });
       const peers = [seed, await start({ kind, name: "peer", ip: ip(2), join: [seed.gossip] })];

@@ -1,10 +1,10 @@
 import { spawnSync } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { freshNet } from "#harness/loopback.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { eventually } from "#harness/waiting.js";
 import { Agent, waitForMemberStatuses } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
@@ -51,7 +51,7 @@ function dashboardExpressions(): readonly string[] {
 }
 
 describe.skipIf(missing.length > 0)(`Prometheus (missing: ${missing.join(", ")})`, () => {
-  const workDirectory = mkdtempSync(join(tmpdir(), "gossipd-prometheus-test-"));
+  const workDirectory = createTempDir("prometheus-test");
   const agents: Agent[] = [];
   let prometheus: Prometheus;
 
@@ -93,7 +93,7 @@ describe.skipIf(missing.length > 0)(`Prometheus (missing: ${missing.join(", ")})
   afterAll(async () => {
     await prometheus?.stop();
     await Promise.all(agents.map((agent) => agent.end()));
-    rmSync(workDirectory, { recursive: true, force: true });
+    removeTempDir(workDirectory);
   });
 
   test("promtool accepts the shipped rules, rule tests and config", () => {

@@ -1,9 +1,9 @@
-import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { AgentKind } from "#harness/agent-process.js";
 import { freshNet } from "#harness/loopback.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { eventually } from "#harness/waiting.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { Agent, type CliResult } from "../support/agents.js";
@@ -21,7 +21,7 @@ interface QueryResult {
 /** A cluster in which each member has its own keyring file in a shared directory. */
 class Cluster {
   readonly agents: Agent[] = [];
-  readonly directory = mkdtempSync(join(tmpdir(), "gossipd-keys-"));
+  readonly directory = createTempDir("keys");
   readonly #ip = freshNet();
 
   async start(kind: AgentKind, name: string, args: readonly string[] = []): Promise<Agent> {
@@ -77,7 +77,7 @@ class Cluster {
 
   async stop(): Promise<void> {
     await Promise.all(this.agents.map((agent) => agent.end()));
-    rmSync(this.directory, { recursive: true, force: true });
+    removeTempDir(this.directory);
   }
 }
 

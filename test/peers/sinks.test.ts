@@ -1,13 +1,14 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
-import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer, type Server } from "node:net";
-import { hostname, tmpdir } from "node:os";
+import { hostname } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { AgentKind } from "#harness/agent-process.js";
 import { freshNet } from "#harness/loopback.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { eventually } from "#harness/waiting.js";
 import { Agent } from "../support/agents.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
@@ -84,7 +85,7 @@ class MetricServer {
 }
 
 describe.skipIf(missingPrograms("serf").length > 0)("metrics sink compatibility with Serf", () => {
-  const directory = mkdtempSync(join(tmpdir(), "gossipd-sinks-"));
+  const directory = createTempDir("sinks");
   const servers = new Map<AgentKind, MetricServer>();
   const agents = new Map<AgentKind, Agent>();
 
@@ -122,7 +123,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("metrics sink compatibility 
   afterAll(async () => {
     for (const running of agents.values()) await running.end();
     for (const metricServer of servers.values()) metricServer.close();
-    rmSync(directory, { recursive: true, force: true });
+    removeTempDir(directory);
   });
 
   test("emits the same metric names as Serf", () => {
@@ -189,14 +190,14 @@ const noSyslog = missingPrograms("serf", "socat", "logger", "unshare").length > 
 describe.skipIf(noSyslog || missingNamespaces() !== undefined)(
   "syslog compatibility with Serf",
   () => {
-    const directory = mkdtempSync(join(tmpdir(), "gossipd-syslog-"));
+    const directory = createTempDir("syslog");
     const daemons: ChildProcess[] = [];
     const agents: Agent[] = [];
 
     afterAll(async () => {
       for (const agent of agents) await agent.end();
       for (const daemon of daemons) daemon.kill();
-      rmSync(directory, { recursive: true, force: true });
+      removeTempDir(directory);
     });
 
     /**

@@ -1,9 +1,9 @@
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { freshNet } from "#harness/loopback.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { eventually } from "#harness/waiting.js";
 import { Agent } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
@@ -33,7 +33,7 @@ while [ -e ${directory}/hold ]; do sleep 0.1; done
 
 describe.skipIf(missingPrograms("serf").length > 0)("a blocked event handler", () => {
   const ip = freshNet();
-  const directory = mkdtempSync(join(tmpdir(), "gossipd-slow-"));
+  const directory = createTempDir("slow");
   const started: Agent[] = [];
   let slow: Agent;
   let peer: Agent;
@@ -64,7 +64,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("a blocked event handler", (
 
   afterAll(async () => {
     for (const agent of started) await agent.end();
-    rmSync(directory, { recursive: true, force: true });
+    removeTempDir(directory);
   });
 
   /** Returns the members passed to the last handler run for `event`, by name. */

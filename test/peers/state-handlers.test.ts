@@ -1,8 +1,8 @@
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { freshNet } from "#harness/loopback.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { eventually } from "#harness/waiting.js";
 import { Agent } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
@@ -11,7 +11,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
   "state handler in a cluster with Serf agents",
   () => {
     const ip = freshNet();
-    const directory = mkdtempSync(join(tmpdir(), "gossipd-state-"));
+    const directory = createTempDir("state");
     const config = join(directory, "agent.json");
     const started: Agent[] = [];
     let balancer: Agent;
@@ -66,7 +66,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
 
     afterAll(async () => {
       for (const agent of started) await agent.end();
-      rmSync(directory, { recursive: true, force: true });
+      removeTempDir(directory);
     });
 
     test("runs the state handler with an empty member list at startup", async () => {

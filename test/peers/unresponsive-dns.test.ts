@@ -1,8 +1,7 @@
 import { execFile } from "node:child_process";
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
@@ -11,13 +10,13 @@ import { freshNet } from "#harness/loopback.js";
 import { defaultWaitTimeout, eventually, withDeadline } from "#harness/waiting.js";
 import { Agent, waitForMemberStatuses } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
+import { tempDir } from "../support/temp-dir.js";
 
 const shouldSkip = missingPrograms("unshare").length > 0 || process.getuid?.() !== 0;
 
 /** Returns a command prefix that replaces `path` with `text` in a private mount namespace. */
 function withPrivateFile(text: string, path: string): readonly string[] {
-  const directory = mkdtempSync(join(tmpdir(), "gossipd-names-"));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const directory = tempDir();
   const file = join(directory, "file");
   writeFileSync(file, text);
   return ["unshare", "-m", "sh", "-c", `mount --bind ${file} ${path} && exec "$@"`, "sh"];

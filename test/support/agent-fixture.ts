@@ -1,8 +1,6 @@
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { test } from "vitest";
 import { freshIp } from "#harness/loopback.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { eventually } from "#harness/waiting.js";
 import { Agent, type AgentOptions, runCli } from "./agents.js";
 
@@ -35,9 +33,9 @@ export const agentTest = test.extend<{ start: StartAgent; directory: string }>({
   /** A temporary directory for the test's files. */
   // biome-ignore lint/correctness/noEmptyPattern: vitest requires a destructuring pattern here
   directory: async ({}, use) => {
-    const directory = mkdtempSync(join(tmpdir(), "gossipd-test-"));
+    const directory = createTempDir();
     await use(directory);
-    rmSync(directory, { recursive: true, force: true });
+    removeTempDir(directory);
   },
 });
 

@@ -3,17 +3,16 @@ import {
   chmodSync,
   existsSync,
   mkdirSync,
-  mkdtempSync,
   readdirSync,
   readFileSync,
   rmSync,
   symlinkSync,
   writeFileSync,
 } from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { onTestFinished } from "vitest";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { formatGoJson } from "../../src/cli/output.js";
 import { findProgram } from "./programs.js";
 
@@ -95,7 +94,7 @@ export const shells: readonly Shell[] = [
  * by the test.
  */
 export class Sandbox {
-  readonly dir = mkdtempSync(join(tmpdir(), "gossipd scripts-"));
+  readonly dir = createTempDir("with space");
   readonly #shell: Shell;
 
   constructor(shell: Shell = shells[0] as Shell) {
@@ -111,7 +110,7 @@ export class Sandbox {
       }
     }
     this.setMembers([]);
-    onTestFinished(() => rmSync(this.dir, { recursive: true, force: true }));
+    onTestFinished(() => removeTempDir(this.dir));
   }
 
   path(name: string): string {

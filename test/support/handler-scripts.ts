@@ -1,18 +1,9 @@
 import { spawnSync } from "node:child_process";
-import {
-  closeSync,
-  constants,
-  existsSync,
-  mkdtempSync,
-  openSync,
-  readFileSync,
-  rmSync,
-  writeSync,
-} from "node:fs";
-import { tmpdir } from "node:os";
+import { closeSync, constants, existsSync, openSync, readFileSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { onTestFinished } from "vitest";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { eventually } from "#harness/waiting.js";
 import { getErrnoCode } from "../../src/base/system-errors.js";
 import { TimerQueue } from "../../src/base/time/timers.js";
@@ -34,7 +25,7 @@ export function createTestHub(
   handlers: readonly string[],
   options: Partial<ClusterEventDispatcherOptions> = {},
 ) {
-  const dir = mkdtempSync(join(tmpdir(), "gossipd-handlers-"));
+  const dir = createTempDir("handlers");
   const log = createRecordingLog();
   const responses: string[] = [];
   const timers = new TimerQueue();
@@ -80,7 +71,7 @@ export function createTestHub(
   };
   onTestFinished(async () => {
     await stop();
-    rmSync(dir, { recursive: true });
+    removeTempDir(dir);
   });
   return {
     hub,

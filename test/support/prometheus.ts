@@ -1,7 +1,7 @@
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { ManagedProcess } from "#harness/managed-process.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 
 export interface PrometheusOptions {
   /** `ip:port` to listen on. */
@@ -32,7 +32,7 @@ export class Prometheus {
 
   /** Starts Prometheus and resolves when it is ready. */
   static async start({ address, rules, targets }: PrometheusOptions): Promise<Prometheus> {
-    const directory = mkdtempSync(join(tmpdir(), "gossipd-prometheus-"));
+    const directory = createTempDir("prometheus");
     writeFileSync(join(directory, "rules.yml"), rules);
     const config = {
       global: { scrape_interval: "500ms", scrape_timeout: "500ms", evaluation_interval: "500ms" },
@@ -86,6 +86,6 @@ export class Prometheus {
   /** Stops Prometheus and deletes its data directory. */
   async stop(): Promise<void> {
     await this.#child.kill();
-    rmSync(this.#directory, { recursive: true, force: true });
+    removeTempDir(this.#directory);
   }
 }

@@ -1,10 +1,10 @@
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
 import { gossipdBin } from "#harness/agent-process.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { eventually } from "#harness/waiting.js";
 
 /**
@@ -37,7 +37,7 @@ export class Pty {
     env: Readonly<Record<string, string>>,
     { columns, rows }: { readonly columns: number; readonly rows: number },
   ) {
-    this.#directory = mkdtempSync(join(tmpdir(), "gossipd-test-"));
+    this.#directory = createTempDir();
     const scriptPath = join(this.#directory, "run");
     writeFileSync(
       scriptPath,
@@ -62,7 +62,7 @@ stty -g > after
     onTestFinished(async () => {
       this.#child.kill("SIGKILL");
       await this.#exited;
-      rmSync(this.#directory, { recursive: true });
+      removeTempDir(this.#directory);
     });
   }
 

@@ -1,9 +1,7 @@
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { test } from "vitest";
 import { AgentProcess, gossipdBin } from "#harness/agent-process.js";
 import { freshIp } from "#harness/loopback.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { eventually } from "#harness/waiting.js";
 import { Agent, type AgentOptions, type CliResult, fetchCliMembers, runCli } from "./agents.js";
 
@@ -75,9 +73,9 @@ interface RunTest {
 export const runTest = test.extend<RunTest>({
   // biome-ignore lint/correctness/noEmptyPattern: vitest requires a destructuring pattern here
   directory: async ({}, use) => {
-    const directory = mkdtempSync(join(tmpdir(), "gossipd-run-"));
+    const directory = createTempDir("run");
     await use(directory);
-    rmSync(directory, { recursive: true, force: true });
+    removeTempDir(directory);
   },
   run: async ({ directory: _ }, use) => {
     const runs: RunProcess[] = [];

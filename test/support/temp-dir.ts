@@ -1,12 +1,12 @@
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 
 /** Creates a temporary directory with the given files. It is removed when the test finishes. */
 export function tempDir(files: Readonly<Record<string, string>> = {}): string {
-  const directory = mkdtempSync(join(tmpdir(), "gossipd-test-"));
-  onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
+  const directory = createTempDir();
+  onTestFinished(() => removeTempDir(directory));
   for (const [name, text] of Object.entries(files)) writeFileSync(join(directory, name), text);
   return directory;
 }

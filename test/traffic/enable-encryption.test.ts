@@ -1,12 +1,12 @@
 import { randomBytes } from "node:crypto";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { probeNetworkPath } from "../../src/agent/net/reachability-probe.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import { missingPrograms } from "../support/programs.js";
+import { tempDir } from "../support/temp-dir.js";
 import { startLoad } from "./start-load.js";
 import type { ClusterAgent } from "./support/cluster-agent.js";
 import { Testbed } from "./support/testbed.js";
@@ -52,8 +52,7 @@ async function restartAll(testbed: Testbed): Promise<void> {
 test.skipIf(missingPrograms("haproxy").length > 0)(
   "three rolling restarts enforce encryption without losing a request",
   async () => {
-    const directory = mkdtempSync(join(tmpdir(), "gossipd-encryption-"));
-    onTestFinished(() => rmSync(directory, { recursive: true }));
+    const directory = tempDir();
     const config = join(directory, "agent.json");
     writeFileSync(config, "{}", { mode: 0o600 });
     const args = [`-config-file=${config}`];

@@ -2,18 +2,17 @@ import { execFileSync, spawnSync } from "node:child_process";
 import {
   copyFileSync,
   existsSync,
-  mkdtempSync,
   readFileSync,
   renameSync,
   rmSync,
   symlinkSync,
   writeFileSync,
 } from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { packageRoot } from "#harness/agent-process.js";
 import { ManagedProcess } from "#harness/managed-process.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { timeUntil } from "#harness/waiting.js";
 import type { Millis } from "../../src/base/units.js";
 import { BalancerGroup } from "../../src/lb/balancer-group.js";
@@ -439,15 +438,15 @@ testWithHaproxy(
   "keeps the last good config while the disk is full and recovers automatically",
   async (context) => {
     const [web1, web2] = [await startWebServer("web1", 201), await startWebServer("web2", 202)];
-    const directory = mkdtempSync(join(tmpdir(), "gossipd-full-"));
+    const directory = createTempDir("full");
     const mounted = spawnSync("mount", ["-t", "tmpfs", "-o", "size=256k", "tmpfs", directory]);
     if (mounted.status !== 0) {
-      rmSync(directory, { recursive: true });
+      removeTempDir(directory);
       context.skip("no file system can be mounted here");
     }
     onTestFinished(() => {
       execFileSync("umount", ["-l", directory]);
-      rmSync(directory, { recursive: true });
+      removeTempDir(directory);
     });
     const haproxy = await startHaproxy();
     const { config } = haproxy.layout;

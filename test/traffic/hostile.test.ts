@@ -1,11 +1,11 @@
 import { spawnSync } from "node:child_process";
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { gossipdBin, packageRoot } from "#harness/agent-process.js";
 import { freshNet } from "#harness/loopback.js";
 import { ManagedProcess } from "#harness/managed-process.js";
+import { createTempDir } from "#harness/temp-dir.js";
 import { timeUntil } from "#harness/waiting.js";
 import { hostileMembers } from "../support/hostile-members.js";
 import { missingPrograms } from "../support/programs.js";
@@ -143,8 +143,8 @@ interface BalancerStatusFile {
 describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)(
   "members with hostile names and tags",
   () => {
-    const cwd = mkdtempSync(join(tmpdir(), "gossipd-cwd-"));
-    const state = mkdtempSync(join(tmpdir(), "gossipd-state-"));
+    const cwd = createTempDir("cwd");
+    const state = createTempDir("state");
     const children: ManagedProcess[] = [];
     let haproxy: Haproxy;
     let nginx: Nginx;

@@ -1,7 +1,5 @@
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { onTestFinished } from "vitest";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { timeUntil } from "#harness/waiting.js";
 import { BalancerGroup } from "../../src/lb/balancer-group.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
@@ -33,7 +31,7 @@ export class InProcessBalancer {
 
   /** `overrides` is merged over a balancer config that applies changes with minimal delay. */
   static async open(overrides: Readonly<Record<string, unknown>>): Promise<InProcessBalancer> {
-    const stateDir = mkdtempSync(join(tmpdir(), "gossipd-state-"));
+    const stateDir = createTempDir("state");
     const defaults = {
       name: "edge",
       pools: [{ name: "web", members: "role=web" }],
@@ -62,7 +60,7 @@ export class InProcessBalancer {
     });
     onTestFinished(async () => {
       await balancer.stop();
-      rmSync(stateDir, { recursive: true, force: true });
+      removeTempDir(stateDir);
     });
     return new InProcessBalancer(balancer, log);
   }

@@ -1,8 +1,6 @@
 import { spawnSync } from "node:child_process";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { onTestFinished } from "vitest";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 
 function run(...argv: [string, ...string[]]): boolean {
   const [program, ...args] = argv;
@@ -14,7 +12,7 @@ function run(...argv: [string, ...string[]]): boolean {
  * dependent tests are skipped.
  */
 export function canMount(): boolean {
-  const directory = mkdtempSync(join(tmpdir(), "gossipd-mount-"));
+  const directory = createTempDir("mount");
   try {
     const mounted = run("mount", "-t", "tmpfs", "-o", "size=4k", "tmpfs", directory);
     if (mounted) run("umount", directory);
@@ -22,19 +20,19 @@ export function canMount(): boolean {
       process.stderr.write("tests of full and read-only disks are left out: no right to mount\n");
     return mounted;
   } finally {
-    rmSync(directory, { recursive: true, force: true });
+    removeTempDir(directory);
   }
 }
 
 /** Mounts a small tmpfs for the duration of the test and returns its path. */
 export function mountTmpfs(sizeKb: number): string {
-  const directory = mkdtempSync(join(tmpdir(), "gossipd-disk-"));
+  const directory = createTempDir("disk");
   if (!run("mount", "-t", "tmpfs", "-o", `size=${sizeKb}k`, "tmpfs", directory)) {
     throw new Error("cannot mount a small disk");
   }
   onTestFinished(() => {
     run("umount", "-l", directory);
-    rmSync(directory, { recursive: true, force: true });
+    removeTempDir(directory);
   });
   return directory;
 }

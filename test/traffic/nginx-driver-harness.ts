@@ -1,6 +1,4 @@
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { readFileSync } from "node:fs";
 import { onTestFinished } from "vitest";
 import type { BalancerConfig } from "../../src/lb/config/config.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
@@ -11,6 +9,7 @@ import type { DesiredPool, DesiredServer, DesiredState } from "../../src/lb/mode
 import type { ProxyObservation } from "../../src/lb/model/live-state.js";
 import type { StateStore } from "../../src/lb/model/state-store.js";
 import { RecordedLog } from "../support/recorded-log.js";
+import { tempDir } from "../support/temp-dir.js";
 import { Nginx, type NginxLayout, recommendedNginxConfig } from "./support/nginx.js";
 
 /** Returns the recommended config plus a location that reports the loaded config generation. */
@@ -80,8 +79,7 @@ export class NginxDriverHarness {
     const { ip, renderConfig = nginxWithGeneration, overrides = {}, generation = true } = options;
     const nginx = await Nginx.start({ ip, renderConfig });
     onTestFinished(() => nginx.stop());
-    const state = mkdtempSync(join(tmpdir(), "gossipd-state-"));
-    onTestFinished(() => rmSync(state, { recursive: true, force: true }));
+    const state = tempDir();
     const { layout } = nginx;
     const balancer = {
       config: layout.config,

@@ -1,7 +1,6 @@
 import { once } from "node:events";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { Agent, get } from "node:http";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { AgentProcess, gossipdBin } from "#harness/agent-process.js";
@@ -10,6 +9,7 @@ import { eventually } from "#harness/waiting.js";
 import { stripBlockRecords } from "../../src/lb/blocks/block-record.js";
 import { runCli } from "../support/agents.js";
 import { createOrigin } from "../support/origin.js";
+import { tempDir } from "../support/temp-dir.js";
 import { ProxyProcess } from "./differential/proxy-process.js";
 import { buildRelease, releases } from "./support/releases.js";
 
@@ -127,8 +127,7 @@ describe.for(releases)("an upgrade from %s", (release) => {
     "changes no server line and no traffic share if the state directory is %s",
     async (state) => {
       const ip = freshNet();
-      const directory = mkdtempSync(join(tmpdir(), "gossipd-upgrade-"));
-      onTestFinished(() => rmSync(directory, { recursive: true, force: true, maxRetries: 3 }));
+      const directory = tempDir();
       const listen = (index: number): string => `${ip(1)}:${8000 + index}`;
       await startOrigin("canary", ip(9));
       const balancers = Object.entries(subjects).map(([name, subject], index) =>

@@ -1,6 +1,6 @@
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { docker, gossipdImage } from "../support/engine.js";
 
 const prefix = "gossipd-test-image";
@@ -28,7 +28,7 @@ export async function buildImage(
   lines: readonly string[],
   context?: string,
 ): Promise<void> {
-  const directory = mkdtempSync(join(tmpdir(), "gossipd-image-"));
+  const directory = createTempDir("image");
   try {
     writeFileSync(join(directory, "Dockerfile"), `${lines.join("\n")}\n`);
     await docker(
@@ -41,7 +41,7 @@ export async function buildImage(
       context ?? directory,
     );
   } finally {
-    rmSync(directory, { recursive: true });
+    removeTempDir(directory);
   }
 }
 

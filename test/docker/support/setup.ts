@@ -1,7 +1,7 @@
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { readResults, renderResults } from "../../../bench/docker/results.js";
 import { baseImages, buildTimeout, docker, findCompose, gossipdImage, run } from "./engine.js";
 import { TemporaryEngine } from "./temporary-engine.js";
@@ -15,14 +15,14 @@ const standInScript = fileURLToPath(new URL("../stand-in.sh", import.meta.url));
  * results table. Set DOCKER_RESULTS to a path to keep the raw results.
  */
 export async function setup(): Promise<() => Promise<void>> {
-  const directory = mkdtempSync(join(tmpdir(), "gossipd-results-"));
+  const directory = createTempDir("results");
   const resultsFile = process.env.DOCKER_RESULTS ?? join(directory, "results.jsonl");
   process.env.DOCKER_RESULTS = resultsFile;
   writeFileSync(resultsFile, "");
   const engine = (await isEngineRunning()) ? undefined : await TemporaryEngine.start();
   const teardown = async (): Promise<void> => {
     print(`\n${renderResults(readResults(resultsFile))}\n`);
-    rmSync(directory, { recursive: true });
+    removeTempDir(directory);
     await engine?.stop();
   };
   try {

@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
-import { existsSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { existsSync, openSync, readFileSync } from "node:fs";
 import { join } from "node:path";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { timeUntil } from "#harness/waiting.js";
 import { findProgram } from "../../support/programs.js";
 import { docker } from "./engine.js";
@@ -27,7 +27,7 @@ export class TemporaryEngine {
     if (process.getuid?.() !== 0) {
       throw new Error("Docker is not running, and starting it requires root");
     }
-    const directory = mkdtempSync(join(tmpdir(), "gossipd-docker-"));
+    const directory = createTempDir("docker");
     const socket = `unix://${directory}/docker.sock`;
     const log = join(directory, "log");
     const output = openSync(log, "w");
@@ -73,6 +73,6 @@ export class TemporaryEngine {
       this.#process.kill("SIGTERM");
       await ended;
     }
-    rmSync(this.#directory, { recursive: true, force: true });
+    removeTempDir(this.#directory);
   }
 }

@@ -1,7 +1,7 @@
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type AgentKind, AgentProcess, gossipdBin } from "#harness/agent-process.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { eventually } from "#harness/waiting.js";
 import { runCli } from "../../support/agents.js";
 import { Network } from "../../traffic/support/network.js";
@@ -25,7 +25,7 @@ interface StartOptions {
  * handlers write.
  */
 export class Lab {
-  readonly directory = mkdtempSync(join(tmpdir(), "gossipd-oracle-"));
+  readonly directory = createTempDir("oracle");
   readonly network: Network;
   readonly #kind: AgentKind;
   readonly #agents: { agent: AgentProcess; within: readonly string[] }[] = [];
@@ -125,7 +125,7 @@ export class Lab {
   async close(): Promise<void> {
     await Promise.all(this.#agents.map(({ agent }) => agent.kill()));
     this.network.remove();
-    rmSync(this.directory, { recursive: true, force: true, maxRetries: 5 });
+    removeTempDir(this.directory);
   }
 
   #find(name: string) {

@@ -1,7 +1,7 @@
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { eventually } from "#harness/waiting.js";
 import { agentTest, getOutputLines, waitForOutput } from "../../support/agent-fixture.js";
 import type { Agent } from "../../support/agents.js";
@@ -9,7 +9,7 @@ import type { Agent } from "../../support/agents.js";
 // Each test runs two agent processes, and the tests run concurrently.
 const test = agentTest.extend<{ cluster: DrainCluster }>({
   cluster: async ({ start }, use) => {
-    const stateDir = mkdtempSync(join(tmpdir(), "gossipd-drain-"));
+    const stateDir = createTempDir("drain");
     const state = join(stateDir, "state");
     writeFileSync(state, "serving");
     // This script stands in for a load balancer. It reports the state in the file for the node
@@ -27,7 +27,7 @@ const test = agentTest.extend<{ cluster: DrainCluster }>({
       getStateTag: async () =>
         (await balancer.members()).find(({ name }) => name === "web")?.tags.state,
     });
-    rmSync(stateDir, { recursive: true });
+    removeTempDir(stateDir);
   },
 }).concurrent;
 

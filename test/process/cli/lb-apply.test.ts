@@ -1,11 +1,11 @@
 import { execFile } from "node:child_process";
-import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { gossipdBin } from "#harness/agent-process.js";
 import { freshIp } from "#harness/loopback.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { eventually } from "#harness/waiting.js";
 import { runCommandLine } from "../../../src/cli/main.js";
 import { StateDir } from "../../../src/lb/file/state-dir.js";
@@ -38,7 +38,7 @@ function configWithServers(...lines: readonly string[]): string {
  */
 class LbFixture {
   readonly fakeAgent: TestRpcServer;
-  readonly directory = mkdtempSync(join(tmpdir(), "gossipd-lb-apply-"));
+  readonly directory = createTempDir("lb-apply");
   readonly file = join(this.directory, "proxy.conf");
   readonly config = join(this.directory, "lb.json");
   handlerEnv: Record<string, string> = {};
@@ -53,7 +53,7 @@ class LbFixture {
 
   private constructor(fakeAgent: TestRpcServer) {
     this.fakeAgent = fakeAgent;
-    onTestFinished(() => rmSync(this.directory, { recursive: true, force: true }));
+    onTestFinished(() => removeTempDir(this.directory));
     writeFileSync(this.file, initialConfig);
     this.writeScript("check.sh", "! grep -q 10.6.6.6 $1");
     this.writeScript("reload.sh", `echo reload >>${join(this.directory, "reloads")}`);

@@ -1,7 +1,6 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync, symlinkSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { gossipdBin } from "#harness/agent-process.js";
@@ -10,6 +9,7 @@ import { OperatorError } from "../../../src/base/errors.js";
 import { runCli } from "../../support/agents.js";
 import { member } from "../../support/rpc/scripted-api.js";
 import { TestRpcServer } from "../../support/rpc/test-server.js";
+import { tempDir } from "../../support/temp-dir.js";
 
 /** Each client command, with the prefix of its error message when authentication is required. */
 const clientCommands: readonly { args: string[]; error: string }[] = [
@@ -145,8 +145,7 @@ test("exits without a stack trace when stdout is closed early", async () => {
 });
 
 test("uses the name serf in help when invoked through a serf symlink", async () => {
-  const directory = mkdtempSync(join(tmpdir(), "gossipd-test-"));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const directory = tempDir();
   const link = join(directory, "serf");
   symlinkSync(gossipdBin, link);
   const child = spawn(process.execPath, [link, "members", "-h"], {

@@ -1,15 +1,15 @@
 import { spawnSync } from "node:child_process";
-import { cpSync, mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { cpSync, readFileSync, renameSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { packageRoot } from "#harness/agent-process.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 
 /**
  * A directory with the Docker image's layout (start.cjs next to node_modules/gossipd) and no source
  * files.
  */
-const home = mkdtempSync(join(tmpdir(), "gossipd-stacks-"));
+const home = createTempDir("stacks");
 const installed = join(home, "node_modules/gossipd");
 const entryPoints = { npm: join(installed, "bin/gossipd.js"), image: join(home, "start.cjs") };
 
@@ -26,7 +26,7 @@ beforeAll(() => {
   symlinkSync(join(packageRoot, "node_modules"), join(installed, "node_modules"));
 });
 
-afterAll(() => rmSync(home, { recursive: true }));
+afterAll(() => removeTempDir(home));
 
 function runNode(...args: string[]): { status: number | null; stdout: string; stderr: string } {
   return spawnSync(process.execPath, args, { cwd: home, encoding: "utf8" });

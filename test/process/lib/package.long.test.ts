@@ -1,14 +1,14 @@
 import { type SpawnSyncReturns, spawnSync } from "node:child_process";
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { mkdirSync, mkdtempSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import manifest from "../../../package.json" with { type: "json" };
 import { readCodeBlocks } from "../../support/doc-pages.js";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
-const tempRoot = mkdtempSync(join(tmpdir(), "gossipd-consumer-"));
+const tempRoot = createTempDir("consumer");
 /** Two installations of the package: one without its dependencies and one with them. */
 const [withoutDeps, withDeps] = [join(tempRoot, "alone"), join(tempRoot, "installed")] as const;
 let files: readonly string[];
@@ -36,7 +36,7 @@ beforeAll(() => {
   }
 }, 60_000);
 
-afterAll(() => rmSync(tempRoot, { recursive: true }));
+afterAll(() => removeTempDir(tempRoot));
 
 test("the package contains only bundles, type declarations, handlers, docs and licences", () => {
   const allowedPaths =

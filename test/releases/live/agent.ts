@@ -1,9 +1,9 @@
 import { execFile, spawn } from "node:child_process";
-import { mkdtempSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { freshNet } from "#harness/loopback.js";
+import { createTempDir } from "#harness/temp-dir.js";
 import { eventually } from "#harness/waiting.js";
 
 type Environment = Readonly<Record<string, string>>;
@@ -35,7 +35,7 @@ export async function withAgent<Result>(
   use: (agent: RunningAgent) => Promise<Result>,
 ): Promise<Result> {
   const program = join(root, "bin/gossipd.js");
-  const directory = mkdtempSync(join(tmpdir(), "gossipd-surface-"));
+  const directory = createTempDir("surface");
   const net = freshNet();
   const ip = net(1);
   const child = spawn(process.execPath, [program, "agent", ...prepareAgent(ip, directory)], {

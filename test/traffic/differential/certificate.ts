@@ -1,8 +1,8 @@
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll } from "vitest";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 
 /** A self-signed certificate that serves as the CA, the server's and the client's certificate. */
 export interface Certificate {
@@ -16,8 +16,8 @@ export const certificateName = "origin.test";
 
 /** Creates a certificate that is deleted after the tests of the calling file. */
 export function createCertificate(): Certificate {
-  const directory = mkdtempSync(join(tmpdir(), "gossipd-certificate-"));
-  afterAll(() => rmSync(directory, { recursive: true }));
+  const directory = createTempDir("certificate");
+  afterAll(() => removeTempDir(directory));
   const args = `req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=${certificateName} -keyout key -out cert`;
   execFileSync("openssl", args.split(" "), { cwd: directory, stdio: "pipe" });
   const read = (name: string) => readFileSync(join(directory, name), "utf8");

@@ -1,8 +1,8 @@
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { onTestFinished } from "vitest";
 import { ManagedProcess } from "#harness/managed-process.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { eventually } from "#harness/waiting.js";
 
 export interface ProxyLaunch {
@@ -14,7 +14,7 @@ export interface ProxyLaunch {
 
 /** A master process and its workers in a temporary directory, which end with the current test. */
 export class ProxyProcess {
-  readonly directory = mkdtempSync(join(tmpdir(), "gossipd-differential-"));
+  readonly directory = createTempDir("differential");
   readonly master: ManagedProcess;
 
   constructor(describeLaunch: (directory: string) => ProxyLaunch) {
@@ -48,6 +48,6 @@ export class ProxyProcess {
 
   async stop(): Promise<void> {
     await this.master.stop(3_000);
-    rmSync(this.directory, { recursive: true, force: true, maxRetries: 3 });
+    removeTempDir(this.directory);
   }
 }

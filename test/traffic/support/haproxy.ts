@@ -1,9 +1,9 @@
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { findFreePort } from "#harness/loopback.js";
 import { ManagedProcess } from "#harness/managed-process.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { defaultWaitTimeout, timeUntil } from "#harness/waiting.js";
 
 /** The address and file paths of a test HAProxy. */
@@ -87,7 +87,7 @@ export class Haproxy {
   /** Writes the config without starting HAProxy. */
   static async prepare(options: HaproxyOptions): Promise<Haproxy> {
     const { ip, renderConfig = recommendedConfig } = options;
-    const directory = mkdtempSync(join(tmpdir(), "gossipd-haproxy-"));
+    const directory = createTempDir("haproxy");
     const layout = {
       ip,
       // In a dedicated network namespace, every port is free.
@@ -179,7 +179,7 @@ export class Haproxy {
     // The workers exit with the master, unless the master gets SIGKILL.
     await this.#child?.stop(3_000);
     if (this.#options.processes === "single") this.#stopSuccessor();
-    rmSync(this.layout.directory, { recursive: true, force: true, maxRetries: 3 });
+    removeTempDir(this.layout.directory);
   }
 }
 

@@ -1,10 +1,10 @@
 import { execFile } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { packageRoot } from "#harness/agent-process.js";
 import { ManagedProcess } from "#harness/managed-process.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { timeUntil } from "#harness/waiting.js";
 import { KeepalivedTrackFile, keepalivedTrackValues } from "#lb/report/track-file.js";
 import { defaultsSection, globalSection, Haproxy, type HaproxyLayout } from "./haproxy.js";
@@ -35,7 +35,7 @@ export interface KeepalivedPairOptions {
 export class KeepalivedPair {
   readonly network = new Network(2, { connected: true });
   readonly #address = this.network.ip.replace(/\.254$/, ".100");
-  readonly #directory = mkdtempSync(join(tmpdir(), "gossipd-vip-"));
+  readonly #directory = createTempDir("vip");
   readonly #balancers: BalancerHost[] = [];
   readonly #processes: { stop(): Promise<unknown> }[] = [];
 
@@ -86,7 +86,7 @@ export class KeepalivedPair {
   async stop(): Promise<void> {
     for (const running of this.#processes.splice(0).reverse()) await running.stop();
     this.network.remove();
-    rmSync(this.#directory, { recursive: true, force: true });
+    removeTempDir(this.#directory);
   }
 
   async #start(options: KeepalivedPairOptions): Promise<void> {

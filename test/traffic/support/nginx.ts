@@ -1,8 +1,8 @@
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { findFreePort } from "#harness/loopback.js";
 import { ManagedProcess } from "#harness/managed-process.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 
 /** The address and file paths of a test nginx. */
 export interface NginxLayout {
@@ -45,7 +45,7 @@ export class Nginx {
   /** Writes the config without starting nginx. */
   static async prepare(options: NginxOptions): Promise<Nginx> {
     const { ip, renderConfig = recommendedNginxConfig } = options;
-    const directory = mkdtempSync(join(tmpdir(), "gossipd-nginx-"));
+    const directory = createTempDir("nginx");
     const layout = {
       ip,
       port: await findFreePort(ip),
@@ -98,7 +98,7 @@ export class Nginx {
 
   async stop(): Promise<void> {
     await this.#child?.stop(3_000);
-    rmSync(this.layout.directory, { recursive: true, force: true, maxRetries: 3 });
+    removeTempDir(this.layout.directory);
   }
 }
 

@@ -1,17 +1,9 @@
 import { execFileSync } from "node:child_process";
-import {
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  statSync,
-  writeFileSync,
-} from "node:fs";
-import { tmpdir } from "node:os";
+import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { packageRoot } from "#harness/agent-process.js";
 import { ManagedProcess } from "#harness/managed-process.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { sendSocketCommand } from "./haproxy.js";
 import type { Host } from "./network.js";
 
@@ -54,7 +46,7 @@ const sampleEdits: Readonly<Record<string, (text: string) => string>> = {
 export class SampleProxy {
   readonly lbFile: string;
   readonly #name: ProxyName;
-  readonly #root = mkdtempSync(join(tmpdir(), "gossipd-sample-"));
+  readonly #root = createTempDir("sample");
   readonly #env = {
     PATH: `${process.env.PATH}:/usr/sbin:/sbin`,
     XDG_CONFIG_HOME: this.#root,
@@ -99,7 +91,7 @@ export class SampleProxy {
 
   async stop(): Promise<void> {
     await this.#child.stop(3_000);
-    rmSync(this.#root, { recursive: true, force: true, maxRetries: 3 });
+    removeTempDir(this.#root);
   }
 
   /** Returns the options that Debian's systemd unit adds to HAProxy's command line. */

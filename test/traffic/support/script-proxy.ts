@@ -1,8 +1,8 @@
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { packageRoot } from "#harness/agent-process.js";
 import { ManagedProcess } from "#harness/managed-process.js";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import type { Host } from "./network.js";
 
 export type ScriptProxyKind = keyof typeof proxies;
@@ -42,7 +42,7 @@ http {
  * them. Both return before their reload has finished.
  */
 export class ScriptProxy {
-  readonly directory = mkdtempSync(join(tmpdir(), "gossipd-scripts-"));
+  readonly directory = createTempDir("scripts");
   readonly target: { readonly host: string; readonly port: number };
   /** The flags that register the scripts with an agent. */
   readonly handlerFlags = [
@@ -104,7 +104,7 @@ flock lock '${packageRoot}/handlers/${kind}.sh' reload >/dev/null 2>&1 &
 
   async stop(): Promise<void> {
     await this.#process.stop();
-    rmSync(this.directory, { recursive: true, force: true });
+    removeTempDir(this.directory);
   }
 
   #read(name: string): string {

@@ -1,16 +1,11 @@
-import { chmodSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { chmodSync, mkdirSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { onTestFinished } from "vitest";
 import type { Finding } from "../../../src/doctor/finding.js";
+import { tempDir } from "../../support/temp-dir.js";
 
 /** A temporary directory that is removed when the test finishes. */
 export class TestDirectory {
-  readonly path = mkdtempSync(join(tmpdir(), "gossipd-doctor-"));
-
-  constructor() {
-    onTestFinished(() => rmSync(this.path, { recursive: true, force: true }));
-  }
+  readonly path = tempDir();
 
   /** Writes a file, creating its parent directories. The file is executable by default. */
   writeFile(name: string, text: string | Uint8Array, mode = 0o755): string {

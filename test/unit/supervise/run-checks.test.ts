@@ -1,9 +1,9 @@
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { createServer, type Server } from "node:http";
 import type { AddressInfo } from "node:net";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { eventually } from "#harness/waiting.js";
 import type { ReadinessCheck } from "../../../src/supervise/checks.js";
 import { runReadinessChecks } from "../../../src/supervise/run-checks.js";
@@ -47,14 +47,14 @@ describe("exec checks", () => {
   });
 
   test("kills a check command that times out, along with its child processes", async () => {
-    const directory = mkdtempSync(join(tmpdir(), "gossipd-ask-"));
+    const directory = createTempDir("ask");
     const file = join(directory, "pids");
     expect(await runCheck(exec(`echo $$ >> ${file}; sleep 60`), 500)).toMatch(
       /: timed out after 500ms$/,
     );
     expect(await runCheck(exec(`sleep 60 & echo $! >> ${file}`))).toBeUndefined();
     const pids = readFileSync(file, "utf8").trim().split("\n").map(Number);
-    rmSync(directory, { recursive: true });
+    removeTempDir(directory);
     expect(pids.length).toBe(2);
     await eventually("both are gone", () => !pids.some(isProcessAlive));
   });

@@ -1,10 +1,8 @@
 import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { sharesRootDirectory } from "../../../src/system/namespaces.js";
+import { tempDir } from "../../support/temp-dir.js";
 
 const unshareCommand = ["unshare", "-rm", "sh", "-c"] as const;
 const hasTools = "command -v mount && command -v pivot_root";
@@ -27,8 +25,7 @@ test("sharesRootDirectory returns true for a process with the same root", async 
 test.skipIf(!canUnshare)(
   "sharesRootDirectory returns false for a process after pivot_root",
   async () => {
-    const root = mkdtempSync(join(tmpdir(), "gossipd-root-"));
-    onTestFinished(() => rmSync(root, { recursive: true, force: true }));
+    const root = tempDir();
     const enter = 'mount -t tmpfs none "$1" && cd "$1" && mkdir old && pivot_root . old && cd /';
     const { pid = 0 } = await spawnShell(
       ...unshareCommand,

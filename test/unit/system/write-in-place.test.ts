@@ -1,8 +1,8 @@
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { planInPlaceWrites, writeFileInPlace } from "../../../src/system/write-in-place.js";
 
 test("planInPlaceWrites reserves space first and leaves the complete old or new text after each write", () => {
@@ -37,11 +37,11 @@ test("planInPlaceWrites reserves space first and leaves the complete old or new 
 test.for(["", "short", "a text that is longer than the one that was there"])(
   "writeFileInPlace replaces the content with %j",
   (text) => {
-    const directory = mkdtempSync(join(tmpdir(), "gossipd-"));
+    const directory = createTempDir();
     const path = join(directory, "file");
     writeFileSync(path, "what was there before");
     writeFileInPlace(path, Buffer.from(text));
     expect(readFileSync(path, "utf8")).toBe(text);
-    rmSync(directory, { recursive: true });
+    removeTempDir(directory);
   },
 );

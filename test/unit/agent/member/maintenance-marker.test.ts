@@ -1,16 +1,14 @@
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, test } from "vitest";
 import { MaintenanceMarker } from "../../../../src/agent/member/maintenance-marker.js";
 import { RecordedLog } from "../../../support/recorded-log.js";
+import { tempDir } from "../../../support/temp-dir.js";
 
 const none = new Map<string, string>();
 const inState = (state: string) => new Map([["state", state]]);
 
 function createDirectory(): string {
-  const directory = mkdtempSync(join(tmpdir(), "gossipd-maint-"));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const directory = tempDir();
   return directory;
 }
 

@@ -1,7 +1,7 @@
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { parseArguments } from "../../../../src/cli/argv.js";
 import { runCommandLine } from "../../../../src/cli/main.js";
 import { parseSimulationJob, simulateFlags } from "../../../../src/cli/simulate-options.js";
@@ -18,8 +18,8 @@ import {
 import { FakeTerminal } from "../../../support/fake-terminal.js";
 import { type CommandResult, failureResult } from "../../../support/run-command.js";
 
-const directory = mkdtempSync(join(tmpdir(), "gossipd-simulate-"));
-afterAll(() => rmSync(directory, { recursive: true }));
+const directory = createTempDir("simulate");
+afterAll(() => removeTempDir(directory));
 
 async function runSimulate(...args: readonly string[]): Promise<CommandResult> {
   const terminal = new FakeTerminal();

@@ -1,8 +1,7 @@
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { stripVTControlCharacters } from "node:util";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { runCommandLine } from "../../../../src/cli/main.js";
 import { renderMemberTable } from "../../../../src/cli/top/render.js";
@@ -15,6 +14,7 @@ import { FakeScreen, FakeTerminal } from "../../../support/fake-terminal.js";
 import { member } from "../../../support/rpc/scripted-api.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";
 import { runCliCommand } from "../../../support/run-command.js";
+import { tempDir } from "../../../support/temp-dir.js";
 
 const versions = { min: 1, max: 5, current: 2 };
 
@@ -125,8 +125,7 @@ test("top prints one uncoloured snapshot when stdout is not a TTY", async () => 
 
 test("top shows each balancer's condition, server count and error", async () => {
   const fakeAgent = await startFakeAgent();
-  const directory = await mkdtemp(join(tmpdir(), "gossipd-top-"));
-  onTestFinished(() => rm(directory, { recursive: true }));
+  const directory = tempDir();
   const file = join(directory, "status.json");
   const pools = [
     {

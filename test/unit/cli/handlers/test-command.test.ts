@@ -1,7 +1,6 @@
 import {
   existsSync,
   mkdirSync,
-  mkdtempSync,
   readdirSync,
   readFileSync,
   rmSync,
@@ -9,7 +8,6 @@ import {
   truncateSync,
   writeFileSync,
 } from "node:fs";
-import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
@@ -31,16 +29,11 @@ import { runCommandLine } from "../../../../src/cli/main.js";
 import { buildHandlerInput } from "../../../../src/handlers/script/handler-input.js";
 import { FakeTerminal } from "../../../support/fake-terminal.js";
 import { hasExited } from "../../../support/handler-scripts.js";
-
-function createTempDir(): string {
-  const dir = mkdtempSync(join(tmpdir(), "gossipd-test-"));
-  onTestFinished(() => rmSync(dir, { recursive: true, force: true }));
-  return dir;
-}
+import { tempDir } from "../../../support/temp-dir.js";
 
 /** Runs a handler test in a watched directory, which the script sees as `$DIR`. */
 async function testScript(script: string, overrides: Partial<HandlerTestOptions> = {}) {
-  const dir = overrides.cwd ?? createTempDir();
+  const dir = overrides.cwd ?? tempDir();
   const task: HandlerTestOptions = {
     script,
     event: { kind: "member-join", members: sampleMembers },
@@ -150,7 +143,7 @@ describe("handlers test warnings", () => {
   });
 
   test("warns about a redirect to a file outside the watched directories", async () => {
-    const outsidePath = join(createTempDir(), "proxy.cfg");
+    const outsidePath = join(tempDir(), "proxy.cfg");
     const { ids, report } = await testScript(`cat >${outsidePath}`);
     expect(ids).toEqual(["wrote-outside"]);
     expect(report.outside).toEqual([outsidePath]);
@@ -174,7 +167,7 @@ Warnings: none
 
 describe('"handlers test" with malicious tags', () => {
   test("leaves the original files unchanged when the script writes to relative paths in the scratch directory", async () => {
-    const cwd = createTempDir();
+    const cwd = tempDir();
     const names = ["changed", "mode", "removed"];
     for (const name of names) writeFileSync(join(cwd, name), "kept\n", { mode: 0o600 });
     const script =
@@ -190,7 +183,7 @@ describe('"handlers test" with malicious tags', () => {
   });
 
   test("a script in the scratch directory can still read large files, symlinks, node_modules and parent directories", async () => {
-    const parent = createTempDir();
+    const parent = tempDir();
     const cwd = join(parent, "work");
     mkdirSync(join(cwd, "node_modules"), { recursive: true });
     for (const name of ["../sibling", "node_modules/a"]) writeFileSync(join(cwd, name), "a");
@@ -220,7 +213,7 @@ describe('"handlers test" with malicious tags', () => {
   });
 
   test("backs up a file that the script deletes outside the scratch directory", async () => {
-    const cwd = createTempDir();
+    const cwd = tempDir();
     writeFileSync(join(cwd, "site"), "kept\n");
     const { report } = await testScript('if grep -q x7a; then rm "$DIR/site"; fi', { cwd });
     expect(readFileSync(report.hostile?.putBack.left[0]?.backup ?? "", "utf8")).toBe("kept\n");
@@ -249,7 +242,7 @@ describe('"handlers test" with malicious tags', () => {
   });
 
   test("warns when the script writes test data to a file outside the watched directories", async () => {
-    const path = join(createTempDir(), "proxy.cfg");
+    const path = join(tempDir(), "proxy.cfg");
     const { ids, report } = await testScript(`cat >new && cp new ${path}`);
     expect(ids).toEqual(["wrote-outside"]);
     expect(report.outside).toEqual([path]);
@@ -259,7 +252,7 @@ describe('"handlers test" with malicious tags', () => {
 describe("handlers test with concurrent writes by another program", () => {
   /** Tests a script that writes no watched file, and calls `write` in the middle of its hostile run. */
   async function testDuring(cwd: string, write: () => void, command = "true") {
-    const signals = createTempDir();
+    const signals = tempDir();
     const pause = ': >"$SIGNALS/paused"; until [ -e "$SIGNALS/resume" ]; do sleep 0.02; done';
     const result = testScript(`${command}; if grep -q x7a; then ${pause}; fi`, {
       cwd,
@@ -273,7 +266,7 @@ describe("handlers test with concurrent writes by another program", () => {
   }
 
   test("lists another program's concurrent writes in the report, but neither reverts them nor warns", async () => {
-    const cwd = createTempDir();
+    const cwd = tempDir();
     for (const name of ["log", "old"]) writeFileSync(join(cwd, name), "one\n");
     const { ids, report } = await testDuring(cwd, () => {
       writeFileSync(join(cwd, "log"), "one\ntwo\n");
@@ -292,16 +285,16 @@ describe("handlers test with concurrent writes by another program", () => {
   });
 
   test("does not warn when another program modifies an unwatched file that the script only reads", async () => {
-    const log = join(createTempDir(), "app.log");
+    const log = join(tempDir(), "app.log");
     writeFileSync(log, "one\n");
     const write = (): void => writeFileSync(log, "two\n");
-    const { ids, report } = await testDuring(createTempDir(), write, `wc -l ${log}`);
+    const { ids, report } = await testDuring(tempDir(), write, `wc -l ${log}`);
     expect(ids).toEqual([]);
     expect(report).toMatchObject({ outside: [], outsideUnattributed: [log] });
   });
 
   test("enforces the watched-file limit before the run but not on files created during it", async () => {
-    const cwd = createTempDir();
+    const cwd = tempDir();
     const { ids } = await testDuring(cwd, () => {
       for (let index = 0; index <= 5_000; index += 1) writeFileSync(join(cwd, `${index}`), "");
     });
@@ -331,7 +324,7 @@ describe("handlers test command", () => {
   }
 
   test("-show prints the environment and stdin without running the script", async () => {
-    const dir = createTempDir();
+    const dir = tempDir();
     const file = join(dir, "nodes.json");
     const members = [
       { name: "b", addr: "10.0.0.2:8000", tags: { role: "db" } },
@@ -386,7 +379,7 @@ Standard input:
   });
 
   test("rejects an invalid members file, an unknown event and extra arguments", async () => {
-    const path = join(createTempDir(), "nodes.json");
+    const path = join(tempDir(), "nodes.json");
     for (const [text, message] of [
       ["", "file is empty (expected JSON)"],
       ["{}", "expected a list of members"],
@@ -411,7 +404,7 @@ Standard input:
 });
 
 test("handlers test does not report an unreadable path mentioned in the script as written", async () => {
-  const loop = join(createTempDir(), "loop");
+  const loop = join(tempDir(), "loop");
   symlinkSync(loop, loop);
   const { report } = await testScript(`cat >/dev/null # ${loop}`, { hostile: false });
   expect(report.outside).toEqual([]);
@@ -424,7 +417,7 @@ describe("limits on what is read", () => {
   });
 
   test("works in the root directory, and reports a write below it as unwatched", async () => {
-    const file = join(createTempDir(), "out");
+    const file = join(tempDir(), "out");
     const { report } = await testScript(`sleep 0.05; cut -f1 >${file}`, { cwd: "/" });
     expect(report).toMatchObject({ trial: { failure: null }, files: [], outside: [file] });
   });
@@ -435,7 +428,7 @@ describe("limits on what is read", () => {
   });
 
   test("keeps the content of the smallest files, up to 32 MiB", () => {
-    const dir = createTempDir();
+    const dir = tempDir();
     for (let index = 0; index < 40; index++) {
       writeFileSync(join(dir, `${index}`), "");
       truncateSync(join(dir, `${index}`), 1_048_576);

@@ -1,7 +1,6 @@
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { describe, expect, onTestFinished, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { runCommandLine } from "../../../../src/cli/main.js";
 import { describeStatusStaleness } from "../../../../src/lb/report/read-status.js";
 import {
@@ -15,6 +14,7 @@ import { FakeScreen, FakeTerminal } from "../../../support/fake-terminal.js";
 import { member } from "../../../support/rpc/scripted-api.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";
 import { type CommandResult, runCliCommand } from "../../../support/run-command.js";
+import { tempDir } from "../../../support/temp-dir.js";
 
 const version = "0123456789ab";
 const otherVersion = "ba9876543210";
@@ -54,8 +54,7 @@ function createStatus(
 
 /** Creates a directory with an lb.json and the given status file. */
 function createStatusDirectory(status: unknown): string {
-  const directory = mkdtempSync(join(tmpdir(), "gossipd-lb-status-"));
-  onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
+  const directory = tempDir();
   mkdirSync(join(directory, "state"));
   writeFileSync(join(directory, "state", "status.json"), JSON.stringify(status));
   const pools = [{ members: "role=web" }];

@@ -1,9 +1,8 @@
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import fc from "fast-check";
-import { describe, expect, onTestFinished, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import {
   formatMembersAsHostsFile,
   formatMembersAsShellVariables,
@@ -14,6 +13,7 @@ import { anyCharacter } from "../../../support/arbitraries.js";
 import { member } from "../../../support/rpc/scripted-api.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";
 import { runCliCommand } from "../../../support/run-command.js";
+import { tempDir } from "../../../support/temp-dir.js";
 
 const cluster = [
   member("web-2", { ip: [10, 0, 0, 2], port: 7947, tags: { role: "web", "data-center": "b" } }),
@@ -234,8 +234,7 @@ describe("members -format=template", () => {
   });
 
   test("reads the template from @FILE", async () => {
-    const directory = mkdtempSync(join(tmpdir(), "gossipd-test-"));
-    onTestFinished(() => rmSync(directory, { recursive: true }));
+    const directory = tempDir();
     const file = join(directory, "t.liquid");
     writeFileSync(file, "{{ members.size }} \\n members");
     expect(await runMembers("-template", `@${file}`)).toBe("2 \\n members\n");

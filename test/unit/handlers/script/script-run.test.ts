@@ -1,8 +1,8 @@
-import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { expect, onTestFinished, test, vi } from "vitest";
+import { expect, test, vi } from "vitest";
 import { ScriptRun } from "../../../../src/handlers/script/script-run.js";
+import { tempDir } from "../../../support/temp-dir.js";
 
 /** Starts a script whose timers never fire, and returns the delays that it schedules. */
 function start(script: string, timeout = 0) {
@@ -38,8 +38,7 @@ test("sets no timer for a timeout of 0, and one grace period for repeated stops"
 });
 
 test("ends without SIGKILL once a child that outlives the script has exited", async () => {
-  const directory = mkdtempSync(join(tmpdir(), "gossipd-script-"));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const directory = tempDir();
   const marker = join(directory, "marker");
   const child = `trap 'sleep 0.1; echo done >${marker}; exit' TERM; : >${marker}; while :; do sleep 0.05; done`;
   const { run } = start(`(${child}) >/dev/null 2>&1 & wait`);

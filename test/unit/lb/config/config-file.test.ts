@@ -1,8 +1,8 @@
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import fc from "fast-check";
 import { afterAll, describe, expect, test } from "vitest";
+import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { OperatorError } from "../../../../src/base/errors.js";
 import type { LbConfig } from "../../../../src/lb/config/config.js";
 import {
@@ -12,8 +12,8 @@ import {
 } from "../../../../src/lb/config/config-file.js";
 import { parseSelector } from "../../../../src/lb/model/selector.js";
 
-const directory = mkdtempSync(join(tmpdir(), "gossipd-lb-config-"));
-afterAll(() => rmSync(directory, { recursive: true, force: true }));
+const directory = createTempDir("lb-config");
+afterAll(() => removeTempDir(directory));
 
 const decode = (value: unknown): LbConfig => decodeLbConfig(value, "lb.json", "/etc/gossipd");
 

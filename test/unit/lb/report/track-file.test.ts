@@ -1,13 +1,13 @@
-import { mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, test } from "vitest";
 import type { BalancerStatus } from "../../../../src/lb/report/status.js";
 import {
   computeKeepalivedTrackValue,
   KeepalivedTrackFile,
 } from "../../../../src/lb/report/track-file.js";
 import { RecordedLog } from "../../../support/recorded-log.js";
+import { tempDir } from "../../../support/temp-dir.js";
 
 const balancer = (condition: BalancerStatus["condition"], process: string | null): BalancerStatus =>
   ({ condition, process }) as BalancerStatus;
@@ -52,8 +52,7 @@ test("gives a draining node a keepalived priority between those of a failed bala
 });
 
 test("writes the track file only when the value changes, and retries after a failed write", () => {
-  const directory = mkdtempSync(join(tmpdir(), "gossipd-track-"));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const directory = tempDir();
   const log = new RecordedLog();
   const path = join(directory, "run", "address");
   const file = new KeepalivedTrackFile(path, log);

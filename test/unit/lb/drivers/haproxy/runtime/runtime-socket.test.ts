@@ -1,14 +1,13 @@
-import { mkdtempSync, rmSync } from "node:fs";
+import { rmSync } from "node:fs";
 import { createServer, type Server, type Socket } from "node:net";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { InvariantError, OperatorError } from "../../../../../../src/base/errors.js";
 import { RuntimeSocket } from "../../../../../../src/lb/drivers/haproxy/runtime/sockets.js";
+import { tempDir } from "../../../../../support/temp-dir.js";
 
 function createSocketPath(): string {
-  const directory = mkdtempSync(join(tmpdir(), "gossipd-socket-"));
-  onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
+  const directory = tempDir();
   return join(directory, "stats.sock");
 }
 
