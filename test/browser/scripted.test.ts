@@ -2,6 +2,7 @@ import type { Browser, Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 import { defaultWaitTimeout, eventually } from "#harness/waiting.js";
 import { startBrowser } from "../support/browser.js";
+import { createMemberInfo } from "../support/members.js";
 import { getPageViolations, openPage } from "../support/open-page.js";
 import {
   createDegradedAgent,
@@ -11,7 +12,7 @@ import {
   fiveMembers,
   manyMembers,
 } from "../support/page-fixtures.js";
-import { memberInfo, ScriptedAgent } from "../support/scripted-agent.js";
+import { ScriptedAgent } from "../support/scripted-agent.js";
 
 let browser: Browser;
 let agent: ScriptedAgent | undefined;
@@ -52,7 +53,7 @@ test("shows a headline for each problem at the top of the page and removes it on
   const title = "web-2 failed: connection refused · edge-1 · gossipd";
   await eventually("the title shows the failure", async () => (await page.title()) === title);
 
-  agent?.setSilently(memberInfo("web-3"));
+  agent?.setSilently(createMemberInfo("web-3"));
   agent?.recordEvent({
     kind: "cleared",
     node: "web-3",
@@ -134,7 +135,7 @@ const findOverlappingCells = `[...document.querySelectorAll(".cell")]
   .map(({ name }) => name)`;
 
 test("shows a copyable join command when the agent has no peers", async () => {
-  const page = await open(new ScriptedAgent([memberInfo("edge-1")]));
+  const page = await open(new ScriptedAgent([createMemberInfo("edge-1")]));
   await page.getByText("This agent is the only live member").first().waitFor();
   await page.getByRole("button", { name: "Copy" }).click();
   await page.getByRole("button", { name: "Copied" }).waitFor();
@@ -346,10 +347,10 @@ test("renders hostile names, tags and reasons as plain text", async () => {
   const script = '<img src=x onerror="window.hit=1"><script>window.hit=1</script>';
   const controlChars = "evil\u202egnp.exe\u0000\u001b[31m";
   const scripted = new ScriptedAgent([
-    memberInfo(script, { tags: { [script]: script, "\u2028": controlChars } }),
-    memberInfo(controlChars),
-    memberInfo("__proto__", { tags: { constructor: "1" } }),
-    memberInfo("x".repeat(128)),
+    createMemberInfo(script, { tags: { [script]: script, "\u2028": controlChars } }),
+    createMemberInfo(controlChars),
+    createMemberInfo("__proto__", { tags: { constructor: "1" } }),
+    createMemberInfo("x".repeat(128)),
   ]);
   scripted.recordEvent({
     kind: "gone",
@@ -402,7 +403,7 @@ test("after an agent restart, the page refetches its state and corrects for the 
   await scripted.stop();
   await page.waitForSelector('[data-connection="lost"]');
   scripted.resetHistory();
-  scripted.setSilently(memberInfo("new-1"), { ...scripted.member("web-1"), status: "left" });
+  scripted.setSilently(createMemberInfo("new-1"), { ...scripted.member("web-1"), status: "left" });
   scripted.clockSkew = 3 * 3_600_000;
   scripted.recordEvent({ kind: "started", node: "edge-1", address: "10.0.0.1:7946" });
   await scripted.start();

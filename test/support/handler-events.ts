@@ -2,29 +2,6 @@ import type { Member, MemberEventKind } from "../../src/base/cluster/member.js";
 import type { LogFields, StructuredLogger } from "../../src/base/log.js";
 import type { MemberEvent, QueryEvent, UserEvent } from "../../src/serf/events.js";
 
-const versions = { min: 1, max: 5, current: 5 };
-
-/** Creates a member, by default alive at 10.0.0.1:7946. */
-export function member(
-  name: string,
-  overrides: {
-    readonly ip?: readonly number[];
-    readonly port?: number;
-    readonly tags?: Readonly<Record<string, string>>;
-    readonly status?: Member["status"];
-  } = {},
-): Member {
-  const { ip = [10, 0, 0, 1], port = 7946, tags = {}, status = "alive" } = overrides;
-  return {
-    name,
-    address: { ip: Uint8Array.from(ip), port },
-    tags: new Map(Object.entries(tags)),
-    status,
-    protocol: versions,
-    delegate: versions,
-  };
-}
-
 export function memberEvent(kind: MemberEventKind, ...members: Member[]): MemberEvent {
   return { kind, members };
 }

@@ -14,7 +14,8 @@ import {
 } from "../../src/handlers/dispatch/event-hub.js";
 import { parseAnyHandlerSpec } from "../../src/handlers/dispatch/handler-spec.js";
 import { scheduleTimeout } from "../../src/system/timers.js";
-import { createRecordingLog, member } from "./handler-events.js";
+import { createRecordingLog } from "./handler-events.js";
+import { createMember } from "./members.js";
 import { findProgram } from "./programs.js";
 
 /**
@@ -38,7 +39,7 @@ export function createTestHub(
   const hub = new ClusterEventDispatcher({
     log,
     now: () => performance.now(),
-    self: () => member("me", { tags: { role: "lb" } }),
+    self: () => createMember("me", { tags: { role: "lb" } }),
     respond: (id, payload) => responses.push(`${id}: ${Buffer.from(payload)}`),
     handlerTimeout: 60_000,
     members: () => [],

@@ -7,7 +7,8 @@ import {
 import type { AgentEvent } from "../../src/observe/agent-event.js";
 import type { MemberInfo } from "../../src/observe/member-info.js";
 import { balancerStatus, serverStatus } from "./balancer-status.js";
-import { memberInfo, ScriptedAgent } from "./scripted-agent.js";
+import { createMemberInfo } from "./members.js";
+import { ScriptedAgent } from "./scripted-agent.js";
 
 /** Returns five healthy members. */
 export function fiveMembers(): readonly MemberInfo[] {
@@ -18,7 +19,7 @@ export function fiveMembers(): readonly MemberInfo[] {
     ["web-3", { role: "web", dc: "west", version: "2.4.1" }, 11.8],
     ["db-1", { role: "db", dc: "west" }, 12.3],
   ].map(([name, tags, rtt], index) =>
-    memberInfo(name as string, {
+    createMemberInfo(name as string, {
       ...addressFields(index),
       tags: tags as Record<string, string>,
       lastRttMillis: rtt as number,
@@ -39,7 +40,7 @@ export function manyMembers(count: number): readonly MemberInfo[] {
   return Array.from({ length: count }, (_, index) => {
     const role = roles[index % roles.length] as string;
     const dc = ["east", "west", "north"][index % 3] as string;
-    return memberInfo(`${role}-${index + 1}`, {
+    return createMemberInfo(`${role}-${index + 1}`, {
       ...addressFields(index),
       tags: { role, dc, version: index % 5 === 0 ? "2.4.0" : "2.4.1" },
       lastRttMillis: 0.3 + (index % 97) / 8,

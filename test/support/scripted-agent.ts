@@ -170,25 +170,3 @@ function makeSelfInfo(name: string): LocalAgentInfo {
     rpcAuth: false,
   };
 }
-
-/** Builds the `MemberInfo` of an alive member, with optional overrides. */
-export function memberInfo(name: string, overrides: Partial<MemberInfo> = {}): MemberInfo {
-  const protocol = { min: 1, max: 5, current: 2 };
-  return {
-    name,
-    address: "10.0.0.1:7946",
-    ip: "10.0.0.1",
-    port: 7946,
-    status: "alive",
-    tags: {},
-    protocol,
-    delegate: protocol,
-    rttMillis: 0.5,
-    lastRttMillis: 0.4,
-    lastAckedAt: new Date().toISOString(),
-    lostProbes: 0,
-    suspectedBy: [],
-    suspectedSince: null,
-    ...overrides,
-  };
-}

@@ -5,6 +5,7 @@ import { BalancerGroup } from "../../src/lb/balancer-group.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
 import type { LbMember } from "../../src/lb/model/membership-view.js";
 import type { BalancerStatus } from "../../src/lb/report/status.js";
+import { createLbMember } from "../support/members.js";
 import { RecordedLog } from "../support/recorded-log.js";
 
 /** A test member. `tags` are added to the default `role` and `port` tags. */
@@ -105,6 +106,5 @@ export class InProcessBalancer {
 }
 
 function toLbMember({ name, ip, port, tags = {}, status = "alive" }: NamedMember): LbMember {
-  const allTags = { role: "web", port: String(port), ...tags };
-  return { name, ip, tags: new Map(Object.entries(allTags)), status, suspected: false };
+  return createLbMember(name, { ip, status, tags: { role: "web", port: String(port), ...tags } });
 }

@@ -12,14 +12,14 @@ import { StateDir } from "../../../src/lb/file/state-dir.js";
 import { computeShortHash } from "../../../src/lb/model/text-hash.js";
 import { readProcessIdentity } from "../../../src/system/processes.js";
 import { FakeTerminal } from "../../support/fake-terminal.js";
+import { createMember } from "../../support/members.js";
 import { RecordedLog } from "../../support/recorded-log.js";
-import { member } from "../../support/rpc/scripted-api.js";
 import { TestRpcServer } from "../../support/rpc/test-server.js";
 import type { CommandResult } from "../../support/run-command.js";
 
-const lb = member("lb1", { tags: { role: "lb" } });
-const web1 = member("web1", { ip: [10, 0, 0, 1], tags: { role: "web", port: "80" } });
-const web2 = member("web2", { ip: [10, 0, 0, 2], tags: { role: "web", port: "80" } });
+const lb = createMember("lb1", { tags: { role: "lb" } });
+const web1 = createMember("web1", { ip: "10.0.0.1", tags: { role: "web", port: "80" } });
+const web2 = createMember("web2", { ip: "10.0.0.2", tags: { role: "web", port: "80" } });
 
 const joinedStatus = { joined: true, isolated: false, health: 0 };
 
@@ -43,7 +43,7 @@ class LbFixture {
   readonly config = join(this.directory, "lb.json");
   handlerEnv: Record<string, string> = {};
 
-  static async create(...members: readonly ReturnType<typeof member>[]): Promise<LbFixture> {
+  static async create(...members: readonly ReturnType<typeof createMember>[]): Promise<LbFixture> {
     const fakeAgent = await TestRpcServer.start();
     fakeAgent.api.memberList = [lb, ...members];
     fakeAgent.api.statsSections = new Map([["agent", new Map([["name", "lb1"]])]]);
@@ -130,7 +130,7 @@ describe("lb render and lb diff", () => {
   test("diff shows the file diff, the planned reload and rejected members", async () => {
     const fixture = await LbFixture.create(
       web1,
-      member("web2", { tags: { role: "web", port: "none" } }),
+      createMember("web2", { tags: { role: "web", port: "none" } }),
     );
     const { code, stdout } = await fixture.runLb("diff");
     expect(code).toBe(1);
@@ -219,7 +219,7 @@ describe("lb apply", () => {
   test("reports a reload even if a later reconciliation of the same sync changes nothing", async () => {
     const ip = freshIp();
     const fixture = await LbFixture.create(
-      member("web1", { ip: ip.split(".").map(Number), tags: { role: "web", port: "8080" } }),
+      createMember("web1", { ip, tags: { role: "web", port: "8080" } }),
     );
     fixture.configure({ pools: [{ members: "role=web", probe: { timeout: "30s" } }] });
     // The first member of a pool is added before its health check passes. The result of the check
@@ -242,7 +242,7 @@ describe("lb apply", () => {
       lb,
       web1,
       web2,
-      member("web3", { ip: [10, 6, 6, 6], tags: { role: "web", port: "80" } }),
+      createMember("web3", { ip: "10.6.6.6", tags: { role: "web", port: "80" } }),
     ];
     const rejected = await fixture.runLb("apply", "-q");
     expect(rejected).toMatchObject({
@@ -295,12 +295,12 @@ describe("lb apply", () => {
   test("rejects names and tags that would inject configuration", async () => {
     const fixture = await LbFixture.create(
       web1,
-      member("evil\n    server x 1.2.3.4:5", {
-        ip: [10, 0, 0, 9],
+      createMember("evil\n    server x 1.2.3.4:5", {
+        ip: "10.0.0.9",
         tags: { role: "web", port: "80" },
       }),
-      member("$(reboot)", {
-        ip: [10, 0, 0, 8],
+      createMember("$(reboot)", {
+        ip: "10.0.0.8",
         tags: { role: "web", port: "80; include /etc/passwd" },
       }),
     );
@@ -327,7 +327,7 @@ test("as an event handler, lb apply adds a member whose service starts after the
     onTestFinished(() => void server.close());
   };
   const toMember = (name: string, ip: string) =>
-    member(name, { ip: ip.split(".").map(Number), tags: { role: "web", port: "8080" } });
+    createMember(name, { ip, tags: { role: "web", port: "8080" } });
   const fixture = await LbFixture.create(toMember("early", early), toMember("late", late));
   fixture.configure({ pools: [{ members: "role=web", probe: { timeout: "30s" } }] });
   fixture.handlerEnv = { SERF_EVENT: "member-join" };
@@ -347,7 +347,7 @@ test("as an event handler, lb apply removes a failed member whose service dies a
     return server;
   });
   const [kept, failing] = ips.map((ip, index) =>
-    member(`web${index}`, { ip: ip.split(".").map(Number), tags: { role: "web", port: "8080" } }),
+    createMember(`web${index}`, { ip, tags: { role: "web", port: "8080" } }),
   );
   const fixture = await LbFixture.create(kept, failing);
   fixture.configure({ pools: [{ members: "role=web", probe: { timeout: "30s" } }] });

@@ -7,7 +7,7 @@ import { gossipdBin } from "#harness/agent-process.js";
 import { eventually } from "#harness/waiting.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import { runCli } from "../../support/agents.js";
-import { member } from "../../support/rpc/scripted-api.js";
+import { createMember } from "../../support/members.js";
 import { TestRpcServer } from "../../support/rpc/test-server.js";
 import { tempDir } from "../../support/temp-dir.js";
 
@@ -96,7 +96,7 @@ test.for(clientCommands)(
 
 test("members connects with SERF_RPC_ADDR and SERF_RPC_AUTH and prints the list", async () => {
   const fakeAgent = await TestRpcServer.start({ authKey: "secret" });
-  fakeAgent.api.memberList = [member("a", { tags: { role: "web" } })];
+  fakeAgent.api.memberList = [createMember("a", { tags: { role: "web" } })];
   const env = { SERF_RPC_ADDR: `127.0.0.1:${fakeAgent.port}`, SERF_RPC_AUTH: "secret" };
   expect(await runCli("gossipd", ["members"], { env })).toEqual({
     code: 0,
@@ -129,7 +129,7 @@ test("exits without a stack trace when stdout is closed early", async () => {
   const fakeAgent = await TestRpcServer.start();
   const tags = { long: "x".repeat(400) };
   fakeAgent.api.memberList = Array.from({ length: 5_000 }, (_, index) =>
-    member(`m${index}`, { tags }),
+    createMember(`m${index}`, { tags }),
   );
   const child = spawn(process.execPath, [gossipdBin, "members"], {
     env: { ...process.env, SERF_RPC_ADDR: `127.0.0.1:${fakeAgent.port}` },

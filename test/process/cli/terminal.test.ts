@@ -4,9 +4,9 @@ import { eventually } from "#harness/waiting.js";
 import { renderTable } from "../../../src/cli/live/table.js";
 import { parseKeyPresses } from "../../../src/cli/live/tty-screen.js";
 import { supportsColours } from "../../../src/cli/standard-output.js";
+import { createMember } from "../../support/members.js";
 import { missingPrograms } from "../../support/programs.js";
 import { Pty } from "../../support/pty.js";
-import { member } from "../../support/rpc/scripted-api.js";
 import { TestRpcServer } from "../../support/rpc/test-server.js";
 
 test.for([
@@ -55,7 +55,7 @@ describe.skipIf(missingPrograms("script", "stty", "ps").length > 0)(
       fakeAgent.api.topics = undefined;
       fakeAgent.api.statsSections = new Map([["agent", new Map([["name", "n10"]])]]);
       fakeAgent.api.memberList = Array.from({ length: 40 }, (_, index) =>
-        member(`n${10 + index}`, { status: index === 1 ? "failed" : "alive" }),
+        createMember(`n${10 + index}`, { status: index === 1 ? "failed" : "alive" }),
       );
       const size = { columns: 60, rows: 12 };
       const address = { SERF_RPC_ADDR: `127.0.0.1:${fakeAgent.port}` };

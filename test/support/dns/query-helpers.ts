@@ -4,6 +4,7 @@ import { DnsNameIndex } from "../../../src/dns/name-index.js";
 import { type DnsResponse, handleDnsQuery } from "../../../src/dns/responder.js";
 import type { LbMember } from "../../../src/lb/model/membership-view.js";
 import { parseSelector } from "../../../src/lb/model/selector.js";
+import { createLbMember } from "../members.js";
 
 /** Builds an alive member at 10.0.0.`lastOctet`, with optional overrides. */
 export function member(
@@ -12,13 +13,8 @@ export function member(
   tags: Readonly<Record<string, string>>,
   overrides: Partial<LbMember> = {},
 ): LbMember {
-  const defaults = {
-    ip: `10.0.0.${lastOctet}`,
-    gossipPort: 7_946,
-    status: "alive",
-    suspected: false,
-  } as const;
-  return { name, tags: new Map(Object.entries(tags)), ...defaults, ...overrides };
+  const ip = `10.0.0.${lastOctet}`;
+  return { ...createLbMember(name, { ip, gossipPort: 7_946, tags }), ...overrides };
 }
 
 export const web1 = member("web1", 1, { role: "web", port: "8080" });

@@ -13,8 +13,9 @@ import type {
   IntrospectionMethods,
 } from "../../../src/observe/introspection-topics.js";
 import type { MemberInfo } from "../../../src/observe/member-info.js";
+import { createMember } from "../members.js";
 import { RecordedLog } from "../recorded-log.js";
-import { member, ScriptedApi } from "../rpc/scripted-api.js";
+import { ScriptedApi } from "../rpc/scripted-api.js";
 import { tempDir } from "../temp-dir.js";
 
 export const fixedTime = "2026-01-31T12:00:00.000Z";
@@ -57,7 +58,7 @@ const handler: IntrospectionMethods["handlers"]["answer"]["handlers"][number] = 
 };
 
 const suspected: MemberInfo = {
-  ...toBasicMemberInfo(member("web2", { ip: [10, 0, 0, 2], tags: { role: "web" } })),
+  ...toBasicMemberInfo(createMember("web2", { ip: "10.0.0.2", tags: { role: "web" } })),
   rttMillis: 1.25,
   lastRttMillis: 1.1,
   lastAckedAt: fixedTime,
@@ -71,7 +72,7 @@ const target = { ip: "10.0.0.1", port: 8_080, weight: 100, target: "web1.node.go
 const topicResponses: {
   readonly [Name in IntrospectionMethodName]?: IntrospectionMethods[Name]["answer"];
 } = {
-  members: { members: [toBasicMemberInfo(member("web1", { ip: [10, 0, 0, 1] })), suspected] },
+  members: { members: [toBasicMemberInfo(createMember("web1", { ip: "10.0.0.1" })), suspected] },
   self: {
     name: "web1",
     address: "10.0.0.1:7946",

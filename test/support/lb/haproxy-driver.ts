@@ -6,6 +6,7 @@ import type {
   DesiredServer,
   DesiredState,
 } from "../../../src/lb/model/desired-state.js";
+import { createDesiredServer } from "../members.js";
 import { RecordedLog } from "../recorded-log.js";
 import { tempDir } from "../temp-dir.js";
 import { createMemoryStore } from "./samples.js";
@@ -24,10 +25,8 @@ export function formatBlock(name: string, ...lines: string[]): string {
   return [`# gossipd begin ${name}`, ...lines, `# gossipd end ${name}`, ""].join("\n");
 }
 
-export function createMember(number: number, changes: Partial<DesiredServer> = {}): DesiredServer {
-  const address = { node: `db${number}`, ip: `10.0.${number >> 8}.${number & 255}`, port: 80 };
-  const state = { admission: "ready", cause: "alive" } as const;
-  return { ...address, ...state, weight: 100, tags: new Map(), ...changes };
+export function dbServer(number: number, changes: Partial<DesiredServer> = {}): DesiredServer {
+  return createDesiredServer(`db${number}`, changes);
 }
 
 export function createDesired(pools: readonly DesiredPool[]): DesiredState {

@@ -9,6 +9,7 @@ import type {
 } from "../../../src/lb/policy/decision.js";
 import { BalancerPolicy } from "../../../src/lb/policy/policy.js";
 import type { WarmUpConfig } from "../../../src/lb/policy/warm-up.js";
+import { createLbMember, type LbMemberOverrides } from "../members.js";
 
 export const webPool: PoolConfig = {
   name: "web",
@@ -76,29 +77,12 @@ export const edgeConfig: BalancerConfig = {
 
 export const settleConfig: WarmUpConfig = { settleTime: 1_000, settleLimit: 10_000 };
 
-export interface MemberOverrides {
-  readonly ip?: string;
-  readonly gossipPort?: number;
-  readonly status?: LbMember["status"];
-  readonly suspected?: boolean;
-  readonly tags?: Readonly<Record<string, string>>;
+/** Creates a web server member. */
+export function member(name: string, overrides: LbMemberOverrides = {}): LbMember {
+  return createLbMember(name, { ...overrides, tags: { role: "web", ...overrides.tags } });
 }
 
-/** Creates a web server member. The default IP follows from the name, so `web7` is at 10.0.0.7. */
-export function member(name: string, overrides: MemberOverrides = {}): LbMember {
-  const { ip, gossipPort, status = "alive", suspected = false, tags = {} } = overrides;
-  const number = Number(/\d+$/.exec(name)?.[0] ?? 0);
-  return {
-    name,
-    ip: ip ?? `10.0.${number >> 8}.${number & 255}`,
-    tags: new Map(Object.entries({ role: "web", ...tags })),
-    status,
-    suspected,
-    ...(gossipPort !== undefined && { gossipPort }),
-  };
-}
-
-export function webMembers(count: number, overrides: MemberOverrides = {}): LbMember[] {
+export function webMembers(count: number, overrides: LbMemberOverrides = {}): LbMember[] {
   return Array.from({ length: count }, (_, index) => member(`web${index + 1}`, overrides));
 }
 

@@ -2,7 +2,8 @@ import type { BalancerConfig } from "../../../src/lb/config/config.js";
 import { decodeLbConfig } from "../../../src/lb/config/config-file.js";
 import type { DesiredService } from "../../../src/lb/model/desired-state.js";
 import type { LbMember } from "../../../src/lb/model/membership-view.js";
-import { type MemberOverrides, member } from "./policy.js";
+import type { LbMemberOverrides } from "../members.js";
+import { member } from "./policy.js";
 
 /** Creates a balancer that serves the members with `public=true` under `*.apps.test`. */
 export function servicesBalancer(services: object = {}, balancer: object = {}): BalancerConfig {
@@ -18,7 +19,7 @@ export function servicesBalancer(services: object = {}, balancer: object = {}): 
 export function serviceMember(
   name: string,
   tags: Readonly<Record<string, string>> = {},
-  overrides: MemberOverrides = {},
+  overrides: LbMemberOverrides = {},
 ): LbMember {
   const role = name.replace(/\d+$/, "");
   return member(name, { ...overrides, tags: { public: "true", role, ...tags } });

@@ -1,5 +1,5 @@
 import type { KeyOperation, KeyReport } from "../../../src/base/cluster/key-report.js";
-import type { Member, MemberStatus } from "../../../src/base/cluster/member.js";
+import type { Member } from "../../../src/base/cluster/member.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import type {
   AgentStreamEvent,
@@ -180,19 +180,4 @@ function compileMatcher(pattern: string): (text: string) => boolean {
   } catch {
     throw new OperatorError(`Failed to compile regex: ${pattern}`);
   }
-}
-
-/** Builds a member with the protocol versions of the latest Serf release. */
-export function member(
-  name: string,
-  fields: { ip?: readonly number[]; port?: number; tags?: object; status?: MemberStatus } = {},
-): Member {
-  return {
-    name,
-    address: { ip: Uint8Array.from(fields.ip ?? [127, 0, 0, 1]), port: fields.port ?? 7946 },
-    tags: new Map(Object.entries(fields.tags ?? {})),
-    status: fields.status ?? "alive",
-    protocol: { min: 1, max: 5, current: 2 },
-    delegate: { min: 2, max: 5, current: 5 },
-  };
 }

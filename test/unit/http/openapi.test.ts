@@ -9,7 +9,7 @@ import {
 } from "../../support/http/openapi-validation.js";
 import { ScriptedHost, secret, startHttpFixture } from "../../support/http/scripted-host.js";
 import type { Schema } from "../../support/json-schema.js";
-import { member } from "../../support/rpc/scripted-api.js";
+import { createMember } from "../../support/members.js";
 
 const json = { "content-type": "application/json" };
 const authorised = { ...json, authorization: "Bearer right" };
@@ -160,7 +160,7 @@ test("every stream event matches its documented schema", async () => {
     signal: stop.signal,
   });
   const payload = Buffer.from("v2");
-  const members = [member("web3", { ip: [10, 0, 0, 3] })];
+  const members = [createMember("web3", { ip: "10.0.0.3" })];
   host.api.emit({ kind: "member", event: "member-join", members });
   host.api.emit({ kind: "user", ltime: 4, name: "deploy", payload, coalesce: true });
   host.api.emit({ kind: "query", id: 1, ltime: 5, name: "load", payload, expiresIn: 1_000 });

@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 import { decodeLbConfig } from "../../../src/lb/config/config-file.js";
 import { findMemberListProblem } from "../../../src/lb/member-list-trust.js";
 import type { LbMember } from "../../../src/lb/model/membership-view.js";
+import { createLbMember } from "../../support/members.js";
 
 interface Case {
   readonly title: string;
@@ -14,8 +15,7 @@ interface Case {
 }
 
 function member(name: string, status: LbMember["status"], role = "web"): LbMember {
-  const tags = new Map([["role", role]]);
-  return { name, status, tags, ip: "10.0.0.1", gossipPort: 7946, suspected: false };
+  return createLbMember(name, { status, tags: { role }, ip: "10.0.0.1", gossipPort: 7946 });
 }
 
 test.for<Case>([

@@ -2,14 +2,10 @@ import { expect, test } from "vitest";
 import { decodeLbConfig } from "../../../src/lb/config/config-file.js";
 import type { LbMember } from "../../../src/lb/model/membership-view.js";
 import { selectWatchedMembers } from "../../../src/lb/watched-members.js";
+import { createLbMember } from "../../support/members.js";
 
-const member = (name: string, role: string, status: LbMember["status"] = "alive"): LbMember => ({
-  name,
-  status,
-  ip: "10.0.0.1",
-  tags: new Map([["role", role]]),
-  suspected: false,
-});
+const member = (name: string, role: string, status: LbMember["status"] = "alive"): LbMember =>
+  createLbMember(name, { status, tags: { role } });
 
 test("watches the alive members of the pools that can act on a local suspicion", () => {
   const pools = [

@@ -9,7 +9,7 @@ import {
   type UserEvent,
 } from "../../../src/lib/index.js";
 import { getGossipAddress, startEmbeddedAgent } from "../../support/embedded-agent.js";
-import { member } from "../../support/rpc/scripted-api.js";
+import { createMember } from "../../support/members.js";
 import { TestRpcServer } from "../../support/rpc/test-server.js";
 
 async function connect(port: number, authKey?: string): Promise<RpcClient> {
@@ -21,8 +21,8 @@ async function connect(port: number, authKey?: string): Promise<RpcClient> {
 test("returns members in the same shape as the embedded agent", async () => {
   const fakeAgent = await TestRpcServer.start({ authKey: "secret" });
   fakeAgent.api.memberList = [
-    member("a", { tags: { role: "web" } }),
-    member("b", { ip: [0xfd, ...Array<number>(14).fill(0), 1], status: "odd" as never }),
+    createMember("a", { tags: { role: "web" } }),
+    createMember("b", { ip: "fd00::1", status: "odd" as never }),
   ];
   const client = await connect(fakeAgent.port, "secret");
   const [a, b] = (await client.members()) as [Member, Member];

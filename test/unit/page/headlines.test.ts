@@ -6,11 +6,11 @@ import { sentenceToPlainText } from "../../../src/page/descriptions.js";
 import { buildHeadlines } from "../../../src/page/overview.js";
 import { initialPageState, type PageState } from "../../../src/page/state.js";
 import { balancerStatus, serverStatus } from "../../support/balancer-status.js";
-import { memberInfo } from "../../support/scripted-agent.js";
+import { createMemberInfo } from "../../support/members.js";
 
 const now = 10_000_000;
 const self = { joined: true, isolated: false } as LocalAgentInfo;
-const [a, b, c] = [memberInfo("a"), memberInfo("b"), memberInfo("c")];
+const [a, b, c] = [createMemberInfo("a"), createMemberInfo("b"), createMemberInfo("c")];
 const failed = (member: MemberInfo): MemberInfo => ({ ...member, status: "failed" });
 
 const gone = { kind: "gone", state: "failed", by: "a", incarnation: 1, confirmations: 1 } as const;

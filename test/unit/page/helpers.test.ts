@@ -15,7 +15,7 @@ import { EventStreamReader } from "../../../src/page/page-feed.js";
 import { keepRemovedServers } from "../../../src/page/pool-servers.js";
 import { bucketByTime, chooseTimeRange } from "../../../src/page/timeline.js";
 import { balancerStatus, serverStatus } from "../../support/balancer-status.js";
-import { memberInfo } from "../../support/scripted-agent.js";
+import { createMemberInfo } from "../../support/members.js";
 
 test.for<[Verdict[], boolean]>([
   [["out"], true],
@@ -28,7 +28,7 @@ test.for<[Verdict[], boolean]>([
       pools: [{ name: "web", free: 0, servers: [serverStatus("web", { verdict })] }],
     }),
   );
-  const [member] = markOutMembers([memberInfo("web")], { balancers } as unknown as LbStatus);
+  const [member] = markOutMembers([createMemberInfo("web")], { balancers } as unknown as LbStatus);
   expect(member?.isOut === true).toBe(isOut);
 });
 

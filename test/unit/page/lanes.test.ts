@@ -6,21 +6,21 @@ import {
   findGroupingTags,
   groupMembersByTag,
 } from "../../../src/page/lanes.js";
+import { createMemberInfo } from "../../support/members.js";
 import { manyMembers } from "../../support/page-fixtures.js";
-import { memberInfo } from "../../support/scripted-agent.js";
 
 test("sorts members by name in natural order", () => {
-  const members = ["web-10", "web-2", "db-1"].map((name) => memberInfo(name));
+  const members = ["web-10", "web-2", "db-1"].map((name) => createMemberInfo(name));
   const [lane] = groupMembersByTag(members, undefined);
   expect(lane?.members.map(({ name }) => name)).toEqual(["db-1", "web-2", "web-10"]);
 });
 
 test("groups members by tag value, with untagged members last", () => {
   const members = [
-    memberInfo("a", { tags: { role: "web" } }),
-    memberInfo("b"),
-    memberInfo("c", { tags: { role: "db" } }),
-    memberInfo("d", { tags: { role: "web" } }),
+    createMemberInfo("a", { tags: { role: "web" } }),
+    createMemberInfo("b"),
+    createMemberInfo("c", { tags: { role: "db" } }),
+    createMemberInfo("d", { tags: { role: "web" } }),
   ];
   const lanes = groupMembersByTag(members, "role").map(
     (lane) => [lane.value, lane.members.map(({ name }) => name).join()] as const,
@@ -33,13 +33,15 @@ test("groups members by tag value, with untagged members last", () => {
 });
 
 test("does not treat the inherited constructor property as a tag", () => {
-  const members = [memberInfo("a", { tags: { constructor: "x" } }), memberInfo("b")];
+  const members = [createMemberInfo("a", { tags: { constructor: "x" } }), createMemberInfo("b")];
   expect(groupMembersByTag(members, "constructor").map(({ value }) => value)).toEqual(["x", ""]);
 });
 
 test("offers a tag as a group-by option only if it has a small number of distinct values", () => {
   const members = Array.from({ length: 20 }, (_, index) =>
-    memberInfo(`n${index}`, { tags: { id: String(index), role: index % 2 ? "a" : "b", all: "x" } }),
+    createMemberInfo(`n${index}`, {
+      tags: { id: String(index), role: index % 2 ? "a" : "b", all: "x" },
+    }),
   );
   expect(findGroupingTags(members)).toEqual(["role"]);
 });
@@ -68,7 +70,7 @@ test("cells fit the available width and are wide enough for the names", () => {
       fc.array(fc.string({ minLength: 1, maxLength: 128 }), { minLength: 1, maxLength: 300 }),
       (width, names) => {
         const lanes = groupMembersByTag(
-          names.map((name) => memberInfo(name)),
+          names.map((name) => createMemberInfo(name)),
           undefined,
         );
         const cells = chooseCellLayout(lanes, width);

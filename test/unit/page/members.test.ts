@@ -9,14 +9,18 @@ import {
   type SortColumn,
   sortMembers,
 } from "../../../src/page/members.js";
-import { memberInfo } from "../../support/scripted-agent.js";
+import { createMemberInfo } from "../../support/members.js";
 
 const members: readonly MemberInfo[] = [
-  memberInfo("web-10", { tags: { role: "web", dc: "east" }, lastRttMillis: 3 }),
-  memberInfo("web-9", { tags: { role: "web", dc: "west" }, lastRttMillis: null, rttMillis: 1 }),
-  memberInfo("db-1", { status: "failed", lastRttMillis: null, rttMillis: null }),
-  memberInfo("db-2", { suspectedBy: ["web-9"], lastRttMillis: 2, address: "10.9.8.7:7946" }),
-  memberInfo("old", { status: "left", suspectedBy: ["web-9"], lastRttMillis: 9 }),
+  createMemberInfo("web-10", { tags: { role: "web", dc: "east" }, lastRttMillis: 3 }),
+  createMemberInfo("web-9", {
+    tags: { role: "web", dc: "west" },
+    lastRttMillis: null,
+    rttMillis: 1,
+  }),
+  createMemberInfo("db-1", { status: "failed", lastRttMillis: null, rttMillis: null }),
+  createMemberInfo("db-2", { suspectedBy: ["web-9"], lastRttMillis: 2, address: "10.9.8.7:7946" }),
+  createMemberInfo("old", { status: "left", suspectedBy: ["web-9"], lastRttMillis: 9 }),
 ];
 
 test.for<[Partial<DisplayMember>, DisplayStatus]>([
@@ -34,7 +38,7 @@ test.for<[Partial<DisplayMember>, DisplayStatus]>([
   [{ tags: { state: "draining" }, suspectedBy: ["a"] }, "suspected"],
   [{ tags: { state: "maint" }, status: "failed" }, "failed"],
 ])("a member with %o is displayed as %s", ([overrides, status]) => {
-  expect(getDisplayStatus({ ...memberInfo("n"), ...overrides })).toBe(status);
+  expect(getDisplayStatus({ ...createMemberInfo("n"), ...overrides })).toBe(status);
 });
 
 describe("member search", () => {

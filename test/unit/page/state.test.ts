@@ -9,7 +9,7 @@ import {
   initialPageState,
   type PageState,
 } from "../../../src/page/state.js";
-import { memberInfo } from "../../support/scripted-agent.js";
+import { createMemberInfo } from "../../support/members.js";
 
 type Update = (state: PageState) => PageState;
 
@@ -41,24 +41,26 @@ const suspected = (by: string): AgentEvent => ({
 
 test("a full update replaces the member list, a partial update merges into it, and a reap removes the member", () => {
   const state = reduceAll(
-    setMembers(memberInfo("a"), memberInfo("b")),
-    setMembers(memberInfo("b")),
+    setMembers(createMemberInfo("a"), createMemberInfo("b")),
+    setMembers(createMemberInfo("b")),
   );
   expect([...state.members.keys()]).toEqual(["b"]);
-  const more = applyMemberUpdates(state, "some", [memberInfo("c")]);
+  const more = applyMemberUpdates(state, "some", [createMemberInfo("c")]);
   expect([...more.members.keys()]).toEqual(["b", "c"]);
-  expect([...applyMemberUpdates(more, "reaped", [memberInfo("b")]).members.keys()]).toEqual(["c"]);
+  expect([...applyMemberUpdates(more, "reaped", [createMemberInfo("b")]).members.keys()]).toEqual([
+    "c",
+  ]);
 });
 
 test("keeps the object identity of an unchanged member", () => {
-  const first = reduceAll(setMembers(memberInfo("a", { lastAckedAt: null })));
-  const second = advance(first, setMembers(memberInfo("a", { lastAckedAt: null })));
+  const first = reduceAll(setMembers(createMemberInfo("a", { lastAckedAt: null })));
+  const second = advance(first, setMembers(createMemberInfo("a", { lastAckedAt: null })));
   expect(second.members.get("a")).toBe(first.members.get("a"));
 });
 
 test("applies suspicion, refutation and failure events to the member immediately", () => {
   const suspectedState = reduceAll(
-    setMembers(memberInfo("web")),
+    setMembers(createMemberInfo("web")),
     streamEvent(1, suspected("a")),
     streamEvent(2, { kind: "confirmed", node: "web", by: "b", confirmations: 1 }),
   );
@@ -84,7 +86,10 @@ test("applies suspicion, refutation and failure events to the member immediately
   };
   const failed = advance(suspectedState, streamEvent(3, gone)).members.get("web")?.info;
   expect(failed).toMatchObject({ status: "failed", suspectedBy: [] });
-  const leaving = advance(suspectedState, setMembers(memberInfo("web", { status: "leaving" })));
+  const leaving = advance(
+    suspectedState,
+    setMembers(createMemberInfo("web", { status: "leaving" })),
+  );
   expect(advance(leaving, streamEvent(3, gone)).members.get("web")?.info.status).toBe("left");
 });
 
@@ -120,15 +125,15 @@ test("limits the number of stored history entries and RTT samples", () => {
   expect(state.history.length).toBe(4_096);
   expect(state.history.at(-1)?.seq).toBe(9_001);
   for (let rtt = 0; rtt < 100; rtt += 1) {
-    state = advance(state, setMembers(memberInfo("a", { lastRttMillis: rtt })));
+    state = advance(state, setMembers(createMemberInfo("a", { lastRttMillis: rtt })));
   }
   expect(state.members.get("a")?.rttSamples.length).toBe(60);
 });
 
 test("describes a member's most recent tag or address change", () => {
   const state = reduceAll(
-    setMembers(memberInfo("a", { tags: { role: "web", old: "1" } })),
-    setMembers(memberInfo("a", { tags: { role: "db", zone: "b" }, address: "10.0.0.9:1" })),
+    setMembers(createMemberInfo("a", { tags: { role: "web", old: "1" } })),
+    setMembers(createMemberInfo("a", { tags: { role: "db", zone: "b" }, address: "10.0.0.9:1" })),
   );
   expect(state.members.get("a")?.change?.description).toBe(
     "10.0.0.1:7946 → 10.0.0.9:1, role: web → db, old=1 removed, zone=b added",

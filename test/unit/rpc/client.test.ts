@@ -7,7 +7,7 @@ import type { RpcEvent, RpcQueryParams, RpcQueryReply } from "../../../src/rpc/a
 import { RpcClient, UnknownIntrospectionMethodError } from "../../../src/rpc/client.js";
 import type { RpcTimeouts } from "../../../src/rpc/connection.js";
 import { packMsgpackValues } from "../../../src/rpc/framing.js";
-import { member } from "../../support/rpc/scripted-api.js";
+import { createMember } from "../../support/members.js";
 import { TestRpcServer } from "../../support/rpc/test-server.js";
 
 const shortTimeouts: RpcTimeouts = { connect: 5_000, answer: 40, cluster: 40 };
@@ -68,8 +68,8 @@ async function withoutTimeouts<T>(setup: () => Promise<T>): Promise<T> {
 test("sends each command to the agent and returns its result", async () => {
   const fixture = await TestRpcServer.start({ authKey: "secret" });
   fixture.api.memberList = [
-    member("a", { tags: { role: "web", __proto__x: "1" } }),
-    member("b", { ip: [0xfd, ...Array<number>(14).fill(0), 1], status: "failed" }),
+    createMember("a", { tags: { role: "web", __proto__x: "1" } }),
+    createMember("b", { ip: "fd00::1", status: "failed" }),
   ];
   fixture.api.statsSections = new Map([["agent", new Map([["name", "a"]])]]);
   fixture.api.joinResult = { contacted: 2, error: "" };
@@ -108,7 +108,7 @@ test("multiplexes streams, the monitor and query responses on one connection", a
   const seq = await client.stream("*", (event) => events.push(event));
   await client.monitor("info", (line) => lines.push(line));
   fixture.api.log("new");
-  fixture.api.emit({ kind: "member", event: "member-failed", members: [member("a")] });
+  fixture.api.emit({ kind: "member", event: "member-failed", members: [createMember("a")] });
   const payload = Buffer.from("p");
   fixture.api.emit({ kind: "user", ltime: 2 ** 35, name: "u", payload, coalesce: false });
   fixture.api.emit({ kind: "query", id: 9, ltime: 3, name: "q", payload, expiresIn: 60_000 });

@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { connect, type Done, type NodeSerf } from "node-serf";
 import { expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
-import { member } from "../../support/rpc/scripted-api.js";
+import { createMember } from "../../support/members.js";
 import { TestRpcServer } from "../../support/rpc/test-server.js";
 
 async function connectClient(port: number): Promise<NodeSerf> {
@@ -30,8 +30,8 @@ async function send(
 test("node-serf can list members, join, set tags, send events and leave", async () => {
   const fixture = await TestRpcServer.start();
   fixture.api.memberList = [
-    member("a", { tags: { role: "web" } }),
-    member("b", { status: "failed" }),
+    createMember("a", { tags: { role: "web" } }),
+    createMember("b", { status: "failed" }),
   ];
   fixture.api.statsSections = new Map([["agent", new Map([["name", "a"]])]]);
   fixture.api.joinResult = { contacted: 1, error: "" };

@@ -5,9 +5,10 @@ import { eventually } from "#harness/waiting.js";
 import { packMsgpackValues } from "../../../src/rpc/framing.js";
 import { rpcLimits } from "../../../src/rpc/host.js";
 import { RpcSession } from "../../../src/rpc/session.js";
+import { createMember } from "../../support/members.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 import { ok } from "../../support/rpc/raw-client.js";
-import { member, ScriptedApi } from "../../support/rpc/scripted-api.js";
+import { ScriptedApi } from "../../support/rpc/scripted-api.js";
 import { TestRpcServer } from "../../support/rpc/test-server.js";
 
 const error = (Seq: number, text: string) => ({ Error: text, Seq });
@@ -150,7 +151,7 @@ test.for([
 
 test("an invalid filter pattern fails only its own request", async () => {
   const fixture = await TestRpcServer.start();
-  fixture.api.memberList = [member("a")];
+  fixture.api.memberList = [createMember("a")];
   const client = await (await fixture.client()).handshake();
   client
     .request("members-filtered", 2, { Name: "(" })
@@ -222,7 +223,7 @@ test("echoes sequence numbers up to 64 bits exactly", async () => {
 
 test("replaces invalid UTF-8 in names and tags with U+FFFD", async () => {
   const fixture = await TestRpcServer.start();
-  fixture.api.memberList = [member("a\udcff", { tags: { "\udc80": "b\u{1f600}" } })];
+  fixture.api.memberList = [createMember("a\udcff", { tags: { "\udc80": "b\u{1f600}" } })];
   const client = await (await fixture.client()).handshake();
   client.request("members", 2);
   expect(await client.read(2)).toMatchObject([

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
+import { createMember } from "../../support/members.js";
 import { ok, type PlainValue } from "../../support/rpc/raw-client.js";
-import { member } from "../../support/rpc/scripted-api.js";
 import { TestRpcServer } from "../../support/rpc/test-server.js";
 
 const error = (Seq: number, text: string): PlainValue => ({ Error: text, Seq });
@@ -27,7 +27,11 @@ test("the stream command sends its response first and then each event with the r
   const client = await (await fixture.client()).handshake();
   client.request("stream", 2, { Type: "*" });
   await client.read(1);
-  fixture.api.emit({ kind: "member", event: "member-join", members: [member("a"), member("b")] });
+  fixture.api.emit({
+    kind: "member",
+    event: "member-join",
+    members: [createMember("a"), createMember("b")],
+  });
   fixture.api.emit(deploy);
   fixture.api.emit({ ...deploy, payload: new Uint8Array(0), coalesce: false });
   const query = { kind: "query", ltime: 2 ** 40, name: "q", payload: Buffer.from("p") } as const;
@@ -194,7 +198,7 @@ test("stops reading requests from a client that does not read its responses", as
   const fixture = await TestRpcServer.start();
   const tags = { long: "x".repeat(500) };
   fixture.api.memberList = Array.from({ length: 2_000 }, (_, index) =>
-    member(`m${index}`, { tags }),
+    createMember(`m${index}`, { tags }),
   );
   const client = await (await fixture.client()).handshake();
   client.pause();

@@ -5,7 +5,7 @@ import { recordDroppedMessage } from "../../../src/serf/dedup-buffer.js";
 import { createVersionVector, toSerfMember } from "../../../src/serf/membership-record.js";
 import { SerfDelegate } from "../../../src/serf/serf-delegate.js";
 import { encodeSerfMessage } from "../../../src/wire/serf-codec.js";
-import { makeSerfMember, swimMember } from "../../support/members.js";
+import { createSerfPeer, createSwimPeer } from "../../support/members.js";
 import { makeQueryParams, QueryRecorder } from "../../support/query-recorder.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 import { RecordedMeter } from "../../support/recorded-meter.js";
@@ -63,7 +63,7 @@ test("counts and logs each member event", () => {
 
 test("reports each member's protocol versions", () => {
   const versions = Uint8Array.of(1, 5, 3, 2, 6, 4);
-  expect(toSerfMember({ ...swimMember("a"), versions }, "alive")).toMatchObject({
+  expect(toSerfMember({ ...createSwimPeer("a"), versions }, "alive")).toMatchObject({
     protocol: { min: 1, max: 5, current: 3 },
     delegate: { min: 2, max: 6, current: 4 },
   });
@@ -133,7 +133,7 @@ describe("SerfDelegate", () => {
       meter,
       config: { coordinates },
       queries: { handleReply() {} },
-      membership: { get: (name) => (name === "a" ? makeSerfMember(name) : undefined) },
+      membership: { get: (name) => (name === "a" ? createSerfPeer(name) : undefined) },
     });
     return { ctx, delegate: new SerfDelegate(ctx), log, meter };
   }
@@ -150,7 +150,7 @@ describe("SerfDelegate", () => {
     "updates its coordinate $updates times for $title",
     ({ bytes = payload, coordinates = true, name = "a", rtt = 80, updates }) => {
       const { ctx, delegate, meter } = createDelegate(coordinates);
-      delegate.handleRoundTrip(swimMember(name), rtt, bytes);
+      delegate.handleRoundTrip(createSwimPeer(name), rtt, bytes);
       expect(ctx.coordinates.size).toBe(1 + updates);
       expect(meter.take("serf.coordinate.adjustment-ms").map(Math.round)).toEqual(
         new Array(updates).fill(12),
@@ -199,7 +199,7 @@ describe("SerfDelegate", () => {
 
   test("counts and logs a conflict between two other members", () => {
     const { ctx, delegate, log } = createDelegate();
-    delegate.handleConflict(swimMember("a"), peerAddress(2));
+    delegate.handleConflict(createSwimPeer("a"), peerAddress(2));
     expect([ctx.counters.conflicts, log.messagesAt("warn").length]).toEqual([1, 1]);
   });
 });

@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import { formatAddress } from "../../../src/base/cluster/address.js";
 import type { Member, MemberEventKind } from "../../../src/base/cluster/member.js";
 import type { MemberEvent } from "../../../src/serf/events.js";
-import { makeSerfMember } from "../../support/members.js";
+import { createSerfPeer } from "../../support/members.js";
 import { createTestSerfContext } from "../../support/serf-context.js";
 
 class Fixture {
@@ -36,10 +36,10 @@ function formatEvent({ kind, members }: MemberEvent): string {
   return `${kind} ${descriptions.join(", ")}`;
 }
 
-const a = makeSerfMember("a");
-const moved = makeSerfMember("a", { host: 2 });
-const movedPort = makeSerfMember("a", { port: 7947 });
-const tagged = makeSerfMember("a", { tags: { role: "db" } });
+const a = createSerfPeer("a");
+const moved = createSerfPeer("a", { host: 2 });
+const movedPort = createSerfPeer("a", { port: 7947 });
+const tagged = createSerfPeer("a", { tags: { role: "db" } });
 
 describe("cases that Serf's coalescer mishandles", () => {
   test("emits a departure and a join when a member returns at a new address within a window", () => {
@@ -85,7 +85,7 @@ describe("cases that Serf's coalescer mishandles", () => {
     expect(fixture.window([["member-update", tagged]])).toEqual([
       "member-update a@10.0.1.1:7946 role=db",
     ]);
-    expect(fixture.window([["member-join", makeSerfMember("b", { host: 3 })]])).toEqual([
+    expect(fixture.window([["member-join", createSerfPeer("b", { host: 3 })]])).toEqual([
       "member-join b@10.0.1.3:7946",
     ]);
     expect(fixture.window([["member-update", tagged]])).toEqual([]);
@@ -94,7 +94,7 @@ describe("cases that Serf's coalescer mishandles", () => {
   test("retains no state for reaped members", () => {
     const fixture = new Fixture();
     for (let round = 0; round < 100; round += 1) {
-      const member = makeSerfMember(`n${round}`);
+      const member = createSerfPeer(`n${round}`);
       fixture.window([["member-join", member]]);
       fixture.window([["member-failed", member]]);
       fixture.window([["member-reap", member]]);
@@ -168,15 +168,15 @@ test("emits an update for a member that returns at the same address with new tag
 test("reports status 'alive' in the join event of a member that joins and fails within one window", () => {
   const fixture = new Fixture();
   fixture.change("member-join", a);
-  fixture.change("member-failed", makeSerfMember("a", { status: "failed" }));
+  fixture.change("member-failed", createSerfPeer("a", { status: "failed" }));
   fixture.coalescer.flush(0);
   expect(fixture.events.map(({ members }) => members[0]?.status)).toEqual(["alive", "failed"]);
 });
 
 test("emits one event per kind, with members sorted by name and joins before failures", () => {
   const fixture = new Fixture();
-  const [b, c] = ["b", "c"].map((name) => makeSerfMember(name)) as [Member, Member];
-  const d = makeSerfMember("d", { host: 4 });
+  const [b, c] = ["b", "c"].map((name) => createSerfPeer(name)) as [Member, Member];
+  const d = createSerfPeer("d", { host: 4 });
   fixture.window([
     ["member-join", a],
     ["member-join", d],
@@ -214,7 +214,7 @@ test("keeps a handler's list of IPs correct when members reuse each other's IPs"
           if (action === 2) fixture.change("member-reap", { ...member, status: "left" });
           running.delete(name);
         } else if (![...running.values()].map(getHost).includes(host)) {
-          running.set(name, makeSerfMember(name, { host, port: 7_946 + port }));
+          running.set(name, createSerfPeer(name, { host, port: 7_946 + port }));
           fixture.change("member-join", running.get(name) as Member);
         }
         if (action < 2) fixture.coalescer.flush(0);
@@ -338,7 +338,7 @@ describe("arbitrary membership changes", () => {
           }
           const before = actual.get(next.name);
           const kind = chooseEventKind(before, next);
-          const fresh = makeSerfMember(next.name, { host: next.move + 1, tags: { tag: next.tag } });
+          const fresh = createSerfPeer(next.name, { host: next.move + 1, tags: { tag: next.tag } });
           const changed = kind === "member-join" || kind === "member-update";
           const member = changed ? fresh : (before?.member ?? fresh);
           const presence = presenceAfter(kind);
@@ -384,7 +384,7 @@ test("includes the previous state in an update only", () => {
 test("remembers when it saw the first peer", () => {
   const { coalescer } = new Fixture();
   for (const [now, name] of ["self", "a", "b"].entries())
-    coalescer.handle(now, { kind: "member-join", member: makeSerfMember(name) });
+    coalescer.handle(now, { kind: "member-join", member: createSerfPeer(name) });
   expect(coalescer.firstPeerSeenAt).toBe(1);
 });
 

@@ -5,7 +5,7 @@ import { hours, minutes, seconds } from "../../../src/base/units.js";
 import { SerfCounters } from "../../../src/serf/counters.js";
 import { LamportClock } from "../../../src/serf/lamport-clock.js";
 import { Membership } from "../../../src/serf/membership.js";
-import { swimMember } from "../../support/members.js";
+import { createSwimPeer } from "../../support/members.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 import { createTestSerfContext } from "../../support/serf-context.js";
 
@@ -30,17 +30,17 @@ class Fixture {
       },
     });
     this.membership = new Membership(parts, capacity);
-    this.membership.handleJoin(0, swimMember("self"));
+    this.membership.handleJoin(0, createSwimPeer("self"));
     this.events.length = 0;
     this.log.lines.length = 0;
   }
 
   join(now: number, name: string, overrides = {}): void {
-    this.membership.handleJoin(now, swimMember(name, overrides));
+    this.membership.handleJoin(now, createSwimPeer(name, overrides));
   }
 
   markDead(now: number, name: string): void {
-    this.membership.handleLeave(now, swimMember(name));
+    this.membership.handleLeave(now, createSwimPeer(name));
   }
 
   leaveIntent(now: number, node: string, ltime: number, { prune = false, staying = true } = {}) {
@@ -209,7 +209,7 @@ test("refutes a leave intent about the local node unless it is leaving", () => {
 test("applies a tag update and emits member-update", () => {
   const fixture = new Fixture();
   fixture.setupMember("leaving");
-  fixture.membership.handleUpdate(1, swimMember("x", { tags: { role: "db" } }));
+  fixture.membership.handleUpdate(1, createSwimPeer("x", { tags: { role: "db" } }));
   expect(fixture.membership.get("x")).toMatchObject({
     status: "leaving",
     tags: new Map([["role", "db"]]),
@@ -226,7 +226,7 @@ test.for([
   (row) => {
     const fixture = new Fixture();
     fixture.setupMember(row.before);
-    fixture.membership.handleUpdate(1, swimMember("x", { host: 7 }));
+    fixture.membership.handleUpdate(1, createSwimPeer("x", { host: 7 }));
     expect(fixture.status("x")).toBe(row.before);
     expect(fixture.events).toEqual([`member-${row.gone.toLowerCase()} x`, "member-join x"]);
     expect(fixture.log.messagesAt("info")).toEqual([
@@ -239,7 +239,7 @@ test.for([
 test("ignores SWIM dead and update notifications for unknown members", () => {
   const fixture = new Fixture();
   fixture.markDead(0, "x");
-  fixture.membership.handleUpdate(0, swimMember("x"));
+  fixture.membership.handleUpdate(0, createSwimPeer("x"));
   expect(fixture.events).toEqual([]);
 });
 

@@ -5,7 +5,7 @@ import { hours, seconds } from "../../../src/base/units.js";
 import { Membership } from "../../../src/serf/membership.js";
 import { startReaper } from "../../../src/serf/reaper.js";
 import { decodeSerfMessage } from "../../../src/wire/serf-codec.js";
-import { swimMember } from "../../support/members.js";
+import { createSwimPeer } from "../../support/members.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 import { createTestSerfContext } from "../../support/serf-context.js";
 
@@ -31,11 +31,12 @@ function setupReaper({ here = 1, failed = 0, chance = 0 }) {
     },
   });
   const membership = new Membership(parts);
-  membership.handleJoin(0, swimMember("self"));
-  for (let index = 1; index < here; index += 1) membership.handleJoin(0, swimMember(`h${index}`));
+  membership.handleJoin(0, createSwimPeer("self"));
+  for (let index = 1; index < here; index += 1)
+    membership.handleJoin(0, createSwimPeer(`h${index}`));
   for (let index = 0; index < failed; index += 1) {
-    membership.handleJoin(0, swimMember(`f${index}`, { host: 2 + index }));
-    membership.handleLeave(0, swimMember(`f${index}`, { host: 2 + index }));
+    membership.handleJoin(0, createSwimPeer(`f${index}`, { host: 2 + index }));
+    membership.handleLeave(0, createSwimPeer(`f${index}`, { host: 2 + index }));
   }
   startReaper({ ...parts, membership }, 0);
   const runUntil = (end: number): void => {
@@ -66,7 +67,7 @@ test.for([
 test("retries a failed member every 30 s until it is reaped after 24 h", () => {
   const { membership, reconnects, runUntil } = setupReaper({ failed: 1 });
   runUntil(seconds(90));
-  const to = swimMember("f0", { host: 2 }).address;
+  const to = createSwimPeer("f0", { host: 2 }).address;
   expect(reconnects).toEqual([30_000, 60_000, 90_000].map((now) => ({ now, to })));
   runUntil(hours(24));
   expect(membership.get("f0")).toBeDefined();
@@ -84,7 +85,7 @@ test("resends the leave intent to a member that stays in the leaving state acros
   leave("self", 5);
   runUntil(seconds(5));
   expect(reminded).toEqual([]);
-  membership.handleLeave(seconds(6), swimMember("h2"));
+  membership.handleLeave(seconds(6), createSwimPeer("h2"));
   leave("h3", 6);
   runUntil(seconds(10));
   expect(reminded).toEqual(["h1"]);
@@ -97,7 +98,7 @@ test.for([{ isLeaving: false }, { isLeaving: true }])(
   "does not reconnect to an address that an active member has (leaving: $isLeaving)",
   ({ isLeaving }) => {
     const { membership, reconnects, runUntil } = setupReaper({ failed: 1 });
-    membership.handleJoin(0, swimMember("successor", { host: 2 }));
+    membership.handleJoin(0, createSwimPeer("successor", { host: 2 }));
     if (isLeaving)
       membership.handleLeaveIntent(
         0,

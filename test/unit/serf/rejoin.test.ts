@@ -3,7 +3,7 @@ import { SeededRandom } from "../../../src/base/random.js";
 import { minutes, seconds } from "../../../src/base/units.js";
 import { startRejoin } from "../../../src/serf/rejoin.js";
 import type { SnapshotState } from "../../../src/serf/snapshot/snapshot.js";
-import { makeSerfMember } from "../../support/members.js";
+import { createSerfPeer } from "../../support/members.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 import { type ClusterNode, emptySnapshot, SerfCluster } from "../../support/serf-cluster.js";
 import { createTestSerfContext, runTimers } from "../../support/serf-context.js";
@@ -167,7 +167,7 @@ describe("former peers that are missing from the cluster", () => {
       membership: {
         activeCount,
         hasAlivePeers: () => true,
-        get: (name) => (name === "back" ? makeSerfMember(name) : undefined),
+        get: (name) => (name === "back" ? createSerfPeer(name) : undefined),
       },
       swim: {
         rejoin: (now, { name }, done) => {

@@ -5,6 +5,7 @@ import { SwimCounters } from "#swim/counters.js";
 import type { SwimMember } from "#swim/members/member.js";
 import { encodeText } from "#wire/text.js";
 import type { Member, MemberEventKind } from "../../../src/base/cluster/member.js";
+import { createMember } from "../../support/members.js";
 import {
   type CheckedProcess,
   checkBounds,
@@ -201,15 +202,7 @@ test("DeliveryCheck distinguishes events by payload and tracks the latest per na
   expect(check.wasDeliveredSince("x", 5)).toBe(false);
 });
 
-const range = { min: 1, max: 5, current: 2 };
-const member = (address = address1): Member => ({
-  name: "b",
-  address,
-  tags: new Map(),
-  status: "alive",
-  protocol: range,
-  delegate: range,
-});
+const member = (address = address1): Member => ({ ...createMember("b"), address });
 
 test.for<{ kinds: MemberEventKind[]; last: MemberEventKind; fine: boolean; moved?: boolean }>([
   { kinds: [], last: "member-join", fine: true },

@@ -8,7 +8,7 @@ import {
   handlePeerContact,
   handleSuspectMessage,
 } from "../../../src/swim/suspect-dead.js";
-import { swimMember } from "../../support/members.js";
+import { createSwimPeer } from "../../support/members.js";
 import {
   deliver,
   listPeers,
@@ -83,7 +83,7 @@ test.for([
   { name: "m2", from: "me (crash)" },
   { name: "me (crash)", from: "me" },
 ])("signs a crash message about $name as $from", ({ from, name }) => {
-  expect(createCrashMessage(setup(0).ctx, swimMember(name)).from).toBe(from);
+  expect(createCrashMessage(setup(0).ctx, createSwimPeer(name)).from).toBe(from);
 });
 
 test("lists the active suspicions and counts the members by state", () => {

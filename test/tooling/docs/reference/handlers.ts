@@ -6,6 +6,7 @@ import {
   type HandlerEvent,
   secretEnvVariables,
 } from "../../../../src/handlers/script/handler-input.js";
+import { createMember } from "../../../support/members.js";
 import { code, codeBlock, type Sections, table } from "./markdown.js";
 
 /** The generator fails if the agent sets a variable that is not described here, or the reverse. */
@@ -32,19 +33,9 @@ const descriptions: Readonly<Record<string, string>> = {
   SERF_POOL_SERVERS_OMITTED: "Number of servers omitted from `SERF_POOL_SERVERS`, if any.",
 };
 
-function createMember(name: string, host: number, tags: Readonly<Record<string, string>>): Member {
-  const address = { ip: Uint8Array.of(10, 0, 0, host), port: 7946 };
-  return {
-    name,
-    address,
-    status: "alive",
-    tags: new Map(Object.entries(tags)),
-  } as unknown as Member;
-}
-
 export function renderHandlers(): Sections {
-  const web1 = createMember("web1", 2, { role: "web", port: "8080" });
-  const members = [web1, createMember("worker1", 3, { zone: "a" })];
+  const web1 = createMember("web1", { ip: "10.0.0.2", tags: { role: "web", port: "8080" } });
+  const members = [web1, createMember("worker1", { ip: "10.0.0.3", tags: { zone: "a" } })];
   const renderInput = (language: string, event: HandlerEvent): string =>
     codeBlock(language, new TextDecoder().decode(buildHandlerInput(event)));
   return {
@@ -64,7 +55,7 @@ function renderVariables(member: Member): string {
     "User events": { kind: "user", name: "deploy", ltime: 1 },
     Queries: { kind: "query", name: "load", ltime: 1 },
   });
-  const self = createMember("lb1", 1, { name: "" });
+  const self = createMember("lb1", { ip: "10.0.0.1", tags: { name: "" } });
   const inherited = getInheritedEnvironment({}, "127.0.0.1:7373");
   const usage = new Map<string, string[]>();
   for (const [label, event] of events) {

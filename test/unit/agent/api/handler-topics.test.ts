@@ -13,12 +13,12 @@ import type {
 } from "../../../../src/observe/introspection-topics.js";
 import {
   createRecordingLog,
-  member,
   memberEvent,
   query,
   userEvent,
 } from "../../../support/handler-events.js";
 import { createTestHub } from "../../../support/handler-scripts.js";
+import { createMember } from "../../../support/members.js";
 import { tempDir } from "../../../support/temp-dir.js";
 
 /** Creates a hub that runs real scripts, with the handler topics registered. */
@@ -56,9 +56,9 @@ function setUpTopics(
 }
 
 const joined = (...names: string[]) =>
-  memberEvent("member-join", ...names.map((name) => member(name)));
+  memberEvent("member-join", ...names.map((name) => createMember(name)));
 const failedMember = (name: string) =>
-  member(name, { port: 7947, status: "failed", tags: { role: "web" } });
+  createMember(name, { port: 7947, status: "failed", tags: { role: "web" } });
 
 test("reports each handler's script, filters, counters and the members from its delivered events", async () => {
   const { request, hub, waitForRuns } = setUpTopics(
@@ -67,7 +67,7 @@ test("reports each handler's script, filters, counters and the members from its 
       "user:deploy=exit 3",
       "state+json:role=web=cat >/dev/null",
     ],
-    { view: [member("x"), member("y")] },
+    { view: [createMember("x"), createMember("y")] },
   );
   hub.dispatch(joined("x", "z"));
   hub.dispatch(userEvent("deploy"));
@@ -153,7 +153,7 @@ describe("handlers-rerun", () => {
     hub.dispatch(joined("x", "y"));
     await waitForRuns(1);
     writeFileSync(join(dir, "fixed"), "");
-    setMembers(member("x", { ip: [10, 0, 0, 9] }), failedMember("y"), member("z"));
+    setMembers(createMember("x", { ip: "10.0.0.9" }), failedMember("y"), createMember("z"));
     const rerun = await request("handlers-rerun", { wait: 10_000 });
     expect(rerun).toMatchObject({
       script,
@@ -172,13 +172,13 @@ describe("handlers-rerun", () => {
     ]);
     hub.dispatch(memberEvent("member-failed", failedMember("x"), failedMember("y")));
     await waitForRuns(1);
-    setMembers(member("y"));
+    setMembers(createMember("y"));
     expect(await request("handlers-rerun", { script, wait: 10_000 })).toMatchObject({
       nodes: ["x"],
       leftOut: ["y"],
       run: { result: "failed" },
     });
-    expect(readOutput("in").split("\n").at(-2)).toBe("x\t10.0.0.1\tweb\trole=web");
+    expect(readOutput("in").split("\n").at(-2)).toBe("x\t127.0.0.1\tweb\trole=web");
   });
 
   test("explains why a run cannot be rerun", async () => {
@@ -214,7 +214,7 @@ describe("handlers-rerun", () => {
 
   test("reruns a state handler with the current member list", async () => {
     const { request, setMembers, readOutput } = setUpTopics(["state=cat >>$DIR/in"]);
-    setMembers(member("x"));
+    setMembers(createMember("x"));
     const run = await eventually("a run", async () => {
       const { handlers } = await request("handlers", {});
       return handlers[0]?.lastRun ?? undefined;
@@ -223,7 +223,7 @@ describe("handlers-rerun", () => {
     expect(await request("handlers-rerun", { id: run.id, wait: 10_000 })).toMatchObject({
       run: { result: "ok", cause: "rerun", nodes: ["x"] },
     });
-    expect(readOutput("in")).toBe("x\t10.0.0.1\t\t\n".repeat(2));
+    expect(readOutput("in")).toBe("x\t127.0.0.1\t\t\n".repeat(2));
   });
 });
 
@@ -284,10 +284,10 @@ describe("handler crash recovery", () => {
     );
     clearMembers();
     hub.onMembersChanged();
-    setMembers(member("y"));
+    setMembers(createMember("y"));
     await waitForRuns(1);
-    expect(readOutput("in")).toBe("x\t10.0.0.1\tweb\trole=web\n");
-    setMembers(member("y"), member("z"));
+    expect(readOutput("in")).toBe("x\t127.0.0.1\tweb\trole=web\n");
+    setMembers(createMember("y"), createMember("z"));
     const { runs: log } = await request("handlers-log", {});
     expect(log.map(({ cause, id, result }) => [id, cause, result])).toEqual([
       [1, "event", "interrupted"],
@@ -320,7 +320,7 @@ describe("handler crash recovery", () => {
     const { hub, waitForRuns, setMembers } = setUpTopics([handler, "user=true"], {
       path: writeCrashedJournal(event),
     });
-    setMembers(member("y"));
+    setMembers(createMember("y"));
     hub.dispatch(userEvent("end"));
     await waitForRuns(1);
     expect(hub.journal.runs().filter(({ cause }) => cause === "recovery")).toEqual([]);
@@ -330,17 +330,21 @@ describe("handler crash recovery", () => {
     const path = join(tempDir(), "journal");
     const now = (): number => 0;
     const before = new HandlerJournal({ log: createRecordingLog(), now, wallClock: now, path });
-    const old = { kind: "state", members: [member("x"), member("gone")], json: false } as const;
+    const old = {
+      kind: "state",
+      members: [createMember("x"), createMember("gone")],
+      json: false,
+    } as const;
     before.recordStart(script, old, { attempt: 1, cause: "event", again: true });
     const { setMembers, readOutput } = setUpTopics([`state=${script}`], { path });
-    setMembers(member("new"), member("x"));
+    setMembers(createMember("new"), createMember("x"));
     await eventually("a run", () => readOutput("in") !== "");
-    expect(readOutput("in")).toBe("new\t10.0.0.1\t\t\nx\t10.0.0.1\t\t\n");
+    expect(readOutput("in")).toBe("new\t127.0.0.1\t\t\nx\t127.0.0.1\t\t\n");
   });
 });
 
 test("refuses to rerun a departure once another member has taken over the address", async () => {
-  const view = [failedMember("old"), member("new", { port: 7947 })];
+  const view = [failedMember("old"), createMember("new", { port: 7947 })];
   const { request, hub, waitForRuns } = setUpTopics(["member-failed=false"], { view });
   hub.dispatch(memberEvent("member-failed", failedMember("old")));
   await waitForRuns(1);

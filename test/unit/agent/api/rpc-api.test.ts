@@ -19,7 +19,7 @@ import type {
   RpcQueryRecord,
 } from "../../../../src/rpc/api.js";
 import { type LoopbackMember, startMember } from "../../../support/loopback-member.js";
-import { makeSerfMember } from "../../../support/members.js";
+import { createSerfPeer } from "../../../support/members.js";
 import { tempDir } from "../../../support/temp-dir.js";
 
 interface ApiUnderTest {
@@ -106,7 +106,7 @@ describe("RPC members", () => {
     ]);
   });
 
-  const web = makeSerfMember("web-1", { tags: { role: "web" } });
+  const web = createSerfPeer("web-1", { tags: { role: "web" } });
   test.for([
     { name: "", status: "", tags: {}, passes: true },
     { name: "web-1", status: "alive", tags: { role: "web" }, passes: true },
@@ -305,8 +305,8 @@ test("streams user events and member events that match the filter", async () => 
   const unsubscribe = api.subscribe("user,member-join", (record) => seen.push(record));
   const payload = Uint8Array.of(1);
   hub.dispatch({ kind: "user", ltime: 3, name: "deploy", payload, coalesce: true });
-  hub.dispatch({ kind: "member-join", members: [makeSerfMember("b")] });
-  hub.dispatch({ kind: "member-leave", members: [makeSerfMember("b")] });
+  hub.dispatch({ kind: "member-join", members: [createSerfPeer("b")] });
+  hub.dispatch({ kind: "member-leave", members: [createSerfPeer("b")] });
   unsubscribe();
   expect(seen).toMatchObject([
     { kind: "user", ltime: 3, name: "deploy", payload, coalesce: true },

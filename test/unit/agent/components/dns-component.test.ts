@@ -5,22 +5,13 @@ import { DnsComponent } from "../../../../src/agent/components/dns-component.js"
 import { parseDnsServerConfig } from "../../../../src/agent/config/dns-server-config.js";
 import { defaultSettings } from "../../../../src/agent/config/merge.js";
 import type { Settings } from "../../../../src/agent/config/settings.js";
-import { parseIp } from "../../../../src/base/cluster/address.js";
 import type { Member, MemberStatus } from "../../../../src/base/cluster/member.js";
-import type { Bytes } from "../../../../src/base/units.js";
 import { queryUdp } from "../../../support/dns/client.js";
+import { createMember } from "../../../support/members.js";
 import { RecordedLog } from "../../../support/recorded-log.js";
 
 function member(name: string, lastOctet: number, status: MemberStatus = "alive"): Member {
-  const versions = { min: 1, max: 5, current: 5 };
-  return {
-    name,
-    address: { ip: parseIp(`10.0.0.${lastOctet}`) as Bytes, port: 7_946 },
-    tags: new Map([["role", "web"]]),
-    status,
-    protocol: versions,
-    delegate: versions,
-  };
+  return createMember(name, { ip: `10.0.0.${lastOctet}`, tags: { role: "web" }, status });
 }
 
 const local = member("web1", 1);

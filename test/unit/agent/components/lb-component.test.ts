@@ -16,8 +16,9 @@ import { decodeLbConfig } from "../../../../src/lb/config/config-file.js";
 import type * as lb from "../../../../src/lb/drivers/proxy-driver.js";
 import type { DesiredState } from "../../../../src/lb/model/desired-state.js";
 import type { ProxyObservation, ProxyPlan } from "../../../../src/lb/model/live-state.js";
-import { createRecordingLog, member } from "../../../support/handler-events.js";
+import { createRecordingLog } from "../../../support/handler-events.js";
 import { VirtualHost } from "../../../support/lb/virtual-host.js";
+import { createMember } from "../../../support/members.js";
 import { tempDir } from "../../../support/temp-dir.js";
 
 const encoder = new TextEncoder();
@@ -63,7 +64,7 @@ class FakeProxy implements lb.ProxyDriver {
 }
 
 const web = (name: string, tags: Readonly<Record<string, string>> = {}) =>
-  member(name, { ip: [10, 0, 0, Number(name.slice(1))], tags: { role: "web", ...tags } });
+  createMember(name, { ip: `10.0.0.${Number(name.slice(1))}`, tags: { role: "web", ...tags } });
 
 /** Creates an `LbComponent` with a fake proxy and virtual time. */
 async function createHarness() {
@@ -72,7 +73,7 @@ async function createHarness() {
   const host = new VirtualHost();
   const tags: Record<string, string>[] = [];
   const proxies = new Map<string, FakeProxy>();
-  let members: readonly Member[] = [member("lb")];
+  let members: readonly Member[] = [createMember("lb")];
   let joined = true;
   let health = { isolated: false, awareness: 0 };
   const suspects = new Set<string>();
@@ -139,7 +140,7 @@ async function createHarness() {
     sendQuery,
     watch,
     setMembers: (...peers: Member[]) => {
-      members = [member("lb"), ...peers];
+      members = [createMember("lb"), ...peers];
       component.onMembersChanged();
     },
     join: () => {
@@ -185,9 +186,9 @@ describe("LbComponent", () => {
     const harness = await createHarness();
     await harness.component.open(harness.config());
     harness.component.start();
-    harness.setMembers(web("w1"), web("w2"), member("db"));
+    harness.setMembers(web("w1"), web("w2"), createMember("db"));
     await waitForDesired(harness, "w1 ready (alive)", "w2 ready (alive)");
-    harness.setMembers(web("w1", { state: "draining" }), web("w2"), member("db"));
+    harness.setMembers(web("w1", { state: "draining" }), web("w2"), createMember("db"));
     await waitForDesired(harness, "w1 drain (draining)", "w2 ready (alive)");
     expect(readFileSync(join(harness.directory, "proxy.cfg"), "utf8")).toContain('"w2"');
   });
@@ -238,9 +239,9 @@ describe("LbComponent", () => {
     );
     component.start();
     const servers = ips.map((ip, index) =>
-      member(`w${index + 1}`, { ip: ip.split(".").map(Number), tags: { role: "web" } }),
+      createMember(`w${index + 1}`, { ip, tags: { role: "web" } }),
     );
-    harness.setMembers(...servers, member("other"));
+    harness.setMembers(...servers, createMember("other"));
     const ready = ["w1 ready (alive)", "w2 ready (alive)"];
     await waitForDesired(harness, ...ready, ...ready);
     expect(watch.names).toEqual(["w1", "w2"]);
@@ -367,7 +368,7 @@ describe("LbComponent reload", () => {
     const harness = await createHarness();
     await harness.component.open(harness.config());
     harness.component.start();
-    harness.setMembers(web("w1"), member("db", { ip: [10, 0, 0, 50], tags: { role: "db" } }));
+    harness.setMembers(web("w1"), createMember("db", { ip: "10.0.0.50", tags: { role: "db" } }));
     await waitForDesired(harness, "w1 ready (alive)");
     const pools = [{ name: "db", members: "role=db", port: 5432 }];
     await harness.component.reload(async () => harness.config({ name: "inner", pools }));

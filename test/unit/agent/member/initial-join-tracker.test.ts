@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { InitialJoinTracker } from "../../../../src/agent/member/initial-join-tracker.js";
 import type { Member } from "../../../../src/base/cluster/member.js";
-import { member } from "../../../support/handler-events.js";
+import { createMember } from "../../../support/members.js";
 
 const noSeeds = { nodeName: "me", startJoin: [], retryJoin: [], discover: "" };
 
@@ -10,10 +10,10 @@ function createJoinState(
   settings: Partial<typeof noSeeds> | object = {},
   snapshotMembers: string[] = [],
 ) {
-  const members: Member[] = [member("me")];
+  const members: Member[] = [createMember("me")];
   const env = { now: 0, suspect: 0 };
   const instances = () => ({ alive: 1, suspect: env.suspect, dead: 0, left: 0 });
-  const serf = { local: member("me"), members: () => members, countByState: instances };
+  const serf = { local: createMember("me"), members: () => members, countByState: instances };
   const joinState = new InitialJoinTracker(
     serf,
     { ...noSeeds, ...settings },
@@ -38,14 +38,14 @@ test.for<{ why: string; settings: object; remembered: string[] }>([
 ])("with $why, hasJoined is false until a seed responds or a peer is alive", (row) => {
   const joining = createJoinState(row.settings, row.remembered);
   joining.joinState.start();
-  joining.members.push(member("web1", { status: "failed" }));
+  joining.members.push(createMember("web1", { status: "failed" }));
   expect(joining.joinState.hasJoined).toBe(false);
   expect(joining.joinState.recordContact()).toBe(true);
   expect(joining.joinState.hasJoined).toBe(true);
   expect(joining.joinState.recordContact()).toBe(false);
   const withPeer = createJoinState(row.settings, row.remembered);
   withPeer.joinState.start();
-  withPeer.members.push(member("web1"));
+  withPeer.members.push(createMember("web1"));
   expect(withPeer.joinState.hasJoined).toBe(true);
   // The agent stays joined after the peer is gone, because that peer already sent the full member
   // list.

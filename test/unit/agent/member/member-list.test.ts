@@ -1,13 +1,7 @@
 import { expect, test } from "vitest";
 import { createMemberLister } from "../../../../src/agent/member/member-list.js";
-import type { Member, MemberStatus } from "../../../../src/base/cluster/member.js";
-
-const versions = { min: 1, max: 5, current: 2 };
-
-function member(name: string, status: MemberStatus = "alive"): Member {
-  const address = { ip: Uint8Array.of(10, 0, 0, 1), port: 7_946 };
-  return { name, address, tags: new Map(), status, protocol: versions, delegate: versions };
-}
+import type { Member } from "../../../../src/base/cluster/member.js";
+import { createMember } from "../../../support/members.js";
 
 /** A fake of Serf's member table that counts how often it is sorted. */
 class FakeMemberTable {
@@ -15,7 +9,7 @@ class FakeMemberTable {
   sorts = 0;
 
   constructor(...names: string[]) {
-    for (const name of names) this.byName.set(name, member(name));
+    for (const name of names) this.byName.set(name, createMember(name));
   }
 
   get memberCount(): number {
@@ -36,7 +30,7 @@ test("reuses the sort order and unchanged member objects when the set of member 
   const table = new FakeMemberTable("c", "a", "b");
   const list = createMemberLister(table);
   const before = list();
-  table.byName.set("b", member("b", "failed"));
+  table.byName.set("b", createMember("b", { status: "failed" }));
   const after = list();
   expect(after.map(({ name, status }) => `${name} ${status}`)).toEqual([
     "a alive",
@@ -52,11 +46,11 @@ test("detects added and removed members even if the count is unchanged", () => {
   const list = createMemberLister(table);
   list();
   table.byName.delete("b");
-  table.byName.set("0", member("0"));
+  table.byName.set("0", createMember("0"));
   expect(list().map(({ name }) => name)).toEqual(["0", "a"]);
   table.byName.delete("a");
   expect(list().map(({ name }) => name)).toEqual(["0"]);
-  table.byName.set("z", member("z"));
+  table.byName.set("z", createMember("z"));
   const filter = { name: "z", status: "", tags: new Map() };
   expect(list(filter).map(({ name }) => name)).toEqual(["z"]);
 });

@@ -7,6 +7,7 @@ import { type Address, formatAddress, formatIp } from "../../../../src/base/clus
 import type { Member } from "../../../../src/base/cluster/member.js";
 import { OperatorError } from "../../../../src/base/errors.js";
 import { parseTestIp } from "../../../support/loopback-member.js";
+import { createMember } from "../../../support/members.js";
 import { RecordedLog } from "../../../support/recorded-log.js";
 import { address } from "../../../support/swim-host.js";
 
@@ -99,9 +100,7 @@ class Harness {
 }
 
 function member(name: string, at: string, status: Member["status"]): Member {
-  const protocol = { min: 1, max: 5, current: 2 };
-  const delegate = { min: 2, max: 5, current: 5 };
-  return { name, address: address(at), tags: new Map(), status, protocol, delegate };
+  return { ...createMember(name, { status }), address: address(at) };
 }
 
 test("advertises the host's new address when an automatically chosen one is lost", async () => {

@@ -2,14 +2,14 @@ import { expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { runCommandLine } from "../../../../src/cli/main.js";
 import { FakeTerminal } from "../../../support/fake-terminal.js";
-import { member } from "../../../support/rpc/scripted-api.js";
+import { createMember } from "../../../support/members.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";
 import { failureResult, runCliCommand, successResult } from "../../../support/run-command.js";
 
 const cluster = [
-  member("web-2", { ip: [10, 0, 0, 2], port: 7947, tags: { role: "web", dc: "b" } }),
-  member("db", { ip: [0xfd, ...Array<number>(14).fill(0), 1], status: "failed" }),
-  member("web-1", { ip: [10, 0, 0, 1], tags: { role: "web" }, status: "leaving" }),
+  createMember("web-2", { ip: "10.0.0.2", port: 7947, tags: { role: "web", dc: "b" } }),
+  createMember("db", { ip: "fd00::1", status: "failed" }),
+  createMember("web-1", { ip: "10.0.0.1", tags: { role: "web" }, status: "leaving" }),
 ];
 
 test("members lists members sorted by name", async () => {
@@ -75,9 +75,11 @@ test("members prints an empty line, or null in JSON, when nothing matches", asyn
 test("members escapes control characters and spaces in names and tags", async () => {
   const fakeAgent = await TestRpcServer.start();
   fakeAgent.api.memberList = [
-    member("evil  10.9.9.9:1  alive\nx", { tags: { a: "1\n2", b: "3\t4", c: "5|6", d: "7,8=9" } }),
-    member("plain"),
-    member("\u001b[2Jclear", { tags: { "k\r": "\u009b" } }),
+    createMember("evil  10.9.9.9:1  alive\nx", {
+      tags: { a: "1\n2", b: "3\t4", c: "5|6", d: "7,8=9" },
+    }),
+    createMember("plain"),
+    createMember("\u001b[2Jclear", { tags: { "k\r": "\u009b" } }),
   ];
   expect((await runCliCommand(fakeAgent, "members")).stdout.split("\n")).toEqual([
     "\\x1b[2Jclear                            127.0.0.1:7946  alive  k\\r=\\u009b",

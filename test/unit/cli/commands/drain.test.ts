@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import type { RpcQueryRecord } from "../../../../src/rpc/api.js";
-import { member } from "../../../support/rpc/scripted-api.js";
+import { createMember } from "../../../support/members.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";
 import {
   failureResult,
@@ -40,11 +40,11 @@ async function startFakeCluster(...replies: readonly RpcQueryRecord[]): Promise<
   const fakeAgent = await TestRpcServer.start();
   fakeAgent.api.statsSections = new Map([["agent", new Map([["name", "web1"]])]]);
   fakeAgent.api.memberList = [
-    member("lb1", { tags: { balancer: "edge" } }),
-    member("lb2", { tags: { balancer: "edge" }, status: "left" }),
-    member("web1", { tags: { role: "web" } }),
-    member("web 2", { tags: { role: "web" } }),
-    member("web3", { status: "left" }),
+    createMember("lb1", { tags: { balancer: "edge" } }),
+    createMember("lb2", { tags: { balancer: "edge" }, status: "left" }),
+    createMember("web1", { tags: { role: "web" } }),
+    createMember("web 2", { tags: { role: "web" } }),
+    createMember("web3", { status: "left" }),
   ];
   fakeAgent.api.replies = replies;
   respondTo(fakeAgent, "lb-state-stored", (node) => [responseFrom(node, "true\n"), done]);
@@ -93,8 +93,8 @@ describe.for([
       done,
     );
     fakeAgent.api.memberList = [
-      member("lb1", { tags: { balancer: "edge" }, status: row.status }),
-      member("lb2", { tags: { balancer: "edge" }, status: "failed" }),
+      createMember("lb1", { tags: { balancer: "edge" }, status: row.status }),
+      createMember("lb2", { tags: { balancer: "edge" }, status: "failed" }),
     ];
     expect(await runCliCommand(fakeAgent, command)).toMatchObject({
       code: row.code,
@@ -119,7 +119,7 @@ describe.for([
 
   test("returns immediately when the cluster has no balancers", async () => {
     const fakeAgent = await startFakeCluster();
-    fakeAgent.api.memberList = [member("web1")];
+    fakeAgent.api.memberList = [createMember("web1")];
     expect(await runCliCommand(fakeAgent, command)).toEqual(
       successResult(
         `web1 is ${label}\nNo load balancers to wait for (no member has a balancer tag).\n`,
@@ -252,7 +252,7 @@ test("drain exits with 1 when interrupted", async () => {
 
 test("ready does not call a member ready while its state is starting", async () => {
   const fakeAgent = await startFakeCluster();
-  fakeAgent.api.memberList = [member("web1", { tags: { state: "starting" } })];
+  fakeAgent.api.memberList = [createMember("web1", { tags: { state: "starting" } })];
   expect(await runCliCommand(fakeAgent, "ready", "-no-wait")).toEqual(
     successResult("web1 is starting, and enters rotation once its readiness checks pass\n"),
   );

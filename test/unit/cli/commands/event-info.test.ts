@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 import { formatMonitorEvent } from "../../../../src/cli/go-syntax.js";
-import { member } from "../../../support/rpc/scripted-api.js";
+import { createMember } from "../../../support/members.js";
 
 test("formats a member event as serf monitor does", () => {
-  const subject = member("a1", { ip: [127, 0, 0, 31], port: 27901, tags: { x: "a b", d: "" } });
+  const subject = createMember("a1", { ip: "127.0.0.31", port: 27901, tags: { x: "a b", d: "" } });
   const map = "map[interface {}]interface {}";
   expect(formatMonitorEvent({ kind: "member", event: "member-update", members: [subject] })).toBe(
     `Event Info:
@@ -14,7 +14,7 @@ test("formats a member event as serf monitor does", () => {
 });
 
 test("sorts tags by key when one key is a prefix of another", () => {
-  const subject = member("a1", { tags: { "c++": "17", c: "99" } });
+  const subject = createMember("a1", { tags: { "c++": "17", c: "99" } });
   const text = formatMonitorEvent({ kind: "member", event: "member-join", members: [subject] });
   expect(text).toContain('{"c":"99", "c++":"17"}');
 });

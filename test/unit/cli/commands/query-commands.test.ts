@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import type { KeyReport } from "../../../../src/base/cluster/key-report.js";
 import type { RpcCoordinate, RpcQueryRecord } from "../../../../src/rpc/api.js";
-import { member } from "../../../support/rpc/scripted-api.js";
+import { createMember } from "../../../support/members.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";
 import {
   failureResult,
@@ -205,7 +205,7 @@ describe("query command", () => {
 
   test("waits for the query to end even after all members have responded", async () => {
     const fakeAgent = await startFakeAgent(response("a", "1"));
-    fakeAgent.api.memberList = [member("a")];
+    fakeAgent.api.memberList = [createMember("a")];
     const { result, terminal } = startCommand(fakeAgent, "query", "load");
     await eventually("the response", () => terminal.stdout.includes("Response"));
     expect(terminal.stdout).not.toContain("Total");
@@ -216,11 +216,11 @@ describe("query command", () => {
 
 describe("query -early", () => {
   const members = [
-    member("a", { tags: { role: "web-1" } }),
-    member("b", { tags: { role: "web-2" } }),
-    member("c", { tags: { role: "db" } }),
-    member("d", { status: "failed", tags: { role: "web-3" } }),
-    member("e", { status: "left" }),
+    createMember("a", { tags: { role: "web-1" } }),
+    createMember("b", { tags: { role: "web-2" } }),
+    createMember("c", { tags: { role: "db" } }),
+    createMember("d", { status: "failed", tags: { role: "web-3" } }),
+    createMember("e", { status: "left" }),
   ];
 
   test.for([
@@ -348,10 +348,10 @@ describe("keys command", () => {
 
 describe("reachability command", () => {
   const members = [
-    member("a"),
-    member("b"),
-    member("c", { status: "failed" }),
-    member("d", { status: "leaving" }),
+    createMember("a"),
+    createMember("b"),
+    createMember("c", { status: "failed" }),
+    createMember("d", { status: "leaving" }),
   ];
   const header = "Total members: 4, live members: 2\nStarting reachability test...\n";
 

@@ -11,31 +11,14 @@ import type { LocalAgentInfo, MemberInfo } from "../../../../src/observe/member-
 import { balancerStatus, serverStatus } from "../../../support/balancer-status.js";
 import { getGossipAddress, startEmbeddedAgent } from "../../../support/embedded-agent.js";
 import { FakeScreen, FakeTerminal } from "../../../support/fake-terminal.js";
-import { member } from "../../../support/rpc/scripted-api.js";
+import { createMember, createMemberInfo } from "../../../support/members.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";
 import { runCliCommand } from "../../../support/run-command.js";
 import { tempDir } from "../../../support/temp-dir.js";
 
-const versions = { min: 1, max: 5, current: 2 };
-
-function createMemberInfo(name: string, overrides: Partial<MemberInfo> = {}): MemberInfo {
-  return {
-    name,
-    address: "10.0.0.1:7946",
-    ip: "10.0.0.1",
-    port: 7946,
-    status: "alive",
-    tags: {},
-    protocol: versions,
-    delegate: versions,
-    rttMillis: null,
-    lastRttMillis: null,
-    lastAckedAt: null,
-    lostProbes: 0,
-    suspectedBy: [],
-    suspectedSince: null,
-    ...overrides,
-  };
+function unprobedMember(name: string, overrides: Partial<MemberInfo> = {}): MemberInfo {
+  const probes = { rttMillis: null, lastRttMillis: null, lastAckedAt: null };
+  return createMemberInfo(name, { ...probes, ...overrides });
 }
 
 const ago = (seconds: number): string => new Date(Date.now() - seconds * 1_000).toISOString();
@@ -89,10 +72,10 @@ async function startFakeAgent(): Promise<TestRpcServer> {
     ],
   ]);
   const members = [
-    createMemberInfo("n1"),
-    createMemberInfo("n2", { rttMillis: 1.234, lastRttMillis: 12.34, tags: { role: "web" } }),
-    createMemberInfo("n3", { suspectedBy: ["n1", "n2"], suspectedSince: ago(3), lostProbes: 2 }),
-    createMemberInfo("n4\u001b[2J", { status: "failed", rttMillis: 150.4 }),
+    unprobedMember("n1"),
+    unprobedMember("n2", { rttMillis: 1.234, lastRttMillis: 12.34, tags: { role: "web" } }),
+    unprobedMember("n3", { suspectedBy: ["n1", "n2"], suspectedSince: ago(3), lostProbes: 2 }),
+    unprobedMember("n4\u001b[2J", { status: "failed", rttMillis: 150.4 }),
   ];
   fakeAgent.api.topics = new Map<string, unknown>([
     ["self", self],
@@ -205,7 +188,7 @@ test.for([
 test("top shortens long names to fit all columns in 80 characters", () => {
   const name = (end: string): string => `web-frontend-production-7d9c8b6f5-${end}.example.internal`;
   const members = ["k2x9p", "q8w4z"].map((end) => ({
-    ...createMemberInfo(name(end), { address: "10.100.200.30:7946", tags: { role: "web" } }),
+    ...unprobedMember(name(end), { address: "10.100.200.30:7946", tags: { role: "web" } }),
   }));
   const lines = renderMemberTable(members, "trouble", new Date(), 80, String);
   expect(lines.every((line) => line.length <= 80)).toBe(true);
@@ -218,7 +201,7 @@ test("top shortens long names to fit all columns in 80 characters", () => {
 test("top estimates RTTs from coordinates for a Serf agent", async () => {
   const serf = await startFakeAgent();
   serf.api.topics = undefined;
-  serf.api.memberList = [member("n1"), member("n2", { tags: { role: "web" } })];
+  serf.api.memberList = [createMember("n1"), createMember("n2", { tags: { role: "web" } })];
   const at = (x: number) => ({ vec: [x, 0], height: 0, adjustment: 0, error: 1 });
   serf.api.coordinates.set("n1", at(0)).set("n2", at(0.005));
   const { stdout } = await runCliCommand(serf, "top");
@@ -236,7 +219,7 @@ test("top estimates RTTs from coordinates for a Serf agent", async () => {
 test("top omits the health score when the agent does not report one", async () => {
   const serf = await startFakeAgent();
   serf.api.topics = undefined;
-  serf.api.memberList = [member("n1")];
+  serf.api.memberList = [createMember("n1")];
   serf.api.statsSections = new Map([["agent", new Map([["name", "n1"]])]]);
   const { stdout } = await runCliCommand(serf, "top");
   expect(stdout.split("\n")[1]).toBe("1 member: 1 alive");

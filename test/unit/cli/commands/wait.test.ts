@@ -14,12 +14,12 @@ import type { RpcQueryRecord } from "../../../../src/rpc/api.js";
 import { RpcClient } from "../../../../src/rpc/client.js";
 import { getGossipAddress, startEmbeddedAgent } from "../../../support/embedded-agent.js";
 import { FakeTerminal } from "../../../support/fake-terminal.js";
-import { member } from "../../../support/rpc/scripted-api.js";
+import { createMember } from "../../../support/members.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";
 import { runCliCommand, startCommand } from "../../../support/run-command.js";
 
 const web = (name: string, status: Member["status"] = "alive"): Member =>
-  member(name, { tags: { role: "web" }, status });
+  createMember(name, { tags: { role: "web" }, status });
 
 function createSelfInfo(overrides: Partial<LocalAgentInfo>): Partial<LocalAgentInfo> {
   const members = { alive: 1, leaving: 0, left: 0, failed: 0, suspected: 0 };
@@ -43,7 +43,12 @@ describe("wait -members", () => {
     [["-members=0", "-exactly", "-status=failed"], 2, "Condition not met: 1 of 0 members failed\n"],
     [["-status=left"], 2, "Condition not met: 0 of 1 member left\n"],
   ] as const)("with the flags %j, exits with %i and prints %s", async ([flags, code, stdout]) => {
-    const fakeAgent = await startFakeAgent(web("a"), web("b"), member("db"), web("c", "failed"));
+    const fakeAgent = await startFakeAgent(
+      web("a"),
+      web("b"),
+      createMember("db"),
+      web("c", "failed"),
+    );
     const result = await runCliCommand(fakeAgent, "wait", "-timeout=0", ...flags);
     expect(result).toEqual({ code, stdout, stderr: "" });
   });
@@ -273,7 +278,7 @@ describe("wait -agree", () => {
 });
 
 describe("wait -lb-applied", () => {
-  const lb = member("lb", { tags: { balancer: "edge" } });
+  const lb = createMember("lb", { tags: { balancer: "edge" } });
   const all = [lb, web("a")];
 
   test.for([

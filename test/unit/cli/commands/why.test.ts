@@ -4,7 +4,7 @@ import type { MemberStatus } from "../../../../src/base/cluster/member.js";
 import type { AgentEvent } from "../../../../src/observe/agent-event.js";
 import { EventHistory } from "../../../../src/observe/event-history.js";
 import type { RpcQueryParams } from "../../../../src/rpc/api.js";
-import { member } from "../../../support/rpc/scripted-api.js";
+import { createMember } from "../../../support/members.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";
 import { runCliCommand } from "../../../support/run-command.js";
 
@@ -36,7 +36,7 @@ class FakeCluster {
 
   static async create(...names: readonly string[]): Promise<FakeCluster> {
     const cluster = new FakeCluster(await TestRpcServer.start());
-    cluster.agent.api.memberList = names.map((name) => member(name));
+    cluster.agent.api.memberList = names.map((name) => createMember(name));
     return cluster;
   }
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import type { RpcQueryRecord } from "../../../../src/rpc/api.js";
-import { member } from "../../../support/rpc/scripted-api.js";
+import { createMember } from "../../../support/members.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";
 import { runCliCommand } from "../../../support/run-command.js";
 
@@ -13,8 +13,8 @@ async function startFakeCluster(
 ): Promise<TestRpcServer> {
   const fakeAgent = await TestRpcServer.start();
   fakeAgent.api.memberList = [
-    member("web1"),
-    ...Object.keys(responses).map((name) => member(name, { tags: { balancer: "edge" } })),
+    createMember("web1"),
+    ...Object.keys(responses).map((name) => createMember(name, { tags: { balancer: "edge" } })),
   ];
   const replies = Object.entries(responses).flatMap(([from, text]): RpcQueryRecord[] =>
     text === undefined ? [] : [{ kind: "response", from, payload: Buffer.from(text) }],
@@ -63,7 +63,7 @@ test("lb pause -node queries only that member and ignores other balancers", asyn
   const fakeAgent = await startFakeCluster({ lb1: "paused" });
   fakeAgent.api.memberList = [
     ...fakeAgent.api.memberList,
-    member("lb2", { tags: { balancer: "edge" } }),
+    createMember("lb2", { tags: { balancer: "edge" } }),
   ];
   expect(await runCliCommand(fakeAgent, "lb", "pause", "-node=lb1")).toMatchObject({
     code: 0,

@@ -11,7 +11,7 @@ import {
 } from "../../../../src/lb/report/status.js";
 import { balancerStatus, serverStatus } from "../../../support/balancer-status.js";
 import { FakeScreen, FakeTerminal } from "../../../support/fake-terminal.js";
-import { member } from "../../../support/rpc/scripted-api.js";
+import { createMember } from "../../../support/members.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";
 import { type CommandResult, runCliCommand } from "../../../support/run-command.js";
 import { tempDir } from "../../../support/temp-dir.js";
@@ -303,7 +303,10 @@ describe("status of the agent's own balancers", () => {
     const fakeAgent = await startFakeAgent(
       createStatus([createBalancer("edge", { damped }), createBalancer("api", { damped })]),
     );
-    fakeAgent.api.memberList = [member("web1", { tags: { role: "web" } }), member("web2")];
+    fakeAgent.api.memberList = [
+      createMember("web1", { tags: { role: "web" } }),
+      createMember("web2"),
+    ];
     const { stdout } = await runCliCommand(fakeAgent, "members");
     expect(stdout).toBe(
       "web1  127.0.0.1:7946  alive  role=web  flap-damped by edge, api until 2026-01-01 12:00:05.000\n" +
@@ -321,7 +324,7 @@ describe("status of the agent's own balancers", () => {
 
   test("members omits flap damping details when the status file belongs to another agent", async () => {
     const fakeAgent = await startFakeAgent(createStatus([createBalancer("edge")], { self: "lb2" }));
-    fakeAgent.api.memberList = [member("web1", { tags: { role: "web" } })];
+    fakeAgent.api.memberList = [createMember("web1", { tags: { role: "web" } })];
     const { stdout } = await runCliCommand(fakeAgent, "members");
     expect(stdout).toBe("web1  127.0.0.1:7946  alive  role=web\n");
   });
@@ -340,9 +343,9 @@ describe("lb status -all", () => {
   ): Promise<TestRpcServer> {
     const fakeAgent = await TestRpcServer.start();
     fakeAgent.api.memberList = [
-      member("web1"),
-      member("gone", { tags: { balancer: "edge" }, status: "failed" }),
-      ...Object.keys(responses).map((name) => member(name, { tags: { balancer: "edge" } })),
+      createMember("web1"),
+      createMember("gone", { tags: { balancer: "edge" }, status: "failed" }),
+      ...Object.keys(responses).map((name) => createMember(name, { tags: { balancer: "edge" } })),
     ];
     const replies = Object.entries(responses).flatMap(([from, text]) =>
       text === undefined ? [] : [{ kind: "response" as const, from, payload: Buffer.from(text) }],

@@ -9,18 +9,18 @@ import { decodeLbConfig } from "../../../../src/lb/config/config-file.js";
 import type { LbCommand } from "../../../../src/lb/host.js";
 import type { MembershipView } from "../../../../src/lb/model/membership-view.js";
 import { RpcClient } from "../../../../src/rpc/client.js";
+import { createMember } from "../../../support/members.js";
 import { RecordedLog } from "../../../support/recorded-log.js";
-import { member } from "../../../support/rpc/scripted-api.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";
 import { tempDir } from "../../../support/temp-dir.js";
 
-const lb = member("lb1", { ip: [10, 0, 0, 1] });
-const web1 = member("web1", { ip: [10, 0, 0, 2], tags: { role: "web" } });
-const web2 = member("web2", { ip: [10, 0, 0, 3], tags: { role: "web" } });
+const lb = createMember("lb1", { ip: "10.0.0.1" });
+const web1 = createMember("web1", { ip: "10.0.0.2", tags: { role: "web" } });
+const web2 = createMember("web2", { ip: "10.0.0.3", tags: { role: "web" } });
 
 /** Starts a fake Serf agent named lb1 with the given members. */
 async function startFakeAgent(
-  ...members: readonly ReturnType<typeof member>[]
+  ...members: readonly ReturnType<typeof createMember>[]
 ): Promise<TestRpcServer> {
   const fakeAgent = await TestRpcServer.start();
   fakeAgent.api.topics = undefined;
@@ -220,7 +220,7 @@ describe("sidecar queries", () => {
     const agent = await startFakeAgent(lb, web1);
     const harness = new SidecarHarness(agent);
     await harness.waitForView("a view", () => true);
-    agent.api.memberList = [lb, member("web1", { tags: { role: "web", state: "draining" } })];
+    agent.api.memberList = [lb, createMember("web1", { tags: { role: "web", state: "draining" } })];
     const query = {
       kind: "query",
       id: 7,
@@ -370,7 +370,7 @@ describe("sidecar with an agent that has no peers", () => {
     const agent = await startFakeAgent(lb, web1);
     const harness = new SidecarHarness(agent, { pollInterval: 50 });
     await harness.waitForView("a view", () => true);
-    agent.api.memberList = [member("lb1", { tags: { state: "draining" } })];
+    agent.api.memberList = [createMember("lb1", { tags: { state: "draining" } })];
     const view = await harness.waitForView("isolated", ({ health }) => health.isolated);
     expect(harness.names).toEqual(["lb1", "web1"]);
     expect(view.members[0]?.tags.get("state")).toBe("draining");

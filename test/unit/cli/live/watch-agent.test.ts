@@ -7,7 +7,7 @@ import {
   watchAgent,
 } from "../../../../src/cli/live/watch-agent.js";
 import { RpcClient } from "../../../../src/rpc/client.js";
-import { member } from "../../../support/rpc/scripted-api.js";
+import { createMember } from "../../../support/members.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";
 
 const hour = 3_600_000;
@@ -36,7 +36,7 @@ test("re-reads the agent's state immediately after a member event", async () => 
   const fakeAgent = await TestRpcServer.start();
   const { ran, states, stop } = startFeed(fakeAgent, hour);
   await eventually("the first read", () => states.length === 1);
-  fakeAgent.api.memberList = [member("a")];
+  fakeAgent.api.memberList = [createMember("a")];
   fakeAgent.api.emit({ kind: "member", event: "member-join", members: fakeAgent.api.memberList });
   await eventually("the next read", () => states.length === 2);
   expect(values(states)).toEqual([0, 1]);
@@ -53,7 +53,7 @@ test("polls at the interval when there are no events", async () => {
 
 test("keeps the last value while the agent is unreachable", async () => {
   const fakeAgent = await TestRpcServer.start();
-  fakeAgent.api.memberList = [member("a")];
+  fakeAgent.api.memberList = [createMember("a")];
   const { states } = startFeed(fakeAgent, hour);
   await eventually("the first read", () => states.length === 1);
   await fakeAgent.server.close();

@@ -9,7 +9,7 @@ import {
 } from "../../../../src/observe/view/view-query.js";
 import type { RpcQueryParams, RpcQueryRecord } from "../../../../src/rpc/api.js";
 import { getGossipAddress, startEmbeddedAgent } from "../../../support/embedded-agent.js";
-import { member } from "../../../support/rpc/scripted-api.js";
+import { createMember } from "../../../support/members.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";
 import { runCliCommand } from "../../../support/run-command.js";
 
@@ -40,7 +40,7 @@ function createReplies(
   ];
 }
 
-const all = ["a", "b", "c", "d"].map((name) => member(name, { tags: { role: "web" } }));
+const all = ["a", "b", "c", "d"].map((name) => createMember(name, { tags: { role: "web" } }));
 
 describe("members -agree", () => {
   test("reports agreement and exits with 0 when all agents have the same member list", async () => {
@@ -58,11 +58,11 @@ describe("members -agree", () => {
 
   test("lists each agent whose member list differs, and how it differs", async () => {
     const divergent = [
-      member("a", { tags: { role: "web" }, status: "failed" }),
-      member("b", { tags: { role: "web" } }),
-      member("c", { tags: { role: "db", zone: "1" } }),
-      member("d", { tags: { role: "web" }, ip: [10, 0, 0, 4] }),
-      member("e\n"),
+      createMember("a", { tags: { role: "web" }, status: "failed" }),
+      createMember("b", { tags: { role: "web" } }),
+      createMember("c", { tags: { role: "db", zone: "1" } }),
+      createMember("d", { tags: { role: "web" }, ip: "10.0.0.4" }),
+      createMember("e\n"),
     ];
     const { code, stdout } = await runCliCommand(
       await startFakeCluster({ a: all, b: all, c: divergent, d: divergent }),
@@ -121,7 +121,7 @@ describe("members -agree", () => {
   });
 
   test("reports agreement when the member lists differ only in a member that has left", async () => {
-    const withLeftMember = [...all, member("old", { status: "left" })];
+    const withLeftMember = [...all, createMember("old", { status: "left" })];
     const fakeAgent = await startFakeCluster({ a: all, b: withLeftMember, c: all, d: all });
     const { code, stdout } = await runCliCommand(fakeAgent, "members", "-agree");
     expect(stdout).toContain(
@@ -137,7 +137,7 @@ describe("members -agree", () => {
 
   test("truncates the output when hundreds of members differ", async () => {
     const many = Array.from({ length: 400 }, (_, index) =>
-      member(`web-${index}`, { status: "leaving" }),
+      createMember(`web-${index}`, { status: "leaving" }),
     );
     const leftMembers = many.map((entry) => ({ ...entry, status: "left" as const }));
     const fakeAgent = await startFakeCluster({ a: many, b: leftMembers });

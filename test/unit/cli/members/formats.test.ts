@@ -10,14 +10,14 @@ import {
   renderMembersTemplate,
 } from "../../../../src/cli/members/formats.js";
 import { anyCharacter } from "../../../support/arbitraries.js";
-import { member } from "../../../support/rpc/scripted-api.js";
+import { createMember } from "../../../support/members.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";
 import { runCliCommand } from "../../../support/run-command.js";
 import { tempDir } from "../../../support/temp-dir.js";
 
 const cluster = [
-  member("web-2", { ip: [10, 0, 0, 2], port: 7947, tags: { role: "web", "data-center": "b" } }),
-  member("db", { ip: [0xfd, ...Array<number>(14).fill(0), 1], status: "failed" }),
+  createMember("web-2", { ip: "10.0.0.2", port: 7947, tags: { role: "web", "data-center": "b" } }),
+  createMember("db", { ip: "fd00::1", status: "failed" }),
 ];
 
 async function runMembers(...flags: string[]): Promise<string> {
@@ -47,7 +47,7 @@ describe("members -format=csv", () => {
     ["=HYPERLINK(1)", "'=HYPERLINK(1)"],
     [" a", '" a"'],
   ] as const)("encodes the name %j as the cell %s", ([name, cell]) => {
-    expect(formatMembersCsv([member(name)]).split("\r\n")[1]).toBe(
+    expect(formatMembersCsv([createMember(name)]).split("\r\n")[1]).toBe(
       `${cell},127.0.0.1,7946,alive,5,{}`,
     );
   });
@@ -59,7 +59,9 @@ describe("members -format=csv", () => {
         fc.string({ unit: anyCharacter }),
         fc.string({ unit: anyCharacter }),
         (name, tag) => {
-          const lines = formatMembersCsv([member(name, { tags: { [tag]: name } })]).split("\r\n");
+          const lines = formatMembersCsv([createMember(name, { tags: { [tag]: name } })]).split(
+            "\r\n",
+          );
           expect(lines).toHaveLength(3);
           expect(lines[1]).toMatch(record);
         },
@@ -98,7 +100,7 @@ describe("members -format=hosts", () => {
     "a\u001b[2J",
     "x".repeat(64),
   ])("omits the name %j with a warning", (name) => {
-    const { text, warnings } = formatMembersAsHostsFile([member(name), member("web")]);
+    const { text, warnings } = formatMembersAsHostsFile([createMember(name), createMember("web")]);
     expect(text).toBe("127.0.0.1\tweb\n");
     expect(warnings).toEqual([expect.stringMatching(/^skipping member "[\x20-\x7eé]*": /)]);
   });
@@ -110,7 +112,7 @@ describe("members -format=hosts", () => {
   ])(
     "for the names $names, omits any name with upper-case letters that collides case-insensitively with another",
     ({ names, expected }) => {
-      const { text, warnings } = formatMembersAsHostsFile(names.map((name) => member(name)));
+      const { text, warnings } = formatMembersAsHostsFile(names.map((name) => createMember(name)));
       expect(text).toBe(expected);
       expect(warnings).toHaveLength(names.length - (expected === "" ? 0 : 1));
     },
@@ -119,7 +121,7 @@ describe("members -format=hosts", () => {
   test("includes dotted names only if they are under -domain", async () => {
     const names = ["web", "db.corp.test", "www.example.com", "evilcorp.test", "corp.test"];
     const fakeAgent = await TestRpcServer.start();
-    fakeAgent.api.memberList = names.map((name) => member(name));
+    fakeAgent.api.memberList = names.map((name) => createMember(name));
     const withoutDomain = await runCliCommand(fakeAgent, "members", "-format=hosts");
     expect(withoutDomain.stdout).toBe("127.0.0.1\tweb\n");
     expect(withoutDomain.stderr.match(/: names that contain a dot require -domain/g)).toHaveLength(
@@ -142,7 +144,7 @@ describe("members -format=hosts", () => {
 
   test("rejects -domain if it is invalid or used with a format other than hosts", async () => {
     const fakeAgent = await TestRpcServer.start();
-    fakeAgent.api.memberList = [member("web")];
+    fakeAgent.api.memberList = [createMember("web")];
     for (const domain of ["", ".", "a b", "*"]) {
       const { code, stdout } = await runCliCommand(
         fakeAgent,
@@ -157,7 +159,7 @@ describe("members -format=hosts", () => {
 
   test("writes warnings to stderr", async () => {
     const fakeAgent = await TestRpcServer.start();
-    fakeAgent.api.memberList = [member("localhost")];
+    fakeAgent.api.memberList = [createMember("localhost")];
     expect(await runCliCommand(fakeAgent, "members", "-format=hosts")).toEqual({
       code: 0,
       stdout: "",
@@ -187,7 +189,7 @@ describe("members -format=env", () => {
 
   test("keeps the first of two tags that map to the same variable", () => {
     const { text, warnings } = formatMembersAsShellVariables([
-      member("a", { tags: { "x-y": "1", x_y: "2" } }),
+      createMember("a", { tags: { "x-y": "1", x_y: "2" } }),
     ]);
     expect(text).toContain("TAG_X_Y='1'\n");
     expect(text).not.toContain("'2'");
@@ -206,7 +208,7 @@ describe("members -format=env", () => {
       "é\u2028\ufffd",
       "",
     ];
-    const members = hostile.map((text) => member(`n${text}`, { tags: { "k;$(x)": text } }));
+    const members = hostile.map((text) => createMember(`n${text}`, { tags: { "k;$(x)": text } }));
     const { text } = formatMembersAsShellVariables(members);
     const prints = hostile.map(
       (_, index) =>
@@ -241,7 +243,7 @@ describe("members -format=template", () => {
   });
 
   test("escapes control characters in template output unless the json, shell or raw filter is used", async () => {
-    const hostile = [member("a\n\u001b[2J'b")];
+    const hostile = [createMember("a\n\u001b[2J'b")];
     const render = (text: string) => renderMembersTemplate(hostile, text);
     expect(await render("{{ members[0].name }}")).toBe("a\\n\\x1b[2J'b\n");
     expect(await render("{{ members[0].name | json }}")).toBe('"a\\n\\u001b[2J\'b"\n');
@@ -274,10 +276,10 @@ describe("members -format=template", () => {
 
   test("does not expose prototypes or evaluate template syntax in member names", async () => {
     const template = "{{ members[0].name }} {{ members[0].tags.constructor }}";
-    const rendered = renderMembersTemplate([member("{{ 1 }}")], template);
+    const rendered = renderMembersTemplate([createMember("{{ 1 }}")], template);
     await expect(rendered).rejects.toThrow("undefined variable");
     const plain = await renderMembersTemplate(
-      [member("{{ 1 }}{% raw %}")],
+      [createMember("{{ 1 }}{% raw %}")],
       "{{ members[0].name }}",
     );
     expect(plain).toBe("{{ 1 }}{% raw %}\n");

@@ -5,11 +5,11 @@ import { eventually } from "#harness/waiting.js";
 import { runCommandLine } from "../../../../src/cli/main.js";
 import { diffMemberLists } from "../../../../src/cli/members/changes.js";
 import { FakeScreen, FakeTerminal } from "../../../support/fake-terminal.js";
-import { member } from "../../../support/rpc/scripted-api.js";
+import { createMember } from "../../../support/members.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";
 import { startCommand } from "../../../support/run-command.js";
 
-const web = member("web", { tags: { role: "web", zone: "1" } });
+const web = createMember("web", { tags: { role: "web", zone: "1" } });
 
 test.for([
   [web, "web: alive -> failed", { ...web, status: "failed" }],
@@ -21,7 +21,7 @@ test.for([
   [
     web,
     "web: tag role=web -> db, tag x=y added, tag zone=1 removed",
-    member("web", { tags: { role: "db", x: "y" } }),
+    createMember("web", { tags: { role: "db", x: "y" } }),
   ],
   [undefined, "web: new, alive at 127.0.0.1:7946", web],
   [web, "web: removed from the list, was alive", undefined],
@@ -43,7 +43,7 @@ test("members -watch prints the list and then one line per change when piped", a
   fakeAgent.api.memberList = [web];
   const { terminal, result } = startCommand(fakeAgent, "members", "-watch");
   await eventually("the list", () => terminal.stdout.includes("web  127.0.0.1:7946  alive"));
-  fakeAgent.api.memberList = [{ ...web, status: "failed" }, member("new\u001b[2J")];
+  fakeAgent.api.memberList = [{ ...web, status: "failed" }, createMember("new\u001b[2J")];
   emitMemberEvent(fakeAgent);
   await eventually("the changes", () => terminal.stdout.includes("failed"));
   terminal.interrupt();
@@ -129,7 +129,7 @@ function startWatch(fakeAgent: TestRpcServer, columns: number, rows: number) {
 
 test("members -watch redraws in place on a TTY, highlights changes and exits on q", async () => {
   const fakeAgent = await TestRpcServer.start();
-  fakeAgent.api.memberList = [web, member("db")];
+  fakeAgent.api.memberList = [web, createMember("db")];
   const { exitCode, screen, getFrame, terminal } = startWatch(fakeAgent, 80, 6);
   await eventually("the first frame", () => screen.listener !== undefined);
   expect(getFrame()).toEqual([
@@ -140,7 +140,7 @@ test("members -watch redraws in place on a TTY, highlights changes and exits on 
     "",
     "q: quit  arrows: scroll",
   ]);
-  fakeAgent.api.memberList = [{ ...web, status: "failed" }, member("db")];
+  fakeAgent.api.memberList = [{ ...web, status: "failed" }, createMember("db")];
   emitMemberEvent(fakeAgent);
   await eventually("a redraw", () => getFrame()[0] === "2 members: 1 alive, 1 failed");
   expect(getFrame()[2]).toBe("web   127.0.0.1:7946  failed  alive -> failed  role=web,zone=1");
@@ -155,7 +155,9 @@ test("members -watch redraws in place on a TTY, highlights changes and exits on 
 
 test("members -watch scrolls a long list and adapts to a resize", async () => {
   const fakeAgent = await TestRpcServer.start();
-  fakeAgent.api.memberList = Array.from({ length: 30 }, (_, index) => member(`n${10 + index}`));
+  fakeAgent.api.memberList = Array.from({ length: 30 }, (_, index) =>
+    createMember(`n${10 + index}`),
+  );
   const { exitCode, screen, getFrame } = startWatch(fakeAgent, 80, 10);
   await eventually("the first frame", () => screen.listener !== undefined);
   const names = () =>

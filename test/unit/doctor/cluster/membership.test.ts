@@ -12,7 +12,7 @@ import { PeerDiagnosticsClient } from "../../../../src/doctor/peer-client.js";
 import type { AgentEvent } from "../../../../src/observe/agent-event.js";
 import type { AddressDiagnosis, Reachability } from "../../../../src/observe/reachability.js";
 import { RpcClient } from "../../../../src/rpc/client.js";
-import { member } from "../../../support/rpc/scripted-api.js";
+import { createMember } from "../../../support/members.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";
 import { formatProblems, summarizeFindings } from "../helpers.js";
 
@@ -33,7 +33,7 @@ interface Scenario {
   readonly seeds?: readonly string[];
   readonly alone?: boolean;
   /** The advertised addresses of this agent and the other member. Both default to loopback. */
-  readonly ips?: readonly [self: number[], other: number[]];
+  readonly ips?: readonly [self: string, other: string];
   readonly setup?: ClusterCheckContext["setup"];
   /** Whether web1 acknowledges queries. Default: true. */
   readonly acks?: boolean;
@@ -54,20 +54,17 @@ async function runCheck(scenario: Scenario = {}) {
   const {
     alone = false,
     events = [],
-    ips = [
-      [127, 0, 0, 1],
-      [127, 0, 0, 2],
-    ],
+    ips = ["127.0.0.1", "127.0.0.2"],
     failedNames = [],
     name = "web1",
     reach = reachable,
     status = "alive",
   } = scenario;
-  const otherMembers = alone ? [] : [member(name, { status, ip: ips[1] })];
+  const otherMembers = alone ? [] : [createMember(name, { status, ip: ips[1] })];
   api.memberList = [
-    member("self", { ip: ips[0] }),
+    createMember("self", { ip: ips[0] }),
     ...otherMembers,
-    ...failedNames.map((failedName) => member(failedName, { status: "failed", ip: ips[1] })),
+    ...failedNames.map((failedName) => createMember(failedName, { status: "failed", ip: ips[1] })),
   ];
   const waiting: (() => void)[] = [];
   api.ask = async (topic) => {
@@ -301,11 +298,7 @@ test("reports an agent without peers as a failure if it has seeds, and as a warn
   expect(report).toContain("has not joined any of the configured seed nodes: seed.internal");
 });
 
-const [loopback, remote, otherRemote] = [
-  [127, 0, 0, 1],
-  [198, 51, 100, 1],
-  [198, 51, 100, 2],
-];
+const [loopback, remote, otherRemote] = ["127.0.0.1", "198.51.100.1", "198.51.100.2"];
 const noReply = { acks: false, response: undefined };
 const mute: Reachability = { ...reachable, tcp: "mute", udp: "silent" };
 

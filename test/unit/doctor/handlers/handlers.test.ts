@@ -3,8 +3,8 @@ import { getProgramName, parseFirstShellCommand } from "../../../../src/base/tex
 import { checkHandler, checkHandlerRuns } from "../../../../src/doctor/handlers/handlers.js";
 import { checkMemberEventCoverage } from "../../../../src/doctor/handlers/member-events.js";
 import type { HandlerRun, HandlerStatus } from "../../../../src/observe/handler-run.js";
-import { member } from "../../../support/handler-events.js";
 import { handlersDir } from "../../../support/handler-sandbox.js";
+import { createMember } from "../../../support/members.js";
 import { formatProblems, summarizeFindings, TestDirectory } from "../helpers.js";
 
 test.for([
@@ -13,7 +13,7 @@ test.for([
   { filters: ["member-join", "member-leave", "member-failed"], state: "ready", found: /^$/ },
   { filters: ["member-join", "member-update"], state: "starting", found: /^$/ },
 ])("reports $found for $filters beside a $state member", ({ filters, found, state }) => {
-  const peers = [member("web1", { tags: { role: "web", state } })];
+  const peers = [createMember("web1", { tags: { role: "web", state } })];
   const findings = checkMemberEventCoverage([{ filters, script: "x" }], peers);
   expect(findings.map((finding) => finding.found).join()).toMatch(found);
   for (const { remedy } of findings) expect(remedy.join()).toContain("-handler-pool");

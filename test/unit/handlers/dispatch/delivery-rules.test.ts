@@ -1,10 +1,12 @@
 import { setImmediate } from "node:timers/promises";
 import fc from "fast-check";
 import { expect, test } from "vitest";
+import { formatIp } from "../../../../src/base/cluster/address.js";
 import { parseEventHandlerSpec } from "../../../../src/handlers/dispatch/handler-spec.js";
 import { ScriptLocks, Semaphore } from "../../../../src/handlers/dispatch/worker-context.js";
 import { HandlerWorkerSet } from "../../../../src/handlers/dispatch/worker-set.js";
-import { createRecordingLog, member, userEvent } from "../../../support/handler-events.js";
+import { createRecordingLog, userEvent } from "../../../support/handler-events.js";
+import { createMember } from "../../../support/members.js";
 import { createTestSerfContext, runTimers } from "../../../support/serf-context.js";
 
 /* Checks the rules under "Delivery" in docs/reference/handlers.md, from the coalescer to the scripts. */
@@ -81,8 +83,8 @@ class World {
   churn(name, host, kind, cause) {
     const before = this.#alive.get(name);
     if (before === undefined && this.expected.addresses.has(host)) return;
-    const ip = before?.address.ip ?? [10, 0, 0, host];
-    const next = member(name, { ip, tags: { version: `${this.#version++}` } });
+    const ip = before === undefined ? `10.0.0.${host}` : formatIp(before.address.ip);
+    const next = createMember(name, { ip, tags: { version: `${this.#version++}` } });
     let change = { kind: "member-join", member: next };
     if (before !== undefined && kind === "member-update") change = { kind, member: next, before };
     else if (before !== undefined)

@@ -5,8 +5,9 @@ import type { Member } from "../../../../src/base/cluster/member.js";
 import { OperatorError } from "../../../../src/base/errors.js";
 import { parseEventHandlerSpec } from "../../../../src/handlers/dispatch/handler-spec.js";
 import type { SerfEvent } from "../../../../src/serf/events.js";
-import { member, memberEvent, query, userEvent } from "../../../support/handler-events.js";
+import { memberEvent, query, userEvent } from "../../../support/handler-events.js";
 import { createTestHub } from "../../../support/handler-scripts.js";
+import { createMember } from "../../../support/members.js";
 import { tempDir } from "../../../support/temp-dir.js";
 import { createTestJournal } from "../journal/journal-fixture.js";
 
@@ -16,7 +17,7 @@ test("delivers each matching event to a subscriber once, and none after it unsub
   const unsubscribe = hub.subscribe("member-join,member-join,user:deploy", (event) =>
     seen.push(event),
   );
-  const joined = memberEvent("member-join", member("a"));
+  const joined = memberEvent("member-join", createMember("a"));
   const deploy = userEvent("deploy");
   for (const event of [joined, userEvent("other"), query("deploy"), deploy]) hub.dispatch(event);
   expect(seen).toEqual([joined, deploy]);
@@ -47,7 +48,7 @@ test("rejects a subscription with an unknown filter", () => {
 
 test("logs every event even without handlers", () => {
   const { hub, log } = createTestHub([]);
-  hub.dispatch(memberEvent("member-reap", member("a"), member("b")));
+  hub.dispatch(memberEvent("member-reap", createMember("a"), createMember("b")));
   hub.dispatch(userEvent("deploy"));
   hub.dispatch(query("load"));
   expect(log.lines).toEqual([
@@ -81,7 +82,7 @@ test("records a member event in the event history before notifying subscribers, 
   const recorded: unknown[] = [];
   const { hub } = createTestHub([], { record: (event) => recorded.push(event) });
   hub.subscribe("*", ({ kind }) => recorded.push(kind));
-  hub.dispatch(memberEvent("member-join", member("a"), member("b")));
+  hub.dispatch(memberEvent("member-join", createMember("a"), createMember("b")));
   hub.dispatch(userEvent("deploy"));
   hub.dispatch(query("load"));
   expect(recorded).toEqual([
@@ -91,7 +92,7 @@ test("records a member event in the event history before notifying subscribers, 
     "query",
   ]);
   const names = Array.from({ length: 40 }, (_, index) => `m${index}`);
-  hub.dispatch(memberEvent("member-failed", ...names.map((name) => member(name))));
+  hub.dispatch(memberEvent("member-failed", ...names.map((name) => createMember(name))));
   expect(recorded[4]).toEqual({
     kind: "told",
     event: "member-failed",
@@ -147,7 +148,7 @@ describe("rerun", () => {
 
   test("runs only the named script, even if another one shares its worker", async () => {
     const { hub } = createTestHub(["member-join=true", "member-join=:"]);
-    const id = await hub.rerun(":", replay(memberEvent("member-join", member("a"))));
+    const id = await hub.rerun(":", replay(memberEvent("member-join", createMember("a"))));
     expect(hub.journal.runs()).toMatchObject([{ id, script: ":", cause: "rerun", attempt: 1 }]);
   });
 
@@ -170,7 +171,7 @@ describe("rerun", () => {
 });
 
 describe("after a restart that interrupted a run", () => {
-  const failed = member("a", { status: "failed" });
+  const failed = createMember("a", { status: "failed" });
 
   function restart(handlers: readonly string[], event: SerfEvent, members: readonly Member[]) {
     const path = join(tempDir(), "journal");
@@ -208,15 +209,15 @@ describe("after a restart that interrupted a run", () => {
   });
 
   test("does not replay a join, which the new agent delivers anyway", async () => {
-    const event = memberEvent("member-join", member("a"));
-    const { advance, log } = restart(["retry:member-join=true"], event, [member("a")]);
+    const event = memberEvent("member-join", createMember("a"));
+    const { advance, log } = restart(["retry:member-join=true"], event, [createMember("a")]);
     await advance(0);
     expect(log.lines).toEqual([]);
   });
 
   test("skips the failure of a member that has rejoined, and logs why", async () => {
     const event = memberEvent("member-failed", failed);
-    const { advance, log } = restart(["retry:*=true"], event, [member("a")]);
+    const { advance, log } = restart(["retry:*=true"], event, [createMember("a")]);
     await advance(0);
     expect(log.lines).toEqual([
       'INFO skipping replay of interrupted handler run {"run":1,"script":"true","reason":"all members in the event have rejoined"}',
@@ -241,7 +242,7 @@ test("reports the number of the next attempt while a handler is in backoff", asy
 test("counts the member list as waiting while a state handler is in backoff", async () => {
   let now = 0;
   const { advance, hub } = createTestHub(["state=false"], {
-    members: () => [member("a")],
+    members: () => [createMember("a")],
     now: () => now,
   });
   const getStatus = () => hub.getQueueStatus(hub.scripts()[0]);
@@ -268,7 +269,7 @@ describe("queued events", () => {
   // Scripts start only after the current task, so these events are all still queued.
   function queueEvents() {
     const fixture = createTestHub(["user=true", "member-update=:", "query=exit"]);
-    const update = memberEvent("member-update", member("a"));
+    const update = memberEvent("member-update", createMember("a"));
     for (const event of [userEvent("a"), userEvent("b"), update, update, update])
       fixture.hub.dispatch(event);
     const listWaiting = () =>

@@ -4,8 +4,8 @@ import { describe, expect, test } from "vitest";
 import type { TargetServer } from "../../../../src/base/cluster/pool-handlers.js";
 import type { HandlerPool } from "../../../../src/handlers/dispatch/handler-pool.js";
 import { parseAnyHandlerSpec } from "../../../../src/handlers/dispatch/handler-spec.js";
-import { member } from "../../../support/handler-events.js";
 import { createTestHub } from "../../../support/handler-scripts.js";
+import { createMember } from "../../../support/members.js";
 
 /** A script that logs its input, and fails if that line matches the pattern in `$DIR/fault`. */
 function script(label: string, fields = "1"): string {
@@ -25,7 +25,7 @@ function createPool(handlers: readonly string[]) {
   let time = 0;
   const { advance, gate, dir, hub, readOutput } = createTestHub(handlers, {
     hasPool: true,
-    members: () => ["a", "b", "c"].map((name) => member(name)),
+    members: () => ["a", "b", "c"].map((name) => createMember(name)),
     // The clock jumps, which skips the pause between runs.
     now: () => (time += 1_000),
   });
@@ -172,7 +172,10 @@ describe("member handlers", () => {
   test("are rerun only for the members that are still in rotation", async () => {
     const { deliver, hub, pool } = createPool(addAndRemove);
     await deliver([a]);
-    await pool.rerun(script("add"), { kind: "member-join", members: [member("a"), member("b")] });
+    await pool.rerun(script("add"), {
+      kind: "member-join",
+      members: [createMember("a"), createMember("b")],
+    });
     expect(hub.journal.runs().at(-1)).toMatchObject({ cause: "rerun", names: ["a"] });
   });
 });

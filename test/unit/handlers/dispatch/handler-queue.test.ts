@@ -10,7 +10,8 @@ import {
   parseStreamFilters,
 } from "../../../../src/handlers/dispatch/handler-spec.js";
 import type { MemberEvent, SerfEvent } from "../../../../src/serf/events.js";
-import { member, memberEvent, query, userEvent } from "../../../support/handler-events.js";
+import { memberEvent, query, userEvent } from "../../../support/handler-events.js";
+import { createMember } from "../../../support/members.js";
 
 /** Creates a queue that applies the given filters on push, as a worker would. */
 function createQueue(filterText: string, limits = handlerQueueLimits) {
@@ -48,7 +49,9 @@ function drainAfter(filterText: string, steps: readonly string[]): string[] {
     if (action === "take") queue.dequeue(0);
     else if (action === "user") queue.push(userEvent(name));
     else
-      queue.push(memberEvent(`member-${action}` as MemberEventKind, member(name, { port: +port })));
+      queue.push(
+        memberEvent(`member-${action}` as MemberEventKind, createMember(name, { port: +port })),
+      );
   }
   return drain(queue).map(formatEvent);
 }
@@ -96,7 +99,7 @@ describe("member event coalescing", () => {
 
   test("holds back only the joins that follow a departure at the same IP address", () => {
     const queue = createQueue("*");
-    const at = (name, host) => member(name, { ip: [10, 0, 0, host], port: 1 });
+    const at = (name, host) => createMember(name, { ip: `10.0.0.${host}`, port: 1 });
     queue.push(memberEvent("member-join", at("first", 1)));
     queue.push(memberEvent("member-leave", at("old", 2)));
     queue.push(memberEvent("member-join", at("new", 2), at("other", 3)));
@@ -158,7 +161,7 @@ describe("queued user events and queries", () => {
 
   test("keeps member changes during a flood of user events", () => {
     const queue = createQueue("*");
-    queue.push(memberEvent("member-join", member("a")));
+    queue.push(memberEvent("member-join", createMember("a")));
     for (let count = 0; count < 10_000; count += 1) queue.push(userEvent(`${count}`));
     const events = drain(queue).map(formatEvent);
     expect(events[0]).toBe("member-join a:7946");
@@ -169,7 +172,7 @@ describe("queued user events and queries", () => {
 
 test("drops the oldest member change when changes for too many members are queued", () => {
   const queue = createQueue("*", { ...handlerQueueLimits, members: 2 });
-  for (const name of ["a", "b", "c"]) queue.push(memberEvent("member-join", member(name)));
+  for (const name of ["a", "b", "c"]) queue.push(memberEvent("member-join", createMember(name)));
   expect(drain(queue).map(formatEvent)).toEqual(["member-join b:7946,c:7946"]);
   expect(queue.dropped).toBe(1);
 });
@@ -243,10 +246,10 @@ function createNextEvent(
 ): MemberEvent {
   const tags = { tag: String(value) };
   if (kind === "member-join" || before === undefined) {
-    return memberEvent(kind, member(name, { port: value, tags }));
+    return memberEvent(kind, createMember(name, { port: value, tags }));
   }
   if (kind !== "member-update") return memberEvent(kind, before);
-  const after = member(name, { port: before.address.port, tags });
+  const after = createMember(name, { port: before.address.port, tags });
   return { ...memberEvent(kind, after), before: new Map([[name, before]]) };
 }
 
@@ -343,12 +346,12 @@ describe("HandlerQueue properties", () => {
 
 test("delivers the previous state only for the members that have one", () => {
   const queue = createQueue("*");
-  const [a, b, old] = [member("a"), member("b"), member("b", { port: 1 })];
+  const [a, b, old] = [createMember("a"), createMember("b"), createMember("b", { port: 1 })];
   const before = new Map([["b", old]]);
-  queue.push(memberEvent("member-join", member("c")));
+  queue.push(memberEvent("member-join", createMember("c")));
   queue.push({ kind: "member-update", members: [a, b], before });
   expect(drain(queue)).toStrictEqual([
-    { kind: "member-join", members: [member("c")] },
+    { kind: "member-join", members: [createMember("c")] },
     { kind: "member-update", members: [a, b], before },
   ]);
 });
@@ -356,7 +359,7 @@ test("delivers the previous state only for the members that have one", () => {
 test("clear() counts what it removes and frees the whole payload limit", () => {
   const queue = createQueue("*", { ...handlerQueueLimits, payloadBytes: 4 });
   queue.push(userEvent("old", "1234"));
-  queue.push(memberEvent("member-join", member("a"), member("b")));
+  queue.push(memberEvent("member-join", createMember("a"), createMember("b")));
   expect([queue.clear(), queue.length]).toEqual([3, 0]);
   queue.push(userEvent("new", "1234"));
   expect([drain(queue).map(formatEvent), queue.dropped]).toEqual([["user new"], 0]);

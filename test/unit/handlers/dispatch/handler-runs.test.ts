@@ -9,14 +9,14 @@ import type { SerfEvent } from "../../../../src/serf/events.js";
 import { scheduleTimeout } from "../../../../src/system/timers.js";
 import {
   createRecordingLog,
-  member,
   memberEvent,
   query,
   userEvent,
 } from "../../../support/handler-events.js";
 import { createTestHub, hasExited } from "../../../support/handler-scripts.js";
+import { createMember } from "../../../support/members.js";
 
-const web = member("w\t1", { port: 8001, tags: { role: "web", "a-b.c": "1,2=3" } });
+const web = createMember("w\t1", { port: 8001, tags: { role: "web", "a-b.c": "1,2=3" } });
 
 describe("handler input and environment", () => {
   const commonVariables = [
@@ -26,8 +26,8 @@ describe("handler input and environment", () => {
     "SERF_TAG_ROLE=lb",
   ];
   const memberInput = {
-    stdin: "w\\t1\t10.0.0.1\tweb\ta-b.c=1,2=3,role=web\n",
-    environment: ["SERF_MEMBER_PORTS=w\\t1\t10.0.0.1:8001"],
+    stdin: "w\\t1\t127.0.0.1\tweb\ta-b.c=1,2=3,role=web\n",
+    environment: ["SERF_MEMBER_PORTS=w\\t1\t127.0.0.1:8001"],
   };
   const cases: { event: SerfEvent; stdin: string; environment: string[] }[] = [
     { event: memberEvent("member-join", web), ...memberInput },
@@ -126,9 +126,9 @@ describe("script completion", () => {
       "member-join=exit 1",
       "member-join=cat >$DIR/in",
     ]);
-    hub.dispatch(memberEvent("member-join", member("a")));
+    hub.dispatch(memberEvent("member-join", createMember("a")));
     await waitForRuns(2);
-    expect(readOutput("in")).toBe("a\t10.0.0.1\t\t\n");
+    expect(readOutput("in")).toBe("a\t127.0.0.1\t\t\n");
   });
 
   test("keeps only the last 8 KiB when a script prints 20 MiB", async () => {
@@ -144,7 +144,7 @@ describe("script completion", () => {
 
   test("succeeds when a script ignores a large stdin", async () => {
     const { hub, log, lines, waitForRuns } = createTestHub(["true"]);
-    const members = Array.from({ length: 20_000 }, (_, index) => member(`node-${index}`));
+    const members = Array.from({ length: 20_000 }, (_, index) => createMember(`node-${index}`));
     hub.dispatch(memberEvent("member-join", ...members));
     await waitForRuns(1);
     expect([...lines("ERR"), ...lines("WARN")]).toEqual([]);
@@ -155,7 +155,7 @@ describe("script completion", () => {
     const { hub, waitForRuns, readOutput } = createTestHub([
       'cd $DIR || exit; wc -l >lines; echo "$SERF_MEMBER_PORTS" | wc -l >ports; echo "$SERF_MEMBER_PORTS_OMITTED" >>ports',
     ]);
-    const members = Array.from({ length: 5_000 }, (_, index) => member(`node-${index}`));
+    const members = Array.from({ length: 5_000 }, (_, index) => createMember(`node-${index}`));
     hub.dispatch(memberEvent("member-join", ...members));
     await waitForRuns(1);
     expect(Number(readOutput("lines"))).toBe(5_000);
@@ -388,9 +388,12 @@ test("delivers 5,000 events to a subscriber immediately while coalescing them fo
   for (let index = 0; index < 5_000; index += 1) {
     const round = Math.floor(index / 50);
     const kind = round === 0 ? "member-join" : eventCycle[(round + index) % eventCycle.length];
-    const event = memberEvent(kind ?? "member-join", member(`n${index % 50}`, { port: index + 1 }));
+    const event = memberEvent(
+      kind ?? "member-join",
+      createMember(`n${index % 50}`, { port: index + 1 }),
+    );
     hub.dispatch(event);
-    expected.set(`n${index % 50}`, summarize(event.kind, `10.0.0.1:${index + 1}`));
+    expected.set(`n${index % 50}`, summarize(event.kind, `127.0.0.1:${index + 1}`));
     if (round % 10 === 9 && index % 50 === 0) hub.dispatch(userEvent(`-round-${round}`));
   }
   hub.dispatch(userEvent("-end"));
@@ -428,9 +431,9 @@ test("runs the join and leave/failed handlers in event order while an unfiltered
     "member-leave,member-failed=echo removed >>$DIR/order",
   ]);
   const open = gate("gate");
-  hub.dispatch(memberEvent("member-join", member("a")));
+  hub.dispatch(memberEvent("member-join", createMember("a")));
   await waitForRuns(1);
-  hub.dispatch(memberEvent("member-failed", member("b")));
+  hub.dispatch(memberEvent("member-failed", createMember("b")));
   await waitForRuns(2);
   expect(readOutput("order")).toBe("heard\nheard\n");
   await open();

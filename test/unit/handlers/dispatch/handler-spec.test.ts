@@ -7,7 +7,8 @@ import {
   parseStreamFilters,
 } from "../../../../src/handlers/dispatch/handler-spec.js";
 import type { SerfEvent } from "../../../../src/serf/events.js";
-import { member, memberEvent, query, userEvent } from "../../../support/handler-events.js";
+import { memberEvent, query, userEvent } from "../../../support/handler-events.js";
+import { createMember } from "../../../support/members.js";
 
 describe("parseEventHandlerSpec", () => {
   test.for([
@@ -61,11 +62,11 @@ describe("parseEventHandlerSpec", () => {
 
 test("matches exactly the events that a filter names", () => {
   const events: SerfEvent[] = [
-    memberEvent("member-join", member("a")),
-    memberEvent("member-leave", member("a")),
-    memberEvent("member-failed", member("a")),
-    memberEvent("member-update", member("a")),
-    memberEvent("member-reap", member("a")),
+    memberEvent("member-join", createMember("a")),
+    memberEvent("member-leave", createMember("a")),
+    memberEvent("member-failed", createMember("a")),
+    memberEvent("member-update", createMember("a")),
+    memberEvent("member-reap", createMember("a")),
     userEvent("deploy"),
     userEvent("Deploy"),
     userEvent("deploy-2"),

@@ -13,11 +13,11 @@ import {
 import type { SerfEvent } from "../../../../src/serf/events.js";
 import {
   createRecordingLog,
-  member,
   memberEvent,
   query,
   userEvent,
 } from "../../../support/handler-events.js";
+import { createMember } from "../../../support/members.js";
 
 const specs = (...texts: string[]) => texts.flatMap(parseEventHandlerSpec);
 
@@ -113,7 +113,7 @@ function createHarness({ slots = 16 } = {}) {
 const flushPromises = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 const joins = (...names: string[]) =>
-  memberEvent("member-join", ...names.map((name) => member(name)));
+  memberEvent("member-join", ...names.map((name) => createMember(name)));
 
 test("runs a worker's handlers sequentially in configuration order", async () => {
   const { started, context, finish } = createHarness();
@@ -233,7 +233,7 @@ describe("reloading", () => {
     workers.setHandlers(specs("retry:*=a"));
     await advance(1_000);
     await finish("a", false);
-    await send(memberEvent("member-leave", member("x")));
+    await send(memberEvent("member-leave", createMember("x")));
     await advance(2_000);
     expect(started).toEqual(["a member-join x", "a member-join x", "a member-leave x"]);
   });
@@ -281,7 +281,7 @@ describe("handler retries", () => {
     worker.enqueue(joins("x", "y"));
     await flushPromises();
     await finish("a", false);
-    worker.enqueue(memberEvent("member-failed", member("x", { status: "failed" })));
+    worker.enqueue(memberEvent("member-failed", createMember("x", { status: "failed" })));
     await advance(1_000);
     expect(started.slice(1)).toEqual(["a member-join y"]);
     await finish("a");
@@ -294,7 +294,7 @@ describe("handler retries", () => {
     worker.enqueue(joins("x"));
     await flushPromises();
     await finish("a", false);
-    worker.enqueue(memberEvent("member-leave", member("x", { status: "left" })));
+    worker.enqueue(memberEvent("member-leave", createMember("x", { status: "left" })));
     await advance(1_000);
     expect(started.slice(1)).toEqual(["a member-leave x"]);
     expect(givenUp).toEqual([]);

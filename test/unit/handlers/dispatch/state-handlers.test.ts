@@ -14,8 +14,9 @@ import {
   ScriptLocks,
   Semaphore,
 } from "../../../../src/handlers/dispatch/worker-context.js";
-import { createRecordingLog, member } from "../../../support/handler-events.js";
+import { createRecordingLog } from "../../../support/handler-events.js";
 import { createTestHub } from "../../../support/handler-scripts.js";
+import { createMember } from "../../../support/members.js";
 
 describe("parseStateHandlerSpec", () => {
   test.for([
@@ -136,7 +137,7 @@ function createHarness(...specTexts: string[]) {
 }
 
 const web = (name: string, tags: Readonly<Record<string, string>> = {}) =>
-  member(name, { tags: { role: "web", ...tags } });
+  createMember(name, { tags: { role: "web", ...tags } });
 
 describe("StateHandlerRunner", () => {
   test("runs 50 ms after the first change in a quiet second, even if more changes follow", async () => {
@@ -155,7 +156,7 @@ describe("StateHandlerRunner", () => {
     await advance(50);
     expect(started()).toEqual(["x: "]);
     await finish();
-    setMembers(web("a"), member("db"), { ...web("gone"), status: "failed" });
+    setMembers(web("a"), createMember("db"), { ...web("gone"), status: "failed" });
     await advance(50);
     await finish();
     setMembers(web("a"), web("b"));
@@ -165,21 +166,21 @@ describe("StateHandlerRunner", () => {
   });
 
   test.for<{ what: string; to: Member; runs: number }>([
-    { what: "a changed address", to: member("a", { ip: [10, 0, 0, 2] }), runs: 2 },
-    { what: "a changed port", to: member("a", { port: 1 }), runs: 2 },
-    { what: "a changed tag", to: member("a", { tags: { v: "2" } }), runs: 2 },
-    { what: "a changed status", to: member("a", { status: "leaving" }), runs: 2 },
-    { what: "no changes", to: member("a"), runs: 1 },
+    { what: "a changed address", to: createMember("a", { ip: "10.0.0.2" }), runs: 2 },
+    { what: "a changed port", to: createMember("a", { port: 1 }), runs: 2 },
+    { what: "a changed tag", to: createMember("a", { tags: { v: "2" } }), runs: 2 },
+    { what: "a changed status", to: createMember("a", { status: "leaving" }), runs: 2 },
+    { what: "no changes", to: createMember("a"), runs: 1 },
     {
       what: "changed protocol versions",
-      to: { ...member("a"), protocol: { min: 1, max: 5, current: 4 } },
+      to: { ...createMember("a"), protocol: { min: 1, max: 5, current: 4 } },
       runs: 1,
     },
   ])(
     "after a member update with $what, the handler's total run count is $runs",
     async ({ to, runs }) => {
       const { started, finish, advance, setMembers } = createHarness("state=x");
-      setMembers(member("a"));
+      setMembers(createMember("a"));
       await advance(50);
       await finish();
       setMembers(to);
@@ -258,10 +259,10 @@ describe("StateHandlerRunner", () => {
     const { started, finish, advance, setMembers } = createHarness("state:role=web=x");
     await advance(50);
     await finish(false);
-    setMembers(member("db"));
+    setMembers(createMember("db"));
     await advance(100);
     expect(started()).toEqual(["x: "]);
-    setMembers(member("db"), web("a"));
+    setMembers(createMember("db"), web("a"));
     await advance(50);
     expect(started()).toEqual(["x: ", "x: a"]);
     await finish(false);
@@ -292,10 +293,10 @@ describe("StateHandlerRunner", () => {
       "state:zone=b=x",
       "state:role=web=x",
     );
-    setMembers(web("a"), member("b", { tags: { zone: "b" } }));
+    setMembers(web("a"), createMember("b", { tags: { zone: "b" } }));
     await advance(50);
     expect(started()).toEqual(["x: a"]);
-    setMembers(web("a"), member("c", { tags: { zone: "b" } }));
+    setMembers(web("a"), createMember("c", { tags: { zone: "b" } }));
     await advance(50);
     await finish();
     await finish();
@@ -382,9 +383,9 @@ describe("StateHandlerRunner", () => {
 
 describe("state handlers with real scripts", () => {
   const members = [
-    member("db", { tags: { role: "db" } }),
-    member("w\t1", { port: 8001, tags: { role: "web", v: "1,2" } }),
-    member("w2", { tags: { role: "web" }, status: "failed" }),
+    createMember("db", { tags: { role: "db" } }),
+    createMember("w\t1", { port: 8001, tags: { role: "web", v: "1,2" } }),
+    createMember("w2", { tags: { role: "web" }, status: "failed" }),
   ];
 
   test("passes the matching members on stdin in Serf's column format and sets the handler environment", async () => {
@@ -393,10 +394,10 @@ describe("state handlers with real scripts", () => {
       { members: () => members },
     );
     await waitForRuns(1);
-    expect(readOutput("in")).toBe("w\\t1\t10.0.0.1\tweb\trole=web,v=1,2\n");
+    expect(readOutput("in")).toBe("w\\t1\t127.0.0.1\tweb\trole=web,v=1,2\n");
     expect(readOutput("env").trimEnd().split("\n")).toEqual([
       "SERF_EVENT=state",
-      "SERF_MEMBER_PORTS=w\\t1\t10.0.0.1:8001",
+      "SERF_MEMBER_PORTS=w\\t1\t127.0.0.1:8001",
       "SERF_SELF_NAME=me",
       "SERF_SELF_ROLE=lb",
       "SERF_TAG_ROLE=lb",
@@ -415,9 +416,9 @@ describe("state handlers with real scripts", () => {
       members: [
         {
           name: "w\t1",
-          ip: "10.0.0.1",
+          ip: "127.0.0.1",
           port: 8001,
-          addr: "10.0.0.1:8001",
+          addr: "127.0.0.1:8001",
           status: "alive",
           tags: { role: "web", v: "1,2" },
         },

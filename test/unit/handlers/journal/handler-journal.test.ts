@@ -4,16 +4,17 @@ import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../../../src/base/errors.js";
 import { parseJournalLine } from "../../../../src/handlers/journal/journal-lines.js";
 import type { HandlerFinishedEvent } from "../../../../src/observe/agent-event.js";
-import { member, memberEvent, query, userEvent } from "../../../support/handler-events.js";
+import { memberEvent, query, userEvent } from "../../../support/handler-events.js";
+import { createMember } from "../../../support/members.js";
 import { tempDir } from "../../../support/temp-dir.js";
 import { createTestJournal } from "./journal-fixture.js";
 
 const joined = (...names: string[]) =>
-  memberEvent("member-join", ...names.map((name) => member(name)));
+  memberEvent("member-join", ...names.map((name) => createMember(name)));
 const failed = (...names: string[]) =>
   memberEvent(
     "member-failed",
-    ...names.map((name) => member(name, { status: "failed", tags: { role: "web" } })),
+    ...names.map((name) => createMember(name, { status: "failed", tags: { role: "web" } })),
   );
 
 const catchAllHandler = (script: string) =>
@@ -129,7 +130,7 @@ test("keeps separate statistics for a script's event and state handlers", () => 
   } as const;
   journal.setHandlers([catchAllHandler("a"), state]);
   begin("a", failed("x"), true);
-  const members = Array.from({ length: 100 }, (_, index) => member(`n${index}`));
+  const members = Array.from({ length: 100 }, (_, index) => createMember(`n${index}`));
   end(begin("a", { kind: "state", json: false, members }));
   expect(runs().map(({ count, filters }) => [count, ...filters])).toEqual([
     [1, "*"],
@@ -173,7 +174,7 @@ describe("journal file", () => {
     expect(second.runs()).toEqual(before);
     second.journal.setHandlers([catchAllHandler("a")]);
     expect(second.begin("a", joined("z"))).toBe(3);
-    expect(second.journal.getSeenMembers("a", [member("x"), member("q")])).toEqual({
+    expect(second.journal.getSeenMembers("a", [createMember("x"), createMember("q")])).toEqual({
       present: 2,
       gone: ["y"],
       unknown: ["q"],
@@ -283,7 +284,7 @@ test("parseJournalLine returns undefined for a malformed line instead of throwin
 test("tracks at most 65,536 members per script", () => {
   const { begin, end, journal } = createTestJournal();
   journal.setHandlers([catchAllHandler("a")]);
-  const template = member("m");
+  const template = createMember("m");
   const members = Array.from({ length: 65_537 }, (_, index) => ({
     ...template,
     name: `m${index}`,

@@ -3,9 +3,10 @@ import {
   type RunRecord,
   rebuildEventForRerun,
 } from "../../../../src/handlers/journal/run-record.js";
-import { member, memberEvent, userEvent } from "../../../support/handler-events.js";
+import { memberEvent, userEvent } from "../../../support/handler-events.js";
+import { createMember } from "../../../support/members.js";
 
-const [alive, failed] = [member("a"), member("a", { status: "failed" })];
+const [alive, failed] = [createMember("a"), createMember("a", { status: "failed" })];
 const message = userEvent("deploy");
 const refusal = (text: string) => ({ refusal: expect.stringContaining(text) });
 
@@ -13,7 +14,7 @@ test.for([
   {
     title: "a join of an alive member",
     record: { event: "member-join" },
-    members: [alive, member("b")],
+    members: [alive, createMember("b")],
     expected: memberEvent("member-join", alive),
   },
   {

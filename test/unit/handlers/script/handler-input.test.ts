@@ -5,45 +5,48 @@ import {
   getInheritedEnvironment,
 } from "../../../../src/handlers/script/handler-input.js";
 import { decodeText } from "../../../../src/wire/text.js";
-import { member, memberEvent, query, userEvent } from "../../../support/handler-events.js";
+import { memberEvent, query, userEvent } from "../../../support/handler-events.js";
+import { createMember } from "../../../support/members.js";
 
 const stdin = (...members: Parameters<typeof memberEvent>[1][]) =>
   Buffer.from(buildHandlerInput(memberEvent("member-join", ...members))).toString("latin1");
 
 describe("handler stdin for member events", () => {
   test.for([
-    { what: "no tags", one: member("b"), line: "b\t10.0.0.1\t\t\n" },
+    { what: "no tags", one: createMember("b"), line: "b\t127.0.0.1\t\t\n" },
     {
       what: "a role and sorted tags",
-      one: member("a", { tags: { role: "web", Port: "80" } }),
-      line: "a\t10.0.0.1\tweb\tPort=80,role=web\n",
+      one: createMember("a", { tags: { role: "web", Port: "80" } }),
+      line: "a\t127.0.0.1\tweb\tPort=80,role=web\n",
     },
     {
       what: "an IPv6 address",
-      one: member("a", { ip: [0x20, 1, 0xd, 0xb8, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 5] }),
+      one: createMember("a", { ip: "2001:db8::5" }),
       line: "a\t2001:db8::5\t\t\n",
     },
     {
       what: "tabs and newlines, which are escaped as \\t and \\n",
-      one: member("a\tb\nc", { tags: { role: "w\te", k: "1\n2\t3" } }),
-      line: "a\\tb\\nc\t10.0.0.1\tw\\te\tk=1\\n2\\t3,role=w\\te\n",
+      one: createMember("a\tb\nc", { tags: { role: "w\te", k: "1\n2\t3" } }),
+      line: "a\\tb\\nc\t127.0.0.1\tw\\te\tk=1\\n2\\t3,role=w\\te\n",
     },
     {
       what: "other special characters, which are not escaped",
-      one: member("a\\ \"'`$(id)|;#", { tags: { k: "a,b=c\\t\r" } }),
-      line: "a\\ \"'`$(id)|;#\t10.0.0.1\t\tk=a,b=c\\t\r\n",
+      one: createMember("a\\ \"'`$(id)|;#", { tags: { k: "a,b=c\\t\r" } }),
+      line: "a\\ \"'`$(id)|;#\t127.0.0.1\t\tk=a,b=c\\t\r\n",
     },
     {
       what: "invalid UTF-8",
-      one: member(decodeText(Uint8Array.of(0x61, 0xff, 0xc3, 0xa9))),
-      line: "a\xff\xc3\xa9\t10.0.0.1\t\t\n",
+      one: createMember(decodeText(Uint8Array.of(0x61, 0xff, 0xc3, 0xa9))),
+      line: "a\xff\xc3\xa9\t127.0.0.1\t\t\n",
     },
   ])("formats the stdin line for a member with $what", ({ one: action, line }) => {
     expect(stdin(action)).toBe(line);
   });
 
   test("writes one line per member", () => {
-    expect(stdin(member("a"), member("b"))).toBe("a\t10.0.0.1\t\t\nb\t10.0.0.1\t\t\n");
+    expect(stdin(createMember("a"), createMember("b"))).toBe(
+      "a\t127.0.0.1\t\t\nb\t127.0.0.1\t\t\n",
+    );
   });
 });
 
@@ -62,13 +65,13 @@ test.for([
 );
 
 describe("handler environment", () => {
-  const self = member("me", { tags: { role: "lb", "we-ird.tag": "v", "1x": "one" } });
+  const self = createMember("me", { tags: { role: "lb", "we-ird.tag": "v", "1x": "one" } });
 
   test("sets the SERF_SELF, SERF_TAG and SERF_MEMBER_PORTS variables for a member event", () => {
     const event = memberEvent(
       "member-join",
-      member("a\tb", { port: 8001 }),
-      member("c", { ip: [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1], port: 8002 }),
+      createMember("a\tb", { port: 8001 }),
+      createMember("c", { ip: "::1", port: 8002 }),
     );
     expect(buildHandlerEnvironment(event, self, { PATH: "/bin", SERF_EVENT: "old" })).toEqual({
       PATH: "/bin",
@@ -78,18 +81,18 @@ describe("handler environment", () => {
       SERF_TAG_ROLE: "lb",
       SERF_TAG_WE_IRD_TAG: "v",
       SERF_TAG_1X: "one",
-      SERF_MEMBER_PORTS: "a\\tb\t10.0.0.1:8001\nc\t[::1]:8002",
+      SERF_MEMBER_PORTS: "a\\tb\t127.0.0.1:8001\nc\t[::1]:8002",
     });
   });
 
   test.for([
-    { own: {}, address: "10.0.0.1:1" },
-    { own: { SERF_RPC_ADDR: "" }, address: "10.0.0.1:1" },
+    { own: {}, address: "127.0.0.1:1" },
+    { own: { SERF_RPC_ADDR: "" }, address: "127.0.0.1:1" },
     { own: { SERF_RPC_ADDR: "10.0.0.2:2" }, address: "10.0.0.2:2" },
   ])(
     "sets SERF_RPC_ADDR to the agent's RPC address unless a non-empty value is inherited (environment $own)",
     ({ own, address }) => {
-      expect(getInheritedEnvironment({ PATH: "/bin", ...own }, "10.0.0.1:1")).toEqual({
+      expect(getInheritedEnvironment({ PATH: "/bin", ...own }, "127.0.0.1:1")).toEqual({
         PATH: "/bin",
         SERF_RPC_ADDR: address,
       });
@@ -98,21 +101,21 @@ describe("handler environment", () => {
 
   test("omits the agent's secrets from the inherited environment", () => {
     const agentEnv = { GOSSIPD_ENCRYPT_KEY: "k", GOSSIPD_RPC_AUTH: "t", GOSSIPD_BIND: "b" };
-    expect(getInheritedEnvironment(agentEnv, "10.0.0.1:1")).toEqual({
+    expect(getInheritedEnvironment(agentEnv, "127.0.0.1:1")).toEqual({
       GOSSIPD_BIND: "b",
-      SERF_RPC_ADDR: "10.0.0.1:1",
+      SERF_RPC_ADDR: "127.0.0.1:1",
     });
   });
 
   test("sets the name and Lamport time for user events and queries", () => {
-    expect(buildHandlerEnvironment(userEvent("deploy"), member("me"), {})).toEqual({
+    expect(buildHandlerEnvironment(userEvent("deploy"), createMember("me"), {})).toEqual({
       SERF_EVENT: "user",
       SERF_SELF_NAME: "me",
       SERF_SELF_ROLE: "",
       SERF_USER_EVENT: "deploy",
       SERF_USER_LTIME: "7",
     });
-    expect(buildHandlerEnvironment(query("load"), member("me"), {})).toEqual({
+    expect(buildHandlerEnvironment(query("load"), createMember("me"), {})).toEqual({
       SERF_EVENT: "query",
       SERF_SELF_NAME: "me",
       SERF_SELF_ROLE: "",
@@ -133,7 +136,7 @@ describe("handler environment", () => {
   ])("exports tag $tag as $variable", ({ tag, variable }) => {
     const environment = buildHandlerEnvironment(
       userEvent("e"),
-      member("me", { tags: { [tag]: "v\n=w" } }),
+      createMember("me", { tags: { [tag]: "v\n=w" } }),
       {},
     );
     expect(environment[variable]).toBe("v\n=w");
@@ -141,18 +144,18 @@ describe("handler environment", () => {
 
   test("uses the last tag in byte order when several map to the same variable", () => {
     const tags = { "a.b": "2", "a-b": "1", a_b: "3" };
-    expect(buildHandlerEnvironment(userEvent("e"), member("me", { tags }), {}).SERF_TAG_A_B).toBe(
-      "3",
-    );
+    expect(
+      buildHandlerEnvironment(userEvent("e"), createMember("me", { tags }), {}).SERF_TAG_A_B,
+    ).toBe("3");
   });
 
   test("truncates SERF_MEMBER_PORTS at 64 KiB and reports the number of omitted members", () => {
-    const members = Array.from({ length: 20_000 }, (_, index) => member(`node-${index}`));
+    const members = Array.from({ length: 20_000 }, (_, index) => createMember(`node-${index}`));
     const environment = buildHandlerEnvironment(memberEvent("member-join", ...members), self, {});
     const lines = (environment.SERF_MEMBER_PORTS ?? "").split("\n");
     expect((environment.SERF_MEMBER_PORTS ?? "").length).toBeLessThanOrEqual(64 * 1024);
     expect(lines.length).toBeGreaterThan(2_000);
-    expect(lines.at(-1)).toBe(`node-${lines.length - 1}\t10.0.0.1:7946`);
+    expect(lines.at(-1)).toBe(`node-${lines.length - 1}\t127.0.0.1:7946`);
     expect(environment.SERF_MEMBER_PORTS_OMITTED).toBe(String(20_000 - lines.length));
   });
 

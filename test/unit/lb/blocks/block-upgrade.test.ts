@@ -8,6 +8,7 @@ import { createFailedObservation } from "../../../../src/lb/model/live-state.js"
 import { adoptStaticServers } from "../../../../src/lb/policy/adoption.js";
 import { emptyAdoptionRecord } from "../../../../src/lb/policy/adoption-record.js";
 import { createMemoryStore } from "../../../support/lb/samples.js";
+import { createDesiredServer } from "../../../support/members.js";
 import { RecordedLog } from "../../../support/recorded-log.js";
 import { tempDir } from "../../../support/temp-dir.js";
 
@@ -23,8 +24,7 @@ interface Setup {
 
 function member(number: number, weight?: number): DesiredServer {
   const tags = new Map(weight === undefined ? [] : [["weight", `${weight}`]]);
-  const address = { node: `web${number}`, ip: `10.0.0.${number}`, port: 80 };
-  return { ...address, admission: "ready", cause: "alive", weight: weight ?? 100, tags };
+  return createDesiredServer(`web${number}`, { weight: weight ?? 100, tags });
 }
 
 const members = (...numbers: number[]) => numbers.map((number) => member(number));

@@ -3,13 +3,8 @@ import type { PoolConfig } from "../../../../src/lb/config/config.js";
 import type { MemberRejection } from "../../../../src/lb/model/desired-state.js";
 import type { LbMember } from "../../../../src/lb/model/membership-view.js";
 import { indexMembersByName, PoolCandidates } from "../../../../src/lb/policy/candidates.js";
-import {
-  createView,
-  type MemberOverrides,
-  member,
-  webMembers,
-  webPool,
-} from "../../../support/lb/policy.js";
+import { createView, member, webMembers, webPool } from "../../../support/lb/policy.js";
+import type { LbMemberOverrides } from "../../../support/members.js";
 
 function candidates(members: readonly LbMember[], pool: Partial<PoolConfig> = {}): PoolCandidates {
   return new PoolCandidates({ ...webPool, ...pool }, indexMembersByName(createView(members)));
@@ -83,7 +78,7 @@ describe("member validation", () => {
     }
   });
 
-  test.for<[MemberOverrides, string]>([
+  test.for<[LbMemberOverrides, string]>([
     [{ tags: { port: "0" } }, 'tag port: port "0" must be a number from 1 to 65535'],
     [{ tags: { port: "080" } }, 'tag port: port "080" must be a number from 1 to 65535'],
     [{ tags: { weight: "257" } }, 'tag weight: weight "257" must be a number from 0 to 256'],

@@ -7,7 +7,6 @@ import { BalancerPolicy } from "../../../../src/lb/policy/policy.js";
 import {
   edgeConfig,
   formatHolds,
-  type MemberOverrides,
   member,
   PolicyHarness,
   primaryPool,
@@ -16,6 +15,7 @@ import {
   settleConfig,
   tcpCheck,
 } from "../../../support/lb/policy.js";
+import type { LbMemberOverrides } from "../../../support/members.js";
 
 function withPrimary(changes: Partial<PoolConfig> = {}): BalancerConfig {
   return { ...edgeConfig, pools: [{ ...primaryPool, ...changes }] };
@@ -24,7 +24,7 @@ function withPrimary(changes: Partial<PoolConfig> = {}): BalancerConfig {
 const holdConfig = withPrimary({ exclusive: { epochTag: "role_epoch", noPrimary: "hold" } });
 
 /** Creates a member that claims to be the primary, optionally with an epoch. */
-function primary(name: string, epoch?: string, traits: MemberOverrides = {}): LbMember {
+function primary(name: string, epoch?: string, traits: LbMemberOverrides = {}): LbMember {
   const epochs: Record<string, string> = epoch === undefined ? {} : { role_epoch: epoch };
   return member(name, { ...traits, tags: { role: "primary", ...epochs, ...traits.tags } });
 }

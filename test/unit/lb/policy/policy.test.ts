@@ -6,7 +6,6 @@ import {
   createView,
   edgeConfig,
   formatHolds,
-  type MemberOverrides,
   member,
   PolicyHarness,
   poolServers,
@@ -17,11 +16,12 @@ import {
   webMembers,
   webPool,
 } from "../../../support/lb/policy.js";
+import type { LbMemberOverrides } from "../../../support/members.js";
 
 /** Returns `members` with the named members replaced according to `changes`. */
 function withChanges(
   members: readonly LbMember[],
-  changes: Record<string, MemberOverrides>,
+  changes: Record<string, LbMemberOverrides>,
 ): LbMember[] {
   return members.map((current) => {
     const traits = changes[current.name];
@@ -37,7 +37,7 @@ function withPool(
 }
 
 describe("Policy: member status and tags", () => {
-  test.for<[MemberOverrides, string | undefined]>([
+  test.for<[LbMemberOverrides, string | undefined]>([
     [{}, "web2 ready alive"],
     [{ tags: { state: "ready" } }, "web2 ready alive"],
     [{ tags: { state: "draining" } }, "web2 drain draining"],
@@ -151,7 +151,7 @@ describe("Policy: address changes", () => {
 });
 
 describe("Policy: two members at one gossip address", () => {
-  const atSharedAddress = (name: string, traits: MemberOverrides = {}): LbMember =>
+  const atSharedAddress = (name: string, traits: LbMemberOverrides = {}): LbMember =>
     member(name, { ip: "10.0.0.1", gossipPort: 7946, ...traits });
   const web2 = member("web2");
 

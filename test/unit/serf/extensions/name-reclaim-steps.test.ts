@@ -11,7 +11,7 @@ import type { NodeIdentityProbe } from "../../../../src/swim/extensions/address-
 import type { LocalNameConflict } from "../../../../src/swim/host.js";
 import type { PreviousAddress } from "../../../../src/swim/local-state-broadcaster.js";
 import { encodeSerfMessage } from "../../../../src/wire/serf-codec.js";
-import { swimMember } from "../../../support/members.js";
+import { createSwimPeer } from "../../../support/members.js";
 import { RecordedLog } from "../../../support/recorded-log.js";
 import { createTestSerfContext, runTimers } from "../../../support/serf-context.js";
 import { peerAddress } from "../../../support/serf-harness.js";
@@ -34,9 +34,9 @@ class Script {
   readonly #reclaimer: NameReclaimer;
 
   constructor() {
-    const local = { ...swimMember("self"), address: localAddress };
-    const peers = [swimMember("a", { host: 2 }), swimMember("b", { host: 3 })];
-    const members = [local, ...peers, { ...swimMember("gone"), state: "dead" }];
+    const local = { ...createSwimPeer("self"), address: localAddress };
+    const peers = [createSwimPeer("a", { host: 2 }), createSwimPeer("b", { host: 3 })];
+    const members = [local, ...peers, { ...createSwimPeer("gone"), state: "dead" }];
     const step = (name: string): void => void this.steps.push(`${this.ctx.localState.now} ${name}`);
     const self = {
       hiddenUntil: Number.NEGATIVE_INFINITY,

@@ -11,7 +11,7 @@ import {
 import { Membership } from "../../../../src/serf/membership.js";
 import { ClusterSimulator, type SimNode } from "../../../../src/sim/engine/cluster-simulator.js";
 import type { Swim } from "../../../../src/swim/swim.js";
-import { swimMember } from "../../../support/members.js";
+import { createSwimPeer } from "../../../support/members.js";
 import { RecordedLog } from "../../../support/recorded-log.js";
 import { createTestSerfContext, runTimers } from "../../../support/serf-context.js";
 import { peerAddress } from "../../../support/serf-harness.js";
@@ -262,7 +262,7 @@ describe("seed rounds", () => {
     });
     const membership = new Membership(ctx);
     Object.assign(ctx, { membership });
-    membership.handleJoin(0, swimMember("self", { host: 200 }));
+    membership.handleJoin(0, createSwimPeer("self", { host: 200 }));
     const joiner = new SeedJoiner(
       {
         required: [],
@@ -322,7 +322,7 @@ describe("seed rounds", () => {
       required: [source(1)],
       maxRetries: 1,
     });
-    membership.handleJoin(1_000, swimMember("seed"));
+    membership.handleJoin(1_000, createSwimPeer("seed"));
     joins.shift()?.finish(true);
     membership.handleLeaveIntent(
       1_000,
@@ -336,7 +336,7 @@ describe("seed rounds", () => {
       "joined a seed",
       "Join completed. Synced with 1 initial agents",
     ]);
-    membership.handleLeave(600_000, swimMember("seed"), "leave");
+    membership.handleLeave(600_000, createSwimPeer("seed"), "leave");
     const times = settleUntil(601_000);
     expect(times).toEqual([600_000, 600_375, 600_750]);
     expect(log.lines).toHaveLength(4);

@@ -6,7 +6,7 @@ import {
 } from "../../../../src/base/cluster/address.js";
 import { InternalQueryHandler } from "../../../../src/serf/queries/internal-queries.js";
 import type { QueryMessage } from "../../../../src/wire/serf-messages.js";
-import { makeSerfMember } from "../../../support/members.js";
+import { createSerfPeer } from "../../../support/members.js";
 import { createTestSerfContext } from "../../../support/serf-context.js";
 import { address, text } from "../../../support/swim-host.js";
 
@@ -39,7 +39,7 @@ function runVerification(query: QueryMessage, responsive: readonly Address[], in
   const parts = createTestSerfContext({
     config: { verifyAddressChanges: inquires },
     membership: {
-      get: (name) => (name === "n" ? { ...makeSerfMember("n"), address: oldAddress } : undefined),
+      get: (name) => (name === "n" ? { ...createSerfPeer("n"), address: oldAddress } : undefined),
     },
     swim: {
       nameProbe: {
@@ -93,7 +93,7 @@ test("verifies at most 16 claimants at once", () => {
   const probes: ((now: number, answered: boolean) => void)[] = [];
   const handler = new InternalQueryHandler(
     createTestSerfContext({
-      membership: { get: () => makeSerfMember("n") },
+      membership: { get: () => createSerfPeer("n") },
       swim: { nameProbe: { probe: (_now, _name, _target, done) => void probes.push(done) } },
     }),
   );

@@ -11,7 +11,7 @@ import {
   type SnapshotRecord,
 } from "../../../../src/serf/snapshot/snapshot.js";
 import { toSnapshotRecord } from "../../../../src/serf/snapshot/snapshot-recorder.js";
-import { makeSerfMember } from "../../../support/members.js";
+import { createSerfPeer } from "../../../support/members.js";
 
 const recorded = JSON.parse(
   readFileSync(new URL("../../../fixtures/vectors/snapshot.json", import.meta.url), "utf8"),
@@ -108,7 +108,7 @@ test.for([
   { kind: "member-update", line: undefined },
   { kind: "member-reap", line: undefined },
 ] as const)("formats $kind as $line", ({ kind, line }) => {
-  const record = toSnapshotRecord(kind, makeSerfMember("a"));
+  const record = toSnapshotRecord(kind, createSerfPeer("a"));
   expect(record && formatSnapshotRecord(record)).toBe(line);
 });
 
@@ -116,7 +116,7 @@ test("does not write a name that contains a newline", () => {
   const name = "a\nleave";
   expect(formatSnapshotRecord({ kind: "not-alive", name })).toBeUndefined();
   expect(
-    formatSnapshotRecord({ kind: "alive", name, address: makeSerfMember("a").address }),
+    formatSnapshotRecord({ kind: "alive", name, address: createSerfPeer("a").address }),
   ).toBeUndefined();
 });
 

@@ -4,7 +4,7 @@ import { pickEstablishedPeers } from "../../../../src/swim/base-context.js";
 import { createSwimContext } from "../../../../src/swim/context.js";
 import { isEstablished, validateNodeName } from "../../../../src/swim/members/member.js";
 import { handleSuspectMessage } from "../../../../src/swim/suspect-dead.js";
-import { swimMember } from "../../../support/members.js";
+import { createSwimPeer } from "../../../support/members.js";
 import { listPeers, makeSuspectMessage } from "../../../support/swim-fixtures.js";
 import {
   makeAliveMessage,
@@ -24,7 +24,10 @@ test.for([
 });
 
 test("considers a member established ten seconds after its last change", () => {
-  expect([9_999, 10_000].map((now) => isEstablished(swimMember("a"), now))).toEqual([false, true]);
+  expect([9_999, 10_000].map((now) => isEstablished(createSwimPeer("a"), now))).toEqual([
+    false,
+    true,
+  ]);
 });
 
 test.for([

@@ -3,14 +3,14 @@ import { SeededRandom } from "../../../../src/base/random.js";
 import { createMemberRecord } from "../../../../src/swim/members/member.js";
 import { createMemberStore } from "../../../../src/swim/members/member-store.js";
 import { ProbeOrder } from "../../../../src/swim/members/probe-order.js";
-import { swimMember } from "../../../support/members.js";
+import { createSwimPeer } from "../../../support/members.js";
 
 /** Returns a function that picks the next target from `ring`, whose members are named by position. */
 function createOrder(size: number) {
   const { ring } = createMemberStore();
   const add = (count: number): void => {
     for (let index = 0; index < count; index += 1)
-      ring.push(createMemberRecord(0, swimMember(String(ring.length))));
+      ring.push(createMemberRecord(0, createSwimPeer(String(ring.length))));
   };
   add(size);
   const order = new ProbeOrder(ring, new SeededRandom(1));

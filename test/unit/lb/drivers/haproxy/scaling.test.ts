@@ -7,7 +7,7 @@ import { ParsedHaproxyConfig } from "../../../../../src/lb/drivers/haproxy/confi
 import type { DesiredState } from "../../../../../src/lb/model/desired-state.js";
 import {
   createDesired,
-  createMember,
+  dbServer,
   formatBlock,
   openHaproxyDriver,
 } from "../../../../support/lb/haproxy-driver.js";
@@ -61,22 +61,20 @@ const scenarios: Record<string, (size: number) => Scenario> = {
   "hand-written backends": (size) => ({
     balancer: { pools: [toPoolConfig("db")] },
     text: `backend db\n${formatBlock("db")}${repeat(size, (n) => `defaults d${n}\nbackend b${n} from d1\nserver a 10.0.0.1:80\n`).join("")}`,
-    desired: createDesired([{ name: "db", servers: [createMember(1)] }]),
+    desired: createDesired([{ name: "db", servers: [dbServer(1)] }]),
   }),
   "pools with a static server each": (size) => ({
     balancer: { pools: repeat(size, (n) => toPoolConfig(`p${n}`)) },
     text: repeat(size, (n) => `backend p${n}\n${formatBlock(`p${n}`, "server a 10.9.9.9")}`).join(
       "",
     ),
-    desired: createDesired(repeat(size, (n) => ({ name: `p${n}`, servers: [createMember(n)] }))),
+    desired: createDesired(repeat(size, (n) => ({ name: `p${n}`, servers: [dbServer(n)] }))),
   }),
   services: (size) => ({
     balancer: { services: { members: "public=true", hosts: ["*.test"] } },
     text: `defaults\nmode http\nfrontend users\n${formatBlock("routes")}${formatBlock("services")}`,
     desired: {
-      ...createDesired(
-        repeat(size, (n) => ({ name: `gossipd_s${n}`, servers: [createMember(n)] })),
-      ),
+      ...createDesired(repeat(size, (n) => ({ name: `gossipd_s${n}`, servers: [dbServer(n)] }))),
       services: repeat(size, (n) => ({
         name: `s${n}`,
         pool: `gossipd_s${n}`,
@@ -87,19 +85,19 @@ const scenarios: Record<string, (size: number) => Scenario> = {
   "members of one pool": (size) => ({
     balancer: { pools: [toPoolConfig("db")] },
     text: `backend db\ncookie SRV insert\n${formatBlock("db")}`,
-    desired: createDesired([{ name: "db", servers: repeat(size, createMember) }]),
+    desired: createDesired([{ name: "db", servers: repeat(size, dbServer) }]),
   }),
   "draining members that replace static lines": (size) => ({
     balancer: { pools: [toPoolConfig("db")] },
     text: `backend db\n${formatBlock("db", ...repeat(size, (n) => `server a${n} 10.9.9.9:${n}`))}`,
     desired: createDesired([
-      { name: "db", servers: repeat(size, (n) => createMember(n, { admission: "drain" })) },
+      { name: "db", servers: repeat(size, (n) => dbServer(n, { admission: "drain" })) },
     ]),
   }),
   "adopted lines": (size) => {
-    const formatLine = (n: number): string => `server a${n} ${createMember(n).ip}:80`;
+    const formatLine = (n: number): string => `server a${n} ${dbServer(n).ip}:80`;
     const servers = repeat(size, (n) =>
-      createMember(n, { inheritedLine: formatLine(n), inheritedOptions: "" }),
+      dbServer(n, { inheritedLine: formatLine(n), inheritedOptions: "" }),
     );
     return {
       balancer: { pools: [toPoolConfig("db")] },

@@ -14,6 +14,7 @@ import { connectOnlyTransport, plainTcpTransport } from "../../../../../../src/l
 import type { DesiredServer } from "../../../../../../src/lb/model/desired-state.js";
 import type { LiveServer } from "../../../../../../src/lb/model/live-state.js";
 import { createMemoryStore, sampleBalancer } from "../../../../../support/lb/samples.js";
+import { createDesiredServer } from "../../../../../support/members.js";
 
 const modes = ["slots", "dynamic", "named"] as const;
 
@@ -28,16 +29,10 @@ function locate(text: string): PoolLocation {
   return location;
 }
 
-function member(number: number, changes: Partial<DesiredServer> = {}): DesiredServer {
-  const address = { node: `web${number}`, ip: `10.0.0.${number}`, port: 80 };
-  const state = { admission: "ready", cause: "alive" } as const;
-  return { ...address, ...state, weight: 100, tags: new Map(), ...changes };
-}
-
 /** Returns a member that has claimed the hand-written `line`. */
 function inheritor(number: number, line: string): DesiredServer {
   const inheritedOptions = line.split(" ").slice(3).join(" ");
-  return member(number, { inheritedLine: line, inheritedOptions });
+  return createDesiredServer(`web${number}`, { inheritedLine: line, inheritedOptions });
 }
 
 interface Scenario {
@@ -144,7 +139,7 @@ describe.for(modes)("a block in %s mode", (kind) => {
     "server c 10.0.0.3:80 weight 1 check backup # web3 [adopted]",
     "server * 10.0.0.4:80 weight 1 check # web4",
   ];
-  const members = [inheritor(1, a), inheritor(3, c), member(4)];
+  const members = [inheritor(1, a), inheritor(3, c), createDesiredServer("web4")];
   const written = renderAll(buildConfig(block), members, { kind, keep: [b] });
 
   test("assigns static lines to the members with matching addresses and leaves other lines unchanged", () => {
@@ -152,21 +147,34 @@ describe.for(modes)("a block in %s mode", (kind) => {
   });
 
   test("renders the same lines again, even if the inherited options were not saved", () => {
-    for (const servers of [members, [member(1), member(3), member(4)]])
+    for (const servers of [
+      members,
+      [createDesiredServer("web1"), createDesiredServer("web3"), createDesiredServer("web4")],
+    ])
       expect(renderAll(buildConfig(written), servers, { kind, keep: [b] })).toEqual(written);
   });
 
   test("keeps the line of a member that has left, and reuses it when the member rejoins", () => {
-    const without = renderAll(buildConfig(written), [member(1), member(4)], { kind, keep: [b] });
+    const without = renderAll(
+      buildConfig(written),
+      [createDesiredServer("web1"), createDesiredServer("web4")],
+      { kind, keep: [b] },
+    );
     expect(without[4]).toBe("server c 127.0.0.1:1 check backup disabled # (web3) [adopted]");
-    const returned = [member(1), member(3), member(4)];
+    const returned = [
+      createDesiredServer("web1"),
+      createDesiredServer("web3"),
+      createDesiredServer("web4"),
+    ];
     expect(renderAll(buildConfig(without), returned, { kind, keep: [b] })).toEqual(written);
   });
 
   test("removes a static server unless another directive refers to it", () => {
     const lines = ["server a 10.0.0.7:80", "server b 10.0.0.8:80", "server c 10.0.0.9:80"];
     const others = "use-server a if TRUE\nbackend api\nserver x 10.0.1.1:80 track web/b";
-    expect(render(buildConfig(lines, "backend web", others), [member(1)], { kind })).toEqual([
+    expect(
+      render(buildConfig(lines, "backend web", others), [createDesiredServer("web1")], { kind }),
+    ).toEqual([
       "server a 127.0.0.1:1 disabled # [adopted]",
       "server b 127.0.0.1:1 disabled # [adopted]",
       "server * 10.0.0.1:80 weight 1 # web1",
@@ -179,7 +187,9 @@ describe.for(modes)("a block in %s mode", (kind) => {
     "frontend users\nhttp-response set-header x-queue %[srv_queue(web/a),add(1)]",
   ])("disables instead of removing a static server that is used in %j", (others) => {
     const lines = ["server a 10.0.0.7:80", "server ab 10.0.0.8:80"];
-    expect(render(buildConfig(lines, "backend web", others), [member(1)], { kind })).toEqual([
+    expect(
+      render(buildConfig(lines, "backend web", others), [createDesiredServer("web1")], { kind }),
+    ).toEqual([
       "server a 127.0.0.1:1 disabled # [adopted]",
       "server * 10.0.0.1:80 weight 1 # web1",
     ]);
@@ -207,7 +217,9 @@ test("keeps the address of an adopted line while its member's connections are op
 test("removes the address of a draining server that an agent check could enable again", () => {
   const block = ["server a 10.0.0.1:80 weight 1 # web1 [adopted]"];
   const text = buildConfig(block, "backend web\ndefault-server agent-check agent-port 81");
-  const draining = [1, 2].map((number) => member(number, { admission: "drain" }));
+  const draining = [1, 2].map((number) =>
+    createDesiredServer(`web${number}`, { admission: "drain" }),
+  );
   expect(render(text, draining, { kind: "named" })).toEqual([
     "server a 127.0.0.1:1 disabled # (web1) [adopted]",
   ]);
@@ -238,7 +250,7 @@ test.for([
   ([serverOptions, later]) => {
     const line = (options: string) => `server a 10.0.0.1:80 weight 1 ${options} # web1 [adopted]`;
     const text = buildConfig([line(`${serverOptions} ${later}`)]);
-    expect(render(text, [member(1)], { serverOptions })).toEqual([
+    expect(render(text, [createDesiredServer("web1")], { serverOptions })).toEqual([
       line(`${serverOptions} ${later} ${serverOptions}`),
     ]);
   },
@@ -247,15 +259,17 @@ test.for([
 test("skips slot names that other servers use as a name or a cookie", () => {
   const line = "server s01 10.0.0.8:80 cookie s02";
   const text = buildConfig([line], "backend web\nserver s03 10.0.0.9:80");
-  expect(renderAll(text, [member(1)], { keep: [line] })[1]).toMatch(/^server s04 10\.0\.0\.1:80/);
+  expect(renderAll(text, [createDesiredServer("web1")], { keep: [line] })[1]).toMatch(
+    /^server s04 10\.0\.0\.1:80/,
+  );
 });
 
 test("keeps a member's cookie when the pool switches from slots to named lines", () => {
   const before = "backend web\ncookie SRV insert";
-  const slots = renderAll(buildConfig([], before), [member(1)]);
-  expect(render(buildConfig(slots, before), [member(1)], { kind: "named" })).toEqual([
-    "server * 10.0.0.1:80 weight 1 cookie s01 # web1",
-  ]);
+  const slots = renderAll(buildConfig([], before), [createDesiredServer("web1")]);
+  expect(
+    render(buildConfig(slots, before), [createDesiredServer("web1")], { kind: "named" }),
+  ).toEqual(["server * 10.0.0.1:80 weight 1 cookie s01 # web1"]);
 });
 
 test.for([
@@ -270,7 +284,7 @@ test.for([
   ["defaults a\ncookie S insert\ndefaults b\nbackend web", "", "weight 1"],
   ["frontend web\nbind :80\nbackend web", "cookie S insert", "weight 1 cookie s01"],
 ] as const)("renders a member between %j and %j with %j", ([before, after, options]) => {
-  expect(render(buildConfig([], before, after), [member(1)])).toEqual([
+  expect(render(buildConfig([], before, after), [createDesiredServer("web1")])).toEqual([
     `server * 10.0.0.1:80 ${options} # web1`,
   ]);
 });

@@ -10,15 +10,9 @@ import {
   renderServerLine,
   type ServerLine,
 } from "../../../../../../src/lb/drivers/haproxy/config/server-lines.js";
-import type { AdminState, DesiredServer } from "../../../../../../src/lb/model/desired-state.js";
+import type { AdminState } from "../../../../../../src/lb/model/desired-state.js";
 import { getServerKey, type LiveServer } from "../../../../../../src/lb/model/live-state.js";
-
-/** Parses a desired server on port 80, such as `web1 10.0.0.1` or `web1 10.0.0.1 drain`. */
-function member(text: string): DesiredServer {
-  const [node = "", ip = "", admission = "ready"] = text.split(" ");
-  const rest = { port: 80, weight: 100, cause: "alive", tags: new Map() } as const;
-  return { node, ip, admission: admission as AdminState, ...rest };
-}
+import { parseDesiredServer } from "../../../../../support/members.js";
 
 /** Parses a live server such as `s01 10.0.0.1 ready 3` (name, IP, state, in use). */
 function liveServer(text: string): LiveServer {
@@ -35,7 +29,7 @@ function assign(
   overrides: Partial<SlotAssignmentRequest> = {},
 ): readonly ServerLine[] {
   return assignSlots({
-    pool: { name: "web", servers: members.map(member) },
+    pool: { name: "web", servers: members.map(parseDesiredServer) },
     lines: parseServerLines(lines),
     served: served?.map(liveServer),
     slots: 2,
@@ -143,7 +137,7 @@ describe("assignSlots", () => {
       unchangedFor: [1_000, 90_000, 5_000][index] ?? 0,
     }));
     const request = {
-      pool: { name: "web", servers: [member("web1 10.0.0.1")] },
+      pool: { name: "web", servers: [parseDesiredServer("web1 10.0.0.1")] },
       ...{ lines: parseServerLines(lines), served, slots: 2, options: "", canShrink: false },
     };
     const [, second] = assignSlots({ ...request, cooldown: 0 });
@@ -214,7 +208,7 @@ describe("assignSlots", () => {
 
   test("caps the slots at 5,000 and reports the members without one", () => {
     const members = Array.from({ length: 5_001 }, (_, index) =>
-      member(`w${index} 10.0.${index >> 8}.${index & 255}`),
+      parseDesiredServer(`w${index} 10.0.${index >> 8}.${index & 255}`),
     );
     const pool = { name: "web", servers: members };
     const lines = assignSlots({
@@ -254,7 +248,7 @@ test("gives every server exactly one stable slot and never reassigns a busy one 
         let use = 0;
         for (const generation of generations) {
           const servers = generation.map(({ node, last, admission }) =>
-            member(`${node} 10.0.${node.charCodeAt(0)}.${last} ${admission}`),
+            parseDesiredServer(`${node} 10.0.${node.charCodeAt(0)}.${last} ${admission}`),
           );
           // Give the existing slots a random number of in-flight requests.
           const served = lines.map(({ name, ip, port, disabled }): LiveServer => {

@@ -14,11 +14,7 @@ import {
   planRuntimeUpdates,
 } from "../../../../../../src/lb/drivers/haproxy/runtime/runtime-plan.js";
 import type { PoolPlanInput } from "../../../../../../src/lb/drivers/haproxy/runtime/server-slots.js";
-import type {
-  AdminState,
-  AdminStateCause,
-  DesiredServer,
-} from "../../../../../../src/lb/model/desired-state.js";
+import type { AdminState, DesiredServer } from "../../../../../../src/lb/model/desired-state.js";
 import {
   createFailedObservation,
   getServerKey,
@@ -26,19 +22,9 @@ import {
 } from "../../../../../../src/lb/model/live-state.js";
 import { HaproxyModel } from "../../../../../support/lb/haproxy-model.js";
 import { createMemoryStore, sampleDesiredState } from "../../../../../support/lb/samples.js";
+import { parseDesiredServer } from "../../../../../support/members.js";
 import { RecordedLog } from "../../../../../support/recorded-log.js";
 import { tempDir } from "../../../../../support/temp-dir.js";
-
-/** Parses a desired server such as `web1 10.0.0.1` or `web1 10.0.0.1 drain suspected 50`. */
-function member(text: string): DesiredServer {
-  const [node = "", ip = "", admission = "ready", cause = "alive", weight = "100"] =
-    text.split(" ");
-  return {
-    ...{ node, ip, port: 80, weight: Number(weight), tags: new Map() },
-    admission: admission as AdminState,
-    cause: cause as AdminStateCause,
-  };
-}
 
 /** Parses a live server such as `s01 10.0.0.1 ready 3 1` (name, IP, state, in use, idle). */
 function liveServer(text: string): LiveServer {
@@ -73,7 +59,7 @@ function plan({
       lines: parseServerLines(lines),
       exclusive,
     },
-    desired: { name: "web", servers: members.map(member) },
+    desired: { name: "web", servers: members.map(parseDesiredServer) },
   };
   return planRuntimeUpdates(now, [pool], served.map(liveServer), drains ?? new Map());
 }
@@ -439,7 +425,9 @@ const anyEvent: fc.Arbitrary<ModelEvent> = fc.oneof(
     weight: 1,
     arbitrary: anyMembers.map((members): ModelEvent => {
       const servers = members.map(({ node, last, admission, weight }) =>
-        member(`${node} 10.0.${node.charCodeAt(0)}.${last} ${admission} alive ${weight}`),
+        parseDesiredServer(
+          `${node} 10.0.${node.charCodeAt(0)}.${last} ${admission} alive ${weight}`,
+        ),
       );
       return { kind: "members", servers };
     }),
@@ -549,7 +537,7 @@ describe("planRuntimeUpdates: dynamic servers", () => {
       ...{ pool: "web", backend: "be", lines: parseServerLines(lines), exclusive: false },
       mode: "dynamic",
       serverDefaults: defaults,
-      desired: { name: "web", servers: members.map(member) },
+      desired: { name: "web", servers: members.map(parseDesiredServer) },
     };
     return planRuntimeUpdates(0, [pool], served.map(liveServer), scenario.drains ?? new Map());
   }

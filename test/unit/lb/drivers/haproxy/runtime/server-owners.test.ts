@@ -8,7 +8,7 @@ import type { DesiredServer } from "../../../../../../src/lb/model/desired-state
 import { createFailedObservation } from "../../../../../../src/lb/model/live-state.js";
 import {
   createDesired,
-  createMember,
+  dbServer,
   formatBlock,
   openHaproxyDriver,
 } from "../../../../../support/lb/haproxy-driver.js";
@@ -17,7 +17,7 @@ import { tempDir } from "../../../../../support/temp-dir.js";
 const pools = ["a", "b"].map((name) => ({ name, members: `role=${name}`, port: 80 }));
 const header = "backend all\nhash-type consistent\n";
 const shared = `${header}${formatBlock("a")}${formatBlock("b")}`;
-const db1 = createMember(1);
+const db1 = dbServer(1);
 
 async function openRenderer(settings: object) {
   const driver = await openHaproxyDriver({ pools, ...settings });
