@@ -49,6 +49,7 @@ export const edgeConfig: BalancerConfig = {
     check: undefined,
     reload: ["true"],
     confirm: undefined,
+    linger: 3_000,
     line: "%n %h",
     emptyLine: "",
   },

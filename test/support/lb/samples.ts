@@ -28,6 +28,7 @@ export function sampleBalancer(changes: Partial<BalancerConfig> = {}): BalancerC
       check: undefined,
       reload: ["true"],
       confirm: undefined,
+      linger: 3_000,
       line: "server %n %h",
       emptyLine: "",
     },

@@ -107,6 +107,7 @@ function createFakeApp(): SupervisedApp {
     stop: async () => void calls.push("companion.end"),
     kill: () => calls.push("companion.kill"),
     state: undefined as never,
+    isAwaitingExit: false,
     status: 7,
     stopSignal: "SIGTERM",
   };

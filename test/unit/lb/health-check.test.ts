@@ -26,6 +26,7 @@ function createChecker(
       if (task.do === "probe")
         void check(...task.args).then((value) => done({ value: value ? "" : undefined }));
     },
+    canCheck: () => true,
     onChange,
   });
 }

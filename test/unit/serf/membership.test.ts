@@ -5,6 +5,7 @@ import { hours, minutes, seconds } from "../../../src/base/units.js";
 import { SerfCounters } from "../../../src/serf/counters.js";
 import { LamportClock } from "../../../src/serf/lamport-clock.js";
 import { Membership } from "../../../src/serf/membership.js";
+import type { DepartureCause } from "../../../src/swim/host.js";
 import { createSwimPeer } from "../../support/members.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 import { createTestSerfContext } from "../../support/serf-context.js";
@@ -39,8 +40,8 @@ class Fixture {
     this.membership.handleJoin(now, createSwimPeer(name, overrides));
   }
 
-  markDead(now: number, name: string): void {
-    this.membership.handleLeave(now, createSwimPeer(name));
+  markDead(now: number, name: string, cause: DepartureCause = "timeout"): void {
+    this.membership.handleLeave(now, createSwimPeer(name), cause);
   }
 
   leaveIntent(now: number, node: string, ltime: number, { prune = false, staying = true } = {}) {
@@ -411,3 +412,17 @@ test("evicts a left member before a failed one when the table is full", () => {
   fixture.join(0, "new");
   expect(["failed", "x"].map((name) => fixture.status(name))).toEqual(["failed", undefined]);
 });
+
+test.for([
+  ["leave", "left", "member-leave x"],
+  ["timeout", "failed", "member-failed x"],
+] as const)(
+  "a departure by %s without a leave intent marks the member as %s",
+  ([cause, status, event]) => {
+    const fixture = new Fixture();
+    fixture.join(0, "x");
+    fixture.markDead(1, "x", cause);
+    expect(fixture.status("x")).toBe(status);
+    expect(fixture.events).toEqual(["member-join x", event]);
+  },
+);

@@ -36,7 +36,7 @@ function setupReaper({ here = 1, failed = 0, chance = 0 }) {
     membership.handleJoin(0, createSwimPeer(`h${index}`));
   for (let index = 0; index < failed; index += 1) {
     membership.handleJoin(0, createSwimPeer(`f${index}`, { host: 2 + index }));
-    membership.handleLeave(0, createSwimPeer(`f${index}`, { host: 2 + index }));
+    membership.handleLeave(0, createSwimPeer(`f${index}`, { host: 2 + index }), "timeout");
   }
   startReaper({ ...parts, membership }, 0);
   const runUntil = (end: number): void => {
@@ -85,7 +85,7 @@ test("resends the leave intent to a member that stays in the leaving state acros
   leave("self", 5);
   runUntil(seconds(5));
   expect(reminded).toEqual([]);
-  membership.handleLeave(seconds(6), createSwimPeer("h2"));
+  membership.handleLeave(seconds(6), createSwimPeer("h2"), "timeout");
   leave("h3", 6);
   runUntil(seconds(10));
   expect(reminded).toEqual(["h1"]);

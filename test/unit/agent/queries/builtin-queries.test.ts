@@ -31,6 +31,7 @@ function createHandler(peerHandler: PeerQueryHandler): {
     tags: { update: () => Promise.resolve() },
     respond: (_id, payload) => void responses.push(decodeText(payload)),
     peerQueries,
+    isMaintenanceStored: () => false,
     lbComponent: { handleQuery: () => undefined },
   });
   return { handleQuery, log, responses };

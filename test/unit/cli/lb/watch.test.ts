@@ -54,7 +54,7 @@ class SidecarHarness {
       drainStatus: (node) => {
         const known = this.lastView?.members.find(({ name }) => name === node);
         const state = known?.tags.get("state") === "draining" ? "draining" : "serving";
-        return [{ balancer: "edge", node, state, inUse: 1 }];
+        return [{ balancer: "edge", node, state, verdict: state, inUse: 1 }];
       },
       execute: (order) => {
         this.commands.push(order);
@@ -229,7 +229,8 @@ describe("sidecar queries", () => {
       expiresIn: 10_000,
     } as const;
     agent.api.emit({ ...query, payload: Buffer.from("web1") });
-    const line = '{"balancer":"edge","node":"web1","state":"draining","inUse":1}\n';
+    const line =
+      '{"balancer":"edge","node":"web1","state":"draining","verdict":"draining","inUse":1}\n';
     const response = await eventually("an answer", () =>
       agent.api.calls.find((call) => call.startsWith("respond")),
     );

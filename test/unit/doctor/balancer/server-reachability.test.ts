@@ -33,7 +33,7 @@ const defaultDeps: ServerCheckDeps = {
 };
 
 async function runCheck(host: string, port: number, deps: Partial<ServerCheckDeps> = {}) {
-  const server = { name: "web/one", location: "line 9 of x.cfg", host, port };
+  const server = { name: "web/one", location: "line 9 of x.cfg", isManaged: false, host, port };
   const [findings] = await checkServers([server], { ...defaultDeps, ...deps });
   return findings ?? [];
 }

@@ -68,12 +68,12 @@ class FakeLoadBalancer {
 test("responds to lb-drained with one line per balancer", () => {
   const balancers = new FakeLoadBalancer();
   balancers.drainResponses.push(
-    { balancer: "edge", node: "", state: "out", inUse: 0 },
-    { balancer: "api", node: "", state: "serving", inUse: 3 },
+    { balancer: "edge", node: "", state: "out", verdict: "out", inUse: 0 },
+    { balancer: "api", node: "", state: "serving", verdict: "serving", inUse: 3 },
   );
   expect(balancers.query("lb-drained", "web1\n")).toBe(
-    '{"balancer":"api","node":"web1","state":"serving","inUse":3}\n' +
-      '{"balancer":"edge","node":"web1","state":"out","inUse":0}\n',
+    '{"balancer":"api","node":"web1","state":"serving","verdict":"serving","inUse":3}\n' +
+      '{"balancer":"edge","node":"web1","state":"out","verdict":"out","inUse":0}\n',
   );
 });
 
@@ -81,7 +81,13 @@ test("lists balancers that are still draining first when the lb-drained response
   const balancers = new FakeLoadBalancer();
   for (let count = 0; count < 30; count += 1) {
     const state = count === 29 ? "draining" : "out";
-    balancers.drainResponses.push({ balancer: `balancer-${count}`, node: "", state, inUse: 0 });
+    balancers.drainResponses.push({
+      balancer: `balancer-${count}`,
+      node: "",
+      state,
+      verdict: state,
+      inUse: 0,
+    });
   }
   const response = balancers.query("lb-drained", "web1") ?? "";
   expect(Buffer.byteLength(response)).toBeLessThanOrEqual(1_000);

@@ -36,6 +36,7 @@ function createDriver(
     check: undefined,
     reload: ["cp", "%f", join(directory, "loaded")],
     confirm: undefined,
+    linger: 3_000,
     line: "%n=%h (%a %p %w 100%%)",
     emptyLine: "",
     ...changes,
