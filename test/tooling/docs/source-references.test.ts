@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { readDocPage, root } from "../../support/doc-pages.js";
 
-const pages = ["docs/architecture.md", "CONTRIBUTING.md"];
+const pages = ["docs/architecture.md", "docs/development.md", "CONTRIBUTING.md"];
 
 test.for(pages)("every source path in %s exists", (page) => {
   const paths = readDocPage(page).match(/(?<=`)(?:src|test|scripts|\.ci)\/[\w./-]+(?=`)/g) ?? [];
