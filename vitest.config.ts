@@ -48,8 +48,9 @@ const common = {
 /** Options of the projects that import the compiler's output. */
 const compiled = {
   ...common,
-  // Recompiles what has changed, for a test file that is run by hand.
-  globalSetup: ["test/support/setup/build.ts"],
+  setupFiles: [...common.setupFiles, "test/support/setup/loopback-skip.ts"],
+  // build.ts recompiles what has changed, for a test file that is run by hand.
+  globalSetup: ["test/support/setup/build.ts", "test/support/setup/loopback-notice.ts"],
   server: { deps: { external: [/\/dist\//] } },
   // Many tests wait for child processes, so there are more workers than cores.
   maxWorkers: availableParallelism() + 2,

@@ -25,12 +25,25 @@ let ownBlock: number | undefined;
 /** Starts at random, to avoid processes that the block's previous owner may have left running. */
 let nextSubnet = Math.floor(Math.random() * subnetsPerBlock);
 
+let onRangeRequired: (() => void) | undefined;
+
+/** Sets what {@link requireLoopbackRange} does. The demo uses this module, so it cannot import Vitest. */
+export function setLoopbackRangeHook(hook: () => void): void {
+  onRangeRequired = hook;
+}
+
+/** Skips the running test on a system whose only IPv4 loopback address is 127.0.0.1. */
+export function requireLoopbackRange(): void {
+  onRangeRequired?.();
+}
+
 /**
  * Returns a function that gives the address of host 1 to 254 in a loopback /24 that no other process
  * is given. Every port is free on these addresses, so the caller needs no check before it binds one.
  * A process gets the same subnet again after `subnetsPerBlock` calls.
  */
 export function freshNet(): (host: number) => string {
+  requireLoopbackRange();
   ownBlock ??= claimBlock();
   const subnet = `127.${ownBlock}.${nextSubnet++ % subnetsPerBlock}`;
   return (host) => `${subnet}.${host}`;
@@ -53,16 +66,16 @@ function claimBlock(): number {
   throw new OperatorError(`all ${blockCount} loopback address blocks are used by other processes`);
 }
 
-const addresses = (function* (): Generator<string, never> {
-  for (;;) {
-    const net = freshNet();
-    for (let host = 2; host < 255; host += 1) yield net(host);
-  }
-})();
+const unusedAddresses: string[] = [];
 
 /** Returns a single unused address from a subnet of {@link freshNet}. */
 export function freshIp(): string {
-  return addresses.next().value;
+  requireLoopbackRange();
+  if (unusedAddresses.length === 0) {
+    const net = freshNet();
+    for (let host = 2; host < 255; host += 1) unusedAddresses.push(net(host));
+  }
+  return unusedAddresses.shift() as string;
 }
 
 /**
