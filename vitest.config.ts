@@ -54,8 +54,12 @@ const compiled = {
   server: { deps: { external: [/\/dist\//] } },
   // Many tests wait for child processes, so there are more workers than cores.
   maxWorkers: availableParallelism() + 2,
-  // Loading extra certificates can double the start-up time of Node.js, and no test needs them.
-  env: { NODE_EXTRA_CA_CERTS: "" },
+  env: {
+    // Loading extra certificates can double the start-up time of Node.js, and no test needs them.
+    NODE_EXTRA_CA_CERTS: "",
+    // The developer may be running an agent on the default port.
+    TEST_GOSSIP_PORT: "10946",
+  },
   // A new process for each file would take as long as the tests themselves. In return, a test file
   // must not leave global state behind.
   isolate: false,

@@ -1,4 +1,5 @@
 import { test } from "vitest";
+import { gossipPort } from "#harness/agent-process.js";
 import { freshIp } from "#harness/loopback.js";
 import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { eventually } from "#harness/waiting.js";
@@ -44,7 +45,7 @@ export async function runAgentToExit(
   ...args: string[]
 ): Promise<{ code: number | null; lines: string[] }> {
   const ip = freshIp();
-  const baseArgs = ["-node=a", `-bind=${ip}:7946`, `-rpc-addr=${ip}:7373`];
+  const baseArgs = ["-node=a", `-bind=${ip}:${gossipPort}`, `-rpc-addr=${ip}:7373`];
   const { code, stdout } = await runCli("gossipd", ["agent", ...baseArgs, ...args]);
   return { code, lines: stdout.split("\n") };
 }

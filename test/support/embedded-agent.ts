@@ -1,4 +1,5 @@
 import { onTestFinished } from "vitest";
+import { gossipPort } from "#harness/agent-process.js";
 import { freshIp } from "#harness/loopback.js";
 // Imported eagerly so that the first test that starts an agent does not pay for the lazy import.
 import "../../src/lib/embedded.js";
@@ -7,7 +8,12 @@ import { Agent, type AgentOptions } from "../../src/lib/index.js";
 /** Starts an embedded agent on a unique loopback address and stops it when the test finishes. */
 export async function startEmbeddedAgent(options: AgentOptions = {}): Promise<Agent> {
   const ip = freshIp();
-  const agent = await Agent.start({ name: ip, bind: ip, profile: "local", ...options });
+  const agent = await Agent.start({
+    name: ip,
+    bind: `${ip}:${gossipPort}`,
+    profile: "local",
+    ...options,
+  });
   onTestFinished(() => agent.stop());
   return agent;
 }

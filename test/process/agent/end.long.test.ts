@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { gossipdBin, rpcPort } from "#harness/agent-process.js";
+import { gossipdBin, gossipPort, rpcPort } from "#harness/agent-process.js";
 import { freshIp } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
 import { RpcClient } from "../../../src/rpc/client.js";
@@ -87,7 +87,7 @@ test.for([
     writeFileSync(file, JSON.stringify(row.config));
     const unresponsive = createServer(() => {});
     const ip = freshIp();
-    unresponsive.listen(7_946, ip);
+    unresponsive.listen(gossipPort, ip);
     await once(unresponsive, "listening");
     const peer = await start([], { name: "b" });
     const baseArgs = ["-node=a", `-bind=${freshIp()}`, `-rpc-addr=${freshIp()}:7373`];

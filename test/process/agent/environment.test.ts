@@ -1,6 +1,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
+import { gossipPort } from "#harness/agent-process.js";
 import { freshIp } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
 import { agentTest } from "../../support/agent-fixture.js";
@@ -44,7 +45,7 @@ test("reads its configuration from the environment and hides secrets from handle
 
 test("prints one error line and exits with 1 for an invalid environment variable", async () => {
   const ip = freshIp();
-  const args = ["agent", `-bind=${ip}:7946`, `-rpc-addr=${ip}:7373`];
+  const args = ["agent", `-bind=${ip}:${gossipPort}`, `-rpc-addr=${ip}:7373`];
   const env = { GOSSIPD_RETRY_MAX_ATTEMPTS: "many" };
   expect(await runCli("gossipd", args, { env })).toEqual({
     code: 1,

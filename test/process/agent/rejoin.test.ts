@@ -1,6 +1,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
+import { gossipPort } from "#harness/agent-process.js";
 import { freshIp } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
 import { agentTest, getOutputLines, waitForOutput } from "../../support/agent-fixture.js";
@@ -36,7 +37,7 @@ test("retries the rejoin until a member from the snapshot is reachable", async (
   const ip = freshIp();
   const file = join(directory, "snapshot");
   const config = join(directory, "c.json");
-  writeFileSync(file, `alive: b ${ip}:7946\n`);
+  writeFileSync(file, `alive: b ${ip}:${gossipPort}\n`);
   writeFileSync(config, JSON.stringify({ snapshot_path: file, reconnect_interval: "1s" }));
   const agent = await start([`-config-file=${config}`]);
   await waitForOutput(agent, "[WARN] serf: Failed to re-join any previously known node");

@@ -2,7 +2,7 @@ import { spawn } from "node:child_process";
 import { symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { gossipdBin } from "#harness/agent-process.js";
+import { gossipdBin, gossipPort } from "#harness/agent-process.js";
 import { freshIp } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
 import {
@@ -31,8 +31,8 @@ test("prints the same startup output as Serf, followed by the log", async ({ sta
     "==> Starting Gossipd agent RPC...",
     "==> Gossipd agent running!",
     "                      Node name: 'a'",
-    `                      Bind addr: '${agent.ip}:7946'`,
-    `    Advertise addr: '${agent.ip}:7946'`,
+    `                      Bind addr: '${agent.ip}:${gossipPort}'`,
+    `    Advertise addr: '${agent.ip}:${gossipPort}'`,
     `                       RPC addr: '${agent.ip}:7373'`,
     "                      Encrypted: false",
     "                       Snapshot: false",
@@ -60,7 +60,12 @@ test("uses the invoked program name in the startup output", async ({ directory }
   const link = join(directory, "serf");
   symlinkSync(gossipdBin, link);
   const ip = freshIp();
-  const child = spawn(process.execPath, [link, "agent", `-bind=${ip}`, `-rpc-addr=${ip}:7373`]);
+  const child = spawn(process.execPath, [
+    link,
+    "agent",
+    `-bind=${ip}:${gossipPort}`,
+    `-rpc-addr=${ip}:7373`,
+  ]);
   let output = "";
   child.stdout.on("data", (chunk) => {
     output += chunk;
@@ -111,7 +116,7 @@ test("reports the address and suggests other ports when the gossip or RPC port i
   expect(gossip).toMatchObject({ code: 1 });
   expect(gossip.lines.slice(0, 2)).toEqual([
     "==> Starting Gossipd agent...",
-    `==> Failed to start the Gossipd agent: Failed to start TCP listener on "${agent.ip}" port 7946: ` +
+    `==> Failed to start the Gossipd agent: Failed to start TCP listener on "${agent.ip}" port ${gossipPort}: ` +
       `listen tcp ${agent.gossip}: bind: address already in use`,
   ]);
   expect(gossip.lines[2]).toMatch(/use different ports, for example: -bind /);

@@ -1,6 +1,7 @@
 import { once } from "node:events";
 import { createServer } from "node:net";
 import { expect } from "vitest";
+import { gossipPort } from "#harness/agent-process.js";
 import { freshIp } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
 import { agentTest, waitForOutput } from "../../support/agent-fixture.js";
@@ -27,7 +28,7 @@ test("connected clients fail when the agent is killed, and new clients connect t
 }) => {
   const unresponsive = createServer(() => {});
   const ip = freshIp();
-  unresponsive.listen(7_946, ip);
+  unresponsive.listen(gossipPort, ip);
   await once(unresponsive, "listening");
   onTestFinished(() => void unresponsive.close());
   const agent = await start();

@@ -1,4 +1,5 @@
 import { expect } from "vitest";
+import { gossipPort } from "#harness/agent-process.js";
 import { eventually } from "#harness/waiting.js";
 import type { EventHistoryEntry } from "../../../src/observe/event-history.js";
 import { RpcClient } from "../../../src/rpc/client.js";
@@ -19,7 +20,7 @@ test('the "self" and "members" introspection methods return the agent\'s status 
   await eventually("it is settled", async () => (await client.ask("self", {})).settled);
   expect(await client.ask("self", {})).toMatchObject({
     name: "b",
-    address: `${second.ip}:7946`,
+    address: `${second.ip}:${gossipPort}`,
     joined: true,
     encrypted: false,
     health: 0,
@@ -31,7 +32,7 @@ test('the "self" and "members" introspection methods return the agent\'s status 
   });
   const { members } = await client.ask("members", { name: "a|b" });
   expect(members).toMatchObject([
-    { name: "a", address: `${first.ip}:7946`, status: "alive", suspectedBy: [] },
+    { name: "a", address: `${first.ip}:${gossipPort}`, status: "alive", suspectedBy: [] },
     { name: "b", tags: { role: "web" } },
   ]);
   await expect(client.ask("members", { name: "(" })).rejects.toThrow("Failed to compile regex");

@@ -5,6 +5,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { build } from "esbuild";
 import { expect, test } from "vitest";
+import { gossipPort } from "#harness/agent-process.js";
 import { freshIp } from "#harness/loopback.js";
 import { tempDir } from "../../support/temp-dir.js";
 
@@ -56,7 +57,7 @@ async function main([ip, directory]) {
   const pools = [{ name: "web", members: "role=web", port: 80 }];
   const balancer = { kind: "command", config, template: directory + "/proxy.liquid", reload: ["true"], pools };
   const agent = await Agent.start({
-    name: "app", bind: ip, rpcAddr: ip + ":0", httpAddr: [ip + ":7380"], dnsAddr: [ip + ":0"],
+    name: "app", bind: ip + ":${gossipPort}", rpcAddr: ip + ":0", httpAddr: [ip + ":7380"], dnsAddr: [ip + ":0"],
     loadBalancer: { state_dir: directory + "/state", balancers: [balancer] },
   });
   const get = (path) => fetch("http://" + ip + ":7380" + path);
@@ -67,7 +68,7 @@ async function main([ip, directory]) {
   const client = await RpcClient.connect({ address: agent.rpcAddress });
   const names = (await client.members()).map(({ name }) => name);
   client.close();
-  const web = await Agent.start({ name: "web", bind: ip + ":0", tags: { role: "web" }, join: [ip + ":7946"] });
+  const web = await Agent.start({ name: "web", bind: ip + ":0", tags: { role: "web" }, join: [ip + ":${gossipPort}"] });
   for (let tries = 0; tries < 600 && !readFileSync(config, "utf8").includes("RENDERED"); tries += 1)
     await setTimeout(100);
   const isRendered = readFileSync(config, "utf8").includes("RENDERED");

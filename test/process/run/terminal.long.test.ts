@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { gossipdBin } from "#harness/agent-process.js";
+import { gossipdBin, gossipPort } from "#harness/agent-process.js";
 import { freshIp } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
 import { missingPrograms } from "../../support/programs.js";
@@ -10,7 +10,7 @@ const ctrlZ = "\u001a";
 
 function agentFlags(): string[] {
   const ip = freshIp();
-  return [`-bind=${ip}:7946`, `-rpc-addr=${ip}:7373`, "-profile=local", "-log-level=err"];
+  return [`-bind=${ip}:${gossipPort}`, `-rpc-addr=${ip}:7373`, "-profile=local", "-log-level=err"];
 }
 
 /** An interactive terminal session that runs `gossipd run`. */

@@ -2,7 +2,7 @@ import { spawnSync } from "node:child_process";
 import { closeSync, openSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { describe, expect } from "vitest";
-import { gossipdBin, packageRoot } from "#harness/agent-process.js";
+import { gossipdBin, gossipPort, packageRoot } from "#harness/agent-process.js";
 import { freshIp } from "#harness/loopback.js";
 import { runTest as test } from "../../support/run-fixture.js";
 
@@ -10,7 +10,14 @@ const PATH = `${dirname(process.execPath)}:${process.env.PATH}`;
 
 function runArguments(...app: string[]): string[] {
   const ip = freshIp();
-  return ["run", "-profile=local", `-bind=${ip}`, `-rpc-addr=${ip}:7373`, "--", ...app];
+  return [
+    "run",
+    "-profile=local",
+    `-bind=${ip}:${gossipPort}`,
+    `-rpc-addr=${ip}:7373`,
+    "--",
+    ...app,
+  ];
 }
 
 /** Creates the launcher of the npm package or the image in `directory`, and returns its path. */

@@ -2,6 +2,7 @@ import { execFile, spawn } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
+import { gossipPort } from "#harness/agent-process.js";
 import { freshNet } from "#harness/loopback.js";
 import { createTempDir } from "#harness/temp-dir.js";
 import { eventually } from "#harness/waiting.js";
@@ -90,7 +91,7 @@ function prepareAgent(ip: string, directory: string): readonly string[] {
   writeFileSync(join(directory, "handler.sh"), handler);
   return [
     "-node=a",
-    `-bind=${ip}:7946`,
+    `-bind=${ip}:${gossipPort}`,
     `-rpc-addr=${ip}:7373`,
     `-http-addr=${ip}:7380`,
     "-encrypt=HvY8ubRZMgafUOWvrOadwOckVa1wN3QWAo46FVKbVN8=",

@@ -3,8 +3,7 @@ import { fileURLToPath } from "node:url";
 import type { Millis } from "#base/units.js";
 import { ManagedProcess, type ManagedProcessOptions } from "./managed-process.js";
 
-/** Root directory of this package. */
-// The path is relative to the compiled file in dist/harness.
+/** Root directory of this package. The path is relative to the compiled file in dist/harness. */
 export const packageRoot = fileURLToPath(new URL("../..", import.meta.url));
 
 /** Path of the gossipd executable. */
@@ -15,7 +14,8 @@ export const agentCommands = { serf: ["serf"], gossipd: [process.execPath, gossi
 
 export type AgentKind = keyof typeof agentCommands;
 
-export const gossipPort = 7_946;
+/** `npm test` sets another port, because an agent on 0.0.0.0:7946 takes that port on every address. */
+export const gossipPort = Number(process.env.TEST_GOSSIP_PORT ?? 7_946);
 export const rpcPort = 7_373;
 
 export interface AgentProcessOptions extends ManagedProcessOptions {

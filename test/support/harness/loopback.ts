@@ -39,7 +39,7 @@ export function requireLoopbackRange(): void {
 
 /**
  * Returns a function that gives the address of host 1 to 254 in a loopback /24 that no other process
- * is given. Every port is free on these addresses, so the caller needs no check before it binds one.
+ * is given. Every port is free on these addresses, unless a program has bound it on 0.0.0.0.
  * A process gets the same subnet again after `subnetsPerBlock` calls.
  */
 export function freshNet(): (host: number) => string {

@@ -1,4 +1,5 @@
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { gossipPort } from "#harness/agent-process.js";
 import { freshNet } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
 import type { SupervisedApp } from "../../../src/agent/component.js";
@@ -81,7 +82,7 @@ async function startAgent(
   const directory = tempDir();
   const flags = Object.entries({
     node: "a",
-    bind: `${ip}:7946`,
+    bind: `${ip}:${gossipPort}`,
     "rpc-addr": `${ip}:7373`,
     "http-addr": `${ip}:7380`,
     snapshot: `${directory}/snapshot`,

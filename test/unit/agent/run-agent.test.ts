@@ -1,6 +1,7 @@
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { gossipPort } from "#harness/agent-process.js";
 import { freshNet } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
 import { runAgent } from "../../../src/agent/run-agent.js";
@@ -115,7 +116,7 @@ test("aborts startup when a signal arrives before the agent has been created", a
     if (text.includes("Starting Gossipd agent...")) process.emit("SIGTERM");
   };
   const flags = [
-    { flag: "bind", value: `${ip}:7946` },
+    { flag: "bind", value: `${ip}:${gossipPort}` },
     { flag: "rpc-addr", value: `${ip}:7373` },
   ];
   const inputs = { flags, environment: {} };
@@ -129,6 +130,6 @@ async function canListen(ip: string): Promise<boolean> {
   const server = createServer();
   return await new Promise((resolve) => {
     server.once("error", () => resolve(false));
-    server.listen(7946, ip, () => server.close(() => resolve(true)));
+    server.listen(gossipPort, ip, () => server.close(() => resolve(true)));
   });
 }

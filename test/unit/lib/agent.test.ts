@@ -2,6 +2,7 @@ import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
+import { gossipPort } from "#harness/agent-process.js";
 import { freshIp } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
 import { launchEmbeddedAgent } from "../../../src/lib/embedded.js";
@@ -103,7 +104,7 @@ test("leaves the cluster at the end of an await using block", async () => {
 });
 
 test("releases its ports after stop()", async () => {
-  const bind = freshIp();
+  const bind = `${freshIp()}:${gossipPort}`;
   await (await startEmbeddedAgent({ bind })).stop();
   await startEmbeddedAgent({ bind });
 });
@@ -128,7 +129,7 @@ test("start() and join() reject with a one-line error that lists every failed ad
   const [firstIp, secondIp] = [freshIp(), freshIp()];
   const line = /Failed to join 127\.[\d.]+: .*refused; Failed to join 127\.[\d.]+: .*refused$/;
   const join = [firstIp, secondIp];
-  await expect(Agent.start({ bind: freshIp(), join })).rejects.toThrow(line);
+  await expect(Agent.start({ bind: `${freshIp()}:${gossipPort}`, join })).rejects.toThrow(line);
   const agent = await startEmbeddedAgent();
   await expect(agent.join(join)).rejects.toThrow(line);
 });
@@ -249,7 +250,7 @@ test("names the bind address in the error when it is in use", async () => {
 });
 
 test("releases its ports after a failed start", async () => {
-  const bind = freshIp();
+  const bind = `${freshIp()}:${gossipPort}`;
   await expect(Agent.start({ bind, join: [freshIp()] })).rejects.toThrow(OperatorError);
   await startEmbeddedAgent({ bind });
 });
@@ -261,7 +262,7 @@ test("closes the statsd socket after a failed start", async () => {
     interval: 10,
   });
   const start = Agent.start({
-    bind: freshIp(),
+    bind: `${freshIp()}:${gossipPort}`,
     tags: { a: "x".repeat(600) },
     statsdAddr: "127.0.0.1:9",
   });
@@ -270,7 +271,7 @@ test("closes the statsd socket after a failed start", async () => {
 });
 
 test("aborts startup and releases its ports when closed while starting", async () => {
-  const bind = freshIp();
+  const bind = `${freshIp()}:${gossipPort}`;
   const lifecycle = new AgentLifecycle();
   lifecycle.throwIfClosed = (): void => {
     throw new OperatorError("agent is no longer running: told to", {

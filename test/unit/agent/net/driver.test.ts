@@ -2,6 +2,7 @@ import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { connect, createServer } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
+import { gossipPort } from "#harness/agent-process.js";
 import { freshIp } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
 import { Keyring } from "../../../../src/wire/keyring.js";
@@ -113,7 +114,7 @@ describe("SerfDriver network errors", () => {
     await expect(openGossipSockets(a.address, tcpLimits, a.log)).rejects.toThrow(
       `Failed to start TCP listener on "127.0.0.1" port ${port}: listen tcp 127.0.0.1:${port}: bind: address already in use`,
     );
-    const [ip, usedPort] = [freshIp(), 7_946];
+    const [ip, usedPort] = [freshIp(), gossipPort];
     const udp = createSocket("udp4").bind(usedPort, ip);
     await once(udp, "listening");
     onTestFinished(() => void udp.close());

@@ -2,6 +2,7 @@ import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { createServer, type Server } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
+import { gossipPort } from "#harness/agent-process.js";
 import { freshIp } from "#harness/loopback.js";
 import { createPathProber } from "../../../../src/agent/net/path-check.js";
 import { probeNetworkPath } from "../../../../src/agent/net/reachability-probe.js";
@@ -102,7 +103,7 @@ test("reports UDP as silent and TCP as answering when only UDP is dropped", asyn
     upstream.on("error", () => socket.destroy());
   });
   const ip = freshIp();
-  const relayed = await listen(relay, ip, 7_946);
+  const relayed = await listen(relay, ip, gossipPort);
   const blackhole = createSocket("udp4").bind(relayed, ip);
   await once(blackhole, "listening");
   onTestFinished(() => void blackhole.close());

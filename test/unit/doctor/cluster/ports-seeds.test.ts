@@ -2,6 +2,7 @@ import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
+import { gossipPort } from "#harness/agent-process.js";
 import { freshIp } from "#harness/loopback.js";
 import { probeSeeds } from "../../../../src/agent/net/seed-probe.js";
 import { formatAddress, formatHostPort } from "../../../../src/base/cluster/address.js";
@@ -26,7 +27,7 @@ async function listen(): Promise<number> {
 }
 
 test("reports free ports as ok and releases them after the check", async () => {
-  const port = 7_946;
+  const port = gossipPort;
   for (const _ of [1, 2]) {
     expect(summarizeFindings(await checkPortsAvailable("gossip", { host, port }))).toEqual([
       "ok: the TCP and UDP ports are available",
@@ -154,6 +155,10 @@ test("probes a running agent's seeds with its key, and only warns while it has p
 test("does not count a running agent's own address as a reachable seed", async () => {
   const ip = freshIp();
   const retryJoin = [ip, "127.31.7.10:9"];
-  const agent = await startEmbeddedAgent({ bind: ip, retryJoin, rpcAddr: `${ip}:0` });
+  const agent = await startEmbeddedAgent({
+    bind: `${ip}:${gossipPort}`,
+    retryJoin,
+    rpcAddr: `${ip}:0`,
+  });
   expect(await checkSeedsOf(agent)).toEqual(["fail: connection to 127.31.7.10:9 refused"]);
 });
