@@ -1,6 +1,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { beforeAll, describe, expect, test } from "vitest";
+import { hasFullLoopbackRange, requireLoopbackRange } from "#harness/loopback.js";
 import { findCoverageGaps, findUnderivedFields } from "./json/coverage.js";
 import { deriveJsonSurface, type JsonSurface } from "./json/derive.js";
 import { jsonOutputs } from "./json/outputs.js";
@@ -17,6 +18,7 @@ let samples: ReadonlyMap<string, unknown>;
 
 beforeAll(async () => {
   json = deriveJsonSurface(root);
+  if (!(await hasFullLoopbackRange())) return;
   await withAgent(root, async (agent) => {
     observed = await observeSurface(agent);
     samples = await sampleJson(agent);
@@ -35,6 +37,7 @@ describe.for(readdirSync(releases))("release %s", (release) => {
   }
 
   test("the current build still supports the release's flags, settings, exit codes, RPC, HTTP routes, metrics and handler input", () => {
+    requireLoopbackRange();
     expect(findLostLines("surface.txt", observed)).toEqual([]);
   });
 
@@ -45,6 +48,7 @@ describe.for(readdirSync(releases))("release %s", (release) => {
 
 describe("JSON output schema extraction", () => {
   test("extracts a schema for every command with -format, every HTTP route and every event kind", () => {
+    requireLoopbackRange();
     expect(findCoverageGaps(json, observed)).toEqual([]);
   });
 
@@ -54,6 +58,7 @@ describe("JSON output schema extraction", () => {
   });
 
   test("the extracted schema includes every field that a running agent and its commands return", () => {
+    requireLoopbackRange();
     const underived = [...samples].flatMap(([name, sample]) =>
       findUnderivedFields(json, name, sample),
     );
@@ -65,6 +70,7 @@ describe("JSON output schema extraction", () => {
     ["route", "http GET /v1/bogus gives 200", "GET /v1/bogus"],
     ["event kind", 'http Deed.kind may be "bogus"', '"bogus"'],
   ] as const)("reports a %s that is missing from the extracted JSON schema", ([, line, name]) => {
+    requireLoopbackRange();
     expect(findCoverageGaps(json, [...observed, line])).toContainEqual(
       expect.stringContaining(name),
     );

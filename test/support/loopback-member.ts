@@ -1,4 +1,5 @@
 import { onTestFinished } from "vitest";
+import { requireLoopbackRange } from "#harness/loopback.js";
 import { SerfDriver } from "../../src/agent/net/driver.js";
 import { generateNonce } from "../../src/agent/net/nonce.js";
 import { type GossipSockets, openGossipSockets } from "../../src/agent/net/sockets.js";
@@ -40,6 +41,7 @@ export async function startMember(
   bindTo: string,
   overrides: Partial<SerfConfig> = {},
 ): Promise<LoopbackMember> {
+  if (bindTo.startsWith("127.") && bindTo !== "127.0.0.1") requireLoopbackRange();
   const log = new RecordedLog();
   const ip = parseTestIp(bindTo);
   const sockets = await openGossipSockets({ ip, port: 0 }, tcpLimits, log);

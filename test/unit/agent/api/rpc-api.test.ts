@@ -1,6 +1,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
+import { requireLoopbackRange } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
 import { createRpcApi } from "../../../../src/agent/api/rpc-api.js";
 import { LogRouter } from "../../../../src/agent/log/log-router.js";
@@ -285,6 +286,7 @@ describe("RPC join", () => {
   });
 
   test("fails with Serf's error list when no address responds", async () => {
+    requireLoopbackRange();
     const { api, member } = await startApi();
     const { port } = member.address;
     await expect(api.join(["127.0.0.77", "n/127.0.0.78:1", "/x"], false)).rejects.toThrow(

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { connect, createServer } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { gossipPort } from "#harness/agent-process.js";
-import { freshIp } from "#harness/loopback.js";
+import { freshIp, requireLoopbackRange } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
 import { Keyring } from "../../../../src/wire/keyring.js";
 import {
@@ -73,6 +73,7 @@ describe("SerfDriver with real sockets", () => {
 
 describe("SerfDriver network errors", () => {
   test("reports a refused join connection with Go's error text and still tries the other targets", async () => {
+    requireLoopbackRange();
     const a = await startMember("a", "127.0.0.1");
     const b = await startMember("b", "127.0.0.1");
     const unreachable = { ip: parseTestIp("127.0.0.77"), port: b.address.port };

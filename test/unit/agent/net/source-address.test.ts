@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { requireLoopbackRange } from "#harness/loopback.js";
 import {
   findSourceAddressForSeeds,
   type RouteFinder,
@@ -136,6 +137,7 @@ test("does not wait for a seed name to resolve when the host has only one routab
 });
 
 test("looks up routes, reachability and seed addresses on the real system", async () => {
+  requireLoopbackRange();
   const source = await systemRouteFinder.getSourceAddress({ ip: ip("127.9.9.9"), port: 7946 });
   expect(source && formatIp(source)).toBe("127.0.0.1");
   const broadcast = { ip: ip("255.255.255.255"), port: 7946 };

@@ -1,7 +1,7 @@
 import { createSocket, type RemoteInfo } from "node:dgram";
 import { once } from "node:events";
 import { expect, onTestFinished, test } from "vitest";
-import { freshIp } from "#harness/loopback.js";
+import { freshIp, requireLoopbackRange } from "#harness/loopback.js";
 import { bindUdp } from "../../../../src/agent/net/sockets.js";
 import { listUdpDestinations } from "../../../../src/agent/net/udp-destinations.js";
 import {
@@ -43,6 +43,7 @@ async function getReplySource(address: string, port: number, isConnected = false
 }
 
 test.for(["0.0.0.0", "::"])("on %s, replies from the address that was queried", async (host) => {
+  requireLoopbackRange();
   const port = await startEcho(host);
   expect(await getReplySource("127.0.0.1", port)).toBe("127.0.0.1");
   expect(await getReplySource("127.0.0.53", port)).toBe("127.0.0.53");

@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { createServer, type Server } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { freshIp } from "#harness/loopback.js";
+import { freshIp, requireLoopbackRange } from "#harness/loopback.js";
 import {
   checkServers,
   type ServerCheckDeps,
@@ -51,16 +51,19 @@ const withWeb1 = (overrides: object = {}): Partial<ServerCheckDeps> => ({
 });
 
 test("reports a server that accepts connections as ok", async () => {
+  requireLoopbackRange();
   const port = await listen(createServer());
   expect(summarizeFindings(await runCheck(ip, port))).toEqual(["ok: accepts connections"]);
 });
 
 test("warns about a server that closes connections immediately", async () => {
+  requireLoopbackRange();
   const port = await listen(createServer((socket) => socket.end()));
   expect(formatProblems(await runCheck(ip, port))).toContain("closes them immediately");
 });
 
 test("reports a closed port as a service that is not running", async () => {
+  requireLoopbackRange();
   const report = formatProblems(await runCheck(ip, closedPort, withWeb1()));
   expect(report).toContain("connection refused: nothing is listening");
   expect(report).toContain("start the service on web1");
@@ -68,6 +71,7 @@ test("reports a closed port as a service that is not running", async () => {
 });
 
 test("suggests another open port at the same address when the server's port is closed", async () => {
+  requireLoopbackRange();
   const [wrong, right] = [closedPort, await listen(createServer())];
   const fromConfig = formatProblems(await runCheck(ip, wrong));
   expect(fromConfig).toContain(`the port may be wrong: ${right} (node`);
@@ -85,6 +89,7 @@ test("suggests another open port at the same address when the server's port is c
 });
 
 test("reports a service that listens only on 127.0.0.1", async () => {
+  requireLoopbackRange();
   const port = await listen(createServer(), "127.0.0.1");
   expect(formatProblems(await runCheck(ip, port))).toContain(
     `listens on port ${port} on 127.0.0.1 only`,
@@ -104,11 +109,13 @@ test.for([
   ["left", "the agent on web1 is not running either (status left)"],
   ["leaving", "the port may be wrong"],
 ] as const)("explains a closed port beside an open one on a %s member", async ([status, cause]) => {
+  requireLoopbackRange();
   await listen(createServer());
   expect(formatProblems(await runCheck(ip, closedPort, withWeb1({ status })))).toContain(cause);
 });
 
 test("reports a member's application problems once and omits the generic troubleshooting hint", async () => {
+  requireLoopbackRange();
   const problem = {
     about: "program /opt/x",
     found: "file does not exist",

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { gossipPort } from "#harness/agent-process.js";
-import { freshIp } from "#harness/loopback.js";
+import { freshIp, requireLoopbackRange } from "#harness/loopback.js";
 import { probeSeeds } from "../../../../src/agent/net/seed-probe.js";
 import { formatAddress, formatHostPort } from "../../../../src/base/cluster/address.js";
 import { checkSeeds } from "../../../../src/doctor/cluster/seeds.js";
@@ -27,6 +27,7 @@ async function listen(): Promise<number> {
 }
 
 test("reports free ports as ok and releases them after the check", async () => {
+  requireLoopbackRange();
   const port = gossipPort;
   for (const _ of [1, 2]) {
     expect(summarizeFindings(await checkPortsAvailable("gossip", { host, port }))).toEqual([
@@ -36,6 +37,7 @@ test("reports free ports as ok and releases them after the check", async () => {
 });
 
 test("names the process that holds a TCP port", async () => {
+  requireLoopbackRange();
   const port = await listen();
   const report = formatProblems(await checkPortsAvailable("gossip", { host, port }));
   expect(report).toContain(`TCP port ${port} is already in use by node`);
@@ -44,6 +46,7 @@ test("names the process that holds a TCP port", async () => {
 });
 
 test("reports a port that is in use for UDP only", async () => {
+  requireLoopbackRange();
   const socket = createSocket("udp4").bind(7_947, host);
   await once(socket, "listening");
   onTestFinished(() => void socket.close());
@@ -85,6 +88,7 @@ test("reports a seed that responds over TCP and UDP as ok", async () => {
 });
 
 test("reports an unresolvable seed, a closed port and a listener that is not an agent", async () => {
+  requireLoopbackRange();
   const port = await listen();
   expect(formatProblems(await probeAndCheck([unresolvable]))).toContain(
     `getent hosts ${unresolvable}`,
