@@ -6,9 +6,17 @@ import { eventually } from "#harness/waiting.js";
 import type { ServerStatus } from "../../src/lb/report/status.js";
 import { agentTest } from "../support/agent-fixture.js";
 import { runCli } from "../support/agents.js";
+import { closedPort } from "../support/ports.js";
 
 /** One directory per version, containing the files that ./record captured from that release. */
 const releases = fileURLToPath(new URL("../fixtures/releases/", import.meta.url));
+
+/** Copies recorded files. The snapshot's port is replaced, or the agent would contact a developer's own. */
+function copyState(source: string, directory: string): void {
+  cpSync(source, directory, { recursive: true });
+  const snapshot = join(directory, "snapshot");
+  writeFileSync(snapshot, readFileSync(snapshot, "utf8").replaceAll(":7946", `:${closedPort}`));
+}
 
 agentTest.for(readdirSync(releases))(
   "an agent starts from all the state files of release %s",
@@ -16,7 +24,7 @@ agentTest.for(readdirSync(releases))(
     const storedPath = (name: string): string => join(directory, name);
     const readFixture = (name: string): string =>
       readFileSync(join(releases, release, "stored", name), "utf8");
-    cpSync(join(releases, release, "stored"), directory, { recursive: true });
+    copyState(join(releases, release, "stored"), directory);
     const { balancers } = JSON.parse(readFixture("lb.json"));
     const lb = { state_dir: storedPath("lb"), settle_time: "0s", balancers };
     writeFileSync(storedPath("lb.json"), JSON.stringify(lb));
@@ -94,7 +102,7 @@ agentTest.for(
 )(
   "an agent restores the maintenance, pauses and services of release %s",
   async (release, { directory, start }) => {
-    cpSync(join(releases, release, "stored/edge"), directory, { recursive: true });
+    copyState(join(releases, release, "stored/edge"), directory);
     // A balancer ignores state that was saved for another config file.
     for (const name of readdirSync(directory, { recursive: true, encoding: "utf8" })) {
       if (!/\.(json|cfg|conf)$/.test(name)) continue;

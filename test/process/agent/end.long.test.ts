@@ -90,7 +90,7 @@ test.for([
     unresponsive.listen(gossipPort, ip);
     await once(unresponsive, "listening");
     const peer = await start([], { name: "b" });
-    const baseArgs = ["-node=a", `-bind=${freshIp()}`, `-rpc-addr=${freshIp()}:7373`];
+    const baseArgs = ["-node=a", `-bind=${freshIp()}:${gossipPort}`, `-rpc-addr=${freshIp()}:7373`];
     const joins = [`-join=${peer.ip}`, `-join=${ip}`, `-config-file=${file}`];
     const child = spawn(process.execPath, [gossipdBin, "agent", ...baseArgs, ...joins]);
     let output = "";

@@ -19,7 +19,7 @@ test("prints the same startup output as Serf, followed by the log", async ({ sta
   const agent = await start([
     "-role=web",
     "-retry-interval=1ms",
-    `-join=${peer.ip}`,
+    `-join=${peer.gossip}`,
     "-disable-compression",
     "-profile=local",
   ]);
@@ -45,7 +45,7 @@ test("prints the same startup output as Serf, followed by the log", async ({ sta
     "",
     "    TIME [INFO] agent: Gossipd agent starting",
     `    TIME [INFO] serf: EventMemberJoin: a ${agent.ip}`,
-    `    TIME [INFO] agent: joining: [${peer.ip}] replay: false`,
+    `    TIME [INFO] agent: joining: [${peer.gossip}] replay: false`,
   ]);
 });
 

@@ -13,6 +13,7 @@ import { computeShortHash } from "../../../src/lb/model/text-hash.js";
 import { readProcessIdentity } from "../../../src/system/processes.js";
 import { FakeTerminal } from "../../support/fake-terminal.js";
 import { createMember } from "../../support/members.js";
+import { servicePort } from "../../support/ports.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 import { TestRpcServer } from "../../support/rpc/test-server.js";
 import type { CommandResult } from "../../support/run-command.js";
@@ -219,7 +220,7 @@ describe("lb apply", () => {
   test("reports a reload even if a later reconciliation of the same sync changes nothing", async () => {
     const ip = freshIp();
     const fixture = await LbFixture.create(
-      createMember("web1", { ip, tags: { role: "web", port: "8080" } }),
+      createMember("web1", { ip, tags: { role: "web", port: `${servicePort}` } }),
     );
     fixture.configure({ pools: [{ members: "role=web", probe: { timeout: "30s" } }] });
     // The first member of a pool is added before its health check passes. The result of the check
@@ -227,7 +228,7 @@ describe("lb apply", () => {
     const server = createServer(async (_, response) => {
       await eventually("the proxy is reloaded", () => fixture.reloads > 0);
       response.end();
-    }).listen(8080, ip);
+    }).listen(servicePort, ip);
     onTestFinished(() => void server.close());
     expect((await fixture.runLb("apply")).stdout).toMatch(/^edge: confirmed, via reload, /);
     expect((await fixture.runLb("status")).stdout).toMatch(/last sync .* confirmed via reload/);
@@ -323,17 +324,17 @@ async function waitForRetryExit(
 test("as an event handler, lb apply adds a member whose service starts after the event", async () => {
   const [early, late] = [freshIp(), freshIp()];
   const startService = (ip: string) => {
-    const server = createServer((_, response) => response.end()).listen(8080, ip);
+    const server = createServer((_, response) => response.end()).listen(servicePort, ip);
     onTestFinished(() => void server.close());
   };
   const toMember = (name: string, ip: string) =>
-    createMember(name, { ip, tags: { role: "web", port: "8080" } });
+    createMember(name, { ip, tags: { role: "web", port: `${servicePort}` } });
   const fixture = await LbFixture.create(toMember("early", early), toMember("late", late));
   fixture.configure({ pools: [{ members: "role=web", probe: { timeout: "30s" } }] });
   fixture.handlerEnv = { SERF_EVENT: "member-join" };
   startService(early);
   expect(await fixture.spawnLb("apply", "-q")).toMatchObject({ code: 0 });
-  expect(fixture.text).toBe(configWithServers(`server early ${early}:8080`));
+  expect(fixture.text).toBe(configWithServers(`server early ${early}:${servicePort}`));
   startService(late);
   await eventually("the late member is added", () => fixture.text.includes(late));
   await waitForRetryExit(fixture);
@@ -342,12 +343,12 @@ test("as an event handler, lb apply adds a member whose service starts after the
 test("as an event handler, lb apply removes a failed member whose service dies after the event", async () => {
   const ips = [freshIp(), freshIp()];
   const [, doomed] = ips.map((ip) => {
-    const server = createServer((_, response) => response.end()).listen(8080, ip);
+    const server = createServer((_, response) => response.end()).listen(servicePort, ip);
     onTestFinished(() => void server.close());
     return server;
   });
   const [kept, failing] = ips.map((ip, index) =>
-    createMember(`web${index}`, { ip, tags: { role: "web", port: "8080" } }),
+    createMember(`web${index}`, { ip, tags: { role: "web", port: `${servicePort}` } }),
   );
   const fixture = await LbFixture.create(kept, failing);
   fixture.configure({ pools: [{ members: "role=web", probe: { timeout: "30s" } }] });

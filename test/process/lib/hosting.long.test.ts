@@ -7,6 +7,7 @@ import { build } from "esbuild";
 import { expect, test } from "vitest";
 import { gossipPort } from "#harness/agent-process.js";
 import { freshIp } from "#harness/loopback.js";
+import { servicePort } from "../../support/ports.js";
 import { tempDir } from "../../support/temp-dir.js";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
@@ -37,7 +38,7 @@ if (cluster.isPrimary) {
 test.for([
   ["rpcAddr", 7_373, "GOSSIPD_ERR_AGENT_ADDRESS_IN_USE"],
   ["httpAddr", 7_380, "GOSSIPD_ERR_ADDRESS_IN_USE"],
-  ["dnsAddr", 8_600, "GOSSIPD_ERR_ADDRESS_IN_USE"],
+  ["dnsAddr", servicePort, "GOSSIPD_ERR_ADDRESS_IN_USE"],
   ["rpcAddr", 0, "started"],
 ] as const)("a second cluster worker with %s on port %i: %s", async ([option, port, outcome]) => {
   const ip = freshIp();

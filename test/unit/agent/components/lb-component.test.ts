@@ -19,6 +19,7 @@ import type { ProxyObservation, ProxyPlan } from "../../../../src/lb/model/live-
 import { createRecordingLog } from "../../../support/handler-events.js";
 import { VirtualHost } from "../../../support/lb/virtual-host.js";
 import { createMember } from "../../../support/members.js";
+import { servicePort } from "../../../support/ports.js";
 import { tempDir } from "../../../support/temp-dir.js";
 
 const encoder = new TextEncoder();
@@ -227,13 +228,13 @@ describe("LbComponent", () => {
     const { component, watch } = harness;
     const ips = [freshIp(), freshIp()];
     const services = ips.map((ip) =>
-      createServer((_, response) => response.end()).listen(8_080, ip),
+      createServer((_, response) => response.end()).listen(servicePort, ip),
     );
     onTestFinished(() => {
       for (const service of services) service.close();
     });
     await Promise.all(services.map((service) => once(service, "listening")));
-    const checked = { name: "checked", members: "role=web", port: 8_080 };
+    const checked = { name: "checked", members: "role=web", port: servicePort };
     await component.open(
       harness.config({ pools: [checked, { ...checked, name: "unchecked", probe: false }] }),
     );

@@ -125,7 +125,10 @@ test("reports a closed port and lists the open ones", async () => {
   const openPort = await listen();
   const report = formatProblems(await runCheck(`${server} --config ${config}`, dir));
   expect(report).toContain("nothing is listening on port 9");
-  expect(report).toContain(String(openPort));
+  const listed = /open ports on this host: (.*)/.exec(report)?.[1]?.split(", ").map(Number) ?? [];
+  // Only the 16 lowest ports are listed, and on a busy machine those belong to other programs.
+  const isCrowdedOut = listed.filter((port) => port < openPort).length === 16;
+  expect(listed.includes(openPort)).toBe(!isCrowdedOut);
 });
 
 test("runs the service command as a test and reports its exit status and output", async () => {
