@@ -9,7 +9,8 @@ while read -r name address tags; do
   line="    server $name $address:${port:-80}"
   # Dropping the member's previous line makes the script safe to run twice.
   config=$(printf '%s\n' "$config" | tac |
-    awk -v name="$name" '/^(backend|listen)/ { done = 1 } done || $1 " " $2 != "server " name' | tac && echo "$line")
+    awk -v name="$name" '/^(backend|listen)/ { done = 1 } done || $1 " " $2 != "server " name' |
+    tac && echo "$line")
 done
 cp -p "$file" "$file.new"
 printf '%s\n' "$config" >"$file.new"
