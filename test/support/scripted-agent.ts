@@ -5,6 +5,7 @@ import type { AddressInfo } from "node:net";
 import { packageVersion } from "../../src/agent/config/package-version.js";
 import type { LbStatus } from "../../src/lb/report/status.js";
 import type { AgentEvent } from "../../src/observe/agent-event.js";
+import type { HandlerStatus } from "../../src/observe/handler-run.js";
 import type { LocalAgentInfo, MemberInfo } from "../../src/observe/member-info.js";
 
 const pageFile = new URL("../../dist/bundle/page/page.html", import.meta.url);
@@ -20,6 +21,7 @@ export class ScriptedAgent {
   #port = 0;
   self: LocalAgentInfo;
   lb: LbStatus | undefined;
+  handlers: readonly HandlerStatus[] = [];
   /** Offset of the agent's clock from the browser's, in milliseconds. */
   clockSkew = 0;
   /** If set, event stream requests are rejected with this message. */
@@ -121,7 +123,7 @@ export class ScriptedAgent {
       case "/v1/chronicle":
         return { entries: this.#entries.filter(({ seq }) => seq > after) };
       case "/v1/handlers":
-        return { handlers: [], journal: null };
+        return { handlers: this.handlers, journal: null };
       case "/v1/lb":
         return this.lb;
     }
