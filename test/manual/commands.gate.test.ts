@@ -21,7 +21,7 @@ const sandboxScripts = join(root, "test/manual/sandbox");
 const transcriptDirectory = process.env.DOCS_TRANSCRIPTS;
 
 const canRunPages =
-  missingPrograms("unshare", "ip", "haproxy", "nginx", "serf", "curl").length === 0 &&
+  missingPrograms("unshare", "ip", "haproxy", "nginx", "serf", "socat", "curl").length === 0 &&
   missingNamespaces() === undefined;
 
 describe.runIf(canRunPages)("shell commands in the documentation", () => {
