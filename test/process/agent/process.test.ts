@@ -1,5 +1,6 @@
 import { existsSync } from "node:fs";
 import { expect } from "vitest";
+import { requireLoopbackRange } from "#harness/loopback.js";
 import { agentTest as test } from "../../support/agent-fixture.js";
 
 const seen: { directory: string; atTheEnd: Promise<boolean> }[] = [];
@@ -14,6 +15,7 @@ test("agentTest provides a temporary directory while the agent runs", async ({
 });
 
 test("agentTest removes the temporary directory only after the agent has exited", async () => {
+  requireLoopbackRange();
   expect(await Promise.all(seen.map(({ atTheEnd }) => atTheEnd))).toEqual([true]);
   expect(seen.map(({ directory }) => existsSync(directory))).toEqual([false]);
 });
