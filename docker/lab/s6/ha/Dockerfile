@@ -5,7 +5,8 @@ FROM ${GOSSIPD_IMAGE} AS gossipd
 FROM debian:bookworm-slim
 RUN apt-get update && apt-get install -y --no-install-recommends haproxy socat && rm -rf /var/lib/apt/lists/*
 RUN apt-get update && apt-get install -y --no-install-recommends s6 && rm -rf /var/lib/apt/lists/*
-COPY --from=gossipd /usr/local /usr/local
+COPY --from=gossipd /usr/local/bin/gossipd /usr/local/bin/gossipd
+COPY --from=gossipd /usr/local/lib/gossipd /usr/local/lib/gossipd
 COPY ha/haproxy.cfg /etc/haproxy/haproxy.cfg
 COPY s6/ha/handlers /handlers
 COPY s6/stop-in-order.sh /services/.s6-svscan/SIGTERM
