@@ -172,7 +172,11 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)(
 
     async function upsertMembers(specs: readonly HostileMemberSpec[]): Promise<void> {
       const before = crowd.combinedOutput.split("done").length;
-      crowd.write(`${JSON.stringify(specs)}\n`);
+      // The readline module of Node.js 24 also splits at these two separators.
+      const line = JSON.stringify(specs)
+        .replaceAll("\u2028", "\\u2028")
+        .replaceAll("\u2029", "\\u2029");
+      crowd.write(`${line}\n`);
       await crowd.waitFor(
         "has finished the command",
         () => crowd.combinedOutput.split("done").length > before,
