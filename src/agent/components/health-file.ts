@@ -1,4 +1,4 @@
-import { readFileSync, rmSync } from "node:fs";
+import { closeSync, fstatSync, openSync, readFileSync, rmSync, writeSync } from "node:fs";
 import { uptime } from "node:os";
 import { type Millis, seconds } from "../../base/units.js";
 import { type AgentHealthInput, evaluateAgentHealth } from "../../observe/health.js";
@@ -45,6 +45,7 @@ export function createHealthFileWriter(
   delete env[healthFileEnvVariable];
   if (path === undefined || path === "") return undefined;
   const stat = readFileSync("/proc/self/stat", "utf8").split(" ");
+  const file = new ExpiringFile(path);
   let writtenAt = Number.NEGATIVE_INFINITY;
   /** Cancels the next scheduled write. Undefined while the component is inactive. */
   let cancel: (() => void) | undefined;
@@ -59,11 +60,11 @@ export function createHealthFileWriter(
     scheduleWrite(refreshInterval);
     const health = getHealth();
     const results = [false, true].map((mustBeReady) => evaluateAgentHealth(health, mustBeReady));
-    const header = `${Math.floor(uptime()) + validitySeconds} ${process.pid} ${stat[21]} ${stat[27]}`;
-    const lines = [header, ...results.map(({ code, text }) => `${code} ${text}`)];
+    const identity = `${process.pid} ${stat[21]} ${stat[27]}`;
+    const lines = [identity, ...results.map(({ code, text }) => `${code} ${text}`)];
     // Ignore write errors, such as a file owned by another user. Health checks then fall back to
     // querying the agent.
-    trySyscall(() => writeAndRename(path, `${lines.join("\n")}\n`, 0o600));
+    trySyscall(() => file.write(`${lines.join("\n")}\n`));
   };
 
   return {
@@ -80,9 +81,47 @@ export function createHealthFileWriter(
       if (cancel === undefined) return;
       cancel();
       cancel = undefined;
-      trySyscall(() => rmSync(path, { force: true }));
+      trySyscall(() => file.remove());
     },
   } satisfies AgentComponent;
+}
+
+/**
+ * A file that starts with its expiry time. New content replaces the file atomically. If only the time
+ * changes, it is overwritten in place, which takes much less CPU time. A concurrent reader may then
+ * combine old leading digits with new ones, and at worst considers the file stale.
+ */
+class ExpiringFile {
+  readonly #path: string;
+  #current: { readonly fd: number; readonly content: string; readonly digits: number } | undefined;
+
+  constructor(path: string) {
+    this.#path = path;
+  }
+
+  write(content: string): void {
+    const expiry = String(Math.floor(uptime()) + validitySeconds);
+    const current = this.#current;
+    const isUnchanged = current?.content === content && current.digits === expiry.length;
+    // The file has no links if another process has removed or replaced it.
+    if (isUnchanged && fstatSync(current.fd).nlink > 0) {
+      writeSync(current.fd, expiry, 0);
+      return;
+    }
+    this.#close();
+    writeAndRename(this.#path, `${expiry} ${content}`, 0o600);
+    this.#current = { fd: openSync(this.#path, "r+"), content, digits: expiry.length };
+  }
+
+  remove(): void {
+    this.#close();
+    rmSync(this.#path, { force: true });
+  }
+
+  #close(): void {
+    if (this.#current !== undefined) closeSync(this.#current.fd);
+    this.#current = undefined;
+  }
 }
 
 /**

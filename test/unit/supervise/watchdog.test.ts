@@ -5,9 +5,9 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { Watchdog } from "../../../src/supervise/watchdog.js";
+import { replaceBuiltin } from "../../support/replace-builtin.js";
 import { isProcessAlive } from "../../support/run-fixture.js";
 import { tempDir } from "../../support/temp-dir.js";
-import { replaceBuiltin } from "./replace-builtin.js";
 
 const watchdogUrl = new URL("../../../dist/supervise/watchdog.js", import.meta.url);
 

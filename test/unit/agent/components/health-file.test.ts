@@ -1,11 +1,21 @@
 import { spawnSync } from "node:child_process";
 import { randomInt } from "node:crypto";
-import { existsSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import {
+  existsSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
+import os from "node:os";
 import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { createHealthFileWriter } from "../../../../src/agent/components/health-file.js";
 import type { AgentHealthInput } from "../../../../src/observe/health.js";
 import { asUnprivilegedUser } from "../../../support/ordinary-user.js";
+import { replaceBuiltin } from "../../../support/replace-builtin.js";
 
 const launcher = fileURLToPath(new URL("../../../../docker/image/gossipd.sh", import.meta.url));
 
@@ -69,6 +79,28 @@ test("writes a state change immediately once the minimum write interval has pass
   expect(run("health").status).toBe(0);
 });
 
+test.for([
+  { title: "in place if nothing else changed", uptime: 992, isInPlace: true },
+  { title: "in a new file if it needs another digit", uptime: 995, isInPlace: false },
+  {
+    title: "in a new file if the file was removed",
+    uptime: 992,
+    isInPlace: false,
+    disturb: rmSync,
+  },
+])("renews the expiry time $title", ({ disturb, isInPlace, uptime }) => {
+  vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
+  onTestFinished(() => void vi.useRealTimers());
+  const clock = replaceBuiltin(os, "uptime", () => 990);
+  const { path } = setUpHealthFile();
+  const [text, { ino }] = [readFileSync(path, "utf8"), statSync(path)];
+  disturb?.(path);
+  clock.mockReturnValue(uptime);
+  vi.advanceTimersByTime(2_000);
+  expect(readFileSync(path, "utf8")).toBe(text.replace(/^995/, String(uptime + 5)));
+  expect(statSync(path).ino === ino).toBe(isInPlace);
+});
+
 test.for<[string, (text: string) => string]>([
   ["stale", (text) => text.replace(/^\d+/, "1")],
   ["from a process that has exited", (text) => text.replace(/ \d+ /, " 999999999 ")],
@@ -91,6 +123,8 @@ test("the health command falls back to querying the agent if the health file is 
 test("stops cleanly and removes its temporary file when another user owns the health file", () => {
   const { file, path } = setUpHealthFile();
   const foreign = readFileSync(path);
+  rmSync(path);
+  writeFileSync(path, foreign);
   asUnprivilegedUser(() => {
     file.listen();
     file.stop();
