@@ -204,6 +204,37 @@ describe("journal file", () => {
     }
   });
 
+  test("continues with the header's ID, and skips the end of an unknown run", () => {
+    const path = journalPath();
+    writeFileSync(
+      path,
+      '{"gossipdHandlerJournal":1,"nextId":40}\n{"ended":7,"result":"ok","output":""}\n',
+    );
+    const { begin, journal, summaries } = createTestJournal({ path });
+    begin("a", joined("x"));
+    expect([journal.path, summaries()]).toEqual([path, ["40 a member-join x: running"]]);
+  });
+
+  test("writes a join without member details, and nothing after it is closed", () => {
+    const path = journalPath();
+    const { begin, end, journal } = createTestJournal({ path });
+    const id = begin("a", joined("x"));
+    journal.close();
+    end(id);
+    expect(readFileSync(path, "utf8")).toMatch(/"cause":"event","again":false}\n$/);
+  });
+
+  test("keeps runs in memory if a journal from a newer release cannot be backed up", () => {
+    // The name of the backup would exceed the limit of 255 bytes.
+    const path = join(tempDir(), "j".repeat(250));
+    const newer = '{"gossipdHandlerJournal":2}\n';
+    writeFileSync(path, newer);
+    const { begin, journal, log } = createTestJournal({ path });
+    begin("a", joined("x"));
+    expect([journal.path, readFileSync(path, "utf8")]).toEqual([null, newer]);
+    expect(log.lines).toEqual([expect.stringMatching(/^ERR .* could not be backed up/)]);
+  });
+
   test("skips malformed lines", () => {
     const path = journalPath();
     const first = createTestJournal({ path });
@@ -251,6 +282,16 @@ describe("journal file", () => {
 });
 
 describe("takeUnfinished", () => {
+  test("returns the last run of each script once, oldest first, but no manual rerun", () => {
+    const path = journalPath();
+    const first = createTestJournal({ path });
+    for (const script of ["a", "b", "a"]) first.begin(script, joined("x"));
+    first.journal.recordStart("c", joined("x"), { attempt: 1, cause: "rerun", again: false });
+    const { journal } = createTestJournal({ path });
+    expect(journal.takeUnfinished().map(({ id }) => id)).toEqual([2, 3]);
+    expect(journal.takeUnfinished()).toEqual([]);
+  });
+
   test.for([
     { what: "a successful run", again: true, result: "ok", undone: false },
     { what: "a failed run without retry", again: false, result: "failed", undone: false },
@@ -291,4 +332,109 @@ test("tracks at most 65,536 members per script", () => {
   }));
   end(begin("a", { kind: "member-join", members }));
   expect(journal.getSeenMembers("a", undefined)?.present).toBe(65_536);
+});
+
+const handlerA = { script: "a", kind: "event" } as const;
+const nameRange = (prefix: string, length: number) =>
+  Array.from({ length }, (_, index) => `${prefix}${index}`);
+
+test("counts failures, timeouts and retries, and puts a duration on a bound into the lower bucket", () => {
+  const { journal } = createTestJournal();
+  for (const [cause, result, took] of [
+    ["event", "timed out", 60_001],
+    ["retry", "failed", 10],
+    ["retry", "ok", 10],
+  ] as const) {
+    const id = journal.recordStart("a", joined("x"), { attempt: 1, cause, again: true });
+    journal.recordEnd(id, { result, took, output: Buffer.alloc(0), writtenBytes: 0 });
+  }
+  expect(journal.getStats(handlerA)).toMatchObject({
+    counts: { runs: 3, failures: 2, timeouts: 1, retries: 2 },
+    times: { sumMillis: 60_021, buckets: [2, ...Array(11).fill(0), 1] },
+  });
+});
+
+test("reports the end of the last successful run, or its start after a restart", () => {
+  const path = journalPath();
+  const { begin, clock, end, journal } = createTestJournal({ path });
+  for (const [script, result] of [
+    ["a", "ok"],
+    ["a", "failed"],
+    ["b", "ok"],
+  ] as const) {
+    const id = begin(script, joined("x"));
+    clock.now += 100;
+    end(id, result);
+  }
+  expect(journal.lastSuccess(handlerA)).toBe(Date.UTC(2030, 0, 1) + 100);
+  expect(createTestJournal({ path }).journal.lastSuccess(handlerA)).toBe(Date.UTC(2030, 0, 1));
+});
+
+test("keeps the details of 64 departed members and none of members that joined", () => {
+  const events: HandlerFinishedEvent[] = [];
+  const { begin, end, journal } = createTestJournal({
+    onRunFinished: (event) => events.push(event),
+  });
+  end(begin("a", failed(...nameRange("n", 65))));
+  begin("a", joined("x"));
+  expect(journal.runs().map(({ lost }) => lost.length)).toEqual([64, 0]);
+  expect(events).toMatchObject([{ nodes: nameRange("n", 16), count: 65 }]);
+});
+
+test("keeps a user event of up to 4,096 bytes for reruns, and no query", () => {
+  const { begin, journal } = createTestJournal();
+  const [largest, tooLarge] = [4_096, 4_097].map((size) => userEvent("e", "x".repeat(size)));
+  for (const event of [largest, tooLarge, query("q")]) begin("a", event);
+  expect(journal.runs().map(({ message }) => message)).toEqual([largest, undefined, undefined]);
+});
+
+test("never evicts a run that is in progress", () => {
+  const { begin, end, journal } = createTestJournal();
+  for (let count = 0; count < 513; count += 1) begin("a", query("q"));
+  expect(journal.runs()).toHaveLength(513);
+  end(2);
+  expect([1, 2].map((id) => journal.getRun(id)?.id)).toEqual([1, undefined]);
+  end(2);
+  expect(journal.getStats(handlerA).counts.runs).toBe(1);
+});
+
+test("redacts the end of a secret only at the start of truncated output", () => {
+  const { journal } = createTestJournal({ secrets: () => ["s3cret"] });
+  const redact = (writtenBytes: number) =>
+    journal.redactOutput({ output: Buffer.from("cret!"), writtenBytes });
+  expect([5, 6].map(redact)).toEqual(["cret!", "***!"]);
+});
+
+describe("getSeenMembers", () => {
+  test("follows successful joins and departures, and ignores state runs", () => {
+    const { begin, end, journal } = createTestJournal();
+    journal.setHandlers([catchAllHandler("a")]);
+    end(begin("a", joined("x", "y", "z")));
+    end(begin("a", failed("x")));
+    end(begin("a", memberEvent("member-reap", ...failed("y").members)));
+    end(begin("a", { kind: "state", json: false, members: joined("s").members }));
+    expect(journal.getSeenMembers("a", failed("z").members)).toEqual({
+      present: 1,
+      gone: ["z"],
+      unknown: [],
+    });
+  });
+
+  test("lists at most 16 names of each kind", () => {
+    const { begin, end, journal } = createTestJournal();
+    journal.setHandlers([catchAllHandler("a")]);
+    end(begin("a", joined(...nameRange("old", 17))));
+    expect(journal.getSeenMembers("a", joined(...nameRange("new", 17)).members)).toEqual({
+      present: 17,
+      gone: nameRange("old", 16),
+      unknown: nameRange("new", 16),
+    });
+  });
+
+  test("returns null after a reload narrows the handler's filters", () => {
+    const { journal } = createTestJournal();
+    journal.setHandlers([catchAllHandler("a")]);
+    journal.setHandlers([{ ...catchAllHandler("a"), coversAllMemberEvents: false }]);
+    expect(journal.getSeenMembers("a", [])).toBeNull();
+  });
 });

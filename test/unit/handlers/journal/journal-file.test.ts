@@ -1,9 +1,24 @@
-import { existsSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import fs, {
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  truncateSync,
+  writeFileSync,
+} from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { JournalFile, readJournal } from "../../../../src/handlers/journal/journal-file.js";
 import { createRecordingLog } from "../../../support/handler-events.js";
+import { replaceBuiltin } from "../../../support/replace-builtin.js";
 import { tempDir } from "../../../support/temp-dir.js";
+
+function failNextAppend(): void {
+  replaceBuiltin(fs, "appendFileSync", fs.appendFileSync).mockImplementationOnce(() => {
+    throw Object.assign(new Error("write ENOSPC"), { code: "ENOSPC" });
+  });
+}
 
 test.for([
   { baseBytes: 1, limit: 1_048_576 },
@@ -61,7 +76,59 @@ test("backs up a journal from a newer release without overwriting an earlier bac
   const newer = '{"gossipdHandlerJournal":999}\n';
   writeFileSync(path, newer);
   writeFileSync(`${path}.unreadable-1`, "earlier");
-  expect(readJournal(path, createRecordingLog())).toEqual([]);
+  const log = createRecordingLog();
+  expect(readJournal(path, log)).toEqual([]);
+  expect(log.lines).toEqual([expect.stringMatching(/^WARN .*unreadable-2/)]);
   const backups = [1, 2].map((suffix) => readFileSync(`${path}.unreadable-${suffix}`, "utf8"));
   expect(backups).toEqual(["earlier", newer]);
+});
+
+test.for([
+  { isDiskFull: true, expected: "from memory\n" },
+  { isDiskFull: false, expected: "head\nline\n" },
+])(
+  "rewrites the journal on close only after a failed write (disk full: $isDiskFull)",
+  ({ expected, isDiskFull }) => {
+    const path = join(tempDir(), "journal");
+    let content = "head\n";
+    const opened = replaceBuiltin(fs, "openSync", fs.openSync);
+    const closed = replaceBuiltin(fs, "closeSync", fs.closeSync);
+    const file = new JournalFile({
+      path,
+      log: createRecordingLog(),
+      now: () => 0,
+      serialize: () => content,
+    });
+    if (isDiskFull) failNextAppend();
+    content = "from memory\n";
+    file.append("line\n");
+    file.close();
+    expect(closed).toHaveBeenCalledTimes(opened.mock.calls.length);
+    expect(readFileSync(path, "utf8")).toBe(expected);
+  },
+);
+
+test("refuses to read a journal of more than 64 MiB", () => {
+  const path = join(tempDir({ journal: '{"gossipdHandlerJournal":1,"nextId":1}\n' }), "journal");
+  truncateSync(path, 64 * 2 ** 20 + 1);
+  expect(() => readJournal(path, createRecordingLog())).toThrow(/large/);
+});
+
+test("restores a line that a full disk rejected when the next line is appended", () => {
+  const path = join(tempDir(), "journal");
+  let [now, content] = [0, "head\n"];
+  const file = new JournalFile({
+    path,
+    log: createRecordingLog(),
+    now: () => now,
+    serialize: () => content,
+  });
+  failNextAppend();
+  for (const line of ["first\n", "second\n"]) {
+    content += line;
+    file.append(line);
+    now += 5_000;
+  }
+  expect(readFileSync(path, "utf8")).toBe("head\nfirst\nsecond\n");
+  file.close();
 });

@@ -16,6 +16,8 @@ test.for([
     masked: "et-token was there from the start",
   },
   { text: "en is harmless", isCut: true, masked: "en is harmless" },
+  { text: "3cret-token!", isCut: true, masked: "***!" },
+  { text: "ken!", isCut: true, masked: "ken!" },
   { text: "nothing", isCut: true, masked: "nothing" },
 ])("redacts secrets in $text (truncated: $isCut)", ({ isCut, masked, text }) => {
   expect(redactSecrets(text, ["s3cret", "", "s3cret-token"], isCut)).toBe(masked);
