@@ -2,8 +2,8 @@
 // compile.sh recorded.
 //
 // Node's own compile cache is per user, and omits functions that are compiled on their first call,
-// which most are. This cache is shared by all users and comes from a real run. Without it, the agent
-// takes 30 % more CPU time to start. If the V8 version or flags differ, V8 rejects the cache and
+// which most are. This cache is shared by all users and comes from a real run. With it, the agent
+// starts with 35 % fewer instructions. If the V8 version or flags differ, V8 rejects the cache and
 // compiles the source as usual.
 const { existsSync, readFileSync, writeFileSync } = require("node:fs");
 const { createRequire } = require("node:module");

@@ -124,11 +124,11 @@ export const v8GcHooks: Pick<IdleGcSchedulerDeps, "collect" | "committedBytes"> 
     const shouldTune = !isTuned && tunableVersions.has(nodeMajorVersion);
     isTuned = true;
     // Startup code never runs again, so make V8 flush unused bytecode in this collection instead of
-    // after the default of six collections. This saves up to 0.8 MB.
+    // after the default of six collections. This saves about 1 MiB.
     if (shouldTune) setFlagsFromString("--bytecode-old-age=1");
     collectAll();
     // Restore the bytecode age, and collect the young generation when it is 10 % full, before
-    // garbage has dirtied all of its pages, which saves 1.2 MB. The flag is set at runtime because
+    // garbage has dirtied all of its pages, which saves 1.3 MiB. The flag is set at runtime because
     // V8 would reject the code cache if it were on the command line.
     if (shouldTune) setFlagsFromString("--bytecode-old-age=6 --minor-gc-task-trigger=10");
   },
