@@ -1,6 +1,6 @@
 import { spawnSync } from "node:child_process";
 import { randomInt } from "node:crypto";
-import {
+import fs, {
   existsSync,
   readFileSync,
   renameSync,
@@ -149,4 +149,15 @@ test("writes no health file if the agent does not listen on the default RPC addr
     expect.fail("asked"),
   )?.listen();
   expect(existsSync(path)).toBe(false);
+});
+
+test("keeps the health file private, and closes it when it is replaced or removed", () => {
+  const opened = replaceBuiltin(fs, "openSync", fs.openSync);
+  const closed = replaceBuiltin(fs, "closeSync", fs.closeSync);
+  const { file, path } = setUpHealthFile();
+  expect(statSync(path).mode & 0o777).toBe(0o600);
+  rmSync(path);
+  file.listen();
+  file.stop();
+  expect(closed).toHaveBeenCalledTimes(opened.mock.calls.length);
 });
