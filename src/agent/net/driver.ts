@@ -200,12 +200,9 @@ export class SerfDriver {
     clearTimeout(this.#timer);
     this.#armedFor = deadline;
     const delay = Math.min(Math.max(Math.ceil(deadline - monotonicNow()), 0), maxTimerDelay);
-    this.#timer = setTimeout(() => {
-      const now = monotonicNow();
-      // A deadline can lie before the input that set it.
-      this.#deps.onTimer?.(now, Math.max(0, now - Math.max(deadline, inputAt)));
-      this.#onTimer(maxReadTurns);
-    }, delay);
+    // A deadline can lie before the input that set it.
+    const dueAt = Math.max(deadline, inputAt);
+    this.#timer = setTimeout(() => this.#onTimer(dueAt, maxReadTurns), delay);
   }
 
   /**
@@ -213,15 +210,19 @@ export class SerfDriver {
    * sockets, so after a stall, acks that are already in the receive buffer would otherwise count as
    * missing.
    */
-  #onTimer(remainingTurns: number): void {
+  #onTimer(dueAt: Instant, remainingTurns: number): void {
     const before = this.#datagramCount;
     setImmediate(() => {
       if (this.#datagramCount - before >= datagramsPerTurn && remainingTurns > 1) {
-        this.#onTimer(remainingTurns - 1);
+        this.#onTimer(dueAt, remainingTurns - 1);
         return;
       }
       this.#armedFor = Number.POSITIVE_INFINITY;
-      if (!this.#stopped) this.dispatch((at) => this.#serf.handleTimeout(at));
+      if (this.#stopped) return;
+      this.dispatch((at) => {
+        this.#deps.onTimer?.(at, Math.max(0, at - dueAt));
+        this.#serf.handleTimeout(at);
+      });
     });
   }
 }
