@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { expect } from "vitest";
 import { gossipdBin, gossipPort, rpcPort } from "#harness/agent-process.js";
 import { freshIp } from "#harness/loopback.js";
-import { eventually } from "#harness/waiting.js";
+import { eventually, pause } from "#harness/waiting.js";
 import { RpcClient } from "../../../src/rpc/client.js";
 import { agentTest, getOutputLines, waitForOutput } from "../../support/agent-fixture.js";
 import { hasExited } from "../../support/handler-scripts.js";
@@ -61,10 +61,14 @@ test("aborts the leave and exits with 1 on a second signal", async ({ start }) =
 });
 
 test("aborts a leave that takes longer than three seconds and exits with 1", async ({ start }) => {
-  // With the wan profile, the two leave broadcasts alone take four seconds.
+  // With the wan profile, the leave takes about three seconds, and the pause adds three more.
   const peer = await start(["-profile=wan"], { name: "b" });
   const agent = await start(["-profile=wan", `-join=${peer.ip}`]);
   agent.signal("SIGTERM");
+  await waitForOutput(agent, "requesting graceful leave");
+  agent.freeze();
+  await pause(3_000);
+  agent.thaw();
   expect(await agent.exited).toBe(1);
   expect(agent.output).toContain("[WARN] serf: Shutdown without a Leave");
 });

@@ -1,6 +1,6 @@
 import { expect } from "vitest";
 import { gossipPort } from "#harness/agent-process.js";
-import { eventually } from "#harness/waiting.js";
+import { eventually, pause } from "#harness/waiting.js";
 import type { EventHistoryEntry } from "../../../src/observe/event-history.js";
 import { RpcClient } from "../../../src/rpc/client.js";
 import { agentTest } from "../../support/agent-fixture.js";
@@ -62,6 +62,8 @@ test("when an agent is paused, it records a stall and its peer records a suspici
     const isLost = seen.some(({ deed }) => deed.kind === "probe" && deed.outcome === "lost");
     return isLost && members[0]?.suspectedBy.includes("a") === true;
   });
+  // Before an agent's first probe, its timers can be a whole probe interval apart.
+  await pause(500);
   second.signal("SIGCONT");
   await eventually("b has recorded its stall", async () =>
     (await entries()).some(({ deed }) => deed.kind === "stalled"),
