@@ -65,15 +65,15 @@ export interface AddressMonitorDeps {
  * explicitly configured address is kept, and its loss is logged.
  *
  * Listing the interfaces takes milliseconds on a container host, so it is the last of three steps.
- * Acks show that the address works. Without them, the monitor polls the source address of a route,
- * and it lists the interfaces when that changes.
+ * Acks show that the address works. Without them, the monitor polls the source addresses of two
+ * routes, and it lists the interfaces when one changes.
  */
 export class AddressMonitor {
   readonly #deps: Required<AddressMonitorDeps>;
   #bound: Address;
   #pollsSinceFullCheck = 0;
-  /** The source address of the route when the interfaces were last listed. */
-  #checkedSource: Bytes | undefined;
+  /** The source addresses of the routes when the interfaces were last listed. */
+  #checkedSources: string | undefined;
   #isPolling = false;
   /** Whether the host had the advertised address at the last poll. Always false behind NAT. */
   #hadAddress = false;
@@ -149,17 +149,21 @@ export class AddressMonitor {
   async #checkAddress(): Promise<void> {
     const { plan, routes, seeds } = this.#deps;
     const [peer] = this.#peers();
-    const source = await routes.getSourceAddress(peer?.address ?? this.advertised);
+    // The route to the own address changes when that is removed, and a peer's when a link goes down.
+    const own = plan.boundInterface === undefined ? this.advertised : this.#bound;
+    const targets = peer === undefined ? [own] : [own, peer.address];
+    const ips = await Promise.all(targets.map((to) => routes.getSourceAddress(to)));
+    const sources = ips.map((ip) => ip && formatIp(ip)).join();
     const situation = peer === undefined && seeds.length === 0 ? "alone" : "connected";
     this.#pollsSinceFullCheck += 1;
     const isDue = this.#pollsSinceFullCheck >= pollsBetweenFullChecks[situation];
     if (isDue) this.#pollsSinceFullCheck = 0;
-    else if (source && this.#checkedSource && isSameIp(source, this.#checkedSource)) return;
-    this.#checkedSource = undefined;
+    else if (sources === this.#checkedSources) return;
+    this.#checkedSources = undefined;
     if (plan.boundInterface !== undefined) await this.#followInterface(plan.boundInterface);
     else if (plan.autoSelectsAddress) await this.#followHost(isDue);
     else await this.#reportLostAddress();
-    this.#checkedSource = source;
+    this.#checkedSources = sources;
   }
 
   async #followInterface(name: string): Promise<void> {
