@@ -167,7 +167,11 @@ export class VerdictTable {
         port,
         weight,
         desired: desired ? { admission: desired.admission, cause: desired.cause } : null,
-        inFile: this.#addresses.has(getAddressKey({ ip, port })),
+        // The file of a handler pool is unknown, so what the scripts have applied stands for it.
+        inFile:
+          this.#config.proxy.kind === "handlers"
+            ? live?.state === "ready"
+            : this.#addresses.has(getAddressKey({ ip, port })),
         served: live ? toLiveStatus(live) : null,
         since,
         verdict: judgement.verdict,
