@@ -164,7 +164,7 @@ function readCopyright(root: string, name: string): string {
 function describeSources(packages: string): string {
   const system = /^PRETTY_NAME="(.*)"/m.exec(readFileSync("/etc/os-release", "utf8"))?.[1];
   return `tini and the programs and libraries in lib/ are from these packages of ${system}.
-Only the loader and library paths of dash and Node.js were changed, and Node.js was stripped.
+Node.js was stripped. In the archive, the loader and library paths of dash and Node.js were changed.
 bin/gossipd is scripts/package/gossipd.c from the source code of gossipd, linked with libc6.
 
 The source code of these packages is published with each release of gossipd, in the same place as
