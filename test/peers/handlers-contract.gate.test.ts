@@ -231,8 +231,9 @@ describe.skipIf(missingPrograms("serf").length > 0)(
         expect(output).toMatch(/\[INFO\] {1,2}agent: Received event: query: load\n/);
         expect(output).toMatch(/\[DEBUG\] agent: Event 'query' script output: 0\.42(\n|\\n)/);
         expect(output).toMatch(/\[ERR\] agent: Error invoking script 'cd .*/);
-        expect(output).toMatch(/': exit status 1\n/);
       }
+      expect(serfAgent.output).toContain("': exit status 1\n");
+      expect(gossipdAgent.output).toContain("': exit status 1 output=never details=");
     });
 
     test("backends.sh prints the same list for every CLI and agent", async () => {

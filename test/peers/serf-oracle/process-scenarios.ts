@@ -19,8 +19,9 @@ const observe = (script: string, setUp?: string) => async (lab: Lab) => {
 export const processScenarios: readonly Scenario[] = [
   {
     title: "a handler has two blocking pipes and none of the agent's descriptors",
+    // conda-forge's build of Node.js opens /dev/urandom without close-on-exec.
     run: observe(`
-      (exec >&9; cd /proc/$$; ls fd | xargs; stat -Lc %F fd/[012])
+      (exec >&9; cd /proc/$$; find fd/* ! -lname /dev/urandom -printf '%f '; echo; stat -Lc %F fd/[012])
       [ /dev/stdout -ef /dev/stderr ] && echo merged >&9
       for fd in 0 1; do echo "O_NONBLOCK $(($(sed -n 's/^flags:.//p' /proc/$$/fdinfo/$fd) & 04000))" >&9; done`),
     serf: [
