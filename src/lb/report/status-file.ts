@@ -8,8 +8,15 @@ import type { LbStatus } from "./status.js";
 /** Minimum interval between writes. Changes within it are coalesced. */
 const minWriteInterval: Millis = 100;
 
-/** The file is rewritten at least this often, so that readers can detect a hung process. */
-const heartbeatInterval: Millis = seconds(10);
+/**
+ * The file is rewritten at least this often, so that readers can detect a hung process. Both this and
+ * the sync interval count from the last sync. If one divided the other, every periodic sync would be
+ * written as "working", and the verdicts of all servers would be computed twice for it.
+ */
+const heartbeatInterval: Millis = seconds(9);
+
+/** Time after a write from which readers consider the file stale. */
+const validity: Millis = seconds(30);
 
 /** Writes the status to a file (mode 0600) whenever it changes. */
 export class StatusFile {
@@ -36,7 +43,7 @@ export class StatusFile {
    */
   keeper(): LbStatus["keeper"] {
     if (this.#isOneShot) return null;
-    const renewedBy = new Date(Date.parse(this.#host.wallClock()) + 3 * heartbeatInterval);
+    const renewedBy = new Date(Date.parse(this.#host.wallClock()) + validity);
     return {
       pid: process.pid,
       renewedBy: renewedBy.toISOString(),
