@@ -113,19 +113,16 @@ export function parseIp(text: string): Bytes | undefined {
  */
 export function normalizeIp(text: string): string | undefined {
   const bare = text.startsWith("[") && text.endsWith("]") ? text.slice(1, -1) : text;
+  if (ipv4Pattern.test(bare)) return bare;
   const ip = parseIp(bare);
   return ip === undefined ? undefined : formatIp(ip);
 }
 
+/** Four decimal octets. Leading zeros are rejected, so each address has only one spelling. */
+const ipv4Pattern = /^(?:(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)(?:\.(?!$)|$)){4}$/;
+
 function parseIpv4(text: string): Bytes | undefined {
-  const parts = text.split(".");
-  if (parts.length !== 4) return undefined;
-  const ip = new Uint8Array(4);
-  for (const [index, part] of parts.entries()) {
-    if (!/^(0|[1-9]\d{0,2})$/.test(part) || Number(part) > 255) return undefined;
-    ip[index] = Number(part);
-  }
-  return ip;
+  return ipv4Pattern.test(text) ? Uint8Array.from(text.split("."), Number) : undefined;
 }
 
 function parseIpv6(text: string): Bytes | undefined {
