@@ -1,4 +1,5 @@
 import { renameSync, rmSync } from "node:fs";
+import { isDeepStrictEqual } from "node:util";
 import { getErrorMessage } from "../../base/errors.js";
 import { isObject } from "../../base/json/json-object.js";
 import { parseFirstJsonValue } from "../../base/json/json-value.js";
@@ -39,7 +40,7 @@ export class StateFile implements StateStore {
 
   /** Changes during a write are coalesced into the next one. */
   write(key: string, value: unknown): void {
-    if (JSON.stringify(this.#values.get(key)) === JSON.stringify(value)) return;
+    if (isDeepStrictEqual(this.#values.get(key), value)) return;
     this.#values.set(key, value);
     this.#revision += 1;
     this.writing ??= this.#writeUntilCurrent();

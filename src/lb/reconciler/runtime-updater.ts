@@ -211,9 +211,10 @@ export class RuntimeUpdater {
   }
 
   #recordObservation(seq: number, observation: ProxyObservation): ProxyObservation {
-    this.drainTracker.recordObservation(seq, observation);
     this.#observedAt = this.#ctx.host.now();
-    if (!this.isLatest(observation)) this.observed = observation;
+    if (this.observed === undefined || !this.isLatest(observation)) this.observed = observation;
+    // An unchanged list keeps its identity, which saves the tracker from comparing it again.
+    this.drainTracker.recordObservation(seq, { ...observation, servers: this.observed.servers });
     return observation;
   }
 }
