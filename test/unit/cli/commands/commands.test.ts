@@ -3,6 +3,7 @@ import { eventually } from "#harness/waiting.js";
 import { runCommandLine } from "../../../../src/cli/main.js";
 import { FakeTerminal } from "../../../support/fake-terminal.js";
 import { createMember } from "../../../support/members.js";
+import { refuseConnections } from "../../../support/refuse-connections.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";
 import { failureResult, runCliCommand, successResult } from "../../../support/run-command.js";
 
@@ -311,7 +312,8 @@ test("falls back to GOSSIPD_RPC_ADDR and GOSSIPD_RPC_AUTH when the SERF_ variabl
   expect(await runMembers({ SERF_RPC_ADDR: address, SERF_RPC_AUTH: "wrong" })).toContain(
     "Invalid auth",
   );
-  expect(await runMembers({ SERF_RPC_ADDR: "", GOSSIPD_RPC_ADDR: "" })).not.toBe("\n");
+  refuseConnections();
+  expect(await runMembers({ SERF_RPC_ADDR: "", GOSSIPD_RPC_ADDR: "" })).toContain("127.0.0.1:7373");
 });
 
 test("monitor streams logs and events until interrupted", async () => {

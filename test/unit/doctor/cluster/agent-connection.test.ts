@@ -1,20 +1,12 @@
-import { Socket } from "node:net";
-import { expect, onTestFinished, test, vi } from "vitest";
+import { expect, test } from "vitest";
 import { asOperatorErrorOrRethrow } from "../../../../src/base/errors.js";
 import {
   checkAgent,
   openAgentConnection,
 } from "../../../../src/doctor/cluster/agent-connection.js";
 import type { DoctorOptions } from "../../../../src/doctor/options.js";
+import { refuseConnections } from "../../../support/refuse-connections.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";
-
-/** Refuses every connection of this test before any DNS lookup or network traffic. */
-function refuseConnections(): void {
-  const spy = vi.spyOn(Socket.prototype, "connect").mockImplementation(function (this: Socket) {
-    return this.destroy(Object.assign(new Error("refused"), { code: "ECONNREFUSED" }));
-  });
-  onTestFinished(() => spy.mockRestore());
-}
 
 async function diagnose(target: DoctorOptions["target"]) {
   const options = { target, agentConfig: { isConfigured: false }, proxyConfigs: [], services: [] };
