@@ -248,7 +248,8 @@ export interface AgentOptions {
    */
   readonly validateNodeNames?: boolean | undefined;
   /**
-   * Maximum size of a user event in bytes, including its name. Cannot exceed 9,216. Default: 512.
+   * Maximum size of a user event in bytes after encoding, including its name. Cannot exceed 9,216.
+   * Default: 512.
    */
   readonly userEventSizeLimit?: number | undefined;
   /** Maximum size of a query in bytes. Default: 1,024. */
