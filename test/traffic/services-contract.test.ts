@@ -1,5 +1,5 @@
 import { once } from "node:events";
-import { request as createRequest, type IncomingHttpHeaders } from "node:http";
+import { Agent, request as createRequest, type IncomingHttpHeaders } from "node:http";
 import { connect as connectHttp2 } from "node:http2";
 import { connect } from "node:net";
 import { text as readBody } from "node:stream/consumers";
@@ -34,6 +34,8 @@ interface RequestOptions {
   /** If set, the request is a POST. */
   readonly body?: Iterable<Buffer> | AsyncIterable<Buffer>;
   readonly timeout?: number;
+  /** By default, each request uses a new connection. */
+  readonly agent?: Agent;
 }
 
 /** Longer than every default timeout of the proxies, the longest of which is 60 s. */
@@ -72,7 +74,7 @@ function onEachProxy(observe: (edge: Edge) => Promise<string>): Row {
   return () => Promise.all(edges.map(observe));
 }
 
-/** Sends one request on a new connection. Never rejects. */
+/** Sends one request. Never rejects. */
 async function send(edge: Edge, service: string, options: RequestOptions = {}): Promise<Outcome> {
   const { body, path = "/slow", timeout = defaultWaitTimeout } = options;
   const startedAt = performance.now();
@@ -81,7 +83,7 @@ async function send(edge: Edge, service: string, options: RequestOptions = {}): 
     path,
     method: body === undefined ? "GET" : "POST",
     headers: { host: getServiceHost(service), ...options.headers },
-    agent: false,
+    agent: options.agent ?? false,
     signal: AbortSignal.timeout(timeout),
   });
   const upload = async (): Promise<void> => {
@@ -304,8 +306,11 @@ async function awaitAcceptedRequests(edge: Edge): Promise<string> {
 }
 
 async function resetConnections(edge: Edge): Promise<string> {
-  await sendBurst(edge, "reset", { path: "/reset" });
-  const failures = listFailures(await sendBurst(edge, "reset"));
+  // Each nginx worker counts failures separately, and new connections may all go to another worker.
+  const agent = new Agent({ keepAlive: true });
+  await sendBurst(edge, "reset", { path: "/reset", agent });
+  const failures = listFailures(await sendBurst(edge, "reset", { agent }));
+  agent.destroy();
   return failures.length === 0 ? "Others succeed" : "Others fail";
 }
 
