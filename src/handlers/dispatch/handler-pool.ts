@@ -291,7 +291,7 @@ export class HandlerPool implements PoolHandlers {
     this.#hasReportedUnselected = true;
     this.#context.log.warn(
       { member: member.name },
-      "event handlers get no events for members that -handler-pool does not select; use a state handler for those",
+      "event handlers get no events for members that -handler-pool does not select; if a script maintains several services, select them all, as in 'role in (web|api)', and filter by role in the script",
     );
   }
 
