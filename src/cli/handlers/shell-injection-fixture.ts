@@ -35,18 +35,17 @@ export class ShellInjectionFixture {
   }
 
   /**
-   * Returns `members` plus members with the malicious value: one for each tag key that `members`
-   * use, and one with a tag key that none of them has.
+   * Returns members with the malicious value: one for each tag key that `members` use, and one with
+   * a tag key that none of them has.
    */
-  addTo(members: readonly Member[]): readonly Member[] {
+  createMembers(members: readonly Member[]): readonly Member[] {
     const [model = createSampleMember("x7", [192, 0, 2, 7], {})] = members;
     const keys = new Set(members.flatMap(({ tags }) => [...tags.keys()]));
-    const hostile = [...keys, "x7tag"].map((key, index) => ({
+    return [...keys, "x7tag"].map((key, index) => ({
       ...model,
       name: `x7member${index}${this.marker}`,
       tags: new Map([...model.tags, [key, this.#value]]),
     }));
-    return [...members, ...hostile];
   }
 
   /**

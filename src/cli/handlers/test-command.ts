@@ -31,6 +31,7 @@ export const handlerTestCommand: CliCommand = {
     "the script succeeded without warnings, and 1 otherwise.",
   examples: {
     "Test a script with a member-join event": "handlers test ./on-join.sh",
+    "Test a script of a handler pool": "handlers test -handler-pool role=web ./update.sh",
     "Test a script with a user event": "handlers test -event user:deploy -payload v2 ./deploy.sh",
   },
   options: defineFlags({
@@ -40,6 +41,8 @@ export const handlerTestCommand: CliCommand = {
       value: [...memberEventKinds, "state", "state+json", "user:NAME", "query:NAME"],
       help: "Event type: member-join (default), member-leave, member-failed, member-update, member-reap, state, state+json, user:NAME or query:NAME.",
     },
+    "-handler-pool SELECTOR":
+      "Run the script as an agent with this -handler-pool would. The matching members that are ready are in rotation, and are listed in SERF_POOL_SERVERS. A member-leave or member-failed event is for the other matching members or, if there are none, removes the last server.",
     "-payload TEXT": "Payload of the user event or query.",
     "-node NAME": "Node name of the simulated agent (default: the hostname).",
     "-tag KEY=VALUE...": "Set a tag on the simulated agent.",
@@ -54,7 +57,7 @@ export const handlerTestCommand: CliCommand = {
   positionals: "path",
   run: async (args, terminal) => {
     const format = parseOutputFormat(args);
-    const options = parseTestOptions(args, terminal);
+    const options = await parseTestOptions(args, terminal);
     // Imported lazily because no other `handlers` subcommand runs scripts.
     const { buildScriptInput, getHandlerEnvVariables, runHandlerTest } = await import(
       "./test-runner.js"
@@ -72,14 +75,14 @@ export const handlerTestCommand: CliCommand = {
     if (options.watchedDirectories.at(-1) === "/")
       terminal.err("Subdirectories of / are not watched. Use -watch-dir to see changes in one.\n");
     const report = await runHandlerTest(options);
-    const warnings = collectHandlerTestWarnings(report);
+    const warnings = collectHandlerTestWarnings(report, options.event);
     if (format === "json") terminal.out(`${formatGoJson({ ...report, warnings })}\n`);
     else terminal.out(await formatHandlerTestReport(report, warnings));
     return warnings.length === 0 ? 0 : 1;
   },
 };
 
-function parseTestOptions(args: ParsedArgs, terminal: Terminal): HandlerTestOptions {
+async function parseTestOptions(args: ParsedArgs, terminal: Terminal): Promise<HandlerTestOptions> {
   const [script, ...extra] = args.positionals;
   if (script === undefined || extra.length > 0) {
     throw new UsageError(
@@ -88,18 +91,23 @@ function parseTestOptions(args: ParsedArgs, terminal: Terminal): HandlerTestOpti
   }
   const file = args.string("members");
   const warn = (warning: string): void => terminal.err(`${warning}\n`);
-  const members = file === undefined ? sampleMembers : readMembersFile(file, warn);
+  const listed = file === undefined ? sampleMembers : readMembersFile(file, warn);
+  const members = listed.toSorted(compareByName);
   const timeout = args.duration("timeout") ?? defaultTimeout;
   if (timeout <= 0) throw new UsageError("-timeout must be greater than 0.");
   const name = args.string("node") ?? hostname();
   const self = { ...(sampleMembers[0] as Member), name, tags: parseTagPairs(args.strings("tag")) };
+  const kind = args.string("event") ?? "member-join";
+  const event = createHandlerEvent(kind, args.string("payload") ?? "", members);
+  const selector = args.string("handler-pool");
+  // Imported lazily because it loads the balancer's configuration and policy.
+  const pool = selector
+    ? new (await import("./simulated-pool.js")).SimulatedPool(selector)
+    : undefined;
   return {
     script,
-    event: createHandlerEvent(
-      args.string("event") ?? "member-join",
-      args.string("payload") ?? "",
-      members,
-    ),
+    event: pool?.apply(event, members, warn) ?? event,
+    pool,
     self,
     environment: terminal.env,
     cwd: process.cwd(),
@@ -116,9 +124,8 @@ function createHandlerEvent(
   payload: string,
   members: readonly Member[],
 ): HandlerEvent {
-  const sorted = members.toSorted(compareByName);
   if (event === "state" || event === "state+json") {
-    const alive = sorted.filter(({ status }) => status === "alive");
+    const alive = members.filter(({ status }) => status === "alive");
     return { kind: "state", members: alive, json: event === "state+json" };
   }
   const [, kind, name] = /^(user|query):(.+)$/s.exec(event) ?? [];
@@ -133,7 +140,7 @@ function createHandlerEvent(
       `-event: unknown event type "${event}" (expected ${memberEventKinds.join(", ")}, state, state+json, user:NAME or query:NAME)`,
     );
   }
-  if (sorted.length === 0)
+  if (members.length === 0)
     throw new OperatorError(`-members: a ${event} event requires at least one member`);
-  return { kind: memberEvent, members: sorted };
+  return { kind: memberEvent, members };
 }

@@ -2,6 +2,7 @@ import { sortEntriesByKey } from "../../base/text/compare-strings.js";
 import { pluralize } from "../../base/text/format-text.js";
 import { formatDuration } from "../../base/time/duration.js";
 import type { Bytes, Millis } from "../../base/units.js";
+import { buildHandlerInput, type HandlerEvent } from "../../handlers/script/handler-input.js";
 import { defaultOutputGrace, slowScriptThreshold } from "../../handlers/script/script-run.js";
 import type { Environment } from "../../system/process-group.js";
 import { escapeControlCharacters } from "../output.js";
@@ -22,8 +23,9 @@ const heldOutputThreshold: Millis = defaultOutputGrace - 10;
 /** Returns the warnings for a tested script, most severe first. */
 export function collectHandlerTestWarnings(
   report: HandlerTestReport,
+  event: HandlerEvent,
 ): readonly HandlerTestWarning[] {
-  return Object.entries(buildWarningMessages(report)).flatMap(([id, result]) => {
+  return Object.entries(buildWarningMessages(report, event)).flatMap(([id, result]) => {
     const messages = result === false ? [] : [result].flat();
     return messages.map((text) => ({ id: id as HandlerTestWarning["id"], text }));
   });
@@ -33,10 +35,13 @@ export function collectHandlerTestWarnings(
  * Maps each warning ID to its message, to one message per occurrence, or to false if it does not
  * apply.
  */
-function buildWarningMessages({ hostile, outside, trial }: HandlerTestReport) {
+function buildWarningMessages({ hostile, outside, trial }: HandlerTestReport, event: HandlerEvent) {
   const { executed = false, globbed = false, split = false } = hostile?.mishandling ?? {};
   const succeeded = trial.failure === null;
-  const hasUnreadInput = succeeded && (trial.unreadBytes ?? 0) > 0;
+  // A pool's script can take the whole list from its environment instead.
+  const ignoresInput =
+    event.pool !== undefined && trial.unreadBytes === buildHandlerInput(event).length;
+  const hasUnreadInput = succeeded && !ignoresInput && (trial.unreadBytes ?? 0) > 0;
   const failedHostile = succeeded && hostile !== undefined && hostile.trial.failure !== null;
   const duration = trial.tookMillis - trial.heldMillis;
   const isSlow = succeeded && duration > slowScriptThreshold;

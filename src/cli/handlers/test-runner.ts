@@ -23,6 +23,7 @@ import {
 } from "./directory-snapshot.js";
 import { runScriptUnderTest, type ScriptTestRunResult } from "./script-trial.js";
 import { ShellInjectionFixture, type ShellQuotingFlaws } from "./shell-injection-fixture.js";
+import type { SimulatedPool } from "./simulated-pool.js";
 import { findUnwatchedFileChanges } from "./unwatched-changes.js";
 import { backUpChangedFiles, type WatchedFileChange } from "./watched-changes.js";
 
@@ -30,6 +31,8 @@ import { backUpChangedFiles, type WatchedFileChange } from "./watched-changes.js
 export interface HandlerTestOptions {
   readonly script: string;
   readonly event: HandlerEvent;
+  /** With `-handler-pool`, the pool that `event` comes from. */
+  readonly pool?: SimulatedPool | undefined;
   readonly self: Member;
   /** Environment that the script inherits. */
   readonly environment: Environment;
@@ -144,13 +147,17 @@ async function runHostile(
   options: HandlerTestOptions,
   sources: string[],
 ): Promise<HostileRun | undefined> {
-  const { cwd, watchedDirectories, script, timeout, event } = options;
+  const { cwd, watchedDirectories, script, timeout, event, pool } = options;
   if (!("members" in event)) return undefined;
   const scratch = realpathSync(mkdtempSync(join(tmpdir(), "gossipd-handlers-test-")));
   try {
     const hostile = new ShellInjectionFixture(join(scratch, "bait"));
-    const members = hostile.addTo(event.members);
-    const { environment, stdin } = buildScriptInput({ ...options, event: { ...event, members } });
+    const added = hostile.createMembers(event.members);
+    const hostileEvent = pool?.addMembers(event, added) ?? {
+      ...event,
+      members: [...event.members, ...added],
+    };
+    const { environment, stdin } = buildScriptInput({ ...options, event: hostileEvent });
     const path = environment.PATH ?? "/usr/local/bin:/usr/bin:/bin";
     const shimDirectory = join(scratch, "commands");
     createShims(shimDirectory, sources, path);

@@ -50,7 +50,7 @@ async function testScript(script: string, overrides: Partial<HandlerTestOptions>
     if (backup === null) continue;
     onTestFinished(() => rmSync(dirname(backup), { recursive: true, force: true }));
   }
-  const warnings = collectHandlerTestWarnings(report);
+  const warnings = collectHandlerTestWarnings(report, task.event);
   return { dir, report, task, warnings, ids: warnings.map(({ id }) => id) };
 }
 
