@@ -31,6 +31,9 @@ set -eu
 self=$(readlink -f -- "$0") socket=${HAPROXY_MASTER_SOCKET:-/run/haproxy-master.sock}
 pid_file=${HAPROXY_PID_FILE:-/run/haproxy.pid}
 
+# These functions are a copy of those in reload-haproxy.sh, so that this script does not need that file.
+
+# Sends the command $1 to the master, and prints the reply. It waits for $2 seconds, or 5 by default.
 master_command() {
   echo "$1" | socat -t "${2:-5}" - "UNIX-CONNECT:$socket" 2>/dev/null
 }
@@ -44,6 +47,34 @@ reload_status() {
     $2 == "master" { reloads = $(3 + offset); failed = $4 == "[failed:" ? $5 + 0 : "unknown" }
     $2 == "worker" && !worker { worker = $1 }
     END { if (reloads != "") print reloads, failed, worker + 0 }'
+}
+
+# Reloads the master, whose reload_status is $1, and succeeds if it has started a new worker.
+reload_through_socket() {
+  tries=0
+  while :; do
+    reply=$(master_command reload 300) || :
+    case $reply in
+      Success=1*) return ;;
+      # HAProxy 3.1 and later refuse while they load for another program, which may have read the old file.
+      *'Another reload is still in progress'*) [ $((tries += 1)) -le 1500 ] || break ;;
+      *) break ;;
+    esac
+    sleep 0.2
+  done
+  # Before HAProxy 2.7, there is no reply, and the master is unreachable until the reload has finished.
+  tries=0
+  while [ -z "$reply" ] && [ $((tries += 1)) -le 600 ]; do
+    case $(reload_status) in
+      '' | "${1%% *} "*) sleep 0.05 ;;
+      *' unknown 0' | *" unknown ${1##* }") break ;;
+      *' unknown '* | *' 0 '*) return ;;
+      *) break ;;
+    esac
+  done
+  [ -z "$reply" ] || printf '%s\n' "$reply" >&2
+  echo "${0##*/}: HAProxy did not accept the reload; check its log" >&2
+  return 1
 }
 
 case ${1:-} in
@@ -68,21 +99,7 @@ case ${1:-} in
       # The socket is missing or left over from an earlier run, or socat is not installed.
       exec sh "${self%/*}/update-block.sh" --reload "$pid_file" 'haproxy|hapee' USR2
     fi
-    # From HAProxy 2.7, this command lasts until the reload has finished. Older versions do not
-    # respond to the next one until then.
-    master_command reload 300 >/dev/null || :
-    tries=0
-    while [ $((tries += 1)) -le 600 ]; do
-      after=$(reload_status)
-      case $after in
-        '' | "${before%% *} "*) sleep 0.05 ;;
-        *' unknown 0' | *" unknown ${before##* }") break ;;
-        *' unknown '* | *' 0 '*) exit 0 ;;
-        *) break ;;
-      esac
-    done
-    echo "haproxy.sh: HAProxy did not accept the reload; check its log" >&2
-    exit 1
+    reload_through_socket "$before"
     ;;
   '')
     case ${SERF_EVENT:-} in user | query) exit 0 ;; *) ;; esac
