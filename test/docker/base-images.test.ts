@@ -145,10 +145,11 @@ test("the README's image behind the tutorial's balancer loses no request on dock
   const directory = tempDir({
     "haproxy.cfg": readHereDocument("docs/tutorial.md", "haproxy.cfg"),
     "web.cfg": "backend web\n",
-    "add.sh": readDocPage("handlers/examples/add-server.sh"),
-    "remove.sh": readDocPage("handlers/examples/remove-server.sh"),
+    "update.sh": readHereDocument("docs/tutorial.md", "update.sh"),
+    "reload-haproxy.sh": readDocPage("handlers/reload-haproxy.sh"),
   });
-  for (const script of ["add.sh", "remove.sh"]) chmodSync(join(directory, script), 0o755);
+  for (const script of ["update.sh", "reload-haproxy.sh"])
+    chmodSync(join(directory, script), 0o755);
   const { from, line } = applications.node as Application;
   await ensureImage(from);
   await buildImage(balancerImage, [readDockerfile("docs/tutorial.md")], directory);

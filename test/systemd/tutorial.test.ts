@@ -6,15 +6,14 @@ import { Cluster } from "./cluster.js";
 async function createTutorialCluster(): Promise<Cluster> {
   const cluster = await Cluster.create();
   const { machine } = cluster;
-  for (const file of ["server.cjs", "haproxy.cfg"])
+  for (const file of ["server.cjs", "haproxy.cfg", "update.sh"])
     await machine.write(file, readHereDocument("docs/tutorial.md", file));
   await machine.run(`
     . /etc/gossipd/gossipd.env
     echo "[\\"$GOSSIPD_ENCRYPT_KEY\\"]" >keyring.json
     rm -r /etc/gossipd
     ln -s /usr/lib/gossipd/node /usr/local/bin/node
-    cp "$(gossipd path handlers/examples/add-server.sh)" add.sh
-    cp "$(gossipd path handlers/examples/remove-server.sh)" remove.sh
+    cp "$(gossipd path handlers/reload-haproxy.sh)" .
     echo 'backend web' >web.cfg`);
   await machine.follow("../tutorial", "Configure every host");
   return cluster;

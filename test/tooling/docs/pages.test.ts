@@ -51,11 +51,16 @@ test.for(linkedPages)("all links in %s resolve, also in the published package", 
   expect(broken).toEqual([]);
 });
 
-test.for(["add", "remove"])("the README's %s.sh is the shipped starter script", (action) => {
-  const shipped = readDocPage(`handlers/examples/${action}-server.sh`);
-  // The README omits the header and the support for a single configuration file.
-  expect(readHereDocument("README.md", `${action}.sh`)).toBe(
-    `#!/bin/sh\nset -eu\n${shipped.slice(shipped.indexOf("\n\n") + 2)}`,
+test("the tutorial's update.sh is the README's", () => {
+  expect(readHereDocument("docs/tutorial.md", "update.sh")).toBe(
+    readHereDocument("README.md", "update.sh"),
+  );
+});
+
+test("the tutorial's haproxy.cfg is the README's, apart from comments and the listen address", () => {
+  const settings = readHereDocument("README.md", "haproxy.cfg").replaceAll(/ +#.*/g, "");
+  expect(readHereDocument("docs/tutorial.md", "haproxy.cfg")).toBe(
+    settings.replace("127.0.0.1", ""),
   );
 });
 

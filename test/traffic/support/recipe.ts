@@ -42,9 +42,13 @@ const setups: Readonly<Record<RecipeName, () => Setup>> = {
     const blocks = readShippedFile("README.md").matchAll(/^cat >(\S+) <<'EOF'\n(.*?)^EOF$/gms);
     const files = Object.fromEntries(Array.from(blocks, ([, name, text]) => [name, text]));
     return {
-      files: { ...files, "web.cfg": "backend web\n" },
+      files: {
+        ...files,
+        "reload-haproxy.sh": readShippedFile("handlers/reload-haproxy.sh"),
+        "web.cfg": "backend web\n",
+      },
       proxyCommand: "haproxy -W -S /etc/master.sock -f /etc/",
-      agentFlags: createPoolFlags("member-join=/etc/add.sh", "member-leave=/etc/remove.sh"),
+      agentFlags: createPoolFlags("member-join,member-leave=/etc/update.sh"),
     };
   },
   "haproxy.sh": () => ({
