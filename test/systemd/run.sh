@@ -23,8 +23,7 @@ export GOSSIPD_DEB GOSSIPD_ARCHIVE
 # The machines and the other members share a bridge in a private network namespace.
 unshare --net sh -ec '
   ip link set lo up
-  ip link add switch type bridge
+  test/support/system/add-bridge.sh switch
   ip address add 192.0.2.11/24 dev switch
   ip address add 192.0.2.12/24 dev switch
-  ip link set switch up
   exec "$@"' - npx vitest run --project systemd "$@"

@@ -5,8 +5,7 @@
 # lists. This script is PID 1 of a private PID namespace, so all hosts exit with it.
 set -eu
 
-ip link add switch type bridge
-ip link set switch up
+"$(dirname "$0")/../../support/system/add-bridge.sh" switch
 
 for host in "$@"; do
   name=${host%=*}

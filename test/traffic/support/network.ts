@@ -1,4 +1,6 @@
-import { spawnSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
+import { join } from "node:path";
+import { packageRoot } from "#harness/agent-process.js";
 import { timeUntil } from "#harness/waiting.js";
 
 /** A simulated host, backed by a network namespace. */
@@ -18,6 +20,8 @@ export interface DropRule {
   /** Destination port. Matches all ports if undefined. */
   readonly port?: number | undefined;
 }
+
+const addBridge = join(packageRoot, "test/support/system/add-bridge.sh");
 
 let networkCount = 0;
 
@@ -147,10 +151,10 @@ export class Network {
             `link set ${testVeth} up`,
           ]),
     ]);
+    const bridge = ["br0", "mcast_snooping", "0", "forward_delay", "0"];
+    execFileSync("ip", ["netns", "exec", this.#switch, addBridge, ...bridge]);
     runIpBatch(
       [
-        "link add br0 type bridge mcast_snooping 0 forward_delay 0",
-        "link set br0 up",
         ...this.#namespaces.flatMap((_, index) => [
           `link set port${index} master br0 up`,
           `link set sink${index} up`,
