@@ -131,7 +131,7 @@ export default defineConfig({
           // Each file's beforeAll builds images, which takes minutes without a cache.
           hookTimeout: 900_000,
           include: ["test/docker/**/*.test.ts"],
-          // Starts an engine if necessary, and builds the images.
+          // Builds the images.
           globalSetup: ["test/docker/support/setup.ts"],
           // Each file runs a whole stack and needs the cores for itself.
           fileParallelism: false,

@@ -19,16 +19,21 @@ stage_results=()
 failed_stages=0
 
 # apt_install PACKAGE...: installs the Debian packages that are missing.
-apt_install() {
+apt_install() (
   local package missing=()
   for package; do
     [ "$(dpkg-query -Wf '${db:Status-Status}' "$package" 2>/dev/null)" = installed ] ||
       missing+=("$package")
   done
   ((${#missing[@]})) || return 0
+  # Packages must not start their services. Docker's, for example, changes the firewall.
+  if [ ! -e /usr/sbin/policy-rc.d ]; then
+    trap 'rm /usr/sbin/policy-rc.d' EXIT
+    printf '#!/bin/sh\nexit 101\n' | install /dev/stdin /usr/sbin/policy-rc.d
+  fi
   apt-get update -qq
   DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}" >/dev/null
-}
+)
 
 # Installs the programs that the gate's tests run.
 install_gate_packages() {

@@ -26,7 +26,7 @@ export function benchDocker(args: readonly string[]): number {
   }
   const files = values.only?.split(",").map((name) => `test/docker/${name}.test.ts`) ?? [];
   const env = values.save === undefined ? {} : { DOCKER_RESULTS: resolve(values.save) };
-  const { status } = spawnSync("npx", ["vitest", "run", "--project", "docker", ...files], {
+  const { status } = spawnSync(resolve(packageRoot, "test/docker/run.sh"), files, {
     cwd: packageRoot,
     env: { ...process.env, ...env },
     stdio: "inherit",

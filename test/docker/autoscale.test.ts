@@ -6,6 +6,7 @@ import { LoadGenerator } from "../traffic/support/load-client.js";
 import { AutoscaleStack } from "./autoscale/stack.js";
 import { docker } from "./support/engine.js";
 import { expectRecovered } from "./support/losses.js";
+import { requireMemoryController } from "./support/resource-limits.js";
 import { recordResult } from "./support/results.js";
 
 const stack = new AutoscaleStack();
@@ -197,7 +198,8 @@ test("Prometheus scrapes all targets and every dashboard query returns data", as
   expect(await stack.queryPrometheus("gossipd_balancer_in_step")).toEqual(["1"]);
 });
 
-test("the control plane uses less than 150 MB", async () => {
+test("the control plane uses less than 150 MB", async (context) => {
+  await requireMemoryController(context);
   printLogsOnFailure();
   const used = await stack.memoryUsage(["controller", "balancer", "prometheus"]);
   const totalMegabytes = Object.values(used).reduce((sum, megabytes) => sum + megabytes, 0);

@@ -4,26 +4,26 @@ import { fileURLToPath } from "node:url";
 import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { readResults, renderResults } from "../../../bench/docker/results.js";
 import { baseImages, buildTimeout, docker, findCompose, gossipdImage, run } from "./engine.js";
-import { TemporaryEngine } from "./temporary-engine.js";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
 const standInScript = fileURLToPath(new URL("../stand-in.sh", import.meta.url));
 
 /**
- * Global setup. Ensures that a Docker engine and the base images exist, and builds the gossipd
- * image. Fails with the reason instead of skipping if that is not possible. The teardown prints the
- * results table. Set DOCKER_RESULTS to a path to keep the raw results.
+ * Global setup. Ensures that the base images exist, and builds the gossipd image. Fails with the
+ * reason instead of skipping if that is not possible. The teardown prints the results table. Set
+ * DOCKER_RESULTS to a path to keep the raw results.
  */
-export async function setup(): Promise<() => Promise<void>> {
+export async function setup(): Promise<() => void> {
+  if (!(await succeeds(docker("version")))) {
+    throw new Error('Docker is not running; "npm run test:docker" starts a temporary engine');
+  }
   const directory = createTempDir("results");
   const resultsFile = process.env.DOCKER_RESULTS ?? join(directory, "results.jsonl");
   process.env.DOCKER_RESULTS = resultsFile;
   writeFileSync(resultsFile, "");
-  const engine = (await isEngineRunning()) ? undefined : await TemporaryEngine.start();
-  const teardown = async (): Promise<void> => {
+  const teardown = (): void => {
     print(`\n${renderResults(readResults(resultsFile))}\n`);
     removeTempDir(directory);
-    await engine?.stop();
   };
   try {
     const [program, ...first] = await findCompose();
@@ -36,19 +36,10 @@ export async function setup(): Promise<() => Promise<void>> {
       }),
     );
   } catch (error) {
-    await teardown();
+    teardown();
     throw error;
   }
   return teardown;
-}
-
-async function isEngineRunning(): Promise<boolean> {
-  try {
-    await docker("version");
-    return true;
-  } catch {
-    return false;
-  }
 }
 
 /** Pulls an image, or builds a local substitute if no registry is reachable. */
