@@ -45,7 +45,7 @@ export class SerfDriver {
   readonly #deps: SerfDriverDeps;
   #sockets: GossipSockets;
   #timer: NodeJS.Timeout | undefined;
-  /** The deadline of the armed timer, or infinity if none is armed. */
+  /** When the armed timer is due, or infinity if none is armed. */
   #armedFor: Instant = Number.POSITIVE_INFINITY;
   /** Total number of datagrams received. */
   #datagramCount = 0;
@@ -192,16 +192,17 @@ export class SerfDriver {
 
   /**
    * Arms the timer for the next deadline. An early wakeup is harmless, so the timer is only reset
-   * for an earlier deadline.
+   * for an earlier deadline. An overdue timer is kept, because its delay is the measure of a stall.
    */
   #armTimer(inputAt: Instant): void {
     const deadline = this.#serf.deadline();
-    if (deadline === undefined || deadline >= this.#armedFor) return;
-    clearTimeout(this.#timer);
-    this.#armedFor = deadline;
-    const delay = Math.min(Math.max(Math.ceil(deadline - monotonicNow()), 0), maxTimerDelay);
+    if (deadline === undefined) return;
     // A deadline can lie before the input that set it.
     const dueAt = Math.max(deadline, inputAt);
+    if (dueAt >= this.#armedFor) return;
+    clearTimeout(this.#timer);
+    this.#armedFor = dueAt;
+    const delay = Math.min(Math.max(Math.ceil(deadline - monotonicNow()), 0), maxTimerDelay);
     this.#timer = setTimeout(() => this.#onTimer(dueAt, maxReadTurns), delay);
   }
 

@@ -62,15 +62,16 @@ test("when an agent is paused, it records a stall and its peer records a suspici
     const isLost = seen.some(({ deed }) => deed.kind === "probe" && deed.outcome === "lost");
     return isLost && members[0]?.suspectedBy.includes("a") === true;
   });
-  // Before an agent's first probe, its timers can be a whole probe interval apart.
-  await pause(500);
+  // The lost probe may have started before the pause. A stall is measured from the agent's next timer,
+  // which can be a whole probe interval away.
+  await pause(1_500);
   second.signal("SIGCONT");
-  await eventually("b has recorded its stall", async () =>
-    (await entries()).some(({ deed }) => deed.kind === "stalled"),
-  );
-  const stalls = (await entries()).map(({ deed }) => deed).filter(({ kind }) => kind === "stalled");
   // A busy machine can cause further stalls.
-  expect(stalls).toContainEqual(expect.objectContaining({ node: "b", how: "paused" }));
+  await eventually("b has recorded its pause", async () =>
+    (await entries()).some(
+      ({ deed }) => deed.kind === "stalled" && deed.node === "b" && deed.how === "paused",
+    ),
+  );
   const { entries: seen } = await clientA.ask("chronicle", { node: "b" });
   const kinds = seen.map(({ deed }) => deed.kind);
   expect(kinds).toEqual(expect.arrayContaining(["appeared", "suspected", "probe"]));

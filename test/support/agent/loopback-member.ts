@@ -5,7 +5,7 @@ import { generateNonce } from "../../../src/agent/net/nonce.js";
 import { type GossipSockets, openGossipSockets } from "../../../src/agent/net/sockets.js";
 import type { TcpLimits } from "../../../src/agent/net/tcp-streams.js";
 import { type Address, parseIp, unmapIpv4 } from "../../../src/base/cluster/address.js";
-import type { Bytes } from "../../../src/base/units.js";
+import type { Bytes, Millis } from "../../../src/base/units.js";
 import { type SerfConfig, serfDefaults } from "../../../src/serf/config.js";
 import type { SerfEvent } from "../../../src/serf/events.js";
 import { Serf } from "../../../src/serf/serf.js";
@@ -20,6 +20,8 @@ export interface LoopbackMember {
   readonly sockets: GossipSockets;
   readonly address: Address;
   readonly events: readonly SerfEvent[];
+  /** How late the timer was, each time that it fired. */
+  readonly timerDelays: readonly Millis[];
   readonly log: RecordedLog;
   join(...peers: Address[]): Promise<JoinResult>;
   leave(): Promise<void>;
@@ -68,9 +70,11 @@ export async function startMember(
     },
   );
   const events: SerfEvent[] = [];
+  const timerDelays: Millis[] = [];
   const driver = new SerfDriver(serf, {
     ...sockets,
     onEvent: (event) => events.push(event),
+    onTimer: (_, delay) => timerDelays.push(delay),
     onStop: (reason) => {
       throw new Error(reason);
     },
@@ -85,6 +89,7 @@ export async function startMember(
     sockets,
     address: { ip: unmapIpv4(address.ip), port },
     events,
+    timerDelays,
     log,
     join: (...peers) => {
       const targets = peers;

@@ -186,6 +186,18 @@ test("reads all buffered packets before running timers after a stall", async () 
   expect(inputs.indexOf("timeout")).toBe(150);
 });
 
+test("reports the whole delay of the timer if an input after a stall sets an earlier deadline", async () => {
+  const { driver, serf, timerDelays } = await startMember("a", "127.0.0.1");
+  await eventually("a timer ran", () => timerDelays.length > 0);
+  const stallEnd = Math.max(serf.deadline() ?? 0, performance.now()) + 100;
+  while (performance.now() < stallEnd);
+  const count = timerDelays.length;
+  // A broadcast schedules eager gossip for a time in the past, as a refutation does.
+  driver.dispatch((now) => serf.userEvent(now, "deploy", new Uint8Array(), false));
+  await eventually("the next timer ran", () => timerDelays.length > count);
+  expect(timerDelays[count]).toBeGreaterThanOrEqual(100);
+});
+
 test("closes the TCP listener when the driver stops", async () => {
   const a = await startMember("a", freshIp());
   const b = await startMember("b", "127.0.0.1");
