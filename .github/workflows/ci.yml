@@ -10,7 +10,7 @@ on:
 permissions:
   contents: read
 
-# The scripts install Debian packages and create namespaces, so both jobs run in a privileged Debian
+# The scripts install Debian packages and create namespaces, so all jobs run in a privileged Debian
 # container. The init process reaps the orphans that the process tests leave.
 jobs:
   gate:
@@ -29,6 +29,11 @@ jobs:
   full:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-latest
+    # Together, the stages of .ci/full take almost two hours.
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: [fresh-clone, install, peers, traffic, versions, differential, demo, systemd, docker]
     timeout-minutes: 90
     container:
       image: node:24-bookworm
@@ -46,4 +51,4 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - run: .ci/full
+      - run: .ci/full ${{ matrix.stage }}
