@@ -1,6 +1,13 @@
 import type { Socket } from "node:net";
 import { normalizeIp } from "../base/cluster/address.js";
-import { type ProcessEntry, readProcStatusNumbers } from "./processes.js";
+import {
+  listChildProcessesSync,
+  listProcesses,
+  listProcessTree,
+  type ProcessEntry,
+  readProcStatusNumbers,
+  yieldIfDue,
+} from "./processes.js";
 import {
   parseSocketTable,
   readSocketInodes,
@@ -14,28 +21,41 @@ import {
 const clientStates = [tcpStates.established, tcpStates.finWait1, tcpStates.finWait2];
 
 /**
- * Returns the one of `processes` that holds the other end of an accepted TCP connection, or undefined
- * if /proc does not show it, for example because it is in another network namespace.
+ * Returns the process that holds the other end of an accepted TCP connection, or undefined if /proc
+ * does not show it, for example because it is in another network namespace. The host's processes are
+ * listed only if it does not descend from one of `likelyAncestors`.
  *
  * Only a privileged user can see the sockets of another user's processes. Without that privilege,
  * the result is the newest process of the user that owns the socket, so it must not decide access.
  */
 export async function findClientProcess(
   socket: Socket,
-  processes: readonly ProcessEntry[],
+  likelyAncestors: readonly number[],
 ): Promise<ProcessEntry | undefined> {
   const row = await findClientSocket(socket);
   if (row === undefined) return undefined;
+  const trees = likelyAncestors.map((pid) => listProcessTree(pid, listChildProcessesSync));
+  const { holder } = await findHolder(row, (await Promise.all(trees)).flat());
+  if (holder !== undefined) return holder;
+  const found = await findHolder(row, await listProcesses());
+  return found.holder ?? found.guess;
+}
+
+async function findHolder(
+  { inode, uid }: SocketTableRow,
+  processes: readonly ProcessEntry[],
+): Promise<{ readonly holder?: ProcessEntry; readonly guess?: ProcessEntry | undefined }> {
   const newestFirst = processes.toSorted((a, b) => b.startTicks - a.startTicks || b.pid - a.pid);
   let guess: ProcessEntry | undefined;
   for (const entry of newestFirst) {
+    await yieldIfDue();
     // A socket belongs to the file system UID of its creator, which is the last of the four UIDs.
-    if (readProcStatusNumbers(entry.pid, "Uid").at(-1) !== row.uid) continue;
+    if (readProcStatusNumbers(entry.pid, "Uid").at(-1) !== uid) continue;
     const inodes = await readSocketInodes(entry.pid);
-    if (inodes?.has(row.inode)) return entry;
+    if (inodes?.has(inode)) return { holder: entry };
     if (inodes === undefined) guess ??= entry;
   }
-  return guess;
+  return { guess };
 }
 
 async function findClientSocket(socket: Socket): Promise<SocketTableRow | undefined> {

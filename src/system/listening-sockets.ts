@@ -1,7 +1,6 @@
-import { readdir } from "node:fs/promises";
 import { createServer, type ListenOptions } from "node:net";
 import { basename } from "node:path";
-import { listProcessTree, readProcessArgs, readProcFile } from "./processes.js";
+import { listPids, listProcessTree, readProcessArgs, readProcFile } from "./processes.js";
 import { parseSocketTable, readSocketInodes, readSocketTable, tcpStates } from "./socket-table.js";
 
 /** A TCP socket in the LISTEN state. */
@@ -85,8 +84,7 @@ export interface SocketOwner {
 export async function findSocketOwner({
   inode,
 }: ListeningSocket): Promise<SocketOwner | undefined> {
-  const pids = await readdir("/proc").catch((): string[] => []);
-  for (const pid of pids.map(Number).filter(Number.isSafeInteger)) {
+  for (const pid of listPids()) {
     if (!(await readSocketInodes(pid))?.has(inode)) continue;
     return { pid, name: await readProcessName(pid) };
   }
@@ -99,9 +97,6 @@ async function readProcessName(pid: number): Promise<string> {
   return name.endsWith("MainThread") ? basename((await readProcessArgs(pid))?.[0] ?? name) : name;
 }
 
-/** Maximum number of processes to inspect in one process tree. */
-const maxProcesses = 256;
-
 /**
  * Returns the listening sockets of a process and its descendants, or undefined if they cannot be
  * inspected, for example because they belong to another user.
@@ -109,10 +104,10 @@ const maxProcesses = 256;
 export async function listProcessTreeListeners(
   pid: number,
 ): Promise<readonly ListeningSocket[] | undefined> {
-  const pids = await listProcessTree(pid, maxProcesses);
+  const tree = await listProcessTree(pid);
   const [listeners, ...sockets] = await Promise.all([
     readListeningSockets(pid),
-    ...pids.map(readSocketInodes),
+    ...tree.map((entry) => readSocketInodes(entry.pid)),
   ]);
   if (sockets.includes(undefined)) return undefined;
   return listeners?.filter(({ inode }) => sockets.some((inodes) => inodes?.has(inode)));
@@ -120,14 +115,15 @@ export async function listProcessTreeListeners(
 
 /**
  * Whether the process has a listening TCP socket. Returns undefined if this user cannot inspect the
- * process.
+ * process. `readListeners` lets several calls share one reading of the socket table.
  */
-export async function hasListeningSocket(pid: number): Promise<boolean | undefined> {
-  const [listeners, sockets] = await Promise.all([
-    readListeningSockets(pid),
-    readSocketInodes(pid),
-  ]);
-  return sockets && listeners?.some(({ inode }) => sockets.has(inode));
+export async function hasListeningSocket(
+  pid: number,
+  readListeners = () => readListeningSockets(pid),
+): Promise<boolean | undefined> {
+  const sockets = await readSocketInodes(pid);
+  if (sockets === undefined) return undefined;
+  return sockets.size > 0 && (await readListeners())?.some(({ inode }) => sockets.has(inode));
 }
 
 /**

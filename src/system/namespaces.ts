@@ -1,6 +1,8 @@
 // A PID or a path has a meaning only in the namespace that it came from. These functions translate
 // the PIDs and paths of another process, which may be in a container, into those of this process.
+import { type Stats, statSync } from "node:fs";
 import { readFile, readlink, stat } from "node:fs/promises";
+import { trySyscall } from "./paths.js";
 import {
   listChildProcesses,
   type ProcessEntry,
@@ -27,9 +29,9 @@ export async function findByInnerPid(
 }
 
 /** Whether the process is in this network namespace. Returns undefined if it is not visible. */
-export function sharesNetwork(pid: number): Promise<boolean | undefined> {
+export function sharesNetwork(pid: number): boolean | undefined {
   // Each namespace has its own socket table, which any user can inspect, unlike /proc/PID/ns/net.
-  return isSameFile("/proc/self/net/tcp", `/proc/${pid}/net/tcp`);
+  return isSameInode(["self", pid].map((it) => trySyscall(() => statSync(`/proc/${it}/net/tcp`))));
 }
 
 /**
@@ -70,8 +72,9 @@ export async function readWorkingDirectory(pid: number): Promise<string | undefi
 
 /** Whether two paths lead to one file. Returns undefined if either cannot be reached. */
 export async function isSameFile(a: string, b: string): Promise<boolean | undefined> {
-  const [first, second] = await Promise.all(
-    [a, b].map((path) => stat(path).catch(() => undefined)),
-  );
+  return isSameInode(await Promise.all([a, b].map((path) => stat(path).catch(() => undefined))));
+}
+
+function isSameInode([first, second]: readonly (Stats | undefined)[]): boolean | undefined {
   return first && second && first.dev === second.dev && first.ino === second.ino;
 }

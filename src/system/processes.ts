@@ -1,7 +1,7 @@
 import { closeSync, openSync, readdirSync, readFileSync, readSync } from "node:fs";
-import { readdir, readFile, readlink } from "node:fs/promises";
+import { readFile, readlink } from "node:fs/promises";
 import { setImmediate as yieldToEventLoop } from "node:timers/promises";
-import type { Millis } from "../base/units.js";
+import type { Instant, Millis } from "../base/units.js";
 import { trySyscall } from "./paths.js";
 
 /** A live process, as described by /proc/PID/stat (see proc(5)). Zombies have no entry. */
@@ -23,30 +23,55 @@ export interface ProcessEntry {
 /** USER_HZ, which Linux fixes at 100 on every architecture that Node.js supports. */
 export const ticksPerSecond = 100;
 
-/** Number of processes that are read between two turns of the event loop. */
-const scanBatchSize = 50;
-
-/** How long a large file is read between two turns of the event loop. */
+/**
+ * How long /proc is read between two turns of the event loop. The reads are synchronous because /proc
+ * is in memory, and on a starved host each round trip through the thread pool can wait for a time slice.
+ */
 const readSlice: Millis = 5;
 
-/**
- * Reads a file below /proc that can be megabytes long. The kernel returns one page for each read, and
- * on a busy host a round trip through the thread pool for each of them adds up to seconds.
- */
-export async function readLargeProcFile(path: string): Promise<string | undefined> {
+/** The kernel fills a page for each read of a table, so a much shorter result is the end of it. */
+const minFullReadBytes = 2_048;
+
+/** Shared by all reads, each of which decodes it at once. */
+const readBuffer = Buffer.allocUnsafeSlow(16 * 1024);
+
+/** Maximum number of processes to inspect in one process tree. */
+const maxTreeSize = 256;
+
+let sliceEnd: Instant = 0;
+
+/** Lets the event loop run if the current {@link readSlice} is over. Call it between reads. */
+export async function yieldIfDue(): Promise<void> {
+  if (performance.now() < sliceEnd) return;
+  await yieldToEventLoop();
+  sliceEnd = performance.now() + readSlice;
+}
+
+/** Like `map`, for a function that reads /proc. */
+export async function mapInSlices<Item, Result>(
+  items: Iterable<Item>,
+  read: (item: Item) => Result,
+): Promise<Result[]> {
+  const results: Result[] = [];
+  for (const item of items) {
+    if (performance.now() >= sliceEnd) await yieldIfDue();
+    results.push(read(item));
+  }
+  return results;
+}
+
+/** Reads a table below /proc that can be megabytes long. */
+export async function readProcTable(path: string): Promise<string | undefined> {
   const fd = trySyscall(() => openSync(`/proc/${path}`, "r"));
   if (fd === undefined) return undefined;
-  const buffer = Buffer.allocUnsafe(64 * 1024);
   let text = "";
   let length: number | undefined;
-  let sliceEnd = performance.now() + readSlice;
+  // To return an empty result, the kernel would walk the whole table again.
   do {
-    length = trySyscall(() => readSync(fd, buffer));
-    text += buffer.toString("latin1", 0, length ?? 0);
-    if (performance.now() < sliceEnd) continue;
-    await yieldToEventLoop();
-    sliceEnd = performance.now() + readSlice;
-  } while (length);
+    await yieldIfDue();
+    length = trySyscall(() => readSync(fd, readBuffer));
+    text += readBuffer.toString("latin1", 0, length ?? 0);
+  } while (length !== undefined && length >= minFullReadBytes);
   closeSync(fd);
   return length === undefined ? undefined : text;
 }
@@ -72,7 +97,7 @@ function parseProcessStat(text = ""): ProcessEntry | undefined {
   // The name can contain any character, including parentheses.
   const [, pid, name, state, rest = ""] = /^(\d+) \((.*)\) (\S) (.*)/s.exec(text) ?? [];
   if (name === undefined || state === "Z" || state === "X") return undefined;
-  const fields = rest.split(" ").map(Number);
+  const fields = rest.split(" ", 19).map(Number);
   const [ppid = 0, pgid = 0, session = 0, , foregroundPgid = 0] = fields;
   const startTicks = fields[18] ?? Number.NaN;
   return {
@@ -89,8 +114,8 @@ function parseProcessStat(text = ""): ProcessEntry | undefined {
 
 /** Returns the direct children of a process, oldest first where the kernel reports that order. */
 export async function listChildProcesses(pid: number): Promise<readonly ProcessEntry[]> {
-  const listed = await readProcFile(`${pid}/task/${pid}/children`);
-  if (listed !== undefined) return readProcessEntries(listed.split(" "));
+  const listed = readProcFileSync(pid, `task/${pid}/children`);
+  if (listed !== undefined) return readProcessEntries(parsePids(listed.split(" ")));
   if (readProcessEntrySync(pid) === undefined) return [];
   // Not every kernel provides the `children` file.
   return (await listProcesses()).filter(({ ppid }) => ppid === pid);
@@ -103,25 +128,26 @@ export function listChildProcessesSync(pid: number): readonly ProcessEntry[] {
 }
 
 /**
- * Returns `pid` and the PIDs of its descendants, up to `limit` in total. Reparented processes are
+ * Returns a process and its descendants, up to {@link maxTreeSize} in total. Reparented processes are
  * not found.
  */
-export async function listProcessTree(pid: number, limit: number): Promise<readonly number[]> {
-  const pids = [pid];
-  for (const parentPid of pids) {
-    const children = await listChildProcesses(parentPid);
-    pids.push(...children.slice(0, limit - pids.length).map((child) => child.pid));
-  }
-  return pids;
+export async function listProcessTree(
+  pid: number,
+  listChildren: typeof listChildProcesses | typeof listChildProcessesSync = listChildProcesses,
+): Promise<readonly ProcessEntry[]> {
+  const tree = [readProcessEntrySync(pid) ?? []].flat();
+  for (const parent of tree)
+    tree.push(...(await listChildren(parent.pid)).slice(0, maxTreeSize - tree.length));
+  return tree;
 }
 
-export async function listProcesses(): Promise<readonly ProcessEntry[]> {
-  return readProcessEntries(await readdir("/proc").catch(() => []));
+export function listProcesses(): Promise<readonly ProcessEntry[]> {
+  return readProcessEntries(listPids());
 }
 
 /** Returns the PIDs that are in use, which is much cheaper than {@link listProcesses}. */
 export function listPids(): ReadonlySet<number> {
-  return new Set(trySyscall(() => readdirSync("/proc"))?.map(Number));
+  return new Set(parsePids(trySyscall(() => readdirSync("/proc")) ?? []));
 }
 
 /**
@@ -222,14 +248,13 @@ export async function readProcessIdentity(pid: number): Promise<string | undefin
   return entry && `${bootId.trim()} ${entry.startTicks}`;
 }
 
-async function readProcessEntries(names: readonly string[]): Promise<readonly ProcessEntry[]> {
-  const pids = names.filter((name) => /^\d+$/.test(name)).map(Number);
-  const entries: (ProcessEntry | undefined)[] = [];
-  // On a starved host, each round trip through the thread pool can wait for a whole time slice.
-  for (const pid of pids) {
-    if (entries.push(readProcessEntrySync(pid)) % scanBatchSize === 0) await yieldToEventLoop();
-  }
-  return entries.filter((entry) => entry !== undefined);
+/** Returns the entries of those processes that are running. */
+export async function readProcessEntries(pids: Iterable<number>): Promise<readonly ProcessEntry[]> {
+  return (await mapInSlices(pids, readProcessEntrySync)).filter((entry) => entry !== undefined);
+}
+
+function parsePids(names: readonly string[]): number[] {
+  return names.map(Number).filter((pid) => pid > 0);
 }
 
 /** Reads a file under `/proc`. Returns undefined if the process has exited or access is denied. */
@@ -237,7 +262,7 @@ export function readProcFile(path: string): Promise<string | undefined> {
   return readFile(`/proc/${path}`, "utf8").catch(() => undefined);
 }
 
-function readProcFileSync(pid: number | "self", name: string): string | undefined {
+export function readProcFileSync(pid: number | "self", name: string): string | undefined {
   return trySyscall(() => readFileSync(`/proc/${pid}/${name}`, "utf8"));
 }
 

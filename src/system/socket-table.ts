@@ -1,6 +1,8 @@
-import { readdir, readlink } from "node:fs/promises";
+import { readdirSync, readlinkSync } from "node:fs";
 import { formatIp } from "../base/cluster/address.js";
-import { readLargeProcFile } from "./processes.js";
+import { getErrnoCode } from "../base/system-errors.js";
+import { trySyscall } from "./paths.js";
+import { mapInSlices, readProcFileSync, readProcTable } from "./processes.js";
 
 export interface SocketAddress {
   /** IP address in canonical form. IPv4-mapped addresses are given as IPv4. */
@@ -30,9 +32,11 @@ export const tcpStates = { established: 1, synSent: 2, finWait1: 4, finWait2: 5,
  * undefined if they cannot be read.
  */
 export async function readSocketTable(pid: number | "self"): Promise<string | undefined> {
-  const tables = ["tcp", "tcp6"].map((name) => readLargeProcFile(`${pid}/net/${name}`));
-  const [ipv4, ipv6 = ""] = await Promise.all(tables);
-  return ipv4 === undefined ? undefined : `${ipv4}\n${ipv6}`;
+  const ipv4 = await readProcTable(`${pid}/net/tcp`);
+  // Even an empty table takes milliseconds, because the kernel walks the buckets of the whole host.
+  if (ipv4 === undefined || readProcFileSync(pid, "net/sockstat6")?.startsWith("TCP6: inuse 0\n"))
+    return ipv4;
+  return `${ipv4}\n${(await readProcTable(`${pid}/net/tcp6`)) ?? ""}`;
 }
 
 /** Parses a socket table and returns the rows that are in one of `states`. */
@@ -40,42 +44,48 @@ export function parseSocketTable(
   text: string,
   states: readonly number[],
 ): readonly SocketTableRow[] {
-  return text.split("\n").flatMap((line) => {
-    const fields = line.trim().split(/\s+/, 10);
-    const [, localText = "", remoteText = "", stateText = "", queues = "", , , uid, , inode = ""] =
-      fields;
-    const state = Number.parseInt(stateText, 16);
-    if (!states.includes(state)) return [];
-    const [local, remote] = [localText, remoteText].map(parseSocketAddress);
-    if (local === undefined || remote === undefined) return [];
-    const unsentBytes = Number.parseInt(queues, 16);
-    return [{ local, remote, state, unsentBytes, uid: Number(uid), inode }];
+  // Most rows of a proxy's table are in TIME_WAIT. The pattern skips them without allocating.
+  const address = "([0-9A-F]{8}|[0-9A-F]{32}):(\\w+)";
+  const state = states.map((it) => it.toString(16).toUpperCase().padStart(2, "0")).join("|");
+  const row = `: ${address} ${address} (${state}) (\\w+):\\w+ \\S+ \\w+ +(\\d+) +\\S+ +(\\d+)`;
+  return Array.from(text.matchAll(new RegExp(row, "g")), (match) => {
+    const [, localIp, localPort, remoteIp, remotePort, stateHex, unsentHex, uid, inode = ""] =
+      match;
+    return {
+      local: parseSocketAddress(localIp, localPort),
+      remote: parseSocketAddress(remoteIp, remotePort),
+      state: Number(`0x${stateHex}`),
+      unsentBytes: Number(`0x${unsentHex}`),
+      uid: Number(uid),
+      inode,
+    };
   });
 }
 
-function parseSocketAddress(text: string): SocketAddress | undefined {
-  const [hex = "", port = ""] = text.split(":");
-  if (!/^([0-9A-F]{8}|[0-9A-F]{32})$/.test(hex)) return undefined;
+function parseSocketAddress(ipHex = "", portHex = ""): SocketAddress {
   // The address consists of 32-bit words in host byte order, which is assumed to be little-endian.
-  return { ip: formatIp(Buffer.from(hex, "hex").swap32()), port: Number.parseInt(port, 16) };
+  return { ip: formatIp(Buffer.from(ipHex, "hex").swap32()), port: Number(`0x${portHex}`) };
 }
 
 /**
  * Returns the inodes of the process's open sockets, or undefined if this user cannot inspect them.
  */
 export async function readSocketInodes(pid: number): Promise<ReadonlySet<string> | undefined> {
-  const fdDirectory = `/proc/${pid}/fd`;
-  const files = await readdir(fdDirectory).catch(() => undefined);
+  const files = trySyscall(() => readdirSync(`/proc/${pid}/fd`));
   if (files === undefined) return undefined;
-  // In a container, root may be able to list the descriptors of another user's process but not to
-  // resolve them.
-  const links = await Promise.all(
-    files.map((file) =>
-      readlink(`${fdDirectory}/${file}`).catch((error: NodeJS.ErrnoException) =>
-        error.code === "ENOENT" ? "" : undefined,
-      ),
-    ),
-  );
+  const links = await mapInSlices(files, (file) => readDescriptorLink(pid, file));
   if (links.includes(undefined)) return undefined;
   return new Set(links.flatMap((link = "") => /^socket:\[(\d+)\]$/.exec(link)?.[1] ?? []));
+}
+
+/**
+ * Returns an empty string if the descriptor has been closed, and undefined if it is hidden. In a
+ * container, root may be able to list the descriptors of another user's process but not to resolve them.
+ */
+function readDescriptorLink(pid: number, file: string): string | undefined {
+  try {
+    return readlinkSync(`/proc/${pid}/fd/${file}`);
+  } catch (error) {
+    return getErrnoCode(error) === "ENOENT" ? "" : undefined;
+  }
 }

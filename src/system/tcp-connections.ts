@@ -1,5 +1,6 @@
-import { readlink } from "node:fs/promises";
-import { readProcessEntry, readProcFile } from "./processes.js";
+import { statSync } from "node:fs";
+import { trySyscall } from "./paths.js";
+import { readProcessEntrySync, readProcFileSync, readProcStatusNumbers } from "./processes.js";
 import {
   parseSocketTable,
   readSocketInodes,
@@ -22,7 +23,11 @@ import {
 export interface TcpConnection extends SocketTableRow {
   /** The process that holds the connection, or undefined if the system does not show it. */
   readonly pid: number | undefined;
+  /** Whether its local port has a listener, which means that the peer is a client. */
+  readonly isIncoming: boolean;
 }
+
+type NamespaceConnection = Omit<TcpConnection, "pid">;
 
 /**
  * The states in which the peer may still send data. A connection that the peer has closed is not
@@ -43,14 +48,14 @@ const openStates = [
 export async function listTcpConnections(
   pids: readonly number[],
 ): Promise<readonly TcpConnection[] | undefined> {
-  const tablesByNamespace = new Map<string, readonly SocketTableRow[]>();
+  const tablesByNamespace = new Map<string, readonly NamespaceConnection[]>();
   const byInode = new Map<string, TcpConnection>();
   for (const pid of pids) {
-    const namespace = (await readNetworkNamespace(pid)) ?? `unknown-${pid}`;
+    const namespace = identifyNetworkNamespace(pid);
     const rows = tablesByNamespace.get(namespace) ?? (await listNamespaceConnections(pid));
     const connections = rows && (await selectConnectionsOf(pid, rows));
     if (rows === undefined || connections === undefined) {
-      if (await hasExited(pid)) continue;
+      if (hasExited(pid)) continue;
       return undefined;
     }
     tablesByNamespace.set(namespace, rows);
@@ -68,10 +73,13 @@ export async function listTcpConnections(
  */
 export async function listNamespaceConnections(
   pid: number | "self",
-): Promise<readonly SocketTableRow[] | undefined> {
+): Promise<readonly NamespaceConnection[] | undefined> {
   const table = await readSocketTable(pid);
   if (table === undefined) return undefined;
-  return parseSocketTable(table, openStates).filter(({ inode }) => inode !== "0");
+  const ports = new Set(parseSocketTable(table, [tcpStates.listen]).map(({ local }) => local.port));
+  return parseSocketTable(table, openStates)
+    .filter(({ inode }) => inode !== "0")
+    .map((row) => ({ ...row, isIncoming: ports.has(row.local.port) }));
 }
 
 /** Returns the connections whose peer is `address`. The IP address must be in canonical form. */
@@ -82,28 +90,25 @@ export function filterConnectionsTo<Connection extends SocketTableRow>(
   return connections.filter(({ remote }) => remote.port === port && remote.ip === ip);
 }
 
-/**
- * Returns an identifier for the network namespace of a process, or undefined if this user cannot
- * inspect the process.
- */
-function readNetworkNamespace(pid: number | "self"): Promise<string | undefined> {
-  return readlink(`/proc/${pid}/ns/net`).catch(() => undefined);
+/** Each network namespace has its own socket table, which any user can inspect. */
+function identifyNetworkNamespace(pid: number): string {
+  return String(trySyscall(() => statSync(`/proc/${pid}/net/tcp`).ino) ?? `unknown-${pid}`);
 }
 
 async function selectConnectionsOf(
   pid: number,
-  rows: readonly SocketTableRow[],
+  rows: readonly NamespaceConnection[],
 ): Promise<readonly TcpConnection[] | undefined> {
   const inodes = await readSocketInodes(pid);
   if (inodes !== undefined)
     return rows.filter(({ inode }) => inodes.has(inode)).map((row) => ({ ...row, pid }));
   // A socket belongs to the file system UID of its creator, which is the last of the four UIDs.
-  const uid = /^Uid:.*\s(\d+)$/m.exec((await readProcFile(`${pid}/status`)) ?? "")?.[1];
+  const uid = readProcStatusNumbers(pid, "Uid").at(-1);
   if (uid === undefined) return undefined;
-  return rows.filter((row) => row.uid === Number(uid)).map((row) => ({ ...row, pid: undefined }));
+  return rows.filter((row) => row.uid === uid).map((row) => ({ ...row, pid: undefined }));
 }
 
-async function hasExited(pid: number): Promise<boolean> {
+function hasExited(pid: number): boolean {
   // The `hidepid` mount option hides running processes from /proc, so ask the kernel as well.
   try {
     process.kill(pid, 0);
@@ -111,6 +116,5 @@ async function hasExited(pid: number): Promise<boolean> {
     if ((error as NodeJS.ErrnoException).code === "ESRCH") return true;
   }
   // A zombie has a stat file, but no process entry.
-  const isVisible = (await readProcFile(`${pid}/stat`)) !== undefined;
-  return isVisible && (await readProcessEntry(pid)) === undefined;
+  return readProcFileSync(pid, "stat") !== undefined && readProcessEntrySync(pid) === undefined;
 }

@@ -6,6 +6,7 @@ import { findClientProcess } from "../../system/client-process.js";
 import {
   listProcesses,
   type ProcessEntry,
+  readProcessEntrySync,
   readProcessEnvironment,
   ticksPerSecond,
 } from "../../system/processes.js";
@@ -73,43 +74,44 @@ export class PoolRunTracker {
 
   async identify(client: Socket): Promise<ClientOrigin> {
     this.#prune();
-    const [oldest] = this.#runs;
     const running = this.#runs.filter(({ endedAt }) => endedAt === undefined);
     const since = this.#now() - delegationDelay;
     const recent = this.#runs.filter(({ endedAt }) => endedAt === undefined || endedAt > since);
-    if (oldest === undefined) return { kind: "other", suspects: [] };
-    const processes = await listProcesses();
-    const origins = await this.#findDescendants(
-      processes.filter(({ startTicks }) => startTicks >= oldest.startTicks),
-    );
     // Searching the socket table is the expensive step.
-    if (origins.size === 0 && recent.length === 0) return { kind: "other", suspects: [] };
-    const found = await findClientProcess(client, processes);
+    if (recent.length === 0 && !(await this.#hasLeftovers()))
+      return { kind: "other", suspects: [] };
+    const scripts = running.flatMap(({ child }) => child.pid ?? []);
+    const found = await findClientProcess(client, scripts);
     // After a run, a remote client or one with a terminal is most likely a monitor or an operator.
     const isLocalService = found !== undefined && found.foregroundPgid <= 0;
     const suspects = (isLocalService ? recent : running).filter(
       (run) => !found || found.startTicks >= run.startTicks,
     );
-    return (found && origins.get(found)) ?? { kind: "other", suspects };
+    return (found && (await this.#findOrigin(found))) ?? { kind: "other", suspects };
   }
 
-  async #findDescendants(
-    processes: readonly ProcessEntry[],
-  ): Promise<ReadonlyMap<ProcessEntry, ClientOrigin>> {
-    const runsBySession = new Map(this.#runs.map((run) => [run.child.pid, run]));
-    const byPid = new Map(processes.map((entry) => [entry.pid, entry]));
+  async #hasLeftovers(): Promise<boolean> {
+    if (this.#runs.length === 0) return false;
+    for (const entry of await listProcesses()) if (await this.#findOrigin(entry)) return true;
+    return false;
+  }
+
+  async #findOrigin(entry: ProcessEntry): Promise<ClientOrigin | undefined> {
+    if (!this.#isNew(entry)) return undefined;
+    const run = this.#findRun(entry);
+    if (run !== undefined && run.endedAt === undefined) return { kind: "script", run };
+    return run || (await hasPoolEnvironment(entry)) ? { kind: "background" } : undefined;
+  }
+
+  #findRun(entry: ProcessEntry | undefined): PoolRun | undefined {
+    if (entry === undefined || !this.#isNew(entry)) return undefined;
+    const run = this.#runs.findLast(({ child }) => child.pid === entry.session);
     // A descendant can start a session of its own, as `sudo` does.
-    const findRun = (entry: ProcessEntry | undefined): PoolRun | undefined =>
-      entry && (runsBySession.get(entry.session) ?? findRun(byPid.get(entry.ppid)));
-    const origins = new Map<ProcessEntry, ClientOrigin>();
-    for (const entry of processes) {
-      const run = findRun(entry);
-      if (run !== undefined && run.endedAt === undefined)
-        origins.set(entry, { kind: "script", run });
-      else if (run !== undefined || (await hasPoolEnvironment(entry)))
-        origins.set(entry, { kind: "background" });
-    }
-    return origins;
+    return run ?? this.#findRun(readProcessEntrySync(entry.ppid));
+  }
+
+  #isNew({ startTicks }: ProcessEntry): boolean {
+    return startTicks >= (this.#runs[0]?.startTicks ?? Number.POSITIVE_INFINITY);
   }
 
   #prune(): void {

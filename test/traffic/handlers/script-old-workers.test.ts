@@ -140,8 +140,8 @@ describe
   test("give a warning for a client that is sending its request", async () => {
     const { connectClient, remove, requests, server, workers } = await startProxy(kind);
     const client = await connectClient("GET / HTTP/1.1\r\n");
+    // The deadline finds the old worker by itself, because an observation may skip the inspection.
     await remove();
-    await workers.observe();
     const warning = expect.stringContaining(proxies[kind].timeout);
     expect(await workers.closeConnections(server, false)).toEqual({ closed: 0, warning });
     client.write("Host: test\r\n\r\n");

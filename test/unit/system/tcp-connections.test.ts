@@ -36,6 +36,17 @@ describe.runIf(process.platform === "linux")("listTcpConnections", () => {
     expect(filterConnectionsTo(connections, second)).toHaveLength(1);
   });
 
+  test("lists every connection of a table that takes several reads, and tells clients apart", async () => {
+    const { port } = await listen();
+    const { pid = 0 } = await startClient(...Array(100).fill(port));
+    const listDirections = async (owner: number) =>
+      (await listTcpConnections([owner]))
+        ?.filter(({ local, remote }) => [local.port, remote.port].includes(port))
+        .map(({ isIncoming }) => isIncoming);
+    await expect.poll(() => listDirections(pid)).toEqual(Array(100).fill(false));
+    await expect.poll(() => listDirections(process.pid)).toEqual(Array(100).fill(true));
+  });
+
   test("reports no connections for a process that has exited", async () => {
     const child = await startClient((await listen()).port);
     child.kill();

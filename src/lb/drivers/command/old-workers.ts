@@ -1,7 +1,8 @@
 import { groupBy } from "../../../base/collections.js";
 import { ignoreOperatorError } from "../../../base/errors.js";
+import { TokenBucket } from "../../../base/time/token-bucket.js";
 import { type Instant, type Millis, seconds } from "../../../base/units.js";
-import { isStillRunning, listPids, listProcesses } from "../../../system/processes.js";
+import { isStillRunning, listPids } from "../../../system/processes.js";
 import type {
   BalancerConfig,
   GenericProxyConfig,
@@ -23,12 +24,12 @@ import {
   openConnectedProcesses,
   type ProcessFilter,
 } from "./connected-processes.js";
+import { ProcessTable } from "./process-table.js";
 import {
+  createLocalProbe,
   findReloadEvidence,
   isKnownProxy,
-  localProbe,
   type Process,
-  type ProcessProbe,
 } from "./reload-evidence.js";
 
 type GenericProxy = GenericProxyConfig | HandlerProxyConfig;
@@ -60,7 +61,19 @@ interface Removal {
   readonly change: Change;
   /** Whether a connection to it was seen, which shows that the proxy's connections are visible. */
   wasSeen: boolean;
+  /** The result of the last inspection, or undefined if the server is no longer in use. */
+  use: Pick<LiveServer, "hasUncountedConnections" | "inUse" | "isOnlyInOldWorkers"> | undefined;
 }
+
+/** What is assumed of a removed server until it has been inspected. */
+const unknownUse = { inUse: 0, hasUncountedConnections: true, isOnlyInOldWorkers: false };
+
+/**
+ * Inspections take at most one part in this many of the time, after a burst of {@link inspectionBurst}.
+ * Their cost grows with the number of processes and sockets on the host.
+ */
+const inspectionPeriod = 5;
+const inspectionBurst: Millis = 500;
 
 /** How long a proxy that reloads in the background may still open connections to a removed server. */
 const reloadDelay: Millis = 500;
@@ -89,24 +102,23 @@ export class GenericOldWorkers {
   readonly #config: BalancerConfig;
   readonly #proxy: GenericProxy;
   readonly #now: () => Instant;
-  readonly #probe: ProcessProbe;
   readonly #isProxy: ProcessFilter | undefined;
   readonly #connectedProcesses = openConnectedProcesses();
   #removed = new Map<MonitoredServer, Removal>();
   #latest: Change | undefined;
   /** The old workers of all changes, by ID. Pruned when they exit. */
   readonly #running = new Map<string, Process>();
+  /** Replaced after each change, because it must have been read since the latest one. */
+  #processes = new ProcessTable();
+  /** One token is a millisecond of inspection. Each inspection pays for the one before it. */
+  readonly #budget = new TokenBucket(1, inspectionPeriod, inspectionBurst);
+  #lastInspectionTime: Millis = 0;
 
   constructor(config: BalancerConfig, proxy: GenericProxy, now: () => Instant) {
     this.#config = config;
     this.#proxy = proxy;
     this.#now = now;
-    const isProxy = proxy.kind === "command" ? createProxyFilter(config.file, proxy) : undefined;
-    this.#isProxy = isProxy;
-    // Another balancer's proxy is likely to reload at the same time, for the same member.
-    const isCandidate = async (it: Process): Promise<boolean> =>
-      (await localProbe.isCandidate(it)) && ((await isProxy?.(it)) ?? true);
-    this.#probe = { ...localProbe, isCandidate };
+    this.#isProxy = proxy.kind === "command" ? createProxyFilter(config.file, proxy) : undefined;
   }
 
   /** The removed servers that are being tracked. */
@@ -139,52 +151,35 @@ export class GenericOldWorkers {
       isLoading: false,
       oldWorkers: [],
     };
-    if (start !== undefined) this.#latest = change;
+    if (start !== undefined) {
+      this.#latest = change;
+      this.#processes = new ProcessTable();
+    }
     const served = new Set(after.map(getPoolAddressKey));
     const removed = [...before, ...this.servers].filter((it) => !served.has(getPoolAddressKey(it)));
     const counted = selectCountedServers(removed, after, this.#config).slice(0, maxRemovedServers);
     this.#removed = new Map(
-      counted.map((server) => [server, this.#removed.get(server) ?? { change, wasSeen: false }]),
+      counted.map((server) => [
+        server,
+        this.#removed.get(server) ?? { change, wasSeen: false, use: unknownUse },
+      ]),
     );
   }
 
-  /** Returns the removed servers that may still be in use, and the number of old workers. */
+  /**
+   * Returns the removed servers that may still be in use, and the number of old workers. If inspections
+   * have used up their share of the time, every drain continues as it was.
+   */
   async observe(): Promise<Pick<ProxyObservation, "oldWorkers" | "servers">> {
-    const since = performance.now();
-    const removals = groupBy(this.#removed, ([, { change }]) => change);
-    await this.#findWorkers([...removals.keys(), this.#latest ?? []].flat());
-    const servers: LiveServer[] = [];
-    for (const [change, entries] of removals) {
-      const removed = entries.map(([server]) => server);
-      const usage = new Map<string, ServerUsage>();
-      for (const worker of [this.#connectedProcesses, ...this.#openWorkers(change, removed)])
-        addUsage(
-          usage,
-          worker,
-          await worker.readActivity(since).catch(ignoreOperatorError),
-          removed,
-        );
-      for (const [server, removal] of entries) {
-        const used = usage.get(getPoolAddressKey(server));
-        const inUse = used?.connections.size ?? 0;
-        removal.wasSeen ||= inUse > 0;
-        // A system without a socket table must not make every drain last until its deadline.
-        const isUnknown =
-          used?.isUnknown === true && (removal.wasSeen || change.oldWorkers.length > 0);
-        const isSettling = this.#isSettling(removal);
-        const hasUncountedConnections = used?.canSend === true || isUnknown || isSettling;
-        const isOnlyInOldWorkers = change.oldWorkers.length > 0 && !isSettling;
-        if (inUse > 0 || hasUncountedConnections)
-          servers.push({
-            ...server,
-            state: "drain",
-            inUse,
-            hasUncountedConnections,
-            isOnlyInOldWorkers,
-          });
-        else this.#removed.delete(server);
-      }
+    const removed = [...this.#removed];
+    const startedAt = this.#now();
+    if (this.#budget.tryConsume(startedAt, this.#lastInspectionTime)) {
+      await this.#inspect(removed);
+      this.#lastInspectionTime = Math.min(this.#now() - startedAt, inspectionBurst);
     }
+    const servers = removed.flatMap(([server, { use }]): LiveServer[] =>
+      use === undefined ? [] : [{ ...server, state: "drain", ...use }],
+    );
     // A proxy that is loading still serves with a worker from its earlier configuration.
     return { servers, oldWorkers: this.#running.size + Number(this.#latest?.isLoading === true) };
   }
@@ -198,12 +193,16 @@ export class GenericOldWorkers {
     const [known, removal] = [...this.#removed].find(([it]) => getPoolAddressKey(it) === key) ?? [];
     if (known === undefined || removal === undefined) return { closed: 0 };
     const { change } = removal;
+    // The last observation may have been made without an inspection.
+    await this.#findWorkers([change]);
     // Once the proxy is identified, another program's connection to the server does not fail the drain.
     const connected = openConnectedProcesses(this.#isProxy && (await findProxyPids(this.#isProxy)));
-    const targets = [connected, ...this.#openWorkers(change, [known])].map((worker) => ({
-      worker,
-      server: known,
-    }));
+    const targets = [connected, ...this.#openWorkers(change.oldWorkers, known.isPortUnknown)].map(
+      (worker) => ({
+        worker,
+        server: known,
+      }),
+    );
     const name = change.oldWorkers[0]?.name ?? "";
     const result = await endDrain(targets, hasFailed ? "connections" : "clients", {
       requests: remedies[this.#proxy.kind],
@@ -220,15 +219,58 @@ export class GenericOldWorkers {
     };
   }
 
+  /** Updates the use of each server. All changes share one reading of the processes and sockets. */
+  async #inspect(removed: readonly (readonly [MonitoredServer, Removal])[]): Promise<void> {
+    const removals = groupBy(removed, ([, { change }]) => change);
+    await this.#findWorkers([...removals.keys(), this.#latest ?? []].flat());
+    const since = performance.now();
+    const running = [...this.#running.values()];
+    const [byPort, withoutPort] = [this.#openWorkers(running), this.#openWorkers(running, true)];
+    for (const [change, entries] of removals) {
+      const servers = entries.map(([server]) => server);
+      const opened = servers.some((it) => it.isPortUnknown) ? withoutPort : byPort;
+      const isOld = ({ id }: OldWorker): boolean => change.oldWorkers.some((it) => it.id === id);
+      const workers = opened.filter(isOld);
+      if (!servers.every((it) => it.isPortUnknown)) workers.push(this.#connectedProcesses);
+      const usage = new Map<string, ServerUsage>();
+      for (const worker of workers) {
+        const activity = await worker.readActivity(since).catch(ignoreOperatorError);
+        addUsage(usage, worker, activity, servers);
+      }
+      // A concurrent search may have found further old workers, which the next inspection covers.
+      if (workers.filter(isOld).length < change.oldWorkers.length) continue;
+      for (const [server, removal] of entries) {
+        this.#recordUse(removal, usage.get(getPoolAddressKey(server)));
+        if (removal.use === undefined) this.#removed.delete(server);
+      }
+    }
+  }
+
+  #recordUse(removal: Removal, used: ServerUsage | undefined): void {
+    const hasOldWorkers = removal.change.oldWorkers.length > 0;
+    const inUse = used?.connections.size ?? 0;
+    removal.wasSeen ||= inUse > 0;
+    // A system without a socket table must not make every drain last until its deadline.
+    const isUnknown = used?.isUnknown === true && (removal.wasSeen || hasOldWorkers);
+    const isSettling = this.#isSettling(removal);
+    const hasUncountedConnections = used?.canSend === true || isUnknown || isSettling;
+    const use = {
+      inUse,
+      hasUncountedConnections,
+      isOnlyInOldWorkers: hasOldWorkers && !isSettling,
+    };
+    removal.use = inUse > 0 || hasUncountedConnections ? use : undefined;
+  }
+
   /** Looks for the new workers of `changes` for as long as they may appear, and prunes the old ones. */
   async #findWorkers(changes: readonly Change[]): Promise<void> {
-    let processes: readonly Process[] | undefined;
+    const [first] = changes.flatMap(({ start }) => start ?? []).sort((a, b) => a.at - b.at);
+    const processes = first === undefined ? [] : await this.#processes.list(first.pids);
+    const probe = createLocalProbe(this.#isProxy);
     for (const change of new Set(changes)) {
-      change.oldWorkers = change.oldWorkers.filter(isStillRunning);
       const { start } = change;
       if (start === undefined) continue;
-      processes ??= await listProcesses();
-      const evidence = await findReloadEvidence(processes, start.pids, this.#probe);
+      const evidence = await findReloadEvidence(processes, start.pids, probe);
       change.isLoading = evidence.kind === "loading" && this.#now() < change.endedAt + maxLoadTime;
       if (evidence.kind === "reloaded") {
         change.oldWorkers = evidence.oldWorkers;
@@ -239,11 +281,12 @@ export class GenericOldWorkers {
       if (change.loadedAt !== undefined || !mayAppear) change.start = undefined;
     }
     for (const [id, worker] of this.#running) if (!isStillRunning(worker)) this.#running.delete(id);
+    for (const change of changes)
+      change.oldWorkers = change.oldWorkers.filter(({ id }) => this.#running.has(id));
   }
 
-  #openWorkers({ oldWorkers }: Change, servers: readonly MonitoredServer[]): readonly OldWorker[] {
-    // Without the server's port, any client may be waiting for its response.
-    const isPortUnknown = servers.some((server) => server.isPortUnknown);
+  /** Without a server's port, any client may be waiting for its response. */
+  #openWorkers(oldWorkers: readonly Process[], isPortUnknown = false): readonly OldWorker[] {
     const workers = openSocketWorkers(
       oldWorkers.map((process) => ({
         id: process.id,

@@ -6,8 +6,8 @@
 // servers that merely fork for each client, or that add workers under load.
 //
 // The sockets of another user's process are hidden, so its name then has to be that of a known proxy.
-import { groupBy } from "../../../base/collections.js";
-import { hasListeningSocket } from "../../../system/listening-sockets.js";
+import { groupBy, weakMemoize } from "../../../base/collections.js";
+import { hasListeningSocket, readListeningSockets } from "../../../system/listening-sockets.js";
 import { sharesNetwork } from "../../../system/namespaces.js";
 import type { ProcessEntry } from "../../../system/processes.js";
 import { defersSignal } from "../shared/master-signals.js";
@@ -29,13 +29,26 @@ export type ReloadEvidence =
   | { readonly kind: "none" | "loading" }
   | { readonly kind: "reloaded"; readonly oldWorkers: readonly Process[] };
 
-/** Considers the processes in this network namespace. The others belong to other containers. */
-export const localProbe: ProcessProbe = {
-  isCandidate: async ({ pid }) => (await sharesNetwork(pid)) === true,
-  isListening: ({ pid }) => hasListeningSocket(pid),
-  // nginx reloads on SIGHUP, but blocks all of its signals meanwhile.
-  isLoading: (pid) => defersSignal(pid, "SIGUSR2"),
-};
+/**
+ * Returns a probe for one observation, which inspects each process at most once. It considers the
+ * processes in this network namespace, because the others belong to other containers.
+ */
+export function createLocalProbe(isProxy?: (process: Process) => Promise<boolean>): ProcessProbe {
+  let listeners: ReturnType<typeof readListeningSockets> | undefined;
+  const readListeners = () => {
+    listeners ??= readListeningSockets();
+    return listeners;
+  };
+  return {
+    // Another balancer's proxy is likely to reload at the same time, for the same member.
+    isCandidate: weakMemoize(
+      async (it: Process) => sharesNetwork(it.pid) === true && ((await isProxy?.(it)) ?? true),
+    ),
+    isListening: weakMemoize(({ pid }: Process) => hasListeningSocket(pid, readListeners)),
+    // nginx reloads on SIGHUP, but blocks all of its signals meanwhile.
+    isLoading: (pid) => defersSignal(pid, "SIGUSR2"),
+  };
+}
 
 export function isKnownProxy(name: string): name is keyof typeof idleTimeouts {
   return Object.hasOwn(idleTimeouts, name);
@@ -48,27 +61,31 @@ export async function findReloadEvidence(
   probe: ProcessProbe,
 ): Promise<ReloadEvidence> {
   const isNew = ({ pid }: Process): boolean => !previousPids.has(pid);
-  const previousNames = new Map(processes.map((it) => [it.pid, isNew(it) ? undefined : it.name]));
+  const newNames = new Set(processes.filter(isNew).map(({ name }) => name));
+  const relevant = processes.filter(({ name }) => newNames.has(name) || isKnownProxy(name));
+  const previousNames = new Map(relevant.map((it) => [it.pid, isNew(it) ? undefined : it.name]));
   const reloads: Process[][] = [];
-  for (const siblings of groupBy(processes, ({ ppid, name }) => `${ppid} ${name}`).values()) {
+  for (const siblings of groupBy(relevant, ({ ppid, name }) => `${ppid} ${name}`).values()) {
     const [{ name, ppid }] = siblings;
     const hasMaster = previousNames.get(ppid) === name;
     const hasPredecessor = hasMaster || !siblings.every(isNew);
     const isKnown = isKnownProxy(name);
-    if (!isKnown && !(hasPredecessor && siblings.some(isNew))) continue;
+    if (!isKnown && !hasPredecessor) continue;
     // `haproxy -sf` replaces processes that have another parent, such as the previous master.
     const isReplacement = isKnown && !hasMaster && siblings.some(isNew);
-    const related = isReplacement ? listChildless(processes, name) : siblings;
-    const workers = await filterAsync(related, probe.isCandidate);
-    if (isKnown && hasMaster && workers.length > 0 && probe.isLoading(ppid))
+    const related = isReplacement ? listChildless(relevant, name) : siblings;
+    const isLoading = isKnown && hasMaster && probe.isLoading(ppid);
+    if (isLoading && (await filterAsync(related, probe.isCandidate)).length > 0)
       return { kind: "loading" };
-    if (!workers.some(isNew)) continue;
-    const listening = await filterAsync(
-      workers,
-      async (it) => (await probe.isListening(it)) ?? (isKnown && hasPredecessor && isNew(it)),
-    );
-    if (listening.length > 0 && listening.every(isNew))
-      reloads.push(workers.filter((it) => !listening.includes(it)));
+    const isListening = async (it: Process): Promise<boolean> =>
+      (await probe.isCandidate(it)) &&
+      ((await probe.isListening(it)) ?? (isKnown && hasPredecessor && isNew(it)));
+    // The earlier processes may be numerous, and matter only once there is a new worker.
+    const started = await filterAsync(related.filter(isNew), isListening);
+    if (started.length === 0) continue;
+    const others = related.filter((it) => !started.includes(it));
+    if ((await filterAsync(others, isListening)).length === 0)
+      reloads.push(await filterAsync(others, probe.isCandidate));
   }
   return reloads.length === 0
     ? { kind: "none" }

@@ -7,7 +7,6 @@
 import { groupBy } from "../../../base/collections.js";
 import { OperatorError } from "../../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../../base/units.js";
-import { readListeningSockets } from "../../../system/listening-sockets.js";
 import { isStillRunning, type ProcessEntry } from "../../../system/processes.js";
 import {
   filterConnectionsTo,
@@ -136,15 +135,11 @@ async function scanSockets(pids: readonly number[]): Promise<(pid: number) => Wo
   const connections = await listTcpConnections(pids);
   if (connections === undefined) throw new OperatorError("cannot read the proxy's sockets");
   const byPid = groupBy(connections, ({ pid }) => pid);
-  // Any of the workers shows the listeners of their network namespace, unless it has just exited.
-  let listeners: Awaited<ReturnType<typeof readListeningSockets>>;
-  for (const pid of pids) listeners ??= await readListeningSockets(pid);
-  const ports = new Set(listeners?.map(({ port }) => port));
   return (pid) => {
     const held = [...(byPid.get(pid) ?? []), ...(byPid.get(undefined) ?? [])];
     return {
-      clients: held.filter(({ local }) => ports.has(local.port)),
-      outgoing: held.filter(({ local }) => !ports.has(local.port)),
+      clients: held.filter(({ isIncoming }) => isIncoming),
+      outgoing: held.filter(({ isIncoming }) => !isIncoming),
     };
   };
 }

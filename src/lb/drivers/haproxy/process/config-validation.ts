@@ -86,7 +86,7 @@ export async function verifyNewBinds(
   live: BindDirectives,
 ): Promise<void> {
   if (excludeBindDirectives(next, live).length === 0) return;
-  const isLocal = (process && (await sharesNetwork(process.pid))) ?? (await areBoundHere(live));
+  const isLocal = (process && sharesNetwork(process.pid)) ?? (await areBoundHere(live));
   if (isLocal) await verifyNewBindsAvailable(next, live, file);
 }
 

@@ -255,7 +255,7 @@ async function reloadViaSignal(
 
 /** Returns true if no old worker accepts connections any more. */
 async function haveStoppedListening(old: readonly number[], newWorker: number): Promise<boolean> {
-  const listening = await Promise.all(old.map(hasListeningSocket));
+  const listening = await Promise.all(old.map((pid) => hasListeningSocket(pid)));
   if (listening.includes(true)) return false;
   if (!listening.includes(undefined)) return true;
   // The old workers' sockets cannot be inspected, so fall back to the new worker's age. A worker

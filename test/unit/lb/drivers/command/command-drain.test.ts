@@ -170,6 +170,26 @@ describe("draining a server of a command balancer", () => {
     },
   );
 
+  test("keeps every drain going while slow inspections have used up their share of the time", async () => {
+    const { clock, workers } = createHarness();
+    const [web1, web2] = ["10.0.0.1", "10.0.0.2"].map((ip) =>
+      toLiveServer({ ...createServerEntry("web", { ip }), pool: "web" }),
+    );
+    const listDraining = async () => (await workers.observe()).servers.map(({ ip }) => ip);
+    workers.recordChange([web1, web2], [web2]);
+    clock.now = 58_000;
+    for (const duration of [500, 500]) {
+      const observed = workers.observe();
+      clock.now += duration;
+      await observed;
+    }
+    clock.now = 60_999;
+    workers.recordChange([web2], []);
+    expect(await listDraining()).toEqual(["10.0.0.2", "10.0.0.1"]);
+    clock.now = 61_001;
+    expect(await listDraining()).toEqual(["10.0.0.2"]);
+  });
+
   test("ignores connections to the gossip port of a server whose own port is unknown", async () => {
     const { clock, workers } = createHarness();
     const { server } = await startConnection();
