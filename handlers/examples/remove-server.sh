@@ -9,14 +9,21 @@ if [ -z "${LB_DIR:-}" ] || [ -n "${HAPROXY_CFG:-}" ]; then
   exec sh "$script" remove
 fi
 
-cd "${LB_DIR:?}"
+cd "$LB_DIR"
+config=$(cat web.cfg)
 while read -r name _; do
-  grep -vF " server $name " web.cfg >web.new
-  haproxy -c -f haproxy.cfg -f web.new
-  mv web.new web.cfg
+  config=$(printf '%s\n' "$config" | grep -vF " server $name ")
 done
-# HAProxy has accepted the reload only if it has started a new worker.
+printf '%s\n' "$config" >web.new
+haproxy -c -f haproxy.cfg -f web.new
+mv web.new web.cfg
+
+# A short form of reload-haproxy.sh, so that a copy of this script needs no other file. HAProxy has
+# accepted the reload only if it has started a new worker.
 master() { echo "$1" | socat -t 30 - UNIX-CONNECT:master.sock,retry=100,interval=0.05; }
 worker() { master 'show proc' | awk '/^# workers/ { getline; print $1 + 0 }' | grep .; }
-old=$(worker || worker); master reload; new=$(worker || worker)
+is_busy() { awk '{ print } /Another reload is still in progress/ { busy = 1 } END { exit !busy }'; }
+old=$(worker || worker)
+while master reload | is_busy; do sleep 0.2; done
+new=$(worker || worker)
 case $new in 0 | "$old") echo 'HAProxy rejected the reload' >&2; exit 1 ;; esac

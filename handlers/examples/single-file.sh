@@ -13,22 +13,35 @@ action=${1:?usage: single-file.sh add|remove} file=${HAPROXY_CFG:-/etc/haproxy/h
 reloader=$(dirname -- "$0")/../haproxy.sh
 [ -e "$reloader" ] || reloader=$(gossipd path handlers/haproxy.sh)
 
-# Prints the port of the member $1. Without a handler pool, it is taken from the tags $2.
+# Prints the port of the member $1 from SERF_POOL_SERVERS, or else from its tags $2. Commas in a tag's
+# value are not escaped, so this fails if the tags appear to contain two ports.
 print_port() {
-  if [ -n "${SERF_POOL_SERVERS+set}" ]; then
-    printf '%s\n' "$SERF_POOL_SERVERS" | awk -F '\t' -v name="$1" '$1 "" == name { print $3 }'
-  else
-    printf '%s\n' "$2" | awk -F '\t' '{ print "," $NF "," }' | sed -n 's/.*,port=\([0-9]*\),.*/\1/p'
-  fi
+  name=$1 tags=$2 awk 'BEGIN {
+    count = split(ENVIRON["SERF_POOL_SERVERS"], servers, "\n")
+    for (i = 1; i <= count; i++) {
+      split(servers[i], fields, "\t")
+      if (fields[1] "" == ENVIRON["name"]) { print fields[3]; exit }
+    }
+    tags = ENVIRON["tags"]
+    sub(/.*\t/, "", tags)
+    count = split("," tags, ports, ",port=")
+    sub(/,.*/, "", ports[2])
+    if (count > 2 || ports[2] !~ /^[0-9]*$/) exit 1
+    print ports[2]
+  }'
 }
 
-config=$(cat "$file")
+config=$(cat "$file") status=0
 while read -r name address tags; do
+  if [ "$action" = add ] && ! port=$(print_port "$name" "$tags"); then
+    echo "skipping $name: its port tag is ambiguous or not a number" >&2
+    status=1
+    continue
+  fi
   # Dropping the member's previous line makes the script safe to run twice.
   config=$(printf '%s\n' "$config" | tac |
     awk -v name="$name" '/^(backend|listen)/ { done = 1 } done || $1 " " $2 != "server " name' | tac)
   [ "$action" = add ] || continue
-  port=$(print_port "$name" "$tags")
   config=$(printf '%s\n    server %s %s:%s' "$config" "$name" "$address" "${port:-80}")
 done
 cp -p "$file" "$file.new"
@@ -36,4 +49,5 @@ printf '%s\n' "$config" >"$file.new"
 haproxy -c -f "$file.new"
 mv "$file.new" "$file"
 # The default socket of haproxy.sh may belong to another HAProxy than the PID file does.
-HAPROXY_MASTER_SOCKET=${HAPROXY_MASTER_SOCKET:-/dev/null} exec sh "$reloader" reload
+HAPROXY_MASTER_SOCKET=${HAPROXY_MASTER_SOCKET:-/dev/null} sh "$reloader" reload
+exit "$status"

@@ -1,5 +1,6 @@
+import { execFileSync } from "node:child_process";
 import { once } from "node:events";
-import { copyFileSync, mkdirSync, renameSync } from "node:fs";
+import { copyFileSync, existsSync, mkdirSync, renameSync } from "node:fs";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
@@ -46,6 +47,54 @@ class StarterSandbox extends Sandbox {
     this.#haproxy?.signal("SIGUSR2");
   }
 
+  /**
+   * Starts another tool's reload, and holds it after it has read the files. It continues once HAProxy
+   * has turned a script away, which depending on the version is a refused connection or a reply.
+   */
+  async beginSlowReload(): Promise<void> {
+    const [hold, loading] = [this.path("hold"), this.path("loading")];
+    this.write("hold", "");
+    this.write(
+      "slow.lua",
+      `os.execute([[touch "${loading}"; while [ -e "${hold}" ]; do sleep 0.05; done]])`,
+    );
+    // HAProxy reads a directory in lexical order.
+    this.write("zz.cfg", `global\n  lua-load "${this.path("slow.lua")}"\n`);
+    this.writeScript(
+      "bin/socat",
+      `reply=$(${findProgram("socat")} "$1" "$2" "$3" "\${4%%,*}") || { rm -f "${hold}"; exit 1; }
+      case $reply in *"in progress"*) rm -f "${hold}" ;; esac
+      printf '%s\\n' "$reply"`,
+    );
+    // Unlike a signal, a command is not lost while the master is still starting.
+    const address = `UNIX-CONNECT:${this.path("master.sock")},retry=600,interval=0.05`;
+    execFileSync(findProgram("socat") ?? "socat", ["-t", "0.1", "-", address], {
+      input: "reload\n",
+    });
+    await eventually("HAProxy is loading", () => existsSync(loading));
+  }
+
+  /** Occupies a port that a new listener needs, which `haproxy -c` does not notice. */
+  async breakReloads(): Promise<void> {
+    const occupant = createServer().listen(8404, this.target.host);
+    onTestFinished(() => void occupant.close());
+    await once(occupant, "listening");
+    this.write("stats.cfg", `listen stats\n  bind ${this.target.host}:8404\n`);
+  }
+
+  /** Runs the README's script with the given `SERF_POOL_SERVERS`. */
+  update(servers: string | undefined): Promise<ScriptResult> {
+    this.write("update.sh", readHereDocument("README.md", "update.sh"));
+    copyFileSync(join(handlersDir, "reload-haproxy.sh"), this.path("reload-haproxy.sh"));
+    const pool = servers === undefined ? {} : { SERF_POOL_SERVERS: servers };
+    return this.run(this.path("update.sh"), { ...this.#environment, ...pool });
+  }
+
+  /** Runs the join script with the given stdin and variables. */
+  join(input: string, environment: Record<string, string>): Promise<ScriptResult> {
+    return this.run(add, { ...this.#environment, ...environment }, input);
+  }
+
   /** Runs a script as a pool does for a server, which also has a tag that looks like a port. */
   handle(script: string, name: string, ip: string, port = ""): Promise<ScriptResult> {
     const pool = /add[^/]*$/.test(script) ? `${name}\t${ip}\t${port}\tweb\n` : "";
@@ -60,7 +109,9 @@ class StarterSandbox extends Sandbox {
 const [add, remove] = ["examples/add-server.sh", "examples/remove-server.sh"];
 const success = { status: 0 };
 
-describe.skipIf(missingPrograms("haproxy", "socat").length > 0).for(["LB_DIR", "HAPROXY_CFG"])(
+const isMissingPrograms = missingPrograms("haproxy", "socat").length > 0;
+
+describe.skipIf(isMissingPrograms).for(["LB_DIR", "HAPROXY_CFG"])(
   "the starter scripts with %s",
   (layout) => {
     test("add a server with the pool's port and remove it, also if they run twice", async () => {
@@ -85,10 +136,7 @@ describe.skipIf(missingPrograms("haproxy", "socat").length > 0).for(["LB_DIR", "
       await sandbox.start();
       const { name, ip = "", tags } = await startWebMember("web1");
       expect(await sandbox.handle(add, name, ip, tags?.port)).toMatchObject(success);
-      const occupant = createServer().listen(8404, sandbox.target.host);
-      onTestFinished(() => void occupant.close());
-      await once(occupant, "listening");
-      sandbox.write("stats.cfg", `listen stats\n  bind ${sandbox.target.host}:8404\n`);
+      await sandbox.breakReloads();
       expect(await sandbox.handle(remove, name, ip)).toMatchObject({
         status: 1,
         stderr: expect.stringMatching(/rejected the reload|no new worker/),
@@ -118,6 +166,43 @@ describe.skipIf(missingPrograms("haproxy", "socat").length > 0).for(["LB_DIR", "
       }
     });
 
+    test.for([
+      ["without a pool", {}],
+      [
+        "beyond the end of a truncated pool",
+        { SERF_POOL_SERVERS: "other\t127.0.0.1\t1\tweb", SERF_POOL_SERVERS_OMITTED: "4" },
+      ],
+    ] as const)("take the port from the tags %s, and skip a doubtful one", async ([, pool]) => {
+      const sandbox = new StarterSandbox(layout);
+      await sandbox.start();
+      const input = [
+        "two\t127.0.0.1\tweb\tport=81,role=web,upstream=host=db,port=5432",
+        "word\t127.0.0.1\tweb\tport=http,role=web",
+        "plain\t127.0.0.1\tweb\tadmin_port=1,port=82,role=web",
+        "no-role\t127.0.0.1\t\tport=83",
+      ];
+      expect(await sandbox.join(`${input.join("\n")}\n`, pool)).toMatchObject({
+        status: 1,
+        stderr: expect.stringMatching(/skipping two: .*\nskipping word: /),
+      });
+      expect(sandbox.read(sandbox.file).match(/server \S+ 127.*/g)).toEqual([
+        "server plain 127.0.0.1:82",
+        "server no-role 127.0.0.1:83",
+      ]);
+    });
+
+    test("validate once for any number of members", async () => {
+      const sandbox = new StarterSandbox(layout);
+      await sandbox.start();
+      sandbox.writeScript(
+        "bin/haproxy",
+        `echo check >>"$DIR/checks"; ${findProgram("haproxy")} "$@"`,
+      );
+      const input = ["a", "b", "c"].map((name) => `${name}\t127.0.0.1\tweb\trole=web\n`).join("");
+      expect(await sandbox.join(input, {})).toMatchObject(success);
+      expect(sandbox.read("checks")).toBe("check\n");
+    });
+
     test("work as copies in another directory", async () => {
       const sandbox = new StarterSandbox(layout);
       await sandbox.start();
@@ -131,3 +216,59 @@ describe.skipIf(missingPrograms("haproxy", "socat").length > 0).for(["LB_DIR", "
     });
   },
 );
+
+describe.skipIf(isMissingPrograms)("the README's update.sh", () => {
+  test("replaces the whole list, also with an empty one", async () => {
+    const sandbox = new StarterSandbox("LB_DIR");
+    sandbox.write("web.cfg", "backend web\n  server departed 127.0.0.1:1\n");
+    await sandbox.start();
+    const { ip, tags } = await startWebMember("web1");
+    const servers = `web1\t${ip}\t${tags?.port}\tweb\nno-port\t::1\t\tweb`;
+    expect(await sandbox.update(servers)).toMatchObject(success);
+    expect(sandbox.read("web.cfg")).toBe(
+      `backend web\n  server web1 ${ip}:${tags?.port}\n  server no-port ::1:8080\n`,
+    );
+    await waitUntilServedBy(sandbox.target, ["web1"]);
+    expect(await sandbox.update("")).toMatchObject(success);
+    expect(sandbox.read("web.cfg")).toBe("backend web\n");
+    await waitUntilServedBy(sandbox.target, ["503"]);
+  });
+
+  test("keeps the list and names the missing flag if there is no handler pool", async () => {
+    const sandbox = new StarterSandbox("LB_DIR");
+    const original = "backend web\n  server web1 127.0.0.1:1\n";
+    sandbox.write("web.cfg", original);
+    const { status, stderr } = await sandbox.update(undefined);
+    expect(status).not.toBe(0);
+    expect(stderr).toContain("needs -handler-pool");
+    expect(sandbox.read("web.cfg")).toBe(original);
+  });
+
+  test("fails if HAProxy rejects a valid configuration", async () => {
+    const sandbox = new StarterSandbox("LB_DIR");
+    await sandbox.start();
+    await sandbox.breakReloads();
+    expect(await sandbox.update("")).toMatchObject({
+      status: 1,
+      stderr: expect.stringContaining("did not accept the reload"),
+    });
+  });
+
+  test("writes the list and exits with 2 if HAProxy is not running", async () => {
+    const sandbox = new StarterSandbox("LB_DIR");
+    expect(await sandbox.update("web1\t127.0.0.1\t81\tweb")).toMatchObject({
+      status: 2,
+      stderr: expect.stringContaining("no response on master.sock"),
+    });
+    expect(sandbox.read("web.cfg")).toContain("server web1 127.0.0.1:81");
+  });
+
+  test("applies its list although another tool's reload has read the previous one", async () => {
+    const sandbox = new StarterSandbox("LB_DIR");
+    await sandbox.start();
+    const { ip, tags } = await startWebMember("web1");
+    await sandbox.beginSlowReload();
+    expect(await sandbox.update(`web1\t${ip}\t${tags?.port}\tweb`)).toMatchObject(success);
+    await waitUntilServedBy(sandbox.target, ["web1"]);
+  });
+});

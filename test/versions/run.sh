@@ -12,7 +12,7 @@ traffic=(
   balancer/{external-reload,blocked-signals.mock,dns} nginx/{driver.gate,drain}
   services/{service-routes,service-tags.gate} vip/vip
 )
-peers=(address-change)
+peers=(address-change starter-scripts)
 
 for release in "${releases[@]}"; do bootstrap_release "$release" & done
 wait

@@ -17,6 +17,7 @@ test("ships the documented handler scripts", () => {
       "member-join.sh",
       "member-leave.sh",
       "nginx.sh",
+      "reload-haproxy.sh",
       "router.sh",
     ]),
   );
@@ -69,19 +70,4 @@ test.for([
     [`${prefix}_RELOAD`]: "true",
   });
   expect(sandbox.read("proxy.cfg")).toMatch(new RegExp(`^${other}.*begin web\n.*10.0.0.1:80`));
-});
-
-test.for([
-  { workers: "# workers\n12 worker 1 0 0d 2.4.0\n# old workers\n11 worker [was: 1] 1", status: 0 },
-  { workers: "# workers\n# old workers\n11 worker [was: 1] 1 0d 2.4.0", status: 1 },
-  { workers: "# workers\n11 worker 1 1 0d 2.4.0", status: 1 },
-])("haproxy.sh exits with $status if HAProxy 2.4 lists $workers", async ({ workers, status }) => {
-  const sandbox = new Sandbox();
-  const header = "#<PID> <type> <relative PID> <reloads> <uptime> <version>";
-  sandbox.write("proc", `${header}\n10 master 0 0 0d 2.4.0\n# workers\n11 worker 1 0 0d 2.4.0\n`);
-  sandbox.write("next", `${header}\n10 master 0 1 0d 2.4.0\n${workers}\n`);
-  sandbox.writeScript("socat", "if grep -q reload; then cp next proc; else cat proc; fi");
-  const cwd = sandbox.path("");
-  const env = { PATH: `${cwd}:${process.env.PATH}` };
-  expect(spawnSync(join(handlersDir, "haproxy.sh"), ["reload"], { cwd, env }).status).toBe(status);
 });
