@@ -1,7 +1,10 @@
 import { execFileSync } from "node:child_process";
 import { existsSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
+import { join } from "node:path";
 import { text as readText } from "node:stream/consumers";
+import { shellQuote } from "#base/text/shell-words.js";
+import { packageRoot } from "#harness/agent-process.js";
 import { ManagedProcess } from "#harness/managed-process.js";
 import { type DemoEnvironment, startTimeout } from "./environment.js";
 import { type DemoProxy, type ListenConfig, statusTimeout } from "./load-balancer.js";
@@ -30,6 +33,7 @@ export async function startHaproxy(
     detached: true,
   });
   await child.waitFor("is ready", () => existsSync(stats) && existsSync(pidFile), startTimeout);
+  const reloadCommand = [join(packageRoot, "handlers/reload-haproxy.sh"), master];
   const versionOutput = execFileSync(program, ["-v"], { encoding: "utf8" });
   return {
     title: `HAProxy ${/version (\d[\d.]*)/.exec(versionOutput)?.[1] ?? ""}`,
@@ -37,6 +41,7 @@ export async function startHaproxy(
     env: {
       HAPROXY_CFG: config,
       HAPROXY_SERVER_OPTIONS: "check",
+      ...(useMasterSocket && { HAPROXY_RELOAD: reloadCommand.map(shellQuote).join(" ") }),
       HAPROXY_MASTER_SOCKET: master,
       HAPROXY_PID_FILE: pidFile,
     },

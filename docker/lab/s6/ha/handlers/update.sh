@@ -8,6 +8,7 @@
 # - backends.sh lists the servers, whose names are safe in a file name or config file.
 # - update-block.sh takes a lock, calls this script back for the new lines, validates the config,
 #   replaces it atomically, and rolls back if the reload fails.
+# - reload-haproxy.sh reloads HAProxy, and fails unless it accepts the new config.
 set -eu
 nodes=/nodes
 
@@ -38,7 +39,8 @@ case ${1:-} in
         printf "%s", line
       }' /handlers/server.template -
     ;;
-  check | reload) exec sh "$HANDLERS/haproxy.sh" "$@" ;;
+  check) exec sh "$HANDLERS/haproxy.sh" "$@" ;;
+  reload) exec sh "$HANDLERS/reload-haproxy.sh" "$HAPROXY_MASTER_SOCKET" ;;
   *)
     echo "update.sh: takes no arguments" >&2
     exit 1
