@@ -1,6 +1,7 @@
 import { expect } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import type { Resolution } from "../../../src/observe/resolution.js";
+import { RpcClient } from "../../../src/rpc/client.js";
 import { agentTest } from "../../support/agent/agent-fixture.js";
 import type { Agent } from "../../support/agent/agents.js";
 import { createResolver, queryUdp } from "../../support/dns/client.js";
@@ -63,8 +64,11 @@ test("delays the answer to a DNS query until the agent has joined", async ({ sta
   const web1 = await start(["-tag=role=web", "-profile=local"], { name: "web1" });
   const seeds = ["-retry-join=127.0.0.1:1", "-profile=local", "-dns-addr=127.0.0.1:0"];
   const late = await start(seeds, { name: "late" });
+  // The agent holds a query for three seconds, and a busy machine can take longer to start the CLI.
+  const client = await RpcClient.connect({ host: late.ip, port: 7_373, authKey: "" });
   const response = queryUdp(getDnsAddress(late), "A web.gossipd");
-  await late.cli(["join", web1.gossip]);
+  await client.join([web1.gossip], false);
+  client.close();
   expect((await response).answers).toEqual([web1.ip]);
 });
 
