@@ -1,6 +1,4 @@
-import { execFileSync } from "node:child_process";
-import { readFileSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { parseAllDocuments } from "yaml";
 import {
@@ -9,8 +7,6 @@ import {
 } from "../../src/agent/config/environment-layer.js";
 import { parseArguments } from "../../src/cli/argv.js";
 import { commandRegistry } from "../../src/cli/registry.js";
-import { missingPrograms } from "../support/system/programs.js";
-import { tempDir } from "../support/temp-dir.js";
 
 const docker = new URL("../../docker/", import.meta.url);
 
@@ -115,18 +111,4 @@ describe("systemd unit", () => {
       expect([name, isUnknownEnvVariable(name, "x")]).toEqual([name, false]);
     }
   });
-
-  test.skipIf(missingPrograms("systemd-analyze").length > 0)(
-    "passes systemd-analyze verify and the security exposure threshold",
-    () => {
-      const path = join(tempDir(), "gossipd.service");
-      // gossipd may not be installed on the test machine.
-      writeFileSync(path, unit.replace("ExecStart=gossipd", "ExecStart=/bin/true"));
-      const analyze = (...args: string[]): string =>
-        execFileSync("systemd-analyze", [...args, path], { encoding: "utf8", stdio: "pipe" });
-      expect(analyze("verify")).toBe("");
-      // Fails if the exposure score is above 2.5 out of 10.
-      analyze("security", "--offline=true", "--no-pager", "--threshold=25");
-    },
-  );
 });

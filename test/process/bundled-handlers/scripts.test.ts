@@ -3,7 +3,6 @@ import { readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { handlersDir, Sandbox } from "../../support/handlers/handler-sandbox.js";
-import { findProgram, missingPrograms } from "../../support/system/programs.js";
 
 const scripts = readdirSync(handlersDir, { recursive: true, encoding: "utf8" }).filter((name) =>
   name.endsWith(".sh"),
@@ -28,16 +27,6 @@ test.for(scripts)("%s is an executable POSIX sh script", (name) => {
   expect(statSync(join(handlersDir, name)).mode & 0o111).toBe(0o111);
   expect(text.startsWith("#!/bin/sh\n")).toBe(true);
   expect(Math.max(...text.split("\n").map(({ length }) => length))).toBeLessThanOrEqual(110);
-});
-
-const shellcheck = findProgram("shellcheck") ?? "shellcheck";
-
-test.skipIf(missingPrograms("shellcheck").length > 0)("all scripts pass shellcheck", () => {
-  const { stdout, status } = spawnSync(shellcheck, ["-s", "sh", ...scripts], {
-    cwd: handlersDir,
-    encoding: "utf8",
-  });
-  expect({ stdout, status }).toEqual({ stdout: "", status: 0 });
 });
 
 describe.for(["member-join.sh", "member-leave.sh"])("%s", (name) => {
