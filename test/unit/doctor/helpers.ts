@@ -1,6 +1,7 @@
-import { chmodSync, mkdirSync, writeFileSync } from "node:fs";
+import { chmodSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { Finding } from "../../../src/doctor/finding.js";
+import { findProgram } from "../../support/system/programs.js";
 import { tempDir } from "../../support/temp-dir.js";
 
 /** A temporary directory that is removed when the test finishes. */
@@ -21,6 +22,19 @@ export class TestDirectory {
     mkdirSync(path, { recursive: true });
     return path;
   }
+}
+
+/**
+ * Returns a PATH that is the same on every machine. It has a few POSIX utilities, and stubs that
+ * succeed without output for shellcheck and for each name in `stubs`.
+ */
+export function createSearchPath(...stubs: string[]): string {
+  const dir = new TestDirectory();
+  for (const name of ["cat", "sh", "sleep"]) {
+    symlinkSync(findProgram(name) as string, join(dir.path, name));
+  }
+  for (const name of ["shellcheck", ...stubs]) dir.writeFile(name, "#!/bin/sh\n");
+  return dir.path;
 }
 
 /** Returns `result: summary` for each finding. */

@@ -5,7 +5,7 @@ import { checkMemberEventCoverage } from "../../../../src/doctor/handlers/member
 import type { HandlerRun, HandlerStatus } from "../../../../src/observe/handler-run.js";
 import { handlersDir } from "../../../support/handlers/handler-sandbox.js";
 import { createMember } from "../../../support/members.js";
-import { formatProblems, summarizeFindings, TestDirectory } from "../helpers.js";
+import { createSearchPath, formatProblems, summarizeFindings, TestDirectory } from "../helpers.js";
 
 test.for([
   { filters: ["member-leave"], state: "ready", found: /none takes member-failed/ },
@@ -42,12 +42,8 @@ test.for([
   expect(getProgramName(line)).toBe(program);
 });
 
-const path = "/usr/local/bin:/usr/bin:/bin";
-
-async function runCheck(script: string, cwd = "/", searchPath = path) {
-  const findings = await checkHandler({ filters: ["*"], script }, { cwd, path: searchPath });
-  // Whether part of the syntax check is skipped depends on the programs on this host.
-  return findings.filter(({ found }) => !found.includes("shellcheck"));
+async function runCheck(script: string, cwd = "/", path = createSearchPath()) {
+  return await checkHandler({ filters: ["*"], script }, { cwd, path });
 }
 
 describe("checkHandler", () => {
@@ -67,10 +63,7 @@ describe("checkHandler", () => {
   test.for(["haproxy.sh", "nginx.sh", "log.sh", "router.sh", "lb-drained.sh", "backends.sh"])(
     "reports no problems for the bundled handler %s",
     async (name) => {
-      const tools = new TestDirectory();
-      tools.writeFile("socat", "#!/bin/sh\n");
-      const path = `${process.env.PATH}:/usr/sbin:${tools.path}`;
-      const findings = await runCheck(handlersDir + name, "/", path);
+      const findings = await runCheck(handlersDir + name, "/", createSearchPath("socat"));
       expect(summarizeFindings(findings)).toEqual(["ok: executable"]);
     },
   );

@@ -2,10 +2,10 @@ import { once } from "node:events";
 import { createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { checkServiceCanStart } from "../../../../src/doctor/startup/agent-start.js";
-import { formatProblems, summarizeFindings, TestDirectory } from "../helpers.js";
+import { createSearchPath, formatProblems, summarizeFindings, TestDirectory } from "../helpers.js";
 
 async function runCheck(command: string, dir: TestDirectory, shouldStart = false) {
-  const path = "/usr/bin:/bin";
+  const path = createSearchPath();
   return await checkServiceCanStart(command, { path, cwd: dir.path }, shouldStart);
 }
 

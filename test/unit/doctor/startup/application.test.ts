@@ -4,7 +4,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { checkApplication, parsePortTag } from "../../../../src/doctor/startup/application.js";
 import type { ApplicationStatus } from "../../../../src/observe/agent-setup.js";
 import { closedPort } from "../../../support/system/ports.js";
-import { formatProblems, summarizeFindings, TestDirectory } from "../helpers.js";
+import { createSearchPath, formatProblems, summarizeFindings, TestDirectory } from "../helpers.js";
 
 const exitedState: ApplicationStatus = {
   command: ["/bin/sleep"],
@@ -22,7 +22,7 @@ const exitedState: ApplicationStatus = {
 
 async function runCheck(overrides: Partial<ApplicationStatus>, port?: number) {
   const portTag = port?.toString();
-  return await checkApplication({ ...exitedState, ...overrides }, "/usr/bin:/bin", portTag);
+  return await checkApplication({ ...exitedState, ...overrides }, createSearchPath(), portTag);
 }
 
 /** Spawns a process that listens on a free port, and returns that port. */
