@@ -114,7 +114,11 @@ agentTest.for(
     }
     const lbFile = join(directory, "lb.json");
     const lb = JSON.parse(readFileSync(lbFile, "utf8"));
-    writeFileSync(lbFile, JSON.stringify({ ...lb, settle_time: "0s" }));
+    // The agent must not run whichever proxies this machine has.
+    const balancers = lb.balancers.map((balancer: object) =>
+      "reload" in balancer ? balancer : { ...balancer, binary: join(directory, "missing") },
+    );
+    writeFileSync(lbFile, JSON.stringify({ ...lb, balancers, settle_time: "0s" }));
     const agent = await start([`-snapshot=${join(directory, "snapshot")}`, `-lb=${lbFile}`]);
     const env = { SERF_RPC_ADDR: agent.rpc };
     const runJson = async (...args: string[]) =>

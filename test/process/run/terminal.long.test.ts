@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { gossipdBin, gossipPort } from "#harness/agent-process.js";
 import { freshIp } from "#harness/loopback.js";
 import { eventually } from "#harness/waiting.js";
-import { Pty } from "../../support/cli/pty.js";
+import { missingPty, Pty } from "../../support/cli/pty.js";
 import { missingPrograms } from "../../support/system/programs.js";
 
 const ctrlC = "\u0003";
@@ -72,7 +72,7 @@ class TerminalSession {
   }
 }
 
-describe.skipIf(missingPrograms("script", "stty", "ps", "bash").length > 0)(
+describe.skipIf(missingPty() || missingPrograms("bash").length > 0)(
   "gossipd run in a terminal",
   () => {
     const shell = ["bash", "--norc", "--noprofile", "-i"];

@@ -6,6 +6,12 @@ import { onTestFinished } from "vitest";
 import { gossipdBin } from "#harness/agent-process.js";
 import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { eventually } from "#harness/waiting.js";
+import { missingPrograms, missingVersion } from "../system/programs.js";
+
+/** Whether a program that {@link Pty} runs is missing. The BSD version of script(1) has other options. */
+export function missingPty(): boolean {
+  return missingVersion("script", "util-linux", "2.26") || missingPrograms("stty", "ps").length > 0;
+}
 
 /**
  * Runs the CLI in a pseudo-terminal created by script(1). The process is killed when the test

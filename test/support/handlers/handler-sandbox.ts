@@ -11,10 +11,11 @@ import {
 } from "node:fs";
 import { join, resolve as resolvePath } from "node:path";
 import { fileURLToPath } from "node:url";
+import { getCurrentTest } from "@vitest/runner";
 import { onTestFinished } from "vitest";
 import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { formatGoJson } from "../../../src/cli/output.js";
-import { findProgram } from "../system/programs.js";
+import { findProgram, missingPrograms } from "../system/programs.js";
 
 export const handlersDir = fileURLToPath(new URL("../../../handlers/", import.meta.url));
 
@@ -80,14 +81,14 @@ busyboxTools.push(
   "id",
 );
 
-/** The shells installed on this machine. CI must have all of them except bash. */
+/** The shells that the handlers support. A {@link Sandbox} skips its test if its shell is missing. */
 export const shells: readonly Shell[] = [
   { name: "sh", command: ["sh"], busybox: false },
-  ...(findProgram("bash") ? [{ name: "bash", command: ["bash", "--posix"], busybox: false }] : []),
-  ...(findProgram("busybox")
-    ? [{ name: "busybox", command: ["busybox", "sh"], busybox: true }]
-    : []),
+  { name: "bash", command: ["bash", "--posix"], busybox: false },
+  { name: "busybox", command: ["busybox", "sh"], busybox: true },
 ];
+
+const missingShells = missingPrograms(...shells.map(({ name }) => name));
 
 /**
  * A temporary directory for running handlers, with a fake `gossipd` that prints a member list set
@@ -98,6 +99,11 @@ export class Sandbox {
   readonly #shell: Shell;
 
   constructor(shell: Shell = shells[0] as Shell) {
+    onTestFinished(() => removeTempDir(this.dir));
+    getCurrentTest()?.context.skip(
+      missingShells.includes(shell.name),
+      `not installed: ${shell.name}`,
+    );
     this.#shell = shell;
     mkdirSync(this.path("bin"));
     this.writeScript(
@@ -110,7 +116,6 @@ export class Sandbox {
       }
     }
     this.setMembers([]);
-    onTestFinished(() => removeTempDir(this.dir));
   }
 
   path(name: string): string {

@@ -2,12 +2,14 @@ import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { expect, onTestFinished, test } from "vitest";
 import { sharesRootDirectory } from "../../../src/system/namespaces.js";
+import { reportSkip } from "../../support/system/programs.js";
 import { tempDir } from "../../support/temp-dir.js";
 
 const unshareCommand = ["unshare", "-rm", "sh", "-c"] as const;
 const hasTools = "command -v mount && command -v pivot_root";
 const canUnshare =
   spawnSync(unshareCommand[0], [...unshareCommand.slice(1), hasTools]).status === 0;
+if (!canUnshare) reportSkip("cannot run mount and pivot_root in a user namespace");
 
 /** Spawns a shell and waits for its ready line. The shell exits when its stdin is closed. */
 async function spawnShell(...[program = "", ...args]: readonly string[]): Promise<ChildProcess> {

@@ -8,6 +8,7 @@ import { PoolRunTracker } from "../../../../src/handlers/script/pool-run-tracker
 import { ScriptRun } from "../../../../src/handlers/script/script-run.js";
 import { parseSelector } from "../../../../src/lb/model/selector.js";
 import { createMember } from "../../../support/members.js";
+import { missingPrograms } from "../../../support/system/programs.js";
 
 const selector = parseSelector("role=web");
 
@@ -37,7 +38,10 @@ test.for([
   expect(summarize(applyRotation(known, selector, rotation, event))).toBe(expected);
 });
 
-describe.runIf(process.platform === "linux")("clients", () => {
+const canRunClients =
+  process.platform === "linux" && missingPrograms("bash", "setsid").length === 0;
+
+describe.runIf(canRunClients)("clients", () => {
   /** Starts a server, and then a leave script for `b` that ends when `$CLIENT` is disconnected. */
   async function startRun(script: string) {
     const clock = { now: 0 };

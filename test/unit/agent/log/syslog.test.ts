@@ -6,7 +6,7 @@ import { afterEach, describe, expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { LogRouter } from "../../../../src/agent/log/log-router.js";
 import { createSyslogCommandTransport, SyslogWriter } from "../../../../src/agent/log/syslog.js";
-import { missingPrograms } from "../../../support/system/programs.js";
+import { missingPrograms, missingVersion } from "../../../support/system/programs.js";
 import { tempDir } from "../../../support/temp-dir.js";
 
 const originalPath = process.env.PATH ?? "";
@@ -72,36 +72,35 @@ test("copies log records to syslog immediately, without timestamp and level", ()
   expect(lines).toEqual(['warn agent: shown reason="two words"', "error agent: in\\ntwo lines"]);
 });
 
-describe.skipIf(missingPrograms("logger", "socat").length > 0)(
-  "syslog over a datagram socket",
-  () => {
-    test("delivers complete lines in order through the logger program", async () => {
-      const socket = join(tempDir(), "log");
-      const daemon = spawn("socat", ["-u", `UNIX-RECV:${socket}`, "STDOUT"]);
-      onTestFinished(() => void daemon.kill());
-      let text = "";
-      daemon.stdout.on("data", (chunk) => {
-        text += String(chunk);
-      });
-      await eventually("it listens", () => existsSync(socket), { interval: 10 });
-      const syslog = await SyslogWriter.open("local0", [socket]);
-      onTestFinished(() => syslog.close());
-      const long = `agent: ${"x".repeat(5_000)}`;
-      syslog.write("info", "serf: EventMemberJoin: x 127.0.0.1");
-      syslog.write("debug", "agent: <7>  spaces ");
-      syslog.write("warn", long);
-      syslog.write("error", "last");
-      await eventually("all lines have arrived", () => text.includes("last"), { interval: 10 });
-      expect(normalize(text).split(/(?=<1\d\d>)/)).toEqual([
-        "<133>TIME serf[PID]: serf: EventMemberJoin: x 127.0.0.1",
-        "<134>TIME serf[PID]: agent: <7>  spaces ",
-        `<132>TIME serf[PID]: ${long}`,
-        "<131>TIME serf[PID]: last",
-      ]);
-      expect(text).toContain(`serf[${process.pid}]`);
+describe.skipIf(
+  missingVersion("logger", "util-linux", "2.26") || missingPrograms("socat").length > 0,
+)("syslog over a datagram socket", () => {
+  test("delivers complete lines in order through the logger program", async () => {
+    const socket = join(tempDir(), "log");
+    const daemon = spawn("socat", ["-u", `UNIX-RECV:${socket}`, "STDOUT"]);
+    onTestFinished(() => void daemon.kill());
+    let text = "";
+    daemon.stdout.on("data", (chunk) => {
+      text += String(chunk);
     });
-  },
-);
+    await eventually("it listens", () => existsSync(socket), { interval: 10 });
+    const syslog = await SyslogWriter.open("local0", [socket]);
+    onTestFinished(() => syslog.close());
+    const long = `agent: ${"x".repeat(5_000)}`;
+    syslog.write("info", "serf: EventMemberJoin: x 127.0.0.1");
+    syslog.write("debug", "agent: <7>  spaces ");
+    syslog.write("warn", long);
+    syslog.write("error", "last");
+    await eventually("all lines have arrived", () => text.includes("last"), { interval: 10 });
+    expect(normalize(text).split(/(?=<1\d\d>)/)).toEqual([
+      "<133>TIME serf[PID]: serf: EventMemberJoin: x 127.0.0.1",
+      "<134>TIME serf[PID]: agent: <7>  spaces ",
+      `<132>TIME serf[PID]: ${long}`,
+      "<131>TIME serf[PID]: last",
+    ]);
+    expect(text).toContain(`serf[${process.pid}]`);
+  });
+});
 
 /** Puts a fake `logger` script first in PATH and returns its working directory. */
 function replaceLogger(script: string): string {

@@ -3,8 +3,12 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { checkHandler } from "../../../../src/doctor/handlers/handlers.js";
 import { findScriptArgument } from "../../../../src/doctor/handlers/script-argument.js";
-import { findProgram, missingPrograms } from "../../../support/system/programs.js";
+import { findProgram, missingPrograms, missingVersion } from "../../../support/system/programs.js";
 import { formatProblems, summarizeFindings, TestDirectory } from "../helpers.js";
+
+// Earlier versions have other codes for portability problems.
+const lacksShellcheck = missingVersion("shellcheck", "ShellCheck", "0.7.2");
+const lacksShells = missingPrograms("dash", "bash").length > 0;
 
 /** Checks the handler `COMMAND h.sh` with only `programs` in its PATH. */
 async function check(text: string, programs: readonly string[], command = "dash") {
@@ -17,7 +21,9 @@ async function check(text: string, programs: readonly string[], command = "dash"
 
 describe.for([[["dash", "bash"]], [["dash", "bash", "shellcheck"]]])("with %j", ([list]) => {
   const programs = list as string[];
-  const testIfInstalled = test.skipIf(missingPrograms(...programs).length > 0);
+  const testIfInstalled = test.skipIf(
+    lacksShells || (programs.includes("shellcheck") && lacksShellcheck),
+  );
 
   testIfInstalled.for([
     'echo "<<< x"\n',
@@ -48,7 +54,7 @@ describe.for([[["dash", "bash"]], [["dash", "bash", "shellcheck"]]])("with %j", 
   });
 });
 
-test.skipIf(missingPrograms("dash", "shellcheck").length > 0)(
+test.skipIf(lacksShells || lacksShellcheck)(
   "reports a bash option with shellcheck, and says that the check is incomplete without it",
   async () => {
     const text = "read -r -a values\n";
@@ -57,7 +63,7 @@ test.skipIf(missingPrograms("dash", "shellcheck").length > 0)(
   },
 );
 
-test.skipIf(missingPrograms("dash", "shellcheck").length > 0).for([
+test.skipIf(lacksShells || lacksShellcheck).for([
   ['echo "$HOSTNAME"\n', "warn"],
   ['echo "$HOSTNAME"\n[[ -n $1 ]]\n', "fail"],
 ] as const)("reports %j with shellcheck as %s", async ([text, result]) => {

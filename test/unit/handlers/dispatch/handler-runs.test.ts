@@ -15,6 +15,7 @@ import {
 } from "../../../support/handlers/handler-events.js";
 import { createTestHub, hasExited } from "../../../support/handlers/handler-scripts.js";
 import { createMember } from "../../../support/members.js";
+import { missingPrograms } from "../../../support/system/programs.js";
 
 const web = createMember("w\t1", { port: 8001, tags: { role: "web", "a-b.c": "1,2=3" } });
 
@@ -274,14 +275,17 @@ describe("handler timeout", () => {
     expect(results()).toEqual(["timed out", "ok"]);
   });
 
-  test("finishes a timed-out run even if a process outside the process group keeps the output pipe open", async () => {
-    const { lines, advance, pids, waitForRuns } = await runUntilTimeout(`setsid ${child} & wait`);
-    onTestFinished(() => void process.kill(pids[1]));
-    await advance(killGrace);
-    await waitForRuns(1);
-    expect(lines("ERR")).toHaveLength(2);
-    expect(hasExited(pids[1])).toBe(false);
-  });
+  test.skipIf(missingPrograms("setsid").length > 0)(
+    "finishes a timed-out run even if a process outside the process group keeps the output pipe open",
+    async () => {
+      const { lines, advance, pids, waitForRuns } = await runUntilTimeout(`setsid ${child} & wait`);
+      onTestFinished(() => void process.kill(pids[1]));
+      await advance(killGrace);
+      await waitForRuns(1);
+      expect(lines("ERR")).toHaveLength(2);
+      expect(hasExited(pids[1])).toBe(false);
+    },
+  );
 
   test("accepts a timeout above the maximum timer delay", async () => {
     const { hub, lines, waitForRuns } = createTestHub(["sleep 0.1"], {
