@@ -1,5 +1,9 @@
 import { formatIp } from "../base/cluster/address.js";
-import type { Member, MemberEventKind } from "../base/cluster/member.js";
+import {
+  getMemberServiceState,
+  type Member,
+  type MemberEventKind,
+} from "../base/cluster/member.js";
 import { type MemberRecordTable, UnsharedMemberRecordTable } from "../base/record-map.js";
 import { compareByName } from "../base/text/compare-strings.js";
 import type { TimerScheduler } from "../base/time/timers.js";
@@ -54,9 +58,10 @@ const emitOrder = Object.keys(eventKinds) as readonly MemberEventKind[];
  * Problem. Serf delays every change by the quiescent period, even in a quiet cluster.
  *
  * Mechanism. A change that follows a quiescent period without any is emitted after {@link
- * immediateDelay}, and later ones at the end of the window as usual. Two kinds of change always
- * wait: failures declared by timeout, which are often refuted within the window, and the members
- * that a starting node discovers, because its list is still incomplete.
+ * immediateDelay}, and later ones at the end of the window as usual. Three kinds of change
+ * wait: failures declared by timeout, which are often refuted within the window; the members that a
+ * starting node discovers, because its list is still incomplete; and the join of a member whose
+ * application is still starting, because a script would send it requests sooner than under Serf.
  *
  * How it can go wrong. A member that crashes and is back within seconds is seen to fail and join,
  * and a burst of changes takes one more event.
@@ -92,7 +97,7 @@ export class MemberEventCoalescer {
   }
 
   handle(now: Instant, change: MemberChange): void {
-    if (this.#isImmediate(now)) {
+    if (this.#isImmediate(now, change)) {
       this.#ctx.timers.at(now + immediateDelay, () => this.#flushEarly());
     }
     this.#changedAt = now;
@@ -111,9 +116,10 @@ export class MemberEventCoalescer {
     return isWithheld && this.#lastEmitted.get(name)?.presence === "here";
   }
 
-  #isImmediate(now: Instant): boolean {
+  #isImmediate(now: Instant, { kind, member }: MemberChange): boolean {
     const { config, localState } = this.#ctx;
     if (!config.immediateEvents || config.coalescePeriod === 0) return false;
+    if (kind === "member-join" && getMemberServiceState(member.tags) === "starting") return false;
     // The first change of all is the local node's own join.
     if (this.#changedAt === undefined) return false;
     if (this.firstPeerSeenAt === undefined && localState.isSeekingCluster) return false;

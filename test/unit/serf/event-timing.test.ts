@@ -35,6 +35,13 @@ test.for(changes)("emits $event after 50 ms in a quiet cluster, and only once", 
   expect(takeEvents(local, 2_000)).toEqual([]);
 });
 
+test("emits the join of a member that is still starting after a second, as Serf does", () => {
+  const local = startQuiet();
+  local.receiveAlive("c", 4, { tags: { state: "starting" } });
+  expect(takeEvents(local, 999)).toEqual([]);
+  expect(takeEvents(local, 2)).toEqual(["member-join c"]);
+});
+
 test("merges the first 50 ms of a burst into one event and coalesces the rest", () => {
   const local = startQuiet();
   local.receiveAlive("c", 4);
