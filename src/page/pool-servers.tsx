@@ -120,7 +120,7 @@ const ServerRow = memo(function ServerRow(props: ServerRowProps): JSX.Element {
         {node === "" ? <em>unknown</em> : <MemberName name={node} maxLength={40} />}
       </th>
       <td class="wide-only">
-        <code>{formatHostPort(ip, port)}</code>
+        <code>{server.isPortUnknown ? ip : formatHostPort(ip, port)}</code>
       </td>
       <td>
         <span class={`state ${verdict}`}>

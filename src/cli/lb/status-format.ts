@@ -7,6 +7,7 @@ import {
   type BalancerStatus,
   formatBalancerCondition,
   type LbStatus,
+  listMembersWithoutPort,
   listMembersWithoutServer,
   type NextBalancerAction,
   type PoolStatus,
@@ -87,6 +88,7 @@ function formatBalancer(balancer: BalancerStatus, now: string, width: number): s
     empty: balancer.pools.flatMap(({ name: pool, emptyReason }) =>
       emptyReason === undefined ? [] : `pool ${pool}: ${emptyReason}`,
     ),
+    warning: listWarnings(balancer),
     waiting: waits,
     pending: listMembersWithoutServer(balancer)
       .filter(({ verdict }) => verdict === "pending")
@@ -120,6 +122,22 @@ function formatBalancer(balancer: BalancerStatus, now: string, width: number): s
     ? [pools, notices, history, totals]
     : [history, notices, totals, pools];
   return `${[title, ...problem, ...sections.flat()].map(escapeControlCharacters).join("\n")}\n`;
+}
+
+function listWarnings(balancer: BalancerStatus): string[] {
+  const warnings: string[] = [];
+  const withoutPort = listMembersWithoutPort(balancer);
+  if (withoutPort.length > 0) {
+    warnings.push(
+      `no port tag on ${formatNodeNames(withoutPort)}: only the gossip port is known, so the handlers must supply the service's port, and it is not health-checked`,
+    );
+  }
+  if (balancer.omittedServers !== undefined) {
+    warnings.push(
+      `SERF_POOL_SERVERS is truncated and omits ${pluralize(balancer.omittedServers, "server")}; use a state handler, which gets all servers on stdin`,
+    );
+  }
+  return warnings;
 }
 
 /** Renders one labelled line per value, omitting null fields. */
@@ -174,6 +192,7 @@ function formatCounters({ counters, kind }: BalancerStatus): string {
 
 interface ServerColumn extends TableColumn {
   readonly render: (server: ServerStatus, now: string) => string;
+  readonly renderOnTerminal?: ServerColumn["render"];
   /** On a terminal, the column is hidden if all of its cells contain this text. */
   readonly defaultText?: string;
   readonly isHiddenOnTerminal?: boolean;
@@ -182,7 +201,12 @@ interface ServerColumn extends TableColumn {
 // Scripts parse the piped table, so its columns must not change.
 const columns: readonly ServerColumn[] = [
   { title: "SERVER", shrinkable: true, render: ({ node }) => (node === "" ? "?" : node) },
-  { title: "ADDRESS", render: ({ ip, port }) => formatHostPort(ip, port) },
+  {
+    title: "ADDRESS",
+    render: ({ ip, port }) => formatHostPort(ip, port),
+    renderOnTerminal: ({ ip, isPortUnknown, port }) =>
+      isPortUnknown ? ip : formatHostPort(ip, port),
+  },
   { title: "WEIGHT", alignRight: true, defaultText: "100", render: ({ weight }) => String(weight) },
   {
     title: "WANTED",
@@ -222,7 +246,9 @@ function formatPool(pool: PoolStatus, now: string, width: number): string[] {
   const isInformative = ({ render, defaultText, isHiddenOnTerminal }: ServerColumn): boolean =>
     isHiddenOnTerminal !== true && sorted.some((server) => render(server, now) !== defaultText);
   const visibleColumns = Number.isFinite(width)
-    ? [...columns, ...verdictColumns].filter(isInformative)
+    ? [...columns, ...verdictColumns]
+        .filter(isInformative)
+        .map((it) => ({ ...it, render: it.renderOnTerminal ?? it.render }))
     : columns;
   const rows = sorted.map((server) =>
     visibleColumns.map(({ render }) => ({ text: escapeControlCharacters(render(server, now)) })),

@@ -1,8 +1,14 @@
 import { formatAddress, formatIp } from "../../base/cluster/address.js";
+import { formatPoolServer, joinColumns } from "../../base/cluster/handler-columns.js";
 import type { Member } from "../../base/cluster/member.js";
 import { sortEntriesByKey } from "../../base/text/compare-strings.js";
 import type { Bytes } from "../../base/units.js";
 import type { QueryEvent, SerfEvent, UserEvent } from "../../serf/events.js";
+import {
+  baseListBytes,
+  countOmittedLines,
+  readLargeListLimit,
+} from "../../system/list-variable.js";
 import type { Environment } from "../../system/process-group.js";
 import { encodeText } from "../../wire/text.js";
 
@@ -31,12 +37,6 @@ export type HandlerEvent = (SerfEvent | MemberListEvent) & {
   /** The same, without the members that have made the script's group fail. */
   readonly pool?: readonly Member[] | undefined;
 };
-
-/**
- * Maximum size of a member list, enough for about 2,000 members. Linux allows 128 KiB per
- * variable and a quarter of the stack limit (usually 2 MiB) for the whole environment.
- */
-const maxMemberListBytes = 64 * 1024;
 
 /**
  * Maximum length of a user event or query name in an environment variable, in UTF-16 code units (at
@@ -70,10 +70,8 @@ export function buildHandlerEnvironment(
     SERF_EVENT: event.kind,
     SERF_SELF_NAME: self.name,
     SERF_SELF_ROLE: self.tags.get("role") ?? "",
-    ...("members" in event
-      ? buildListVariables("SERF_MEMBER_PORTS", event.members, formatGossipAddress)
-      : buildMessageVariables(event)),
-    ...(event.pool && buildListVariables("SERF_POOL_SERVERS", event.pool, formatPoolServer)),
+    ...("members" in event ? buildPortVariables(event.members) : buildMessageVariables(event)),
+    ...(event.pool && buildPoolVariables(event.pool)),
   });
   const values = variables.map(
     ([name, value]) => [name, value.replaceAll("\0", "\ufffd")] as const,
@@ -122,13 +120,7 @@ function formatMembersJson(members: readonly Member[]): string {
 function formatMemberLine(member: Member): string {
   const role = member.tags.get("role") ?? "";
   const tags = sortEntriesByKey(member.tags).map(([tag, value]) => `${tag}=${value}`);
-  const columns = [escapeColumn(member.name), formatIp(member.address.ip), escapeColumn(role)];
-  return `${[...columns, escapeColumn(tags.join(","))].join("\t")}\n`;
-}
-
-/** Escapes tabs and newlines, the only two characters that would break the column format. */
-function escapeColumn(text: string): string {
-  return text.replaceAll("\t", "\\t").replaceAll("\n", "\\n");
+  return `${joinColumns([member.name, formatIp(member.address.ip), role, tags.join(",")])}\n`;
 }
 
 function ensureTrailingNewline(payload: Bytes): Bytes {
@@ -146,31 +138,26 @@ function buildMessageVariables({
     : { SERF_QUERY_NAME: name.slice(0, maxNameLength), SERF_QUERY_LTIME: String(ltime) };
 }
 
-function formatGossipAddress({ address }: Member): string {
-  return formatAddress(address);
+function buildPortVariables(members: readonly Member[]): Record<string, string> {
+  const lines = members.map(({ address, name }) => joinColumns([name, formatAddress(address)]));
+  return buildListVariables("SERF_MEMBER_PORTS", lines, baseListBytes);
 }
 
-function formatPoolServer({ address, tags }: Member): string {
-  const columns = ["port", "role"].map((tag) => escapeColumn(tags.get(tag) ?? ""));
-  return [formatIp(address.ip), ...columns].join("\t");
+function buildPoolVariables(pool: readonly Member[]): Record<string, string> {
+  const lines = pool.map(({ address, name: node, tags }) =>
+    formatPoolServer({ node, ip: formatIp(address.ip), tags }),
+  );
+  return buildListVariables("SERF_POOL_SERVERS", lines, readLargeListLimit());
 }
 
-/** Builds a variable with one line per member, which consists of its name and `format`'s result. */
+/** Builds a variable with the lines that fit and, if some do not, one with their number. */
 function buildListVariables(
   name: string,
-  members: readonly Member[],
-  format: (member: Member) => string,
+  lines: readonly string[],
+  limitBytes: number,
 ): Record<string, string> {
-  const lines: string[] = [];
-  let bytes = 0;
-  for (const member of members) {
-    const line = `${escapeColumn(member.name)}\t${format(member)}`;
-    bytes += Buffer.byteLength(line) + 1;
-    if (bytes > maxMemberListBytes) break;
-    lines.push(line);
-  }
-  const list = { [name]: lines.join("\n") };
-  const omitted = members.length - lines.length;
+  const omitted = countOmittedLines(lines, limitBytes);
+  const list = { [name]: lines.slice(0, lines.length - omitted).join("\n") };
   return omitted > 0 ? { ...list, [`${name}_OMITTED`]: String(omitted) } : list;
 }
 

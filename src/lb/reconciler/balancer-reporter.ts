@@ -160,6 +160,7 @@ export class BalancerReporter {
     const { config, counters, desired, host, state } = this.#ctx;
     const { isPaused, reconciler, result, running } = this.#loop;
     const { file, observer } = reconciler;
+    const omittedServers = "omittedServers" in reconciler ? reconciler.omittedServers : 0;
     const { observed } = observer;
     const applied = state.getApplied(desired);
     const proxyError = observed?.error;
@@ -203,6 +204,7 @@ export class BalancerReporter {
       refused,
       reloadFallbacks: observed?.reloadFallbacks ?? [],
       ...(observed?.hashLayout && { hashLayout: observed.hashLayout }),
+      ...(omittedServers > 0 && { omittedServers }),
       damped: this.#damped.map((member) => ({ ...member, until: this.#toWallClock(member.until) })),
       process: observed === undefined || proxyError !== undefined ? null : observed.process,
       lingering: observed?.oldWorkers ?? 0,

@@ -26,6 +26,8 @@ export class PoolReconciler {
   /** Only hastens the retry of a failed reconciliation, and the handlers retry by themselves. */
   readonly isRemovalPending = false;
   readonly observer: ProxyObserver;
+  /** Number of servers in rotation that do not fit in `SERF_POOL_SERVERS`. */
+  omittedServers = 0;
   readonly #ctx: BalancerContext;
   readonly #proxy: HandlerPoolProxy;
   readonly #closer: ConnectionCloser;
@@ -114,6 +116,14 @@ export class PoolReconciler {
     this.#target = desired;
     this.observer.drainTracker.recordWrite(desired);
     this.#proxy.setTarget(desired);
+    const omitted = this.#proxy.countOmittedServers();
+    if (omitted > 0 && this.omittedServers === 0) {
+      this.#ctx.host.log.warn(
+        { omitted },
+        "SERF_POOL_SERVERS is truncated; use a state handler, which gets all servers on stdin",
+      );
+    }
+    this.omittedServers = omitted;
   }
 
   *#observe(): Coroutine<ProxyObservation> {

@@ -1,6 +1,6 @@
 import { isDrainingOrInMaintenance } from "../../base/cluster/member.js";
 import { groupBy, weakMemoize } from "../../base/collections.js";
-import type { BalancerConfig } from "../config/config.js";
+import { type BalancerConfig, hasServicePort } from "../config/config.js";
 import { getServicePoolName } from "../config/service-pools.js";
 import {
   type DesiredPool,
@@ -153,6 +153,8 @@ export class VerdictTable {
     previous: ChangeTimes,
   ): readonly ServerStatus[] {
     const slotsByKey = new Map(slots.map((slot) => [getServerKey(slot), slot]));
+    // A handler pool is its balancer's only pool.
+    const [settings] = this.#config.pools;
     return servers.flatMap(({ facts: { desired }, judgement, pool, node, ip, port }) => {
       const key = getServerKey({ node, ip, port });
       const live = slotsByKey.get(key);
@@ -166,6 +168,9 @@ export class VerdictTable {
         node,
         ip,
         port,
+        ...(settings &&
+          desired &&
+          !hasServicePort(settings, desired.tags) && { isPortUnknown: true }),
         weight,
         desired: desired ? { admission: desired.admission, cause: desired.cause } : null,
         // The file of a handler pool is unknown, so what the scripts have applied stands for it.

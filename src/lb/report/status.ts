@@ -55,6 +55,8 @@ const server = json.component("Server", "The desired and live state of one serve
   node: json.string,
   ip: json.string,
   port: json.integer,
+  /** Present if a member of the handler pool has no `port` tag, so that `port` is its gossip port. */
+  isPortUnknown: json.onlyTrue.optional,
   weight: json.number,
   desired: json.object({
     admission: json.oneOf(...adminStates),
@@ -132,6 +134,8 @@ const balancer = json.component("Balancer", "The status of one balancer.", {
   reloadFallbacks: json.array(json.object({ pool: json.string, reason: json.string })).optional,
   /** Identifies the servers' positions in the pools that hash their clients, if there are any. */
   hashLayout: json.string.optional,
+  /** Number of servers in rotation that do not fit in `SERF_POOL_SERVERS`, if any. */
+  omittedServers: json.integer.optional,
   pools: json.array(
     json.object({
       name: json.string,
@@ -289,6 +293,11 @@ export function listVerdictsNeedingAttention(balancer: BalancerStatus): readonly
   return [...servers, ...listMembersWithoutServer(balancer)].filter(({ verdict }) =>
     needsAttention(verdict),
   );
+}
+
+/** Returns the names of the members whose service port the balancer does not know. */
+export function listMembersWithoutPort({ pools }: BalancerStatus): readonly string[] {
+  return pools.flatMap(({ servers }) => servers.flatMap((it) => (it.isPortUnknown ? it.node : [])));
 }
 
 /**

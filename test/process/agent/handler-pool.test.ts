@@ -163,3 +163,20 @@ test.for([
     );
   },
 );
+
+test("names a server without a port tag in lb status until it has one", async ({
+  directory,
+  expect,
+  start,
+}) => {
+  const lb = await start(poolFlags, { name: "lb", cwd: directory });
+  const web = await start([`-join=${lb.ip}`, "-tag=role=web"], { name: "web1" });
+  await run(lb, "wait", "-name=web1", "-lb-applied");
+  expect(await run(lb, "lb", "status")).toMatchObject({
+    code: 0,
+    stdout: expect.stringContaining("warning   no port tag on web1:"),
+  });
+  await run(web, "tags", "-set", "port=7946");
+  await waitForRun(directory, "member-join web1 port=7946,role=web");
+  expect((await run(lb, "lb", "status")).stdout).not.toContain("warning");
+});

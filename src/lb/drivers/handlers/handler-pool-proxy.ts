@@ -1,3 +1,4 @@
+import { formatPoolServer } from "../../../base/cluster/handler-columns.js";
 import type {
   PoolHandlers,
   PoolProgress,
@@ -6,6 +7,7 @@ import type {
   Rotation,
 } from "../../../base/cluster/pool-handlers.js";
 import * as json from "../../../base/json/json-schema.js";
+import { countOmittedLines, readLargeListLimit } from "../../../system/list-variable.js";
 import {
   type BalancerConfig,
   type HandlerProxyConfig,
@@ -124,6 +126,12 @@ export class HandlerPoolProxy {
       servers.filter(({ rotation }) => rotation !== "waiting" && rotation !== "drained"),
     );
     this.#refresh();
+  }
+
+  /** Returns how many of the target's servers do not fit in `SERF_POOL_SERVERS`. */
+  countOmittedServers(): number {
+    const ready = [...(this.#target?.values() ?? [])].filter((it) => it.admission === "ready");
+    return countOmittedLines(ready.map(formatPoolServer), readLargeListLimit());
   }
 
   retryNow(): void {

@@ -29,7 +29,7 @@ const descriptions: Readonly<Record<string, string>> = {
   SERF_MEMBER_PORTS_OMITTED:
     "Number of members omitted from `SERF_MEMBER_PORTS`. Set only if that variable was truncated.",
   SERF_POOL_SERVERS:
-    "All servers that are in rotation, as one `NAME<TAB>ADDRESS<TAB>PORT<TAB>ROLE` line each. The last two fields are tags and may be empty. Set only with `-handler-pool`, and truncated at 64 KiB.",
+    "All servers that are in rotation, as one `NAME<TAB>ADDRESS<TAB>PORT<TAB>ROLE` line each. The last two fields are tags and may be empty. Set only with `-handler-pool`, and [truncated](limits.md#handlers-and-applications) at 127 KiB.",
   SERF_POOL_SERVERS_OMITTED: "Number of servers omitted from `SERF_POOL_SERVERS`, if any.",
 };
 

@@ -1,3 +1,4 @@
+import { execFileSync } from "node:child_process";
 import { describe, expect, test } from "vitest";
 import {
   buildHandlerEnvironment,
@@ -158,6 +159,29 @@ describe("handler environment", () => {
     expect(lines.at(-1)).toBe(`node-${lines.length - 1}\t127.0.0.1:7946`);
     expect(environment.SERF_MEMBER_PORTS_OMITTED).toBe(String(20_000 - lines.length));
   });
+
+  test.runIf(process.platform === "linux")(
+    "fills SERF_POOL_SERVERS as far as the stack limit lets a script pass it on",
+    () => {
+      const script = `
+      import { execFileSync } from "node:child_process";
+      import { buildHandlerEnvironment } from "${new URL("../../../../dist/handlers/script/handler-input.js", import.meta.url)}";
+      const address = { ip: Uint8Array.of(10, 0, 0, 1), port: 7946 };
+      const pool = Array.from({ length: 20000 }, (_, index) => ({ name: "n" + index, address, tags: new Map() }));
+      const env = buildHandlerEnvironment({ kind: "member-join", members: pool, pool }, pool[0], process.env);
+      const command = 'env printf %s "$SERF_POOL_SERVERS" | wc -c';
+      process.stdout.write(execFileSync("sh", ["-c", command], { env }));`;
+      const measureKib = (stackKib: number): number => {
+        const command = `ulimit -s ${stackKib} && exec "$0" --input-type=module -e "$1"`;
+        const bytes = execFileSync("sh", ["-c", command, process.execPath, script], {
+          encoding: "utf8",
+          env: { PATH: process.env.PATH },
+        });
+        return Math.round(Number(bytes) / 1024);
+      };
+      expect([measureKib(4096), measureKib(1024)]).toEqual([127, 64]);
+    },
+  );
 
   test("replaces NUL characters in SERF_USER_EVENT and truncates an oversized value", () => {
     const { SERF_USER_EVENT } = buildHandlerEnvironment(

@@ -1,0 +1,66 @@
+import { expect, test } from "vitest";
+import type { PoolHandlers } from "../../../../src/base/cluster/pool-handlers.js";
+import { formatLbStatus } from "../../../../src/cli/lb/status-format.js";
+import { buildHandlerEnvironment } from "../../../../src/handlers/script/handler-input.js";
+import { addHandlerPool } from "../../../../src/lb/config/handler-pool-config.js";
+import { HandlerPoolProxy } from "../../../../src/lb/drivers/handlers/handler-pool-proxy.js";
+import { createHandlerPoolExecutor } from "../../../../src/lb/executor.js";
+import { toLbMember } from "../../../../src/lb/model/membership-view.js";
+import { Balancer } from "../../../../src/lb/reconciler/balancer.js";
+import { createView } from "../../../support/lb/policy.js";
+import { VirtualHost } from "../../../support/lb/virtual-host.js";
+import { createMember } from "../../../support/members.js";
+
+/** Starts a handler pool without scripts. Returns its log, and a function that sets its members. */
+function startPool() {
+  const host = new VirtualHost();
+  const lb = addHandlerPool(undefined, "role", "");
+  const [config] = lb.balancers;
+  const progress = { servers: [], isApplied: true, possiblyKept: [] };
+  const handlers = { attach() {}, setTarget() {}, retryNow() {}, readProgress: () => progress };
+  const stateStore = { read() {}, write() {}, flushSync() {} };
+  const proxy = new HandlerPoolProxy(config, config.proxy, handlers as PoolHandlers, {
+    now: () => host.now(),
+    stateStore,
+  });
+  const shared = { config: lb, host, mode: "manage", audit: { add() {} }, onStatusChange() {} };
+  const execute = createHandlerPoolExecutor(config, proxy, host);
+  const balancer = new Balancer(config, shared, { proxy, stateStore, execute });
+  const setMembers = async (members) => {
+    balancer.update(createView(members.map(toLbMember)), 0);
+    await host.advance(lb.settleLimit);
+    return balancer.status();
+  };
+  return { log: host.log, setMembers };
+}
+
+function format(balancer, width = Number.POSITIVE_INFINITY): string {
+  return formatLbStatus({ balancers: [balancer] }, balancer.since, width);
+}
+
+test("reports as many omitted servers as a script is told of, and logs that once", async () => {
+  const members = Array.from({ length: 400 }, (_, index) =>
+    createMember(`web${100 + index}`, {
+      ip: `10.0.${index >> 7}.${1 + (index & 127)}`,
+      tags: { role: "x".repeat(400) },
+    }),
+  );
+  const event = { kind: "member-join", members, pool: members } as const;
+  const omitted = buildHandlerEnvironment(event, members[0], {}).SERF_POOL_SERVERS_OMITTED;
+  const { log, setMembers } = startPool();
+  expect(await setMembers(members.slice(0, 100))).not.toHaveProperty("omittedServers");
+  await setMembers(members.slice(0, 399));
+  const status = await setMembers(members);
+  expect(format(status)).toContain(`SERF_POOL_SERVERS is truncated and omits ${omitted} servers`);
+  expect(log.lines.filter(({ message }) => message.includes("SERF_POOL_SERVERS"))).toHaveLength(1);
+  const left = members.map((it, index) => (index < 100 ? it : { ...it, status: "left" }));
+  expect(await setMembers(left)).not.toHaveProperty("omittedServers");
+});
+
+test("shows the gossip port of a server without a port tag only in the piped table", async () => {
+  const status = await startPool().setMembers([
+    createMember("web1", { ip: "10.0.0.2", tags: { role: "web" } }),
+  ]);
+  expect(format(status)).toMatch(/web1 +10\.0\.0\.2:7946 /);
+  expect(format(status, 100)).toMatch(/web1 +10\.0\.0\.2 /);
+});
