@@ -38,7 +38,7 @@ apt_install() (
 # Installs the programs that the gate's tests run.
 install_gate_packages() {
   apt_install serf haproxy nginx-light libnginx-mod-stream openssl shellcheck socat busybox \
-    procps iproute2 curl bsdutils man-db systemd gcc libc6-dev libcap2-bin zsh
+    procps iproute2 curl bsdutils man-db systemd gcc libc6-dev libcap2-bin zsh jq
   is_current_node "$shipped_node" || install_node "$shipped_node"
 }
 

@@ -21,8 +21,8 @@ const sandboxScripts = join(root, "test/manual/sandbox");
 const transcriptDirectory = process.env.DOCS_TRANSCRIPTS;
 
 const canRunPages =
-  missingPrograms("unshare", "ip", "haproxy", "nginx", "serf", "socat", "curl").length === 0 &&
-  missingNamespaces() === undefined;
+  missingPrograms("unshare", "ip", "haproxy", "nginx", "serf", "socat", "curl", "jq").length ===
+    0 && missingNamespaces() === undefined;
 
 describe.runIf(canRunPages)("shell commands in the documentation", () => {
   // The benchmark commands keep every core busy for minutes. test/tooling/docs checks their names and flags.

@@ -8,7 +8,8 @@
  *     <!-- test on: web1 web2 -->                          Where the following blocks run.
  *     <!-- test skip: REASON -->                           Do not run the next block.
  *     <!-- test expect: TEXT -->                           The next block may fail, but must print TEXT.
- *     <!-- test run: COMMANDS -->                          Hidden commands, such as set-up or checks.
+ *     <!-- test run: COMMANDS -->                          Hidden commands, such as checks.
+ *     <!-- test setup: FILE -->                            Source test/manual/setup/FILE on every host.
  *
  * A page without `test hosts` has a single host, `host1` at 192.0.2.7. Blocks run on the first host
  * until a `test on` comment selects others.
@@ -78,6 +79,9 @@ export function readDocScript(page: string): DocScript {
       skipNextBlock = true;
     } else if (directive === "expect") {
       expectedOutput = argument;
+    } else if (directive === "setup") {
+      const commands = readDocPage(`test/manual/setup/${argument}`);
+      steps.push(...hosts.map(({ name }) => ({ host: name, line, commands })));
     } else if (directive === "run") {
       addSteps(`${argument}\n`);
     } else if (directive !== undefined) {
