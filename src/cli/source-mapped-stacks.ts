@@ -1,8 +1,9 @@
-// Makes stack traces point to source files and lines. The build injects this module into the bundles
-// of the command line and the simulator, ahead of all other code.
+// Makes the stack trace of a crash point to source files and lines. The build injects this module into
+// the bundles of the command line and the simulator, ahead of all other code.
 //
-// `node --enable-source-maps` would parse the source map at every start and keep it in memory. V8
-// formats a stack only when `error.stack` is first read, so this hook reads the map only then.
+// `node --enable-source-maps` would parse the source map at every start and keep it in memory.
+// `Error.prepareStackTrace` would parse it for routine errors such as EPIPE and ECONNRESET, because
+// Node.js reads the stack of every error that destroys a stream.
 import { readFileSync, statSync } from "node:fs";
 import { SourceMap } from "node:module";
 import { dirname, resolve } from "node:path";
@@ -11,24 +12,21 @@ import { fileURLToPath } from "node:url";
 /** The file name, line and column at the end of a stack frame, after the bundle's directory. */
 const frameLocation = /^\/([^/]+):(\d+):(\d+)(\)?)$/;
 
-/**
- * The default stack formatter of Node.js. It is reused because it adds the error code to the first
- * line.
- */
-const formatStack = Error.prepareStackTrace;
-
-// `node --frozen-intrinsics` makes the hook read-only.
-if (formatStack !== undefined && !Object.isFrozen(Error)) {
-  Error.prepareStackTrace = (error, frames) => {
-    const stack: string = formatStack(error, frames);
+// This event precedes both the `uncaughtException` handlers and the report of Node.js.
+process.on("uncaughtExceptionMonitor", (thrown: unknown) => {
+  // The report includes the causes, which may form a cycle.
+  const errors = new Set([thrown]);
+  for (const error of errors) {
+    if (!(error instanceof Error)) continue;
+    errors.add(error.cause);
+    if (error instanceof AggregateError) for (const inner of error.errors) errors.add(inner);
     try {
-      return mapStack(stack);
+      if (error.stack !== undefined) error.stack = mapStack(error.stack);
     } catch {
       // The map is missing, unreadable or outdated. An unmapped stack is better than losing the error.
-      return stack;
     }
-  };
-}
+  }
+});
 
 function mapStack(stack: string): string {
   const directory = dirname(fileURLToPath(import.meta.url));

@@ -79,6 +79,24 @@ test("does not read the source map when a command reports an OperatorError", () 
   expect(stdout).not.toContain(".map");
 });
 
+test("does not read the source map for an error that is handled, such as EPIPE", () => {
+  const readStack = `const read = fs.readFileSync;
+    fs.readFileSync = (path, ...rest) => (fs.writeSync(1, path + "\\n"), read(path, ...rest));
+    Object.defineProperty(process.stdout, "isTTY", { get: () => fs.writeSync(1, new Error().stack) });`;
+  const { stdout } = runCli(entryPoints.image, readStack, "version");
+  expect(stdout).toMatch(/^ +at .*\/cli\/main\.cjs:\d+/m);
+  expect(stdout).not.toContain(".map");
+});
+
+test("maps the stack traces of an uncaught error's causes", () => {
+  const wrapped = `Object.defineProperty(process.stdout, "isTTY", {
+    get() { throw new AggregateError([new Error("inner")], "outer", { cause: new Error("cause") }); },
+  });`;
+  const { stderr } = runCli(entryPoints.npm, wrapped, "version");
+  expect(stderr).toMatch(/Error: cause.*Error: inner/s);
+  expect(stderr).not.toMatch(/^ +at .*\/dist\/bundle\//m);
+});
+
 test("an uncaught error is still reported when the source map is missing", () => {
   const map = join(installed, "dist/bundle/cli/main.cjs.map");
   renameSync(map, `${map}.moved`);
