@@ -5,10 +5,12 @@
  *
  * A short-lived shell creates the pipes as a pipeline, and this process opens them through /proc.
  * That needs no native code, no writable directory and no process between gossipd and its child.
+ * Starting the shell costs as much as starting the child, so a busy process creates pipes in batches.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { closeSync, constants, existsSync, fchmodSync, openSync } from "node:fs";
 import { getErrnoCode } from "../base/system-errors.js";
+import { type Millis, seconds } from "../base/units.js";
 import { trySyscall } from "./paths.js";
 import { shellPath } from "./private-runtime.js";
 
@@ -28,11 +30,64 @@ hold() { exec 5<&0 >&4; read -r pid _ </proc/self/stat; echo "$pid"; read -r _ <
 /** Errors that mean that there is no shell, or that a sandbox denies access to its descriptors. */
 const unsupportedCodes: readonly unknown[] = ["ENOENT", "EACCES", "EPERM", "ENXIO"];
 
+/** Maximum number of pipes in a batch. The shell forks once for each. */
+const maxBatchSize = 32;
+
 /**
- * Creates `count` pipes, which the caller must close. Resolves with none if the system does not
+ * How long spare pipes are kept. An idle process keeps none, because Linux shrinks a user's new pipes
+ * once that user has about a thousand (`pipe-user-pages-soft` in pipe(7)).
+ */
+const spareLifetime: Millis = seconds(5);
+
+/** Pipes that have never been used: at most a batch, and what was too few for the request before it. */
+const spares: Pipe[] = [];
+/** Doubles with each batch, and starts again when the spares expire. */
+let batchSize = 0;
+let pendingBatch: Promise<boolean> | undefined;
+let expiry: NodeJS.Timeout | undefined;
+
+/**
+ * Returns `count` new pipes, which the caller must close. Resolves with none if the system does not
  * support the method. Rejects on a temporary failure, such as a lack of file descriptors.
  */
-export async function createPipes(count: number): Promise<Pipe[]> {
+export async function takePipes(count: number): Promise<Pipe[]> {
+  while (spares.length < count) {
+    pendingBatch ??= addBatch(count - spares.length).finally(() => {
+      pendingBatch = undefined;
+    });
+    if (!(await pendingBatch)) return [];
+  }
+  return spares.splice(0, count);
+}
+
+/** Adds at least `needed` spares. Returns false if the system does not support the method. */
+async function addBatch(needed: number): Promise<boolean> {
+  clearTimeout(expiry);
+  batchSize = Math.max(needed, Math.min(2 * batchSize, maxBatchSize));
+  try {
+    const pipes = await createPipes(batchSize);
+    spares.push(...pipes);
+    return pipes.length > 0;
+  } catch (error) {
+    if (batchSize === needed) throw error;
+    // The limits on processes and open files may still allow the smallest batch.
+    batchSize = 0;
+    return await addBatch(needed);
+  } finally {
+    clearTimeout(expiry);
+    expiry = setTimeout(closeSpares, spareLifetime).unref();
+  }
+}
+
+function closeSpares(): void {
+  batchSize = 0;
+  for (const { readFd, writeFd } of spares.splice(0)) {
+    closeSync(readFd);
+    closeSync(writeFd);
+  }
+}
+
+async function createPipes(count: number): Promise<Pipe[]> {
   if (!existsSync("/proc/self/fd")) return [];
   const script = `${holdFunction}\n:${" | hold".repeat(count)}`;
   const shell: ChildProcess = spawn(shellPath, ["-c", script], {

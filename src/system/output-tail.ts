@@ -4,14 +4,17 @@ import type { Bytes } from "../base/units.js";
 export class OutputTailBuffer {
   /** Total number of bytes written, including those that have been overwritten. */
   total = 0;
-  readonly #ring: Bytes;
+  readonly #capacity: number;
+  /** Allocated by the first write, because most scripts print nothing. */
+  #ring: Bytes = new Uint8Array();
 
   constructor(capacity: number) {
-    this.#ring = new Uint8Array(capacity);
+    this.#capacity = capacity;
   }
 
   write(chunk: Bytes): void {
-    const capacity = this.#ring.length;
+    const capacity = this.#capacity;
+    if (this.#ring.length === 0) this.#ring = new Uint8Array(capacity);
     const part = chunk.subarray(Math.max(0, chunk.length - capacity));
     const start = (this.total + chunk.length - part.length) % capacity;
     const first = part.subarray(0, capacity - start);
@@ -21,7 +24,7 @@ export class OutputTailBuffer {
   }
 
   bytes(): Bytes {
-    const capacity = this.#ring.length;
+    const capacity = this.#capacity;
     if (this.total <= capacity) return this.#ring.slice(0, this.total);
     const start = this.total % capacity;
     const tail = new Uint8Array(capacity);

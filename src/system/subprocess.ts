@@ -1,11 +1,11 @@
 import { type ChildProcess, spawn } from "node:child_process";
-import { closeSync } from "node:fs";
+import { closeSync, writeSync } from "node:fs";
 import { Socket } from "node:net";
 import type { Readable, Writable } from "node:stream";
 import { setImmediate } from "node:timers/promises";
 import { createDeferred } from "../base/deferred.js";
 import { type Bytes, type Millis, seconds } from "../base/units.js";
-import { createPipes } from "./anonymous-pipes.js";
+import { type Pipe, takePipes } from "./anonymous-pipes.js";
 import { trySyscall } from "./paths.js";
 import { shellPath } from "./private-runtime.js";
 import { type Environment, signalGroup } from "./process-group.js";
@@ -40,6 +40,9 @@ export interface SubprocessExit {
 /** How long a background process may take to read the rest of the input after the child has exited. */
 const lateReaderTimeout: Millis = seconds(60);
 
+/** An empty pipe accepts this much without blocking (PIPE_BUF in pipe(7)). */
+const minPipeBytes = 4_096;
+
 /** Reads its input to the end, even on a system without `cat`. */
 const discardScript = "command -v cat && exec cat; while read -r _; do :; done";
 
@@ -53,7 +56,7 @@ process.on("exit", () => {
  * A child process, spawned without a shell. The child leads its own process group and session, so a
  * signal reaches all its descendants, and a Ctrl-C aimed at gossipd reaches none of them.
  *
- * Its standard streams are anonymous pipes. Where {@link createPipes} is not supported, they are the
+ * Its standard streams are anonymous pipes. Where {@link takePipes} is not supported, they are the
  * socket pairs of Node.js, which macOS and the BSDs can reopen through /dev/fd.
  */
 export class Subprocess {
@@ -141,7 +144,7 @@ export class Subprocess {
     [program = "", ...args]: readonly string[],
     { cwd, env, keepUnreadInput, onOutput, onStderr, stdin }: SubprocessOptions,
   ): Promise<void> {
-    const pipes = await createPipes([stdin, onOutput, onStderr].filter(Boolean).length);
+    const pipes = await takePipes([stdin, onOutput, onStderr].filter(Boolean).length);
     const input = stdin && pipes.pop();
     const [output, errors] = pipes;
     if (keepUnreadInput) this.#unreadInputFd = input?.readFd;
@@ -164,8 +167,8 @@ export class Subprocess {
     } finally {
       // If there is no child, this closes its ends for good, and the streams then close ours.
       for (const { writeFd } of pipes) closeSync(writeFd);
+      this.#write(input ? openWriter(input, stdin) : child?.stdin, stdin);
       if (input && !keepUnreadInput) closeSync(input.readFd);
-      this.#write(input ? createWriter(input.writeFd) : child?.stdin, stdin);
       this.#read(output ? createReader(output.readFd) : child?.stdout, onOutput);
       this.#read(errors ? createReader(errors.readFd) : child?.stderr, onStderr ?? onOutput);
     }
@@ -218,6 +221,11 @@ function createReader(fd: number): Socket {
   return new Socket({ fd, readable: true, writable: false });
 }
 
-function createWriter(fd: number): Socket {
-  return new Socket({ fd, readable: false, writable: true });
+/** Returns a stream for `data`, or undefined if the data was short enough to be written at once. */
+function openWriter({ writeFd }: Pipe, data: Bytes): Socket | undefined {
+  if (data.length > minPipeBytes)
+    return new Socket({ fd: writeFd, readable: false, writable: true });
+  writeSync(writeFd, data);
+  closeSync(writeFd);
+  return undefined;
 }

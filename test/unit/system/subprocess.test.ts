@@ -42,7 +42,10 @@ const run = (argv, options) =>
   new Subprocess(argv, { env: process.env, stdin: Buffer.from("x"), onOutput() {}, ...options });
 ${body}`;
   const argv = [process.execPath, "--input-type=module", "-e", source];
-  return execFileSync("sh", ["-c", `${shellPrefix} exec "$0" "$@"`, ...argv], { encoding: "utf8" });
+  return execFileSync("sh", ["-c", `${shellPrefix} exec "$0" "$@"`, ...argv], {
+    encoding: "utf8",
+    timeout: 120_000,
+  });
 }
 
 test("lets a child reopen its standard streams, also after its input has ended", async () => {
@@ -95,13 +98,23 @@ describe.runIf(process.platform === "linux")("on Linux", () => {
     await expect.poll(() => readFileSync(`${cwd}/size`, "utf8")).toBe("300000\n");
   });
 
-  test("leaks no descriptor, whether or not the spawn succeeds", () => {
+  test("closes its spare pipes when idle and leaks none, whether or not the spawn succeeds", () => {
     const body = `await run(["true"]).closed;
 const count = () => fs.readdirSync("/proc/self/fd").length;
 const before = count();
 for (const name of ["true", "no-such-program", "nul\\0"]) await run([name], { onStderr() {} }).closed;
-process.on("exit", () => console.log(String(count() <= before)));`;
+const hasSpares = count() > before;
+while (count() > before) await new Promise((resolve) => setTimeout(resolve, 100));
+console.log(String(hasSpares));`;
     expect(evaluate(body)).toBe("true\n");
+  });
+
+  test("creates pipes in batches, of which a child inherits only its own", async () => {
+    const script = "stat -Lc '%A %i' /proc/$$/fd/*";
+    const runs = Array.from({ length: 40 }, () => start(script, { stdin: Buffer.alloc(0) }).result);
+    const pipes = (await Promise.all(runs)).map(({ output }) => output.match(/prw-rw-rw- \d+/g));
+    expect(pipes.map((held) => held?.length)).toEqual(Array(40).fill(3));
+    expect(new Set(pipes.flat()).size).toBe(80);
   });
 
   test("fails instead of falling back to sockets when descriptors run out", () => {
