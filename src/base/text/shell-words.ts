@@ -5,6 +5,8 @@ export interface ParsedShellCommand {
    * be identified.
    */
   readonly words: readonly string[];
+  /** The same words, with an empty string for each one that the shell expands, such as `~/handler`. */
+  readonly literalWords: readonly string[];
   /** False if more follows the command (`;`, `|`, `&&`) or if it needs shell expansion (`$`). */
   readonly isComplete: boolean;
 }
@@ -18,6 +20,8 @@ const wrapperCommands: ReadonlySet<string> = new Set(["exec", "command", "nohup"
  */
 export function parseFirstShellCommand(line: string): ParsedShellCommand {
   const words: string[] = [];
+  /** The indexes of the words that the shell expands. */
+  const expanded = new Set<number>();
   let word: string | undefined;
   let quote = "";
   let isComplete = true;
@@ -29,7 +33,10 @@ export function parseFirstShellCommand(line: string): ParsedShellCommand {
         index += 1;
         word += line[index] ?? "";
       } else word += char;
-      if (char === "$" && quote === '"') isComplete = false;
+      if (/[$`]/.test(char) && quote === '"') {
+        isComplete = false;
+        expanded.add(words.length);
+      }
       continue;
     }
     if (char === "'" || char === '"') {
@@ -46,15 +53,25 @@ export function parseFirstShellCommand(line: string): ParsedShellCommand {
         break;
       }
     } else if (/[;|&<>(){}]/.test(char)) {
+      if (char === "{") expanded.add(words.length);
       isComplete = false;
       break;
     } else {
       if (char === "$" || char === "`") isComplete = false;
+      if (causesExpansion(char, word)) expanded.add(words.length);
       word = (word ?? "") + char;
     }
   }
   if (word !== undefined) words.push(word);
-  return { words: stripWrappers(words), isComplete };
+  const start = findProgramIndex(words);
+  const literalWords = words.map((text, index) => (expanded.has(index) ? "" : text));
+  return { words: words.slice(start), literalWords: literalWords.slice(start), isComplete };
+}
+
+/** Whether an unquoted character after `prefix` causes tilde, variable, command or glob expansion. */
+function causesExpansion(char: string, prefix: string | undefined): boolean {
+  if (char === "~") return prefix === undefined;
+  return char === "]" ? prefix?.includes("[") === true : /[$`*?]/.test(char);
 }
 
 /**
@@ -66,12 +83,12 @@ export function getProgramName(line: string): string {
   return /^$|^-|[$`=:]/.test(program) ? "sh" : program;
 }
 
-function stripWrappers(words: readonly string[]): readonly string[] {
+function findProgramIndex(words: readonly string[]): number {
   const first = words.findIndex(
     (word) =>
       !wrapperCommands.has(word) && !/^[A-Za-z_][A-Za-z0-9_]*=/.test(word) && word !== "env",
   );
-  return first < 0 ? [] : words.slice(first);
+  return first < 0 ? words.length : first;
 }
 
 /**

@@ -3,12 +3,12 @@ import { pluralize } from "../../base/text/format-text.js";
 import { parseFirstShellCommand } from "../../base/text/shell-words.js";
 import { formatDuration } from "../../base/time/duration.js";
 import type { HandlerRun, HandlerStatus } from "../../observe/handler-run.js";
-import { findInPath, isExecutable } from "../../system/paths.js";
+import { findInPath, getPathKind, isExecutable } from "../../system/paths.js";
 import { getShellSearchPath, shellPath } from "../../system/private-runtime.js";
 import type { Finding } from "../finding.js";
 import { FindingCollector, quotePath, quotePositionalArgument } from "../finding.js";
 import { checkExecutable } from "../host/executable.js";
-import { resolvePathIn } from "../host/paths.js";
+import { readTextHead, resolvePathIn } from "../host/paths.js";
 import type { ExecutionEnvironment } from "../host/programs.js";
 import { isShellSyntaxError, parseDeniedPath, parseMissingPath } from "../host/shell-errors.js";
 import { findScriptArgument } from "./script-argument.js";
@@ -27,6 +27,12 @@ const shellBuiltins: ReadonlySet<string> = new Set(
   ),
 );
 
+/** Returns a handler's command line, and the start of each file that its first command names. */
+export function readHandlerSources(script: string, cwd: string): readonly string[] {
+  const paths = parseFirstShellCommand(script).words.map((word) => resolvePathIn(cwd, word));
+  return [script, ...paths.filter((path) => getPathKind(path) === "file").map(readTextHead)];
+}
+
 /** Checks that the program or script in a handler's command line can be executed. */
 export async function checkHandler(
   handler: ConfiguredHandler,
@@ -39,9 +45,9 @@ export async function checkHandler(
     "handler",
     `handler ${handler.filters.join(",")}=${handler.script}`,
   );
-  const { words, isComplete } = parseFirstShellCommand(handler.script);
+  const { literalWords: words, isComplete } = parseFirstShellCommand(handler.script);
   const [program = ""] = words;
-  if (program === "" || program.includes("$")) {
+  if (program === "") {
     return findings.skip("not checked: the command depends on shell expansion");
   }
   const script = findScriptArgument(words);
@@ -58,7 +64,7 @@ export async function checkHandler(
         : `install ${program}, or use its absolute path in the handler (PATH is ${path})`,
     });
   }
-  if (script !== undefined && !script.includes("$")) {
+  if (script) {
     await checkExecutable({
       file: resolvePathIn(cwd, script),
       path,

@@ -28,9 +28,9 @@ export async function checkServiceCanStart(
   shouldStart: boolean,
 ) {
   const findings = new FindingCollector("service", `service ${command}`);
-  const { words: args } = parseFirstShellCommand(command);
+  const { literalWords: args } = parseFirstShellCommand(command);
   const [program = "", ...rest] = args;
-  if (program === "") return findings.skip("not checked: the command depends on shell expansion");
+  if (program === "") findings.skip("program not checked: it depends on shell expansion");
   await checkProgramAndPaths(args, commandEnv, findings);
   const listens = await checkServicePort(
     findConfiguredPort(rest, findConfigFilesInArguments(rest, commandEnv.cwd)),
@@ -50,7 +50,7 @@ export async function checkProgramAndPaths(
   const programFindings = findings.forSubject(`program ${program}`);
   if (program.includes("/")) {
     await checkExecutable({ file: resolvePathIn(cwd, program), path, findings: programFindings });
-  } else if (findInPathOrSystemDirectories(program, path) === undefined) {
+  } else if (program !== "" && findInPathOrSystemDirectories(program, path) === undefined) {
     const remedy = `install ${program}, or use its absolute path (PATH is ${path})`;
     programFindings.fail("not found in PATH", { remedy });
   }

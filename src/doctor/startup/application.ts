@@ -23,7 +23,7 @@ const checkLogsRemedy = "check the application's output with docker logs or kube
  */
 export async function checkApplication(state: ApplicationStatus, path: string, portTag?: string) {
   const argv = unwrapShellCommand(state.command);
-  const subject = `application ${basename(argv[0] ?? "?")}`;
+  const subject = `application ${basename(argv[0] || state.command[0] || "?")}`;
   const prerequisites = new FindingCollector("service", subject);
   await checkProgramAndPaths(argv, { path, cwd: state.folder }, prerequisites);
   const runtime = new FindingCollector("application", subject);
@@ -48,7 +48,7 @@ export function parsePortTag(text: string | undefined): number | undefined {
 function unwrapShellCommand(command: readonly string[]): readonly string[] {
   const [program = "", flag = "", script] = command;
   const isShell = /^(sh|bash|dash|ash)$/.test(basename(program)) && /^-\w*c$/.test(flag);
-  return isShell && script !== undefined ? parseFirstShellCommand(script).words : command;
+  return isShell && script !== undefined ? parseFirstShellCommand(script).literalWords : command;
 }
 
 function reportExit(

@@ -28,7 +28,7 @@ test.for([
   ["a $(b)", ["a", "$"], false],
   ["", [], true],
 ] as const)("parseFirstShellCommand splits %j into the words %j", ([line, expected, isWhole]) => {
-  expect(parseFirstShellCommand(line)).toEqual({ words: expected, isComplete: isWhole });
+  expect(parseFirstShellCommand(line)).toMatchObject({ words: expected, isComplete: isWhole });
 });
 
 test.for([
@@ -77,6 +77,26 @@ describe("checkHandler", () => {
     const deeper = await runCheck(`${dir.path}/no/where/x.sh`);
     expect(formatProblems(deeper)).toContain(`the directory ${dir.path}/no does not exist`);
   });
+
+  test.for([
+    "~/handler",
+    "~root/handler",
+    "./v*/handler",
+    "./v[12]/handler",
+    "`pwd`/handler",
+    "./v{1,2}/handler",
+    "sh ~/handler",
+    'sh "$HOME/handler"',
+  ])("does not look for the path in %s, which the shell expands", async (script) => {
+    expect(formatProblems(await runCheck(script))).toBe("");
+  });
+
+  test.for(["'~/handler'", "\\~/handler", "./~/handler", "sh '$HOME/handler'", "./none ~/list"])(
+    "reports the missing file in %s, which the shell does not expand",
+    async (script) => {
+      expect(formatProblems(await runCheck(script))).toContain("file does not exist");
+    },
+  );
 
   test("suggests chmod +x for a script that is not executable", async () => {
     const script = new TestDirectory().writeFile("h.sh", "#!/bin/sh\necho\n", 0o644);

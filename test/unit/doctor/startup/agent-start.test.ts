@@ -34,6 +34,16 @@ test("reports every missing file that a service needs, with a suggested fix", as
   expect(report).toContain(`mkdir -p ${path}/logs`);
 });
 
+test("does not look for the paths that the shell expands", async () => {
+  const findings = await runCheck(
+    "~/bin/server --config ~/app.yaml --data-dir ./v*/data",
+    new TestDirectory(),
+  );
+  expect(summarizeFindings(findings)).toEqual([
+    "skipped: program not checked: it depends on shell expansion",
+  ]);
+});
+
 test("ignores the options after an HAProxy socket path", async () => {
   const dir = new TestDirectory();
   const program = dir.writeFile("bin/haproxy", "#!/bin/sh\nexec sleep 9\n");
@@ -140,8 +150,8 @@ test("runs the service command as a test and reports its exit status and output"
   );
 });
 
-test("reports an unexpanded shell variable as a missing program", async () => {
+test("does not report a shell variable as a missing program", async () => {
   expect(summarizeFindings(await runCheck("$SERVER --x", new TestDirectory()))).toEqual([
-    "fail: not found in PATH",
+    "skipped: program not checked: it depends on shell expansion",
   ]);
 });
