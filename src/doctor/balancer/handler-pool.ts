@@ -1,10 +1,18 @@
 import { handlerBalancerName } from "../../base/cluster/pool-handlers.js";
+import { formatTruncatedList } from "../../base/text/format-text.js";
 import { addHandlerPool } from "../../lb/config/handler-pool-config.js";
 import { toLbMember } from "../../lb/model/membership-view.js";
+import { type BalancerStatus, listMembersWithoutPort } from "../../lb/report/status.js";
 import type { AgentConnection } from "../cluster/agent-connection.js";
-import { downgradeToWarning, type Finding } from "../finding.js";
+import {
+  createHostRemediationStep,
+  downgradeToWarning,
+  type Finding,
+  FindingCollector,
+} from "../finding.js";
 import type { ConfiguredHandler } from "../handlers/handlers.js";
 import { checkMemberEventCoverage } from "../handlers/member-events.js";
+import { checkUnselectedServices } from "../handlers/unselected-services.js";
 import type { AgentConfigSummary } from "../options.js";
 import { ApplicationProblemCache } from "../peer-client.js";
 import { checkReportedBalancerStatus } from "./balancers.js";
@@ -26,20 +34,32 @@ export async function checkHandlerPool(
   const reported = ((await peers?.queryBalancerStatus()) ?? [])
     .filter(({ balancer }) => balancer === handlerBalancerName)
     .flatMap(checkReportedBalancerStatus);
-  return [...(await checkPoolMembers(connection)), ...reported];
+  return [...(await checkPoolMembers(connection, handlers)), ...reported];
+}
+
+/** Returns undefined if the agent has no handler pool. */
+export async function readHandlerPoolStatus({
+  agent,
+  setup,
+}: AgentConnection): Promise<BalancerStatus | undefined> {
+  if (setup?.handlerPool === undefined) return undefined;
+  const { status } = await agent.ask("lb-status", {});
+  return status?.balancers.find(({ name }) => name === handlerBalancerName);
 }
 
 /**
  * Runs the checks of any other pool. They fail only if no server is in rotation although other members
  * are alive, because doctor is also used on a balancer that is started before its servers.
  */
-async function checkPoolMembers(connection: AgentConnection): Promise<readonly Finding[]> {
-  const { agent, members, peers, self, setup } = connection;
+async function checkPoolMembers(
+  connection: AgentConnection,
+  handlers: readonly ConfiguredHandler[],
+): Promise<readonly Finding[]> {
+  const { members, peers, self, setup } = connection;
   if (setup?.handlerPool === undefined) return [];
   const [balancer] = addHandlerPool(undefined, setup.handlerPool, "").balancers;
   const [pool] = balancer?.pools ?? [];
-  const { status: all } = await agent.ask("lb-status", {});
-  const status = all?.balancers.find(({ name }) => name === handlerBalancerName);
+  const status = await readHandlerPoolStatus(connection);
   if (pool === undefined || status === undefined || status.version === null) return [];
   const health = { isolated: false, awareness: 0 };
   const view = { self, members: members.map(toLbMember), health, joined: true };
@@ -49,5 +69,25 @@ async function checkPoolMembers(connection: AgentConnection): Promise<readonly F
   const hasServers = status.pools.some(({ servers }) =>
     servers.some(({ desired }) => desired?.admission === "ready"),
   );
-  return hasPeers && !hasServers ? findings : findings.map(downgradeToWarning);
+  const others = members.filter(({ name }) => name !== self);
+  return [
+    ...(hasPeers && !hasServers ? findings : findings.map(downgradeToWarning)),
+    ...checkPortTags(status),
+    ...checkUnselectedServices(pool.select, others, handlers, setup.folder),
+  ];
+}
+
+/** Only warns, because a script can have a default port. */
+function checkPortTags(status: BalancerStatus): readonly Finding[] {
+  const names = listMembersWithoutPort(status);
+  if (names.length === 0) return [];
+  const findings = new FindingCollector("pool-members", "ports of the handler pool");
+  return findings.warn(`no port tag on ${formatTruncatedList(names, 8)}`, {
+    cause:
+      "the pool cannot check the service's health, and requests fail unless the handlers supply the right port",
+    remedy: createHostRemediationStep(
+      "each of these members",
+      "start the agent with -tag port=PORT",
+    ),
+  });
 }

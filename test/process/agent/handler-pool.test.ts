@@ -164,7 +164,7 @@ test.for([
   },
 );
 
-test("names a server without a port tag in lb status until it has one", async ({
+test("names a server without a port tag in lb status and doctor until it has one", async ({
   directory,
   expect,
   start,
@@ -175,6 +175,10 @@ test("names a server without a port tag in lb status until it has one", async ({
   expect(await run(lb, "lb", "status")).toMatchObject({
     code: 0,
     stdout: expect.stringContaining("warning   no port tag on web1:"),
+  });
+  expect(await run(lb, "doctor")).toMatchObject({
+    code: 0,
+    stdout: expect.stringContaining("no port tag on web1"),
   });
   await run(web, "tags", "-set", "port=7946");
   await waitForRun(directory, "member-join web1 port=7946,role=web");
