@@ -54,7 +54,7 @@ const defaultTimeout = seconds(30);
 const doctorFlags: readonly FlagSpec[] = [
   ...defineFlags({
     "-proxy-config FILE...":
-      "HAProxy or nginx configuration file to check. Use this flag if the file is maintained manually or by an event handler. Defaults to the files referenced by the agent's handlers.",
+      "HAProxy or nginx configuration file to check, or a directory with HAProxy's *.cfg files or with nginx.conf. Use this flag if the file is maintained manually or by an event handler. Defaults to the files referenced by the agent's handlers.",
     "-keepalived FILE":
       "Path to the keepalived configuration file to check. Use this flag if keepalived manages a virtual IP.",
     "-service COMMAND...":

@@ -1,4 +1,4 @@
-import { basename, resolve } from "node:path";
+import { basename } from "node:path";
 import { formatHostPort, formatIp } from "../../base/cluster/address.js";
 import { balancerTagName, getMemberServiceState, type Member } from "../../base/cluster/member.js";
 import { countOccurrences } from "../../base/collections.js";
@@ -6,8 +6,6 @@ import { catchOperatorError, runIgnoringOperatorError } from "../../base/errors.
 import { parseFirstShellCommand, shellQuoteIfNeeded } from "../../base/text/shell-words.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import { detectProxyKind, readLbConfig } from "../../lb/config/config-file.js";
-import { listDeclaredServers } from "../../lb/drivers/haproxy/config/declared-servers.js";
-import { ParsedHaproxyConfig } from "../../lb/drivers/haproxy/config/parsed-config.js";
 import { toLbMember } from "../../lb/model/membership-view.js";
 import { getStatusFilePath, readLbStatus } from "../../lb/report/read-status.js";
 import type { AgentDiagnosticInfo } from "../../observe/agent-setup.js";
@@ -15,7 +13,6 @@ import { listProcessTreeListeners } from "../../system/listening-sockets.js";
 import { sharesRootDirectory } from "../../system/namespaces.js";
 import { getPathKind } from "../../system/paths.js";
 import type { Environment } from "../../system/process-group.js";
-import { readTextAnyEncoding } from "../../system/read-text.js";
 import { parseSocketTable, readSocketTable, tcpStates } from "../../system/socket-table.js";
 import { isTrustedUser } from "../../system/trust.js";
 import type { AgentConnection } from "../cluster/agent-connection.js";
@@ -28,12 +25,15 @@ import {
   quotePath,
   quotePositionalArgument,
 } from "../finding.js";
-import type { ConfiguredHandler } from "../handlers/handlers.js";
-import { quoteBundledFilePath, readTextHead } from "../host/paths.js";
+import { type ConfiguredHandler, readHandlerSources } from "../handlers/handlers.js";
+import { quoteBundledFilePath } from "../host/paths.js";
 import type { ExecutionEnvironment } from "../host/programs.js";
 import type { DoctorCheckGroup, DoctorOptions } from "../options.js";
 import { ApplicationProblemCache } from "../peer-client.js";
 import { checkBalancers, checkReportedBalancerStatus } from "./balancers.js";
+import { type ConfigSource, listConfigSources } from "./config-sources.js";
+import { readHandlerPoolStatus } from "./handler-pool.js";
+import type { ProxyCheckContext } from "./proxy-inspection.js";
 import { checkProxy } from "./proxy-setup.js";
 import type { ServerCheckDeps } from "./server-reachability.js";
 
@@ -64,8 +64,14 @@ export function* createProxyCheckGroups(context: ProxyTaskContext): Generator<Do
     ...context.proxyConfigs,
     ...(lb ? [] : findHandlerConfigFiles(context)),
   ])) {
-    if (balancers?.some((balancer) => balancer.file === file)) continue;
-    yield [file, checkExternalProxy(file, context, deps, lb !== undefined)];
+    const check = async (): Promise<readonly Finding[]> => {
+      const sources = await listConfigSources(file, balancers?.map((it) => it.file) ?? []);
+      const results = sources.map((it) =>
+        checkExternalProxy(it, file, context, deps, lb !== undefined),
+      );
+      return (await Promise.all(results)).flat();
+    };
+    yield [file, check()];
   }
 }
 
@@ -170,12 +176,11 @@ function findHandlerConfigFiles({
   handlers,
 }: ProxyTaskContext): readonly string[] {
   return handlers.flatMap(({ script }) => {
-    const files = parseFirstShellCommand(script).words.map((word) => resolve(cwd, word));
-    const names = files.map((file) => basename(file));
+    const names = parseFirstShellCommand(script).words.map((word) => basename(word));
     if (names.includes("haproxy.sh")) return [handlerEnv.HAPROXY_CFG || "/etc/haproxy/haproxy.cfg"];
     if (names.includes("nginx.sh")) return [handlerEnv.NGINX_CFG || "/etc/nginx/nginx.conf"];
     const isFile = (path: string): boolean => getPathKind(path) === "file";
-    const sources = [script, ...files.filter(isFile).map(readTextHead)];
+    const sources = readHandlerSources(script, cwd);
     return sources.flatMap((text) => text.match(configPathPattern) ?? []).filter(isFile);
   });
 }
@@ -185,14 +190,15 @@ const configPathPattern = /\/[\w./-]*(?:haproxy|nginx)[\w./-]*\.(?:cfg|conf)\b/g
 
 /** Checks a proxy whose config file is managed by a handler or by hand. */
 async function checkExternalProxy(
-  file: string,
+  { directory, file }: ConfigSource,
+  namedPath: string,
   context: ProxyTaskContext,
   deps: ServerCheckDeps,
   hasLb: boolean,
 ): Promise<readonly Finding[]> {
   const { connection, handlerEnv, handlers, path } = context;
   const kind = detectProxyKind(file) === "nginx" ? "nginx" : "haproxy";
-  const findings = new FindingCollector("handler", `management of ${file}`);
+  const findings = new FindingCollector("handler", `management of ${directory ?? file}`);
   const isMembershipFilter = (filter: string): boolean => /^(\*|member-|state|retry)/.test(filter);
   const handler = handlers.find(({ filters }) => filters.some(isMembershipFilter))?.script;
   if (connection !== undefined && !hasLb && handler === undefined) {
@@ -209,9 +215,10 @@ async function checkExternalProxy(
   const pidFile = kind === "nginx" ? handlerEnv.NGINX_PID_FILE : handlerEnv.HAPROXY_PID_FILE;
   const proxy = { kind, binary: kind, masterSocket, pidFile } as const;
   const reload = formatReloadRemedy(masterSocket, pidFile);
-  const sources = context.proxyConfigs.includes(file) ? [] : [file];
-  const proxyContext = {
+  const sources = context.proxyConfigs.includes(namedPath) ? [] : [file];
+  const proxyContext: ProxyCheckContext = {
     file,
+    directory,
     proxy,
     path,
     untrustedSources: (await isAgentTrusted(context)) ? undefined : sources,
@@ -219,11 +226,10 @@ async function checkExternalProxy(
     pools: [],
     reloadRemedy: reload,
     emptyCause,
+    checkMembers: async (ips) =>
+      kind === "haproxy" ? checkListedMembers(directory ?? file, ips, context, handler) : [],
   };
-  findings.addAll(await checkProxy(proxyContext, deps));
-  return findings.addAll(
-    kind === "haproxy" ? await checkListedMembers(file, context, handler) : [],
-  );
+  return findings.addAll(await checkProxy(proxyContext, deps));
 }
 
 function formatReloadRemedy(masterSocket: string | undefined, pidFile: string | undefined): string {
@@ -237,29 +243,45 @@ function formatReloadRemedy(masterSocket: string | undefined, pidFile: string | 
  */
 async function checkListedMembers(
   file: string,
+  listed: ReadonlySet<string> | undefined,
   context: ProxyTaskContext,
   handler?: string,
 ): Promise<readonly Finding[]> {
   const { connection, handlerEnv } = context;
   const findings = new FindingCollector("pool-members", `members in ${file}`);
   if (connection === undefined) return [];
-  const text = await readTextAnyEncoding(file).catch(() => undefined);
-  if (text === undefined) return [];
-  const listed = new Set(listDeclaredServers(new ParsedHaproxyConfig(text)).map(({ ip }) => ip));
-  const isListed = ({ address }: Member): boolean => listed.has(formatIp(address.ip));
+  if (listed === undefined) {
+    return findings.skip(
+      "not checked: HAProxy loads other files too, but its process was not found",
+      {
+        remedy: "pass the directory of its files to -proxy-config",
+      },
+    );
+  }
+  const pool = await readHandlerPoolStatus(connection);
+  const servers = new Map(pool?.pools.flatMap((it) => it.servers).map((it) => [it.node, it]));
+  const isListed = ({ address, name }: Member): boolean =>
+    listed.has(servers.get(name)?.ip ?? formatIp(address.ip));
+  const isInRotation = ({ name, tags }: Member): boolean =>
+    pool
+      ? servers.get(name)?.desired?.admission === "ready"
+      : getMemberServiceState(tags) === "ready";
   const peers = connection.members.filter(({ name }) => name !== connection.self);
   const alive = peers.filter(({ status }) => status === "alive");
   const inFile = peers.filter(isListed);
-  const role = handlerEnv.BACKEND_ROLE ?? findMostCommonRole(inFile) ?? "web";
+  const role =
+    handlerEnv.BACKEND_ROLE ??
+    findMostCommonRole(inFile) ??
+    findMostCommonRole(alive.filter(({ name }) => servers.has(name))) ??
+    "web";
   const expected = alive.filter(({ tags }) => tags.get("role") === role);
-  const missing = expected.filter(
-    (member) => !isListed(member) && getMemberServiceState(member.tags) === "ready",
-  );
+  const missing = expected.filter((member) => !isListed(member) && isInRotation(member));
   if (missing.length > 0) {
     const summary = `live members with role=${role} are missing from the file: ${formatNameList(missing, 8)}`;
     findings.fail(summary, explainUnlisted(context, handler));
   }
-  if (expected.length === 0) {
+  // A pool need not select by role, and has its own check for members.
+  if (expected.length === 0 && pool === undefined) {
     const roleTags = new Set(alive.map(({ tags }) => `role=${tags.get("role") ?? ""}`));
     const roles = [...roleTags].join(", ");
     findings.fail(`no live member has the tag role=${role}`, {

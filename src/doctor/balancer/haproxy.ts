@@ -47,12 +47,17 @@ export async function createHaproxyInspector(
   context: ProxyCheckContext,
   text: string,
 ): Promise<ProxyInspector> {
-  const { checkTimeout: timeout, file, pools, proxy } = context;
-  const launchWatcher = new HaproxyLaunchWatcher(file, () => performance.now(), proxy);
+  const { checkTimeout: timeout, directory: configDirectory, file, pools, proxy } = context;
+  const launchWatcher = new HaproxyLaunchWatcher(file, () => performance.now(), {
+    ...proxy,
+    configDirectory,
+  });
   await launchWatcher.refresh();
   const { launch } = launchWatcher;
   const parsed = new ParsedHaproxyConfig(text, launchWatcher.context);
   const endpoints = new HaproxyEndpoints({ ...proxy, socketTimeout }, launchWatcher);
+  const isComplete =
+    launch.process !== undefined || configDirectory !== undefined || isSelfContained(parsed);
   return {
     program: launch.program,
     validateConfig: (binary) => validateHaproxyConfig(launchWatcher, binary, file, timeout),
@@ -60,8 +65,42 @@ export async function createHaproxyInspector(
     validateServiceBlocks: () => requireServiceBlocks(parsed, file),
     selectGeneratedLines,
     checkProcess: () => checkHaproxyProcess(context, parsed, endpoints, launch),
-    groups: listServerGroups(parsed, listManagedBackends(context, parsed)),
+    groups: [
+      ...listServerGroups(parsed, listManagedBackends(context, parsed)),
+      ...(configDirectory === undefined ? [] : listOtherGroups(launchWatcher, text)),
+    ],
+    serverIps: isComplete
+      ? new Set(listDeclaredServers(parsed).flatMap(({ ip }) => ip ?? []))
+      : undefined,
   };
+}
+
+/** Whether a configuration has a listener, and defines every backend that it refers to. */
+function isSelfContained({ backends, sections }: ParsedHaproxyConfig): boolean {
+  const lines = sections.flatMap(({ directives }) => directives.map(({ words }) => words));
+  const names = new Set(backends.map(({ name }) => name));
+  return (
+    lines.some(([keyword]) => keyword === "bind") &&
+    lines.every(
+      ([keyword = "", name = ""]) => !/^(default|use)_backend$/.test(keyword) || names.has(name),
+    )
+  );
+}
+
+/** Returns the backends of the files that HAProxy loads with the watcher's file, whose text is `own`. */
+function listOtherGroups(watcher: HaproxyLaunchWatcher, own: string): readonly ConfiguredPool[] {
+  const { context } = watcher;
+  const texts = [...context.before, own, ...context.after];
+  return watcher.filesWith(watcher.file).flatMap((file, index) => {
+    if (file === watcher.file) return [];
+    const [before, after] = [texts.slice(0, index), texts.slice(index + 1)];
+    const parsed = new ParsedHaproxyConfig(texts[index] ?? "", { ...context, before, after });
+    return listServerGroups(parsed, new Set()).map((group) => ({
+      ...group,
+      file,
+      servers: group.servers.map((server) => ({ ...server, file })),
+    }));
+  });
 }
 
 function selectGeneratedLines(block: readonly string[]): readonly string[] {
@@ -118,8 +157,9 @@ async function checkHaproxyProcess(
   { flags, process }: HaproxyLaunchInfo,
 ): Promise<readonly Finding[]> {
   const running = new FindingCollector("proxy-process", "HAProxy process");
-  const loaded = running.forSubject(`live HAProxy configuration (${context.file})`, "reload");
-  const processContext = { ...context, parsed, running, loaded };
+  const file = context.directory ?? context.file;
+  const loaded = running.forSubject(`live HAProxy configuration (${file})`, "reload");
+  const processContext = { ...context, file, parsed, running, loaded };
   const socket = endpoints.querySocket(parsed);
   await (socket ? checkRuntimeSocket(processContext, socket) : checkWithoutSocket(processContext));
   // The default master socket of a stopped HAProxy may be a leftover.

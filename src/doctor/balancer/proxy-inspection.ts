@@ -5,6 +5,8 @@ import type { Finding } from "../finding.js";
 /** A proxy to check. Its config file may be managed by gossipd, by a handler or by hand. */
 export interface ProxyCheckContext {
   readonly file: string;
+  /** Set to check all files of an HAProxy config directory, of which `file` is the main one. */
+  readonly directory?: string | undefined;
   /** Explicit proxy settings. Missing values are taken from the running process. */
   readonly proxy: { readonly kind: "haproxy" | "nginx" } & Partial<
     Omit<HaproxyConfig, "kind"> & Omit<NginxConfig, "kind">
@@ -29,11 +31,15 @@ export interface ProxyCheckContext {
   readonly emptyCause: string;
   /** Whether the managing balancer reports that the proxy is in sync. */
   readonly isInSync?: boolean;
+  /** Compares the members with {@link ProxyInspector.serverIps}. */
+  checkMembers?(serverIps: ProxyInspector["serverIps"]): Promise<readonly Finding[]>;
 }
 
 /** An HAProxy backend or nginx upstream, as defined in the config file. */
 export interface ConfiguredPool {
   readonly name: string;
+  /** Set if the pool is defined in another file than the one that is checked. */
+  readonly file?: string;
   /** The enabled servers. `file` is set for a server in an included file. */
   readonly servers: readonly (Pick<DeclaredServer, "name" | "line" | "host" | "port"> & {
     readonly file?: string;
@@ -58,4 +64,6 @@ export interface ProxyInspector {
   /** Checks that the proxy is running and has loaded the current file. */
   checkProcess(binary: string | undefined): Promise<readonly Finding[]>;
   readonly groups: readonly ConfiguredPool[];
+  /** The IP addresses of the servers in all of the proxy's files, unless some files are unknown. */
+  readonly serverIps?: ReadonlySet<string> | undefined;
 }

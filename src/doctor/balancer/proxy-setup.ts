@@ -45,7 +45,7 @@ export async function checkProxy(
 ): Promise<readonly Finding[]> {
   const { file, path, proxy } = context;
   const { inspect, sample, title } = proxyKinds[proxy.kind];
-  const config = new FindingCollector("proxy-config", file);
+  const config = new FindingCollector("proxy-config", context.directory ?? file);
   const isReadable = checkReadableFile(file, config, sample);
   const text = isReadable ? await readTextAnyEncoding(file) : "";
   const unprotected = await findUnprotectedInput(context);
@@ -76,7 +76,8 @@ export async function checkProxy(
   config.okIfNoProblems(`valid ${title} configuration`);
   const running = await inspection.checkProcess(binary);
   const groups = await checkServerGroups(inspection, findSource, context, deps);
-  const findings = [...config.all, ...running, ...groups];
+  const members = (await context.checkMembers?.(inspection.serverIps)) ?? [];
+  const findings = [...config.all, ...running, ...groups, ...members];
   return [...program.all, ...(context.isGenerated ? findings.map(referToTemplate) : findings)];
 }
 
@@ -102,7 +103,7 @@ async function checkServerGroups(
   context: ProxyCheckContext,
   deps: ServerCheckDeps,
 ): Promise<readonly Finding[]> {
-  const { emptyCause, file, hasServices, proxy } = context;
+  const { emptyCause, hasServices, proxy } = context;
   const { group, status, title } = proxyKinds[proxy.kind];
   const targets = groups.flatMap(({ name, servers }) =>
     servers.map((server) => ({
@@ -116,29 +117,31 @@ async function checkServerGroups(
   const results = await checkServers(targets, deps);
   const remaining = [...results];
   const prefix = `${title} returns ${status} because`;
-  const pools = groups.flatMap(({ emptyDescription, name, remedy = [], servers }) => {
-    const pool = new FindingCollector("pool", `${group} ${name} of ${file}`);
-    const total = servers.length;
-    // A service may be empty. The check of its members reports whether that is a problem.
-    if (total === 0 && hasServices && name.startsWith(servicePoolPrefix)) return [];
-    if (total === 0)
-      return pool.fail(`${prefix} it has ${emptyDescription}`, { cause: emptyCause, remedy });
-    const groupResults = remaining.splice(0, total);
-    const up = groupResults.filter(([first]) => first?.result === "ok").length;
-    const untried =
-      groupResults.length < total ? `; ${total - groupResults.length} not checked` : "";
-    if (up > 0)
-      return pool.ok(`${up} of ${pluralize(total, "server")} accepting connections${untried}`);
-    if (untried) return pool.skip(`too many servers to check${untried}`);
-    const failures = groupResults.map((findings) =>
-      findings.find(({ result }) => result === "fail"),
-    );
-    const cause = [...new Set(failures.flatMap((failure) => failure?.found ?? []))].join("; ");
-    return pool.fail(
-      `${prefix} ${total === 1 ? "its only server does not accept" : `none of its ${total} servers accepts`} connections`,
-      { cause },
-    );
-  });
+  const pools = groups.flatMap(
+    ({ emptyDescription, file = context.file, name, remedy = [], servers }) => {
+      const pool = new FindingCollector("pool", `${group} ${name} of ${file}`);
+      const total = servers.length;
+      // A service may be empty. The check of its members reports whether that is a problem.
+      if (total === 0 && hasServices && name.startsWith(servicePoolPrefix)) return [];
+      if (total === 0)
+        return pool.fail(`${prefix} it has ${emptyDescription}`, { cause: emptyCause, remedy });
+      const groupResults = remaining.splice(0, total);
+      const up = groupResults.filter(([first]) => first?.result === "ok").length;
+      const untried =
+        groupResults.length < total ? `; ${total - groupResults.length} not checked` : "";
+      if (up > 0)
+        return pool.ok(`${up} of ${pluralize(total, "server")} accepting connections${untried}`);
+      if (untried) return pool.skip(`too many servers to check${untried}`);
+      const failures = groupResults.map((findings) =>
+        findings.find(({ result }) => result === "fail"),
+      );
+      const cause = [...new Set(failures.flatMap((failure) => failure?.found ?? []))].join("; ");
+      return pool.fail(
+        `${prefix} ${total === 1 ? "its only server does not accept" : `none of its ${total} servers accepts`} connections`,
+        { cause },
+      );
+    },
+  );
   return [...results.flat(), ...pools];
 }
 
@@ -163,7 +166,7 @@ function explainValidationError(
     cause,
     remedy: [
       ...change,
-      `then validate the file: ${binary} ${validateFlags} ${proxy.mainFile || file}`,
+      `then validate the file: ${binary} ${validateFlags} ${context.directory ?? (proxy.mainFile || file)}`,
     ],
   };
 }

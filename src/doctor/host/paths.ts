@@ -139,10 +139,15 @@ export function checkReadableFile(
     return false;
   }
   if (kind === "directory") {
-    findings.fail("expected a file but found a directory", {
+    const mountDetails = {
       cause: "Docker creates a directory when the source of a bind mount does not exist",
       remedy: `remove the directory (rmdir ${quotePath(file)}) and create the file`,
-    });
+    };
+    const otherDetails = { remedy: "use the path of the configuration file" };
+    findings.fail(
+      "expected a file but found a directory",
+      listDirectory(file).length === 0 ? mountDetails : otherDetails,
+    );
     return false;
   }
   const similar = findSimilarPath(file);

@@ -57,6 +57,11 @@ export type HaproxyHandleSettings = Readonly<
   Partial<Record<"masterSocket" | "pidFile" | "socket", string | undefined>>
 >;
 
+export interface HaproxySearchSettings extends HaproxyHandleSettings {
+  /** The directory that HAProxy is assumed to load if no process is visible. */
+  readonly configDirectory?: string | undefined;
+}
+
 /** A socket that takes longer to report its PID only costs a scan of /proc. */
 const handleTimeout: Millis = 500;
 
@@ -79,11 +84,12 @@ const loaderVariables = /^(LD_|LUA_|OPENSSL_|GCONV_PATH$)/;
  */
 export async function findHaproxyLaunchInfo(
   file: string,
-  settings: HaproxyHandleSettings = {},
+  { configDirectory, ...settings }: HaproxySearchSettings = {},
 ): Promise<HaproxyLaunchInfo> {
   const debian = await readDebianLaunchInfo();
   const isDebian = (await listConfigFiles(debian, file)).own >= 0;
-  const fallback = isDebian ? debian : createDefaultLaunchInfo(file);
+  const defaults = isDebian ? debian : createDefaultLaunchInfo(file);
+  const fallback = { ...defaults, ...(configDirectory && { configurations: [configDirectory] }) };
   const config = new ParsedHaproxyConfig(await readConfigText(new CachedFile(file)), fallback);
   const { launch, refusal } = await findProxy({
     file,
@@ -251,7 +257,7 @@ function resolveLaunchPaths(args: readonly string[], cwd = "/", isRunning = fals
 }
 
 /** Expands a config directory as HAProxy does: its `*.cfg` files, sorted and without dotfiles. */
-async function expandConfigPath(path: string): Promise<readonly string[]> {
+export async function expandConfigPath(path: string): Promise<readonly string[]> {
   const names = await readdir(path).catch(() => undefined);
   if (names === undefined) return [path];
   const loaded = names.filter((name) => name.endsWith(".cfg") && !name.startsWith("."));

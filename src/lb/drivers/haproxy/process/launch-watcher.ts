@@ -14,8 +14,8 @@ import { type HaproxyConfigContext, ParsedHaproxyConfig } from "../config/parsed
 import {
   createDefaultLaunchInfo,
   findHaproxyLaunchInfo,
-  type HaproxyHandleSettings,
   type HaproxyLaunchInfo,
+  type HaproxySearchSettings,
   listConfigFiles,
   readConfigText,
   selectVariables,
@@ -46,6 +46,7 @@ export class HaproxyLaunchWatcher {
   #managedIndex = 0;
   readonly #now: () => Instant;
   readonly #binary: string | undefined;
+  readonly #hasDirectory: boolean;
   /** Caches the condition script, because every poll needs it and a large file is slow to search. */
   #scriptCache:
     | { readonly texts: readonly string[]; readonly script: string | undefined }
@@ -58,11 +59,12 @@ export class HaproxyLaunchWatcher {
   constructor(
     file: string,
     now: () => Instant,
-    settings: HaproxyHandleSettings & { readonly binary?: string | undefined } = {},
+    settings: HaproxySearchSettings & { readonly binary?: string | undefined } = {},
   ) {
     this.file = file;
     this.#now = now;
     this.#binary = settings.binary;
+    this.#hasDirectory = settings.configDirectory !== undefined;
     this.#locator = new ProcessLocator(() => findHaproxyLaunchInfo(file, settings), now);
     this.launch = createDefaultLaunchInfo(file);
   }
@@ -91,7 +93,8 @@ export class HaproxyLaunchWatcher {
     }
     const contents = await Promise.all(this.#files.map(readConfigText));
     // Without a process, the environment is our own, which another user must not see in full.
-    const owner = found.process === undefined ? await findUntrustedOwner([this.file]) : undefined;
+    const named = this.#hasDirectory ? files : [this.file];
+    const owner = found.process === undefined ? await findUntrustedOwner(named) : undefined;
     const launch = owner
       ? { ...found, runAs: owner, untrustedUid: owner.uid, hasUntrustedVariables: true }
       : found;
