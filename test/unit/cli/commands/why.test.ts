@@ -1,4 +1,4 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { handleMemberHistoryQuery } from "../../../../src/agent/queries/why-query.js";
 import type { MemberStatus } from "../../../../src/base/cluster/member.js";
 import type { AgentEvent } from "../../../../src/observe/agent-event.js";
@@ -35,6 +35,9 @@ class FakeCluster {
   }
 
   static async create(...names: readonly string[]): Promise<FakeCluster> {
+    // Reports give the age of each event, so a delay between two reports would reorder their events.
+    vi.useFakeTimers({ toFake: ["Date"] });
+    onTestFinished(() => void vi.useRealTimers());
     const cluster = new FakeCluster(await TestRpcServer.start());
     cluster.agent.api.memberList = names.map((name) => createMember(name));
     return cluster;
