@@ -89,9 +89,34 @@ export function decodeLbConfig(
   baseDir = process.cwd(),
   warn?: WarningCallback,
 ): LbConfig {
+  return runDecoder((location) => decodeTopLevel(value, location), source, baseDir, warn);
+}
+
+/** Returns the defaults, with one balancer that has no file. Throws like {@link decodeLbConfig}. */
+export function decodeFilelessConfig(
+  keys: JsonObject,
+  proxy: ProxyConfig,
+  source: string,
+): LbConfig {
+  const { file: _file, ...schema } = balancerConfigSchema;
+  return runDecoder((location) => {
+    const defaults = decodeFields(lbTopLevelConfigSchema, {}, location);
+    const common = decodeFields(schema, keys, location);
+    if (defaults === invalidValue || common === invalidValue) return invalidValue;
+    const balancer = buildBalancerConfig({ ...common, file: "" }, proxy, location);
+    return balancer === invalidValue ? balancer : { ...defaults, balancers: [balancer] };
+  }, source);
+}
+
+function runDecoder(
+  decode: (root: ConfigLocation) => DecodeResult<LbConfig>,
+  source: string,
+  baseDir = process.cwd(),
+  warn?: WarningCallback,
+): LbConfig {
   const errors: string[] = [];
   const warnings: string[] = [];
-  const config = decodeTopLevel(value, new ConfigLocation("", { baseDir, errors, warnings }));
+  const config = decode(new ConfigLocation("", { baseDir, errors, warnings }));
   // These warnings also come before errors, because a misread value may be the cause of an error.
   for (const warning of warnings.slice(0, maxErrors)) warn?.(`Warning: ${source}: ${warning}`);
   if (config !== invalidValue && errors.length === 0) {

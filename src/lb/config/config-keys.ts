@@ -44,6 +44,9 @@ export const maxPools = 256;
  */
 export const serverLimit = 10_000;
 
+/** How long a removed server counts as in use if nothing shows when the proxy has stopped using it. */
+export const defaultLinger = seconds(3);
+
 const fraction = numberDecoder("a fraction of the pool", 0, 1);
 
 /** Health check keys. `path` applies only if `type` is "http". */
@@ -339,7 +342,7 @@ const commandKeys = {
   emptyLine: keyWithDefault(singleLineDecoder("a line", { empty: true }), "").describe(
     "Line written to the managed block when the pool has no servers. If the value is an empty string, no line is written.",
   ),
-  linger: keyWithDefault(durationDecoder(0, minutes(60)), seconds(3)).describe(
+  linger: keyWithDefault(durationDecoder(0, minutes(60)), defaultLinger).describe(
     "How long to wait before a removed server is considered drained. This applies if the agent cannot see the proxy's workers or connections, for example because the proxy runs in another container. Set it higher than your longest response time.",
   ),
 };

@@ -1,9 +1,9 @@
 import { handlerBalancerName } from "../../base/cluster/pool-handlers.js";
 import { OperatorError, withErrorPrefix } from "../../base/errors.js";
 import { parseSelector } from "../model/selector.js";
-import type { BalancerConfig, GenericProxyConfig, LbConfig } from "./config.js";
-import { decodeLbConfig, derivePoolName } from "./config-file.js";
-import { serverLimit } from "./config-keys.js";
+import type { BalancerConfig, LbConfig } from "./config.js";
+import { decodeFilelessConfig, derivePoolName } from "./config-file.js";
+import { defaultLinger, serverLimit } from "./config-keys.js";
 
 /**
  * Returns `config` with the balancer for `-handler-pool`. `stateDir` applies only if there is no
@@ -20,11 +20,8 @@ export function addHandlerPool(
     );
   }
   const select = withErrorPrefix("-handler-pool (handler_pool)", () => parseSelector(selector));
-  // The pool has the defaults of a `command` balancer, whose two required keys are replaced below.
   const keys = {
     name: handlerBalancerName,
-    config: "unused",
-    reload: ["unused"],
     pools: [
       {
         name: derivePoolName(select) ?? "members",
@@ -38,16 +35,12 @@ export function addHandlerPool(
     // Handlers expect a departure for every member. Only the last failed servers are held.
     guard: { allow_empty: true, keep_share: 0 },
   };
-  const defaults = decodeLbConfig({ balancers: [keys] }, "-handler-pool");
+  const hasOtherBalancers = config !== undefined;
+  const proxy = { kind: "handlers", linger: defaultLinger, hasOtherBalancers } as const;
+  const defaults = decodeFilelessConfig(keys, proxy, "-handler-pool");
   const added = defaults.balancers.map(
     (balancer): BalancerConfig => ({
       ...balancer,
-      file: "",
-      proxy: {
-        kind: "handlers",
-        linger: (balancer.proxy as GenericProxyConfig).linger,
-        hasOtherBalancers: config !== undefined,
-      },
       pools: balancer.pools.map((pool) => ({ ...pool, isHandlerPool: true })),
     }),
   );
