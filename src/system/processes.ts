@@ -88,6 +88,11 @@ export function readProcessEntrySync(pid: number | "self"): ProcessEntry | undef
   return parseProcessStat(readProcFileSync(pid, "stat"));
 }
 
+/** Whether a process name is that of a proxy whose behaviour gossipd knows. */
+export function isKnownProxy(name: string): name is "haproxy" | "nginx" {
+  return name === "haproxy" || name === "nginx";
+}
+
 /** Whether the process is running. A later process with the same PID does not count. */
 export function isStillRunning({ id, pid }: Pick<ProcessEntry, "id" | "pid">): boolean {
   return readProcessEntrySync(pid)?.id === id;

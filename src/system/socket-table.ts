@@ -82,7 +82,7 @@ export async function readSocketInodes(pid: number): Promise<ReadonlySet<string>
  * Returns an empty string if the descriptor has been closed, and undefined if it is hidden. In a
  * container, root may be able to list the descriptors of another user's process but not to resolve them.
  */
-function readDescriptorLink(pid: number, file: string): string | undefined {
+export function readDescriptorLink(pid: number, file: string): string | undefined {
   try {
     return readlinkSync(`/proc/${pid}/fd/${file}`);
   } catch (error) {

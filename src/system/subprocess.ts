@@ -6,9 +6,11 @@ import { setImmediate } from "node:timers/promises";
 import { createDeferred } from "../base/deferred.js";
 import { type Bytes, type Millis, seconds } from "../base/units.js";
 import { type Pipe, takePipes } from "./anonymous-pipes.js";
+import { isHeldByListener } from "./output-holders.js";
 import { trySyscall } from "./paths.js";
 import { shellPath } from "./private-runtime.js";
 import { type Environment, signalGroup } from "./process-group.js";
+import { readDescriptorLink } from "./socket-table.js";
 import { resolvesWithin } from "./timers.js";
 
 export interface SubprocessOptions {
@@ -71,6 +73,11 @@ export class Subprocess {
   #input: Writable | null | undefined;
   #unreadInputFd: number | undefined;
   readonly #outputs: Readable[] = [];
+  #outputFd: number | undefined;
+  /** The name of the output pipe in /proc. Set if it is still open after {@link finishReading}. */
+  #heldPipe: string | undefined;
+  /** Each resolves when the process that discards an output has reached its end. */
+  readonly #discarders: Promise<unknown>[] = [];
 
   constructor(argv: readonly string[], options: SubprocessOptions) {
     // spawn() throws for some errors, such as a NUL in an argument, and emits others.
@@ -110,14 +117,29 @@ export class Subprocess {
 
   /**
    * Waits until the child has exited and its output has been read. Descendants that keep the output
-   * open get `grace` to finish writing, and are then {@link detach}ed.
+   * open get `grace` to finish writing. Returns false if they have not, in which case the caller must
+   * {@link detach} them sooner or later.
    */
-  async finishReading(grace: Millis): Promise<void> {
+  async finishReading(grace: Millis): Promise<boolean> {
     await this.exited;
-    if (await resolvesWithin(grace, this.closed)) return;
+    if (await resolvesWithin(grace, this.closed)) return true;
     // After a stall, the timer fires before the event loop has polled the pipes.
     await setImmediate();
-    this.detach();
+    if (!this.#outputs.some((stream) => stream.readable)) return true;
+    this.#heldPipe = readDescriptorLink(process.pid, String(this.#outputFd));
+    return false;
+  }
+
+  /** Resolves when the last descendant has closed the output, even if it is being discarded. */
+  get outputReleased(): Promise<unknown> {
+    return this.closed.then(() => Promise.all(this.#discarders));
+  }
+
+  /** Whether one of the descendants that have kept the output open listens on a port. */
+  async isOutputHeldByListener(): Promise<boolean> {
+    return Boolean(
+      this.#heldPipe && this.pid && (await isHeldByListener(this.#heldPipe, this.pid)),
+    );
   }
 
   /**
@@ -126,7 +148,8 @@ export class Subprocess {
    */
   detach(): void {
     this.#process?.unref();
-    for (const stream of this.#outputs.splice(0)) if (stream.readable) discardOutput(stream);
+    for (const stream of this.#outputs.splice(0))
+      if (stream.readable) this.#discarders.push(discardOutput(stream));
   }
 
   /**
@@ -147,6 +170,7 @@ export class Subprocess {
     const pipes = await takePipes([stdin, onOutput, onStderr].filter(Boolean).length);
     const input = stdin && pipes.pop();
     const [output, errors] = pipes;
+    this.#outputFd = output?.readFd;
     if (keepUnreadInput) this.#unreadInputFd = input?.readFd;
     let child: ChildProcess | undefined;
     try {
@@ -200,9 +224,9 @@ export class Subprocess {
 
 /**
  * Hands a pipe over to a process that reads it until the last writer has closed it. Without a reader
- * that outlives gossipd, the writers would get SIGPIPE when it exits.
+ * that outlives gossipd, the writers would get SIGPIPE when it exits. Resolves when that process has ended.
  */
-function discardOutput(stream: Readable): void {
+function discardOutput(stream: Readable): Promise<unknown> {
   const reader = trySyscall(() =>
     spawn(shellPath, ["-c", discardScript], {
       cwd: "/",
@@ -215,6 +239,9 @@ function discardOutput(stream: Readable): void {
   if (reader?.pid !== undefined) stream.destroy();
   // If no process can be started, the writers are at least safe for as long as gossipd runs.
   else (stream as Socket).removeAllListeners("data").resume().unref();
+  return new Promise((end) =>
+    reader?.pid === undefined ? end(undefined) : reader.once("exit", end),
+  );
 }
 
 function createReader(fd: number): Socket {

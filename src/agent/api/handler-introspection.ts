@@ -1,8 +1,8 @@
+import { isSameAddress } from "../../base/cluster/address.js";
 import type { Member } from "../../base/cluster/member.js";
 import { OperatorError } from "../../base/errors.js";
 import { getProgramName } from "../../base/text/shell-words.js";
 import type { Millis } from "../../base/units.js";
-import { DepartureIndex, identifyMember } from "../../handlers/dispatch/departure-index.js";
 import type { EventHub } from "../../handlers/dispatch/event-hub.js";
 import type { ConfiguredScript } from "../../handlers/dispatch/handler-spec.js";
 import type { HandlerDeps } from "../../handlers/dispatch/script-runner.js";
@@ -38,7 +38,7 @@ export function registerHandlerIntrospectionMethods(
   { hub, members }: HandlerTopicDeps,
 ): () => HandlerStatus[] {
   const { journal, pool } = hub;
-  const deps = { hub, members: pool ? () => pool.members : members };
+  const deps = { hub, members: pool ? () => pool.rotation.members : members };
   const states = (): HandlerStatus[] =>
     deps.hub.scripts().map((script) => getHandlerState(deps, script));
   methods.on("handlers", () => ({ handlers: states(), journal: journal.path }));
@@ -53,7 +53,7 @@ function getHandlerState(
 ): HandlerStatus {
   const { filters, coversAllMemberEvents, kind, retries, script } = configured;
   const { journal } = hub;
-  const { backoff, waiting } = hub.getQueueStatus(configured);
+  const { backoff, followsPool, waiting } = hub.getQueueStatus(configured);
   const { counts, times } = journal.getStats(configured);
   const runs = journal.getHandlerRuns(configured);
   const running = runs.findLast(({ end }) => end === undefined);
@@ -64,7 +64,7 @@ function getHandlerState(
     script: journal.redactScript(script),
     filters,
     kind,
-    retries: retries || hub.pool?.getStatus(configured) !== undefined,
+    retries: retries || followsPool,
     running: running === undefined ? null : toHandlerRun(running),
     waiting,
     resting: backoff
@@ -117,10 +117,7 @@ async function rerun(
     successor === undefined,
     `cannot rerun handler run ${record.id}: ${successor?.name} now has the address of a departed member, and the script could remove it`,
   );
-  const run =
-    event === undefined
-      ? hub.rerunStateHandler(handler.script)
-      : hub.rerun(handler.script, { event, cause: "rerun", originalRunId: record.id });
+  const run = hub.rerun(handler.script, record.id, event);
   // If the rerun cannot be queued, the request fails immediately. If the script outlasts the wait,
   // the request returns and the script keeps running.
   const id = await raceTimeout(Math.min(wait, maxRerunWait), run);
@@ -193,9 +190,8 @@ function ensure(condition: boolean, message: string): asserts condition {
 function findSuccessor(event: SerfEvent, members: readonly Member[]): Member | undefined {
   const departed = "members" in event && isDepartureEvent(event.kind) ? event.members : [];
   // Members that share an IP address are alive side by side, so only the same port is a successor.
-  const identify = (member: Member) => ({ ...identifyMember(member), port: member.address.port });
-  const departures = new DepartureIndex(departed, identify);
   return members.find(
-    (member) => member.status === "alive" && departures.findConflicts(identify(member)).length > 0,
+    ({ address, status }) =>
+      status === "alive" && departed.some((member) => isSameAddress(member.address, address)),
   );
 }

@@ -2,7 +2,7 @@ import { join } from "node:path";
 import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
-import type { HandlerPool } from "../../handlers/dispatch/handler-pool.js";
+import type { PoolSource } from "../../handlers/dispatch/source/pool-source.js";
 import type { BalancerHost } from "../../lb/balancer-host.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import type { LoadBalancerDeps } from "../../lb/host.js";
@@ -35,7 +35,7 @@ export interface LbComponentDeps extends Pick<LoadBalancerDeps, "log" | "now" | 
   /** Returns false while the member list may be incomplete. */
   readonly isJoined: () => boolean;
   readonly tags: Pick<LocalTagStore, "setTransient">;
-  readonly poolHandlers?: HandlerPool | undefined;
+  readonly poolHandlers?: PoolSource | undefined;
   /** Watches the servers directly. Without it, the balancers rely on gossip alone. */
   readonly watcher?: {
     readonly watch: (names: readonly string[], onChange: () => void) => void;

@@ -17,6 +17,15 @@ export interface PoolServer {
   readonly tags: ReadonlyMap<string, string>;
 }
 
+/** Returns a key that identifies a server within its pool. `node` is undefined if it is unknown. */
+export function getServerKey(server: {
+  node?: string | undefined;
+  ip: string;
+  port: number;
+}): string {
+  return `${server.node} ${server.ip} ${server.port}`;
+}
+
 /**
  * Whether a server should receive traffic, and why.
  *
@@ -32,11 +41,25 @@ export interface TargetServer extends PoolServer {
   readonly rotation: Rotation;
 }
 
+/** The processes that a script has left running, and that hold its output. */
+export interface BackgroundWork {
+  /** Resolves when they have closed the output, or one of them listens on a port, as a proxy does. */
+  waitForEnd(): Promise<void>;
+}
+
 /** The result of one run of a script. */
 export interface PoolRunResult {
   /** One line that names the script and its event. */
   readonly summary: string;
   readonly isOk: boolean;
+  readonly background?: BackgroundWork | undefined;
+}
+
+/** The balancer's side of one run. */
+interface PoolRunObserver {
+  /** Whether a proxy has been seen to start new workers since the run began. */
+  readonly hasReloaded: () => boolean;
+  onEnd(result: PoolRunResult): void;
 }
 
 /** The balancer's settings and callbacks that the handlers use. */
@@ -48,8 +71,10 @@ export interface PoolController {
   /** Whether the selector rejects every member that has these tags, whatever its others are. */
   excludes(tags: ReadonlyMap<string, string>): boolean;
   isPaused(): boolean;
-  /** Called before a script starts. Returns the function to call when it has ended. */
-  onRunStart(departures: readonly PoolServer[]): (result: PoolRunResult) => void;
+  /** Whether a command is waiting for a member's drain. */
+  isDraining(node: string): boolean;
+  /** Called before a script starts. */
+  onRunStart(departures: readonly PoolServer[]): PoolRunObserver;
   /** Called when {@link PoolHandlers.readProgress} may have changed for any other reason. */
   onChange(): void;
 }
@@ -76,4 +101,6 @@ export interface PoolHandlers {
   readProgress(): PoolProgress;
   /** Retries the failed changes without waiting for their backoff. */
   retryNow(): void;
+  /** Called when {@link PoolController.isDraining} may have become true for a member. */
+  onDrainRequest(): void;
 }

@@ -3,7 +3,7 @@ import { pluralize } from "../../base/text/format-text.js";
 import { formatDuration } from "../../base/time/duration.js";
 import type { Bytes, Millis } from "../../base/units.js";
 import { buildHandlerInput, type HandlerEvent } from "../../handlers/script/handler-input.js";
-import { defaultOutputGrace, slowScriptThreshold } from "../../handlers/script/script-run.js";
+import { outputGrace, slowScriptThreshold } from "../../handlers/script/script-run.js";
 import type { Environment } from "../../system/process-group.js";
 import { escapeControlCharacters } from "../output.js";
 import type { ChangedFile } from "./directory-snapshot.js";
@@ -18,7 +18,7 @@ export interface HandlerTestWarning {
 }
 
 /** Allows for a timer that fires slightly early. */
-const heldOutputThreshold: Millis = defaultOutputGrace - 10;
+const heldOutputThreshold: Millis = outputGrace - 10;
 
 /** Returns the warnings for a tested script, most severe first. */
 export function collectHandlerTestWarnings(
@@ -58,7 +58,7 @@ function buildWarningMessages({ hostile, outside, trial }: HandlerTestReport, ev
     failed: !succeeded && `The script failed: ${trial.failure}${explainFailure(trial)}`,
     "output-held":
       trial.heldMillis >= heldOutputThreshold &&
-      "A background process kept the script's output open. The agent does not wait for that process, and discards what it writes. End the script with wait, or redirect the output of the process to a file.",
+      "A background process kept the script's output open. Member events do not wait for that process, and the agent discards what it writes. End the script with wait, or redirect the output of the process to a file.",
     "child-left": trial.leftBehind.map(
       ({ name, pid }) =>
         `The script left ${name} (PID ${pid}) running. The process was terminated after this test, but the agent does not terminate leftover processes, so each event could leak one.`,

@@ -1,6 +1,6 @@
-import { isDeepStrictEqual } from "node:util";
 import type { Member } from "../../base/cluster/member.js";
-import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
+import { OperatorError } from "../../base/errors.js";
+import type { Instant } from "../../base/units.js";
 import {
   type MemberEventDispatchedEvent,
   maxMemberNamesPerEvent,
@@ -8,24 +8,24 @@ import {
 import type { MemberEvent, SerfEvent } from "../../serf/events.js";
 import { scheduleTimeout, type TimeoutScheduler } from "../../system/timers.js";
 import { HandlerJournal } from "../journal/handler-journal.js";
-import { type RunRecord, rebuildEventForRerun } from "../journal/run-record.js";
-import { HandlerPool } from "./handler-pool.js";
-import type { HandlerQueueCounters } from "./handler-queue.js";
+import { type HandlerId, type RunRecord, rebuildEventForRerun } from "../journal/run-record.js";
+import type { DispatchContext } from "./context.js";
+import type { Handler, RerunDelivery } from "./delivery.js";
+import { HandlerSet } from "./handler-set.js";
 import {
   type AnyHandlerSpec,
   type ConfiguredScript,
   groupScriptsByFilter,
-  isEventHandlerSpec,
-  isStateHandlerSpec,
   listConfiguredScripts,
   matchesEventFilter,
   parseStreamFilters,
 } from "./handler-spec.js";
-import type { ReplayedEvent } from "./handler-worker.js";
-import { type HandlerDeps, ScriptRunner } from "./script-runner.js";
-import { StateHandlerRunner } from "./state-handlers.js";
-import { type HandlerWorkerContext, type RetryBackoff, ScriptLocks } from "./worker-context.js";
-import { HandlerWorkerSet } from "./worker-set.js";
+import { Backlog } from "./queue/backlog.js";
+import { getRetryTime } from "./schedule/retries.js";
+import { Scheduler } from "./schedule/scheduler.js";
+import { type HandlerDeps, type Runner, ScriptRunner } from "./script-runner.js";
+import { listChanges, MemberListSource } from "./source/member-list-source.js";
+import { PoolSource } from "./source/pool-source.js";
 
 export interface EventHubOptions extends Omit<HandlerDeps, "journal" | "schedule"> {
   /** Records an event in the event history before it is dispatched to handlers and clients. */
@@ -33,62 +33,70 @@ export interface EventHubOptions extends Omit<HandlerDeps, "journal" | "schedule
   /** The journal of handler runs. Defaults to an in-memory journal. */
   readonly journal?: HandlerJournal;
   readonly schedule?: TimeoutScheduler;
-  /** Whether member and state handlers follow a {@link HandlerPool} instead of the membership. */
+  /** Defaults to a runner that spawns the scripts. */
+  readonly runner?: Runner;
+  /** Whether member and state handlers follow a {@link PoolSource} instead of the member list. */
   readonly hasPool?: boolean;
+}
+
+/** What a script has yet to do. */
+interface QueueStatus {
+  readonly waiting: number;
+  /** The next attempt, if the script has failed and is not running. */
+  readonly backoff: { readonly attempt: number; readonly until: Instant } | undefined;
+  readonly followsPool: boolean;
 }
 
 type EventSink = (event: SerfEvent) => void;
 
 /**
- * Dispatches cluster events to the log, event streams and handlers. Each handler worker
- * queues the events it receives and passes them to the {@link ScriptRunner}, which records the runs
- * in the journal.
+ * Dispatches cluster events to the log, event streams and handlers. A source adds the handlers'
+ * deliveries to the {@link Backlog}, from which the {@link Scheduler} starts them.
  */
 export class EventHub {
   readonly journal: HandlerJournal;
-  readonly pool: HandlerPool | undefined;
-  readonly #context: EventHubOptions & HandlerWorkerContext & { readonly runner: ScriptRunner };
+  readonly pool: PoolSource | undefined;
+  readonly #ctx: DispatchContext & Pick<EventHubOptions, "record">;
   readonly #sinks = new Set<EventSink>();
-  #specs: readonly AnyHandlerSpec[] = [];
-  readonly #workers: HandlerWorkerSet;
-  readonly #stateHandlers: StateHandlerRunner;
+  readonly #memberList: MemberListSource;
+  readonly #scheduler: Scheduler;
+  readonly #runner: Runner;
   #isRecovered = false;
   #isStopped = false;
 
   constructor(options: EventHubOptions) {
     const { log, now } = options;
     this.journal = options.journal ?? new HandlerJournal({ log, now, wallClock: () => Date.now() });
-    const host = { schedule: scheduleTimeout, ...options, journal: this.journal };
-    this.#context = {
-      ...host,
-      scriptLocks: new ScriptLocks(),
-      runner: new ScriptRunner(host),
+    const handlers = new HandlerSet();
+    this.#ctx = {
+      ...{ schedule: scheduleTimeout, ...options, journal: this.journal },
+      ...{ handlers, backlog: new Backlog(options), runs: new Set() },
+      wake: () => this.#scheduler.wake(),
     };
-    this.#workers = new HandlerWorkerSet(this.#context);
-    this.#stateHandlers = new StateHandlerRunner(this.#context);
-    this.pool = options.hasPool
-      ? new HandlerPool({ ...this.#context, journal: this.journal }, this.#stateHandlers)
-      : undefined;
+    this.#runner = options.runner ?? new ScriptRunner(this.#ctx);
+    this.#scheduler = new Scheduler(this.#ctx, this.#runner);
+    this.#memberList = new MemberListSource(this.#ctx);
+    if (options.hasPool)
+      this.pool = new PoolSource(this.#ctx, () => this.setHandlers(handlers.specs));
   }
 
-  /**
-   * The queue counters of all workers. Events discarded by {@link stop} or by removing a handler
-   * are not counted.
-   */
-  get counters(): HandlerQueueCounters {
-    return this.#workers.counters;
+  /** Events discarded by {@link stop} or by removing a handler are not counted. */
+  get counters(): { readonly dropped: number; readonly merged: number } {
+    return { dropped: this.#ctx.backlog.dropped, merged: this.#ctx.backlog.changes.merged };
   }
 
   /** Dispatches an event without waiting for handlers. */
   dispatch(event: SerfEvent): void {
-    this.#context.log.info({}, `Received event: ${describeEvent(event)}`);
-    if (event.kind !== "user" && event.kind !== "query")
-      this.#context.record?.(toDispatchedEvent(event));
+    this.#ctx.log.info({}, `Received event: ${describeEvent(event)}`);
+    if ("members" in event) this.#ctx.record?.(toDispatchedEvent(event));
     for (const sink of this.#sinks) sink(event);
+    if (this.#isStopped) return;
     // A failure that was withheld enters the state handlers' list only now.
-    if (event.kind === "member-failed") this.#stateHandlers.onMembersChanged();
-    if (this.pool !== undefined && "members" in event) this.pool.onMemberEvent(event);
-    else if (!this.#isStopped) this.#workers.enqueue(event);
+    if (event.kind === "member-failed") this.#memberList.onMembersChanged();
+    if (!("members" in event)) this.#ctx.backlog.addMessage(this.#ctx.handlers.list, event);
+    else if (this.pool === undefined) this.#memberList.addEvent(event);
+    else this.pool.onMemberEvent(event.members);
+    this.#scheduler.wake();
   }
 
   /**
@@ -96,11 +104,14 @@ export class EventHub {
    * not wait for handlers.
    */
   onMembersChanged(): void {
-    this.#stateHandlers.onMembersChanged();
-    const members = this.#isRecovered ? undefined : this.#context.members();
+    if (this.#isStopped) return;
+    this.#memberList.onMembersChanged();
+    const members = this.#isRecovered ? undefined : this.#ctx.members();
     if (members === undefined) return;
     this.#isRecovered = true;
-    for (const record of this.journal.takeUnfinished()) void this.#recover(record, members);
+    // The pool keeps its own record of the pending departures.
+    for (const record of this.journal.takeUnfinished())
+      if (this.pool === undefined || record.names.length === 0) this.#recover(record, members);
   }
 
   /**
@@ -121,14 +132,19 @@ export class EventHub {
    * Queued events are still delivered to scripts that remain configured and are dropped for removed
    * ones.
    */
-  setHandlers(next: readonly AnyHandlerSpec[]): void {
-    // A handler that is waiting for its turn finds its place in the order by identity.
-    const specs = isDeepStrictEqual(next, this.#specs) ? this.#specs : next;
-    this.#specs = specs;
+  setHandlers(specs: readonly AnyHandlerSpec[]): void {
+    const { backlog, handlers } = this.#ctx;
+    const { pool } = this;
+    const [previous, pending] = [handlers.list, backlog.changes.list()];
+    handlers.replace(
+      specs,
+      (own) => (own.some((it) => pool?.serves(it)) && pool) || this.#memberList,
+    );
     this.journal.setHandlers(this.scripts());
-    this.#workers.setHandlers(specs.filter(isEventHandlerSpec));
-    if (this.pool !== undefined) this.pool.setHandlers(specs);
-    else this.#stateHandlers.replace(specs.filter(isStateHandlerSpec));
+    backlog.reassign(handlers);
+    pool?.onReload(previous, pending);
+    this.#memberList.onMembersChanged();
+    this.#scheduler.wake();
   }
 
   /**
@@ -136,70 +152,68 @@ export class EventHub {
    * groupScriptsByFilter}.
    */
   handlers(): ReadonlyMap<string, string> {
-    return groupScriptsByFilter(this.#specs);
+    return groupScriptsByFilter(this.#ctx.handlers.specs);
   }
 
   /** Returns the distinct configured scripts in configuration order. */
   scripts(): readonly ConfiguredScript[] {
-    return listConfiguredScripts(this.#specs);
+    return listConfiguredScripts(this.#ctx.handlers.specs);
   }
 
-  /**
-   * Returns a script's queue depth and retry backoff state. The depth includes events queued for
-   * other scripts on the same worker.
-   */
-  getQueueStatus({ kind, script }: ConfiguredScript): {
-    waiting: number;
-    backoff: RetryBackoff | undefined;
-  } {
-    const { pending = 0, backoff: poolBackoff } = this.pool?.getStatus({ kind, script }) ?? {};
-    if (kind === "state") {
-      const backoff = this.#stateHandlers.getBackoff(script) ?? poolBackoff;
-      return { waiting: backoff === undefined ? pending : 1, backoff };
-    }
-    const { backoff, waiting = 0 } = this.#workers.findWorker(script) ?? {};
+  getQueueStatus(script: HandlerId): QueueStatus {
+    const handlers = this.#findHandlers(script);
+    const own = this.#ctx.backlog.list().filter(({ handler }) => handlers.includes(handler));
+    const pending = own.filter(({ isRunning }) => !isRunning);
+    const [failed] = pending.filter(getRetryTime).sort((a, b) => getRetryTime(a) - getRetryTime(b));
     return {
-      waiting: waiting + pending,
-      backoff: backoff?.script === script ? backoff : poolBackoff,
+      waiting: script.kind === "state" ? Math.min(1, pending.length) : pending.length,
+      backoff: failed && { attempt: failed.attempts + 1, until: getRetryTime(failed) },
+      followsPool: handlers.some(({ source }) => source.isPool),
     };
   }
 
-  /** Runs a state handler for its current list. Resolves with the ID of the run, if there was one. */
-  async rerunStateHandler(script: string): Promise<number | undefined> {
-    const runs = await Promise.all([this.pool?.rerun(script), this.#stateHandlers.rerun(script)]);
-    return runs.find((id) => id !== undefined);
-  }
-
   /**
-   * Delivers an event to an event handler again and resolves when the script has finished. Resolves
-   * with the ID of the new run, or with undefined if the script did not run or this is a crash
-   * recovery. Rejects with `OperatorError` if no handler for the script matches the event or the
-   * rerun queue is full.
+   * Runs an event handler for an event again, or a state handler for its current list if there is no
+   * event. Resolves with the ID of the new run when the script has finished, or with undefined if it
+   * did not run. Rejects with `OperatorError` if no handler matches or the rerun queue is full.
    */
-  rerun(script: string, replay: ReplayedEvent): Promise<number | undefined> {
-    if (this.pool && "members" in replay.event) return this.pool.rerun(script, replay.event);
-    return new Promise((done) => {
-      const worker = this.#workers.findWorker(script);
-      const handler = worker
-        ?.findHandlers(script)
-        .find(({ filter }) => matchesEventFilter(filter, replay.event));
-      if (worker === undefined || handler === undefined)
-        throw new OperatorError(`handler '${script}' is no longer configured for this event`);
-      if (!worker.requestRerun({ ...replay, handler, done }))
-        throw new OperatorError(`the queue for handler '${script}' is full; try again later`);
-    });
+  async rerun(
+    script: string,
+    originalRunId: number,
+    event?: RerunDelivery["event"],
+  ): Promise<number | undefined> {
+    const all = this.#findHandlers({ script, kind: event ? "event" : "state" });
+    const handlers = event ? all.filter((it) => it.takes(event)).slice(0, 1) : all;
+    if (handlers.length === 0)
+      throw new OperatorError(`handler '${script}' is no longer configured for this event`);
+    const rerun = (handler: Handler): Promise<number | undefined> =>
+      new Promise((done) => {
+        if (this.#isStopped || !this.#ctx.backlog.addRerun({ handler, event, originalRunId, done }))
+          throw new OperatorError(`the queue for handler '${script}' is full; try again later`);
+        this.#scheduler.wake();
+      });
+    return (await Promise.all(handlers.map(rerun)))[0];
   }
 
   /** Drops queued events and waits briefly for running scripts. See {@link ScriptRunner.stop}. */
   async stop(): Promise<void> {
     this.#isStopped = true;
-    this.#stateHandlers.stop();
-    this.pool?.stop();
-    const waiting = this.#workers.stop();
-    if (waiting > 0)
-      this.#context.log.warn({ waiting }, "dropped queued handler events during shutdown");
-    await this.#context.runner.stop();
+    this.#memberList.stop();
+    this.#scheduler.stop();
+    const { backlog, log } = this.#ctx;
+    // A pool's departures must stay in its saved progress, and state handlers run at the next start.
+    const waiting = backlog.list().filter((it) => !it.isRunning);
+    const dropped = waiting.filter((it) => !("member" in it && (it.server || it.handler.state)));
+    for (const delivery of dropped) backlog.remove(delivery);
+    if (dropped.length > 0)
+      log.warn({ waiting: dropped.length }, "dropped queued handler events during shutdown");
+    await this.#runner.stop();
     this.journal.close();
+  }
+
+  #findHandlers({ kind, script }: HandlerId): readonly Handler[] {
+    const own = this.#ctx.handlers.list.filter((it) => it.script === script);
+    return own.filter(({ state }) => (state ? "state" : "event") === kind);
   }
 
   /**
@@ -207,42 +221,26 @@ export class EventHub {
    * the event still applies. Otherwise the handler would miss members that left or failed while its
    * script was running or in backoff.
    */
-  async #recover(record: RunRecord, members: readonly Member[]): Promise<void> {
-    const { log } = this.#context;
-    const { event: kind, id, script: name } = record;
-    const specs = this.#specs.filter(isEventHandlerSpec);
-    const spec = specs.find(
-      ({ retry, script }) => retry && this.journal.redactScript(script) === name,
-    );
+  #recover(record: RunRecord, members: readonly Member[]): void {
+    const { backlog, handlers, log } = this.#ctx;
+    const { event: kind, id: run, script } = record;
+    const own = handlers.list.filter((it) => this.journal.redactScript(it.script) === script);
     // State runs and joins need no replay. After a restart, event handlers receive a join for every
     // alive member and state handlers receive the full member list.
-    if (spec === undefined || kind === "state" || kind === "member-join") return;
-    // The pool keeps its own record of the pending departures.
-    if (this.pool !== undefined && kind.startsWith("member-")) return;
+    if (!own.some(({ retries }) => retries) || kind === "state" || kind === "member-join") return;
     const event = rebuildEventForRerun(record, members);
     if ("refusal" in event) {
-      log.info(
-        { run: id, script: name, reason: event.refusal },
-        "skipping replay of interrupted handler run",
-      );
+      const fields = { run, script, reason: event.refusal };
+      log.info(fields, "skipping replay of interrupted handler run");
       return;
     }
-    if (
-      !specs.some(
-        (candidate) =>
-          candidate.script === spec.script && matchesEventFilter(candidate.filter, event),
-      )
-    )
-      return;
-    log.info({ run: id, script: name, event: kind }, "replaying interrupted handler run");
-    try {
-      await this.rerun(spec.script, { event, cause: "recovery", originalRunId: id });
-    } catch (error) {
-      log.warn(
-        { run: id, script: name, reason: asOperatorErrorOrRethrow(error).message },
-        "failed to replay interrupted handler run",
-      );
-    }
+    const handler = own.find((it) => !it.state && it.takes(event));
+    if (handler === undefined || !("members" in event)) return;
+    log.info({ run, script, event: kind }, "replaying interrupted handler run");
+    // It happened before everything that is queued.
+    const arrival = { ...backlog.recordArrival("recovery"), id: 0 };
+    backlog.changes.add([handler], listChanges(event), arrival);
+    this.#scheduler.wake();
   }
 }
 

@@ -15,6 +15,12 @@ export interface EventFilter {
   readonly name: string;
 }
 
+/** What a filter looks at. */
+export interface EventLabel {
+  readonly kind: SerfEvent["kind"];
+  readonly name?: string;
+}
+
 /** An event handler: a filter and the command to run for matching events. */
 export interface EventHandlerSpec {
   readonly filter: EventFilter;
@@ -56,10 +62,9 @@ export function formatEventFilter(filter: EventFilter): string {
 }
 
 /** Whether the event matches the filter. Names must match exactly. */
-export function matchesEventFilter(filter: EventFilter, event: SerfEvent): boolean {
+export function matchesEventFilter(filter: EventFilter, event: EventLabel): boolean {
   if (filter.kind === "*") return true;
-  if (filter.kind !== event.kind) return false;
-  return filter.name === "" || ("name" in event && filter.name === event.name);
+  return filter.kind === event.kind && (filter.name === "" || filter.name === event.name);
 }
 
 const matchAll: EventFilter = { kind: "*", name: "" };
@@ -91,10 +96,7 @@ export interface StateHandlerSpec {
   readonly script: string;
 }
 
-export function matchesStateFilter(
-  spec: StateHandlerSpec,
-  tags: StateHandlerSpec["tags"],
-): boolean {
+export function matchesStateFilter(spec: StateHandlerSpec, tags: typeof spec.tags): boolean {
   return [...spec.tags].every(([tag, value]) => tags.get(tag) === value);
 }
 

@@ -1,10 +1,12 @@
 import type { AbortSignalLike } from "../../base/abort-signal.js";
 import type { Member } from "../../base/cluster/member.js";
+import type { BackgroundWork } from "../../base/cluster/pool-handlers.js";
+import { createDeferred } from "../../base/deferred.js";
 import { catchOperatorError } from "../../base/errors.js";
 import type { LogFields, StructuredLogger } from "../../base/log.js";
 import type { MetricsRecorder } from "../../base/metrics-recorder.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
-import type { SerfEvent } from "../../serf/events.js";
+import type { QueryEvent } from "../../serf/events.js";
 import type { Environment } from "../../system/process-group.js";
 import { raceTimeout, type TimeoutScheduler } from "../../system/timers.js";
 import type { HandlerJournal } from "../journal/handler-journal.js";
@@ -15,7 +17,12 @@ import {
   type HandlerEvent,
 } from "../script/handler-input.js";
 import type { PoolRunTracker } from "../script/pool-run-tracker.js";
-import { type ScriptResult, ScriptRun, slowScriptThreshold } from "../script/script-run.js";
+import {
+  outputGrace,
+  type ScriptResult,
+  ScriptRun,
+  slowScriptThreshold,
+} from "../script/script-run.js";
 
 /** The agent services that handlers depend on. */
 export interface HandlerDeps {
@@ -54,12 +61,18 @@ export interface CompletedRun {
   /** The run's ID in the journal. */
   readonly id: number;
   readonly isOk: boolean;
+  readonly failure?: string | undefined;
+  readonly hasTimedOut: boolean;
+  /** Set if a process that the script has left running still holds its output. */
+  readonly background?: (BackgroundWork & { readonly startedAt: Instant }) | undefined;
   /**
    * Resolves if a pool's script, or a service that it has notified, may have been given a member list
    * that disagrees with `event.pool`. That can happen after the run.
    */
   readonly rawMembersRead?: Promise<void> | undefined;
 }
+
+export type Runner = Pick<ScriptRunner, "run" | "stop">;
 
 /** Time that {@link ScriptRunner.stop} gives scripts to finish. */
 const stopGrace: Millis = seconds(3);
@@ -73,37 +86,34 @@ const killGrace: Millis = seconds(1);
  */
 const postKillWait: Millis = seconds(2);
 
-/** Maximum time for which a query's response waits for the output of background processes. */
-const maxResponseGrace: Millis = seconds(1);
+/** How long before its deadline a query's response stops waiting for background work, at most. */
+const responseMargin: Millis = seconds(1);
 
 /** Maximum length of the line of output that is logged with a failure. */
 const maxLoggedLineLength = 200;
 
 /**
- * Runs the scripts of all workers, records each run in the journal, and sends script output as
+ * Runs the scripts, records each run in the journal, and sends script output as
  * query responses.
  */
 export class ScriptRunner {
   readonly #host: HandlerDeps;
-  /** The running scripts. Bounded by the workers' semaphore. */
+  /** The running scripts. Bounded by the scheduler's concurrency limit. */
   readonly #running = new Set<ScriptRun>();
   #isStopped = false;
+  readonly #stopped = createDeferred();
 
   constructor(host: HandlerDeps) {
     this.#host = host;
   }
 
-  /**
-   * Runs a script until it ends or `signal` aborts. Resolves with undefined if the runner has been
-   * stopped. Never rejects.
-   */
+  /** Runs a script until it ends or `signal` aborts. Never rejects. */
   async run(
     script: string,
     event: HandlerEvent,
     origin: HandlerRunOrigin,
     signal?: AbortSignalLike,
-  ): Promise<CompletedRun | undefined> {
-    if (this.#isStopped) return undefined;
+  ): Promise<CompletedRun> {
     const { environment, journal, log, meter, now, schedule, self } = this.#host;
     const { handlerTimeout: timeout } = this.#host;
     const id = journal.recordStart(script, event, origin);
@@ -115,10 +125,7 @@ export class ScriptRunner {
       stdin: buildHandlerInput(event),
       environment: buildHandlerEnvironment(event, self(), environment()),
       timeout,
-      outputGrace:
-        event.kind === "query"
-          ? Math.min(maxResponseGrace, (event.deadline - now()) / 2)
-          : undefined,
+      keepsReading: event.kind === "query",
       schedule,
       onTimeout: () => log.error({ script, timeout }, "handler timed out; terminating it"),
     });
@@ -133,24 +140,25 @@ export class ScriptRunner {
     const duration = now() - startedAt;
     cancelWarning();
     meter?.sample(`agent.invoke.${script}`, duration);
-    this.#running.delete(run);
-    this.#handleResult(script, event, result);
+    this.#logResult(script, event, result);
+    if (event.kind === "query") void this.#respond(event, run, result);
+    else this.#running.delete(run);
     const isOk = result.failure === undefined;
     const defaultFailure = this.#isStopped ? "stopped" : "failed";
     const failureKind = run.isTimedOut ? "timed out" : defaultFailure;
     journal.recordEnd(id, { ...result, result: isOk ? "ok" : failureKind, took: duration });
-    return { id, isOk, rawMembersRead: poolRun?.rawMembersRead.promise };
-  }
-
-  /** Records that a script has exhausted its retries for an event. */
-  giveUp(script: string, event: SerfEvent): void {
-    const { journal, log } = this.#host;
-    journal.getStats({ script, kind: "event" }).counts.givenUp += 1;
-    log.error({ script, event: event.kind }, "handler failed after all retries; dropping event");
+    return {
+      id,
+      isOk,
+      failure: result.failure,
+      hasTimedOut: run.isTimedOut,
+      background: result.background && { ...result.background, startedAt: now() - outputGrace },
+      rawMembersRead: poolRun?.rawMembersRead.promise,
+    };
   }
 
   /**
-   * Stops accepting runs and gives running scripts three seconds to finish, because a script may be
+   * Gives running scripts three seconds to finish, because a script may be
    * about to reload a proxy, and a container ends with its agent.
    *
    * As in Serf, the remaining scripts outlive the process, so that a handler can restart its own
@@ -158,6 +166,7 @@ export class ScriptRunner {
    */
   async stop(): Promise<void> {
     this.#isStopped = true;
+    this.#stopped.resolve();
     if (await this.#waitForRunning(stopGrace)) return;
     for (const run of this.#running) {
       if (this.#host.ownsProcess && run.detach()) {
@@ -178,8 +187,8 @@ export class ScriptRunner {
     return (await raceTimeout(timeout, results, this.#host.schedule)) !== undefined;
   }
 
-  #handleResult(script: string, event: HandlerEvent, result: ScriptResult): void {
-    const { journal, log, respond } = this.#host;
+  #logResult(script: string, event: HandlerEvent, result: ScriptResult): void {
+    const { journal, log } = this.#host;
     const { failure, output, writtenBytes } = result;
     if (writtenBytes > output.length) {
       log.debug(
@@ -191,10 +200,34 @@ export class ScriptRunner {
     log.debug({}, `Event '${event.kind}' script output: ${text}`);
     if (failure !== undefined)
       log.error(describeFailedOutput(text), `Error invoking script '${script}': ${failure}`);
-    if (failure !== undefined || event.kind !== "query" || output.length === 0) return;
-    const error = catchOperatorError(() => respond(event.id, Buffer.from(output)));
+  }
+
+  /** Sends a script's output, including what its background work writes in time for the deadline. */
+  async #respond(query: QueryEvent, run: ScriptRun, result: ScriptResult): Promise<void> {
+    const { log, now, respond, schedule } = this.#host;
+    if (result.background !== undefined && result.failure === undefined) {
+      const timeLeft = query.deadline - now();
+      const ended = Promise.race([result.background.waitForEnd(), this.#stopped.promise]);
+      const timeout = timeLeft - Math.min(responseMargin, timeLeft / 2);
+      if (
+        !(await raceTimeout(
+          timeout,
+          ended.then(() => true),
+          schedule,
+        ))
+      )
+        log.warn(
+          { query: query.name },
+          "handler has left a process running; responding without it",
+        );
+    }
+    run.child.detach();
+    this.#running.delete(run);
+    const output = run.tail.bytes();
+    if (result.failure !== undefined || output.length === 0) return;
+    const error = catchOperatorError(() => respond(query.id, Buffer.from(output)));
     if (!(error instanceof Error)) return;
-    log.warn({}, `Failed to respond to query '${event.name}': ${error.message}`);
+    log.warn({}, `Failed to respond to query '${query.name}': ${error.message}`);
   }
 }
 

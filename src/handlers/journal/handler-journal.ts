@@ -161,7 +161,7 @@ export class HandlerJournal {
 
   /**
    * Returns and clears the runs that the previous agent process left unfinished or awaiting a
-   * retry. There is at most one per script, oldest first.
+   * retry, oldest first. Each names only the members for which it was the script's last run.
    */
   takeUnfinished(): readonly RunRecord[] {
     return this.#unfinished.splice(0);
@@ -321,10 +321,21 @@ export class HandlerJournal {
     for (const record of this.runs()) {
       if (record.end === undefined) this.#storeRun({ ...record, end: interruptedRunOutcome });
     }
-    const lastRuns = new Map(
-      this.runs().map((record) => [getStatsKey(getHandlerId(record)), record]),
-    );
-    this.#unfinished = [...lastRuns.values()].filter(isUnfinished).sort((a, b) => a.id - b.id);
+    // A change can pass the retry of another, so the last run of a script is not enough.
+    const lastRuns = new Map<string, RunRecord>();
+    const getKey = (run: RunRecord, name = "") => `${getStatsKey(getHandlerId(run))} ${name}`;
+    for (const run of this.runs().filter(
+      ({ cause, end }) => cause !== "rerun" || end?.result === "ok",
+    ))
+      for (const name of run.names.length > 0 ? run.names : [""])
+        lastRuns.set(getKey(run, name), run);
+    const unfinished = [...new Set(lastRuns.values())].filter(isUnfinished);
+    this.#unfinished = unfinished
+      .map((run) => ({
+        ...run,
+        names: run.names.filter((it) => lastRuns.get(getKey(run, it)) === run),
+      }))
+      .sort((a, b) => a.id - b.id);
   }
 
   #replayLine(line: JournalLine): void {
@@ -360,8 +371,7 @@ function truncateToTail(output: string): string {
   return bytes.subarray(start).toString("utf8");
 }
 
-function isUnfinished({ again, cause, end }: RunRecord): boolean {
-  if (cause === "rerun") return false;
+function isUnfinished({ again, end }: RunRecord): boolean {
   const result = end?.result;
   if (result === "interrupted" || result === "stopped") return true;
   return again && result !== "ok";

@@ -1,5 +1,6 @@
 import { constants } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
+import type { BackgroundWork } from "../../base/cluster/pool-handlers.js";
 import { getErrorMessage } from "../../base/errors.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
 import { withOriginalOpenFilesLimit } from "../../system/open-files-limit.js";
@@ -8,6 +9,7 @@ import { shellPath } from "../../system/private-runtime.js";
 import type { Environment } from "../../system/process-group.js";
 import { Subprocess, type SubprocessOptions } from "../../system/subprocess.js";
 import { scheduleTimeout, type TimeoutScheduler } from "../../system/timers.js";
+import { watchBackgroundWork } from "./background-processes.js";
 
 /** Maximum amount of script output to retain. Only the tail is kept. */
 const maxOutputBytes = 8 * 1024;
@@ -16,10 +18,10 @@ const maxOutputBytes = 8 * 1024;
 export const slowScriptThreshold: Millis = seconds(1);
 
 /**
- * Default time for which output is still collected after a script has exited. It lets a filter
+ * Time for which output is still collected after a script has exited. It lets a filter
  * finish, as in `exec > >(tee -a log)`, and is spent only if a process keeps the pipe open.
  */
-export const defaultOutputGrace: Millis = 250;
+export const outputGrace: Millis = 250;
 
 /** Default delay between SIGTERM and SIGKILL. */
 const defaultKillGrace: Millis = seconds(5);
@@ -33,8 +35,8 @@ export interface ScriptRunOptions extends Pick<SubprocessOptions, "keepUnreadInp
   readonly cwd?: string;
   /** Maximum run time before the script is sent SIGTERM. 0 disables the timeout. */
   readonly timeout: Millis;
-  /** Defaults to {@link defaultOutputGrace}. */
-  readonly outputGrace?: Millis | undefined;
+  /** Whether to collect the output of background processes until the caller detaches the child. */
+  readonly keepsReading?: boolean;
   /** Schedules the timeouts. Defaults to real timers. */
   readonly schedule?: TimeoutScheduler;
   /** Called when the timeout expires, just before SIGTERM is sent. */
@@ -53,6 +55,8 @@ export interface ScriptResult {
   readonly failure: string | undefined;
   /** The exit status, or null if the process did not exit normally. */
   readonly exitStatus: number | null;
+  /** Set if a process that the script has left running still holds its output. */
+  readonly background?: BackgroundWork | undefined;
 }
 
 /** How often to check whether a terminated process group has ended. No event reports that. */
@@ -74,7 +78,7 @@ export class ScriptRun {
   readonly child: Subprocess;
   isTimedOut = false;
   readonly #schedule: TimeoutScheduler;
-  readonly #tail = new OutputTailBuffer(maxOutputBytes);
+  readonly tail = new OutputTailBuffer(maxOutputBytes);
   readonly #timerCancels: (() => void)[] = [];
   #isFinished = false;
   /** The last signal that `stop` has sent to the process group. */
@@ -97,9 +101,9 @@ export class ScriptRun {
       env: environment,
       stdin,
       keepUnreadInput,
-      onOutput: (chunk) => this.#tail.write(chunk),
+      onOutput: (chunk) => this.tail.write(chunk),
     });
-    this.result = this.#waitForResult(options.outputGrace ?? defaultOutputGrace);
+    this.result = this.#waitForResult(options.keepsReading === true);
     if (timeout === 0) return;
     this.#setTimer(timeout, () => {
       this.isTimedOut = true;
@@ -134,21 +138,23 @@ export class ScriptRun {
     this.child.signal(signal);
   }
 
-  async #waitForResult(outputGrace: Millis): Promise<ScriptResult> {
+  async #waitForResult(keepsReading: boolean): Promise<ScriptResult> {
     const { spawnError, signal, status } = await this.child.exited;
     while (this.#sentSignal === "SIGTERM" && this.child.signal(0)) await sleep(groupPollInterval);
     this.#isFinished = true;
     for (const cancel of this.#timerCancels) cancel();
-    await this.child.finishReading(outputGrace);
+    const isRead = await this.child.finishReading(outputGrace);
+    if (!isRead && !keepsReading) this.child.detach();
     const stopReason = this.#sentSignal !== undefined ? "terminated by the agent" : undefined;
     return {
-      output: this.#tail.bytes(),
-      writtenBytes: this.#tail.total,
+      output: this.tail.bytes(),
+      writtenBytes: this.tail.total,
       failure:
         spawnError === undefined
           ? (describeFailure(status, signal) ?? stopReason)
           : getErrorMessage(spawnError),
       exitStatus: status,
+      background: isRead ? undefined : watchBackgroundWork(this.child),
     };
   }
 

@@ -168,6 +168,7 @@ export class Balancer {
         return `${name}: sync ${this.#loop.isPaused ? "will start when the balancer is resumed" : "started"}`;
       case "drain":
         this.#loop.setDrainDeadline(command.node, command.deadline);
+        if (this.#loop.reconciler instanceof PoolReconciler) this.#loop.reconciler.onDrainRequest();
         return `${name}: drain deadline set`;
       default: {
         const { file } = this.#loop.reconciler;

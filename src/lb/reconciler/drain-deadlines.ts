@@ -35,6 +35,11 @@ export class DrainDeadlines {
     return this.#requests.has(node);
   }
 
+  /** Whether a node's drain has been requested, and its deadline has not passed. */
+  isAwaited(now: Instant, node: string): boolean {
+    return Number.isFinite(this.removeBy(now, [node]));
+  }
+
   /** Returns the time by which the first of `nodes` must be out of rotation to meet its deadline. */
   removeBy(now: Instant, nodes: readonly (string | undefined)[]): Instant {
     return nodes.reduce((earliest, node) => {

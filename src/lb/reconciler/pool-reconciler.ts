@@ -12,8 +12,8 @@ import type { BalancerContext, ReconcileRecorder, ReconcileResult } from "./reco
 /** Maximum number of runs that are kept until a reconciliation reports them. */
 const maxUnreportedRuns = 20;
 
-const possiblyKeptWarning =
-  "a handler may have kept it, because another program asked for the members during or just after the run; pass SERF_POOL_SERVERS to that program";
+/** How soon after a failed run the proxy is observed again, to see whether it has reloaded. */
+const reloadCheckDelay: Millis = 500;
 
 /**
  * Reconciles the handler pool. It sets the handlers' target, reads what they have applied and ends
@@ -46,6 +46,7 @@ export class PoolReconciler {
   attach(loop: { readonly isPaused: boolean; requestReconcile(): void }): void {
     this.#proxy.attach({
       isPaused: () => loop.isPaused,
+      isDraining: (node) => this.#ctx.deadlines.isAwaited(this.#ctx.host.now(), node),
       onProgress: (run) => {
         this.#recordProgress(run);
         loop.requestReconcile();
@@ -55,6 +56,11 @@ export class PoolReconciler {
 
   clearFailures(): void {
     this.#proxy.retryNow();
+  }
+
+  /** Must be called when the deadline of a drain has been set. */
+  onDrainRequest(): void {
+    this.#proxy.onDrainRequest();
   }
 
   /** Runs one reconciliation. Never throws. */
@@ -79,9 +85,12 @@ export class PoolReconciler {
         recheckAfter,
       };
     }
+    const recheckFailureAfter =
+      recheckAfter ?? (this.#unreportedRuns.length > 0 ? reloadCheckDelay : undefined);
     run.recordHandlerRuns(this.#unreportedRuns);
     this.#unreportedRuns = [];
-    if (reason !== undefined) return { kind: "failed", reason, retryAt, recheckAfter };
+    if (reason !== undefined)
+      return { kind: "failed", reason, retryAt, recheckAfter: recheckFailureAfter };
     if (run.hasChanges) counters.changes += 1;
     this.observer.drainTracker.confirm();
     state.confirm(run.version);
@@ -129,8 +138,8 @@ export class PoolReconciler {
   *#observe(): Coroutine<ProxyObservation> {
     const observed = yield* this.observer.observe();
     // An observation without old workers has just cleared all warnings.
-    for (const node of this.#proxy.progress?.possiblyKept ?? [])
-      this.#ctx.deadlines.recordWarning(node, possiblyKeptWarning);
+    for (const [node, warning] of this.#proxy.listWarnings())
+      this.#ctx.deadlines.recordWarning(node, warning);
     return observed;
   }
 

@@ -22,9 +22,9 @@ function waitForRuns(lab: Lab, count: number, ...subjects: string[]): Promise<st
   });
 }
 
-/** A shell command that waits until `line` is logged. On Serf it gives up, which takes ten seconds. */
+/** A shell command that waits until `line` is logged. On Serf it gives up, which takes 15 seconds. */
 function waitForLine(line: string): string {
-  return `for _ in $(seq 100); do grep -q "${line}" log || sleep 0.1; done`;
+  return `for _ in $(seq 150); do grep -q "${line}" log || sleep 0.1; done`;
 }
 
 async function sendEvent(lab: Lab, name: string, payload: string): Promise<void> {
@@ -115,7 +115,7 @@ export const orderScenarios: readonly Scenario[] = [
     serf: [...inSequence("v1", "all"), ...inSequence("web", "all")],
   },
   {
-    title: "the first handler of a member event takes longer than two seconds",
+    title: "the first handler of a join takes longer than ten seconds",
     async run(lab) {
       const handlers = [
         logged(memberEvents, "slow", waitForLine("failover ends")),
@@ -126,7 +126,7 @@ export const orderScenarios: readonly Scenario[] = [
     },
     serf: inSequence("a", "slow", "failover"),
     difference: {
-      row: "A member event has several handlers, and one takes longer than 2 s",
+      row: "A handler is slow",
       gossipd: ["a: slow starts", ...inSequence("a", "failover"), "a: slow ends"],
     },
   },
@@ -145,7 +145,7 @@ export const orderScenarios: readonly Scenario[] = [
     },
     serf: ["v1", "v2"].flatMap((version) => inSequence(version, "first", "second")),
     difference: {
-      row: "An event arrives while another script is busy",
+      row: "A handler is slow",
       gossipd: [
         ...inSequence("v1", "first"),
         "v1: second starts",
@@ -180,7 +180,7 @@ export const orderScenarios: readonly Scenario[] = [
       ...inSequence("a", "update"),
     ],
     difference: {
-      row: "An event arrives while another script is busy",
+      row: "A handler is slow",
       gossipd: [
         "v1: deploy starts",
         ...inSequence("web", "status"),

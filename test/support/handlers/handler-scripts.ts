@@ -32,7 +32,7 @@ export function createTestHub(handlers: readonly string[], options: Partial<Even
   };
   const hub = new EventHub({
     log,
-    now: () => performance.now(),
+    now: () => elapsed,
     self: () => createMember("me", { tags: { role: "lb" } }),
     respond: (id, payload) => responses.push(`${id}: ${Buffer.from(payload)}`),
     handlerTimeout: 60_000,

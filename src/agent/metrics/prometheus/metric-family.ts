@@ -1,5 +1,5 @@
 import type { Instant } from "../../../base/units.js";
-import type { HandlerQueueCounters } from "../../../handlers/dispatch/handler-queue.js";
+import type { EventHub } from "../../../handlers/dispatch/event-hub.js";
 import type { HttpServer } from "../../../http/server.js";
 import type { LbStatus } from "../../../lb/report/status.js";
 import type { EventHistory } from "../../../observe/event-history.js";
@@ -85,7 +85,7 @@ export interface MetricSource {
   readonly joinState: { readonly hasJoined: boolean; readonly isSettled: boolean };
   readonly history: Pick<EventHistory, "subscribe" | "subscribeToRtt" | "since">;
   readonly driver: { readonly sendErrors: number };
-  readonly hub: { readonly counters: HandlerQueueCounters };
+  readonly hub: Pick<EventHub, "counters">;
   /** Returns the handler states in configuration order. */
   readonly handlerStates: () => readonly HandlerStatus[];
   readonly rpc: { readonly counters: Readonly<RpcCounters>; readonly connections: number };

@@ -2,7 +2,7 @@ import { groupBy } from "../../../base/collections.js";
 import { ignoreOperatorError } from "../../../base/errors.js";
 import { TokenBucket } from "../../../base/time/token-bucket.js";
 import { type Instant, type Millis, seconds } from "../../../base/units.js";
-import { isStillRunning, listPids } from "../../../system/processes.js";
+import { isKnownProxy, isStillRunning, listPids } from "../../../system/processes.js";
 import type {
   BalancerConfig,
   GenericProxyConfig,
@@ -25,12 +25,7 @@ import {
   type ProcessFilter,
 } from "./connected-processes.js";
 import { ProcessTable } from "./process-table.js";
-import {
-  createLocalProbe,
-  findReloadEvidence,
-  isKnownProxy,
-  type Process,
-} from "./reload-evidence.js";
+import { createLocalProbe, findReloadEvidence, type Process } from "./reload-evidence.js";
 
 type GenericProxy = GenericProxyConfig | HandlerProxyConfig;
 
@@ -40,6 +35,8 @@ export interface ChangeStart {
   readonly at: Instant;
   /** The PIDs that were in use, from which new workers can be told. */
   readonly pids: ReadonlySet<number>;
+  /** Set once new workers have been found, even if they may stem from another change. */
+  hasReloaded?: boolean;
 }
 
 /** One run of the scripts or of the reload command. */
@@ -273,6 +270,7 @@ export class GenericOldWorkers {
       const evidence = await findReloadEvidence(processes, start.pids, probe);
       change.isLoading = evidence.kind === "loading" && this.#now() < change.endedAt + maxLoadTime;
       if (evidence.kind === "reloaded") {
+        start.hasReloaded = true;
         change.oldWorkers = evidence.oldWorkers;
         for (const worker of evidence.oldWorkers) this.#running.set(worker.id, worker);
         if (!change.isAmbiguous) change.loadedAt = this.#now();

@@ -9,9 +9,8 @@
 import { groupBy, weakMemoize } from "../../../base/collections.js";
 import { hasListeningSocket, readListeningSockets } from "../../../system/listening-sockets.js";
 import { sharesNetwork } from "../../../system/namespaces.js";
-import type { ProcessEntry } from "../../../system/processes.js";
+import { isKnownProxy, type ProcessEntry } from "../../../system/processes.js";
 import { defersSignal } from "../shared/master-signals.js";
-import { idleTimeouts } from "../shared/old-worker.js";
 
 export type Process = Pick<ProcessEntry, "id" | "name" | "pid" | "ppid">;
 
@@ -48,10 +47,6 @@ export function createLocalProbe(isProxy?: (process: Process) => Promise<boolean
     // nginx reloads on SIGHUP, but blocks all of its signals meanwhile.
     isLoading: (pid) => defersSignal(pid, "SIGUSR2"),
   };
-}
-
-export function isKnownProxy(name: string): name is keyof typeof idleTimeouts {
-  return Object.hasOwn(idleTimeouts, name);
 }
 
 /** Returns what `processes` show about a change, before which only `previousPids` were running. */

@@ -31,6 +31,7 @@ import {
 } from "../command/old-workers.js";
 import type { CloseResult, ProxyDriverDeps } from "../proxy-driver.js";
 import { toLiveServer } from "../shared/loaded-servers.js";
+import { BackgroundDrains } from "./background-drains.js";
 import { ProtocolDetector } from "./protocol-detector.js";
 
 /** State store key for the servers that the handlers may have been given. */
@@ -46,9 +47,19 @@ const savedServers = json.lenientArray(
   }),
 );
 
+/** Why a server may still get requests although its drain has ended. */
+const warnings = {
+  possiblyKept:
+    "a handler may have kept it, because another program asked for the members during or just after the run; pass SERF_POOL_SERVERS to that program",
+  background:
+    'a process that its leave handler has started is still running; end the script with "wait", or redirect the output of that process',
+} as const;
+
 /** The balancer's side of the connection to the handlers. */
 export interface PoolListener {
   isPaused(): boolean;
+  /** Whether a command is waiting for a member's drain. */
+  isDraining(node: string): boolean;
   /** Called when the progress may have changed, with the run that has just ended, if any. */
   onProgress(run?: PoolRunResult): void;
 }
@@ -63,6 +74,7 @@ export class HandlerPoolProxy {
   readonly #handlers: PoolHandlers;
   readonly #store: ProxyDriverDeps["stateStore"];
   readonly #oldWorkers: GenericOldWorkers;
+  readonly #backgroundDrains = new BackgroundDrains();
   readonly #protocols = new ProtocolDetector();
   /** The desired servers by key. Undefined during the warm-up, when nothing is known yet. */
   #target: ReadonlyMap<string, DesiredServer> | undefined;
@@ -90,7 +102,15 @@ export class HandlerPoolProxy {
     return this.#progress;
   }
 
-  attach({ isPaused, onProgress }: PoolListener): void {
+  /** Returns a warning for each member whose server may still be in the proxy. */
+  listWarnings(): readonly (readonly [node: string, warning: string])[] {
+    return [
+      ...(this.#progress?.possiblyKept ?? []).map((node) => [node, warnings.possiblyKept] as const),
+      ...this.#backgroundDrains.overdue.map(({ node }) => [node, warnings.background] as const),
+    ];
+  }
+
+  attach({ isDraining, isPaused, onProgress }: PoolListener): void {
     const { select } = this.#pool;
     const report = (start?: ChangeStart, run?: PoolRunResult): void => {
       this.#refresh(start);
@@ -105,10 +125,16 @@ export class HandlerPoolProxy {
           tags,
         ),
       isPaused,
+      isDraining,
       onChange: report,
       onRunStart: (departures) => {
         const start = this.#recordRunStart(departures);
-        return (run) => report(start, run);
+        const onEnd = (run: PoolRunResult): void => {
+          if (run.isOk && run.background !== undefined && departures.length > 0)
+            void this.#backgroundDrains.track(departures, run.background).then(() => report());
+          report(start, run);
+        };
+        return { onEnd, hasReloaded: () => start.hasReloaded === true };
       },
     });
   }
@@ -121,6 +147,7 @@ export class HandlerPoolProxy {
     });
     for (const [key, { admission }] of this.#target)
       if (admission === "ready") this.#departureStarts.delete(key);
+    this.#backgroundDrains.prune((key) => this.#target?.get(key)?.admission === "ready");
     this.#handlers.setTarget(servers);
     this.#protocols.retain(
       servers.filter(({ rotation }) => rotation !== "waiting" && rotation !== "drained"),
@@ -136,6 +163,10 @@ export class HandlerPoolProxy {
 
   retryNow(): void {
     this.#handlers.retryNow();
+  }
+
+  onDrainRequest(): void {
+    this.#handlers.onDrainRequest();
   }
 
   async observe(): Promise<ProxyObservation> {
@@ -156,9 +187,13 @@ export class HandlerPoolProxy {
   readonly checkHealth = (server: HealthCheckTarget): Promise<string | undefined> =>
     this.#protocols.check(server);
 
-  closeConnections(server: LiveServer): Promise<CloseResult> {
-    const hasFailed = this.#target?.get(getServerKey(server))?.admission === "out";
-    return this.#oldWorkers.closeConnections(server, hasFailed);
+  async closeConnections(server: LiveServer): Promise<CloseResult> {
+    const key = getServerKey(server);
+    const hasFailed = this.#target?.get(key)?.admission === "out";
+    const wasAwaited = this.#backgroundDrains.expire(key);
+    if (wasAwaited) this.#refresh();
+    const result = await this.#oldWorkers.closeConnections(server, hasFailed);
+    return wasAwaited && !hasFailed ? { ...result, warning: warnings.background } : result;
   }
 
   #recordRunStart(departures: readonly PoolServer[]): ChangeStart {
@@ -173,19 +208,25 @@ export class HandlerPoolProxy {
     if (this.#target === undefined) return;
     const before = this.#listed;
     this.#progress = this.#handlers.readProgress();
-    this.#listed = this.#progress.servers.flatMap((server) => this.#toLiveServer(server) ?? []);
-    const listed = new Set(this.#listed.map(getServerKey));
+    const awaited = this.#backgroundDrains.awaited.flatMap((server) =>
+      this.#toLiveServer(server, { state: "drain", hasUncountedConnections: true }),
+    );
+    // A join that has failed or is still running may have taken effect, so it is not `maint`.
+    const applied = this.#progress.servers.flatMap((server) =>
+      this.#toLiveServer(server, { state: server.isJoinPending ? "drain" : "ready" }),
+    );
+    const listed = new Map([...awaited, ...applied].map((it) => [getServerKey(it), it]));
+    this.#listed = [...listed.values()];
     const ended = [...this.#departureStarts].filter(([key]) => !listed.has(key));
     for (const [key] of ended) this.#departureStarts.delete(key);
     this.#oldWorkers.recordChange(before, this.#listed, ended[0]?.[1] ?? runStart);
   }
 
-  #toLiveServer(server: PoolProgress["servers"][number]): MonitoredServer | undefined {
+  #toLiveServer(server: PoolServer, use: Partial<LiveServer>): readonly MonitoredServer[] {
     const weight = this.#target?.get(getServerKey(server))?.weight ?? defaultWeight;
     const live = toLiveServer({ ...server, pool: this.#pool.name, weight });
-    // A join that has failed or is still running may have taken effect, so it is not `maint`.
-    const state = server.isJoinPending ? "drain" : "ready";
-    return live && { ...live, state, isPortUnknown: !hasServicePort(this.#pool, server.tags) };
+    const isPortUnknown = !hasServicePort(this.#pool, server.tags);
+    return live === undefined ? [] : [{ ...live, ...use, isPortUnknown }];
   }
 
   #save(): void {

@@ -29,7 +29,7 @@ const descriptions: Readonly<Record<string, string>> = {
   SERF_MEMBER_PORTS_OMITTED:
     "Number of members omitted from `SERF_MEMBER_PORTS`. Set only if that variable was truncated.",
   SERF_POOL_SERVERS:
-    "All servers that are in rotation, as one `NAME<TAB>ADDRESS<TAB>PORT<TAB>ROLE` line each. The last two fields are tags and may be empty. Set only with `-handler-pool`, and [truncated](limits.md#handlers-and-applications) at 127 KiB.",
+    "All servers that are in rotation, as one `NAME<TAB>ADDRESS<TAB>PORT<TAB>ROLE` line each. The last two fields are tags and may be empty. Set only for the scripts of `-handler-pool`, and [truncated](limits.md#handlers-and-applications) at 127 KiB.",
   SERF_POOL_SERVERS_OMITTED: "Number of servers omitted from `SERF_POOL_SERVERS`, if any.",
 };
 
@@ -52,8 +52,8 @@ function renderVariables(member: Member): string {
   const events = Object.entries({
     "Member events": { kind: "member-join", members, pool: members },
     "state handlers": { kind: "state", members, pool: members },
-    "User events": { kind: "user", name: "deploy", ltime: 1 },
-    Queries: { kind: "query", name: "load", ltime: 1 },
+    "User events": { kind: "user", name: "deploy", ltime: 1, pool: members },
+    Queries: { kind: "query", name: "load", ltime: 1, pool: members },
   });
   const self = createMember("lb1", { ip: "10.0.0.1", tags: { name: "" } });
   const inherited = getInheritedEnvironment({}, "127.0.0.1:7373");

@@ -1,12 +1,9 @@
-import { setImmediate } from "node:timers/promises";
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { formatIp } from "../../../../src/base/cluster/address.js";
-import { parseEventHandlerSpec } from "../../../../src/handlers/dispatch/handler-spec.js";
-import { ScriptLocks } from "../../../../src/handlers/dispatch/worker-context.js";
-import { HandlerWorkerSet } from "../../../../src/handlers/dispatch/worker-set.js";
 import { createTestSerfContext, runTimers } from "../../../support/cluster/serf-context.js";
-import { createRecordingLog, userEvent } from "../../../support/handlers/handler-events.js";
+import { userEvent } from "../../../support/handlers/handler-events.js";
+import { VirtualHub } from "../../../support/handlers/virtual-hub.js";
 import { createMember } from "../../../support/members.js";
 
 /* Checks the rules under "Delivery" in docs/reference/handlers.md, from the coalescer to the scripts. */
@@ -17,7 +14,7 @@ const permanentHandlers = [
   "retry:*=all",
 ];
 
-/** Reloads add and remove these. `other` moves in and out of the worker of `add` and `remove`. */
+/** Reloads add and remove these. `other` moves in and out of the group of `add` and `remove`. */
 const otherHandlers = [
   [],
   ["*=other"],
@@ -51,32 +48,21 @@ class ScriptState {
 class World {
   readonly expected = new ScriptState();
   readonly states = { pair: new ScriptState(), all: new ScriptState() };
-  readonly overlaps = [];
+  readonly site = new VirtualHub([]);
   readonly #alive = new Map();
   readonly #running = new Map();
-  #now = 0;
   #version = 0;
   readonly #serf = createTestSerfContext({
     config: { coalescePeriod: 3_000, quiescentPeriod: 1_000 },
-    emit: (event) => this.workers.enqueue(event),
+    emit: (event) => this.site.hub.dispatch(event),
   });
-  readonly workers = new HandlerWorkerSet({
-    log: createRecordingLog(),
-    now: () => this.#now,
-    scriptLocks: new ScriptLocks(),
-    schedule: (delay, run) => {
-      this.#serf.timers.at(this.#now + delay, run);
-      return () => {};
-    },
-    runner: {
-      giveUp() {},
-      run: (script, event, { attempt }) =>
-        new Promise((resolve) => {
-          if (this.#running.has(script)) this.overlaps.push(script);
-          this.#running.set(script, { event, attempt, resolve });
-        }),
-    },
-  });
+
+  constructor() {
+    this.site.script = (_line, script, event, { attempt }) => {
+      this.#running.set(script, { event, attempt });
+      return { takes: Number.POSITIVE_INFINITY };
+    };
+  }
 
   /** Starts a member on a free host, or changes a running one. */
   churn(name, host, kind, cause) {
@@ -91,39 +77,39 @@ class World {
     if (change.member === next) this.#alive.set(name, next);
     else this.#alive.delete(name);
     this.expected.apply({ kind: change.kind, members: [change.member] });
-    this.#serf.memberEvents.handle(this.#now, change);
+    this.#serf.memberEvents.handle(this.site.now, change);
   }
 
   send() {
     const event = userEvent(`${this.#version++}`);
     this.expected.apply(event);
-    this.workers.enqueue(event);
+    this.site.hub.dispatch(event);
   }
 
   reload(others) {
-    this.workers.setHandlers([...others, ...permanentHandlers].flatMap(parseEventHandlerSpec));
+    this.site.setHandlers([...others, ...permanentHandlers]);
   }
 
-  wait(time) {
-    this.#now += time;
-    runTimers(this.#serf, this.#now);
+  async wait(time) {
+    await this.site.advance(time);
+    runTimers(this.#serf, this.site.now);
   }
 
   /** Ends the running scripts. A run fails before it changes anything, and at most three times. */
-  finish(shouldFail) {
-    for (const [script, { attempt, event, resolve }] of this.#running) {
+  async finish(shouldFail) {
+    for (const [script, { attempt, event }] of [...this.#running]) {
       const isOk = !shouldFail || attempt > 3;
       if (isOk) this.states[["add", "remove"].includes(script) ? "pair" : script]?.apply(event);
-      resolve({ id: 0, isOk });
+      this.#running.delete(script);
+      await this.site.finish(script, isOk ? "ok" : "failed");
     }
-    this.#running.clear();
   }
 
   async settle() {
     do {
-      this.finish(false);
-      this.wait(60_000);
-      await setImmediate();
+      await this.finish(false);
+      await this.wait(60_000);
+      await this.site.advance(0);
     } while (this.#running.size > 0);
   }
 }
@@ -155,11 +141,10 @@ test("slow and failing scripts end up with the right members, addresses and user
       const world = new World();
       for (const [name, ...args] of [["reload", []], ...steps, ["settle"]]) {
         await world[name](...args);
-        await setImmediate();
+        await world.site.advance(0);
       }
       expect(world.states).toEqual({ pair: world.expected, all: world.expected });
-      expect(world.overlaps).toEqual([]);
-      merged += world.workers.counters.merged;
+      merged += world.site.hub.counters.merged;
     },
   );
   await fc.assert(property, { numRuns: 1_000 });

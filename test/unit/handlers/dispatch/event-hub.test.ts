@@ -144,17 +144,15 @@ test("lists a retry: filter with its prefix, and other filters without it", () =
 });
 
 describe("rerun", () => {
-  const replay = (event: SerfEvent) => ({ event, cause: "rerun", originalRunId: 0 }) as const;
-
-  test("runs only the named script, even if another one shares its worker", async () => {
+  test("runs only the named script, even if another one shares its group", async () => {
     const { hub } = createTestHub(["member-join=true", "member-join=:"]);
-    const id = await hub.rerun(":", replay(memberEvent("member-join", createMember("a"))));
+    const id = await hub.rerun(":", 0, memberEvent("member-join", createMember("a")));
     expect(hub.journal.runs()).toMatchObject([{ id, script: ":", cause: "rerun", attempt: 1 }]);
   });
 
   test("rejects a request when 64 are already queued", async () => {
     const { hub, stop } = createTestHub(["user=true"]);
-    const rerun = () => hub.rerun("true", replay(userEvent("deploy")));
+    const rerun = () => hub.rerun("true", 0, userEvent("deploy"));
     const queued = Array.from({ length: 64 }, rerun);
     const rejected = rerun().catch((error: Error) => error.message);
     await stop();
@@ -164,7 +162,7 @@ describe("rerun", () => {
 
   test("rejects an event that the script no longer handles", async () => {
     const { hub } = createTestHub(["user:deploy=true", "user=:"]);
-    await expect(hub.rerun("true", replay(userEvent("other")))).rejects.toThrow(
+    await expect(hub.rerun("true", 0, userEvent("other"))).rejects.toThrow(
       "handler 'true' is no longer configured for this event",
     );
   });
@@ -173,10 +171,11 @@ describe("rerun", () => {
 describe("after a restart that interrupted a run", () => {
   const failed = createMember("a", { status: "failed" });
 
-  function restart(handlers: readonly string[], event: SerfEvent, members: readonly Member[]) {
+  function restart(handlers, event: SerfEvent, members: readonly Member[], later?: SerfEvent) {
     const path = join(tempDir(), "journal");
     const previous = createTestJournal({ path });
     previous.begin("true", event, true);
+    if (later !== undefined) previous.begin("true", later, true);
     previous.journal.close();
     const { journal } = createTestJournal({ path });
     const fixture = createTestHub(handlers, { journal, members: () => members });
@@ -195,6 +194,14 @@ describe("after a restart that interrupted a run", () => {
     expect(lines("INFO")).toEqual([
       'replaying interrupted handler run {"run":1,"script":"true","event":"member-failed"}',
     ]);
+  });
+
+  test("replays a departure that a later run for another member has passed", async () => {
+    const event = memberEvent("member-failed", failed);
+    const later = memberEvent("member-join", createMember("b"));
+    const { hub, waitForRuns } = restart(["retry:*=true"], event, [failed], later);
+    await waitForRuns(1);
+    expect(hub.journal.runs().slice(2)).toMatchObject([{ cause: "recovery", names: ["a"] }]);
   });
 
   test.for([
@@ -236,7 +243,7 @@ test("reports the number of the next attempt while a handler is in backoff", asy
   hub.dispatch(userEvent("deploy"));
   const getBackoff = () => hub.getQueueStatus(hub.scripts()[0]).backoff;
   await eventually("the backoff starts", () => getBackoff() !== undefined);
-  expect(getBackoff()).toMatchObject({ run: 1, attempt: 2 });
+  expect(getBackoff()).toMatchObject({ attempt: 2 });
 });
 
 test("counts the member list as waiting while a state handler is in backoff", async () => {
@@ -246,23 +253,12 @@ test("counts the member list as waiting while a state handler is in backoff", as
     now: () => now,
   });
   const getStatus = () => hub.getQueueStatus(hub.scripts()[0]);
-  expect(getStatus()).toEqual({ waiting: 0, backoff: undefined });
+  expect(getStatus()).toMatchObject({ waiting: 0, backoff: undefined });
   hub.onMembersChanged();
   now = 50;
   await advance(50);
   await eventually("the backoff starts", () => getStatus().backoff !== undefined);
   expect(getStatus().waiting).toBe(1);
-});
-
-test("retries a run that fails after it was recovered from a crash", async () => {
-  const { hub } = createTestHub(["retry:user=false"]);
-  const event = userEvent("deploy");
-  const done = hub.rerun("false", { event, cause: "recovery", originalRunId: 0 });
-  const getBackoff = () => hub.getQueueStatus(hub.scripts()[0]).backoff;
-  await eventually("the backoff starts", () => getBackoff() !== undefined);
-  expect(getBackoff()).toMatchObject({ run: 1, attempt: 2 });
-  hub.setHandlers([]);
-  expect(await done).toBeUndefined();
 });
 
 describe("queued events", () => {

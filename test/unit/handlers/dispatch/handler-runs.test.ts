@@ -318,7 +318,6 @@ describe("query responses", () => {
     { script: "printf 0.42", answer: ["1: 0.42"] },
     { script: "echo 0.42 >&2", answer: ["1: 0.42\n"] },
     { script: "cat", answer: ["1: payload\n"] },
-    { script: "while [ -d $DIR ]; do sleep 0.1; done & echo up", answer: ["1: up\n"] },
     { script: "true", answer: [] },
     { script: "echo 0.42; exit 1", answer: [] },
     { script: "echo 0.42; kill -KILL $$", answer: [] },
@@ -335,6 +334,33 @@ describe("query responses", () => {
       expect(responses).toEqual(answer);
     },
   );
+
+  test("includes what background work writes, without holding up the script's next event", async () => {
+    const { gate, hub, responses, waitForRuns } = createTestHub([
+      '*=[ "$SERF_EVENT" != query ] || { (read _ <$DIR/gate; echo late) & echo early; }',
+    ]);
+    const open = gate("gate");
+    hub.dispatch(query("load"));
+    hub.dispatch(memberEvent("member-join", web));
+    await waitForRuns(2);
+    expect(responses).toEqual([]);
+    await open();
+    await expect.poll(() => responses).toEqual(["1: early\nlate\n"]);
+  });
+
+  test("stops waiting for background work a second before the deadline, with a warning", async () => {
+    const { advance, hub, lines, responses, waitForRuns } = createTestHub(
+      ["query=while [ -d $DIR ]; do sleep 0.1; done & echo up"],
+      { now: () => 0 },
+    );
+    hub.dispatch(query("load", { deadline: 15_000 }));
+    await waitForRuns(1);
+    await advance(13_999);
+    expect(responses).toEqual([]);
+    await advance(1);
+    expect(responses).toEqual(["1: up\n"]);
+    expect(lines("WARN")).toEqual([expect.stringMatching(/^handler has left a process running/)]);
+  });
 
   test("sends no response for a user event", async () => {
     const { hub, responses, waitForRuns } = createTestHub(["echo out"]);

@@ -1,4 +1,4 @@
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { ScriptRun } from "../../../../src/handlers/script/script-run.js";
@@ -48,25 +48,52 @@ test("ends without SIGKILL once a child that outlives the script has exited", as
   expect(readFileSync(marker, "utf8")).toBe("done\n");
 });
 
-test("collects the output of a filter that finishes after the script", async () => {
-  const run = new ScriptRun({
-    script: "echo late | (while kill -0 $$ 2>/dev/null; do sleep 0.01; done; cat) &",
-    stdin: new Uint8Array(),
-    environment: {},
-    timeout: 0,
-    outputGrace: 60_000,
-  });
-  expect(Buffer.from((await run.result).output).toString()).toBe("late\n");
+/** Runs a script that leaves processes running, which are killed after the test. */
+async function runWithBackground(script: string, keepsReading = false) {
+  const cwd = tempDir();
+  const environment = { NODE: process.execPath };
+  const options = { stdin: new Uint8Array(), environment, timeout: 0 };
+  const run = new ScriptRun({ script, cwd, keepsReading, ...options });
+  onTestFinished(() => void run.child.signal("SIGKILL"));
+  const release = () => writeFileSync(join(cwd, "go"), "");
+  return { ...(await run.result), run, cwd, release };
+}
+
+const waitForRelease = "until [ -e go ]; do sleep 0.02; done";
+
+test("keeps all of the script's own output if a process keeps the pipe open", async () => {
+  const result = await runWithBackground("sleep 30 & head -c 200000 /dev/zero");
+  expect(result).toMatchObject({ failure: undefined, writtenBytes: 200_000 });
 });
 
-test("keeps all of the script's own output without a grace period", async () => {
-  const run = new ScriptRun({
-    script: "sleep 30 & head -c 200000 /dev/zero",
-    stdin: new Uint8Array(),
-    environment: {},
-    timeout: 0,
-    outputGrace: 0,
-  });
-  onTestFinished(() => void run.child.signal("SIGKILL"));
-  expect(await run.result).toMatchObject({ failure: undefined, writtenBytes: 200_000 });
+test("reports no background work for a process that has redirected its output", async () => {
+  const { background } = await runWithBackground("exec >/dev/null 2>&1; sleep 30 &");
+  expect(background).toBeUndefined();
 });
+
+test.for([false, true])(
+  "ends the background work when it closes the output (still reading: %s)",
+  async (keepsReading) => {
+    const job = `(${waitForRelease}; : >done; echo late) &`;
+    const { background, cwd, release, run } = await runWithBackground(job, keepsReading);
+    const ended = background.waitForEnd().then(() => existsSync(join(cwd, "done")));
+    release();
+    expect(await ended).toBe(true);
+    expect(Buffer.from(run.tail.bytes()).toString()).toBe(keepsReading ? "late\n" : "");
+  },
+);
+
+test.runIf(process.platform === "linux")(
+  "ends the background work when a process that holds the output listens on a port",
+  async () => {
+    const listen = (file: string) =>
+      `"$NODE" -e 'net.createServer().listen(0, "127.0.0.1", () => fs.writeFileSync("${file}", ""))'`;
+    const { background, cwd, release } = await runWithBackground(
+      `${listen("other")} >/dev/null 2>&1 & (${waitForRelease}; : >started; ${listen("own")}) &`,
+    );
+    await expect.poll(() => existsSync(join(cwd, "other"))).toBe(true);
+    const ended = background.waitForEnd().then(() => existsSync(join(cwd, "started")));
+    release();
+    expect(await ended).toBe(true);
+  },
+);

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
-import { createDeferred } from "../../../../src/base/deferred.js";
-import { PoolHarness, poolServer as server } from "../../../support/handlers/pool-harness.js";
-import { createMember } from "../../../support/members.js";
+import { createDeferred } from "../../../../../src/base/deferred.js";
+import { poolServer as server, VirtualHub } from "../../../../support/handlers/virtual-hub.js";
+import { createMember } from "../../../../support/members.js";
 
 const addAndRemove = ["member-join=add", "member-leave=remove"];
 
@@ -11,7 +11,7 @@ const as = (rotation, ...servers) => servers.map((it) => ({ ...it, rotation }));
 
 /** Creates a pool whose scripts have applied `servers`. */
 async function createPool(handlers, servers = []) {
-  const site = new PoolHarness(handlers);
+  const site = new VirtualHub(handlers, { restored: [] });
   await site.deliver(servers, 5_000);
   return site;
 }
@@ -52,14 +52,6 @@ describe("member handlers", () => {
     expect(await site.deliver([a, c], 1)).toEqual(["add member-join c"]);
   });
 
-  test("undo a failed change that is no longer wanted, because it may have taken effect", async () => {
-    const site = await createPool(addAndRemove, [a]);
-    site.fail(/./);
-    await site.deliver([b]);
-    site.fail();
-    expect(await site.deliver([a])).toEqual(["remove member-leave b", "add member-join a"]);
-  });
-
   test("retry a failed leave as a leave, although the member has failed since", async () => {
     const site = await createPool([...addAndRemove, "member-failed=alert"], [a]);
     site.fail(/remove/);
@@ -68,8 +60,9 @@ describe("member handlers", () => {
     expect(await site.deliver(as("failed", a))).toEqual(["remove member-leave a"]);
   });
 
-  test("report a failure until its retry succeeds, and back off up to 5 s for a departure", async () => {
+  test("report a failure until its retry succeeds, and back off up to 5 s during a drain", async () => {
     const site = await createPool(addAndRemove, [a]);
+    site.draining.add("a");
     site.fail(/remove/);
     await site.deliver([], 0);
     for (const delay of [1_000, 2_000, 4_000, 5_000, 5_000]) {
@@ -86,8 +79,17 @@ describe("member handlers", () => {
     expect(site.pool.readProgress()).toMatchObject({ isApplied: true, error: undefined });
   });
 
+  test("retry a departure at once if a drain starts late in its backoff", async () => {
+    const site = await createPool(addAndRemove, [a]);
+    site.fail(/remove/);
+    await site.deliver([], 40_000);
+    site.draining.add("a");
+    site.pool.onDrainRequest();
+    expect(await site.advance(0)).toEqual(["remove member-leave a"]);
+  });
+
   test("receive the missed departures and all joins after a restart, but no join for a held server", async () => {
-    const site = new PoolHarness(addAndRemove, [a, b, server("d")]);
+    const site = new VirtualHub(addAndRemove, { restored: [a, b, server("d")] });
     const target = [a, ...as("drained", c), ...as("held", server("d"))];
     expect(await site.deliver(target)).toEqual(["remove member-leave b c", "add member-join a"]);
     expect(await site.deliver([a])).toEqual(["remove member-leave d"]);
@@ -100,16 +102,36 @@ describe("member handlers", () => {
     expect(await site.deliver(as("drained", a, b, c))).toEqual([]);
   });
 
-  test("find a server whose join has failed in the run's pool only during its retries", async () => {
+  test("find a server whose join has failed in their pool unless they have failed too", async () => {
     const site = await createPool(addAndRemove, [a, b]);
     const pools = [];
     site.script = (line, _script, { pool }) => {
       pools.push(`${line}: ${pool.map(({ name }) => name)}`);
-      return line === "add member-join c" ? { result: "failed" } : undefined;
+      return pool.some(({ name }) => name === "c") ? { result: "failed" } : undefined;
     };
     await site.deliver([a, b, c], 0);
     await site.deliver([a, c], 1_000);
-    expect(pools.slice(1)).toEqual(["remove member-leave b: a", "remove member-leave c: a,c"]);
+    expect(pools.slice(1, 3)).toEqual(["remove member-leave b: a,c", "remove member-leave b: a"]);
+  });
+
+  test("add 1,000 servers without a timeout at 0.1 s each, and remove one in between", async () => {
+    const site = await createPool(addAndRemove, [a, b]);
+    const servers = Array.from({ length: 1_000 }, (_, index) =>
+      server(`web${index}`, { ip: `10.1.${index >> 8}.${index & 255}` }),
+    );
+    site.script = (_line, _script, { members: { length } }) =>
+      length > 600 ? { takes: 60_000, result: "timed out" } : { takes: length * 100 };
+    await site.deliver([a, b, ...servers], 20_000);
+    expect(await site.deliver([a, ...servers], 7_000)).toContain("remove member-leave b");
+    expect((await site.advance(90_000)).filter((run) => !run.startsWith("add"))).toEqual([]);
+    expect(site.pool.readProgress().isApplied).toBe(true);
+  });
+
+  test("receive the rest of a large pool in one run if they are fast", async () => {
+    const site = await createPool(["render"]);
+    const servers = Array.from({ length: 1_000 }, (_, port) => server(`web${port}`, { port }));
+    site.script = () => ({ takes: 200 });
+    expect(await site.deliver(servers, 60_000)).toHaveLength(2);
   });
 
   test("are terminated for a new change while they retry a run that timed out", async () => {
@@ -130,7 +152,7 @@ describe("member handlers", () => {
   test("are rerun only for the members that are still in rotation", async () => {
     const site = await createPool(addAndRemove, [a]);
     const members = [createMember("a"), createMember("b")];
-    const id = site.pool.rerun("add", { kind: "member-join", members });
+    const id = site.hub.rerun("add", 1, { kind: "member-join", members });
     expect(await site.advance(300)).toEqual(["add member-join a"]);
     expect(await id).toBe(2);
   });
@@ -153,11 +175,11 @@ describe("member handlers", () => {
     await site.deliver([...as("drained", a), b]);
     expect(site.pool.readProgress().possiblyKept).toEqual([]);
     read.resolve();
-    site.pool.onMemberEvent({ members: [] });
+    site.pool.onMemberEvent([]);
     expect(await site.advance(5_000)).toEqual([]);
     expect(site.pool.readProgress().possiblyKept).toEqual(["a"]);
     site.members[0] = createMember("a", { status: "left" });
-    site.pool.onMemberEvent({ members: [] });
+    site.pool.onMemberEvent([]);
     expect(await site.advance(5_000)).toEqual(["render member-leave a"]);
     expect(site.pool.readProgress().possiblyKept).toEqual([]);
   });
@@ -176,7 +198,7 @@ describe("member handlers", () => {
   test("are said once to miss the other members that the pool does not select", async () => {
     const site = await createPool(addAndRemove);
     for (const name of ["self", "db1", "db2"])
-      site.pool.onMemberEvent({ members: [createMember(name, { tags: { role: "db" } })] });
+      site.pool.onMemberEvent([createMember(name, { tags: { role: "db" } })]);
     expect(site.log.lines).toEqual([expect.stringMatching(/^WARN event handlers get no.*"db1"/)]);
   });
 });
@@ -229,14 +251,6 @@ describe("a failed join", () => {
     expect(await site.advance(60_000)).toEqual(["remove member-leave c", "add member-join c"]);
   });
 
-  test("is repeated even if it cannot be undone", async () => {
-    const site = await createPool(addAndRemove);
-    site.fail(/./);
-    await site.deliver([a]);
-    site.fail(/remove/);
-    expect(await site.advance(60_000)).toEqual(["remove member-leave a", "add member-join a"]);
-  });
-
   test("is repeated for every join script of the group once it has been undone", async () => {
     const site = await createPool([...addAndRemove, "member-join=reload"], [a]);
     site.fail(/add/);
@@ -249,22 +263,8 @@ describe("a failed join", () => {
     ]);
   });
 
-  test("of a notifier that always fails never removes a server", async () => {
-    const site = await createPool([...addAndRemove, "member-join=notify"]);
-    site.fail(/notify/);
-    const runs = await site.deliver([a, b], 600_000);
-    expect(runs.filter((run) => !run.startsWith("notify"))).toEqual(["add member-join a b"]);
-  });
-
-  test("of a later notifier never removes a server that the first script has added", async () => {
-    const site = await createPool([...addAndRemove, "member-join=notify"], [a]);
-    site.fail(/notify/);
-    const runs = await site.deliver([a, b, c], 600_000);
-    expect(runs.filter((run) => !run.startsWith("notify"))).toEqual(["add member-join b c"]);
-  });
-
   test("is never undone for a server from before a restart", async () => {
-    const site = new PoolHarness(addAndRemove, [a, b]);
+    const site = new VirtualHub(addAndRemove, { restored: [a, b] });
     site.fail(/add.* [ab]/);
     const runs = await site.deliver([a, b], 5_000);
     runs.push(...(await site.deliver([a, b, c], 600_000)));
@@ -278,7 +278,7 @@ describe("a failed join", () => {
   ])(
     "is not undone after a restart without saved state, for servers that are ready $when",
     async ({ earlier }) => {
-      const site = new PoolHarness(addAndRemove);
+      const site = new VirtualHub(addAndRemove, { restored: [] });
       site.hasRestarted = true;
       site.fail(/add/);
       for (const servers of earlier) await site.deliver(servers);
@@ -308,48 +308,8 @@ describe("a failed join", () => {
   });
 });
 
-describe("groups", () => {
-  test("do not wait for a slow or failing group that is configured later", async () => {
-    const site = await createPool([...addAndRemove, "slow", "failing"], [a]);
-    site.script = (_line, script) =>
-      ({ slow: { takes: 8_000 }, failing: { result: "failed" } })[script];
-    await site.deliver([a, b], 300);
-    expect(await site.deliver([...as("failed", a), b], 0)).toEqual(["remove member-leave a"]);
-    expect(site.pool.readProgress().servers.map(({ node }) => node)).toEqual(["a", "b"]);
-  });
-
-  test("start in configuration order, but wait at most two seconds for a slow one", async () => {
-    const site = await createPool(["write", "reload"], [a]);
-    site.script = (_line, script) => ({ takes: script === "write" ? 1_000 : 0 });
-    expect(await site.deliver([a, b], 999)).toEqual(["write member-join b"]);
-    expect(await site.advance(1_000)).toEqual(["reload member-join b"]);
-
-    site.script = (_line, script) => ({ takes: script === "write" ? 8_000 : 0 });
-    expect(await site.deliver([a, b, c], 1_999)).toEqual(["write member-join c"]);
-    expect(await site.advance(301)).toEqual(["reload member-join c"]);
-    expect(await site.deliver([...as("failed", a), b, c], 0)).toEqual(["reload member-failed a"]);
-    expect(site.log.lines).toEqual([expect.stringMatching(/^WARN handler is slow/)]);
-  });
-
-  test("keep their order for a crash that one receives as a leave", async () => {
-    const site = await createPool([...addAndRemove, "reload"], [a]);
-    site.script = () => ({ takes: 500 });
-    expect(await site.deliver(as("failed", a), 499)).toEqual(["remove member-leave a"]);
-    expect(await site.advance(1)).toEqual(["reload member-failed a"]);
-  });
-
-  test.for([
-    ["notify", "write", "reload"],
-    ["notify", "member-leave=write", "member-leave=reload"],
-  ])("repeat a departure after an earlier script's retry: %s %s %s", async (handlers) => {
-    const site = await createPool(handlers, [a]);
-    site.fail(/write/);
-    expect(await site.deliver([])).toHaveLength(3);
-    site.fail();
-    expect(await site.advance(60_000)).toEqual(["write member-leave a", "reload member-leave a"]);
-  });
-
-  test("retry a departure although new changes never stop", async () => {
+describe("a failed departure", () => {
+  test("is retried although new changes never stop", async () => {
     const site = await createPool(["all"], [a, b]);
     let failures = 1;
     site.script = (line) => ({
@@ -360,19 +320,11 @@ describe("groups", () => {
       await site.deliver([{ ...b, tags: new Map([["load", `${load}`]]) }], 500);
     expect(site.pool.readProgress().servers.map(({ node }) => node)).toEqual(["b"]);
   });
-
-  test("do not wait for the retries of an earlier one", async () => {
-    const site = await createPool(["notify", "render"]);
-    site.script = (_line, script) =>
-      script === "notify" ? { result: "failed", takes: 1_500 } : {};
-    await site.deliver([a], 2_600);
-    expect(await site.deliver([a, b], 0)).toEqual(["render member-join b"]);
-  });
 });
 
 describe("state handlers", () => {
   test("do not start with an empty list, and run once for each new list that matches their filter", async () => {
-    const site = new PoolHarness(["state:zone=x=render"]);
+    const site = new VirtualHub(["state:zone=x=render"], { restored: [] });
     const tags = new Map([["zone", "x"]]);
     expect(await site.deliver([])).toEqual([]);
     expect(await site.deliver([c])).toEqual([]);
@@ -384,7 +336,7 @@ describe("state handlers", () => {
   test("apply the other changes if one member makes them fail", async () => {
     const site = await createPool(["state=render"], [a]);
     site.fail(/ b/);
-    const runs = await site.deliver([b, c]);
+    const runs = await site.deliver([b, c], 1_000);
     expect(runs).toContain("render state c");
     expect(site.pool.readProgress().servers).toMatchObject([
       { isJoinPending: true },
@@ -395,20 +347,21 @@ describe("state handlers", () => {
   });
 
   test("never get an empty list at start-up because a member makes them fail", async () => {
-    const site = new PoolHarness(["state=render"], [a]);
+    const site = new VirtualHub(["state=render"], { restored: [a] });
     site.fail(/ b/);
     expect(await site.deliver([b], 60_000)).not.toContain("render state");
   });
 
-  test("follow the member list if the selector excludes their filter", () => {
-    const site = new PoolHarness(["state=all", "state:role=db=databases", "state:zone=x=zone"]);
-    expect(site.otherStateHandlers).toEqual(["state:role=db"]);
+  test("follow the member list if the selector excludes their filter", async () => {
+    const site = new VirtualHub(["state:role=db=databases", "state=all"], { restored: [] });
+    site.members.push(createMember("d", { tags: { role: "db" } }));
+    expect(await site.deliver([a])).toEqual(["all state a", "databases state d"]);
   });
 
   test("are reported once if the pool selects none of their members", async () => {
     const site = await createPool(["state:zone=x=render"]);
     site.members.push(createMember("d", { tags: { zone: "x", other: "1" } }));
-    for (let count = 0; count < 2; count += 1) site.pool.onMemberEvent({ members: [] });
+    for (let count = 0; count < 2; count += 1) site.pool.onMemberEvent([]);
     expect(site.log.lines).toEqual([
       expect.stringMatching(/^WARN state handler gets none of its members.*"member":"d"/),
     ]);

@@ -1,21 +1,10 @@
-import { setImmediate as setImmediatePromise } from "node:timers/promises";
 import { describe, expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
-import type { Member } from "../../../../src/base/cluster/member.js";
-import { TimerQueue } from "../../../../src/base/time/timers.js";
-import type { Instant } from "../../../../src/base/units.js";
-import {
-  parseStateHandlerSpec,
-  type StateHandlerSpec,
-} from "../../../../src/handlers/dispatch/handler-spec.js";
-import { StateHandlerRunner } from "../../../../src/handlers/dispatch/state-handlers.js";
-import {
-  type HandlerWorkerContext,
-  ScriptLocks,
-} from "../../../../src/handlers/dispatch/worker-context.js";
-import { createRecordingLog } from "../../../support/handlers/handler-events.js";
-import { createTestHub } from "../../../support/handlers/handler-scripts.js";
-import { createMember } from "../../../support/members.js";
+import type { Member } from "../../../../../src/base/cluster/member.js";
+import { parseStateHandlerSpec } from "../../../../../src/handlers/dispatch/handler-spec.js";
+import { createTestHub } from "../../../../support/handlers/handler-scripts.js";
+import { VirtualHub } from "../../../../support/handlers/virtual-hub.js";
+import { createMember } from "../../../../support/members.js";
 
 describe("parseStateHandlerSpec", () => {
   test.for([
@@ -58,86 +47,40 @@ describe("parseStateHandlerSpec", () => {
 
 /** Creates state handlers in virtual time, with a fake runner whose runs the test finishes. */
 function createHarness(...specTexts: string[]) {
-  const timers = new TimerQueue();
-  const log = createRecordingLog();
-  let now: Instant = 0;
-  let members: readonly Member[] | undefined = [];
-  const runs: { text: string; end: (succeeded: boolean) => void; isFinished: boolean }[] = [];
+  const site = new VirtualHub(specTexts);
+  const runs: string[] = [];
   const origins: string[] = [];
-  const spec = (text: string) => parseStateHandlerSpec(text) as StateHandlerSpec;
-  const context: HandlerWorkerContext = {
-    log,
-    now: () => now,
-    scriptLocks: new ScriptLocks(),
-    schedule: (delay, run) => {
-      let cancelled = false;
-      timers.at(now + delay, () => {
-        if (!cancelled) run();
-      });
-      return () => {
-        cancelled = true;
-      };
-    },
-    runner: {
-      giveUp: () => expect.unreachable(),
-      run: (script, event, { attempt, cause }) =>
-        new Promise((resolve) => {
-          origins.push(`${cause} ${attempt}`);
-          const state = "members" in event ? event.members : [];
-          const run = {
-            text: `${script}: ${state.map(({ name }) => name).join(" ")}`,
-            isFinished: false,
-            end: (succeeded: boolean) => {
-              run.isFinished = true;
-              resolve({ id: runs.length, isOk: succeeded });
-            },
-          };
-          runs.push(run);
-        }),
-    },
+  site.members = [];
+  site.script = (_line, script, { members }, { attempt, cause }) => {
+    origins.push(`${cause} ${attempt}`);
+    runs.push(`${script}: ${members.map(({ name }) => name).join(" ")}`);
+    return { takes: Number.POSITIVE_INFINITY };
   };
-  const handlers = new StateHandlerRunner({ ...context, members: () => members });
-  handlers.replace(specTexts.map(spec));
-  /** Waits until pending promise callbacks have run. */
-  const flushPromises = () => new Promise((resolve) => setImmediate(resolve));
   return {
-    handlers,
-    log,
+    hub: site.hub,
+    log: site.log,
     /** The cause and the attempt number of each run. */
     origins,
-    replace: (...specTexts: string[]) => handlers.replace(specTexts.map(spec)),
+    replace: (...specTexts: string[]) => site.setHandlers(specTexts),
     setMembers: (...state: Member[]) => {
-      members = state;
-      handlers.onMembersChanged();
+      site.members = state;
+      site.hub.onMembersChanged();
     },
     clearMembers: () => {
-      members = undefined;
+      site.members = undefined;
     },
+    getBackoff: () => site.hub.getQueueStatus({ script: "x", kind: "state" }).backoff,
     /** Returns the runs that have started so far. */
-    started: () => runs.map(({ text }) => text),
-    /** Finishes the single run that is in progress. */
-    finish: async (succeeded = true) => {
-      const open = runs.filter(({ isFinished }) => !isFinished);
-      expect(open).toHaveLength(1);
-      open[0]?.end(succeeded);
-      await flushPromises();
-    },
-    advance: async (time: number) => {
-      const end = now + time;
-      for (let due = timers.deadline(); due !== undefined && due <= end; due = timers.deadline()) {
-        now = due;
-        timers.runDue(now);
-        await flushPromises();
-      }
-      now = end;
-    },
+    started: () => runs,
+    finish: (succeeded = true) => site.finish("x", succeeded ? "ok" : "failed"),
+    advance: (time: number) => site.advance(time),
   };
 }
 
 const web = (name: string, tags: Readonly<Record<string, string>> = {}) =>
   createMember(name, { tags: { role: "web", ...tags } });
 
-describe("StateHandlerRunner", () => {
+describe("state handlers", () => {
   test("runs 50 ms after the first change in a quiet second, even if more changes follow", async () => {
     const { started, finish, advance, setMembers } = createHarness("state=x");
     await advance(1_000);
@@ -302,13 +245,12 @@ describe("StateHandlerRunner", () => {
   });
 
   test("counts attempts per member list, and reports the pending retry", async () => {
-    const { advance, finish, handlers, origins, setMembers } = createHarness("state=x");
+    const { advance, finish, getBackoff, origins, setMembers } = createHarness("state=x");
     await advance(50);
     await finish(false);
-    expect(handlers.getBackoff("x")).toMatchObject({ run: 1, attempt: 2, until: 1_050 });
-    expect(handlers.getBackoff("y")).toBeUndefined();
+    expect(getBackoff()).toEqual({ attempt: 2, until: 1_050 });
     await advance(1_000);
-    expect(handlers.getBackoff("x")).toBeUndefined();
+    expect(getBackoff()).toBeUndefined();
     await finish(false);
     setMembers(web("a"));
     await advance(50);
@@ -316,12 +258,12 @@ describe("StateHandlerRunner", () => {
   });
 
   test("reruns only the named script for an unchanged list, and returns the run's ID", async () => {
-    const { advance, finish, handlers, origins } = createHarness("state=x");
+    const { advance, finish, hub, origins } = createHarness("state=x");
     await advance(50);
     await finish();
-    expect(await handlers.rerun("y")).toBeUndefined();
-    const rerun = handlers.rerun("x");
-    await setImmediatePromise();
+    await expect(hub.rerun("y", 1)).rejects.toThrow("no longer configured");
+    const rerun = hub.rerun("x", 1);
+    await advance(0);
     expect(origins).toEqual(["event 1", "rerun 1"]);
     await finish();
     expect(await rerun).toBe(2);
@@ -330,14 +272,13 @@ describe("StateHandlerRunner", () => {
   test.for(["the member list is incomplete", "a reload has removed the handler"])(
     "ends a waiting rerun without a run when %s",
     async (reason) => {
-      const { advance, clearMembers, finish, handlers, replace, started } =
-        createHarness("state=x");
+      const { advance, clearMembers, finish, hub, replace, started } = createHarness("state=x");
       await advance(50);
-      const rerun = handlers.rerun("x");
+      const rerun = hub.rerun("x", 1);
       if (reason.includes("reload")) replace();
       else clearMembers();
       await finish();
-      expect(await Promise.race([rerun, setImmediatePromise("still waiting")])).toBeUndefined();
+      expect(await Promise.race([rerun, advance(0)])).toBeUndefined();
       expect(started()).toHaveLength(1);
     },
   );
@@ -368,10 +309,10 @@ describe("StateHandlerRunner", () => {
   });
 
   test("starts no runs after stop", async () => {
-    const { started, finish, handlers, advance, setMembers } = createHarness("state=x");
+    const { started, finish, hub, advance, setMembers } = createHarness("state=x");
     await advance(50);
     setMembers(web("a"));
-    handlers.stop();
+    await hub.stop();
     await finish(false);
     setMembers(web("b"));
     await advance(120_000);

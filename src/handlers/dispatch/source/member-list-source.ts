@@ -1,0 +1,116 @@
+import { formatIp, isSameAddress } from "../../../base/cluster/address.js";
+import type { Member } from "../../../base/cluster/member.js";
+import type { Instant, Millis } from "../../../base/units.js";
+import type { MemberEvent } from "../../../serf/events.js";
+import { tagsEqual } from "../../../serf/tags.js";
+import { isDepartureEvent } from "../../journal/run-record.js";
+import type { HandlerEvent } from "../../script/handler-input.js";
+import type { DispatchContext } from "../context.js";
+import type { Batch, Change, Handler, PreparedRun, Source } from "../delivery.js";
+import { matchesStateFilter } from "../handler-spec.js";
+
+/** Changes come in bursts, so a state handler starts only after this long without a change. */
+const debounceDelay: Millis = 50;
+/** Upper bound on how long debouncing can delay a change. */
+const maxDebounceDelay: Millis = 500;
+/** A change that follows this long without one is not delayed by the changes after it. */
+const quietPeriod: Millis = 1_000;
+
+/** Feeds Serf's member events to event handlers, and the list of alive members to state handlers. */
+export class MemberListSource implements Source {
+  readonly isPool = false;
+  readonly #ctx: DispatchContext;
+  /** The input of each state handler's last run. */
+  readonly #lastRuns = new WeakMap<Handler, { members: readonly Member[]; isOk: boolean }>();
+  /** The latest time for the pending comparison, if there is one. */
+  #dueAt: Instant | undefined;
+  #changedAt: Instant | undefined;
+  #cancelDebounce: () => void = () => {};
+
+  constructor(ctx: DispatchContext) {
+    this.#ctx = ctx;
+  }
+
+  addEvent(event: MemberEvent): void {
+    const { backlog, handlers } = this.#ctx;
+    const arrival = backlog.recordArrival();
+    for (const group of handlers.listGroups(this))
+      if (!group[0].state) backlog.changes.add(group, listChanges(event), arrival);
+  }
+
+  /** Schedules a debounced comparison of the state handlers' lists. */
+  onMembersChanged(): void {
+    if (this.#listStateHandlers().length === 0) return;
+    const now = this.#ctx.now();
+    const wasQuiet = now - (this.#changedAt ?? now) >= quietPeriod;
+    this.#changedAt = now;
+    this.#dueAt ??= now + (wasQuiet ? debounceDelay : maxDebounceDelay);
+    this.#cancelDebounce();
+    const delay = Math.max(0, Math.min(debounceDelay, this.#dueAt - now));
+    this.#cancelDebounce = this.#ctx.schedule(delay, () => this.#queueChangedLists());
+  }
+
+  prepareRun([{ handler, type }]: Batch, event: HandlerEvent | undefined): PreparedRun | undefined {
+    if (handler.state === undefined) return event && { event };
+    const members = this.#readList(handler);
+    const isApplied = this.#lastRuns.get(handler)?.isOk && !this.#hasChanged(handler, members);
+    if (members === undefined || (isApplied && type !== "rerun")) return undefined;
+    this.#lastRuns.set(handler, { members, isOk: false });
+    return {
+      event: { kind: "state", members, json: handler.state.json },
+      onEnd: ({ isOk }) => this.#lastRuns.set(handler, { members, isOk }),
+    };
+  }
+
+  stop(): void {
+    this.#cancelDebounce();
+  }
+
+  /**
+   * A state handler is promised the whole list, so any difference counts as one change, which is
+   * never bisected. It is queued as an update of the local member.
+   */
+  #queueChangedLists(): void {
+    const { backlog, self, wake } = this.#ctx;
+    this.#dueAt = undefined;
+    const changes = listChanges({ kind: "member-update", members: [self()] });
+    for (const handler of this.#listStateHandlers())
+      if (this.#hasChanged(handler, this.#readList(handler)))
+        backlog.changes.add([handler], changes, backlog.recordArrival());
+    wake();
+  }
+
+  #listStateHandlers(): readonly Handler[] {
+    return this.#ctx.handlers.list.filter(({ source, state }) => source === this && state);
+  }
+
+  #readList({ state }: Handler): readonly Member[] | undefined {
+    const alive = this.#ctx.members()?.filter(({ status }) => status === "alive");
+    return alive?.filter(({ tags }) => state && matchesStateFilter(state, tags));
+  }
+
+  #hasChanged(handler: Handler, list: readonly Member[] | undefined): boolean {
+    const last = this.#lastRuns.get(handler)?.members;
+    return (
+      list?.length !== last?.length ||
+      (list ?? []).some((it, index) => !isSameInput(it, last?.[index]))
+    );
+  }
+}
+
+/** A script reads no port from stdin, so a member's address is its IP address. */
+export function listChanges({ before, kind, members }: MemberEvent): readonly Change[] {
+  const type = isDepartureEvent(kind) ? "departure" : kind === "member-join" ? "join" : "update";
+  return members.map((member) => {
+    const { address, name: key } = member;
+    return { type, kind, key, address: formatIp(address.ip), member, before: before?.get(key) };
+  });
+}
+
+/** Unchanged members are identical objects, which is the fast path. */
+function isSameInput(a: Member, b: Member | undefined): boolean {
+  return (
+    a === b ||
+    (a.name === b?.name && isSameAddress(a.address, b.address) && tagsEqual(a.tags, b.tags))
+  );
+}

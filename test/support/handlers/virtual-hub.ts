@@ -1,0 +1,174 @@
+import { setImmediate } from "node:timers/promises";
+import type { TargetServer } from "../../../src/base/cluster/pool-handlers.js";
+import { TimerQueue } from "../../../src/base/time/timers.js";
+import { EventHub } from "../../../src/handlers/dispatch/event-hub.js";
+import { parseAnyHandlerSpec } from "../../../src/handlers/dispatch/handler-spec.js";
+import { HandlerJournal } from "../../../src/handlers/journal/handler-journal.js";
+import type { SerfEvent } from "../../../src/serf/events.js";
+import { createMember } from "../members.js";
+import { createRecordingLog } from "./handler-events.js";
+
+/** Creates a hub whose scripts run until the test finishes them. */
+export function createManualHub(...handlers: string[]): VirtualHub {
+  const site = new VirtualHub(handlers);
+  site.script = () => ({ takes: Number.POSITIVE_INFINITY });
+  return site;
+}
+
+export function poolServer(node: string, overrides: Partial<TargetServer> = {}): TargetServer {
+  const ip = `10.0.0.${node.charCodeAt(0)}`;
+  return { node, ip, port: 80, tags: new Map(), rotation: "ready", ...overrides };
+}
+
+/** How a fake script ends. By default, it succeeds at once. */
+export interface FakeOutcome {
+  readonly result?: "ok" | "failed" | "timed out";
+  /** With `Infinity`, the script runs until the test calls `finish`. */
+  readonly takes?: number;
+  /** How long a process that the script leaves running holds its output. */
+  readonly background?: number;
+  /** Whether the balancer sees the proxy reload. */
+  readonly reloads?: boolean;
+  readonly rawMembersRead?: Promise<void>;
+  /** Called when the script exits. */
+  readonly onExit?: (isOk: boolean) => void;
+}
+
+interface VirtualHubOptions {
+  /** Enables the handler pool, with the servers from before a restart. Its selector is `role!=db`. */
+  readonly restored?: readonly TargetServer[];
+  readonly startAt?: number;
+}
+
+/** Runs the production dispatcher with fake scripts in virtual time. */
+export class VirtualHub {
+  readonly hub: EventHub;
+  readonly log = createRecordingLog();
+  members = ["a", "b", "c"].map((name) => createMember(name));
+  hasRestarted = false;
+  isPaused = false;
+  /** The members for whose drain a command is waiting. */
+  readonly draining = new Set<string>();
+  now: number;
+  /** Decides how a run ends. `line` is its script, its event and the names of its members. */
+  script: (line: string, script: string, event, origin) => FakeOutcome | undefined = () => ({});
+  /** Called whenever everything that is due at the current time has happened. */
+  onStep: () => void = () => {};
+  readonly #timers = new TimerQueue();
+  readonly #journal = new HandlerJournal({
+    log: this.log,
+    now: () => this.now,
+    wallClock: () => 0,
+  });
+  readonly #running = new Map<string, (result: FakeOutcome["result"]) => void>();
+  readonly #lines: string[] = [];
+  #lastObserver = { hasReloaded: false };
+
+  constructor(handlers: readonly string[], { restored, startAt = 0 }: VirtualHubOptions = {}) {
+    this.now = startAt;
+    this.hub = new EventHub({
+      log: { ...this.log, info() {} },
+      journal: this.#journal,
+      now: () => this.now,
+      self: () => createMember("self"),
+      hasRestarted: () => this.hasRestarted,
+      members: () => this.members,
+      schedule: (delay, run) => this.schedule(delay, run),
+      hasPool: restored !== undefined,
+      runner: { run: (...args) => this.#run(...args), stop: async () => {} },
+    });
+    this.setHandlers(handlers);
+    this.pool?.attach({
+      restored,
+      selects: (tags) => tags.get("role") !== "db" && !tags.has("other"),
+      excludes: (tags) => tags.get("role") === "db",
+      isPaused: () => this.isPaused,
+      isDraining: (node) => this.draining.has(node),
+      onChange() {},
+      onRunStart: () => {
+        const observer = { hasReloaded: false };
+        this.#lastObserver = observer;
+        return { hasReloaded: () => observer.hasReloaded, onEnd() {} };
+      },
+    });
+  }
+
+  get pool() {
+    return this.hub.pool;
+  }
+
+  setHandlers(handlers: readonly string[]): void {
+    this.hub.setHandlers(handlers.flatMap(parseAnyHandlerSpec));
+  }
+
+  /** Makes the runs whose line matches `pattern` fail. */
+  fail(pattern?: RegExp): void {
+    this.script = (line) => (pattern?.test(line) ? { result: "failed" } : undefined);
+  }
+
+  /** Sets the target and returns the runs that start within `time`, by default before any retry. */
+  deliver(servers: readonly TargetServer[], time = 999): Promise<string[]> {
+    this.pool.setTarget(servers);
+    return this.advance(time);
+  }
+
+  /** Dispatches events, and returns the runs that have started since the last call. */
+  send(...events: SerfEvent[]): Promise<string[]> {
+    for (const event of events) this.hub.dispatch(event);
+    return this.advance(0);
+  }
+
+  /** Ends a script's run, and returns the runs that have started since the last call. */
+  finish(script: string, result: FakeOutcome["result"] = "ok"): Promise<string[]> {
+    const exit = this.#running.get(script);
+    if (exit === undefined) throw new Error(`${script} is not running`);
+    exit(result);
+    return this.advance(0);
+  }
+
+  /** Advances the clock, and returns the runs that have started since the last call. */
+  async advance(time: number): Promise<string[]> {
+    const end = this.now + time;
+    for (;;) {
+      await setImmediate();
+      const due = this.#timers.deadline() ?? Number.POSITIVE_INFINITY;
+      if (due > this.now) this.onStep();
+      if (due > end) break;
+      this.now = due;
+      this.#timers.runDue(due);
+    }
+    this.now = end;
+    return this.#lines.splice(0);
+  }
+
+  schedule(delay: number, run: () => void): () => void {
+    return this.#timers.cancellableAt(this.now + Math.max(0, delay), run);
+  }
+
+  async #run(script, event, origin, signal) {
+    if (this.#running.has(script)) throw new Error(`${script} overlaps itself`);
+    const subjects = event.members?.map(({ name }) => name) ?? [event.name];
+    const line = [script, event.kind, ...subjects].join(" ");
+    this.#lines.push(line);
+    const id = this.#journal.recordStart(script, event, origin);
+    const outcome = this.script(line, script, event, origin) ?? {};
+    const { background, onExit, rawMembersRead, reloads = false, takes = 0 } = outcome;
+    if (event.pool) this.#lastObserver.hasReloaded = reloads;
+    const result = await new Promise((exit) => {
+      this.#running.set(script, exit);
+      signal?.addEventListener("abort", () => exit("failed"));
+      if (Number.isFinite(takes)) this.schedule(takes, () => exit(outcome.result ?? "ok"));
+    });
+    this.#running.delete(script);
+    const isOk = result === "ok";
+    const failure = isOk ? undefined : result;
+    const output = Buffer.alloc(0);
+    this.#journal.recordEnd(id, { result, failure, output, writtenBytes: 0, took: 0 });
+    onExit?.(isOk);
+    const ended = background && new Promise((end) => this.schedule(background, end));
+    return {
+      ...{ id, isOk, failure, hasTimedOut: result === "timed out", rawMembersRead },
+      background: ended && { startedAt: this.now, waitForEnd: () => ended },
+    };
+  }
+}

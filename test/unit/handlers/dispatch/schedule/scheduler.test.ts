@@ -1,0 +1,157 @@
+import fc from "fast-check";
+import { describe, expect, test } from "vitest";
+import { memberEvent, query, userEvent } from "../../../../support/handlers/handler-events.js";
+import { createManualHub, VirtualHub } from "../../../../support/handlers/virtual-hub.js";
+import { createMember } from "../../../../support/members.js";
+
+/* The order, the waits and their limits are checked in ../contract.test.ts. */
+
+const change = (kind, ...names) =>
+  memberEvent(
+    `member-${kind}`,
+    ...names.map((name) => createMember(name, { ip: `10.0.0.${name.charCodeAt(0)}` })),
+  );
+
+test("runs a script twice for a duplicate filter, in the order of the handlers", async () => {
+  const site = new VirtualHub(["user=a", "user=b", "*,user=a"]);
+  expect(await site.send(userEvent("x"))).toEqual([..."abaa"].map((it) => `${it} user x`));
+});
+
+test("runs at most 16 scripts at once", async () => {
+  const site = createManualHub(...Array.from({ length: 18 }, (_, index) => `state=${index}`));
+  expect(await site.advance(50)).toHaveLength(16);
+  expect(await site.finish("3")).toEqual(["16 state a b c"]);
+});
+
+test("warns once when a change overtakes a slow handler", async () => {
+  const site = new VirtualHub(["slow", "next"]);
+  site.script = (_line, script) => ({ takes: script === "slow" ? 3_000 : 0 });
+  for (const name of "xy") {
+    await site.send(change("leave", name));
+    await site.advance(5_000);
+  }
+  expect(site.log.lines).toEqual([
+    expect.stringMatching(/^WARN handler is slow.*"first && second".*"slow":"slow","next":"next"/),
+  ]);
+});
+
+test("warns when a user event stops waiting for background work, and not when that has ended", async () => {
+  const site = new VirtualHub(["user=deploy"]);
+  site.script = (line) => ({ background: /forever/.test(line) ? 600_000 : 5_000 });
+  await site.send(...["short", "forever", "next"].map((name) => userEvent(name)));
+  expect([await site.advance(14_999), site.log.lines]).toEqual([["deploy user forever"], []]);
+  expect(await site.advance(1)).toEqual(["deploy user next"]);
+  expect(site.log.lines).toEqual([expect.stringMatching(/^WARN handler has left a process/)]);
+});
+
+test("does not starve a handler while a member keeps changing, and runs it last", async () => {
+  const site = new VirtualHub(["write", "reload"]);
+  site.script = (_line, script) => ({ takes: script === "write" ? 1_000 : 0 });
+  const runs = [];
+  for (let load = 0; load < 10; load += 1) {
+    const member = createMember("x", { tags: { load: `${load}` } });
+    runs.push(
+      ...(await site.send(memberEvent("member-update", member))),
+      ...(await site.advance(400)),
+    );
+  }
+  expect(runs.filter((run) => run.startsWith("reload"))).toHaveLength(2);
+  expect((await site.advance(60_000)).at(-1)).toBe("reload member-update x");
+});
+
+test("never deadlocks, so fast scripts finish all events without any timeout", async () => {
+  const filters = ["*", "member-join", "member-leave", "member-failed", "member-update"];
+  const handler = fc.tuple(
+    fc.constantFrom(...filters, "user", "user:one", "query"),
+    fc.constantFrom(..."abcd"),
+  );
+  const event = fc.oneof(
+    fc
+      .tuple(fc.constantFrom("join", "leave", "failed", "update"), fc.constantFrom("x", "xx", "y"))
+      .map((it) => change(...it)),
+    fc.constantFrom("one", "two").map((name) => userEvent(name)),
+    fc.constant("load").map((name) => query(name)),
+  );
+  const handlers = fc
+    .array(handler, { minLength: 2, maxLength: 6 })
+    .map((list) => list.map((it) => it.join("=")));
+  const steps = fc.array(fc.oneof(event, event, fc.constantFrom(..."abcd"), handlers), {
+    size: "medium",
+  });
+  const property = fc.asyncProperty(handlers, steps, async (initial, actions) => {
+    const site = new VirtualHub(initial);
+    const running = new Set();
+    site.script = (_line, script) => running.add(script) && { takes: Number.POSITIVE_INFINITY };
+    const finish = (script) => running.delete(script) && site.finish(script);
+    for (const action of actions) {
+      if (Array.isArray(action)) site.setHandlers(action);
+      await (action.kind ? site.send(action) : finish(action));
+    }
+    await site.advance(0);
+    while (running.size > 0) await finish([...running][0]);
+    const waiting = site.hub.scripts().filter((it) => site.hub.getQueueStatus(it).waiting > 0);
+    expect(waiting).toEqual([]);
+  });
+  await fc.assert(property, { numRuns: 500 });
+});
+
+describe("a retry: handler", () => {
+  const countGivenUp = ({ hub }) => hub.journal.getStats(hub.scripts()[0]).counts.givenUp;
+
+  test("backs off exponentially and gives up after ten attempts", async () => {
+    const site = new VirtualHub(["retry:member-join=a"]);
+    site.fail(/./);
+    await site.send(change("join", "x"));
+    for (const seconds of [1, 2, 4, 8, 16, 32, 60, 60, 60]) {
+      expect([await site.advance(seconds * 1_000 - 1), countGivenUp(site)]).toEqual([[], 0]);
+      expect(await site.advance(1)).toEqual(["a member-join x"]);
+    }
+    expect([await site.advance(600_000), countGivenUp(site)]).toEqual([[], 1]);
+  });
+
+  test("gets a departure during the backoff of a join, which it replaces", async () => {
+    const site = new VirtualHub(["retry:*=a"]);
+    site.fail(/join/);
+    await site.send(change("join", "x", "y"));
+    expect(await site.send(change("failed", "x"))).toEqual(["a member-failed x"]);
+    expect(await site.advance(1_000)).toEqual(["a member-join y"]);
+  });
+
+  test("retries a query only until its deadline", async () => {
+    const site = new VirtualHub(["retry:query=a"]);
+    site.fail(/./);
+    await site.send(query("load", { deadline: 2_500 }));
+    expect([await site.advance(60_000), countGivenUp(site)]).toEqual([["a query load"], 1]);
+  });
+
+  test("is not retried after the agent has stopped", async () => {
+    const site = new VirtualHub(["retry:*=a"]);
+    site.fail(/./);
+    await site.send(change("join", "x"));
+    await site.hub.stop();
+    expect(await site.advance(60_000)).toEqual([]);
+  });
+
+  test.for([
+    { rerun: 1, runs: ["a member-join x"] },
+    { rerun: 7, runs: ["a member-join x", "a member-join x"] },
+  ])(
+    "ends the backoff of run 1 after a successful rerun of run $rerun",
+    async ({ rerun, runs }) => {
+      const site = new VirtualHub(["retry:member-join=a"]);
+      site.fail(/./);
+      await site.send(change("join", "x"));
+      site.fail();
+      const id = site.hub.rerun("a", rerun, change("join", "x"));
+      expect([await site.advance(0), await id, await site.advance(60_000)]).toEqual([runs, 2, []]);
+    },
+  );
+});
+
+test("cancels a queued rerun when a reload removes its handler", async () => {
+  const site = createManualHub("member-join=a", "member-join=b");
+  await site.send(change("join", "x"));
+  const id = site.hub.rerun("b", 9, change("join", "y"));
+  site.setHandlers(["member-join=a"]);
+  expect([await id, await site.finish("a")]).toEqual([undefined, []]);
+});
