@@ -1,0 +1,53 @@
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import { checkRepeats } from "../../../support/handlers/contract/rules.js";
+import { setups } from "../../../support/handlers/contract/setups.js";
+import { histories, World } from "../../../support/handlers/contract/world.js";
+
+/* Checks the contract in docs/reference/handlers.md after every step of generated histories. */
+
+const numRuns = Number(process.env.HISTORIES ?? 500);
+
+/** Whether the set-up has met one of the limits that the guide states, so that its list may be wrong. */
+function hasMetLimit({ setup, traces }: World): boolean {
+  const { reload, trouble, writer } = setup;
+  const runs = traces.flatMap((trace) => trace.runs);
+  const skipsWork = trouble === "fails-first" || trouble === "reload-fails";
+  const edits = runs.filter(({ name }) => name === "add" || name === "remove");
+  const isUndoSkipped = edits.some(
+    ({ isRetry, lines, type }, index) =>
+      type === "join" &&
+      isRetry &&
+      !(edits[index - 1].isUndo && `${edits[index - 1].lines}` === `${lines}`),
+  );
+  return (
+    // A restart drops the queues and repeats the joins, which only a regenerated list survives.
+    (traces.length > 1 && writer !== "regenerate") ||
+    (skipsWork && (reload === "background" || !setup.hasPool)) ||
+    (reload === "separate" && (trouble === "fails-first" || setup.takes > 10_000)) ||
+    (writer === "append" && isUndoSkipped)
+  );
+}
+
+test("scripts get what the contract promises, and end with the right list if they do under Serf", {
+  timeout: 0,
+}, async () => {
+  let comparisons = 0;
+  const property = fc.asyncProperty(setups, histories, async (setup, history) => {
+    const world = new World(setup);
+    await world.play(history);
+    const { agent, serf, site, trace, violations } = world;
+    const expected = world.listAlive();
+    expect([...violations, ...checkRepeats(trace)]).toEqual([]);
+    expect(trace.messages).toEqual([]);
+    if (hasMetLimit(world)) return;
+    if (setup.hasPool || `${serf.site.loaded}` === `${expected}`) {
+      expect(site.loaded).toEqual(expected);
+      comparisons += 1;
+    }
+    expect(site.rendered ?? expected).toEqual(expected);
+    expect(agent.pool?.readProgress().isApplied ?? true).toBe(true);
+  });
+  await fc.assert(property, { numRuns });
+  expect(comparisons).toBeGreaterThan(numRuns / 4);
+});
