@@ -108,10 +108,13 @@ export class IdleGcScheduler implements AgentComponent {
 const nodeMajorVersion = Number.parseInt(process.versions.node, 10);
 
 /**
- * Node.js major versions that are known to support the V8 tuning flags that `collect` sets. Other
- * versions may print an error for an unknown flag.
+ * The newest Node.js that is known to support the V8 flags that `collect` sets. Later versions may
+ * print an error for an unknown flag.
  */
-const tunableVersions: ReadonlySet<number> = new Set([24, 26]);
+const maxTunableVersion = 26;
+
+/** Node.js major versions that also support the flags for an idle agent. */
+const idleTunableVersions: ReadonlySet<number> = new Set([24, 26]);
 let isTuned = false;
 
 /** Heap measurement and garbage collection for the current process. */
@@ -121,7 +124,11 @@ export const v8GcHooks: Pick<IdleGcSchedulerDeps, "collect" | "committedBytes"> 
     return total_physical_size + malloced_memory;
   },
   collect: () => {
-    const shouldTune = !isTuned && tunableVersions.has(nodeMajorVersion);
+    const shouldTune = !isTuned && idleTunableVersions.has(nodeMajorVersion);
+    // The objects of a child process survive the young generation, so V8 would respond to a series of
+    // scripts by growing both generations. That also slows down each fork.
+    if (!isTuned && nodeMajorVersion <= maxTunableVersion)
+      setFlagsFromString("--optimize-for-size --semi-space-growth-factor=1");
     isTuned = true;
     // Startup code never runs again, so make V8 flush unused bytecode in this collection instead of
     // after the default of six collections. This saves about 1 MiB.
