@@ -5,6 +5,7 @@ import { benchCost, costUsage } from "./cost/run.js";
 import { benchDns } from "./dns.js";
 import { benchDocker, dockerUsage } from "./docker/run.js";
 import { benchFailover, failoverUsage } from "./failover/run.js";
+import { benchHandlerCost, handlerCostUsage } from "./handlers/cost.js";
 import { benchHandlerPool, handlerPoolUsage } from "./handlers/pool.js";
 import { benchHandlers, handlersUsage } from "./handlers/run.js";
 import { benchLbIdle } from "./lb/idle.js";
@@ -19,7 +20,7 @@ import { benchStorm, stormUsage } from "./storm/run.js";
 const usage = `Usage: npm run bench -- BENCHMARK [OPTIONS]
 
 Benchmarks with real processes:
-${peersUsage}${churnUsage}${costUsage}${failoverUsage}${handlersUsage}${handlerPoolUsage}${idleUsage}${lbUsage}  lb-idle
+${peersUsage}${churnUsage}${costUsage}${failoverUsage}${handlersUsage}${handlerCostUsage}${handlerPoolUsage}${idleUsage}${lbUsage}  lb-idle
       Measure the CPU usage of an idle load balancer.
   dns
       Measure DNS throughput and CPU usage.
@@ -58,6 +59,10 @@ switch (benchmark) {
     break;
   case "handlers":
     await benchHandlers(args);
+    break;
+  case "handler-cost":
+    await benchHandlerCost(args);
+    process.exit(0);
     break;
   case "handler-pool":
     await benchHandlerPool(args);

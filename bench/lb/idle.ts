@@ -1,9 +1,8 @@
 import { createServer } from "node:http";
-import { freshNet } from "#harness/loopback.js";
 import { eventually, pause } from "#harness/waiting.js";
 import { recommendedConfig } from "#traffic/haproxy.js";
 import { Testbed, webPort } from "#traffic/testbed.js";
-import { FakeMembers } from "../peers/fake-members.js";
+import { allocateAddresses, FakeMembers } from "../peers/fake-members.js";
 import { readCpuMillis } from "../peers/proc.js";
 import { median } from "../statistics.js";
 
@@ -75,13 +74,6 @@ async function measure({ megabytes, servers, watchesServers }: IdleCase): Promis
     await testbed.stop();
     for (const closable of [fakeMembers, ...services]) closable.close();
   }
-}
-
-function allocateAddresses(count: number): string[] {
-  const nets = Array.from({ length: Math.ceil(count / 250) }, freshNet);
-  return nets
-    .flatMap((net) => Array.from({ length: 250 }, (_, host) => net(host + 1)))
-    .slice(0, count);
 }
 
 /** Returns an unmanaged backend of the given size, made of 100-byte lines. */

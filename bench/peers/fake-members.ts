@@ -2,6 +2,7 @@ import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
 import { connect, createServer, type Server } from "node:net";
 import { gossipPort } from "#harness/agent-process.js";
+import { freshNet } from "#harness/loopback.js";
 import { openPacket } from "#wire/envelope.js";
 import { decodePacket, encodePacketMessage } from "#wire/packet.js";
 import { encodeSerfMessage, encodeTags } from "#wire/serf-codec.js";
@@ -94,4 +95,12 @@ export class FakeMembers {
       versions,
     };
   }
+}
+
+/** Returns `count` unused loopback addresses. */
+export function allocateAddresses(count: number): string[] {
+  const nets = Array.from({ length: Math.ceil(count / 250) }, freshNet);
+  return nets
+    .flatMap((net) => Array.from({ length: 250 }, (_, host) => net(host + 1)))
+    .slice(0, count);
 }

@@ -9,6 +9,8 @@ export interface Memory {
    * Private dirty memory. The rest of the private memory is backed by files and can be reclaimed.
    */
   readonly dirty: number;
+  /** Memory that no file backs. Unlike `dirty`, it does not drop while a forked child shares it. */
+  readonly anonymous: number;
   /** Proportional set size. */
   readonly pss: number;
 }
@@ -24,6 +26,7 @@ export function parseMemory(text: string): Memory {
     rss: megabytes("Rss"),
     uss: megabytes("Private_Clean") + megabytes("Private_Dirty"),
     dirty: megabytes("Private_Dirty"),
+    anonymous: megabytes("Anonymous"),
     pss: megabytes("Pss"),
   };
 }
@@ -43,6 +46,12 @@ export function readCpuMillis(pid: number): number {
     nanos += Number(text.split(" ")[0]);
   }
   return nanos / 1e6;
+}
+
+/** Returns the CPU time in ms of the descendants that a process has waited for (cutime and cstime). */
+export function readReapedCpuMillis(pid: number): number {
+  const fields = readFileSync(`/proc/${pid}/stat`, "utf8").replace(/.*\) /s, "").split(" ");
+  return (Number(fields[13]) + Number(fields[14])) * 10;
 }
 
 /** Returns the IPv4 packets and bytes, with headers, sent from the network namespace of a process. */

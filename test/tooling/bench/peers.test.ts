@@ -165,8 +165,9 @@ describe("agent output parsers", () => {
       "Pss:                5120 kB",
       "Private_Clean:      1024 kB",
       "Private_Dirty:      2048 kB",
+      "Anonymous:          4096 kB",
     ].join("\n");
-    expect(parseMemory(text)).toEqual({ rss: 10, pss: 5, uss: 3, dirty: 2 });
+    expect(parseMemory(text)).toEqual({ rss: 10, pss: 5, uss: 3, dirty: 2, anonymous: 4 });
     expect(() => parseMemory("")).toThrow("no Rss in smaps_rollup");
   });
 });
