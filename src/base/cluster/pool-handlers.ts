@@ -59,7 +59,8 @@ export interface PoolRunResult {
 interface PoolRunObserver {
   /** Whether a proxy has been seen to start new workers since the run began. */
   readonly hasReloaded: () => boolean;
-  onEnd(result: PoolRunResult): void;
+  /** There is no result for a user event or query. */
+  onEnd(result?: PoolRunResult): void;
 }
 
 /** The balancer's settings and callbacks that the handlers use. */

@@ -57,8 +57,8 @@ export interface Change {
   before?: Member | undefined;
   /** Set in a pool. */
   readonly server?: PoolServer | undefined;
-  /** Whether the proxy may have had the server before a restart or a reload. */
-  readonly isInherited?: boolean | undefined;
+  /** Set if the proxy has the server from before a restart or a reload, or at least may have it. */
+  readonly inheritance?: "known" | "possible" | undefined;
 }
 
 /** A failed run. The deliveries that share this object are retried as one batch. */

@@ -10,7 +10,7 @@ import { scheduleTimeout, type TimeoutScheduler } from "../../system/timers.js";
 import { HandlerJournal } from "../journal/handler-journal.js";
 import { type HandlerId, type RunRecord, rebuildEventForRerun } from "../journal/run-record.js";
 import type { DispatchContext } from "./context.js";
-import type { Handler, RerunDelivery } from "./delivery.js";
+import type { ActiveRun, Handler, RerunDelivery } from "./delivery.js";
 import { HandlerSet } from "./handler-set.js";
 import {
   type AnyHandlerSpec,
@@ -68,11 +68,9 @@ export class EventHub {
     const { log, now } = options;
     this.journal = options.journal ?? new HandlerJournal({ log, now, wallClock: () => Date.now() });
     const handlers = new HandlerSet();
-    this.#ctx = {
-      ...{ schedule: scheduleTimeout, ...options, journal: this.journal },
-      ...{ handlers, backlog: new Backlog(options), runs: new Set() },
-      wake: () => this.#scheduler.wake(),
-    };
+    const state = { handlers, backlog: new Backlog(options), runs: new Set<ActiveRun>() };
+    const wake = (): void => this.#scheduler.wake();
+    this.#ctx = { schedule: scheduleTimeout, ...options, ...state, journal: this.journal, wake };
     this.#runner = options.runner ?? new ScriptRunner(this.#ctx);
     this.#scheduler = new Scheduler(this.#ctx, this.#runner);
     this.#memberList = new MemberListSource(this.#ctx);

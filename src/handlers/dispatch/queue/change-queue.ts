@@ -35,13 +35,14 @@ interface Addition {
 export class ChangeQueue {
   /** The number of deliveries that were merged into a newer change of the same member. */
   merged = 0;
+  readonly #all = new Set<ChangeDelivery>();
   readonly #byKey = new Map<string, readonly ChangeDelivery[]>();
   /** How many runs each group has started. */
   readonly #rounds = new Map<string, number>();
 
   /** Lists the deliveries of one member, or of all. */
   list(key?: string): readonly ChangeDelivery[] {
-    return key === undefined ? [...this.#byKey.values()].flat() : (this.#byKey.get(key) ?? []);
+    return key === undefined ? [...this.#all] : (this.#byKey.get(key) ?? []);
   }
 
   listForGroup(group: string, key?: string): readonly ChangeDelivery[] {
@@ -53,7 +54,10 @@ export class ChangeQueue {
     if (handlers[0] === undefined) return;
     const { group, source } = handlers[0];
     const older = changes.some(({ type }) => type === "join") ? this.listForGroup(group) : [];
-    const findConflicts = indexDepartures(older.flatMap((it) => [it, ...it.followers]));
+    const followers = older
+      .filter((it) => it.followers.size > 0)
+      .flatMap((it) => [...it.followers]);
+    const findConflicts = indexDepartures([...older, ...followers]);
     for (const change of changes) {
       const pending = this.listForGroup(group, change.key);
       const addition = { change, arrival, handlers, isPool: source.isPool, pending };
@@ -65,18 +69,18 @@ export class ChangeQueue {
 
   /** Queues a change for one handler, without merging it. */
   insert(handler: Handler, change: Change, arrival: Arrival): void {
-    const { address, before, isInherited, key, kind, member, server, type } = change;
+    const { address, before, inheritance, key, kind, member, server, type } = change;
+    const own = { address, before, inheritance, key, kind, member, server, type };
     const round = this.#rounds.get(handler.group) ?? 0;
-    const delivery: ChangeDelivery = {
-      ...{ address, before, isInherited, key, kind, member, server, type },
-      ...{ handler, round, cause: "event", attempts: 0, backoffs: 0, firstId: arrival.id },
-      followers: new Set(),
-      ...arrival,
-    };
+    const progress = { handler, round, cause: "event", attempts: 0, backoffs: 0 } as const;
+    const followers = new Set<ChangeDelivery>();
+    const delivery = { ...own, ...progress, firstId: arrival.id, followers, ...arrival };
     this.#byKey.set(key, [...this.list(key), delivery]);
+    this.#all.add(delivery);
   }
 
   remove(delivery: ChangeDelivery): void {
+    this.#all.delete(delivery);
     const rest = this.list(delivery.key).filter((it) => it !== delivery);
     if (rest.length > 0) this.#byKey.set(delivery.key, rest);
     else this.#byKey.delete(delivery.key);
@@ -140,7 +144,7 @@ export class ChangeQueue {
     const { arrival, change, handlers, isPool, pending } = addition;
     const revocable = pending.filter((it) => it.isRevocable && it.type === "departure");
     const [revoked] = this.#isQueuedEarlier(addition) ? [] : this.#supersede(revocable);
-    if (revoked !== undefined && !revoked.isInherited) {
+    if (revoked !== undefined && revoked.inheritance === undefined) {
       const update = {
         ...change,
         type: "update",
@@ -153,12 +157,12 @@ export class ChangeQueue {
     }
     for (const it of conflicts) Object.assign(it, { isObsolete: true, isRevocable: false });
     this.#supersede(conflicts.filter(({ purpose }) => purpose === "repeat"));
-    const isInherited = change.isInherited || revoked !== undefined;
-    const isRevocable = isPool && !isInherited && conflicts.length === 0;
+    const inheritance = change.inheritance ?? revoked?.inheritance;
+    const isRevocable = isPool && !inheritance && conflicts.length === 0;
     const takers = handlers.filter((it) => it.takes(change));
     const own = pending.filter((it) => takers.some(({ script }) => script === it.handler.script));
     this.#supersede(own.filter(({ type }) => type !== "departure"));
-    for (const it of takers) this.insert(it, change, { isInherited, isRevocable, ...arrival });
+    for (const it of takers) this.insert(it, change, { inheritance, isRevocable, ...arrival });
   }
 
   #addUpdate({ arrival, change, handlers, pending }: Addition): void {

@@ -1,5 +1,7 @@
+import { groupBy } from "../../../base/collections.js";
 import type { Handler, MessageDelivery } from "../delivery.js";
 
+/** For each script, and for user events and queries separately. */
 const limits = {
   /** It exceeds the combined capacity of Serf's event queues, which is about 3,100. */
   messages: 4_096,
@@ -18,10 +20,11 @@ interface QueuedMessage {
 export class MessageQueue {
   /** By the ID of their deliveries. */
   readonly messages = new Map<number, QueuedMessage>();
+  readonly #all = new Set<MessageDelivery>();
   #payloadBytes = 0;
 
   list(): readonly MessageDelivery[] {
-    return [...this.messages.values()].flatMap(({ pending }) => pending);
+    return [...this.#all];
   }
 
   add(handlers: readonly Handler[], message: Omit<MessageDelivery, "handler">): void {
@@ -29,23 +32,30 @@ export class MessageQueue {
     const scripts = new Set(handlers.map(({ script }) => script));
     const pending = handlers.map((handler) => ({ ...message, handler }));
     this.messages.set(message.id, { scripts, pending });
+    for (const delivery of pending) this.#all.add(delivery);
     this.#payloadBytes += message.event.payload.length;
   }
 
   remove(delivery: MessageDelivery): void {
     const message = this.messages.get(delivery.id);
-    if (message === undefined) return;
+    if (message === undefined || !this.#all.delete(delivery)) return;
     message.pending = message.pending.filter((it) => it !== delivery);
     if (message.pending.length > 0) return;
     this.messages.delete(delivery.id);
     this.#payloadBytes -= delivery.event.payload.length;
   }
 
-  /** Returns the deliveries of the oldest message that is only waiting, if a limit is exceeded. */
+  /** Returns the oldest untried delivery of each script that is over a limit. */
   listExcess(): readonly MessageDelivery[] {
-    const isFull = this.messages.size > limits.messages || this.#payloadBytes > limits.payloadBytes;
-    for (const { pending } of isFull ? this.messages.values() : [])
-      if (!pending.some(({ isRunning }) => isRunning)) return pending;
-    return [];
+    if (!isOverLimit(this.messages.size, this.#payloadBytes)) return [];
+    return [...groupBy(this.#all, ({ handler }) => handler.script).values()].flatMap((own) => {
+      const bytes = own.reduce((sum, { event }) => sum + event.payload.length, 0);
+      const oldest = own.find(({ attempts, isRunning }) => attempts === 0 && !isRunning);
+      return (isOverLimit(own.length, bytes) && oldest) || [];
+    });
   }
+}
+
+function isOverLimit(messages: number, payloadBytes: number): boolean {
+  return messages > limits.messages || payloadBytes > limits.payloadBytes;
 }

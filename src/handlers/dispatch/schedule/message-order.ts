@@ -22,21 +22,26 @@ export class MessageOrder {
    *
    * The handlers of an event run one after the other. A script starts an event when it has itself
    * finished every older one that is still in progress. That keeps the order across scripts, but lets
-   * a script move on while a later handler is busy. An event does not count as in progress while its
-   * next script is retrying, so a retry holds up only that script and the event's later handlers.
+   * a script move on while a later handler is busy. An event that waits for a retry does not count as
+   * in progress, and holds up only the scripts that have yet to get it.
    */
   *listUserEvents(): Iterable<MessageDelivery> {
     const { user } = this.#ctx.backlog;
     const retrying = user.list().filter(({ attempts }) => attempts > 0);
     yield* retrying;
+    const stalled = new Set(retrying.map(({ handler }) => handler.script));
     let unblocked: readonly string[] | undefined;
     for (const { pending, scripts } of user.messages.values()) {
       const next = pending[0] as MessageDelivery;
-      if (retrying.some(({ handler }) => handler.script === next.handler.script)) continue;
+      if (stalled.has(next.handler.script)) {
+        for (const { handler } of pending) stalled.add(handler.script);
+        continue;
+      }
       if (unblocked?.includes(next.handler.script) ?? true) yield next;
       unblocked = (unblocked ?? [...scripts]).filter(
         (script) => scripts.has(script) && pending.every((it) => it.handler.script !== script),
       );
+      if (unblocked.length === 0) return;
     }
   }
 

@@ -44,7 +44,7 @@ export function recordFailure(ctx: DispatchContext, batch: Batch, run: Retry["ru
     const middle = Math.ceil(retried.length / 2);
     setRetry(retried.slice(0, middle), retry);
     setRetry(retried.slice(middle), { ...retry });
-  } else if (isSuperseded(first)) first.retry = { ...retry, backoffs: 1 };
+  } else if (yieldsToJoin(first)) first.retry = { ...retry, backoffs: 1 };
   else backOff(ctx, [first, ...rest], retry);
 }
 
@@ -56,7 +56,7 @@ export function pruneRetries({ backlog, log }: DispatchContext): void {
     const fields = { script: handler.script, run: retry.run.id };
     if (!isRetried(delivery))
       log.warn(fields, "handler was changed or removed; no longer retrying its failed run");
-    else if (retry.backoffs > 0 && isSuperseded(delivery))
+    else if (retry.backoffs > 0 && yieldsToJoin(delivery))
       log.warn(fields, "a join supersedes a departure that the handler has failed to apply");
     else continue;
     backlog.remove(delivery);
@@ -93,11 +93,11 @@ function setRetry(batch: readonly Delivery[], retry: Retry): void {
   for (const it of batch) Object.assign(it, { retry, failure: retry.run.failure });
 }
 
-function isPoolChange(delivery: Delivery): boolean {
+export function isPoolChange(delivery: Delivery): boolean {
   return "member" in delivery && delivery.server !== undefined;
 }
 
 /** A pool's departure can fail for good, as nginx rejects an empty upstream, so a join replaces it. */
-function isSuperseded(delivery: Delivery): boolean {
+function yieldsToJoin(delivery: Delivery): boolean {
   return isPoolChange(delivery) && (delivery as ChangeDelivery).isObsolete === true;
 }

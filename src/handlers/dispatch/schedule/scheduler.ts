@@ -6,7 +6,7 @@ import type { Batch, ChangeBatch, Delivery } from "../delivery.js";
 import type { CompletedRun, Runner } from "../script-runner.js";
 import { ChangeOrder } from "./change-order.js";
 import { MessageOrder } from "./message-order.js";
-import { getRetryTime, isRetried, pruneRetries, recordFailure, retryNow } from "./retries.js";
+import * as retries from "./retries.js";
 import { selectTurn, type Turn } from "./turns.js";
 
 /** Keeps an agent with many handlers from spawning a process for each of them at once. */
@@ -60,36 +60,38 @@ export class Scheduler {
     if (this.#state === "stopped") return;
     this.#state = "idle";
     this.#cancelTimer();
-    pruneRetries(this.#ctx);
-    // The retry of a pool's run that timed out probably hangs too, and must not hold up a new change.
-    for (const { batch, controller, handler, retry } of runs) {
-      if (!retry?.run.hasTimedOut || !("member" in batch[0] && batch[0].server)) continue;
-      const pending = backlog.changes.listForGroup(handler.group);
-      if (pending.some((it) => it.attempts === 0 && !it.isExpedited)) controller.abort();
-    }
+    retries.pruneRetries(this.#ctx);
     let wakeAt = this.#startNext();
     while (wakeAt === undefined) wakeAt = this.#startNext();
     if (wakeAt < Infinity) this.#cancelTimer = schedule(wakeAt - now(), () => this.wake());
+    // The retry of a pool's run that timed out probably hangs too, and must not hold up a new change.
+    for (const { batch, controller, handler, retry } of runs) {
+      if (!retry?.run.hasTimedOut || !retries.isPoolChange(batch[0])) continue;
+      for (const it of backlog.changes.listForGroup(handler.group))
+        if (!it.attempts && !it.isExpedited && this.#getStartTime(it) < Infinity)
+          controller.abort();
+    }
   }
 
   /** Starts or revises one batch and returns undefined, or else returns when one may be ready. */
   #startNext(): Instant | undefined {
-    const { backlog, runs } = this.#ctx;
+    const { backlog, handlers, runs } = this.#ctx;
     const now = this.#ctx.now();
     let wakeAt = Infinity;
     const isDue = (time: Instant): boolean => {
       if (time > now) wakeAt = Math.min(wakeAt, time);
-      return time <= now && runs.size < maxConcurrentRuns;
+      return time <= now;
     };
     this.#changeOrder.refresh();
+    const free = new Set(handlers.list.filter((handler) => !findLockHolder(this.#ctx, handler)));
+    if (free.size === 0 || runs.size >= maxConcurrentRuns) return wakeAt;
     const messages = [...this.#messageOrder.listUserEvents(), ...this.#messageOrder.listQueries()];
     const ready = [...backlog.reruns, ...backlog.changes.list(), ...messages]
-      .filter((it) => !it.isRunning && !findLockHolder(this.#ctx, it.handler))
-      .filter((it) => isDue(this.#getStartTime(it)))
+      .filter((it) => free.has(it.handler) && !it.isRunning && isDue(this.#getStartTime(it)))
       .sort((a, b) => a.id - b.id);
     for (const [group, deliveries] of groupBy(ready, ({ handler }) => handler.group)) {
       const turn = selectTurn(deliveries, this.#turns.get(group));
-      const { 0: head } = turn.batch;
+      const [head] = turn.batch;
       const { source } = head.handler;
       const isMessage = head.type === "user" || head.type === "query";
       if (!isMessage && !isDue(this.#pauseEnds.get(group) ?? 0)) continue;
@@ -109,7 +111,7 @@ export class Scheduler {
       "member" in delivery
         ? this.#changeOrder.getStartTime(delivery)
         : this.#messageOrder.getStartTime(delivery);
-    return Math.max(getRetryTime(delivery), held, ordered);
+    return Math.max(retries.getRetryTime(delivery), held, ordered);
   }
 
   async #run(turn: Turn): Promise<void> {
@@ -129,11 +131,8 @@ export class Scheduler {
     this.#turns.set(handler.group, turn);
     if (handler.source.isPool) backlog.changes.recordRunStart(handler.group);
     const attempt = 1 + batch.reduce((most, { attempts }) => Math.max(most, attempts), 0);
-    const origin = {
-      attempt,
-      cause: retry ? "retry" : head.cause,
-      again: isRetried(head, attempt),
-    };
+    const cause = retry ? "retry" : head.cause;
+    const origin = { attempt, cause, again: retries.isRetried(head, attempt) };
     const active = { handler, batch, startedAt: now(), retry, controller: new AbortController() };
     const { signal } = active.controller;
     runs.add(active);
@@ -143,9 +142,9 @@ export class Scheduler {
     for (const it of batch)
       Object.assign(it, { isRunning: false, isExpedited: false, attempts: it.attempts + 1 });
     if (run.isOk) this.#recordSuccess(batch, run);
-    else recordFailure(this.#ctx, batch, signal.aborted && retry ? retry.run : run);
+    else retries.recordFailure(this.#ctx, batch, signal.aborted && retry ? retry.run : run);
     void this.#messageOrder.recordEnd(handler.script, run);
-    pruneRetries(this.#ctx);
+    retries.pruneRetries(this.#ctx);
     prepared.onEnd?.(run);
     this.wake();
   }
@@ -156,14 +155,11 @@ export class Scheduler {
     const { group, source } = head.handler;
     if (source.isPool) this.#pauseEnds.set(group, now() + reloadPause);
     // After a rerun, the operator has probably fixed the script. In a pool, it applies no change.
-    const failed =
-      head.type === "rerun"
-        ? backlog.list().filter((it) => it.retry && it.handler.group === group)
-        : [];
-    const redone = failed.filter(
-      (it) => !source.isPool && "originalRunId" in head && it.retry?.run.id === head.originalRunId,
-    );
-    retryNow(failed);
+    const pending = head.type === "rerun" ? backlog.list() : [];
+    const failed = pending.filter(({ handler, retry }) => retry && handler.group === group);
+    const redoneId = head.type === "rerun" && !source.isPool && head.originalRunId;
+    const redone = failed.filter(({ retry }) => retry?.run.id === redoneId);
+    retries.retryNow(failed);
     for (const it of [...batch, ...redone]) {
       backlog.remove(it, run.id);
       if ("member" in it) backlog.changes.repeatForFollowers(it, now());

@@ -16,24 +16,22 @@ export function expediteJoins(
   const { group } = departure.handler;
   const { isAdded, joins, pending } = inspectGroup(ctx, group);
   const isServing = (key: string) =>
-    isAdded(key) || (joins.get(key) ?? []).every((it) => it.isInherited);
+    isAdded(key) || (joins.get(key) ?? []).every((it) => it.inheritance === "known");
   if ([...rotation.servers.keys()].some(isServing)) return false;
   // A leave script reads no port from stdin, and may remove every server at an IP address.
   const findConflicts = indexDepartures(pending, ({ server }) => server?.ip);
-  const untried = pending.filter(
-    (it) => it.type === "join" && it.attempts === 0 && !it.isExpedited,
+  const untried = [...joins.values()].flat().filter(({ attempts }) => attempts === 0);
+  const waiting = untried.filter((join) => findConflicts(join).length === 0);
+  // A handler that only reloads the proxy has to run again once an earlier one has added the server.
+  // An obsolete departure cannot be repeated for that, but the oldest join is added before it.
+  const expedited = waiting.filter(
+    (it) => !it.isExpedited && (!departure.isObsolete || it.id === waiting[0]?.id),
   );
-  const expedited = untried.filter((join) => findConflicts(join).length === 0);
   for (const join of expedited) {
     join.isExpedited = true;
-    // A handler that only reloads the proxy has to run again once an earlier one has added the server.
-    for (const { followers, handler, type } of ctx.backlog.changes.list(join.key))
-      if (
-        type === "join" &&
-        handler.group !== group &&
-        handler.index < join.handler.index &&
-        !handler.state
-      )
+    const peers = ctx.backlog.changes.list(join.key).filter((it) => it.handler.group !== group);
+    for (const { followers, handler, type } of peers)
+      if (type === "join" && !handler.state && handler.index < join.handler.index)
         followers.add(departure);
   }
   return expedited.length > 0;
@@ -54,7 +52,7 @@ export function undoJoins(ctx: DispatchContext, batch: ChangeBatch, rotation: Ro
   const hasReloaded = (key: string) => joins.get(key)?.some((it) => it.hasReloaded?.());
   const mayBeLast = ({ key }: ChangeDelivery): boolean =>
     (added === 0 && isAdded(key)) || (rotation.servers.size === 1 && hasReloaded(key) === true);
-  const needsUndo = (join: ChangeDelivery): boolean => !join.isInherited && !mayBeLast(join);
+  const needsUndo = (join: ChangeDelivery): boolean => !join.inheritance && !mayBeLast(join);
   if (!batch.some(needsUndo)) return false;
   const retry = { ...(failure as Retry), backoffs: 0 };
   for (const join of batch.slice(0, Math.max(1, added))) {

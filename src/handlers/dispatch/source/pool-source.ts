@@ -2,7 +2,6 @@ import type { Member } from "../../../base/cluster/member.js";
 import type * as pool from "../../../base/cluster/pool-handlers.js";
 import { groupBy } from "../../../base/collections.js";
 import { type Instant, type Millis, seconds } from "../../../base/units.js";
-import { isDepartureEvent } from "../../journal/run-record.js";
 import type { HandlerEvent } from "../../script/handler-input.js";
 import type { DispatchContext } from "../context.js";
 import type {
@@ -53,10 +52,7 @@ export class PoolSource implements pool.PoolHandlers, Source {
    * The servers out of rotation that a script may have seen as alive, with the scripts' groups. Each
    * is dropped when its member is gone or it returns to rotation.
    */
-  readonly #possiblyKept = new Map<
-    string,
-    { server: pool.PoolServer; groups: readonly string[] }
-  >();
+  readonly #possiblyKept = new Map<string, { server: pool.PoolServer; groups: string[] }>();
   #controller: pool.PoolController | undefined;
   #startWaitEnd: Instant | undefined;
   #isStopped = false;
@@ -91,6 +87,9 @@ export class PoolSource implements pool.PoolHandlers, Source {
     const distinct = Array.from(groupBy(departures, ({ key }) => key).values(), ([first]) => first);
     this.#queue(distinct, (handler) => !own.includes(handler));
     this.#queue(this.rotation.listJoins(), isNewScript);
+    // A new script gets a server's join only if that does not cancel a departure.
+    if (this.#ctx.handlers.listGroups(this).flat().some(isNewScript))
+      for (const delivery of this.#listPending()) delivery.isRevocable = false;
     this.retryNow();
     this.#controller?.onChange();
   }
@@ -179,7 +178,7 @@ export class PoolSource implements pool.PoolHandlers, Source {
   }
 
   prepareRun(batch: Batch, original: HandlerEvent | undefined): PreparedRun | undefined {
-    const [{ handler, type }] = batch;
+    const [{ handler }] = batch;
     const { isStarting, members: rotation } = this.rotation;
     // Until the pool has started, a script gets the ordinary member list instead of an empty one.
     if (original && "name" in original && isStarting) return { event: original };
@@ -187,7 +186,7 @@ export class PoolSource implements pool.PoolHandlers, Source {
     const servers = listPoolServers(this.#ctx, batch, rotation);
     const event: HandlerEvent | undefined = handler.state
       ? { kind: "state", members: servers, json: handler.state.json }
-      : original && (type === "rerun" ? narrowRerun(original, rotation) : original);
+      : original;
     const onEnd = event && this.#observeRun(batch, event, this.#controller);
     return onEnd && { event: { ...event, pool: servers, rotation }, onEnd };
   }
@@ -213,15 +212,15 @@ export class PoolSource implements pool.PoolHandlers, Source {
     const departures = changes.filter((it) => it.type === "departure" && it.purpose !== "undo");
     const departed = departures.map(({ key, server }) => [key, server as pool.PoolServer] as const);
     const observer = controller.onRunStart(departed.map(([, server]) => server));
+    // A user event or query applies no change, and does not count as a reload.
+    if (type === "user" || type === "query") return () => observer.onEnd();
     const [startedAt, wasAlive] = [this.#ctx.now(), this.#listAliveNames()];
     for (const it of changes) if (!it.hasReloaded?.()) it.hasReloaded = observer.hasReloaded;
     return ({ background, isOk, rawMembersRead }: CompletedRun): void => {
       const size = (batch.length * joinBatch.duration) / (this.#ctx.now() - startedAt + 1);
       if (type === "join" && batch.length >= joinBatch.minSize)
         this.#joinLimits.set(handler, Math.max(joinBatch.minSize, Math.floor(size)));
-      // A script that delegates its user events and queries does so with its departures too.
-      const delegated = type === "user" || type === "query" ? undefined : rawMembersRead;
-      void delegated?.then(() => {
+      void rawMembersRead?.then(() => {
         for (const [key, server] of [...this.rotation.target, ...departed]) {
           const groups = [...new Set(this.#possiblyKept.get(key)?.groups).add(handler.group)];
           if (wasAlive.has(server.node)) this.#possiblyKept.set(key, { server, groups });
@@ -244,8 +243,8 @@ export class PoolSource implements pool.PoolHandlers, Source {
       const isBack = this.rotation.servers.has(key);
       if (!isBack && alive?.has(server.node)) continue;
       this.#possiblyKept.delete(key);
-      if (!isBack)
-        this.#queue([this.rotation.toDeparture(server)], (it) => groups.includes(it.group));
+      const departure = this.rotation.toDeparture(server, "possible");
+      if (!isBack) this.#queue([departure], ({ group }) => groups.includes(group));
     }
   }
 
@@ -258,12 +257,4 @@ export class PoolSource implements pool.PoolHandlers, Source {
   #getPublicName(script: string): string {
     return this.#ctx.journal.getPublicName(this.#ctx.journal.redactScript(script));
   }
-}
-
-/** Keeps the members to which a rerun still applies. Returns undefined if there are none. */
-function narrowRerun(event: HandlerEvent, rotation: readonly Member[]): HandlerEvent | undefined {
-  if (!("members" in event)) return event;
-  const names = new Set(rotation.map(({ name }) => name));
-  const members = event.members.filter((it) => names.has(it.name) !== isDepartureEvent(event.kind));
-  return members.length > 0 ? { ...event, members } : undefined;
 }

@@ -23,21 +23,21 @@ export function adaptChange(change: Change, group: Batch<Handler>): readonly Cha
 /**
  * Returns the servers for `SERF_POOL_SERVERS`, which are also a state handler's input.
  *
- * A change that has made the script fail is included only in its own retries, so that it cannot make
- * every other change fail. A script without joins of its own leaves out the servers that no join
- * script of its group could add, but only once it has failed too.
+ * A retry leaves out the other changes that have made the script fail, so that one of them cannot
+ * block all. For a script without joins, these are the servers that no script of its group could add.
  */
 export function listPoolServers(ctx: DispatchContext, batch: Batch, rotation: readonly Member[]) {
   const [{ handler, retry }] = batch;
   const { group, script, state } = handler;
+  const all = state ? rotation.filter(({ tags }) => matchesStateFilter(state, tags)) : rotation;
+  if (retry === undefined) return all;
   const joinHandlers = ctx.handlers.listTakers(group, "member-join");
   const own = joinHandlers.filter((it) => it.script === script);
-  const witnesses = own.length === 0 && retry ? joinHandlers : own;
+  const witnesses = own.length === 0 ? joinHandlers : own;
   const included = new Set(batch.map((it) => "key" in it && it.key));
   const failed = ctx.backlog.changes
     .listForGroup(group)
     .filter((it) => it.retry && !included.has(it.key));
-  const all = state ? rotation.filter(({ tags }) => matchesStateFilter(state, tags)) : rotation;
   const byName = groupBy(failed, ({ member }) => member.name);
   const servers = all.flatMap((member) => {
     const changes = byName.get(member.name) ?? [];
@@ -48,5 +48,5 @@ export function listPoolServers(ctx: DispatchContext, batch: Batch, rotation: re
     return changes.find((it) => it.before && it.handler.script === script)?.before ?? member;
   });
   // If every join has failed, the servers are not the cause.
-  return failed.length > 0 && servers.length > 0 ? servers : all;
+  return servers.length > 0 ? servers : all;
 }

@@ -22,12 +22,12 @@ const poolEvents = {
 export function toChange(
   kind: keyof typeof poolEvents,
   server: PoolServer,
-  isInherited = false,
+  inheritance?: Change["inheritance"],
 ): Change {
   const [type, status] = poolEvents[kind];
   const address = `${server.ip} ${server.port}`;
   const member = toMember(server, status);
-  return { type, kind, key: getServerKey(server), address, member, server, isInherited };
+  return { type, kind, key: getServerKey(server), address, member, server, inheritance };
 }
 
 /** The servers that the handlers should have. It turns a sequence of targets into changes. */
@@ -58,7 +58,7 @@ export class Rotation {
   /** Returns the joins that bring a script that a reload has added up to date. */
   listJoins(): readonly Change[] {
     const confirmed = [...this.servers].filter(([key]) => !this.#unconfirmed.has(key));
-    return confirmed.map(([, server]) => toChange("member-join", server, true));
+    return confirmed.map(([, server]) => toChange("member-join", server, "known"));
   }
 
   /** Sets the target, and returns the changes that lead to it with the departures first. */
@@ -81,8 +81,8 @@ export class Rotation {
     this.servers = new Map(wanted);
     this.members = wanted.map(([, server]) => toMember(server, "alive")).sort(compareByName);
     const departed = [...known].filter(([key]) => !this.servers.has(key));
-    const changes = departed.map(([key, it]) =>
-      this.toDeparture(it, this.#unconfirmed.delete(key)),
+    const changes = departed.map(([key, server]) =>
+      this.toDeparture(server, this.#unconfirmed.delete(key) ? "known" : undefined),
     );
     const undelivered = new Set<string>();
     for (const [key, server] of entries) {
@@ -92,13 +92,14 @@ export class Rotation {
       if (rotation === "drained") {
         // A previous agent may have added the server, so only a departure confirms its drain.
         if (!before && (isInitial || !previous.has(key)))
-          changes.unshift(toChange("member-leave", server, true));
+          changes.unshift(toChange("member-leave", server, "possible"));
       } else if (rotation === "waiting" || rotation === "failed") {
         if (isInitial) undelivered.add(key);
-      } else if (!before || (rotation === "ready" && this.#unconfirmed.delete(key))) {
-        changes.push(
-          toChange("member-join", server, Boolean(before) || (isInitial && hasRestarted)),
-        );
+      } else if (!before) {
+        const inheritance = isInitial && hasRestarted ? "possible" : undefined;
+        changes.push(toChange("member-join", server, inheritance));
+      } else if (rotation === "ready" && this.#unconfirmed.delete(key)) {
+        changes.push(toChange("member-join", server, "known"));
       } else if (!this.#unconfirmed.has(key) && !tagsEqual(before.tags, server.tags)) {
         changes.push({ ...toChange("member-update", server), before: toMember(before, "alive") });
       }
@@ -108,7 +109,7 @@ export class Rotation {
   }
 
   /** Returns the change that reports the removal of a server that is out of rotation. */
-  toDeparture(server: PoolServer, isInherited = false): Change {
+  toDeparture(server: PoolServer, inheritance: Change["inheritance"]): Change {
     const { gossipPort, ip, node } = server;
     const rotation = this.target.get(getServerKey(server))?.rotation;
     const status = this.#gossip.get(node)?.status ?? "failed";
@@ -119,7 +120,7 @@ export class Rotation {
       );
     const hasFailed =
       (rotation ?? status) === "failed" || (!rotation && status === "alive" && isReplaced());
-    return toChange(hasFailed ? "member-failed" : "member-leave", server, isInherited);
+    return toChange(hasFailed ? "member-failed" : "member-leave", server, inheritance);
   }
 }
 

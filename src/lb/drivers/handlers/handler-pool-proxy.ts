@@ -129,8 +129,8 @@ export class HandlerPoolProxy {
       onChange: report,
       onRunStart: (departures) => {
         const start = this.#recordRunStart(departures);
-        const onEnd = (run: PoolRunResult): void => {
-          if (run.isOk && run.background !== undefined && departures.length > 0)
+        const onEnd = (run?: PoolRunResult): void => {
+          if (run?.isOk && run.background !== undefined && departures.length > 0)
             void this.#backgroundDrains.track(departures, run.background).then(() => report());
           report(start, run);
         };

@@ -148,8 +148,10 @@ function findMessageHold(trace: Trace, script, message, isOptional): string | un
     return earlier.find((it) => isFree(it) && (isOptional || trace.findRunning(it.group)))?.name;
   }
   if (earlier.length > 0) return earlier[0].name;
-  if (trace.isRetrying(script)) return "its own retry";
-  const inProgress = sameKind.filter(({ pending }) => !trace.isRetrying(pending[0]));
+  if (trace.listStalled(sameKind).has(script)) return "a retry";
+  const inProgress = sameKind.filter(
+    ({ pending }, index) => !trace.listStalled(sameKind.slice(0, index)).has(pending[0]),
+  );
   if (
     inProgress.some(
       ({ pending, takers }) =>
@@ -173,7 +175,7 @@ function* checkView(trace: Trace, { event, isRetry, script }) {
     .listGroup(script.group)
     .filter((it) => (script.join ? it === script : it.join));
   for (const line of trace.rotation?.filter((it) => !pool?.includes(it)) ?? [])
-    if (!witnesses.every((it) => hasFailed(it, line)) || !(script.join || isRetry))
+    if (!witnesses.every((it) => hasFailed(it, line)) || !isRetry)
       yield `has a pool without ${line}`;
 }
 
@@ -183,7 +185,7 @@ function isServing(trace: Trace, { group }, line): boolean {
   const hasAdded = (it) => it.since > join || trace.listRuns(it, "join", line).at(-1)?.isOk;
   return (
     isReturn ||
-    trace.inherited.has(line) ||
+    trace.restored.has(line) ||
     trace.listGroup(group).some((it) => it.join && hasAdded(it))
   );
 }

@@ -35,6 +35,8 @@ export class Trace {
   running = [];
   /** The servers whose joins stem from a restart. */
   readonly inherited = new Set<string>();
+  /** Those of them that the previous agent has saved. */
+  restored = new Set<string>();
   /** When a reload last ended the backoffs. */
   reloadedAt = -1;
   /** Whether the agent has restarted and has seen no server yet, so that the next one may be old. */
@@ -71,6 +73,7 @@ export class Trace {
     });
     for (const message of this.messages)
       message.pending = message.pending.filter((script) => this.scripts.includes(script));
+    this.messages = this.messages.filter(({ pending }) => pending.length > 0);
     this.reloadedAt = this.now();
   }
 
@@ -172,12 +175,15 @@ export class Trace {
     );
   }
 
-  /** Whether a script has failed at a user event and will try it again. */
-  isRetrying(script): boolean {
-    return this.messages.some(
-      ({ attempted, event, pending }) =>
-        event.kind === "user" && pending.includes(script) && attempted.has(script),
+  /** Lists the scripts that wait for their own retry of a user event, or behind another script's. */
+  listStalled(messages) {
+    const users = this.messages.filter(({ event }) => event.kind === "user");
+    const stalled = new Set(
+      users.flatMap((it) => it.pending.filter((script) => it.attempted.has(script))),
     );
+    for (const { pending } of messages)
+      if (stalled.has(pending[0])) for (const script of pending) stalled.add(script);
+    return stalled;
   }
 }
 

@@ -159,6 +159,7 @@ export class World {
     this.send("deploy");
     await this.agent.advance(hasStateDirectory ? 1_000 : 12_000);
     this.trace.recordInherited([...(saved ?? []), ...this.#running]);
+    this.trace.restored = new Set(saved?.map(formatServer));
     this.trace.inheritsNext = this.#running.length === 0;
     this.#setTarget();
   }

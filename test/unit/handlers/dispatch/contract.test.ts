@@ -25,6 +25,8 @@ function hasMetLimit({ setup, traces }: World): boolean {
     (traces.length > 1 && writer !== "regenerate") ||
     (skipsWork && (reload === "background" || !setup.hasPool)) ||
     (reload === "separate" && (trouble === "fails-first" || setup.takes > 10_000)) ||
+    // A join waits for the retries of a departure of its name or address, but later handlers do not.
+    (reload === "separate" && setup.retries && !setup.hasPool && trouble !== "none") ||
     (writer === "append" && isUndoSkipped)
   );
 }

@@ -62,6 +62,12 @@ describe("limits", () => {
     expect([runs.length, site.hub.counters.dropped]).toEqual([4_098, 4]);
   });
 
+  test("keeps the user events of other scripts when one script overflows", async () => {
+    const site = new VirtualHub(["user:flood=slow", "user:deploy=deploy"]);
+    const flood = Array.from({ length: 4_100 }, () => userEvent("flood"));
+    expect(await site.send(userEvent("deploy"), ...flood)).toContain("deploy user deploy");
+  });
+
   test("drops the oldest user event when the payloads exceed 8 MiB", async () => {
     const site = new VirtualHub(["all"]);
     const large = { ...userEvent("large"), payload: new Uint8Array(8 * 1_048_576) };

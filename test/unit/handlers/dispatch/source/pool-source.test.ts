@@ -102,7 +102,7 @@ describe("member handlers", () => {
     expect(await site.deliver(as("drained", a, b, c))).toEqual([]);
   });
 
-  test("find a server whose join has failed in their pool unless they have failed too", async () => {
+  test("find a server whose join has failed in their pool, except in a retry", async () => {
     const site = await createPool(addAndRemove, [a, b]);
     const pools = [];
     site.script = (line, _script, { pool }) => {
@@ -149,12 +149,33 @@ describe("member handlers", () => {
     expect(await site.advance(0)).toEqual(["new member-leave a"]);
   });
 
-  test("are rerun only for the members that are still in rotation", async () => {
-    const site = await createPool(addAndRemove, [a]);
-    const members = [createMember("a"), createMember("b")];
-    const id = site.hub.rerun("add", 1, { kind: "member-join", members });
-    expect(await site.advance(300)).toEqual(["add member-join a"]);
-    expect(await id).toBe(2);
+  test("finish a retry after a timeout although an update is waiting behind it", async () => {
+    const site = await createPool(["all"], [a]);
+    site.script = (_line, _script, _event, { attempt }) =>
+      attempt === 1 ? { result: "timed out", takes: 60_000 } : { takes: 3_000 };
+    await site.deliver([a, b], 1_000);
+    await site.deliver([a, { ...b, tags: new Map([["v", "2"]]) }], 58_000);
+    site.script = () => ({ takes: 3_000 });
+    for (let count = 0; count < 20; count += 1)
+      await site.deliver([a, { ...b, tags: new Map([["v", "2"]]) }], 2_000);
+    expect(site.pool.readProgress().isApplied).toBe(true);
+  });
+
+  test("add a new server before they remove the only one from before a restart", async () => {
+    const site = new VirtualHub(addAndRemove, { restored: [a] });
+    site.hasRestarted = true;
+    const runs = await site.deliver([...as("drained", a), b]);
+    expect(runs).toEqual(["add member-join b", "remove member-leave a"]);
+  });
+
+  test("that a reload adds get the join of a server whose departure was pending", async () => {
+    const site = await createPool(addAndRemove, [a, b]);
+    site.isPaused = true;
+    await site.deliver([b]);
+    site.setHandlers([...addAndRemove, "member-join=new"]);
+    site.isPaused = false;
+    await site.deliver([a, b], 0);
+    expect((await site.advance(5_000)).filter((run) => /^new.* a\b/.test(run))).toHaveLength(1);
   });
 
   test("neither run nor retry while the balancer is paused", async () => {
