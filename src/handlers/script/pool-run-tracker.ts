@@ -26,6 +26,9 @@ export interface PoolRun {
   readonly rawMembersRead: { readonly promise: Promise<void>; resolve(): void };
 }
 
+/** What is kept of a run after {@link delegationDelay}. Its event can hold thousands of members. */
+type PastRun = Pick<PoolRun, "child" | "endedAt" | "startTicks">;
+
 /**
  * How a client is related to the pool's scripts.
  *
@@ -57,7 +60,7 @@ const maxFinishedRuns = 256;
 export class PoolRunTracker {
   readonly #now: () => Instant;
   /** Oldest first. Bounded by the number of concurrent scripts plus {@link maxFinishedRuns}. */
-  #runs: PoolRun[] = [];
+  #runs: (PoolRun | PastRun)[] = [];
 
   constructor(now: () => Instant) {
     this.#now = now;
@@ -74,9 +77,8 @@ export class PoolRunTracker {
 
   async identify(client: Socket): Promise<ClientOrigin> {
     this.#prune();
-    const running = this.#runs.filter(({ endedAt }) => endedAt === undefined);
-    const since = this.#now() - delegationDelay;
-    const recent = this.#runs.filter(({ endedAt }) => endedAt === undefined || endedAt > since);
+    const recent = this.#runs.filter(hasEvent);
+    const running = recent.filter(({ endedAt }) => endedAt === undefined);
     // Searching the socket table is the expensive step.
     if (recent.length === 0 && !(await this.#hasLeftovers()))
       return { kind: "other", suspects: [] };
@@ -99,11 +101,11 @@ export class PoolRunTracker {
   async #findOrigin(entry: ProcessEntry): Promise<ClientOrigin | undefined> {
     if (!this.#isNew(entry)) return undefined;
     const run = this.#findRun(entry);
-    if (run !== undefined && run.endedAt === undefined) return { kind: "script", run };
+    if (run && hasEvent(run) && run.endedAt === undefined) return { kind: "script", run };
     return run || (await hasPoolEnvironment(entry)) ? { kind: "background" } : undefined;
   }
 
-  #findRun(entry: ProcessEntry | undefined): PoolRun | undefined {
+  #findRun(entry: ProcessEntry | undefined): PoolRun | PastRun | undefined {
     if (entry === undefined || !this.#isNew(entry)) return undefined;
     const run = this.#runs.findLast(({ child }) => child.pid === entry.session);
     // A descendant can start a session of its own, as `sudo` does.
@@ -116,11 +118,20 @@ export class PoolRunTracker {
 
   #prune(): void {
     const firstKept = this.#runs.length - maxFinishedRuns;
-    const since = this.#now() - retention;
-    this.#runs = this.#runs.filter(
-      ({ endedAt }, index) => endedAt === undefined || (endedAt > since && index >= firstKept),
-    );
+    const now = this.#now();
+    this.#runs = this.#runs.flatMap((run, index) => {
+      const { child, endedAt, startTicks } = run;
+      if (endedAt === undefined) return run;
+      if (now >= endedAt + retention || index < firstKept) return [];
+      return now < endedAt + delegationDelay
+        ? run
+        : { child: { pid: child.pid }, endedAt, startTicks };
+    });
   }
+}
+
+function hasEvent(run: PoolRun | PastRun): run is PoolRun {
+  return "event" in run;
 }
 
 /** Recognizes a daemon, which has left both the script's session and its process tree. */

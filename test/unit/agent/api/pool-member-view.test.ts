@@ -86,6 +86,8 @@ describe.runIf(canRunClients)("clients", () => {
       await child.exited;
       run.endedAt = 0;
       expect(summarize(await view(await accepted))).toBe("c=alive");
+      clock.now = 59_999;
+      expect(summarize(await view(await accepted))).toBe("c=alive");
       clock.now = 60_000;
       expect(await view(await accepted)).toBeUndefined();
     },
