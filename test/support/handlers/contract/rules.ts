@@ -126,8 +126,10 @@ function mayChangeWait(trace: Trace, script, type, server): boolean {
     const since = type === "join" ? Math.max(run.at, server.join) : run.at;
     return !run[`${type}Overtook`] && !run.joinOvertook && trace.now() < since + waitLimits[type];
   };
-  // The join waits for the departure that it conflicts with.
-  return trace.running.some(holdsUp) || (type === "join" && server.isReused);
+  // A join waits for a conflicting departure, but in a pool not for its retries.
+  const mayConflict =
+    type === "join" && server.isReused && (!trace.hasPool || trace.running.length > 0);
+  return trace.running.some(holdsUp) || mayConflict;
 }
 
 function* checkMessageOrder(trace: Trace, { message, script }) {

@@ -8,6 +8,30 @@ import { histories, World } from "../../../support/handlers/contract/world.js";
 
 const numRuns = Number(process.env.HISTORIES ?? 500);
 
+const pool = {
+  hasPool: true,
+  writer: "edit",
+  reload: "inline",
+  takes: 10,
+  trouble: "none",
+  before: [],
+  after: [],
+  messages: [],
+};
+
+const slowly = (...steps) => steps.map((step) => [step.split(" "), 20_003]);
+
+/** Situations that the generators rarely reach. */
+const examples = [
+  [{ ...pool, after: ["join-notifier"] }, slowly("start", "toggleOutage", "start")],
+  [{ ...pool, trouble: "fails-last", isProxyLocal: true }, slowly("toggleOutage", "start")],
+  [{ ...pool, trouble: "fails-last" }, slowly("start", "toggleOutage", "stop 0 drain", "ask")],
+  [
+    { ...pool, trouble: "fails-last" },
+    slowly("start", "toggleOutage", "stop 0 leave", "start name"),
+  ],
+];
+
 /** Whether the set-up has met one of the limits that the guide states, so that its list may be wrong. */
 function hasMetLimit({ setup, traces }: World): boolean {
   const { reload, trouble, writer } = setup;
@@ -50,6 +74,6 @@ test("scripts get what the contract promises, and end with the right list if the
     expect(site.rendered ?? expected).toEqual(expected);
     expect(agent.pool?.readProgress().isApplied ?? true).toBe(true);
   });
-  await fc.assert(property, { numRuns });
+  await fc.assert(property, { numRuns, examples });
   expect(comparisons).toBeGreaterThan(numRuns / 4);
 });
