@@ -8,7 +8,7 @@
  * Starting the shell costs as much as starting the child, so a busy process creates pipes in batches.
  */
 import { type ChildProcess, spawn } from "node:child_process";
-import { closeSync, constants, existsSync, fchmodSync, openSync } from "node:fs";
+import { closeSync, constants, existsSync, fchmodSync, openSync, readlinkSync } from "node:fs";
 import { getErrnoCode } from "../base/system-errors.js";
 import { type Millis, seconds } from "../base/units.js";
 import { trySyscall } from "./paths.js";
@@ -23,15 +23,27 @@ export interface Pipe {
 /**
  * Defines `hold`, a pipeline stage that prints its PID and keeps its pipe open as descriptor 5
  * until the shell's input ends. The PID is read from /proc, which may belong to another namespace.
+ *
+ * In dash and BusyBox, an empty here-document is a pipe as well, and one that costs no fork.
  */
 const holdFunction = `exec 3<&0 4>&1
-hold() { exec 5<&0 >&4; read -r pid _ </proc/self/stat; echo "$pid"; read -r _ <&3; }`;
+hold() {
+exec 5<&0 >&4; command exec 6<<E 7<<E 8<<E 9<<E
+E
+E
+E
+E
+read -r pid _ </proc/self/stat; echo "$pid"; read -r _ <&3
+}`;
+
+/** The descriptors of a stage that may be pipes. */
+const heldFds = [5, 6, 7, 8, 9];
 
 /** Errors that mean that there is no shell, or that a sandbox denies access to its descriptors. */
 const unsupportedCodes: readonly unknown[] = ["ENOENT", "EACCES", "EPERM", "ENXIO"];
 
-/** Maximum number of pipes in a batch. The shell forks once for each. */
-const maxBatchSize = 32;
+/** Maximum number of pipes in a batch. */
+const maxBatchSize = 30;
 
 /**
  * How long spare pipes are kept. An idle process keeps none, because Linux shrinks a user's new pipes
@@ -65,7 +77,7 @@ async function addBatch(needed: number): Promise<boolean> {
   clearTimeout(expiry);
   batchSize = Math.max(needed, Math.min(2 * batchSize, maxBatchSize));
   try {
-    const pipes = await createPipes(batchSize);
+    const pipes = await createPipes(needed, batchSize);
     spares.push(...pipes);
     return pipes.length > 0;
   } catch (error) {
@@ -87,9 +99,11 @@ function closeSpares(): void {
   }
 }
 
-async function createPipes(count: number): Promise<Pipe[]> {
+/** Creates at least `min` pipes, and `max` if the shell's here-documents are pipes. */
+async function createPipes(min: number, max: number): Promise<Pipe[]> {
   if (!existsSync("/proc/self/fd")) return [];
-  const script = `${holdFunction}\n:${" | hold".repeat(count)}`;
+  const stages = Math.max(min, Math.ceil(max / heldFds.length));
+  const script = `${holdFunction}\n:${" | hold".repeat(stages)}`;
   const shell: ChildProcess = spawn(shellPath, ["-c", script], {
     cwd: "/",
     env: {},
@@ -97,7 +111,7 @@ async function createPipes(count: number): Promise<Pipe[]> {
     detached: true,
   });
   try {
-    return openHeldPipes(await readPids(shell, count));
+    return openHeldPipes((await readPids(shell, stages)).flatMap(listHeldPipes).slice(0, max));
   } catch (error) {
     if (unsupportedCodes.includes(getErrnoCode(error))) return [];
     throw error;
@@ -120,21 +134,27 @@ function readPids(shell: ChildProcess, count: number): Promise<string[]> {
   });
 }
 
-/** Opens both ends of the pipe that each process holds. Leaves nothing open if it throws. */
-function openHeldPipes(pids: readonly string[]): Pipe[] {
+function listHeldPipes(pid: string): string[] {
+  const [piped = "", ...documents] = heldFds.map((fd) => `/proc/${pid}/fd/${fd}`);
+  const isPipe = (path: string) => trySyscall(() => readlinkSync(path))?.startsWith("pipe:");
+  return [piped, ...documents.filter(isPipe)];
+}
+
+/** Opens both ends of each pipe. Leaves nothing open if it throws. */
+function openHeldPipes(paths: readonly string[]): Pipe[] {
   const opened: number[] = [];
-  const open = (pid: string, mode: number): number => {
-    const fd = openSync(`/proc/${pid}/fd/5`, mode);
+  const open = (path: string, mode: number): number => {
+    const fd = openSync(path, mode);
     opened.push(fd);
     return fd;
   };
   try {
-    return pids.map((pid) => {
-      const readFd = open(pid, constants.O_RDONLY);
+    return paths.map((path) => {
+      const readFd = open(path, constants.O_RDONLY);
       // A child that switches to another user needs this to reopen the pipe. Unrelated users gain
       // nothing, because /proc shows a descriptor only to those who may trace its process.
       trySyscall(() => fchmodSync(readFd, 0o666));
-      return { readFd, writeFd: open(pid, constants.O_WRONLY) };
+      return { readFd, writeFd: open(path, constants.O_WRONLY) };
     });
   } catch (error) {
     for (const fd of opened) closeSync(fd);
