@@ -1,5 +1,5 @@
 import { once } from "node:events";
-import { readFileSync, writeFileSync } from "node:fs";
+import { chmodSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import type { AddressInfo } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
@@ -149,6 +149,21 @@ testWithHaproxy.for([
     expect((await scenario.findServer("web1")).up).toBe(false);
   },
 );
+
+testWithHaproxy("a reload leaves an existing state file valid, without its servers", async () => {
+  const scenario = await HaproxyScenario.start({
+    backend: ["load-server-state-from-file global"],
+    balancer: () => ({ mode: "reload" }),
+  });
+  const { haproxy, harness } = scenario;
+  const { stateFile } = haproxy.layout;
+  writeFileSync(stateFile, "1\n");
+  chmodSync(stateFile, 0o664);
+  await harness.converge(scenario.desired("ready"));
+  await harness.converge(scenario.desired("ready", "ready"));
+  expect(readFileSync(stateFile, "utf8")).toBe("1\n");
+  expect(statSync(stateFile).mode & 0o777).toBe(0o664);
+});
 
 testWithHaproxy.for(["global", "local"])(
   "a leftover %s state file does not undo later changes at a reload",

@@ -1,3 +1,4 @@
+import { lstat } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import {
   asOperatorErrorOrRethrow,
@@ -33,10 +34,10 @@ import { listWorkers } from "./process-table.js";
 import { planReloadHandover } from "./reload-handover.js";
 import {
   buildMarkDownCommands,
+  clearServerStateFile,
   filterServerStates,
   listFailingServers,
   listServersWithDesiredAdminState,
-  removeServerStateFile,
   writeServerStateFile,
 } from "./server-state-file.js";
 
@@ -94,6 +95,7 @@ export async function prepareAndReload(
   const master = endpoints.master ?? (await endpoints.findMasterPid(next));
   const stats = endpoints.querySocket(next);
   const stateFile = endpoints.findStateFile(next);
+  const original = await lstat(stateFile ?? "").catch(() => undefined);
   const unsaved = listBackendsWithoutSavedHealth(next, stateFile).flatMap(listSectionServers);
   const handover = planReloadHandover(pools, servers);
   try {
@@ -101,7 +103,7 @@ export async function prepareAndReload(
     const [states = ""] = (await stats?.send(queries).catch(warnOfLostStates)) ?? [];
     if (stateFile !== undefined) {
       const kept = filterServerStates(states, listServersWithDesiredAdminState(next, pools));
-      await writeServerStateFile(stateFile, kept, warnOfLostStates);
+      await writeServerStateFile(stateFile, original, kept, warnOfLostStates);
     }
     const managed = pools.flatMap(({ backend, lines }) =>
       lines.map((it) => `${backend}/${it.name}`),
@@ -120,7 +122,7 @@ export async function prepareAndReload(
   } finally {
     const logError = (error: unknown) =>
       log.error({ error: getErrorMessage(error) }, "failed to remove server state file");
-    if (stateFile !== undefined) await removeServerStateFile(stateFile).catch(logError);
+    if (stateFile !== undefined) await clearServerStateFile(stateFile, original).catch(logError);
   }
 }
 

@@ -1,10 +1,12 @@
+import type { Stats } from "node:fs";
 import { rm } from "node:fs/promises";
 import { normalizeIp } from "../../../../base/cluster/address.js";
 import {
   nodeFileSystem,
   readFileIfExists,
+  renameIntoPlace,
   toFileSystemError,
-  writePrivateFile,
+  writeNewFile,
 } from "../../../file/disk.js";
 import type { AdminState } from "../../../model/desired-state.js";
 import { getServerKey } from "../../../model/live-state.js";
@@ -23,6 +25,9 @@ export interface ServerWithDesiredAdminState extends DeclaredServer {
   /** Whether the server must start as down, even if the previous worker was not checking it. */
   readonly isFailing?: boolean;
 }
+
+/** A state file without servers. HAProxy warns of a file that is missing or has no version. */
+const noStates = "1\n";
 
 /** A row of `show servers state` by column name. */
 type StateRow = Readonly<Record<string, string | number | undefined>>;
@@ -180,32 +185,48 @@ function computeOverrides(
 /**
  * Writes the server state file that HAProxy reads at startup. It mainly preserves health, so that
  * servers known to be down get no requests after a reload. If it cannot be written, `warn` is
- * called and the file is removed. Throws OperatorError if that fails too.
+ * called and the file is cleared. Throws OperatorError if that fails too.
  */
 export async function writeServerStateFile(
   path: string,
+  original: Stats | undefined,
   states: string | undefined,
   warn: (error: unknown) => void,
 ): Promise<void> {
-  if (states === undefined) return removeServerStateFile(path);
-  await writePrivateFile(nodeFileSystem, path, Buffer.from(states)).catch((error: unknown) => {
+  if (states === undefined) return clearServerStateFile(path, original);
+  await replaceStates(path, original, states).catch((error: unknown) => {
     warn(toFileSystemError(`cannot write server state file ${path}`, error));
-    return removeServerStateFile(path);
+    return clearServerStateFile(path, original);
   });
 }
 
 /**
- * Removes the server state file, which must exist only during a reload. A later restart would
- * otherwise load stale state, including addresses. Throws OperatorError if a non-empty file
- * remains.
+ * Discards the saved states, which a later restart must not load, because they include addresses.
+ * If there was an `original` file before the reload, a valid one remains, as `zero-warning`
+ * requires. Throws OperatorError if the states remain.
  */
-export async function removeServerStateFile(path: string): Promise<void> {
-  await rm(path, { force: true }).catch(async (error: unknown) => {
-    const bytes = await readFileIfExists(nodeFileSystem, path).catch(() => undefined);
-    if (bytes?.length === 0) return;
+export async function clearServerStateFile(
+  path: string,
+  original: Stats | undefined,
+): Promise<void> {
+  const bytes = await readFileIfExists(nodeFileSystem, path).catch(() => undefined);
+  if (bytes !== undefined && ["", noStates].includes(bytes.toString())) return;
+  const remove = (): Promise<void> => rm(path, { force: true });
+  // On a full disk, the file can only be removed.
+  const cleared = original ? replaceStates(path, original, noStates).catch(remove) : remove();
+  await cleared.catch((error: unknown) => {
     const prefix = `cannot remove stale server state file ${path}, which HAProxy would load at its next start`;
     throw toFileSystemError(prefix, error, "; grant this user write access to its directory");
   });
+}
+
+/** Keeps the owner and mode, on which HAProxy and the operator's scripts may depend. */
+function replaceStates(path: string, original: Stats | undefined, states: string): Promise<void> {
+  const file = original?.isFile() ? original : undefined;
+  const mode = (file?.mode ?? 0o600) & 0o777;
+  return renameIntoPlace(nodeFileSystem, path, (temporary) =>
+    writeNewFile(nodeFileSystem, temporary, Buffer.from(states), mode, file),
+  );
 }
 
 /**
