@@ -1,4 +1,4 @@
-import { existsSync } from "node:fs";
+import { existsSync, renameSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { findHaproxyLaunchInfo } from "../../../src/lb/drivers/haproxy/process/launch-discovery.js";
@@ -92,5 +92,42 @@ describe.skipIf(isUnavailable)("nginx in a container with a shared volume", () =
     expect(await managed.waitForFailure("/private.conf is in another container")).toContain(
       "volume",
     );
+  });
+});
+
+describe.skipIf(isUnavailable)("a proxy that has mounted the managed file singly", () => {
+  /** Returns a command prefix that runs a program with `file` mounted at `mountPoint`. */
+  const withMount = (file: string, mountPoint: string) => [
+    ...["unshare", "-m", "sh", "-c", 'mount --bind "$0" "$1" && shift && exec "$@"'],
+    ...[file, mountPoint],
+  ];
+
+  async function expectMountError(files: ProxyFiles, settings: Readonly<Record<string, unknown>>) {
+    await eventually("it listens", async () => !(await tryConnect({ host: files.ip, port: 8000 })));
+    const managed = await InProcessBalancer.open({ pools, ...settings });
+    managed.setMembers([{ name: "web1", ip: files.ip, port: 9001 }]);
+    expect(await managed.waitForFailure("sees an old copy")).toContain("mount the directory");
+  }
+
+  test.for([false, true])("fails HAProxy's reload (replaced earlier: %s)", async (isReplaced) => {
+    const files = new ProxyFiles();
+    const config = files.writeHaproxyConfig(`stats socket ${files.run}/admin level admin`);
+    const mounted = files.write("mounted copy.cfg", "");
+    startProcess([...withMount(config, mounted), "haproxy", "-W", "-f", mounted]);
+    await eventually("HAProxy has started", () => existsSync(`${files.run}/admin`));
+    if (isReplaced) renameSync(files.write("new.cfg", files.read("haproxy.cfg")), config);
+    await expectMountError(files, { config, mode: "reload" });
+  });
+
+  test("fails nginx's reload", async () => {
+    const files = new ProxyFiles();
+    files.writeNginxConfig();
+    const mounted = files.write("mounted.conf", "");
+    const config = files.write(
+      "host.conf",
+      files.read("nginx.conf").replace("include web.conf;", `\n${files.read("web.conf")}`),
+    );
+    startProcess([...withMount(config, mounted), "nginx", "-c", mounted]);
+    await expectMountError(files, { kind: "nginx", config });
   });
 });

@@ -8,6 +8,7 @@ import type { Instant } from "../../../base/units.js";
 import { listProcessTreeListeners } from "../../../system/listening-sockets.js";
 import type { BalancerConfig, HaproxyConfig } from "../../config/config.js";
 import { CachedFile } from "../../file/disk.js";
+import { rejectStaleMount } from "../../file/file-mounts.js";
 import type { HealthCheckTransport } from "../../health-check.js";
 import {
   type DesiredPool,
@@ -293,6 +294,8 @@ export class HaproxyDriver implements ProxyDriver {
 
   async reload(desired: DesiredState, text: string): Promise<void> {
     await this.#launchWatcher.refresh();
+    const master = this.#launchWatcher.launch.process;
+    if (master !== undefined) await rejectStaleMount(master.pid, this.#config.file);
     const next = this.#configs.parse(text);
     // The worker of a reload that is already in progress would be mistaken for ours.
     if (!(await waitUntilIdle(() => this.#running.isMasterBusy(next), this.#config.reloadTimeout)))

@@ -5,6 +5,7 @@ import type { Instant, Millis } from "../../../base/units.js";
 import { isStillRunning, readProcessStartTime } from "../../../system/processes.js";
 import type { BalancerConfig, NginxConfig } from "../../config/config.js";
 import { CachedFile } from "../../file/disk.js";
+import { rejectStaleMount } from "../../file/file-mounts.js";
 import { type HealthCheckTransport, plainTcpTransport } from "../../health-check.js";
 import type { DesiredPool, DesiredState, StaticServer } from "../../model/desired-state.js";
 import {
@@ -200,6 +201,7 @@ export class NginxDriver implements ProxyDriver {
       reloadTimeout,
     );
     if (isReloading) throw new ProxyBusyError("nginx is already reloading");
+    await rejectStaleMount(processes.master.pid, this.#config.file);
     const deadline = performance.now() + reloadTimeout;
     const url = this.#nginx.generation;
     const loaded = this.#workerConfigs.find(processes.workers);
@@ -286,6 +288,7 @@ export class NginxDriver implements ProxyDriver {
    * have the current file if it has not changed since they started.
    */
   async #infer(processes: NginxProcesses, text: string): Promise<NginxLoadedConfig> {
+    await rejectStaleMount(processes.master.pid, this.#config.file);
     const starts = await Promise.all(
       processes.workers.filter(isActiveWorker).map(({ pid }) => readProcessStartTime(pid)),
     );

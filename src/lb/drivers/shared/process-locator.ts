@@ -42,6 +42,7 @@ import {
   isWorldWritable,
 } from "../../../system/trust.js";
 import { toFileSystemError } from "../../file/disk.js";
+import { listFileMounts } from "../../file/file-mounts.js";
 import { buildSearchPath } from "./run-program.js";
 
 /** A process that may be the proxy. */
@@ -206,6 +207,8 @@ export async function findLocalPath(
   path: string,
   file: string,
 ): Promise<string | undefined> {
+  // The process must be recognized even if its mount shows an old copy, so that this can be reported.
+  if ((await listFileMounts(pid, file)).some(({ mountPoint }) => mountPoint === path)) return file;
   if (sharesRoot !== false) return path;
   // The volume with the managed file may be mounted at another path.
   for (const local of [path, file, dirname(file), join(dirname(file), basename(path))]) {
