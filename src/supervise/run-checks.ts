@@ -2,7 +2,6 @@ import { redactUrl } from "../base/cluster/address.js";
 import { formatSystemError } from "../base/system-errors.js";
 import { formatDuration } from "../base/time/duration.js";
 import type { Millis } from "../base/units.js";
-import { withOriginalOpenFilesLimit } from "../system/open-files-limit.js";
 import { OutputTailBuffer } from "../system/output-tail.js";
 import { shellPath } from "../system/private-runtime.js";
 import { probeUrl, tryConnect } from "../system/probe.js";
@@ -72,7 +71,7 @@ async function checkCommand(
   environment: Environment,
 ): Promise<CheckFailure> {
   const tail = new OutputTailBuffer(maxOutputBytes);
-  const child = new Subprocess([shellPath, "-c", withOriginalOpenFilesLimit(command)], {
+  const child = new Subprocess([shellPath, "-c", command], {
     env: environment,
     onOutput: (chunk) => tail.write(chunk),
     killOnExit: true,

@@ -1,7 +1,8 @@
 /**
  * Node.js raises its soft limit on open files to the hard limit, and its children inherit that. A
  * high limit breaks programs that use select() or close every possible descriptor. Node.js cannot
- * set a child's limit, so a shell restores the one that the launcher has saved.
+ * set a child's limit, so a shell restores the one that the launcher has saved for the application
+ * of `gossipd run`. Handlers and checks keep the raised limit, which a proxy that they start needs.
  */
 
 let originalLimit: number | undefined;

@@ -5,7 +5,6 @@ import { type Millis, seconds } from "../../base/units.js";
 import { getInheritedEnvironment } from "../../handlers/script/handler-input.js";
 import type { SeedSource } from "../../serf/extensions/seed-joiner.js";
 import type { Serf } from "../../serf/serf.js";
-import { withOriginalOpenFilesLimit } from "../../system/open-files-limit.js";
 import { OutputTailBuffer } from "../../system/output-tail.js";
 import { shellPath } from "../../system/private-runtime.js";
 import { Subprocess } from "../../system/subprocess.js";
@@ -120,7 +119,7 @@ async function runSeedCommand(command: string): Promise<string[]> {
     new OutputTailBuffer(maxOutputBytes),
     new OutputTailBuffer(maxStderrBytes),
   ];
-  const child = new Subprocess([shellPath, "-c", withOriginalOpenFilesLimit(command)], {
+  const child = new Subprocess([shellPath, "-c", command], {
     env: getInheritedEnvironment(process.env, ""),
     onOutput: (chunk) => output.write(chunk),
     onStderr: (chunk) => errors.write(chunk),

@@ -3,7 +3,6 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { BackgroundWork } from "../../base/cluster/pool-handlers.js";
 import { getErrorMessage } from "../../base/errors.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
-import { withOriginalOpenFilesLimit } from "../../system/open-files-limit.js";
 import { OutputTailBuffer } from "../../system/output-tail.js";
 import { shellPath } from "../../system/private-runtime.js";
 import type { Environment } from "../../system/process-group.js";
@@ -95,8 +94,7 @@ export class ScriptRun {
       timeout,
     } = options;
     this.#schedule = options.schedule ?? scheduleTimeout;
-    const wrapper = withOriginalOpenFilesLimit(mergeStderrWrapper);
-    this.child = new Subprocess([shellPath, "-c", wrapper, script], {
+    this.child = new Subprocess([shellPath, "-c", mergeStderrWrapper, script], {
       cwd,
       env: environment,
       stdin,

@@ -68,7 +68,7 @@ export const processScenarios: readonly Scenario[] = [
     serf: [expect.stringMatching(/^(512|2048)$/), "2048"],
     difference: {
       row: "The agent's soft limit on open files is below the hard limit",
-      gossipd: ["512", "2048"],
+      gossipd: ["2048", "2048"],
     },
   },
   {

@@ -75,7 +75,7 @@ describe.for(["npm", "image"] as const)("the %s launcher", (kind) => {
     });
   }
 
-  test("gives the application, checks, handlers and seed commands the original open-file limit", ({
+  test("restores the open-file limit for the application, but not for checks, handlers and seed commands", ({
     directory,
   }) => {
     const record = (file: string) =>
@@ -89,7 +89,7 @@ describe.for(["npm", "image"] as const)("the %s launcher", (kind) => {
       `-event-handler=member-join=${record("handler")}`,
       `-retry-join=exec=${record("seeds")}`,
     );
-    expect(runWithLimit(directory, args).stdout).toBe("300 2000\n".repeat(4));
+    expect(runWithLimit(directory, args).stdout).toBe(`300 2000\n${"2000 2000\n".repeat(3)}`);
   });
 
   test("keeps the application's environment when it restores the limit", ({ directory }) => {
