@@ -3,16 +3,16 @@ import { existsSync } from "node:fs";
 import { isatty } from "node:tty";
 import { createDeferred } from "../base/deferred.js";
 import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
-import { type Millis, maxTimerDelay, seconds } from "../base/units.js";
+import { type Instant, type Millis, maxTimerDelay, seconds } from "../base/units.js";
 import { getPathKind, listExecutableCandidates } from "../system/paths.js";
 import {
-  diesOfSignal,
   type Environment,
-  findSignalHandlers,
+  findSignalRecipients,
   ignoresSignal,
   signalGroup,
   signalProcess,
 } from "../system/process-group.js";
+import { readProcessEntrySync } from "../system/processes.js";
 import {
   type ApplicationLaunchSpec,
   shouldRunInForeground,
@@ -39,6 +39,9 @@ const orphanGrace: Millis = seconds(2);
  * Interval for polling whether a process group is empty. The OS provides no notification for this.
  */
 const groupPollInterval: Millis = 20;
+
+/** A process that exits within this time after SIGHUP has not reloaded. */
+const hangUpExitWindow: Millis = seconds(5);
 
 /** Forwarded signals that do not kill a process without a handler. */
 const harmlessSignals: ReadonlySet<NodeJS.Signals> = new Set(["SIGCONT", "SIGWINCH"]);
@@ -97,17 +100,25 @@ export class ApplicationProcess {
     return this.#group;
   }
 
-  /** Whether SIGHUP would kill the application. With a terminal, that is the purpose of a hang-up. */
-  get isKilledByReload(): boolean {
-    return !this.#hasTerminal && this.#group !== undefined && diesOfSignal(this.#group, "SIGHUP");
-  }
-
-  /** Sends a signal to the main process, or to the processes that it wraps if only those handle it. */
-  signal(signal: NodeJS.Signals): void {
+  /**
+   * Sends a signal to the main process, or to the processes that it wraps if only those handle it.
+   * Returns false if the signal is withheld.
+   *
+   * SIGHUP also reloads the agent, which must not end the service. It may therefore kill the
+   * application only if that `willRestart`, or has a terminal, where it is a hang-up.
+   */
+  signal(signal: NodeJS.Signals, willRestart = false): boolean {
+    const isHangUp = signal === "SIGHUP";
+    let isWithheld = false;
     this.#withGroup((group) => {
-      const handlers = harmlessSignals.has(signal) ? [] : findSignalHandlers(group, signal);
-      for (const pid of handlers.length > 0 ? handlers : [group]) signalProcess(pid, signal);
+      const pids = harmlessSignals.has(signal) ? [group] : findSignalRecipients(group, signal);
+      isWithheld = pids.length === 0 && isHangUp && !willRestart && !this.#hasTerminal;
+      if (isWithheld) return;
+      for (const pid of pids.length > 0 ? pids : [group]) signalProcess(pid, signal);
+      if (isHangUp && willRestart && pids.some((pid) => pid !== group))
+        this.#hangUpAfterExit(pids, performance.now() + hangUpExitWindow);
     });
+    return !isWithheld;
   }
 
   /**
@@ -145,6 +156,18 @@ export class ApplicationProcess {
   #withGroup(run: (group: number) => void): void {
     if (this.#group !== undefined) run(this.#group);
     else void this.started.then(() => this.#group !== undefined && run(this.#group));
+  }
+
+  /**
+   * Sends SIGHUP to the main process if all of `pids` exit before `deadline`. Go and Java catch the
+   * signal only to exit, which /proc cannot show beforehand, and the application must not keep
+   * running without them.
+   */
+  #hangUpAfterExit(pids: readonly number[], deadline: Instant): void {
+    if (this.#group === undefined || this.#isStopping || performance.now() > deadline) return;
+    if (pids.some((pid) => readProcessEntrySync(pid) !== undefined))
+      setTimeout(() => this.#hangUpAfterExit(pids, deadline), groupPollInterval);
+    else signalProcess(this.#group, "SIGHUP");
   }
 
   #start(launch: ApplicationLaunchSpec): void {

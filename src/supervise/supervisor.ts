@@ -128,17 +128,10 @@ export class Supervisor {
     void application.ended.then((exit) => this.#onExited(exit));
   }
 
-  /**
-   * Forwards a signal to the application. The signal is dropped if the application is not running.
-   *
-   * SIGHUP also reloads the agent, which must not end the service. With a restart policy, it remains
-   * a way to restart an application that has no handler for it.
-   */
+  /** Forwards a signal to the application. The signal is dropped if the application is not running. */
   signal(signal: NodeJS.Signals): void {
-    const isFinal = this.#config.restart.kind === "no";
-    if (signal === "SIGHUP" && isFinal && this.#application?.isKilledByReload)
+    if (this.#application?.signal(signal, this.#config.restart.kind !== "no") === false)
       this.#host.log.warn({}, "not forwarding SIGHUP, because it would kill the application");
-    else this.#application?.signal(signal);
   }
 
   /**

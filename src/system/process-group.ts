@@ -41,11 +41,13 @@ export function ignoresSignal(pid: number, signal: NodeJS.Signals): boolean {
 }
 
 /**
- * Returns the first processes in the tree of a group's leader that have a handler for `signal`. This
- * looks through a wrapper such as `sh -c`, which the signal would kill. Other groups are not searched, nor
- * are the children of a process that ignores the signal.
+ * Returns the processes of a group to which `signal` can be sent without being known to kill them.
+ * That is the leader, or else the first processes below it that have a handler. This looks through
+ * a wrapper such as `sh -c`, but not through a process that ignores the signal.
  */
-export function findSignalHandlers(pgid: number, signal: NodeJS.Signals): readonly number[] {
+export function findSignalRecipients(pgid: number, signal: NodeJS.Signals): readonly number[] {
+  if (readProcStatusBitmask(pgid, "SigCgt") === undefined || ignoresSignal(pgid, signal))
+    return [pgid];
   const handlers: number[] = [];
   const pids = [pgid];
   for (const pid of pids) {
@@ -56,12 +58,6 @@ export function findSignalHandlers(pgid: number, signal: NodeJS.Signals): readon
         if (child.pgid === pgid) pids.push(child.pid);
   }
   return handlers;
-}
-
-/** Whether the leader of a group is known to die of `signal`, with no process below it handling it. */
-export function diesOfSignal(pgid: number, signal: NodeJS.Signals): boolean {
-  if (readProcStatusBitmask(pgid, "SigCgt") === undefined) return false;
-  return !ignoresSignal(pgid, signal) && findSignalHandlers(pgid, signal).length === 0;
 }
 
 function isInMask(

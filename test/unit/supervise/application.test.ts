@@ -38,6 +38,40 @@ test("stops a suspended application with the stop signal", async () => {
   expect(await application.ended).toEqual({ kind: "exited", status: 5 });
 });
 
+/** Starts a process that outlives its child, which runs `onHangUp` on SIGHUP. `-` sets no handler. */
+async function startWithChild(onHangUp: string) {
+  const ready = join(tempDir(), "ready");
+  // Neither process may keep starting commands, because dash blocks all signals while it does.
+  const child = `trap '${onHangUp}' HUP; sleep 300 & : > "$0"; until wait; do :; done`;
+  const application = start("sh", ["-c", 'sh -c "$1" "$0" & exec sleep 300', ready, child]);
+  await eventually("the trap is set", () => existsSync(ready));
+  return { application, ready };
+}
+
+test.for(["-", "exit"])(
+  "ends a restartable application on SIGHUP if its child's action is %j",
+  async (action) => {
+    const { application } = await startWithChild(action);
+    expect(application.signal("SIGHUP", true)).toBe(true);
+    expect(await application.ended).toEqual({ kind: "signalled", signal: "SIGHUP" });
+  },
+);
+
+test("keeps a restartable application running if its child reloads on SIGHUP", async () => {
+  const { application, ready } = await startWithChild('echo >> "$0"');
+  for (const reloads of ["\n", "\n\n"]) {
+    application.signal("SIGHUP", true);
+    await eventually("the child has reloaded", () => readFileSync(ready, "utf8") === reloads);
+  }
+  application.kill();
+  expect(await application.ended).toEqual({ kind: "signalled", signal: "SIGKILL" });
+});
+
+test("withholds a SIGHUP that would end the application for good", async () => {
+  const { application } = await startWithChild("-");
+  expect(application.signal("SIGHUP")).toBe(false);
+});
+
 test("passes activation descriptors with the application's own PID and its whole environment", async () => {
   const path = join(tempDir(), "output");
   const fd = openSync(path, "w");

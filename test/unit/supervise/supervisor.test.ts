@@ -30,8 +30,9 @@ class FakeApplication implements SupervisedApplication {
     });
   }
 
-  signal(signal: NodeJS.Signals): void {
-    this.received.push(signal);
+  signal(signal: NodeJS.Signals, willRestart = false): boolean {
+    this.received.push(willRestart ? `${signal}, may restart` : signal);
+    return true;
   }
 
   stop(signal: NodeJS.Signals, grace: number): void {
@@ -315,19 +316,12 @@ test("kills the application when kill is called during a graceful stop", async (
 });
 
 test.for([
-  { restart: "no", received: [] },
-  { restart: "always", received: ["SIGHUP"] },
-])("sends $received for a fatal SIGHUP with -restart $restart", async ({ restart, received }) => {
+  { restart: "no", received: "SIGHUP" },
+  { restart: "always", received: "SIGHUP, may restart" },
+])("forwards $received with -restart $restart", async ({ restart, received }) => {
   const harness = await new Harness(restart).start();
-  Object.assign(harness.app, { isKilledByReload: true });
   harness.supervisor.signal("SIGHUP");
-  expect(harness.app.received).toEqual(received);
-});
-
-test("forwards SIGHUP to the application", async () => {
-  const harness = await new Harness("no").start();
-  harness.supervisor.signal("SIGHUP");
-  expect(harness.app.received).toEqual(["SIGHUP"]);
+  expect(harness.app.received).toEqual([received]);
 });
 
 test.for<{ rise: number; fall: number; history: string; states: string }>([
