@@ -55,14 +55,17 @@ Signals:
     1. The state tag changes to "draining".
     2. gossipd waits for the load balancers (-drain-timeout, -stop-delay).
     3. The application stops (-stop-signal, -stop-main-only, -stop-timeout).
+       With npm start, use -stop-main-only, or the server can get two signals.
     4. The agent leaves the cluster.
   A second signal kills the application immediately. The agent also leaves if
   the application exits and is not restarted. Processes that it leaves behind
   are terminated, so an application that daemonizes or replaces its main process
   (the USR2 upgrade of nginx and Gunicorn) must run beside "gossipd agent".
 
-  HUP reloads the agent's configuration and is forwarded to the application. An
-  application without a HUP handler gets it only with -restart or a terminal.
+  HUP reloads the agent's configuration and is forwarded to the application, or
+  to its children if only they catch it. If nothing does, it is sent only with
+  -restart or a terminal. Java, Go and bash with an EXIT trap catch HUP only to
+  exit; use -restart, or start them with nohup.
   QUIT, USR1, USR2, ALRM, WINCH and CONT are forwarded and have no other effect.
   If an image uses one of these as its STOPSIGNAL (nginx: QUIT, HAProxy: USR1,
   Apache: WINCH), set -stop-signal to match, or the container will stop without
