@@ -2,6 +2,7 @@ import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import type { ServerResponse } from "node:http";
 import { connect } from "node:net";
+import { uptime } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { freshIp } from "#harness/loopback.js";
@@ -92,7 +93,7 @@ async function startProxy(kind: keyof typeof proxies) {
   };
   const waitUntilDrained = () =>
     expect.poll(() => workers.observe()).toEqual({ servers: [], oldWorkers: 0 });
-  return { clock, connectClient, remove, requests, server, waitUntilDrained, workers };
+  return { clock, connectClient, reload, remove, requests, server, waitUntilDrained, workers };
 }
 
 describe
@@ -135,6 +136,38 @@ describe
     expect(await workers.closeConnections(server, false)).toEqual({ closed: 0 });
     await eventually("the client is closed", () => client.closed);
     await waitUntilDrained();
+  });
+
+  test.for([
+    { history: "joined after the worker was replaced", waits: false },
+    { history: "was known when the worker started", waits: true },
+    { history: "was added without a reload", waits: true },
+    { history: "may have been in the first config", waits: true },
+  ])("extend the drain of a server that $history: $waits", async ({ history, waits }) => {
+    const { clock, connectClient, reload, remove, server, workers } = await startProxy(kind);
+    const change = async (after: readonly LiveServer[], script = reload) => {
+      const start = workers.startChange();
+      await script();
+      clock.now += 1;
+      workers.recordChange([], after, start);
+      await workers.observe();
+      clock.now += 60_000;
+    };
+    if (history.includes("known")) workers.history.recordKnown([server]);
+    if (!history.includes("first")) await change([]);
+    await connectClient();
+    const connectedAt = uptime();
+    await eventually("the clock has ticked", () => uptime() > connectedAt + 0.02);
+    workers.history.recordKnown([server]);
+    await change([server], history.includes("without") ? async () => {} : reload);
+    await remove();
+    // A master that is reaping a worker counts as loading, which must end before the clock jumps.
+    await eventually("only the client's worker is left", async () => {
+      clock.now += 50;
+      return (await workers.observe()).oldWorkers === 1;
+    });
+    clock.now += 60_000;
+    expect((await workers.observe()).servers).toHaveLength(waits ? 1 : 0);
   });
 
   test("give a warning for a client that is sending its request", async () => {
