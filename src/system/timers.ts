@@ -24,9 +24,13 @@ export function raceTimeout<T>(
 }
 
 /** Returns true if `promise` resolves within `timeout`. */
-export async function resolvesWithin(timeout: Millis, promise: Promise<unknown>): Promise<boolean> {
+export async function resolvesWithin(
+  timeout: Millis,
+  promise: Promise<unknown>,
+  clock = scheduleTimeout,
+): Promise<boolean> {
   const resolved = promise.then(() => true);
-  return (await raceTimeout(timeout, resolved)) ?? false;
+  return (await raceTimeout(timeout, resolved, clock)) ?? false;
 }
 
 /**

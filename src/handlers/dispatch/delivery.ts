@@ -101,7 +101,7 @@ export interface ChangeDelivery extends Progress, Change {
   isExpedited?: boolean;
   /** Set for a departure that is not a change of its own. It gets only one attempt. */
   readonly purpose?: "repeat" | "undo" | undefined;
-  /** What later handlers were given too early, and get again when this delivery has succeeded. */
+  /** What later handlers were given too early, and get again when this delivery is finished. */
   readonly followers: Set<ChangeDelivery>;
   /** Whether the proxy has been seen to reload for one of the attempts. Set in a pool. */
   hasReloaded?: () => boolean;

@@ -8,7 +8,7 @@ import type { MetricsRecorder } from "../../base/metrics-recorder.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import type { QueryEvent } from "../../serf/events.js";
 import type { Environment } from "../../system/process-group.js";
-import { raceTimeout, type TimeoutScheduler } from "../../system/timers.js";
+import { resolvesWithin, type TimeoutScheduler } from "../../system/timers.js";
 import type { HandlerJournal } from "../journal/handler-journal.js";
 import type { HandlerRunOrigin } from "../journal/run-record.js";
 import {
@@ -182,9 +182,9 @@ export class ScriptRunner {
     );
   }
 
-  async #waitForRunning(timeout: Millis): Promise<boolean> {
+  #waitForRunning(timeout: Millis): Promise<boolean> {
     const results = Promise.all([...this.#running].map((run) => run.result));
-    return (await raceTimeout(timeout, results, this.#host.schedule)) !== undefined;
+    return resolvesWithin(timeout, results, this.#host.schedule);
   }
 
   #logResult(script: string, event: HandlerEvent, result: ScriptResult): void {
@@ -209,17 +209,9 @@ export class ScriptRunner {
       const timeLeft = query.deadline - now();
       const ended = Promise.race([result.background.waitForEnd(), this.#stopped.promise]);
       const timeout = timeLeft - Math.min(responseMargin, timeLeft / 2);
-      if (
-        !(await raceTimeout(
-          timeout,
-          ended.then(() => true),
-          schedule,
-        ))
-      )
-        log.warn(
-          { query: query.name },
-          "handler has left a process running; responding without it",
-        );
+      const fields = { query: query.name };
+      if (!(await resolvesWithin(timeout, ended, schedule)))
+        log.warn(fields, "handler has left a process running; responding without it");
     }
     run.child.detach();
     this.#running.delete(run);

@@ -52,6 +52,12 @@ export class Backlog {
     return true;
   }
 
+  /** Removes a delivery whose last run has ended. Even one that has failed may have had an effect. */
+  finish(delivery: Delivery, runId: number): void {
+    this.remove(delivery, runId);
+    if ("member" in delivery) this.changes.repeatForFollowers(delivery, this.#deps.now());
+  }
+
   remove(delivery: Delivery, runId?: number): void {
     if ("member" in delivery) this.changes.remove(delivery);
     else if (delivery.type !== "rerun") this[delivery.type].remove(delivery);

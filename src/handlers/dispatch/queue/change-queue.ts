@@ -49,21 +49,20 @@ export class ChangeQueue {
     return this.list(key).filter(({ handler }) => handler.group === group);
   }
 
-  /** Queues changes for those of `handlers` that take them. All of them belong to one group. */
+  /** Queues changes for those of `handlers` that take them. They belong to one group, and joins come last. */
   add(handlers: readonly Handler[], changes: readonly Change[], arrival: Arrival): void {
     if (handlers[0] === undefined) return;
     const { group, source } = handlers[0];
-    const older = changes.some(({ type }) => type === "join") ? this.listForGroup(group) : [];
-    const followers = older
-      .filter((it) => it.followers.size > 0)
-      .flatMap((it) => [...it.followers]);
-    const findConflicts = indexDepartures([...older, ...followers]);
+    let findConflicts: ((join: Change) => readonly ChangeDelivery[]) | undefined;
     for (const change of changes) {
       const pending = this.listForGroup(group, change.key);
       const addition = { change, arrival, handlers, isPool: source.isPool, pending };
-      if (change.type === "join") this.#addJoin(addition, findConflicts(change));
-      else if (change.type === "departure") this.#addDeparture(addition);
-      else this.#addUpdate(addition);
+      if (change.type === "departure") this.#addDeparture(addition);
+      else if (change.type === "update") this.#addUpdate(addition);
+      else {
+        findConflicts ??= indexDepartures(this.#listWithFollowers(group));
+        this.#addJoin(addition, findConflicts(change));
+      }
     }
   }
 
@@ -97,7 +96,7 @@ export class ChangeQueue {
     for (const delivery of this.listForGroup(group)) delivery.isRevocable = false;
   }
 
-  /** Gives the followers of a delivery that has succeeded their change again. */
+  /** Gives the followers of a finished delivery their change again. */
   repeatForFollowers(delivery: ChangeDelivery, queuedAt: Instant): void {
     for (const follower of delivery.followers) {
       const { firstId, handler, key, kind } = follower;
@@ -181,6 +180,11 @@ export class ChangeQueue {
       const { id, queuedAt, backoffs = 0, before = change.before } = earlier ?? arrival;
       this.insert(handler, change, { ...arrival, id, queuedAt, backoffs, before });
     }
+  }
+
+  #listWithFollowers(group: string): readonly ChangeDelivery[] {
+    const own = this.listForGroup(group);
+    return own.concat(own.filter((it) => it.followers.size > 0).flatMap((it) => [...it.followers]));
   }
 
   /** Whether an earlier group gets the change. A handler that reloads its work must then follow it. */

@@ -16,6 +16,10 @@ const waitLimits = { departure: seconds(2), join: seconds(10), update: seconds(1
 export class ChangeOrder {
   readonly #ctx: DispatchContext;
   #findConflicts = indexDepartures<ChangeDelivery>([]);
+  /** The position of the last handler that has a change to attempt. */
+  #lastBusyIndex = -1;
+  /** When each group's last run ended. */
+  readonly runEnds = new Map<string, Instant>();
   /** The longest limit that each overtaken group has exceeded since it last caught up. */
   readonly #exceededLimits = new Map<string, Millis>();
   /** The warnings that have been logged. Bounded by the number of pairs of scripts. */
@@ -28,7 +32,10 @@ export class ChangeOrder {
   /** Must be called when the backlog or the runs have changed, before the other methods. */
   refresh(): void {
     const { backlog, runs } = this.#ctx;
-    this.#findConflicts = indexDepartures(backlog.changes.list());
+    const changes = backlog.changes.list();
+    const untried = changes.filter(({ attempts, handler }) => attempts === 0 && !handler.state);
+    this.#findConflicts = indexDepartures(changes);
+    this.#lastBusyIndex = untried.reduce((last, it) => Math.max(last, it.handler.index), -1);
     for (const group of this.#exceededLimits.keys()) {
       // A script that has timed out is likely to hang again.
       const isBehind =
@@ -43,6 +50,10 @@ export class ChangeOrder {
   /** Returns infinity if the change waits for something other than the clock. */
   getStartTime(change: ChangeDelivery): Instant {
     if (this.#listPrerequisites(change).length > 0) return Infinity;
+    const { handler, isExpedited, retry, server, type } = change;
+    // The retry may begin with an undo, during which a later handler would reload without the server.
+    if (server && retry && type === "join" && !isExpedited && handler.index < this.#lastBusyIndex)
+      return (this.runEnds.get(handler.group) ?? 0) + waitLimits.departure;
     return Math.max(0, ...this.#listAwaited(change).map((it) => this.#getWaitEnd(change, it)));
   }
 

@@ -36,7 +36,7 @@ export function recordFailure(ctx: DispatchContext, batch: Batch, run: Retry["ru
   const isReplaced = (it: Delivery): it is ChangeDelivery =>
     "member" in it && it.isObsolete === true && it.type !== "departure";
   const retried = batch.filter((it) => isRetried(it) && !isReplaced(it));
-  for (const it of batch) if (!retried.includes(it)) ctx.backlog.remove(it, run.id);
+  for (const it of batch) if (!retried.includes(it)) ctx.backlog.finish(it, run.id);
   for (const it of batch.filter(isReplaced)) ctx.backlog.changes.rebaseSuccessors(it);
   const [first, ...rest] = retried;
   if (first === undefined) return;
@@ -82,7 +82,7 @@ function backOff({ backlog, journal, log }: DispatchContext, batch: Batch, retry
   const dueAt = getRetryTime(first);
   const fields = { script, retryIn: formatDuration(dueAt - retry.failedAt) };
   if (!isRetried(first, first.attempts) || (event?.kind === "query" && event.deadline <= dueAt)) {
-    for (const it of batch) backlog.remove(it);
+    for (const it of batch) backlog.finish(it, retry.run.id);
     journal.getStats({ script, kind: "event" }).counts.givenUp += 1;
     log.error({ script, event: event?.kind }, "handler failed after all retries; dropping event");
   } else if (state) log.warn({ filter: state.filter, ...fields }, "state handler failed; retrying");

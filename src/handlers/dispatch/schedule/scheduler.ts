@@ -139,6 +139,7 @@ export class Scheduler {
     for (const it of batch) Object.assign(it, { isRunning: true, retry: undefined });
     const run = await this.#runner.run(handler.script, prepared.event, origin, signal);
     runs.delete(active);
+    this.#changeOrder.runEnds.set(handler.group, now());
     for (const it of batch)
       Object.assign(it, { isRunning: false, isExpedited: false, attempts: it.attempts + 1 });
     if (run.isOk) this.#recordSuccess(batch, run);
@@ -160,9 +161,6 @@ export class Scheduler {
     const redoneId = head.type === "rerun" && !source.isPool && head.originalRunId;
     const redone = failed.filter(({ retry }) => retry?.run.id === redoneId);
     retries.retryNow(failed);
-    for (const it of [...batch, ...redone]) {
-      backlog.remove(it, run.id);
-      if ("member" in it) backlog.changes.repeatForFollowers(it, now());
-    }
+    for (const it of [...batch, ...redone]) backlog.finish(it, run.id);
   }
 }

@@ -45,8 +45,8 @@ function hasMetLimit({ setup, traces }: World): boolean {
       !(edits[index - 1].isUndo && `${edits[index - 1].lines}` === `${lines}`),
   );
   return (
-    // A restart drops the queues and repeats the joins, which only a regenerated list survives.
-    (traces.length > 1 && writer !== "regenerate") ||
+    // A restart drops the queues and repeats the joins, which only a pool's regenerated list survives.
+    (traces.length > 1 && (writer !== "regenerate" || !setup.hasPool)) ||
     (skipsWork && (reload === "background" || !setup.hasPool)) ||
     (reload === "separate" && (trouble === "fails-first" || setup.takes > 10_000)) ||
     // A join waits for the retries of a departure of its name or address, but later handlers do not.

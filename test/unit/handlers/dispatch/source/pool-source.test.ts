@@ -238,6 +238,13 @@ describe("a join after a failed departure", () => {
     expect(site.log.lines.filter((line) => /^WARN a join supersedes/.test(line))).toHaveLength(1);
   });
 
+  test("supersedes one that arrives in the same target", async () => {
+    const site = await createPool(addAndRemove, [a]);
+    site.fail(/remove/);
+    const runs = await site.deliver([{ ...a, ip: b.ip }], 60_000);
+    expect(runs).toEqual(["remove member-leave a", "add member-join a"]);
+  });
+
   test("waits until the departure has been tried by itself", async () => {
     const site = await createPool(addAndRemove, [a, b]);
     site.fail(/remove.* a/);
