@@ -17,7 +17,10 @@ export interface PoolServer {
   readonly tags: ReadonlyMap<string, string>;
 }
 
-/** Returns a key that identifies a server within its pool. `node` is undefined if it is unknown. */
+/**
+ * Returns the key that identifies a server within a pool. It is unambiguous, because no part can
+ * contain a space. `node` is undefined for a server whose member is unknown.
+ */
 export function getServerKey(server: {
   node?: string | undefined;
   ip: string;

@@ -1,5 +1,6 @@
+import { getServerKey } from "../../base/cluster/pool-handlers.js";
 import type { Instant } from "../../base/units.js";
-import { getServerKey, type LiveServer } from "./live-state.js";
+import type { LiveServer } from "./live-state.js";
 
 /**
  * Administrative state of a server.

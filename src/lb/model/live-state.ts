@@ -136,14 +136,6 @@ export function compareByPoolAndName(a: LiveServer, b: LiveServer): number {
   return compareStrings(a.pool, b.pool) || compareStrings(a.name, b.name);
 }
 
-/**
- * Returns the key that identifies a server within a pool, built from its node name, IP and port. It
- * is unambiguous, because none of them can contain a space.
- */
-export function getServerKey({ node, ip, port }: Pick<LiveServer, "node" | "ip" | "port">): string {
-  return `${node} ${ip} ${port}`;
-}
-
 export function getAddressKey({ ip, port }: Pick<LiveServer, "ip" | "port">): string {
   return `${ip} ${port}`;
 }

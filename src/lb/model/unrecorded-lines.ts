@@ -1,6 +1,7 @@
+import { getServerKey } from "../../base/cluster/pool-handlers.js";
 import { groupBy } from "../../base/collections.js";
 import type { DesiredPool } from "./desired-state.js";
-import { getServerKey, type LiveServer } from "./live-state.js";
+import type { LiveServer } from "./live-state.js";
 
 /** A server line whose comment names a member. */
 export type WrittenServer = Pick<LiveServer, "node" | "ip" | "port" | "weight">;

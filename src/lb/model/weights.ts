@@ -1,5 +1,6 @@
+import { getServerKey } from "../../base/cluster/pool-handlers.js";
 import type { DesiredPool, DesiredServer } from "./desired-state.js";
-import { getServerKey, type LiveServer } from "./live-state.js";
+import type { LiveServer } from "./live-state.js";
 import type { WrittenServer } from "./unrecorded-lines.js";
 import { chooseWeightFactor } from "./weight-factor.js";
 

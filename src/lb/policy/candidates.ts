@@ -3,11 +3,12 @@ import {
   isDrainingOrInMaintenance,
   type MemberServiceState,
 } from "../../base/cluster/member.js";
+import { getServerKey } from "../../base/cluster/pool-handlers.js";
 import { groupBy, weakMemoize } from "../../base/collections.js";
 import { compareStrings } from "../../base/text/compare-strings.js";
 import { getHealthCheck, type PoolConfig } from "../config/config.js";
 import type { DesiredServer, MemberRejection } from "../model/desired-state.js";
-import { type FileServer, getAddressKey, getServerKey } from "../model/live-state.js";
+import { type FileServer, getAddressKey } from "../model/live-state.js";
 import type { LbMember, MembershipView } from "../model/membership-view.js";
 import { matchesSelector } from "../model/selector.js";
 import {

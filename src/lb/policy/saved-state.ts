@@ -1,6 +1,6 @@
+import { getServerKey } from "../../base/cluster/pool-handlers.js";
 import * as json from "../../base/json/json-schema.js";
 import type { Millis } from "../../base/units.js";
-import { getServerKey } from "../model/live-state.js";
 import {
   filterSafeMemberTags,
   type Validator,

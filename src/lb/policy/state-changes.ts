@@ -1,3 +1,4 @@
+import { getServerKey } from "../../base/cluster/pool-handlers.js";
 import { groupBy, weakMemoize } from "../../base/collections.js";
 import * as json from "../../base/json/json-schema.js";
 import { compareStrings } from "../../base/text/compare-strings.js";
@@ -14,7 +15,7 @@ import {
   serviceClaimsPool,
 } from "../model/desired-state.js";
 import { isHostName } from "../model/host-names.js";
-import { getAddressKey, getServerKey } from "../model/live-state.js";
+import { getAddressKey } from "../model/live-state.js";
 import { computeShortHash } from "../model/text-hash.js";
 import { compareServers } from "./candidates.js";
 import { endpointFields, serializeEndpoint } from "./saved-state.js";

@@ -1,10 +1,11 @@
+import { getServerKey } from "../../base/cluster/pool-handlers.js";
 import { setLruEntry } from "../../base/collections.js";
 import { ignoreOperatorError, OperatorError } from "../../base/errors.js";
 import * as json from "../../base/json/json-schema.js";
 import { type BackoffRange, computeBackoff } from "../../base/time/backoff.js";
 import { type Instant, type Millis, minutes } from "../../base/units.js";
 import type { DesiredState } from "../model/desired-state.js";
-import { getServerKey, type LiveServer } from "../model/live-state.js";
+import type { LiveServer } from "../model/live-state.js";
 import { formatErrorLine, sanitizeLine } from "../model/validation.js";
 import { parseSavedList } from "../policy/saved-state.js";
 import {

@@ -1,9 +1,9 @@
+import { getServerKey } from "../../base/cluster/pool-handlers.js";
 import { groupBy, weakMemoize } from "../../base/collections.js";
 import { type DesiredState, receivesTraffic } from "../model/desired-state.js";
 import {
   type FileServer,
   getPoolAddressKey,
-  getServerKey,
   isSameServerList,
   type LiveServer,
   type ProxyObservation,

@@ -1,3 +1,4 @@
+import { getServerKey } from "../../base/cluster/pool-handlers.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { LbConfig } from "../config/config.js";
 import type { LoadBalancerDeps } from "../host.js";
@@ -6,7 +7,6 @@ import {
   hasStricterAdminState,
   indexPoolServers,
 } from "../model/desired-state.js";
-import { getServerKey } from "../model/live-state.js";
 import type { AuditLog } from "../report/audit-log.js";
 import type { NextBalancerAction } from "../report/status.js";
 import { type Coroutine, startCoroutine, type TaskExecutor } from "./coroutine.js";

@@ -1,3 +1,4 @@
+import { getServerKey } from "../../base/cluster/pool-handlers.js";
 import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { ProxyBusyError, RuntimeFallbackError } from "../drivers/proxy-driver.js";
@@ -6,7 +7,7 @@ import {
   hasStricterAdminState,
   indexPoolServers,
 } from "../model/desired-state.js";
-import { getServerKey, type ProxyObservation, type ProxyPlan } from "../model/live-state.js";
+import type { ProxyObservation, ProxyPlan } from "../model/live-state.js";
 import { ConnectionCloser } from "./connection-closer.js";
 import { type Coroutine, Mutex, runBalancerTask } from "./coroutine.js";
 import type { ManagedConfigFile } from "./managed-file.js";

@@ -1,4 +1,5 @@
 import { isDrainingOrInMaintenance } from "../../base/cluster/member.js";
+import { getServerKey } from "../../base/cluster/pool-handlers.js";
 import { groupBy, weakMemoize } from "../../base/collections.js";
 import { type BalancerConfig, hasServicePort } from "../config/config.js";
 import { getServicePoolName } from "../config/service-pools.js";
@@ -9,7 +10,7 @@ import {
   receivesTraffic,
   serviceClaimsPool,
 } from "../model/desired-state.js";
-import { getAddressKey, getServerKey, type LiveServer } from "../model/live-state.js";
+import { getAddressKey, type LiveServer } from "../model/live-state.js";
 import type { LbMember, MembershipView } from "../model/membership-view.js";
 import { matchesSelector } from "../model/selector.js";
 import { sanitizeLine } from "../model/validation.js";

@@ -1,10 +1,11 @@
 import { formatPoolServer } from "../../../base/cluster/handler-columns.js";
-import type {
-  PoolHandlers,
-  PoolProgress,
-  PoolRunResult,
-  PoolServer,
-  Rotation,
+import {
+  getServerKey,
+  type PoolHandlers,
+  type PoolProgress,
+  type PoolRunResult,
+  type PoolServer,
+  type Rotation,
 } from "../../../base/cluster/pool-handlers.js";
 import * as json from "../../../base/json/json-schema.js";
 import { countOmittedLines, readLargeListLimit } from "../../../system/list-variable.js";
@@ -19,7 +20,7 @@ import {
   type DesiredState,
   indexPoolServers,
 } from "../../model/desired-state.js";
-import { getServerKey, type LiveServer, type ProxyObservation } from "../../model/live-state.js";
+import type { LiveServer, ProxyObservation } from "../../model/live-state.js";
 import { matchesSelector } from "../../model/selector.js";
 import { defaultWeight } from "../../model/weights.js";
 import type { HealthCheckTarget } from "../../policy/decision.js";

@@ -1,10 +1,10 @@
 import { formatHostPort } from "../../../base/cluster/address.js";
+import { getServerKey } from "../../../base/cluster/pool-handlers.js";
 import { compareStrings } from "../../../base/text/compare-strings.js";
 import { formatBlockRecord, isRecordLine, parseBlockRecord } from "../../blocks/block-record.js";
 import type { BalancerConfig, PoolConfig } from "../../config/config.js";
 import { findPoolConfig, getServiceName } from "../../config/service-pools.js";
 import { type DesiredPool, receivesTraffic, type StaticServer } from "../../model/desired-state.js";
-import { getServerKey } from "../../model/live-state.js";
 import { matchLinesToMembers, type WrittenServer } from "../../model/unrecorded-lines.js";
 import type { EarlierLines, PoolScaler } from "../shared/pool-scaler.js";
 import type { Directive } from "./config-parser.js";

@@ -1,6 +1,6 @@
+import { getServerKey } from "../../../../base/cluster/pool-handlers.js";
 import { groupBy, weakMemoize } from "../../../../base/collections.js";
 import type { DesiredPool, DesiredServer } from "../../../model/desired-state.js";
-import { getServerKey } from "../../../model/live-state.js";
 import { computeShortHash } from "../../../model/text-hash.js";
 import {
   getSetting,

@@ -1,7 +1,7 @@
+import { getServerKey } from "../../../../base/cluster/pool-handlers.js";
 import { groupBy, weakMemoize } from "../../../../base/collections.js";
 import type { PoolConfig } from "../../../config/config.js";
 import type { DesiredPool, StaticServer } from "../../../model/desired-state.js";
-import { getServerKey } from "../../../model/live-state.js";
 import { matchLinesToMembers } from "../../../model/unrecorded-lines.js";
 import { listRouteTargets } from "../config/backend-behavior.js";
 import { parseBindAddresses } from "../config/binds.js";

@@ -1,8 +1,8 @@
+import { getServerKey } from "../../../../base/cluster/pool-handlers.js";
 import { formatBlockRecord } from "../../../blocks/block-record.js";
 import type { BalancerConfig } from "../../../config/config.js";
 import { findPoolConfig } from "../../../config/service-pools.js";
 import type { DesiredPool } from "../../../model/desired-state.js";
-import { getServerKey } from "../../../model/live-state.js";
 import type { StateStore } from "../../../model/state-store.js";
 import type { EarlierLines, PoolScaler } from "../../shared/pool-scaler.js";
 import { honoursDisabled } from "../config/backend-behavior.js";

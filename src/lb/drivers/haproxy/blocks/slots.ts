@@ -1,7 +1,8 @@
+import { getServerKey } from "../../../../base/cluster/pool-handlers.js";
 import { groupBy } from "../../../../base/collections.js";
 import type { Millis } from "../../../../base/units.js";
 import type { DesiredPool, DesiredServer } from "../../../model/desired-state.js";
-import { getAddressKey, getServerKey, type LiveServer } from "../../../model/live-state.js";
+import { getAddressKey, type LiveServer } from "../../../model/live-state.js";
 import {
   formatSlotName,
   hasFreeSlotAddress,

@@ -1,10 +1,10 @@
 import { hash } from "node:crypto";
 import { formatHostPort, normalizeIp } from "../../../../base/cluster/address.js";
+import { getServerKey } from "../../../../base/cluster/pool-handlers.js";
 import { groupBy } from "../../../../base/collections.js";
 import { assert } from "../../../../base/errors.js";
 import type { BlockRecord } from "../../../blocks/block-record.js";
 import type { DesiredServer } from "../../../model/desired-state.js";
-import { getServerKey } from "../../../model/live-state.js";
 import { computeShortHash } from "../../../model/text-hash.js";
 import { validateNodeName, validatePort, validateWeight } from "../../../model/validation.js";
 import {

@@ -1,5 +1,6 @@
+import { getServerKey } from "../../../../base/cluster/pool-handlers.js";
 import { groupBy } from "../../../../base/collections.js";
-import { getAddressKey, getServerKey } from "../../../model/live-state.js";
+import { getAddressKey } from "../../../model/live-state.js";
 import { type HaproxyServer, listManagedServers } from "../runtime/live-server.js";
 import { indexMembers, type PoolPlanInput } from "../runtime/server-slots.js";
 

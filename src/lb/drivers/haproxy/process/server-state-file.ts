@@ -1,6 +1,7 @@
 import type { Stats } from "node:fs";
 import { rm } from "node:fs/promises";
 import { normalizeIp } from "../../../../base/cluster/address.js";
+import { getServerKey } from "../../../../base/cluster/pool-handlers.js";
 import {
   nodeFileSystem,
   readFileIfExists,
@@ -9,7 +10,6 @@ import {
   writeNewFile,
 } from "../../../file/disk.js";
 import type { AdminState } from "../../../model/desired-state.js";
-import { getServerKey } from "../../../model/live-state.js";
 import { type DeclaredServer, listDeclaredServers } from "../config/declared-servers.js";
 import type { ParsedHaproxyConfig } from "../config/parsed-config.js";
 import { adminStateBits, agentStateBits, maintenanceStateMask } from "../runtime/responses.js";

@@ -1,6 +1,6 @@
 import { formatHostPort } from "../../../../base/cluster/address.js";
+import { getServerKey } from "../../../../base/cluster/pool-handlers.js";
 import type { DesiredPool, DesiredServer } from "../../../model/desired-state.js";
-import { getServerKey } from "../../../model/live-state.js";
 import type { BackendBehavior } from "../config/backend-behavior.js";
 import {
   freeSlotAddress,

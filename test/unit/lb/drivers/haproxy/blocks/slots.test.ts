@@ -1,5 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { getServerKey } from "../../../../../../src/base/cluster/pool-handlers.js";
 import {
   assignSlots,
   findNodesWithoutSlot,
@@ -11,7 +12,7 @@ import {
   type ServerLine,
 } from "../../../../../../src/lb/drivers/haproxy/config/server-lines.js";
 import type { AdminState } from "../../../../../../src/lb/model/desired-state.js";
-import { getServerKey, type LiveServer } from "../../../../../../src/lb/model/live-state.js";
+import type { LiveServer } from "../../../../../../src/lb/model/live-state.js";
 import { parseDesiredServer } from "../../../../../support/members.js";
 
 /** Parses a live server such as `s01 10.0.0.1 ready 3` (name, IP, state, in use). */

@@ -1,5 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { getServerKey } from "../../../../../../src/base/cluster/pool-handlers.js";
 import {
   buildNamedServerLines,
   generatedServerNamePattern,
@@ -10,7 +11,6 @@ import {
   stripRuntimeSettingsFromServerLine,
 } from "../../../../../../src/lb/drivers/haproxy/config/server-lines.js";
 import type { DesiredServer } from "../../../../../../src/lb/model/desired-state.js";
-import { getServerKey } from "../../../../../../src/lb/model/live-state.js";
 
 const web1: ServerLine = {
   name: "s01",

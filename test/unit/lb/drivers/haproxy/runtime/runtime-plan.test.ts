@@ -1,6 +1,7 @@
 import { join } from "node:path";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { getServerKey } from "../../../../../../src/base/cluster/pool-handlers.js";
 import { openProxyDriver } from "../../../../../../src/lb/balancer-group.js";
 import { readLbConfig } from "../../../../../../src/lb/config/config-file.js";
 import { assignSlots } from "../../../../../../src/lb/drivers/haproxy/blocks/slots.js";
@@ -17,7 +18,6 @@ import type { PoolPlanInput } from "../../../../../../src/lb/drivers/haproxy/run
 import type { AdminState, DesiredServer } from "../../../../../../src/lb/model/desired-state.js";
 import {
   createFailedObservation,
-  getServerKey,
   type LiveServer,
 } from "../../../../../../src/lb/model/live-state.js";
 import { HaproxyModel } from "../../../../../support/lb/haproxy-model.js";
