@@ -62,10 +62,10 @@ export interface ScriptResult {
 const groupPollInterval: Millis = 20;
 
 /**
- * Shell wrapper that runs the script with stderr redirected to stdout. Using a single pipe keeps
- * the two streams in the order in which they were written, as in Serf.
+ * Keeps stdout and stderr in the order in which they were written, as in Serf. On Linux, they already
+ * share a pipe.
  */
-const mergeStderrWrapper = `exec ${shellPath} -c "$0" 2>&1`;
+const mergeStderr = process.platform === "linux" ? "" : "exec 2>&1; ";
 
 /**
  * A single execution of a script. The run ends when the script exits, and the processes that it has
@@ -94,7 +94,7 @@ export class ScriptRun {
       timeout,
     } = options;
     this.#schedule = options.schedule ?? scheduleTimeout;
-    this.child = new Subprocess([shellPath, "-c", mergeStderrWrapper, script], {
+    this.child = new Subprocess([shellPath, "-c", mergeStderr + script], {
       cwd,
       env: environment,
       stdin,
