@@ -109,7 +109,7 @@ export function createAgentContext(
   const poolView = loadPoolView(plan, {
     runs: poolRuns,
     members: () => serf.members(),
-    rotation: () => hub.pool?.rotation.members,
+    rotation: () => hub.pool?.readRotation(),
   });
   const view = {
     now: monotonicNow,

@@ -27,9 +27,10 @@ export function createPoolMemberView(deps: PoolMemberViewDeps): PoolMemberView {
     const origin = await deps.runs.identify(client);
     const list = (rotation: readonly Member[], announced?: readonly Member[]): Member[] =>
       applyRotation(deps.members(), deps.selector, rotation, announced).filter(matches);
-    const listForRun = (event: HandlerEvent): Member[] =>
-      list(event.rotation ?? [], "members" in event ? event.members : []);
-    if (origin.kind === "script") return listForRun(origin.run.event);
+    const listForRun = (event: HandlerEvent, rotation = event.rotation ?? []): Member[] =>
+      list(rotation, "members" in event ? event.members : []);
+    // As under Serf, a slow script gets the latest state and not that of its start.
+    if (origin.kind === "script") return listForRun(origin.run.event, deps.rotation());
     if (origin.kind === "background") {
       const rotation = deps.rotation();
       return rotation && list(rotation);

@@ -32,9 +32,9 @@ interface MemberListEvent {
 
 /** The event that a handler script is invoked for. */
 export type HandlerEvent = (SerfEvent | MemberListEvent) & {
-  /** With `-handler-pool`, all members that are in rotation. */
+  /** With `-handler-pool`, all members that were in rotation when the run started. */
   readonly rotation?: readonly Member[] | undefined;
-  /** The same, without the members that have made the script's group fail. */
+  /** The same, but a retry leaves out the other members that have made the script fail. */
   readonly pool?: readonly Member[] | undefined;
 };
 

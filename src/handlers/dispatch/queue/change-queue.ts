@@ -99,13 +99,15 @@ export class ChangeQueue {
   /** Gives the followers of a finished delivery their change again. */
   repeatForFollowers(delivery: ChangeDelivery, queuedAt: Instant): void {
     for (const follower of delivery.followers) {
-      const { firstId, handler, key, kind } = follower;
+      const { handler, key, kind, type } = follower;
+      // A follower of a join has hurried it, and gets its own departure again.
+      const change = delivery.type === "join" ? follower : delivery;
       const own = this.list(key).filter((it) => it.handler === handler && it.kind === kind);
       if (own.some((it) => !it.isRunning) || handler.isRemoved) continue;
-      if (follower.isObsolete || delivery.isObsolete) continue;
-      const arrival = { id: Math.max(delivery.id, follower.id), firstId, queuedAt };
-      if (follower.type === "update") this.insert(handler, delivery, arrival);
-      else this.insert(handler, follower, { ...arrival, purpose: "repeat" });
+      if (change.isObsolete || delivery.isObsolete) continue;
+      const id = Math.max(delivery.id, follower.id);
+      const purpose = type === "departure" ? "repeat" : undefined;
+      this.insert(handler, { ...change, kind }, { id, firstId: change.firstId, queuedAt, purpose });
     }
   }
 

@@ -64,6 +64,12 @@ export class PoolSource implements pool.PoolHandlers, Source {
     this.#checkMissedMembers = createMissedMemberCheck(ctx);
   }
 
+  /** Returns the current rotation to a script, which may apply it before it gets the changes. */
+  readRotation(): readonly Member[] | undefined {
+    this.#makeIrrevocable();
+    return this.rotation.members;
+  }
+
   /** Whether a handler takes the pool's changes. */
   serves(spec: AnyHandlerSpec): boolean {
     if (isStateHandlerSpec(spec)) return this.#controller?.excludes(spec.tags) !== true;
@@ -88,8 +94,7 @@ export class PoolSource implements pool.PoolHandlers, Source {
     this.#queue(distinct, (handler) => !own.includes(handler));
     this.#queue(this.rotation.listJoins(), isNewScript);
     // A new script gets a server's join only if that does not cancel a departure.
-    if (this.#ctx.handlers.listGroups(this).flat().some(isNewScript))
-      for (const delivery of this.#listPending()) delivery.isRevocable = false;
+    if (this.#ctx.handlers.listGroups(this).flat().some(isNewScript)) this.#makeIrrevocable();
     this.retryNow();
     this.#controller?.onChange();
   }
@@ -193,6 +198,10 @@ export class PoolSource implements pool.PoolHandlers, Source {
 
   #listPending(): readonly ChangeDelivery[] {
     return this.#ctx.backlog.changes.list().filter(({ server }) => server !== undefined);
+  }
+
+  #makeIrrevocable(): void {
+    for (const delivery of this.#listPending()) delivery.isRevocable = false;
   }
 
   #queue(changes: readonly Change[], isRecipient = (_: Handler): boolean => true): void {

@@ -175,13 +175,6 @@ export class World {
     return this.#running.map(formatServer).sort();
   }
 
-  listReady(): string[] {
-    return this.#running
-      .filter(({ rotation }) => rotation === "ready")
-      .map(formatServer)
-      .sort();
-  }
-
   get #running() {
     return this.servers.filter(({ rotation }) => rotation !== undefined);
   }
@@ -216,12 +209,8 @@ export class World {
     const run = trace.describeRun(script, event, origin, agent.draining);
     this.#report(checkRun(trace, run));
     const lines = (event.members ?? []).map(formatMember);
-    // A script sees the rotation of its start, and its background work the current one.
-    const isInBackground = this.setup.reload === "background";
-    const listMembers = () => {
-      if (event.rotation === undefined) return this.listAlive();
-      return isInBackground ? this.listReady() : event.rotation.map(formatMember);
-    };
+    const listMembers = () =>
+      (event.rotation && this.agent.pool.readRotation()?.map(formatMember)) ?? this.listAlive();
     const outcome = this.site.run(script, event.kind, lines, listMembers, (...args) =>
       this.schedule(...args),
     );

@@ -71,11 +71,11 @@ describe.runIf(canRunClients)("clients", () => {
     'bash -c "$CLIENT"',
     'env -i bash -c "$CLIENT"',
     'setsid -w env -i bash -c "$CLIENT"; true',
-  ])("gives the run's list to %s", async (script) => {
+  ])("gives the current rotation and the run's event to %s", async (script) => {
     const { accepted, run, view } = await startRun(script);
-    expect(summarize(await view(await accepted))).toBe("a=alive b=left");
+    expect(summarize(await view(await accepted))).toBe("b=left c=alive");
     const filter = { name: "", status: "alive", tags: new Map() };
-    expect(summarize(await view(await accepted, filter))).toBe("a=alive");
+    expect(summarize(await view(await accepted, filter))).toBe("c=alive");
     expect(run.rawMembersRead.resolve).not.toHaveBeenCalled();
   });
 
