@@ -65,9 +65,12 @@ function* checkOvertaking(trace: Trace, run) {
       (line) => lines.includes(line) && !trace.servers.get(line)?.isReused,
     );
     if (overtaken.length === 0) continue;
+    // A retry that ends at this instant may not have been reported to the dispatcher yet.
+    const last = trace.runs.findLast((it) => it.script?.group === earlier.group);
+    const wasRetrying = last?.isRetry && (last.end ?? trace.now()) === trace.now();
     const isAllowed =
       hasBeenSlow(trace, earlier.group, waitLimits[type]) ||
-      (type === "departure" ? current?.isRetry : run.isReplacement);
+      (type === "departure" ? wasRetrying : run.isReplacement);
     if (!isAllowed || earlier.group === script.group) yield `overtakes ${earlier.name}`;
     if (current && trace.now() >= current.at + waitLimits[type]) current[`${type}Overtook`] = true;
   }
