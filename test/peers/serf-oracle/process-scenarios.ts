@@ -116,7 +116,8 @@ export const processScenarios: readonly Scenario[] = [
   {
     title: "a background child keeps the output open, and writes to it later",
     async run(lab) {
-      const wait = "for _ in $(seq 100); do [ -e second ] || sleep 0.05; done";
+      // Longer than the ten seconds for which gossipd holds back the next user event.
+      const wait = "for _ in $(seq 300); do [ -e second ] || sleep 0.05; done";
       const child = `${wait}; seq 100000 && ls second >partial; echo $? >>partial; mv partial result`;
       await trigger(lab, `if [ -e first ]; then touch second; else touch first; (${child}) & fi`);
       await lab.send("a", "again");

@@ -59,9 +59,9 @@ function* checkOvertaking(trace: Trace, run) {
   run.isReplacement = type === "join" && script.followsPool && isReplacement(trace, run);
   for (const earlier of isRetry ? [] : trace.scripts.slice(0, script.index)) {
     const current = trace.findRunning(earlier.group);
-    const isFirstAttempt = current?.script === earlier && current.type === type && !current.isRetry;
+    const isFirstAttempt = (line) => current && trace.listRuns(earlier, type, line)[0] === current;
     const owed = trace.listOwed(earlier, type).map(({ line }) => line);
-    const overtaken = [...owed, ...(isFirstAttempt ? current.lines : [])].filter(
+    const overtaken = [...owed, ...lines.filter(isFirstAttempt)].filter(
       (line) => lines.includes(line) && !trace.servers.get(line)?.isReused,
     );
     if (overtaken.length === 0) continue;

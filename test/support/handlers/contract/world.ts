@@ -52,6 +52,8 @@ export class World {
   /** The traces of all agents. */
   readonly traces: Trace[] = [];
   readonly violations: string[] = [];
+  /** Whether an agent has stopped without saving its pending departures. */
+  hasLostState = false;
   #handlers: string[];
   #messages = 0;
   /** The timers of the scripts' background work and of Serf, which outlive an agent. */
@@ -145,6 +147,7 @@ export class World {
   /** Stops the agent once its scripts have ended, and starts another. */
   async restart(hasStateDirectory): Promise<void> {
     this.trace.isStopped = true;
+    this.hasLostState ||= !hasStateDirectory || !this.setup.hasPool;
     await this.agent.hub.stop();
     while (this.trace.running.length > 0) await this.agent.advance(1_000);
     const saved = hasStateDirectory ? this.agent.pool?.readProgress().servers : undefined;

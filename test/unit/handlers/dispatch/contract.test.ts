@@ -33,7 +33,7 @@ const examples = [
 ];
 
 /** Whether the set-up has met one of the limits that the guide states, so that its list may be wrong. */
-function hasMetLimit({ setup, traces }: World): boolean {
+function hasMetLimit({ hasLostState, setup, traces }: World): boolean {
   const { reload, trouble, writer } = setup;
   const runs = traces.flatMap((trace) => trace.runs);
   const skipsWork = trouble === "fails-first" || trouble === "reload-fails";
@@ -45,8 +45,11 @@ function hasMetLimit({ setup, traces }: World): boolean {
       !(edits[index - 1].isUndo && `${edits[index - 1].lines}` === `${lines}`),
   );
   return (
-    // A restart drops the queues and repeats the joins, which only a pool's regenerated list survives.
-    (traces.length > 1 && (writer !== "regenerate" || !setup.hasPool)) ||
+    // A restart repeats the joins, which only a regenerated list survives.
+    (traces.length > 1 && writer !== "regenerate") ||
+    hasLostState ||
+    // A notifier that is the first join script has its failures undone, and the joins retried.
+    (reload === "separate" && setup.hasPool && setup.before.includes("join-notifier")) ||
     (skipsWork && (reload === "background" || !setup.hasPool)) ||
     (reload === "separate" && (trouble === "fails-first" || setup.takes > 10_000)) ||
     // A join waits for the retries of a departure of its name or address, but later handlers do not.
