@@ -73,10 +73,12 @@ export class MemberListSource implements Source {
   #queueChangedLists(): void {
     const { backlog, self, wake } = this.#ctx;
     this.#dueAt = undefined;
-    const changes = listChanges({ kind: "member-update", members: [self()] });
-    for (const handler of this.#listStateHandlers())
-      if (this.#hasChanged(handler, this.#readList(handler)))
-        backlog.changes.add([handler], changes, backlog.recordArrival());
+    for (const handler of this.#listStateHandlers()) {
+      // Until the agent has started, there is neither a list nor a local member.
+      if (!this.#hasChanged(handler, this.#readList(handler))) continue;
+      const changes = listChanges({ kind: "member-update", members: [self()] });
+      backlog.changes.add([handler], changes, backlog.recordArrival());
+    }
     wake();
   }
 

@@ -1,4 +1,4 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import type { Member } from "../../../../../src/base/cluster/member.js";
 import { parseStateHandlerSpec } from "../../../../../src/handlers/dispatch/handler-spec.js";
@@ -378,6 +378,14 @@ describe("state handlers with real scripts", () => {
     expect(lines("ERR")).toEqual([
       expect.stringMatching(/^Error invoking script .*: exit status 3$/),
     ]);
+  });
+
+  test("does not ask for the local member while the agent is still starting", async () => {
+    const listMembers = vi.fn(() => undefined);
+    const self = vi.fn();
+    createTestHub(["state=true"], { members: listMembers, self });
+    await eventually("the debounce ends", () => listMembers.mock.calls.length > 0);
+    expect(self).not.toHaveBeenCalled();
   });
 
   test("terminates a running script on stop", async () => {
