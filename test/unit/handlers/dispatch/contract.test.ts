@@ -36,6 +36,7 @@ const examples = [
 function hasMetLimit({ hasLostState, setup, traces }: World): boolean {
   const { reload, trouble, writer } = setup;
   const runs = traces.flatMap((trace) => trace.runs);
+  const hasReuse = traces.some(({ servers }) => [...servers.values()].some((it) => it.isReused));
   const skipsWork = trouble === "fails-first" || trouble === "reload-fails";
   const edits = runs.filter(({ name }) => name === "add" || name === "remove");
   const isUndoSkipped = edits.some(
@@ -48,6 +49,8 @@ function hasMetLimit({ hasLostState, setup, traces }: World): boolean {
     // A restart repeats the joins, which only a regenerated list survives.
     (traces.length > 1 && writer !== "regenerate") ||
     hasLostState ||
+    // A join supersedes a departure that has had no effect, and an appending script keeps its line.
+    (writer === "append" && trouble === "fails-first" && hasReuse) ||
     // A notifier that is the first join script has its failures undone, and the joins retried.
     (reload === "separate" && setup.hasPool && setup.before.includes("join-notifier")) ||
     (skipsWork && (reload === "background" || !setup.hasPool)) ||
