@@ -23,7 +23,7 @@ beforeAll(async () => {
     observed = await observeSurface(agent);
     samples = await sampleJson(agent);
   });
-}, 180_000);
+});
 
 // A failure here means that a change breaks users' programs. Restore the public name in the code; do not edit
 // the recorded lines, unless the commit explains why the release's behaviour was a bug.
