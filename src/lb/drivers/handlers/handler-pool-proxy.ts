@@ -131,9 +131,10 @@ export class HandlerPoolProxy {
       onRunStart: (departures) => {
         const start = this.#recordRunStart(departures);
         const onEnd = (run?: PoolRunResult): void => {
-          if (run?.isOk && run.background !== undefined && departures.length > 0)
-            void this.#backgroundDrains.track(departures, run.background).then(() => report());
-          report(start, run);
+          const work = run?.isOk && departures.length > 0 ? run.background : undefined;
+          if (work) void this.#backgroundDrains.track(departures, work).then(() => report());
+          // Such a change ends with its work. Recording it twice would make it look like two.
+          report(work ? undefined : start, run);
         };
         return { onEnd, hasReloaded: () => start.hasReloaded === true };
       },
