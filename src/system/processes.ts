@@ -32,7 +32,7 @@ const readSlice: Millis = 5;
 /** The kernel fills a page for each read of a table, so a much shorter result is the end of it. */
 const minFullReadBytes = 2_048;
 
-/** Shared by all reads, each of which decodes it at once. */
+/** Scratch buffer for all reads. Each read decodes it synchronously, so reuse is safe. */
 const readBuffer = Buffer.allocUnsafeSlow(16 * 1024);
 
 /** Maximum number of processes to inspect in one process tree. */

@@ -6,7 +6,7 @@ import type { Subprocess } from "../../system/subprocess.js";
 /** The first interval between two searches for a listener. It grows, because each reads all of /proc. */
 const firstPollInterval: Millis = 200;
 
-/** Watches the processes that hold the output of a script that has exited, once somebody waits. */
+/** Tracks the processes that hold an exited script's output open. Polling starts on the first wait. */
 export function watchBackgroundWork(child: Subprocess): BackgroundWork {
   let ended: Promise<void> | undefined;
   return { waitForEnd: () => (ended ??= waitForEnd(child)) };

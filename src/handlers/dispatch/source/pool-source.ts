@@ -214,7 +214,7 @@ export class PoolSource implements pool.PoolHandlers, Source {
     wake();
   }
 
-  /** Tells the balancer about a run. Returns the function to call when it has ended. */
+  /** Notifies the pool controller that a run has started, and returns its completion callback. */
   #observeRun(batch: Batch, { kind }: HandlerEvent, controller: pool.PoolController) {
     const [{ handler, type }] = batch;
     const changes = batch.filter((it) => "member" in it);

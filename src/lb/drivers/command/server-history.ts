@@ -16,7 +16,7 @@ interface Arrival {
 const maxAddresses = 20_000;
 
 /**
- * Tells which old workers cannot have a server, for a proxy whose configuration is unknown.
+ * Determines which old workers cannot route to a server when the proxy's configuration is unknown.
  *
  * A worker must have started before the server was known, because a script may write the whole list
  * for any event. It must also have been replaced by the time that the server was added, because a
