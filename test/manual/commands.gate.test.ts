@@ -38,7 +38,9 @@ describe.runIf(canRunPages)("shell commands in the documentation", () => {
       mkdirSync(transcriptDirectory, { recursive: true });
       writeFileSync(join(transcriptDirectory, `${page.replaceAll("/", "-")}.txt`), output);
     }
-    expect({ code, output: code === 0 ? "" : output }).toEqual({ code: 0, output: "" });
+    // The summary of a CI run keeps only the first lines of a message.
+    const lastLines = output.trimEnd().split("\n").slice(-6).join("\n");
+    expect(code, `${lastLines}\n\nWhole output:\n${output}`).toBe(0);
   });
 });
 
