@@ -2,7 +2,6 @@ import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import type { ServerResponse } from "node:http";
 import { connect } from "node:net";
-import { uptime } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { freshIp } from "#harness/loopback.js";
@@ -138,28 +137,19 @@ describe
     await waitUntilDrained();
   });
 
-  test.for([
-    { history: "joined after the worker was replaced", waits: false },
-    { history: "was known when the worker started", waits: true },
-    { history: "was added without a reload", waits: true },
-    { history: "may have been in the first config", waits: true },
-  ])("extend the drain of a server that $history: $waits", async ({ history, waits }) => {
+  test("extend the drain of a server that was in the config before it joined", async () => {
     const { clock, connectClient, reload, remove, server, workers } = await startProxy(kind);
-    const change = async (after: readonly LiveServer[], script = reload) => {
+    const change = async (after: readonly LiveServer[]) => {
       const start = workers.startChange();
-      await script();
+      await reload();
       clock.now += 1;
       workers.recordChange([], after, start);
       await workers.observe();
       clock.now += 60_000;
     };
-    if (history.includes("known")) workers.history.recordKnown([server]);
-    if (!history.includes("first")) await change([]);
+    await change([]);
     await connectClient();
-    const connectedAt = uptime();
-    await eventually("the clock has ticked", () => uptime() > connectedAt + 0.02);
-    workers.history.recordKnown([server]);
-    await change([server], history.includes("without") ? async () => {} : reload);
+    await change([server]);
     await remove();
     // A master that is reaping a worker counts as loading, which must end before the clock jumps.
     await eventually("only the client's worker is left", async () => {
@@ -167,7 +157,7 @@ describe
       return (await workers.observe()).oldWorkers === 1;
     });
     clock.now += 60_000;
-    expect((await workers.observe()).servers).toHaveLength(waits ? 1 : 0);
+    expect((await workers.observe()).servers).toHaveLength(1);
   });
 
   test("give a warning for a client that is sending its request", async () => {

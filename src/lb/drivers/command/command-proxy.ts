@@ -73,7 +73,6 @@ export function createGenericProxyDriver(
   let planned: DesiredState | undefined;
 
   async function renderText(current: string | undefined, desired: DesiredState): Promise<string> {
-    drains.history.recordKnown(desired.pools.flatMap(({ servers }) => servers));
     const lines = blockLines.render(desired.pools, template === undefined ? current : undefined);
     if (template !== undefined) return renderTemplate({ template, desired, lines });
     if (current === undefined) {

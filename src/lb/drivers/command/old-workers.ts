@@ -26,7 +26,6 @@ import {
 } from "./connected-processes.js";
 import { ProcessTable } from "./process-table.js";
 import { createLocalProbe, findReloadEvidence, type Process } from "./reload-evidence.js";
-import { ServerHistory } from "./server-history.js";
 
 type GenericProxy = GenericProxyConfig | HandlerProxyConfig;
 
@@ -97,7 +96,6 @@ const remedies = {
  * proxy may have an admin API or run elsewhere, so the server is assumed to be in use for `linger`.
  */
 export class GenericOldWorkers {
-  readonly history = new ServerHistory();
   readonly #config: BalancerConfig;
   readonly #proxy: GenericProxy;
   readonly #now: () => Instant;
@@ -106,7 +104,7 @@ export class GenericOldWorkers {
   #removed = new Map<MonitoredServer, Removal>();
   #latest: Change | undefined;
   /** The old workers of all changes, by ID. Pruned when they exit. */
-  readonly #running = new Map<string, Process & { readonly replacedAt: Instant }>();
+  readonly #running = new Map<string, Process>();
   /** Replaced after each change, because it must have been read since the latest one. */
   #processes = new ProcessTable();
   /** One token is a millisecond of inspection. Each inspection pays for the one before it. */
@@ -154,7 +152,6 @@ export class GenericOldWorkers {
       this.#latest = change;
       this.#processes = new ProcessTable();
     }
-    this.history.recordChange(after, change.endedAt, start?.pids);
     const served = new Set(after.map(getPoolAddressKey));
     const removed = [...before, ...this.servers].filter((it) => !served.has(getPoolAddressKey(it)));
     const counted = selectCountedServers(removed, after, this.#config).slice(0, maxRemovedServers);
@@ -197,14 +194,13 @@ export class GenericOldWorkers {
     await this.#findWorkers([change]);
     // Once the proxy is identified, another program's connection to the server does not fail the drain.
     const connected = openConnectedProcesses(this.#isProxy && (await findProxyPids(this.#isProxy)));
-    const oldWorkers = change.oldWorkers.filter(({ id }) => this.#mayHave(id, known));
-    const targets = [connected, ...this.#openWorkers(oldWorkers, known.isPortUnknown)].map(
+    const targets = [connected, ...this.#openWorkers(change.oldWorkers, known.isPortUnknown)].map(
       (worker) => ({
         worker,
         server: known,
       }),
     );
-    const name = oldWorkers[0]?.name ?? "";
+    const name = change.oldWorkers[0]?.name ?? "";
     const result = await endDrain(targets, hasFailed ? "connections" : "clients", {
       requests: remedies[this.#proxy.kind],
       idleTimeouts: isKnownProxy(name) ? idleTimeouts[name] : "the proxy's idle timeout",
@@ -236,30 +232,24 @@ export class GenericOldWorkers {
       const usage = new Map<string, ServerUsage>();
       for (const worker of workers) {
         const activity = await worker.readActivity(since).catch(ignoreOperatorError);
-        const reachable = servers.filter((server) => this.#mayHave(worker.id, server));
-        addUsage(usage, worker, activity, reachable);
+        addUsage(usage, worker, activity, servers);
       }
       // A concurrent search may have found further old workers, which the next inspection covers.
       if (workers.filter(isOld).length < change.oldWorkers.length) continue;
       for (const [server, removal] of entries) {
-        this.#recordUse(server, removal, usage.get(getPoolAddressKey(server)));
+        this.#recordUse(removal, usage.get(getPoolAddressKey(server)));
         if (removal.use === undefined) this.#removed.delete(server);
       }
     }
   }
 
-  #mayHave(workerId: string, server: LiveServer): boolean {
-    const worker = this.#running.get(workerId);
-    return worker === undefined || this.history.mayHave(worker.pid, worker.replacedAt, server);
-  }
-
-  #recordUse(server: LiveServer, removal: Removal, used: ServerUsage | undefined): void {
-    const hasOldWorkers = removal.change.oldWorkers.some(({ id }) => this.#mayHave(id, server));
+  #recordUse(removal: Removal, used: ServerUsage | undefined): void {
+    const hasOldWorkers = removal.change.oldWorkers.length > 0;
     const inUse = used?.connections.size ?? 0;
     removal.wasSeen ||= inUse > 0;
     // A system without a socket table must not make every drain last until its deadline.
     const isUnknown = used?.isUnknown === true && (removal.wasSeen || hasOldWorkers);
-    const isSettling = this.#isSettling(removal, hasOldWorkers);
+    const isSettling = this.#isSettling(removal);
     const hasUncountedConnections = used?.canSend === true || isUnknown || isSettling;
     const use = {
       inUse,
@@ -282,12 +272,7 @@ export class GenericOldWorkers {
       if (evidence.kind === "reloaded") {
         start.hasReloaded = true;
         change.oldWorkers = evidence.oldWorkers;
-        for (const worker of evidence.oldWorkers) {
-          const replacedAt =
-            this.#running.get(worker.id)?.replacedAt ??
-            (start.pids.has(worker.pid) ? start.at : this.#now());
-          this.#running.set(worker.id, { ...worker, replacedAt });
-        }
+        for (const worker of evidence.oldWorkers) this.#running.set(worker.id, worker);
         if (!change.isAmbiguous) change.loadedAt = this.#now();
       }
       const mayAppear = change.isLoading || this.#isWithin(change, this.#proxy.linger);
@@ -323,12 +308,12 @@ export class GenericOldWorkers {
   }
 
   /** Whether the proxy may still use a server in a way that cannot be observed. */
-  #isSettling({ change, wasSeen }: Removal, hasOldWorkers: boolean): boolean {
+  #isSettling({ change, wasSeen }: Removal): boolean {
     const { kind, linger } = this.#proxy;
     if (change.isLoading) return true;
     // An old worker may know the server under another address, unless it was seen connected to this one.
     if (change.loadedAt !== undefined)
-      return hasOldWorkers && !wasSeen && this.#isWithin(change, linger);
+      return change.oldWorkers.length > 0 && !wasSeen && this.#isWithin(change, linger);
     // A handler may only have scheduled the reload, so it always gets the full time.
     return this.#isWithin(change, wasSeen && kind === "command" ? reloadDelay : linger);
   }

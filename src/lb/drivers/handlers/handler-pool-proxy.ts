@@ -150,7 +150,6 @@ export class HandlerPoolProxy {
     for (const [key, { admission }] of this.#target)
       if (admission === "ready") this.#departureStarts.delete(key);
     this.#backgroundDrains.prune((key) => this.#target?.get(key)?.admission === "ready");
-    this.#oldWorkers.history.recordKnown([...this.#target.values()]);
     this.#handlers.setTarget(servers);
     this.#protocols.retain(
       servers.filter(({ rotation }) => rotation !== "waiting" && rotation !== "drained"),
