@@ -1,7 +1,7 @@
 // A bind mount of a single file refers to its inode. Once the file has been replaced by a rename, a
 // container with such a mount keeps the old copy, and its reloads succeed without any effect.
 import { realpath } from "node:fs/promises";
-import { join, relative } from "node:path";
+import { dirname, join, relative } from "node:path";
 import { OperatorError } from "../../base/errors.js";
 import { readProcFile } from "../../system/processes.js";
 
@@ -16,12 +16,21 @@ interface Mount {
 /** The kernel appends this to the root of a mount whose file has been unlinked. */
 const deletedSuffix = "//deleted";
 
-/** Throws OperatorError if the process is known to have mounted an old copy of `file`. */
-export async function rejectStaleMount(pid: number, file: string): Promise<void> {
-  const stale = (await listFileMounts(pid, file)).find(({ root }) => root.endsWith(deletedSuffix));
-  if (stale === undefined) return;
+/**
+ * Throws OperatorError if the process is known to load an old copy of `file`. `configPaths` are the
+ * files and directories that it loads.
+ */
+export async function rejectStaleMount(
+  pid: number,
+  file: string,
+  configPaths: readonly string[] = [],
+): Promise<void> {
+  const mount = (await listFileMounts(pid, file)).findLast(({ mountPoint }) =>
+    configPaths.some((path) => path === mountPoint || path === dirname(mountPoint)),
+  );
+  if (!mount?.root.endsWith(deletedSuffix)) return;
   throw new OperatorError(
-    `process ${pid} sees an old copy of ${file}, which it has mounted as a single file at ${stale.mountPoint}; mount the directory instead`,
+    `process ${pid} sees an old copy of ${file}, which it has mounted as a single file at ${mount.mountPoint}; mount the directory instead`,
   );
 }
 

@@ -130,4 +130,23 @@ describe.skipIf(isUnavailable)("a proxy that has mounted the managed file singly
     startProcess([...withMount(config, mounted), "nginx", "-c", mounted]);
     await expectMountError(files, { kind: "nginx", config });
   });
+
+  test("is reloaded if HAProxy does not load that mount", async () => {
+    const files = new ProxyFiles();
+    const config = files.writeHaproxyConfig(`stats socket ${files.run}/admin level admin`);
+    startProcess([...withMount(config, files.write("unused", "")), "haproxy", "-W", "-f", config]);
+    await eventually("HAProxy has started", () => existsSync(`${files.run}/admin`));
+    await changeMembers(files, { config, mode: "reload" });
+    expect(files.read("haproxy.cfg")).toContain(`${files.ip}:9002`);
+  });
+
+  test("is reloaded if nginx does not load that mount", async () => {
+    const files = new ProxyFiles();
+    const config = files.writeNginxConfig();
+    const main = files.path("nginx.conf");
+    startProcess([...withMount(config, files.write("unused", "")), "nginx", "-c", main]);
+    await eventually("it listens", async () => !(await tryConnect({ host: files.ip, port: 8000 })));
+    await changeMembers(files, { kind: "nginx", config });
+    expect(files.read("web.conf")).toContain(`${files.ip}:9002`);
+  });
 });

@@ -294,8 +294,8 @@ export class HaproxyDriver implements ProxyDriver {
 
   async reload(desired: DesiredState, text: string): Promise<void> {
     await this.#launchWatcher.refresh();
-    const master = this.#launchWatcher.launch.process;
-    if (master !== undefined) await rejectStaleMount(master.pid, this.#config.file);
+    const { configPaths, process: master } = this.#launchWatcher.launch;
+    if (master !== undefined) await rejectStaleMount(master.pid, this.#config.file, configPaths);
     const next = this.#configs.parse(text);
     // The worker of a reload that is already in progress would be mistaken for ours.
     if (!(await waitUntilIdle(() => this.#running.isMasterBusy(next), this.#config.reloadTimeout)))

@@ -32,7 +32,7 @@ export interface NginxCommand extends Pick<NginxLaunchInfo, "cwd" | "refusal" | 
 }
 
 /** The paths and master process of an nginx installation. */
-export interface NginxInstallation extends NginxCommand {
+export interface NginxInstallation extends NginxCommand, Pick<NginxLaunchInfo, "configPaths"> {
   /** Path of the PID file that names the master, or undefined if {@link located} is the master. */
   readonly pidFile?: string;
   /** The master that is known to load the managed file, if any. */
@@ -191,9 +191,9 @@ async function resolveInstallation(
   const options = { "-p": launch.prefix, "-e": launch.errorLog, "-g": launch.globals };
   const args = Object.entries(options).flatMap(([flag, value]) => (value ? [flag, value] : []));
   const errorLog = isFile ? resolve(prefix, log) : undefined;
-  const { cwd, process: located, refusal } = launch;
+  const { configPaths, cwd, process: located, refusal } = launch;
   const runAs = located === undefined ? await findUntrustedOwner([file, mainFile]) : launch.runAs;
-  const paths = { binary, args, cwd, mainFile, errorLog, located, refusal, runAs };
+  const paths = { binary, args, configPaths, cwd, mainFile, errorLog, located, refusal, runAs };
   if (target.pidFile === undefined && located !== undefined) return paths;
   const pidFile = target.pidFile ?? findArgument(directives, "pid") ?? build?.pidFile;
   if (pidFile === undefined) {

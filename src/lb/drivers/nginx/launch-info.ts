@@ -106,6 +106,7 @@ export async function readNginxLaunchInfo(
     program,
     cwd: await accept(process.cwd),
     mainFile: mainFile && (await acceptPath(process, resolve(prefix, mainFile), file)),
+    configPaths: [resolve(prefix, mainFile ?? file), await resolveSymlinks(nodeFileSystem, file)],
     prefix: args.p && (await accept(prefix)),
     errorLog: isUnrestricted ? args.e : undefined,
     globals: isUnrestricted ? args.g : args.g && (await selectGlobals(args.g)),

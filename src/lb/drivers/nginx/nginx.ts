@@ -105,7 +105,10 @@ export class NginxDriver implements ProxyDriver {
       const instance = await this.#findIdleInstance(text, masterGrace);
       const { installation, isIdle, isReloading, processes } = instance;
       const { workers } = processes;
-      const loaded = this.#workerConfigs.find(workers) ?? (await this.#infer(processes, text));
+      const known = this.#workerConfigs.find(workers);
+      if (known === undefined)
+        await rejectStaleMount(processes.master.pid, this.#config.file, installation.configPaths);
+      const loaded = known ?? (await this.#infer(processes, text));
       if (isIdle && loaded.generation !== undefined) this.#idleAt = startedAt;
       const process = computeProcessId(processes, loaded);
       await this.#reader.refreshFor(process, installation.mainFile);
@@ -201,7 +204,7 @@ export class NginxDriver implements ProxyDriver {
       reloadTimeout,
     );
     if (isReloading) throw new ProxyBusyError("nginx is already reloading");
-    await rejectStaleMount(processes.master.pid, this.#config.file);
+    await rejectStaleMount(processes.master.pid, this.#config.file, installation.configPaths);
     const deadline = performance.now() + reloadTimeout;
     const url = this.#nginx.generation;
     const loaded = this.#workerConfigs.find(processes.workers);
@@ -288,7 +291,6 @@ export class NginxDriver implements ProxyDriver {
    * have the current file if it has not changed since they started.
    */
   async #infer(processes: NginxProcesses, text: string): Promise<NginxLoadedConfig> {
-    await rejectStaleMount(processes.master.pid, this.#config.file);
     const starts = await Promise.all(
       processes.workers.filter(isActiveWorker).map(({ pid }) => readProcessStartTime(pid)),
     );

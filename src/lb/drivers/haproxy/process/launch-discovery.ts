@@ -192,6 +192,7 @@ async function readLaunchInfo(
     program: await acceptProgram(proxy, proxy.executable, "haproxy", /^haproxy/),
     directory: (await accept(line.directory).catch(ignoreOperatorError)) ?? "/",
     configurations: await Promise.all(line.configurations.map(accept)),
+    configPaths: line.configurations,
     flags: line.flags,
     masterSocket: isShared ? masterSocket : toProcPath(entry.pid, masterSocket),
     variables: Object.fromEntries(inherited),
@@ -249,6 +250,7 @@ function resolveLaunchPaths(args: readonly string[], cwd = "/", isRunning = fals
   const resolvePath = (path: string): string => resolve(directory, path);
   return {
     directory,
+    configPaths: line.configurations,
     flags: line.flags,
     configurations: line.configurations.map(resolvePath),
     masterSocket: line.masterSocket && resolvePath(line.masterSocket),
