@@ -97,10 +97,12 @@ export class MemberEventCoalescer {
   }
 
   handle(now: Instant, change: MemberChange): void {
-    if (this.#isImmediate(now, change)) {
+    const isImmediate = this.#isImmediate(now);
+    // Such a join leaves the cluster quiet, so that the next change emits it without further delay.
+    // That is usually the member becoming ready, or the one that it replaces starting to stop.
+    if (!isImmediate || !isStartingJoin(change)) this.#changedAt = now;
+    if (isImmediate && !isStartingJoin(change))
       this.#ctx.timers.at(now + immediateDelay, () => this.#flushEarly());
-    }
-    this.#changedAt = now;
     for (const step of expandChange(change)) this.#recordChange(now, step);
   }
 
@@ -116,10 +118,9 @@ export class MemberEventCoalescer {
     return isWithheld && this.#lastEmitted.get(name)?.presence === "here";
   }
 
-  #isImmediate(now: Instant, { kind, member }: MemberChange): boolean {
+  #isImmediate(now: Instant): boolean {
     const { config, localState } = this.#ctx;
     if (!config.immediateEvents || config.coalescePeriod === 0) return false;
-    if (kind === "member-join" && getMemberServiceState(member.tags) === "starting") return false;
     // The first change of all is the local node's own join.
     if (this.#changedAt === undefined) return false;
     if (this.firstPeerSeenAt === undefined && localState.isSeekingCluster) return false;
@@ -252,4 +253,8 @@ function formatLogLine({ forced = false, kind, member: { address, name } }: Memb
   const isShort = kind === "member-update" || (kind === "member-reap" && !forced);
   const subject = isShort ? name : `${name} ${formatIp(address.ip)}`;
   return `${eventKinds[kind].logged}${forced ? " (forced)" : ""}: ${subject}`;
+}
+
+function isStartingJoin({ kind, member }: MemberChange): boolean {
+  return kind === "member-join" && getMemberServiceState(member.tags) === "starting";
 }
