@@ -54,7 +54,7 @@ export function findSignalRecipients(pgid: number, signal: NodeJS.Signals): read
     // A process that reads its signals from signalfd or sigwait blocks them instead of catching them.
     if (isInMask(pid, "SigCgt", signal) || isInMask(pid, "SigBlk", signal)) handlers.push(pid);
     else if (!ignoresSignal(pid, signal))
-      for (const child of listChildProcessesSync(pid))
+      for (const child of listChildProcessesSync(pid) ?? [])
         if (child.pgid === pgid) pids.push(child.pid);
   }
   return handlers;

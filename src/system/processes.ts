@@ -119,17 +119,17 @@ function parseProcessStat(text = ""): ProcessEntry | undefined {
 
 /** Returns the direct children of a process, oldest first where the kernel reports that order. */
 export async function listChildProcesses(pid: number): Promise<readonly ProcessEntry[]> {
-  const listed = readProcFileSync(pid, `task/${pid}/children`);
-  if (listed !== undefined) return readProcessEntries(parsePids(listed.split(" ")));
+  const children = listChildProcessesSync(pid);
+  if (children !== undefined) return children;
   if (readProcessEntrySync(pid) === undefined) return [];
   // Not every kernel provides the `children` file.
   return (await listProcesses()).filter(({ ppid }) => ppid === pid);
 }
 
-/** Like {@link listChildProcesses}, but finds none if the kernel has no `children` file. */
-export function listChildProcessesSync(pid: number): readonly ProcessEntry[] {
-  const listed = readProcFileSync(pid, `task/${pid}/children`)?.match(/\d+/g) ?? [];
-  return listed.flatMap((child) => readProcessEntrySync(Number(child)) ?? []);
+/** Like {@link listChildProcesses}, but returns undefined if there is no `children` file. */
+export function listChildProcessesSync(pid: number): readonly ProcessEntry[] | undefined {
+  const listed = readProcFileSync(pid, `task/${pid}/children`)?.split(" ");
+  return listed && parsePids(listed).flatMap((child) => readProcessEntrySync(child) ?? []);
 }
 
 /**
@@ -142,7 +142,7 @@ export async function listProcessTree(
 ): Promise<readonly ProcessEntry[]> {
   const tree = [readProcessEntrySync(pid) ?? []].flat();
   for (const parent of tree)
-    tree.push(...(await listChildren(parent.pid)).slice(0, maxTreeSize - tree.length));
+    tree.push(...((await listChildren(parent.pid)) ?? []).slice(0, maxTreeSize - tree.length));
   return tree;
 }
 
