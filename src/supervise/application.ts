@@ -1,9 +1,10 @@
 import type { ChildProcess } from "node:child_process";
 import { existsSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
 import { isatty } from "node:tty";
 import { createDeferred } from "../base/deferred.js";
 import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
-import { type Instant, type Millis, maxTimerDelay, seconds } from "../base/units.js";
+import { type Millis, maxTimerDelay, seconds } from "../base/units.js";
 import { getPathKind, listExecutableCandidates } from "../system/paths.js";
 import {
   type Environment,
@@ -12,7 +13,12 @@ import {
   signalGroup,
   signalProcess,
 } from "../system/process-group.js";
-import { readProcessEntrySync } from "../system/processes.js";
+import {
+  isStillRunning,
+  listProcesses,
+  type ProcessEntry,
+  readProcessEntrySync,
+} from "../system/processes.js";
 import {
   type ApplicationLaunchSpec,
   shouldRunInForeground,
@@ -42,6 +48,9 @@ const groupPollInterval: Millis = 20;
 
 /** A process that exits within this time after SIGHUP has not reloaded. */
 const hangUpExitWindow: Millis = seconds(5);
+
+/** How long the application may take to replace a process that has exited after SIGHUP. */
+const replacementGrace: Millis = seconds(2);
 
 /** Forwarded signals that do not kill a process without a handler. */
 const harmlessSignals: ReadonlySet<NodeJS.Signals> = new Set(["SIGCONT", "SIGWINCH"]);
@@ -114,9 +123,9 @@ export class ApplicationProcess {
       const pids = harmlessSignals.has(signal) ? [group] : findSignalRecipients(group, signal);
       isWithheld = pids.length === 0 && isHangUp && !willRestart && !this.#hasTerminal;
       if (isWithheld) return;
+      const children = pids.flatMap((pid) => (pid !== group && readProcessEntrySync(pid)) || []);
       for (const pid of pids.length > 0 ? pids : [group]) signalProcess(pid, signal);
-      if (isHangUp && willRestart && pids.some((pid) => pid !== group))
-        this.#hangUpAfterExit(pids, performance.now() + hangUpExitWindow);
+      if (isHangUp && willRestart && children.length > 0) void this.#hangUpIfLost(children);
     });
     return !isWithheld;
   }
@@ -159,15 +168,23 @@ export class ApplicationProcess {
   }
 
   /**
-   * Sends SIGHUP to the main process if all of `pids` exit before `deadline`. Go and Java catch the
-   * signal only to exit, which /proc cannot show beforehand, and the application must not keep
-   * running without them.
+   * Sends SIGHUP to the main process if all `children` exit and none is replaced. Go and Java catch
+   * the signal only to exit, which /proc cannot show beforehand, and the application must not keep
+   * running without them. Other servers exit after a handover, or are started again by their wrapper.
    */
-  #hangUpAfterExit(pids: readonly number[], deadline: Instant): void {
-    if (this.#group === undefined || this.#isStopping || performance.now() > deadline) return;
-    if (pids.some((pid) => readProcessEntrySync(pid) !== undefined))
-      setTimeout(() => this.#hangUpAfterExit(pids, deadline), groupPollInterval);
-    else signalProcess(this.#group, "SIGHUP");
+  async #hangUpIfLost(children: readonly ProcessEntry[]): Promise<void> {
+    const deadline = performance.now() + hangUpExitWindow;
+    while (children.some(isStillRunning)) {
+      if (performance.now() > deadline) return;
+      await sleep(groupPollInterval, undefined, { ref: false });
+    }
+    await sleep(replacementGrace, undefined, { ref: false });
+    const isReplacement = ({ name, pgid, pid, startTicks }: ProcessEntry): boolean =>
+      pgid === this.#group &&
+      pid !== pgid &&
+      children.some((child) => child.name === name && child.startTicks <= startTicks);
+    if ((await listProcesses()).some(isReplacement) || this.#isStopping) return;
+    if (this.#group !== undefined) signalProcess(this.#group, "SIGHUP");
   }
 
   #start(launch: ApplicationLaunchSpec): void {

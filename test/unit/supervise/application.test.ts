@@ -67,6 +67,13 @@ test("keeps a restartable application running if its child reloads on SIGHUP", a
   expect(await application.ended).toEqual({ kind: "signalled", signal: "SIGKILL" });
 });
 
+test("keeps a restartable application running if its child hands over on SIGHUP", async () => {
+  // The successor ends the application itself, later than a second SIGHUP would.
+  const { application } = await startWithChild("(sleep 3; kill -TERM $PPID) & exit");
+  application.signal("SIGHUP", true);
+  expect(await application.ended).toEqual({ kind: "signalled", signal: "SIGTERM" });
+});
+
 test("withholds a SIGHUP that would end the application for good", async () => {
   const { application } = await startWithChild("-");
   expect(application.signal("SIGHUP")).toBe(false);
