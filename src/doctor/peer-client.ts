@@ -17,8 +17,7 @@ import {
 } from "../observe/reachability.js";
 import type { RpcClient } from "../rpc/client.js";
 import { collectQueryResponses, queryMembers } from "../rpc/query-members.js";
-import type { Finding } from "./finding.js";
-import { createHostRemediationStep, FindingCollector } from "./finding.js";
+import { createHostRemediationStep, type Finding, FindingCollector } from "./finding.js";
 
 /** A response, with the local times at which the query was sent and the response was received. */
 interface TimedResponse {

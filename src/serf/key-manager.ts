@@ -1,5 +1,8 @@
-import type { KeyOperation, KeyReport } from "../base/cluster/key-report.js";
-import { encryptionNotEnforcedMessage } from "../base/cluster/key-report.js";
+import {
+  encryptionNotEnforcedMessage,
+  type KeyOperation,
+  type KeyReport,
+} from "../base/cluster/key-report.js";
 import { asOperatorErrorOrRethrow, OperatorError } from "../base/errors.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { isDeadOrLeft } from "../swim/members/member.js";

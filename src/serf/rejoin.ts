@@ -1,5 +1,4 @@
-import type { Address } from "../base/cluster/address.js";
-import { formatAddress, isSameAddress } from "../base/cluster/address.js";
+import { type Address, formatAddress, isSameAddress } from "../base/cluster/address.js";
 import { randomIntBelow, shuffle } from "../base/random.js";
 import type { Instant } from "../base/units.js";
 import type { SerfContext } from "./context.js";

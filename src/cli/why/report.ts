@@ -1,8 +1,7 @@
 import { pluralize } from "../../base/text/format-text.js";
 import { formatDuration } from "../../base/time/duration.js";
 import type { Millis } from "../../base/units.js";
-import type { WallTime } from "../../observe/event-history.js";
-import { formatIsoTime } from "../../observe/event-history.js";
+import { formatIsoTime, type WallTime } from "../../observe/event-history.js";
 import { ExplanationFormatter } from "../../observe/why/diagnosis.js";
 import {
   type ExplainedIncident,

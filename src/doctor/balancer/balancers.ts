@@ -13,10 +13,10 @@ import {
 } from "../../lb/report/status.js";
 import { getPathKind } from "../../system/paths.js";
 import { isPidRunning } from "../../system/process-group.js";
-import type { Finding } from "../finding.js";
 import {
   createHostRemediationStep,
   type DoctorCheckName,
+  type Finding,
   FindingCollector,
   quotePath,
   quotePositionalArgument,

@@ -17,8 +17,7 @@ import {
   type UpstreamBody,
 } from "../../lb/drivers/nginx/upstreams.js";
 import { CachedFile } from "../../lb/file/disk.js";
-import type { Finding } from "../finding.js";
-import { FindingCollector } from "../finding.js";
+import { type Finding, FindingCollector } from "../finding.js";
 import type { ConfiguredPool, ProxyCheckContext, ProxyInspector } from "./proxy-inspection.js";
 
 export async function createNginxInspector(

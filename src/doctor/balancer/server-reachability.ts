@@ -10,9 +10,9 @@ import {
   readListeningSockets,
 } from "../../system/listening-sockets.js";
 import { probeSocket } from "../../system/probe.js";
-import type { Finding } from "../finding.js";
 import {
   createHostRemediationStep,
+  type Finding,
   FindingCollector,
   quotePositionalArgument,
 } from "../finding.js";

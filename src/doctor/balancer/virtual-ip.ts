@@ -7,8 +7,12 @@ import { parseVipClaim, vipClaimTag } from "../../lb/model/vip-claim.js";
 import type { LbStatus } from "../../lb/report/status.js";
 import { getPathKind } from "../../system/paths.js";
 import { readTextAnyEncoding } from "../../system/read-text.js";
-import type { Finding } from "../finding.js";
-import { createHostRemediationStep, FindingCollector, formatNameList } from "../finding.js";
+import {
+  createHostRemediationStep,
+  type Finding,
+  FindingCollector,
+  formatNameList,
+} from "../finding.js";
 import { checkReadableFile } from "../host/paths.js";
 import { findInPathOrSystemDirectories, formatInstallHint } from "../host/programs.js";
 

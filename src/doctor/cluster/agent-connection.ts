@@ -4,8 +4,7 @@ import type { AgentDiagnosticInfo, ApplicationStatus } from "../../observe/agent
 import type { HandlerStatus } from "../../observe/handler-run.js";
 import type { RpcStats } from "../../rpc/api.js";
 import { RpcClient } from "../../rpc/client.js";
-import type { Finding } from "../finding.js";
-import { FindingCollector } from "../finding.js";
+import { type Finding, FindingCollector } from "../finding.js";
 import type { AgentConfigSummary, DoctorOptions } from "../options.js";
 import { PeerDiagnosticsClient } from "../peer-client.js";
 import type { ClusterCheckContext } from "./membership.js";

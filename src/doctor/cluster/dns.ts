@@ -1,7 +1,6 @@
 import { lookup } from "node:dns/promises";
 import type { Resolution } from "../../observe/resolution.js";
-import type { Finding } from "../finding.js";
-import { FindingCollector } from "../finding.js";
+import { type Finding, FindingCollector } from "../finding.js";
 
 /** Resolves a name through the system resolver. The trailing dot disables search domains. */
 async function systemLookup(name: string): Promise<readonly string[]> {

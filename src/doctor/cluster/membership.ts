@@ -4,16 +4,15 @@ import type { Member } from "../../base/cluster/member.js";
 import { asOperatorErrorOrRethrow } from "../../base/errors.js";
 import { pluralize } from "../../base/text/format-text.js";
 import type { RpcClient } from "../../rpc/client.js";
-import type { Finding } from "../finding.js";
 import {
   createHostRemediationStep,
   type DoctorCheckName,
+  type Finding,
   FindingCollector,
   formatNameList,
   quotePositionalArgument,
 } from "../finding.js";
-import type { PeerDiagnosticsClient } from "../peer-client.js";
-import { describePingOutcome } from "../peer-client.js";
+import { describePingOutcome, type PeerDiagnosticsClient } from "../peer-client.js";
 import { findAddressProblems } from "./advertised-address.js";
 import { ignoredPingsDetails, isIgnoringPings, keyMismatchDetails } from "./key-mismatch.js";
 import { checkLocalLoopback } from "./loopback.js";

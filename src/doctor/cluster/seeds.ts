@@ -1,8 +1,8 @@
 import type { SeedProbe, SeedTarget } from "../../observe/reachability.js";
-import type { Finding } from "../finding.js";
 import {
   createHostRemediationStep,
   downgradeToWarning,
+  type Finding,
   FindingCollector,
   quotePositionalArgument,
 } from "../finding.js";

@@ -1,8 +1,7 @@
 import { basename, dirname, isAbsolute } from "node:path";
 import { shellQuoteIfNeeded } from "../../base/text/shell-words.js";
 import { findInPath, getPathKind, isExecutable } from "../../system/paths.js";
-import type { Finding } from "../finding.js";
-import { type FindingCollector, quotePath } from "../finding.js";
+import { type Finding, type FindingCollector, quotePath } from "../finding.js";
 import { explainMissingPath, findNearbyFile, findSimilarPath, readFileHead } from "./paths.js";
 import { readElfInterpreter } from "./programs.js";
 import { extractCodeLines } from "./shell-lines.js";

@@ -8,8 +8,7 @@ import {
   tryListen,
 } from "../../system/listening-sockets.js";
 import { nodePath } from "../../system/private-runtime.js";
-import type { Finding } from "../finding.js";
-import { FindingCollector, quotePath } from "../finding.js";
+import { type Finding, FindingCollector, quotePath } from "../finding.js";
 
 export interface HostPort {
   readonly host: string;

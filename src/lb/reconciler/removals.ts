@@ -2,8 +2,7 @@ import { normalizeIp } from "../../base/cluster/address.js";
 import { groupBy } from "../../base/collections.js";
 import { servicePoolPrefix } from "../config/service-pools.js";
 import type { DesiredPool, DesiredServer, DesiredState } from "../model/desired-state.js";
-import type { LiveServer } from "../model/live-state.js";
-import { getAddressKey } from "../model/live-state.js";
+import { getAddressKey, type LiveServer } from "../model/live-state.js";
 import { isActive } from "../model/verdict.js";
 
 /** A live server that must receive no requests in the desired state. */

@@ -1,5 +1,4 @@
-import type { Address } from "../../base/cluster/address.js";
-import { formatAddress } from "../../base/cluster/address.js";
+import { type Address, formatAddress } from "../../base/cluster/address.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { shuffle } from "../../base/random.js";
 import { formatDuration } from "../../base/time/duration.js";
