@@ -1,4 +1,8 @@
-import { OperatorError, runIgnoringOperatorError } from "../base/errors.js";
+import {
+  OperatorError,
+  type OperatorErrorOptions,
+  runIgnoringOperatorError,
+} from "../base/errors.js";
 import { parseGoBoolean, parseGoInteger } from "../base/input/go-flag-values.js";
 import { parseDuration } from "../base/time/duration.js";
 import { type Millis, nanosPerMilli } from "../base/units.js";
@@ -132,11 +136,7 @@ export function hasHelpFlag(argv: readonly string[]): boolean {
 export class HintedError extends OperatorError {
   readonly hint: string;
 
-  constructor(
-    message: string,
-    hint: string,
-    options?: ConstructorParameters<typeof OperatorError>[1],
-  ) {
+  constructor(message: string, hint: string, options?: OperatorErrorOptions) {
     super(message, options);
     this.hint = hint;
   }

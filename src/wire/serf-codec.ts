@@ -1,3 +1,4 @@
+import type { VivaldiPosition } from "../base/cluster/coordinate-distance.js";
 import type { Bytes } from "../base/units.js";
 import { DecodeError, tryDecode } from "./errors.js";
 import { tagMapLayout } from "./field-layouts.js";
@@ -80,11 +81,8 @@ export function decodeTags(meta: Bytes): ReadonlyMap<string, string> {
  * The Vivaldi coordinate carried in an ack. All values are in seconds, except for the unitless
  * `error`.
  */
-export interface CoordinateMessage {
-  readonly vec: readonly number[];
+export interface CoordinateMessage extends VivaldiPosition {
   readonly error: number;
-  readonly adjustment: number;
-  readonly height: number;
 }
 
 const coordinateFields = defineStructFields("Vec", "Error", "Adjustment", "Height");

@@ -12,8 +12,8 @@ import {
   formatNameList,
   quotePositionalArgument,
 } from "../finding.js";
-import { describePingOutcome, type PeerDiagnosticsClient } from "../peer-client.js";
-import { findAddressProblems } from "./advertised-address.js";
+import { describePingOutcome } from "../peer-client.js";
+import { type AddressCheckContext, findAddressProblems } from "./advertised-address.js";
 import { ignoredPingsDetails, isIgnoringPings, keyMismatchDetails } from "./key-mismatch.js";
 import { checkLocalLoopback } from "./loopback.js";
 import {
@@ -24,11 +24,8 @@ import {
   udpBlockedCause,
 } from "./peer-sample.js";
 
-export interface ClusterCheckContext {
+export interface ClusterCheckContext extends AddressCheckContext {
   readonly agent: RpcClient;
-  readonly self: string;
-  readonly members: readonly Member[];
-  readonly peers: PeerDiagnosticsClient;
   /** Whether gossip is encrypted. */
   readonly encrypted: boolean;
   /** Seed addresses, as written in the configuration. */

@@ -1,27 +1,15 @@
 import { basename, dirname, isAbsolute } from "node:path";
 import { shellQuoteIfNeeded } from "../../base/text/shell-words.js";
 import { findInPath, getPathKind, isExecutable } from "../../system/paths.js";
-import { type Finding, type FindingCollector, quotePath } from "../finding.js";
+import { type Finding, quotePath } from "../finding.js";
 import { explainMissingPath, findNearbyFile, findSimilarPath, readFileHead } from "./paths.js";
 import { readElfInterpreter } from "./programs.js";
 import { extractCodeLines } from "./shell-lines.js";
-import { checkShellSyntax, shells } from "./shell-syntax.js";
+import { type CheckedProgram, checkShellSyntax, shells } from "./shell-syntax.js";
 
-/** A script or program to check, and the collector for its findings. */
-interface ProgramCheckContext {
-  readonly file: string;
-  /** PATH with which the program runs. */
-  readonly path: string;
-  /**
-   * The explicit interpreter, such as `bash` in `bash SCRIPT`. If set, the file mode and shebang
-   * are irrelevant.
-   */
-  readonly interpreter?: string;
+interface ProgramCheckContext extends CheckedProgram {
   /** The shell that runs a script for /bin/sh, or one without a shebang (default /bin/sh). */
   readonly defaultShell?: string;
-  /** See `ShellScript.usesShellcheck`. */
-  readonly usesShellcheck?: boolean;
-  readonly findings: FindingCollector;
 }
 
 /**

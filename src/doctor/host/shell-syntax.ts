@@ -10,18 +10,25 @@ import { parseShellErrorLine } from "./shell-errors.js";
 
 export const shells: ReadonlySet<string> = new Set("ash bash busybox dash ksh sh zsh".split(" "));
 
-interface ShellScript {
+/** A script or program to check, and the collector for its findings. */
+export interface CheckedProgram {
   readonly file: string;
-  readonly text: string;
-  /** The path of the shell that runs the script. */
-  readonly shell: string;
-  /** The shell as named in the handler, or undefined if the shebang line selects it. */
-  readonly interpreter?: string;
-  /** PATH with which the script runs. */
+  /** PATH with which the program runs. */
   readonly path: string;
+  /**
+   * The explicit interpreter, such as `bash` in `bash SCRIPT`. If set, the file mode and shebang
+   * are irrelevant.
+   */
+  readonly interpreter?: string;
   /** False to omit shellcheck, which is expensive and finds only warnings. */
   readonly usesShellcheck?: boolean;
   readonly findings: FindingCollector;
+}
+
+interface ShellScript extends CheckedProgram {
+  readonly text: string;
+  /** The path of the shell that runs the script. */
+  readonly shell: string;
 }
 
 /** A construct that bash supports and the script's shell does not. */

@@ -1,6 +1,6 @@
 import { pluralize } from "../../../../base/text/format-text.js";
 import { type Millis, seconds } from "../../../../base/units.js";
-import type { LiveServer } from "../../../model/live-state.js";
+import type { LiveServer, RuntimeStep } from "../../../model/live-state.js";
 import { buildAgentHandoverCommands } from "./agent-check.js";
 import { formatSetAddressCommand } from "./executor.js";
 import { isIdle } from "./live-server.js";
@@ -22,12 +22,9 @@ export const actionOrder = [
  * and `remove` also closes its sessions. Two actions apply to a server that is already out of
  * rotation: `close-sessions` closes its remaining sessions, and `maintain` makes any other change.
  */
-export interface SlotAction {
+export interface SlotAction extends RuntimeStep {
   readonly kind: (typeof actionOrder)[number];
   readonly slot: ServerSlot;
-  readonly description: string;
-  readonly commands: readonly string[];
-  readonly urgent: boolean;
 }
 
 type SlotDecision = SlotAction | { kind: "done" } | { kind: "wait" | "reload"; reason: string };
