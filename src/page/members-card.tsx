@@ -6,13 +6,12 @@ import { CopyableCommand, suggestJoinCommand } from "./commands.js";
 import { formatNumber, pluralize, sanitizeText } from "./format.js";
 import { useIsNarrowViewport } from "./hooks.js";
 import { StatusIcon, ToggleButton } from "./inline.js";
-import { findGroupingTags } from "./lanes.js";
+import { countNonAliveStatuses, findGroupingTags } from "./lanes.js";
 import { MemberList } from "./member-list.js";
 import {
   countByDisplayStatus,
   createSearchFilter,
   type DisplayStatus,
-  displayStatuses,
   emptyMemberSearch,
   isSearchActive,
   type MemberSearch,
@@ -54,20 +53,18 @@ export function MembersCard(props: MembersProps): JSX.Element {
       <header>
         <h2>{pluralize(members.length, "member")}</h2>
         <fieldset class="counts" aria-label="Filter members by status">
-          {displayStatuses
-            .filter((status) => status !== "alive" && counts[status] > 0)
-            .map((status) => (
-              <ToggleButton
-                key={status}
-                class={status}
-                isOn={search.statuses.includes(status)}
-                data-count={status}
-                onClick={() => toggle(status)}
-              >
-                <StatusIcon status={status} />
-                {formatNumber(counts[status])} {status}
-              </ToggleButton>
-            ))}
+          {countNonAliveStatuses(members).map(({ status, count }) => (
+            <ToggleButton
+              key={status}
+              class={status}
+              isOn={search.statuses.includes(status)}
+              data-count={status}
+              onClick={() => toggle(status)}
+            >
+              <StatusIcon status={status} />
+              {formatNumber(count)} {status}
+            </ToggleButton>
+          ))}
         </fieldset>
         <div class="tools">
           <input

@@ -1,5 +1,6 @@
 import { formatIp, isSameAddress } from "../base/cluster/address.js";
 import type { Member, MemberEventKind, VersionRange } from "../base/cluster/member.js";
+import { groupBy } from "../base/collections.js";
 import type { Instant } from "../base/units.js";
 import type { DepartureCause } from "../swim/host.js";
 import type { EmittedMemberState, EmittedMemberStatus } from "./events.js";
@@ -154,14 +155,8 @@ export function findOvertakenFailures(
 }
 
 function groupByIp(transitions: readonly MemberTransition[]): Map<string, PendingChange[]> {
-  const groups = new Map<string, PendingChange[]>();
-  for (const { pending } of transitions) {
-    const ip = formatIp(pending.member.address.ip);
-    const group = groups.get(ip) ?? [];
-    group.push(pending);
-    groups.set(ip, group);
-  }
-  return groups;
+  const changes = transitions.map(({ pending }) => pending);
+  return groupBy(changes, ({ member }) => formatIp(member.address.ip));
 }
 
 /**

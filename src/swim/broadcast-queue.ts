@@ -1,3 +1,4 @@
+import { binarySearch } from "../base/collections.js";
 import type { Bytes } from "../base/units.js";
 import { computeRetransmitLimit } from "./scaling.js";
 
@@ -302,13 +303,6 @@ class SizeBucket {
 
   /** Returns the index of `id`, or its insertion point. */
   #findIndex(id: number): number {
-    let low = this.#first;
-    let high = this.#broadcasts.length;
-    while (low < high) {
-      const middle = (low + high) >> 1;
-      if (this.#idAt(middle) < id) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return binarySearch(this.#first, this.#broadcasts.length, (index) => this.#idAt(index) >= id);
   }
 }

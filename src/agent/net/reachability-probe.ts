@@ -9,7 +9,7 @@ import {
   type Reachability,
 } from "../../observe/reachability.js";
 import { openPacket, sealPacket } from "../../wire/envelope.js";
-import { DecodeError } from "../../wire/errors.js";
+import { DecodeError, tryDecode } from "../../wire/errors.js";
 import type { Keyring } from "../../wire/keyring.js";
 import { decodePacket, encodePacketMessage } from "../../wire/packet.js";
 import { encodeStreamMessage, StreamReader } from "../../wire/stream.js";
@@ -168,13 +168,9 @@ function pingOverUdp({
 }
 
 function isMatchingAck(packet: Bytes, seq: number, keyring: Keyring | undefined): boolean {
-  try {
-    const { messages } = decodePacket(openPacket(packet, { keyring, label }));
-    return messages.some((message) => message.kind === "ack" && message.seq === seq);
-  } catch (error) {
-    if (!(error instanceof DecodeError)) throw error;
-    return false;
-  }
+  const decoded = tryDecode((bytes) => decodePacket(openPacket(bytes, { keyring, label })), packet);
+  if (decoded instanceof DecodeError) return false;
+  return decoded.messages.some((message) => message.kind === "ack" && message.seq === seq);
 }
 
 /**

@@ -1,3 +1,4 @@
+import { setLruEntry } from "../../base/collections.js";
 import { type Instant, type Millis, minutes } from "../../base/units.js";
 import type { SerfContext } from "../context.js";
 import { isUsedByActiveMember } from "../reaper.js";
@@ -44,11 +45,8 @@ export class EarlyReconnector {
   start(now: Instant, name: string, isLocalVerdict: boolean): void {
     const { membership, random } = this.#ctx;
     if (!isLocalVerdict && random.next() * membership.activeCount >= extraReconnectors) return;
-    this.#failedAt.delete(name);
     // The member that has been down for longest is the least likely to be restarting.
-    const [oldest] = this.#failedAt.keys();
-    if (oldest !== undefined && this.#failedAt.size >= maxTargets) this.#failedAt.delete(oldest);
-    this.#failedAt.set(name, now);
+    setLruEntry(this.#failedAt, name, now, maxTargets);
     this.#schedule(now, name, now);
   }
 
