@@ -3,6 +3,7 @@ import { encryptionNotEnforcedMessage } from "../../base/cluster/key-report.js";
 import type { Member } from "../../base/cluster/member.js";
 import { asOperatorErrorOrRethrow } from "../../base/errors.js";
 import { pluralize } from "../../base/text/format-text.js";
+import type { AgentDiagnosticInfo } from "../../observe/agent-setup.js";
 import type { RpcClient } from "../../rpc/client.js";
 import {
   createHostRemediationStep,
@@ -32,11 +33,7 @@ export interface ClusterCheckContext extends AddressCheckContext {
   readonly seeds: readonly string[];
   /** Undefined for a Serf agent. */
   readonly setup:
-    | {
-        readonly bound: string;
-        readonly decryptionFailures?: number;
-        readonly encryptionTransition?: boolean;
-      }
+    | Pick<AgentDiagnosticInfo, "bound" | "decryptionFailures" | "encryptionTransition">
     | undefined;
 }
 
