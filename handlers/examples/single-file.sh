@@ -26,15 +26,15 @@ print_port() {
     sub(/.*\t/, "", tags)
     count = split("," tags, ports, ",port=")
     sub(/,.*/, "", ports[2])
-    if (count > 2 || ports[2] !~ /^[0-9]*$/) exit 1
-    print ports[2]
+    if (count > 2) exit 1
+    if (ports[2] ~ /^[0-9]+$/) print ports[2]
   }'
 }
 
 config=$(cat "$file") status=0
 while read -r name address tags; do
   if [ "$action" = add ] && ! port=$(print_port "$name" "$tags"); then
-    echo "skipping $name: its port tag is ambiguous or not a number" >&2
+    echo "skipping $name: its port tag is ambiguous" >&2
     status=1
     continue
   fi

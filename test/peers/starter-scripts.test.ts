@@ -172,7 +172,7 @@ describe.skipIf(isMissingPrograms).for(["LB_DIR", "HAPROXY_CFG"])(
         "beyond the end of a truncated pool",
         { SERF_POOL_SERVERS: "other\t127.0.0.1\t1\tweb", SERF_POOL_SERVERS_OMITTED: "4" },
       ],
-    ] as const)("take the port from the tags %s, and skip a doubtful one", async ([, pool]) => {
+    ] as const)("take the port from the tags %s, and skip an ambiguous one", async ([, pool]) => {
       const sandbox = new StarterSandbox(layout);
       await sandbox.start();
       const input = [
@@ -183,9 +183,10 @@ describe.skipIf(isMissingPrograms).for(["LB_DIR", "HAPROXY_CFG"])(
       ];
       expect(await sandbox.join(`${input.join("\n")}\n`, pool)).toMatchObject({
         status: 1,
-        stderr: expect.stringMatching(/skipping two: .*\nskipping word: /),
+        stderr: expect.stringMatching(/skipping two: /),
       });
       expect(sandbox.read(sandbox.file).match(/server \S+ 127.*/g)).toEqual([
+        `server word 127.0.0.1:${layout === "LB_DIR" ? 8080 : 80}`,
         "server plain 127.0.0.1:82",
         "server no-role 127.0.0.1:83",
       ]);
