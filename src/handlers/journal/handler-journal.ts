@@ -236,12 +236,8 @@ export class HandlerJournal {
     this.#storeEnd(record, end);
     this.#file?.append(formatRunEndLine(id, end));
     this.getStats(getHandlerId(record)).add(record, outcome, this.#deps.wallClock());
-    const summary = {
-      script: this.getPublicName(script),
-      event,
-      nodes: names.slice(0, maxMemberNamesPerEvent),
-      count,
-    };
+    const nodes = names.slice(0, maxMemberNamesPerEvent);
+    const summary = { script: this.getPublicName(script), event, nodes, count };
     this.#deps.onRunFinished?.({ kind: "handler", run: id, ...summary, took: duration, failure });
   }
 
@@ -322,19 +318,15 @@ export class HandlerJournal {
       if (record.end === undefined) this.#storeRun({ ...record, end: interruptedRunOutcome });
     }
     // A change can pass the retry of another, so the last run of a script is not enough.
-    const lastRuns = new Map<string, RunRecord>();
-    const getKey = (run: RunRecord, name = "") => `${getStatsKey(getHandlerId(run))} ${name}`;
-    for (const run of this.runs().filter(
-      ({ cause, end }) => cause !== "rerun" || end?.result === "ok",
-    ))
-      for (const name of run.names.length > 0 ? run.names : [""])
-        lastRuns.set(getKey(run, name), run);
-    const unfinished = [...new Set(lastRuns.values())].filter(isUnfinished);
-    this.#unfinished = unfinished
-      .map((run) => ({
-        ...run,
-        names: run.names.filter((it) => lastRuns.get(getKey(run, it)) === run),
-      }))
+    const lastRuns = new Map<string, readonly [RunRecord, string | undefined]>();
+    for (const run of this.runs()) {
+      if (run.cause === "rerun" && run.end?.result !== "ok") continue;
+      for (const name of run.names.length > 0 ? run.names : [undefined])
+        lastRuns.set(`${getStatsKey(getHandlerId(run))} ${name ?? ""}`, [run, name]);
+    }
+    this.#unfinished = [...groupBy(lastRuns.values(), ([run]) => run)]
+      .filter(([run]) => isUnfinished(run))
+      .map(([run, own]) => ({ ...run, names: own.flatMap(([, name]) => name ?? []) }))
       .sort((a, b) => a.id - b.id);
   }
 

@@ -89,14 +89,8 @@ const runningOutcome = { ...interruptedRunOutcome, result: "running", failure: n
 export function toHandlerRun(record: RunRecord): HandlerRun {
   const { attempt, cause, count, end = runningOutcome, event, filters, id, names, script } = record;
   const { exitStatus, failure, output, result, tookMillis } = end;
-  const identity = {
-    id,
-    script,
-    filters,
-    event,
-    nodes: names.slice(0, maxMemberNamesPerEvent),
-    count,
-  };
+  const nodes = names.slice(0, maxMemberNamesPerEvent);
+  const identity = { id, script, filters, event, nodes, count };
   const timing = { startedAt: new Date(record.startedAt).toISOString(), tookMillis };
   return { ...identity, ...timing, attempt, cause, result, failure, exitStatus, output };
 }
