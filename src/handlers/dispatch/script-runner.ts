@@ -215,9 +215,11 @@ export class ScriptRunner {
     }
     run.child.detach();
     this.#running.delete(run);
-    const output = run.tail.bytes();
-    if (result.failure !== undefined || output.length === 0) return;
-    const error = catchOperatorError(() => respond(query.id, Buffer.from(output)));
+    if (result.failure !== undefined || run.tail.total === 0) return;
+    const send = (bytes: Bytes) => catchOperatorError(() => respond(query.id, Buffer.from(bytes)));
+    let error = send(run.tail.bytes());
+    // The log of a daemon can exceed the size limit, and must not cost the script its own response.
+    if (error instanceof Error && result.output.length > 0) error = send(result.output);
     if (!(error instanceof Error)) return;
     log.warn({}, `Failed to respond to query '${query.name}': ${error.message}`);
   }

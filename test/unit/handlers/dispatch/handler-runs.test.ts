@@ -362,6 +362,23 @@ describe("query responses", () => {
     expect(lines("WARN")).toEqual([expect.stringMatching(/^handler has left a process running/)]);
   });
 
+  test("sends the script's own output if that of its background work is too large", async () => {
+    const responses = [];
+    const respond = (_id, payload) => {
+      if (payload.length > 1_024) throw new OperatorError("response exceeds limit of 1024 bytes");
+      responses.push(`${payload}`);
+    };
+    const { gate, hub, waitForRuns } = createTestHub(
+      ["query=(read _ <$DIR/gate; seq 1000) & echo started"],
+      { respond },
+    );
+    const open = gate("gate");
+    hub.dispatch(query("start"));
+    await waitForRuns(1);
+    await open();
+    await expect.poll(() => responses).toEqual(["started\n"]);
+  });
+
   test("sends no response for a user event", async () => {
     const { hub, responses, waitForRuns } = createTestHub(["echo out"]);
     hub.dispatch(userEvent("load"));
