@@ -2,6 +2,7 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { checkRepeats } from "../../../support/handlers/contract/rules.js";
 import { setups } from "../../../support/handlers/contract/setups.js";
+import { isSameHost } from "../../../support/handlers/contract/trace.js";
 import { histories, World } from "../../../support/handlers/contract/world.js";
 
 /* Checks the contract in docs/reference/handlers.md after every step of generated histories. */
@@ -30,6 +31,10 @@ const examples = [
     { ...pool, trouble: "fails-last" },
     slowly("start", "toggleOutage", "stop 0 leave", "start name"),
   ],
+  [
+    { ...pool, writer: "dispatch", trouble: "fails-first" },
+    slowly("start", "toggleOutage", "stop 0 leave", "start address", "stop 0 leave", "start name"),
+  ],
 ];
 
 /** Whether the set-up has met one of the limits that the guide states, so that its list may be wrong. */
@@ -45,12 +50,24 @@ function hasMetLimit({ hasLostState, setup, traces }: World): boolean {
       isRetry &&
       !(edits[index - 1].isUndo && `${edits[index - 1].lines}` === `${lines}`),
   );
+  // A script that deletes old lines by address does so only if the superseding join succeeds.
+  const hasLostSuccessor = traces.some(({ runs: own, servers }) =>
+    [...servers.values()].some(({ departure, line, successor }) => {
+      const cleansUp = ({ at, isOk, lines, name }) =>
+        isOk &&
+        at >= departure &&
+        ["add", "remove", "update"].includes(name) &&
+        lines.some((it) => isSameHost(it, line));
+      return successor?.departure !== undefined && !own.some(cleansUp);
+    }),
+  );
   return (
     // A restart repeats the joins, which only a regenerated list survives.
     (traces.length > 1 && writer !== "regenerate") ||
     hasLostState ||
     // A join supersedes a departure that has had no effect, and an appending script keeps its line.
     (writer === "append" && trouble === "fails-first" && hasReuse) ||
+    (writer !== "regenerate" && trouble === "fails-first" && hasLostSuccessor) ||
     // A notifier that is the first join script has its failures undone, and the joins retried.
     (reload === "separate" && setup.hasPool && setup.before.includes("join-notifier")) ||
     (skipsWork && (reload === "background" || !setup.hasPool)) ||
