@@ -22,3 +22,8 @@ export function findLockHolder(ctx: DispatchContext, handler: Handler): ActiveRu
       run.handler.group === handler.group || run.handler.script.trim() === handler.script.trim(),
   );
 }
+
+/** Returns undefined while the member list may be incomplete. */
+export function listAlive({ members }: DispatchContext) {
+  return members()?.filter(({ status }) => status === "alive");
+}

@@ -1,13 +1,15 @@
 import { formatIp, isSameAddress } from "../../../base/cluster/address.js";
 import type { Member } from "../../../base/cluster/member.js";
+import { groupBy } from "../../../base/collections.js";
 import type { Instant, Millis } from "../../../base/units.js";
 import type { MemberEvent } from "../../../serf/events.js";
 import { tagsEqual } from "../../../serf/tags.js";
 import { isDepartureEvent } from "../../journal/run-record.js";
 import type { HandlerEvent } from "../../script/handler-input.js";
-import type { DispatchContext } from "../context.js";
-import type { Batch, Change, Handler, PreparedRun, Source } from "../delivery.js";
+import { type DispatchContext, listAlive } from "../context.js";
+import type { Batch, Change, ChangeBatch, Handler, PreparedRun, Source } from "../delivery.js";
 import { matchesStateFilter } from "../handler-spec.js";
+import { expediteJoins } from "./pool-batches.js";
 
 /** Changes come in bursts, so a state handler starts only after this long without a change. */
 const debounceDelay: Millis = 50;
@@ -50,6 +52,17 @@ export class MemberListSource implements Source {
     this.#cancelDebounce = this.#ctx.schedule(delay, () => this.#queueChangedLists());
   }
 
+  /** Without a pool, the members that share a departed member's role stand for its proxy's servers. */
+  reviseBatch(batch: ChangeBatch): ChangeBatch | undefined {
+    if (batch[0].type !== "departure") return batch;
+    for (const [role, [departure]] of groupBy(batch, ({ member }) => member.tags.get("role"))) {
+      const peers = listAlive(this.#ctx)?.filter(({ tags }) => tags.get("role") === role);
+      const names = new Set(peers?.map(({ name }) => name));
+      if (expediteJoins(this.#ctx, departure, names)) return undefined;
+    }
+    return batch;
+  }
+
   prepareRun([{ handler, type }]: Batch, event: HandlerEvent | undefined): PreparedRun | undefined {
     if (handler.state === undefined) return event && { event };
     const members = this.#readList(handler);
@@ -87,8 +100,7 @@ export class MemberListSource implements Source {
   }
 
   #readList({ state }: Handler): readonly Member[] | undefined {
-    const alive = this.#ctx.members()?.filter(({ status }) => status === "alive");
-    return alive?.filter(({ tags }) => state && matchesStateFilter(state, tags));
+    return listAlive(this.#ctx)?.filter(({ tags }) => state && matchesStateFilter(state, tags));
   }
 
   #hasChanged(handler: Handler, list: readonly Member[] | undefined): boolean {

@@ -1,4 +1,4 @@
-// Revises the batches of a pool's event handlers so that they do not cost the proxy its servers. The
+// Revises the batches of event handlers so that they do not cost the proxy its servers. The
 // scripts were written for Serf, so none of them is assumed to be idempotent.
 
 import { groupBy } from "../../../base/collections.js";
@@ -7,21 +7,21 @@ import type { ChangeBatch, ChangeDelivery, Retry } from "../delivery.js";
 import { indexDepartures } from "../queue/departure-index.js";
 import { type Rotation, toChange } from "./rotation.js";
 
-/** Puts the waiting joins first if a departure would leave the proxy without a server. */
+/** Puts the waiting joins first if a departure would leave the proxy with none of `servers`. */
 export function expediteJoins(
   ctx: DispatchContext,
   departure: ChangeDelivery,
-  rotation: Rotation,
+  servers: ReadonlyMap<string, unknown> | ReadonlySet<string>,
 ): boolean {
   const { group } = departure.handler;
   const { isAdded, joins, pending } = inspectGroup(ctx, group);
   const isServing = (key: string) =>
     isAdded(key) || (joins.get(key) ?? []).every((it) => it.inheritance === "known");
-  if ([...rotation.servers.keys()].some(isServing)) return false;
+  if (departure.purpose || [...servers.keys()].some(isServing)) return false;
   // A leave script reads no port from stdin, and may remove every server at an IP address.
-  const findConflicts = indexDepartures(pending, ({ server }) => server?.ip);
+  const findConflicts = indexDepartures(pending, ({ address, server }) => server?.ip ?? address);
   const untried = [...joins.values()].flat().filter(({ attempts }) => attempts === 0);
-  const waiting = untried.filter((join) => findConflicts(join).length === 0);
+  const waiting = untried.filter((it) => servers.has(it.key) && findConflicts(it).length === 0);
   // A handler that only reloads the proxy has to run again once an earlier one has added the server.
   // An obsolete departure cannot be repeated for that, but the oldest join is added before it.
   const expedited = waiting.filter(

@@ -3,7 +3,7 @@ import type * as pool from "../../../base/cluster/pool-handlers.js";
 import { groupBy } from "../../../base/collections.js";
 import { type Instant, type Millis, seconds } from "../../../base/units.js";
 import type { HandlerEvent } from "../../script/handler-input.js";
-import type { DispatchContext } from "../context.js";
+import { type DispatchContext, listAlive } from "../context.js";
 import type {
   Batch,
   Change,
@@ -173,7 +173,7 @@ export class PoolSource implements pool.PoolHandlers, Source {
     const { handler, isExpedited, purpose, retry, type } = head;
     if (handler.state || purpose || type === "update") return batch;
     if (type === "departure")
-      return expediteJoins(this.#ctx, head, this.rotation) ? undefined : batch;
+      return expediteJoins(this.#ctx, head, this.rotation.servers) ? undefined : batch;
     const limit = this.#joinLimits.get(handler) ?? joinBatch.minSize;
     // The rest takes its turn after the departures that arrive during this run.
     for (const join of rest.splice(limit - 1))
@@ -258,8 +258,7 @@ export class PoolSource implements pool.PoolHandlers, Source {
   }
 
   #listAliveNames(): ReadonlySet<string> {
-    const alive = this.#ctx.members()?.filter(({ status }) => status === "alive");
-    return new Set(alive?.map(({ name }) => name));
+    return new Set(listAlive(this.#ctx)?.map(({ name }) => name));
   }
 
   /** Readers of the balancer's status may not see a script's arguments. */

@@ -56,7 +56,7 @@ function* checkLock(trace: Trace, { script }) {
 
 function* checkOvertaking(trace: Trace, run) {
   const { isRetry, lines, script, type } = run;
-  run.isReplacement = type === "join" && script.followsPool && isReplacement(trace, run);
+  run.isReplacement = type === "join" && isReplacement(trace, run);
   for (const earlier of isRetry ? [] : trace.scripts.slice(0, script.index)) {
     const current = trace.findRunning(earlier.group);
     const isFirstAttempt = (line) => current && trace.listRuns(earlier, type, line)[0] === current;

@@ -35,6 +35,29 @@ test("warns once when a change overtakes a slow handler", async () => {
   ]);
 });
 
+test("waits 10 s for each run of a backlog, so that a later handler reloads after the join", async () => {
+  const site = new VirtualHub(["write", "member-join=reload"]);
+  site.script = (_line, script) => ({ takes: script === "write" ? 9_000 : 0 });
+  await site.send(change("update", "a"), change("leave", "b"), change("join", "x"));
+  expect(await site.advance(26_999)).toEqual(["write member-leave b", "write member-join x"]);
+  expect(await site.advance(1)).toEqual(["reload member-join x"]);
+});
+
+test.for([
+  { roles: { new: "web", other: "db" }, runs: ["add member-join new", "remove member-leave old"] },
+  { roles: { new: "web", other: "web" }, runs: ["remove member-leave old"] },
+  { roles: { new: "db", other: "lb" }, runs: ["remove member-leave old"] },
+])("runs $runs when a web server overtakes a join, with the roles $roles", async (example) => {
+  const site = new VirtualHub(["notify", "member-join=add", "member-leave=remove"]);
+  site.script = (_line, script) => ({ takes: script === "notify" ? 5_000 : 0 });
+  site.members = Object.entries(example.roles).map(([name, role], index) =>
+    createMember(name, { ip: `10.0.0.${index + 1}`, tags: { role } }),
+  );
+  const old = createMember("old", { tags: { role: "web" } });
+  await site.send(memberEvent("member-join", site.members[0]), memberEvent("member-leave", old));
+  expect(await site.advance(2_000)).toEqual(example.runs);
+});
+
 test("warns when a user event stops waiting for background work, and not when that has ended", async () => {
   const site = new VirtualHub(["user=deploy"]);
   site.script = (line) => ({ background: /forever/.test(line) ? 600_000 : 5_000 });
