@@ -9,7 +9,7 @@ import type { HandlerEvent } from "../../script/handler-input.js";
 import { type DispatchContext, listAlive } from "../context.js";
 import type { Batch, Change, ChangeBatch, Handler, PreparedRun, Source } from "../delivery.js";
 import { matchesStateFilter } from "../handler-spec.js";
-import { expediteJoins } from "./pool-batches.js";
+import { expediteJoins } from "./batch-revisions.js";
 
 /** Changes come in bursts, so a state handler starts only after this long without a change. */
 const debounceDelay: Millis = 50;

@@ -17,7 +17,7 @@ import type {
 import { type AnyHandlerSpec, isStateHandlerSpec } from "../handler-spec.js";
 import { getRetryTime, retryNow } from "../schedule/retries.js";
 import type { CompletedRun } from "../script-runner.js";
-import { expediteJoins, undoJoins } from "./pool-batches.js";
+import { expediteJoins, undoJoins } from "./batch-revisions.js";
 import { adaptChange, listPoolServers } from "./pool-view.js";
 import { createMissedMemberCheck } from "./pool-warnings.js";
 import { Rotation } from "./rotation.js";
