@@ -72,12 +72,7 @@ export type ClusterEvent = MemberEvent | UserEvent | QueryEvent;
  * only user events or queries with that name.
  */
 export type EventName =
-  | MemberEventType
-  | "user"
-  | `user:${string}`
-  | "query"
-  | `query:${string}`
-  | "*";
+  MemberEventType | "user" | `user:${string}` | "query" | `query:${string}` | "*";
 
 /** The type of event that a listener for `Name` receives. */
 export type EventOf<Name extends EventName> = Name extends MemberEventType

@@ -41,12 +41,7 @@ export interface SerfStores {
 
 /** The keys of the configuration fields that have no default. */
 export type RequiredSerfConfigKey =
-  | "name"
-  | "tags"
-  | "advertise"
-  | "bindPort"
-  | "timing"
-  | "keyring";
+  "name" | "tags" | "advertise" | "bindPort" | "timing" | "keyring";
 
 /** Serf's tunable settings and their defaults. */
 const tuning = {

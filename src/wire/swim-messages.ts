@@ -242,12 +242,7 @@ interface UserMessage {
 
 /** Any message that can be sent in a UDP packet. */
 export type PacketMessage =
-  | PingMessage
-  | IndirectPingMessage
-  | AckMessage
-  | NackMessage
-  | MembershipUpdate
-  | UserMessage;
+  PingMessage | IndirectPingMessage | AckMessage | NackMessage | MembershipUpdate | UserMessage;
 
 /** Codecs for all packet messages except user messages, which are opaque. */
 export const packetMessageCodecs = new MessageCodecRegistry<

@@ -351,6 +351,7 @@ export class Balancer {
     if (!isObject(saved) || typeof saved.at !== "string")
       return new BalancerPolicy(this.config, settle);
     const age = Date.parse(this.#shared.host.wallClock()) - Date.parse(saved.at);
+    // biome-ignore lint/complexity/useMathMinMax: The age is NaN if the saved time is invalid.
     return new BalancerPolicy(this.config, settle, saved.memory ?? undefined, age > 0 ? age : 0);
   }
 

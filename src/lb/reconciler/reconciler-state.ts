@@ -28,15 +28,7 @@ export type Phase = "idle" | "syncing" | "validating" | "reloading" | "recoverin
 export type Verification = "verified" | "unverified" | "superseded";
 
 export type ReconcilerEvent =
-  | "start"
-  | "validate"
-  | "reload"
-  | "resume"
-  | "fail"
-  | "finish"
-  | "change"
-  | "diverge"
-  | "confirm";
+  "start" | "validate" | "reload" | "resume" | "fail" | "finish" | "change" | "diverge" | "confirm";
 
 const phaseTransitions: Transitions<Phase, ReconcilerEvent> = {
   idle: { start: "syncing" },

@@ -13,8 +13,8 @@ import {
   type PropertyAssignment,
   type ShorthandPropertyAssignment,
   SyntaxKind,
-} from "typescript/unstable/ast";
-import { type Symbol as Property, type Type, TypeFlags } from "typescript/unstable/sync";
+} from "typescript/ast";
+import { type Symbol as Property, type Type, TypeFlags } from "typescript/sync";
 import type { Program } from "./program.js";
 import { type AssignedLiterals, getStringLiterals } from "./shape.js";
 

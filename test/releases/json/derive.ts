@@ -1,4 +1,4 @@
-import { isInterfaceDeclaration } from "typescript/unstable/ast";
+import { isInterfaceDeclaration } from "typescript/ast";
 import { createLiteralResolver } from "./assigned-literals.js";
 import { type JsonOutput, jsonOutputs } from "./outputs.js";
 import { locate, type Program, withProgram } from "./program.js";

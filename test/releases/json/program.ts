@@ -1,6 +1,7 @@
 import { join } from "node:path";
-import type { Node, SourceFile } from "typescript/unstable/ast";
-import { API, type Checker } from "typescript/unstable/sync";
+import type { Node, SourceFile } from "typescript/ast";
+import { createFileSystemLayer } from "typescript/fs";
+import { API, type Checker } from "typescript/sync";
 
 /** The source code of one release, loaded with the current compiler. */
 export interface Program {
@@ -23,18 +24,18 @@ export function withProgram<Result>(root: string, use: (program: Program) => Res
     // Earlier releases kept the demo and the test harness in src.
     exclude: ["src/page", "src/sim/page", "src/demo", "src/kit"],
   });
-  // The configuration exists only in memory. `undefined` makes the compiler use the real file system.
-  const fs = { readFile: (path: string) => (path === configPath ? config : undefined) };
-  const api = new API({ cwd: root, fs });
+  // The configuration exists only in memory.
+  const fileSystem = createFileSystemLayer([[configPath, config]]);
+  const api = new API({ cwd: root });
   try {
-    const project = api.updateSnapshot({ openProjects: [configPath] }).getProject(configPath);
+    const [project] = api.createSnapshot({ openProjects: [configPath], fileSystem }).getProjects();
     if (project === undefined) throw new Error(`the compiler could not open ${root}/src`);
     const nodes: Node[] = [];
     const visit = (node: Node): void => {
       nodes.push(node);
       node.forEachChild(visit);
     };
-    for (const path of project.rootFiles) {
+    for (const path of project.parsedCommandLine.fileNames) {
       const file: SourceFile | undefined = project.program.getSourceFile(path);
       if (file !== undefined) visit(file);
     }

@@ -1,9 +1,4 @@
-import {
-  type Checker,
-  type Symbol as Property,
-  type Type,
-  TypeFlags,
-} from "typescript/unstable/sync";
+import { type Checker, type Symbol as Property, type Type, TypeFlags } from "typescript/sync";
 
 /** Returns the string literals that are assigned to a property that is declared as `string`. */
 export type AssignedLiterals = (property: Property) => readonly string[];

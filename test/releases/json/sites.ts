@@ -7,8 +7,8 @@ import {
   isPropertyAccessExpression,
   isVariableDeclaration,
   type Node,
-} from "typescript/unstable/ast";
-import type { Checker, Type } from "typescript/unstable/sync";
+} from "typescript/ast";
+import type { Checker, Type } from "typescript/sync";
 import type { Program } from "./program.js";
 import { isOpaque } from "./shape.js";
 

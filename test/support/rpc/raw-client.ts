@@ -7,13 +7,7 @@ import { MsgpackStreamReader, packMsgpackValues } from "../../../src/rpc/framing
  * `hex:...`.
  */
 export type PlainValue =
-  | null
-  | boolean
-  | number
-  | bigint
-  | string
-  | PlainValue[]
-  | { [key: string]: PlainValue };
+  null | boolean | number | bigint | string | PlainValue[] | { [key: string]: PlainValue };
 
 /** A low-level RPC client that sends arbitrary values and returns the decoded responses. */
 export class RawRpcClient {
