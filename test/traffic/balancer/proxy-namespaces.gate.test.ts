@@ -1,4 +1,4 @@
-import { existsSync, renameSync } from "node:fs";
+import { existsSync, mkdirSync, renameSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { eventually } from "#harness/waiting.js";
 import { findHaproxyLaunchInfo } from "../../../src/lb/drivers/haproxy/process/launch-discovery.js";
@@ -129,6 +129,16 @@ describe.skipIf(isUnavailable)("a proxy that has mounted the managed file singly
     );
     startProcess([...withMount(config, mounted), "nginx", "-c", mounted]);
     await expectMountError(files, { kind: "nginx", config });
+  });
+
+  test("fails nginx's reload if the main file includes it from another directory", async () => {
+    const files = new ProxyFiles();
+    const config = files.writeNginxConfig();
+    mkdirSync(files.path("container"));
+    const main = files.write("container/nginx.conf", files.read("nginx.conf"));
+    const mounted = files.write("container/web.conf", "");
+    startProcess([...withMount(config, mounted), "nginx", "-c", main]);
+    await expectMountError(files, { kind: "nginx", config, main_file: files.path("nginx.conf") });
   });
 
   test("is reloaded if HAProxy does not load that mount", async () => {

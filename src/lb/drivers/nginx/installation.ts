@@ -1,9 +1,15 @@
-import { dirname, resolve } from "node:path";
+import { dirname, relative, resolve } from "node:path";
 import { ignoreOperatorError, OperatorError } from "../../../base/errors.js";
 import type { Instant } from "../../../base/units.js";
 import type { ProcessEntry } from "../../../system/processes.js";
 import { findUntrustedOwner, isProtectedPath } from "../../../system/trust.js";
-import { CachedFile, ignoreMissingFile, toFileSystemError } from "../../file/disk.js";
+import {
+  CachedFile,
+  ignoreMissingFile,
+  nodeFileSystem,
+  resolveSymlinks,
+  toFileSystemError,
+} from "../../file/disk.js";
 import {
   findProxy,
   inspectProcess,
@@ -32,7 +38,9 @@ export interface NginxCommand extends Pick<NginxLaunchInfo, "cwd" | "refusal" | 
 }
 
 /** The paths and master process of an nginx installation. */
-export interface NginxInstallation extends NginxCommand, Pick<NginxLaunchInfo, "configPaths"> {
+export interface NginxInstallation extends NginxCommand {
+  /** The paths at which nginx may load the managed file. */
+  readonly configPaths: readonly string[];
   /** Path of the PID file that names the master, or undefined if {@link located} is the master. */
   readonly pidFile?: string;
   /** The master that is known to load the managed file, if any. */
@@ -191,7 +199,11 @@ async function resolveInstallation(
   const options = { "-p": launch.prefix, "-e": launch.errorLog, "-g": launch.globals };
   const args = Object.entries(options).flatMap(([flag, value]) => (value ? [flag, value] : []));
   const errorLog = isFile ? resolve(prefix, log) : undefined;
-  const { configPaths, cwd, process: located, refusal } = launch;
+  const { cwd, process: located, refusal } = launch;
+  // In a container, nginx may have another path for the main file, and for what it includes.
+  const { loadedFile = mainFile } = launch;
+  const included = resolve(dirname(loadedFile), relative(dirname(mainFile), file));
+  const configPaths = [loadedFile, included, await resolveSymlinks(nodeFileSystem, file)];
   const runAs = located === undefined ? await findUntrustedOwner([file, mainFile]) : launch.runAs;
   const paths = { binary, args, configPaths, cwd, mainFile, errorLog, located, refusal, runAs };
   if (target.pidFile === undefined && located !== undefined) return paths;

@@ -33,6 +33,8 @@ export interface NginxLaunchInfo extends ProxyLaunch {
   readonly cwd?: string | undefined;
   /** Absolute path of the main config file. */
   readonly mainFile?: string | undefined;
+  /** The path of the main config file as nginx knows it. */
+  readonly loadedFile?: string | undefined;
   /** The `-p` option as an absolute path. */
   readonly prefix?: string | undefined;
   /** The `-e` option. */
@@ -106,7 +108,7 @@ export async function readNginxLaunchInfo(
     program,
     cwd: await accept(process.cwd),
     mainFile: mainFile && (await acceptPath(process, resolve(prefix, mainFile), file)),
-    configPaths: [resolve(prefix, mainFile ?? file), await resolveSymlinks(nodeFileSystem, file)],
+    loadedFile: mainFile && resolve(prefix, mainFile),
     prefix: args.p && (await accept(prefix)),
     errorLog: isUnrestricted ? args.e : undefined,
     globals: isUnrestricted ? args.g : args.g && (await selectGlobals(args.g)),

@@ -71,8 +71,6 @@ export interface ProxyLaunch {
   readonly runAs?: Credentials | undefined;
   /** Path of the executable, or undefined if it is unknown or must not be run. */
   readonly program?: string | undefined;
-  /** The files and directories through which it may load the managed file, as it names them. */
-  readonly configPaths?: readonly string[] | undefined;
 }
 
 /** A socket or PID file that the operator's configuration names. */

@@ -34,6 +34,8 @@ import { isHaproxyProcess } from "./process-table.js";
  * Paths are as seen from this process, even if HAProxy runs in another container.
  */
 export interface HaproxyLaunchInfo extends ProxyLaunch {
+  /** The files and directories that HAProxy loads, as it names them. */
+  readonly configPaths?: readonly string[] | undefined;
   /**
    * The less privileged user who chose the paths that HAProxy uses: the user who launched it or, if
    * no process is visible, the owner of the managed file.
