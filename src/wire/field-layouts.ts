@@ -19,6 +19,12 @@ function unsigned(max: number): FieldLayout<number> {
   };
 }
 
+export const floatLayout: FieldLayout<number> = {
+  zeroValue: 0,
+  write: (writer, value) => writer.float(value),
+  read: (reader) => reader.float(),
+};
+
 export const boolLayout: FieldLayout<boolean> = {
   zeroValue: false,
   write: (writer, value) => writer.bool(value),

@@ -61,13 +61,6 @@ export class StructFields<Field extends NamedStructField> {
   }
 }
 
-/** Creates {@link StructFields} from a list of field names. */
-export function defineStructFields<Name extends string>(
-  ...names: Name[]
-): StructFields<{ readonly name: Name }> {
-  return new StructFields(names.map((name) => ({ name })));
-}
-
 /**
  * Returns the number of fields in a struct, given the header returned by {@link
  * MsgpackReader.struct}.

@@ -1,15 +1,20 @@
 import type { VivaldiPosition } from "../base/cluster/coordinate-distance.js";
 import type { Bytes } from "../base/units.js";
 import { DecodeError, tryDecode } from "./errors.js";
-import { tagMapLayout } from "./field-layouts.js";
-import { defineStructFields, getStructFieldCount, MsgpackReader } from "./msgpack-reader.js";
+import { createArrayLayout, floatLayout, tagMapLayout } from "./field-layouts.js";
+import { MsgpackReader } from "./msgpack-reader.js";
 import {
   type QueryFilter,
   queryFilterCodecs,
   type SerfMessage,
   serfMessageCodecs,
 } from "./serf-messages.js";
-import { encodeWithLayout, type MessageCodecRegistry, type MsgpackLayout } from "./struct.js";
+import {
+  encodeWithLayout,
+  type MessageCodecRegistry,
+  type MsgpackLayout,
+  StructLayout,
+} from "./struct.js";
 import { decodeText, encodeText } from "./text.js";
 
 /** Encodes a Serf message, including its type byte. The caller owns the result. */
@@ -85,41 +90,16 @@ export interface CoordinateMessage extends VivaldiPosition {
   readonly error: number;
 }
 
-const coordinateFields = defineStructFields("Vec", "Error", "Adjustment", "Height");
-
 /**
- * The layout of a coordinate, hand-written for speed because every ack carries one. It accepts any
- * dimensionality and any float, so the receiver must validate the result.
+ * The layout of a coordinate. It accepts any dimensionality and any float, so the receiver must
+ * validate the result.
  */
-const coordinateLayout: MsgpackLayout<CoordinateMessage> = {
-  write(writer, { adjustment, error, height, vec }) {
-    writer.map(4);
-    writer.key("Adjustment").float(adjustment);
-    writer.key("Error").float(error);
-    writer.key("Height").float(height);
-    writer.key("Vec").array(vec.length);
-    for (const component of vec) writer.float(component);
-  },
-  read(reader) {
-    const vec: number[] = [];
-    let error = 0;
-    let adjustment = 0;
-    let height = 0;
-    const struct = reader.struct();
-    for (let index = 0; index < getStructFieldCount(struct); index += 1) {
-      const name = reader.field(coordinateFields, struct, index)?.name;
-      if (name === "Vec") {
-        vec.length = 0;
-        for (let remaining = reader.array() ?? 0; remaining > 0; remaining -= 1)
-          vec.push(reader.float());
-      } else if (name === "Error") error = reader.float();
-      else if (name === "Adjustment") adjustment = reader.float();
-      else if (name === "Height") height = reader.float();
-      else reader.skip();
-    }
-    return { vec, error, adjustment, height };
-  },
-};
+const coordinateLayout: MsgpackLayout<CoordinateMessage> = new StructLayout({
+  vec: ["Vec", createArrayLayout(floatLayout)],
+  error: ["Error", floatLayout],
+  adjustment: ["Adjustment", floatLayout],
+  height: ["Height", floatLayout],
+});
 
 const pingVersion = 1;
 
