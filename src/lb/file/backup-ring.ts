@@ -30,24 +30,17 @@ export class BackupRing {
   /** The last known good contents. They are cached, because every reconciliation reads them. */
   lastGood: Buffer | undefined;
 
-  private constructor(
-    directory: string,
-    capacity: number,
-    disk: FileSystemOps,
-    log?: StructuredLogger,
-  ) {
+  constructor(directory: string, capacity: number, disk: FileSystemOps, log?: StructuredLogger) {
     this.#directory = directory;
     this.#capacity = capacity;
     this.#disk = disk;
     this.#log = log;
   }
 
-  static async open(
-    directory: string,
-    capacity: number,
-    disk: FileSystemOps,
-    log?: StructuredLogger,
-  ): Promise<BackupRing> {
+  /** Creates the directory and loads the existing backups. Call this before any other method. */
+  async open(): Promise<void> {
+    const directory = this.#directory;
+    const disk = this.#disk;
     await createPrivateDirectory(disk, directory).catch(ignoreUnwritable);
     const entries =
       (await disk.readdir(directory).catch(ignoreMissingFile).catch(ignoreUnwritable)) ?? [];
@@ -56,10 +49,8 @@ export class BackupRing {
     }
     const names = entries.filter((entry) => /^\d{6,}-(good|found)$/.test(entry));
     names.sort((a, b) => Number.parseInt(a, 10) - Number.parseInt(b, 10));
-    const ring = new BackupRing(directory, capacity, disk, log);
-    ring.#names = names;
-    ring.lastGood = await ring.#readBackup(names.findLast(isGood));
-    return ring;
+    this.#names = names;
+    this.lastGood = await this.#readBackup(names.findLast(isGood));
   }
 
   /** Returns the most recent backup, confirmed or not. */

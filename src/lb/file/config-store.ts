@@ -1,4 +1,5 @@
 import { basename, dirname, join } from "node:path";
+import { isDeepStrictEqual } from "node:util";
 import { assert, OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { getErrnoCode } from "../../base/system-errors.js";
@@ -81,22 +82,23 @@ export class ConfigStore {
   /** Encoding detected at the last read, which writes preserve. */
   #encoding: FileEncoding = "utf8";
 
-  private constructor(options: ConfigStoreOptions, disk: FileSystemOps, ring: BackupRing) {
-    this.#file = options.file;
-    this.#directory = options.directory;
-    this.#fallbackStagingPath = join(options.directory, basename(options.file));
-    this.#journal = join(options.directory, "rewrite");
+  private constructor(options: ConfigStoreOptions) {
+    const { backups, directory, disk = nodeFileSystem, file, log } = options;
+    this.#file = file;
+    this.#directory = directory;
+    this.#fallbackStagingPath = join(directory, basename(file));
+    this.#journal = join(directory, "rewrite");
     this.#disk = disk;
-    this.#ring = ring;
+    this.#ring = new BackupRing(join(directory, "backups"), backups, disk, log);
     this.#requireFinished = options.requireFinished ?? requireFinishedFile;
   }
 
   /** Creates the directory, removes stale temporary files and finishes an interrupted write. */
   static async open(options: ConfigStoreOptions): Promise<ConfigStore> {
-    const { disk = nodeFileSystem, directory, file, backups } = options;
+    const { directory, file } = options;
+    const store = new ConfigStore(options);
     try {
-      const ring = await BackupRing.open(join(directory, "backups"), backups, disk, options.log);
-      const store = new ConfigStore(options, disk, ring);
+      await store.#ring.open();
       await store.#removeLeftovers();
       // If the replay fails now, every read retries it.
       await store.#replayJournal().catch(() => {});
@@ -173,7 +175,7 @@ export class ConfigStore {
     try {
       const target = await this.#resolveTarget();
       const before = await readFileIfExists(this.#disk, target);
-      if (!buffersEqual(before, this.#lastRead)) {
+      if (!isDeepStrictEqual(before, this.#lastRead)) {
         throw new OperatorError(
           `${this.#file} was modified by another process during the update; the file was not overwritten, and the update will be retried`,
         );
@@ -243,7 +245,7 @@ export class ConfigStore {
       const text = onDisk === undefined ? good.text : merge(onDisk.text, good.text);
       this.#encoding = (text === good.text ? good : (onDisk ?? good)).encoding;
       if (text === onDisk?.text) return text;
-      if (before !== undefined && !buffersEqual(before, this.#lastWritten))
+      if (before !== undefined && !isDeepStrictEqual(before, this.#lastWritten))
         await this.#ring.backUp(before);
       await this.stage(text);
       assert(this.#staged !== undefined, "the restored config file was not staged");
@@ -276,7 +278,7 @@ export class ConfigStore {
   async #readFinished(target: string): Promise<Buffer | undefined> {
     const bytes = await readFileIfExists(this.#disk, target);
     // The first read does not wait, because the file is often created just before the agent starts.
-    if (bytes !== undefined && !buffersEqual(bytes, this.#lastRead))
+    if (bytes !== undefined && !isDeepStrictEqual(bytes, this.#lastRead))
       await this.#requireFinished(target, bytes, this.#cache !== undefined);
     return bytes;
   }
@@ -386,7 +388,3 @@ function getStagingPath(target: string): string {
  * writable.
  */
 const unwritableDirectoryCodes: ReadonlySet<string> = new Set(["EACCES", "EPERM", "EROFS"]);
-
-function buffersEqual(a: Buffer | undefined, b: Buffer | undefined): boolean {
-  return a === undefined || b === undefined ? a === b : a.equals(b);
-}
