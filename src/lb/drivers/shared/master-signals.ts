@@ -30,11 +30,12 @@ export function defersSignal(pid: number, signal: NodeJS.Signals): boolean {
 export async function waitUntilIdle(
   isBusy: () => boolean | Promise<boolean>,
   timeout: Millis,
+  interval: Millis = pollInterval,
 ): Promise<boolean> {
   const deadline = performance.now() + timeout;
   while (await isBusy()) {
     if (performance.now() >= deadline) return false;
-    await sleep(pollInterval);
+    await sleep(interval);
   }
   return true;
 }

@@ -6,7 +6,6 @@
 // servers. A worker that cannot be inspected counts as using every server, and is never acted on.
 //
 // A drain is confirmed as soon as no worker uses the server. `endDrain` is the rule for its deadline.
-import { setTimeout as sleep } from "node:timers/promises";
 import { formatHostPort } from "../../../base/cluster/address.js";
 import { ignoreOperatorError } from "../../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../../base/units.js";
@@ -14,6 +13,7 @@ import { trySyscall } from "../../../system/paths.js";
 import { isStillRunning, type ProcessEntry } from "../../../system/processes.js";
 import type { LiveServer } from "../../model/live-state.js";
 import type { CloseResult } from "../proxy-driver.js";
+import { waitUntilIdle } from "./master-signals.js";
 
 /** A server in the configuration of an old worker. */
 export interface WorkerServer extends Pick<LiveServer, "pool" | "name" | "ip" | "port"> {
@@ -147,18 +147,19 @@ async function closeConnections(
     return unfinished;
   };
   let remaining = await inspect(targets);
+  const isClosing = async (): Promise<boolean> => {
+    remaining = await inspect(remaining);
+    // A queued request is not closed, so there is nothing to wait for.
+    return remaining.some(
+      ({ activity, connections, server }) =>
+        scope === "worker" || connections.length > 0 || !activity?.hasQueuedRequest(server.pool),
+    );
+  };
   for (let attempt = 0, known = -1; attempt < maxCloseAttempts && seen.size > known; attempt += 1) {
     known = seen.size;
     // Closing also fails if the worker exits meanwhile, so only the final state counts.
     for (const target of remaining) await closeInWorker(target, scope).catch(ignoreOperatorError);
-    await pollUntil(closeTimeout, async () => {
-      remaining = await inspect(remaining);
-      // A queued request is not closed, so there is nothing to wait for.
-      return remaining.every(
-        ({ activity, connections, server }) =>
-          scope !== "worker" && connections.length === 0 && activity?.hasQueuedRequest(server.pool),
-      );
-    });
+    await waitUntilIdle(isClosing, closeTimeout, pollInterval);
   }
   const stopped = await Promise.all(
     remaining.map(async (target) => (await mayStop(target, scope)) && stopWorker(target.worker)),
@@ -216,14 +217,5 @@ async function stopWorker(worker: OldWorker): Promise<boolean> {
   if (entry === undefined) return false;
   // The PID of a worker that has exited may already belong to another process.
   const isSignalled = isStillRunning(entry) && trySyscall(() => process.kill(entry.pid, "SIGTERM"));
-  return pollUntil(isSignalled ? exitTimeout : 0, async () => !isStillRunning(entry));
-}
-
-async function pollUntil(timeout: Millis, isDone: () => Promise<boolean>): Promise<boolean> {
-  const deadline = performance.now() + timeout;
-  while (!(await isDone())) {
-    if (performance.now() >= deadline) return false;
-    await sleep(pollInterval);
-  }
-  return true;
+  return waitUntilIdle(() => isStillRunning(entry), isSignalled ? exitTimeout : 0, pollInterval);
 }
