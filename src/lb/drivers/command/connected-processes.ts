@@ -12,7 +12,7 @@ import {
 import type { GenericProxyConfig } from "../../config/config.js";
 import type { OldWorker, WorkerServer } from "../shared/old-worker.js";
 import { destroyTcpConnections } from "../shared/socket-control.js";
-import type { Process } from "./reload-evidence.js";
+import { filterAsync, type Process } from "./reload-evidence.js";
 
 export type ProcessFilter = (process: Process) => Promise<boolean>;
 
@@ -79,10 +79,8 @@ export function createProxyFilter(file: string, command: GenericProxyConfig): Pr
 export async function findProxyPids(
   isProxy: ProcessFilter,
 ): Promise<readonly number[] | undefined> {
-  const pids: number[] = [];
-  for (const entry of await listProcesses())
-    if ((await isProxy(entry)) && (await isServer(entry))) pids.push(entry.pid);
-  return pids.length > 0 ? pids : undefined;
+  const servers = await filterAsync(await filterAsync(await listProcesses(), isProxy), isServer);
+  return servers.length > 0 ? servers.map(({ pid }) => pid) : undefined;
 }
 
 /** A program that the commands name may also be a mere client, such as curl. */

@@ -94,7 +94,8 @@ function listChildless(processes: readonly Process[], name: string): readonly Pr
   return named.filter(({ pid }) => !masters.has(pid));
 }
 
-async function filterAsync(
+/** Returns the `processes` that satisfy `predicate`, inspecting one at a time. */
+export async function filterAsync(
   processes: readonly Process[],
   predicate: (process: Process) => Promise<boolean>,
 ): Promise<Process[]> {
