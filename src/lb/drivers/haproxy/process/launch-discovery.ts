@@ -252,7 +252,6 @@ function resolveLaunchPaths(args: readonly string[], cwd = "/", isRunning = fals
   const resolvePath = (path: string): string => resolve(directory, path);
   return {
     directory,
-    configPaths: line.configurations,
     flags: line.flags,
     configurations: line.configurations.map(resolvePath),
     masterSocket: line.masterSocket && resolvePath(line.masterSocket),
