@@ -5,11 +5,7 @@ import type { Millis } from "../../../base/units.js";
 import { replaceManagedBlocks } from "../../blocks/marker.js";
 import { renderTemplate } from "../../blocks/template.js";
 import type { BalancerConfig, GenericProxyConfig } from "../../config/config.js";
-import {
-  type DesiredServer,
-  type DesiredState,
-  receivesTraffic,
-} from "../../model/desired-state.js";
+import type { DesiredServer, DesiredState } from "../../model/desired-state.js";
 import {
   getPoolAddressKey,
   type LiveServer,
@@ -17,7 +13,7 @@ import {
 } from "../../model/live-state.js";
 import { computeShortHash } from "../../model/text-hash.js";
 import { ConfigRejectedError, type ProxyDriver, type ProxyDriverDeps } from "../proxy-driver.js";
-import { planReload, storedServers, toLiveServer } from "../shared/loaded-servers.js";
+import { planReload, storedServers, toLiveServers } from "../shared/loaded-servers.js";
 import { selectCloseScope } from "../shared/removed-servers.js";
 import { runProgram } from "../shared/run-program.js";
 import { CommandBlockLines } from "./block-lines.js";
@@ -186,13 +182,4 @@ async function runCommand(argv: readonly string[], timeout: Millis): Promise<und
   if (failure === undefined) return;
   const hasExitStatus = code !== undefined && !timedOut;
   throw hasExitStatus ? new ConfigRejectedError(failure) : new OperatorError(failure);
-}
-
-function toLiveServers(
-  { pools }: DesiredState,
-  isIncluded = receivesTraffic,
-): readonly LiveServer[] {
-  return pools.flatMap(({ name: pool, servers }) =>
-    servers.filter(isIncluded).flatMap((server) => toLiveServer({ ...server, pool }) ?? []),
-  );
 }

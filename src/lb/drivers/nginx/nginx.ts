@@ -23,9 +23,13 @@ import {
   type ProxyDriver,
   type ProxyDriverDeps,
 } from "../proxy-driver.js";
-import { planReload, toLiveServer } from "../shared/loaded-servers.js";
+import { planReload, toLiveServers } from "../shared/loaded-servers.js";
 import { defersSignal, ReloadSignTimer, waitUntilIdle } from "../shared/master-signals.js";
-import { isExclusivePool, selectCloseScope } from "../shared/removed-servers.js";
+import {
+  createMemberAssigner,
+  isExclusivePool,
+  selectCloseScope,
+} from "../shared/removed-servers.js";
 import { NginxConfigReader } from "./config-reader.js";
 import { validateNginxConfig } from "./config-validation.js";
 import { NginxInstanceLocator } from "./installation.js";
@@ -34,7 +38,6 @@ import { listOldWorkerWaits, NginxOldWorkers } from "./old-workers.js";
 import { isActiveWorker, type NginxProcesses } from "./processes.js";
 import { reloadNginx, reportsOtherGeneration, waitForConfigGeneration } from "./reload.js";
 import { detectNginxCheckTransport } from "./routes.js";
-import { createMemberAssigner } from "./server-lines.js";
 import { emptyServiceRule, lacksEmptyServiceRule } from "./service-block.js";
 import { type NginxLoadedConfig, WorkerConfigTracker } from "./worker-config-tracker.js";
 
@@ -277,11 +280,8 @@ export class NginxDriver implements ProxyDriver {
     const assumed = this.#workerConfigs.last?.servers ?? [...loaded.servers, ...this.#firstServers];
     // Workers that loaded an unknown file may also have any server that is out of rotation. An
     // exclusive pool is left out, because a worker that has its former primary is terminated.
-    const possible = (desired?.pools ?? [])
-      .filter(({ name }) => !isExclusivePool(this.#config, name))
-      .flatMap(({ name: pool, servers }) =>
-        servers.flatMap((it) => (it.admission === "drain" && toLiveServer({ ...it, pool })) || []),
-      );
+    const drained = toLiveServers(desired, ({ admission }) => admission === "drain");
+    const possible = drained.filter(({ pool }) => !isExclusivePool(this.#config, pool));
     this.#workerConfigs.record(loaded, workers, [...assumed, ...possible]);
     return loaded;
   }

@@ -3,13 +3,12 @@ import type { DesiredState } from "../../model/desired-state.js";
 import type { LiveServer } from "../../model/live-state.js";
 import { idleTimeouts } from "../shared/old-worker.js";
 import { describeMissingPools, OldWorkerTracker } from "../shared/old-worker-tracker.js";
-import { selectCountedServers } from "../shared/removed-servers.js";
+import { createMemberAssigner, selectCountedServers } from "../shared/removed-servers.js";
 import { type ClientRules, openSocketWorkers } from "../shared/socket-workers.js";
 import type { Directive } from "./config-parser.js";
 import type { NginxConfigReader } from "./config-reader.js";
 import { isActiveWorker, isShuttingDown, type NginxWorker } from "./processes.js";
 import { findPoolListeners, type PoolListeners } from "./routes.js";
-import { createMemberAssigner } from "./server-lines.js";
 import type { NginxLoadedConfig } from "./worker-config-tracker.js";
 
 type ConfigTree = readonly Directive[];

@@ -1,4 +1,4 @@
-import type { DesiredState, StaticServer } from "../../model/desired-state.js";
+import type { StaticServer } from "../../model/desired-state.js";
 import type { LiveServer } from "../../model/live-state.js";
 import { validateIp, validateNodeName } from "../../model/validation.js";
 import { toLiveServer } from "../shared/loaded-servers.js";
@@ -124,22 +124,4 @@ export function parseUpstreamServers(
     const weight = parseWeight(line.options) ?? 1;
     return toLiveServer({ pool, ip: line.host, port: line.port, weight, node }) ?? [];
   });
-}
-
-/**
- * Returns a function that finds a server's member by address. This is needed because lines from a
- * template or from the operator do not always name their member.
- */
-export function createMemberAssigner(
-  desired: DesiredState | undefined,
-): (server: LiveServer) => LiveServer {
-  const nodes = new Map(
-    desired?.pools.flatMap(({ name, servers }) =>
-      servers.map(({ ip, port, node }) => [`${name} ${ip} ${port}`, node] as const),
-    ),
-  );
-  return (server) => {
-    const { pool, ip, port, node = nodes.get(`${pool} ${ip} ${port}`) } = server;
-    return { ...server, node };
-  };
 }

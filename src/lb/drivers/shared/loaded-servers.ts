@@ -4,6 +4,7 @@ import { formatHostPort } from "../../../base/cluster/address.js";
 import { isObject } from "../../../base/json/json-object.js";
 import { lenientArray, type Schema, unknown } from "../../../base/json/json-schema.js";
 import type { Millis } from "../../../base/units.js";
+import { type DesiredState, receivesTraffic } from "../../model/desired-state.js";
 import type { LiveServer, ProxyPlan } from "../../model/live-state.js";
 import { validateIp, validateNodeName, validatePort } from "../../model/validation.js";
 
@@ -23,6 +24,16 @@ export function toLiveServer(values: Readonly<Record<string, unknown>>): LiveSer
   const node = validateNodeName(String(values.node)).value;
   const name = formatHostPort(ip, port);
   return { pool, name, ip, port, weight, node, state: "ready", up: true, inUse: 0 };
+}
+
+/** Converts the desired servers that `isIncluded` accepts with {@link toLiveServer}. */
+export function toLiveServers(
+  desired: DesiredState | undefined,
+  isIncluded = receivesTraffic,
+): readonly LiveServer[] {
+  return (desired?.pools ?? []).flatMap(({ name: pool, servers }) =>
+    servers.filter(isIncluded).flatMap((server) => toLiveServer({ ...server, pool }) ?? []),
+  );
 }
 
 /** Reads the valid servers of a stored list, which may be corrupt or from another version. */

@@ -49,3 +49,18 @@ export function selectCloseScope(
   // Requests to a failed server are refused anyway, so the workers can keep their clients.
   return isDown ? "connections" : "clients";
 }
+
+/**
+ * Returns a function that finds a server's member by address. This is needed because lines from a
+ * template or from the operator do not always name their member, and a line may have been removed.
+ */
+export function createMemberAssigner(
+  desired: DesiredState | undefined,
+): <Server extends LiveServer>(server: Server) => Server {
+  const nodes = new Map(
+    desired?.pools.flatMap(({ name: pool, servers }) =>
+      servers.map(({ ip, port, node }) => [getPoolAddressKey({ pool, ip, port }), node] as const),
+    ),
+  );
+  return (server) => ({ ...server, node: server.node ?? nodes.get(getPoolAddressKey(server)) });
+}

@@ -1,5 +1,6 @@
 import type { DesiredState } from "../../../model/desired-state.js";
 import { getPoolAddressKey } from "../../../model/live-state.js";
+import { createMemberAssigner } from "../../shared/removed-servers.js";
 import { type HaproxyServer, isIdle } from "./live-server.js";
 import type { HaproxyPoolLayout } from "./observe.js";
 
@@ -36,14 +37,12 @@ export class ServerOwners {
       !server.isStatic &&
       (server.state !== "maint" || !isIdle(server));
     if (!servers.some(lacksOwner)) return servers;
-    const members = (this.desired?.pools ?? []).flatMap(({ name: pool, servers: wanted }) =>
-      wanted.map(({ node, ip, port }) => ({ pool, node, ip, port })),
-    );
-    const known = [...members, ...this.#previous].filter(({ node }) => node !== undefined);
+    const assignMember = createMemberAssigner(this.desired);
+    const known = this.#previous.filter(({ node }) => node !== undefined);
     const owners = new Map(known.map((server) => [getPoolAddressKey(server), server.node]));
-    return servers.map((server) =>
-      lacksOwner(server) ? { ...server, node: owners.get(getPoolAddressKey(server)) } : server,
-    );
+    const assignOwner = (server: HaproxyServer): HaproxyServer =>
+      assignMember({ ...server, node: owners.get(getPoolAddressKey(server)) });
+    return servers.map((server) => (lacksOwner(server) ? assignOwner(server) : server));
   }
 
   /** Records the result of an observation, whose owners carry over to the next one. */
