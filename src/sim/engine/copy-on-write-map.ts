@@ -12,7 +12,7 @@ export class CopyOnWriteMap<Value> implements MemberRecordTable<Value> {
   readonly #deleted = new Set<string>();
   #size: number;
 
-  constructor(base: ReadonlyMap<string, Value> = new Map()) {
+  constructor(base: ReadonlyMap<string, Value>) {
     this.#base = base;
     this.#size = base.size;
   }
@@ -23,7 +23,7 @@ export class CopyOnWriteMap<Value> implements MemberRecordTable<Value> {
 
   get(name: string): Value | undefined {
     const override = this.#overrides.get(name);
-    if (override !== undefined || this.#base.size === 0 || this.#deleted.has(name)) return override;
+    if (override !== undefined || this.#deleted.has(name)) return override;
     return this.#base.get(name);
   }
 
@@ -68,11 +68,7 @@ export class CopyOnWriteMap<Value> implements MemberRecordTable<Value> {
   }
 
   /** Iterates over the base entries in their original order, followed by the added entries. */
-  values(): Iterable<Value> {
-    return this.#base.size === 0 ? this.#overrides.values() : this.#merged();
-  }
-
-  *#merged(): Iterable<Value> {
+  *values(): Iterable<Value> {
     for (const [name, value] of this.#base) {
       if (!this.#deleted.has(name)) yield this.#overrides.get(name) ?? value;
     }
