@@ -34,6 +34,7 @@ export interface PlotSeries {
 
 /** Number of samples in a plot over time. */
 const sampleCount = 400;
+const sampleFractions = Array.from({ length: sampleCount + 1 }, (_, index) => index / sampleCount);
 
 const secondsAxis = (label: string): PlotAxis => ({ label, unit: "s", log: false });
 const percentAxis = (label: string): PlotAxis => ({ label, unit: "%", log: false });
@@ -113,10 +114,7 @@ function disseminationPlot(results: readonly ClusterSizeResult[]): Plot {
 /** Plots traffic over time. Runs differ in length, so each series ends where its run did. */
 function trafficPlot(results: readonly ClusterSizeResult[]): Plot {
   const end = Math.max(...results.map(({ timeline }) => timeline.at(-1)?.at ?? 0));
-  const xs = Array.from(
-    { length: sampleCount + 1 },
-    (_, index) => ((index / sampleCount) * end) / 1_000,
-  );
+  const xs = sampleFractions.map((fraction) => (fraction * end) / 1_000);
   const phases = results.length === 1 ? results.flatMap((single) => single.phases) : [];
   const phaseList = phases.map(({ at, name }) => `${name} ${Math.round(at / 1_000)} s`).join(", ");
   return {
@@ -207,10 +205,7 @@ function createTimePlot(
   lines: readonly Line[],
 ): Plot {
   const last = Math.max(0, ...lines.flatMap(({ points }) => points.at(-1)?.[0] ?? 0));
-  const xs = Array.from(
-    { length: sampleCount + 1 },
-    (_, index) => (index / sampleCount) * last * 1.02,
-  );
+  const xs = sampleFractions.map((fraction) => fraction * last * 1.02);
   const series = lines.map(({ points: linePoints, ...line }) => ({
     ...line,
     stepped: true,
