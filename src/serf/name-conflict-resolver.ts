@@ -2,6 +2,7 @@ import { type Address, formatAddress, isSameAddress } from "../base/cluster/addr
 import { asOperatorErrorOrRethrow } from "../base/errors.js";
 import type { StructuredLogger } from "../base/log.js";
 import { type Bytes, type Instant, type Millis, minutes, seconds } from "../base/units.js";
+import type { NameProbeCallback } from "../swim/extensions/address-change/name-probe.js";
 import { DecodeError, tryDecode } from "../wire/errors.js";
 import { decodeSerfMessage } from "../wire/serf-codec.js";
 import { encodeText } from "../wire/text.js";
@@ -159,20 +160,14 @@ export class NameConflictResolver {
     resolution: Resolution,
     run: (now: Instant) => void,
   ): void {
-    const { swim, timers } = this.#ctx;
-    timers.at(now + delay, (time) => {
-      swim.nameProbe.probe(
-        time,
-        swim.local.name,
-        resolution.claimants.remote,
-        (finishedAt, responded) => {
-          if (responded) run(finishedAt);
-          else {
-            this.#resolution = undefined;
-            resolution.onWon(finishedAt);
-          }
-        },
-      );
+    this.#ctx.timers.at(now + delay, (time) => {
+      this.#probeRemote(time, resolution, (finishedAt, responded) => {
+        if (responded) run(finishedAt);
+        else {
+          this.#resolution = undefined;
+          resolution.onWon(finishedAt);
+        }
+      });
     });
   }
 
@@ -182,19 +177,19 @@ export class NameConflictResolver {
    */
   #watch(now: Instant, resolution: Resolution, remaining: number): void {
     if (remaining === 0) return;
-    const { isActive, swim, timers } = this.#ctx;
+    const { isActive, timers } = this.#ctx;
     timers.at(now + watchInterval, (time) => {
       if (!isActive() || this.#resolution !== undefined) return;
-      swim.nameProbe.probe(
-        time,
-        swim.local.name,
-        resolution.claimants.remote,
-        (finishedAt, responded) => {
-          if (responded) this.#watch(finishedAt, resolution, remaining - 1);
-          else resolution.onWon(finishedAt);
-        },
-      );
+      this.#probeRemote(time, resolution, (finishedAt, responded) => {
+        if (responded) this.#watch(finishedAt, resolution, remaining - 1);
+        else resolution.onWon(finishedAt);
+      });
     });
+  }
+
+  #probeRemote(now: Instant, { claimants }: Resolution, done: NameProbeCallback): void {
+    const { swim } = this.#ctx;
+    swim.nameProbe.probe(now, swim.local.name, claimants.remote, done);
   }
 }
 

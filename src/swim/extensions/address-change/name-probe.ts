@@ -9,7 +9,7 @@ import type { StreamManager } from "../../transport/stream-manager.js";
  * Called exactly once: with true on the first ack, or with false if none arrives within one gossip
  * interval.
  */
-type NameProbeCallback = (now: Instant, answered: boolean) => void;
+export type NameProbeCallback = (now: Instant, answered: boolean) => void;
 
 type NameProbeDeps = SwimBaseContext & {
   readonly sender: PacketSender;
