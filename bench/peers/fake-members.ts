@@ -15,8 +15,6 @@ const versions = Uint8Array.of(1, 5, 2, 2, 5, 5);
 const sealing: StreamSealOptions = {
   compression: true,
   keyring: undefined,
-  label: "",
-  isInitiator: true,
   nonce: () => new Uint8Array(12),
 };
 
@@ -37,7 +35,7 @@ export class FakeMembers {
   async open(): Promise<void> {
     for (const ip of this.#ips) {
       const udp = createSocket("udp4", (packet, { address, port }) => {
-        const frame = openPacket(packet, { keyring: undefined, label: "" });
+        const frame = openPacket(packet, { keyring: undefined });
         for (const message of decodePacket(frame).messages) {
           if (message.kind !== "ping") continue;
           const ack = encodePacketMessage({ kind: "ack", seq: message.seq, payload: undefined });
@@ -64,7 +62,7 @@ export class FakeMembers {
     const members = Array.from({ length: this.#size }, (_, index) => this.#createMember(index));
     const message = { kind: "push-pull", join: false, members, userState } as const;
     const socket = connect(gossipPort, ip);
-    const reader = new StreamReader({ keyring: undefined, label: "", isInitiator: true });
+    const reader = new StreamReader({ keyring: undefined });
     socket.write(encodeStreamMessage(message, sealing));
     try {
       // The reply shows that the agent has received our state.

@@ -99,7 +99,6 @@ const tuning = {
 /** The defaults of Serf's agent. */
 export const serfDefaults: Omit<SerfConfig, RequiredSerfConfigKey> = {
   compression: true,
-  label: "",
   ...tuning,
   snapshot: undefined,
   validateNames: false,

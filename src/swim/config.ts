@@ -120,8 +120,6 @@ export interface SwimConfig {
    * effect immediately.
    */
   readonly keyring: Keyring | undefined;
-  /** The cluster label, or empty for none. Stock Serf agents do not support labels. */
-  readonly label: string;
   /** Protocol versions: PMin, PMax, PCur, DMin, DMax, DCur. */
   readonly versions: Bytes;
   /** Whether to reject members whose names fail {@link validateNodeName}. Defaults to false. */
@@ -151,7 +149,7 @@ export interface SwimConfig {
   /** Whether to hold TCP connections to the next members on the hash ring. Defaults to false. */
   readonly neighbourConnections?: boolean;
   /**
-   * The size limit of a datagram's payload, including the label, encryption and checksum. Without a
+   * The size limit of a datagram's payload, including the encryption and checksum. Without a
    * limit, as in memberlist, broadcasts fill packets of about 1,400 bytes, and a larger direct
    * message is left to IP fragmentation.
    */

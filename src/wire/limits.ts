@@ -76,6 +76,3 @@ export const maxPushPullUserEvents = 65_536;
  * only.
  */
 export const maxMetaBytes = 512;
-
-/** Maximum label size, because the length is encoded in one byte. */
-export const maxLabelBytes = 255;

@@ -1,12 +1,7 @@
 import type { Bytes } from "../base/units.js";
 import { decryptPayload, encryptionOverheadBytes, encryptPayload } from "./aead.js";
 import { concatBytes, emptyBytes, readUintBE, writeUint32BE } from "./bytes.js";
-import {
-  type PacketSealOptions,
-  type PacketSecurityConfig,
-  parseLabelHeader,
-  prependLabelHeader,
-} from "./envelope.js";
+import { checkUnlabelled, type PacketSealOptions, type PacketSecurityConfig } from "./envelope.js";
 import { AuthenticationError, DecodeError, tryDecode } from "./errors.js";
 import {
   boolLayout,
@@ -43,19 +38,12 @@ import {
   pingLayout,
   type StreamMessage,
 } from "./swim-messages.js";
-import { encodeText } from "./text.js";
-
-/** The keyring and label that identify a stream as belonging to this cluster. */
-export interface StreamSecurityConfig extends PacketSecurityConfig {
-  /** True on the side that opened the connection. Only that side sends the label header. */
-  readonly isInitiator: boolean;
-}
 
 /**
  * Options for encoding a stream message. If compression is enabled, a stream message is always
  * compressed, whereas a packet is compressed only if that makes it smaller.
  */
-export type StreamSealOptions = StreamSecurityConfig & Omit<PacketSealOptions, "checksum">;
+export type StreamSealOptions = Omit<PacketSealOptions, "checksum">;
 
 /** Reads the member list of a push/pull, which has `count` entries. */
 export type MemberListReader = (
@@ -101,7 +89,7 @@ export const pushNodeStateLayout = new StructLayout({
 export class StreamReader {
   readonly #parser: StreamParser<StreamMessage>;
 
-  constructor(secrets: StreamSecurityConfig, readMembers: MemberListReader = readPushNodeStates) {
+  constructor(secrets: PacketSecurityConfig, readMembers: MemberListReader = readPushNodeStates) {
     this.#parser = readStream(secrets, readMembers);
     // Run the parser until it waits for the first chunk.
     this.#parser.next();
@@ -121,63 +109,55 @@ export class StreamReader {
 }
 
 /**
- * Strips the label, encryption and compression from a stream and decodes its message. See {@link
+ * Strips the encryption and compression from a stream and decodes its message. See {@link
  * openPacket} for datagrams.
  */
 function* readStream(
-  secrets: StreamSecurityConfig,
+  { keyring }: PacketSecurityConfig,
   readMembers: MemberListReader,
 ): StreamParser<StreamMessage> {
-  const { isInitiator, keyring, label } = secrets;
   const input = new StreamReadBuffer(emptyBytes);
-  let start: number | undefined;
-  while (start === undefined) {
-    yield* input.readChunk();
-    start = parseLabelHeader(input.bytes, isInitiator ? "" : label);
-  }
-  input.skip(start);
+  while (!checkUnlabelled(input.bytes)) yield* input.readChunk();
   const type = (yield* input.readBytes(1))[0] as number;
   if (type === messageTypes.encrypted) {
-    if (keyring !== undefined) return yield* readEncrypted(input, keyring, label, readMembers);
+    if (keyring !== undefined) return yield* readEncrypted(input, keyring, readMembers);
     throw new AuthenticationError(
       "Remote state is encrypted and encryption is not configured",
-      resemblesEncryptedStream(input.bytes.subarray(start)),
+      resemblesEncryptedStream(input.bytes),
     );
   }
   if (keyring?.verifyIncoming === true) {
     throw new AuthenticationError(
       "Encryption is configured but remote state is not encrypted",
-      resemblesPlaintextFrame(input.bytes.subarray(start)),
+      resemblesPlaintextFrame(input.bytes),
     );
   }
-  if (type === messageTypes.compressed) return yield* readCompressed(input, start, readMembers);
+  if (type === messageTypes.compressed) return yield* readCompressed(input, readMembers);
   return yield* readStreamBody(input, type, readMembers);
 }
 
 function* readEncrypted(
   input: StreamReadBuffer,
   keyring: Keyring,
-  label: string,
   readMembers: MemberListReader,
 ): StreamParser<StreamMessage> {
   const size = readUintBE(yield* input.readBytes(4), 0, 4);
   if (size > maxEncryptedStreamBytes) {
     throw new DecodeError("limit", `Remote node state is larger than limit (${size})`, true);
   }
-  const plaintext = decryptPayload(keyring, yield* input.readBytes(size), streamAad(size, label));
+  const plaintext = decryptPayload(keyring, yield* input.readBytes(size), encryptionHeader(size));
   return decodeCompleteFrame(
     plaintext[0] === messageTypes.compressed ? decompressStreamFrame(plaintext) : plaintext,
     readMembers,
   );
 }
 
-/** Reads a compressed frame whose type byte is at offset `start`. */
+/** Reads a compressed frame whose type byte is the first byte of the stream. */
 function* readCompressed(
   input: StreamReadBuffer,
-  start: number,
   readMembers: MemberListReader,
 ): StreamParser<StreamMessage> {
-  const scanner = new MsgpackScanner(start + 1);
+  const scanner = new MsgpackScanner(1);
   for (;;) {
     const complete = scanner.scan(input.bytes);
     if (scanner.position + scanner.pending > maxStreamBytes) {
@@ -185,7 +165,7 @@ function* readCompressed(
     }
     if (complete)
       return decodeCompleteFrame(
-        decompressStreamFrame(input.bytes.subarray(start, scanner.position)),
+        decompressStreamFrame(input.bytes.subarray(0, scanner.position)),
         readMembers,
       );
     yield* input.readChunk();
@@ -259,7 +239,10 @@ export function* readPushNodeStates(
   return members;
 }
 
-/** Returns the type byte and length that precede an encrypted payload. */
+/**
+ * Returns the type byte and length that precede an encrypted payload. They are also its additional
+ * authenticated data.
+ */
 function encryptionHeader(size: number): Bytes {
   const header = Uint8Array.of(messageTypes.encrypted, 0, 0, 0, 0);
   writeUint32BE(header, 1, size);
@@ -267,35 +250,19 @@ function encryptionHeader(size: number): Bytes {
 }
 
 /**
- * Returns the additional authenticated data for an encrypted stream message. It is the same in both
- * directions.
- */
-function streamAad(size: number, label: string): Bytes {
-  return concatBytes([encryptionHeader(size), encodeText(label)]);
-}
-
-/**
- * Encodes a message for a stream, including compression, encryption and label. The caller owns the
- * result.
+ * Encodes a message for a stream, including compression and encryption. The caller owns the result.
  */
 export function encodeStreamMessage(message: StreamMessage, options: StreamSealOptions): Bytes {
   return sealStreamFrame(encodeStreamBody(message), options);
 }
 
-/**
- * Applies compression, encryption and the label to an encoded message, as configured in `options`.
- */
+/** Applies compression and encryption to an encoded message, as configured in `options`. */
 export function sealStreamFrame(body: Bytes, options: StreamSealOptions): Bytes {
-  const { compression, keyring, label, isInitiator, nonce } = options;
-  let frame = compression ? compressFrame(body) : body;
-  if (keyring?.verifyOutgoing === true) {
-    const size = encryptionOverheadBytes + frame.length;
-    frame = concatBytes([
-      encryptionHeader(size),
-      encryptPayload(keyring, nonce(), frame, streamAad(size, label)),
-    ]);
-  }
-  return prependLabelHeader(isInitiator ? label : "", frame);
+  const { compression, keyring, nonce } = options;
+  const frame = compression ? compressFrame(body) : body;
+  if (keyring?.verifyOutgoing !== true) return frame;
+  const header = encryptionHeader(encryptionOverheadBytes + frame.length);
+  return concatBytes([header, encryptPayload(keyring, nonce(), frame, header)]);
 }
 
 /** Encodes one message as a frame, including the type byte. */

@@ -33,8 +33,6 @@ export const reachabilityProbeTimeout: Millis = 900;
 /** Number of UDP pings, spread evenly over the timeout to tolerate packet loss. */
 const udpAttempts = 3;
 
-const label = "";
-
 /** The result of probing the path to a member. */
 interface NetworkPathProbeResult {
   readonly reach: Reachability;
@@ -78,8 +76,7 @@ function pingOverTcp({
   timeout,
 }: ReachabilityProbeOptions): Promise<TcpPingResult> {
   return new Promise((resolve) => {
-    const streamOptions = { keyring, label, isInitiator: true };
-    const reader = new StreamReader(streamOptions);
+    const reader = new StreamReader({ keyring });
     const socket = connect({ host: formatIp(address.ip), port: address.port });
     let connected = false;
     const finish = (tcp: PingOutcome, seenAs?: Bytes): void => {
@@ -90,13 +87,8 @@ function pingOverTcp({
     const timer = setTimeout(() => finish(connected ? "mute" : "silent"), timeout);
     socket.once("connect", () => {
       connected = true;
-      socket.write(
-        encodeStreamMessage(createPing(), {
-          ...streamOptions,
-          compression: false,
-          nonce: generateNonce,
-        }),
-      );
+      const sealOptions = { keyring, compression: false, nonce: generateNonce };
+      socket.write(encodeStreamMessage(createPing(), sealOptions));
     });
     socket.on("data", (chunk: Bytes) => {
       try {
@@ -139,13 +131,7 @@ function pingOverUdp({
       resolve(result);
     };
     const message = createPing();
-    const sealOptions = {
-      keyring,
-      label,
-      compression: false,
-      checksum: false,
-      nonce: generateNonce,
-    };
+    const sealOptions = { keyring, compression: false, checksum: false, nonce: generateNonce };
     const onError = (error: Error | null): void => {
       if (error !== null) errorResult = classifySocketError(error);
     };
@@ -168,7 +154,7 @@ function pingOverUdp({
 }
 
 function isMatchingAck(packet: Bytes, seq: number, keyring: Keyring | undefined): boolean {
-  const decoded = tryDecode((bytes) => decodePacket(openPacket(bytes, { keyring, label })), packet);
+  const decoded = tryDecode((bytes) => decodePacket(openPacket(bytes, { keyring })), packet);
   if (decoded instanceof DecodeError) return false;
   return decoded.messages.some((message) => message.kind === "ack" && message.seq === seq);
 }

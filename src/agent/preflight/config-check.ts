@@ -7,7 +7,6 @@ import {
   withErrorPrefix,
 } from "../../base/errors.js";
 import type { WarningCallback } from "../../base/json/trailing-data.js";
-import { serfDefaults } from "../../serf/config.js";
 import { checkAliveMessageSize, validateMaxPacketSize } from "../../serf/packet-size.js";
 import { encodeLocalTags } from "../../serf/tags.js";
 import { validateUserEventSizeLimit } from "../../serf/user-events.js";
@@ -191,7 +190,7 @@ function checkPacketSize(settings: Settings): void {
   if (meta === undefined) return;
   const keyring = runIgnoringOperatorError(() => loadKeyring(settings));
   const local = { name: nodeName, delegateVersion: protocol, maxPacketBytes: maxPacketSize };
-  checkAliveMessageSize({ ...serfDefaults, ...local, keyring }, meta);
+  checkAliveMessageSize({ ...local, keyring }, meta);
 }
 
 function checkFacility({ enableSyslog, syslogFacility }: Settings): void {

@@ -3,7 +3,7 @@ import { checksumBytes, getEnvelopeOverheadBytes } from "../../wire/envelope.js"
 import type { SwimConfig } from "../config.js";
 
 /** The settings that determine how much data fits in a packet. */
-export type PacketSizeConfig = Pick<SwimConfig, "keyring" | "label" | "maxPacketBytes">;
+export type PacketSizeConfig = Pick<SwimConfig, "keyring" | "maxPacketBytes">;
 
 /** memberlist's UDP buffer size, which does not include the checksum. */
 const udpBufferBytes = 1_400;

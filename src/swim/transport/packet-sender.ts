@@ -37,9 +37,9 @@ export class PacketSender {
   constructor(ctx: SwimBaseContext) {
     this.#ctx = ctx;
     const { config, host } = ctx;
-    const { compression, keyring, label } = config;
+    const { compression, keyring } = config;
     const nonce = (): Bytes => host.nonce();
-    this.#sealOptions = { compression, checksum: false, keyring, label, nonce };
+    this.#sealOptions = { compression, checksum: false, keyring, nonce };
     this.#sealOptionsWithChecksum = { ...this.#sealOptions, checksum: true };
     this.#sealOptionsWithoutCompression = { ...this.#sealOptions, compression: false };
   }

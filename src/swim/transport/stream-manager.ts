@@ -223,10 +223,8 @@ export class StreamManager {
 
   #register(peer: Address, deadline: Instant, done: OpenStream["done"]): OpenStream {
     const { config, pushPullCodec } = this.#ctx;
-    const { keyring, label } = config;
     const stream = ++this.#lastStream;
-    const secrets = { keyring, label, isInitiator: done !== undefined };
-    const reader = new StreamReader(secrets, pushPullCodec.readMembers);
+    const reader = new StreamReader(config, pushPullCodec.readMembers);
     const connection = {
       stream,
       peer,
@@ -323,10 +321,9 @@ export class StreamManager {
 
   #write(connection: OpenStream, message: OutgoingStreamMessage): void {
     const { config, counters, host, meter, pushPullCodec } = this.#ctx;
-    const { compression, keyring, label } = config;
-    const isInitiator = connection.done !== undefined;
+    const { compression, keyring } = config;
     const nonce = (): Bytes => host.nonce();
-    const sealOptions = { compression, keyring, label, isInitiator, nonce };
+    const sealOptions = { compression, keyring, nonce };
     const bytes =
       message.kind === "push-pull"
         ? pushPullCodec.seal(message, sealOptions)

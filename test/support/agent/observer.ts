@@ -185,13 +185,11 @@ export class Observer {
   /** Sends `request` over a new TCP connection and returns the decoded reply. */
   async roundTrip(to: string, request: StreamMessage): Promise<StreamMessage> {
     const socket = connect(7946, to);
-    const reader = new StreamReader({ keyring: undefined, label: "", isInitiator: true });
+    const reader = new StreamReader({ keyring: undefined });
     socket.write(
       encodeStreamMessage(request, {
         compression: true,
         keyring: undefined,
-        label: "",
-        isInitiator: true,
         nonce: () => Buffer.alloc(12),
       }),
     );

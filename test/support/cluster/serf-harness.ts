@@ -91,7 +91,7 @@ export class SerfHarness {
 
   /** Sends `message` on an inbound stream and returns the reply. */
   #request(message: StreamMessage): StreamMessage | undefined {
-    const secrets = { keyring: undefined, label: "", isInitiator: true };
+    const secrets = { keyring: undefined };
     const nonce = (): Bytes => new Uint8Array(12);
     const stream = this.serf.acceptStream(this.cluster.now, peerAddress(99));
     assert(stream !== undefined, "the stream is accepted");
@@ -112,7 +112,7 @@ export class SerfHarness {
   /** Returns the messages sent since the last call. */
   takeSent(): { to: Address; message: PacketMessage }[] {
     return this.node.sent.splice(0).flatMap(({ to, payload }) => {
-      const frame = openPacket(payload, { keyring: undefined, label: "" });
+      const frame = openPacket(payload, { keyring: undefined });
       return decodePacket(frame).messages.map((message) => ({ to, message }));
     });
   }

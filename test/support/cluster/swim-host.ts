@@ -47,7 +47,6 @@ export function swimConfig(overrides: Partial<SwimConfig> = {}): SwimConfig {
     timing: timingProfiles.lan,
     compression: false,
     keyring: undefined,
-    label: "",
     versions: stockVersions,
     ...overrides,
   };
@@ -190,7 +189,7 @@ export class TestDelegate implements SwimDelegate {
 export interface SentPacket {
   readonly to: string;
   readonly messages: readonly PacketMessage[];
-  /** Whether the first byte marks a CRC wrapper. Always false for encrypted or labelled packets. */
+  /** Whether the first byte marks a CRC wrapper. Always false for encrypted packets. */
   readonly checksum: boolean;
   readonly bytes: number;
 }
@@ -272,14 +271,14 @@ export class SwimHarness {
    * Sends `message` on an inbound stream. Returns the reply and whether the node closed the stream.
    */
   request(message: StreamMessage): { reply: StreamMessage | undefined; closed: boolean } {
-    const { keyring, label } = this.config;
+    const { keyring } = this.config;
     const stream = this.swim.streams.accept(this.now, address("10.9.9.9:40000")) as StreamId;
     const nonce = (): Bytes => this.host.nonce();
-    const sealing = { compression: false, keyring, label, isInitiator: true, nonce };
+    const sealing = { compression: false, keyring, nonce };
     this.takeOutputs();
     this.swim.receiveStream(this.now, stream, encodeStreamMessage(message, sealing));
     const outputs = this.takeOutputs();
-    const reader = new StreamReader({ keyring, label, isInitiator: true });
+    const reader = new StreamReader({ keyring });
     let reply: StreamMessage | undefined;
     for (const output of outputs) if (output.kind === "write") reply = reader.feed(output.bytes);
     return { reply, closed: outputs.some((output) => output.kind === "close") };
@@ -293,8 +292,8 @@ export class SwimHarness {
     const outputs = this.takeOutputs();
     const dial = outputs.find((output) => output.kind === "dial");
     if (dial === undefined) return undefined;
-    const { keyring, label } = this.config;
-    const reader = new StreamReader({ keyring, label, isInitiator: false });
+    const { keyring } = this.config;
+    const reader = new StreamReader({ keyring });
     let message: StreamMessage | undefined;
     for (const output of outputs) {
       if (output.kind === "write" && output.stream === dial.stream) {
@@ -306,9 +305,9 @@ export class SwimHarness {
 
   /** Delivers the peer's reply on an outbound stream. */
   reply(stream: StreamId, message: StreamMessage): void {
-    const { keyring, label } = this.config;
+    const { keyring } = this.config;
     const nonce = (): Bytes => this.host.nonce();
-    const sealing = { compression: false, keyring, label, isInitiator: false, nonce };
+    const sealing = { compression: false, keyring, nonce };
     this.swim.receiveStream(this.now, stream, encodeStreamMessage(message, sealing));
   }
 

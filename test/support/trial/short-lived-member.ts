@@ -29,7 +29,7 @@ export function encodeLeavePacket(node: string, ltime: number): Bytes {
 
 /** Returns the ack for an unencrypted packet, or undefined if the packet is not a ping. */
 export function encodeAckFor(packet: Bytes): Bytes | undefined {
-  const [first] = decodePacket(openPacket(packet, { keyring: undefined, label: "" })).messages;
+  const [first] = decodePacket(openPacket(packet, { keyring: undefined })).messages;
   if (first?.kind !== "ping") return undefined;
   return encodePacketMessage({ kind: "ack", seq: first.seq, payload: undefined });
 }

@@ -70,15 +70,12 @@ test.for([
 
 test("reports a packet with a wrong key as such, although plaintext is accepted", () => {
   const options = {
-    label: "",
     compression: false,
     checksum: false,
     nonce: () => new Uint8Array(12),
   };
   const packet = sealPacket(Uint8Array.of(1), { ...options, keyring: new Keyring([otherKey]) });
-  expect(() => openPacket(packet, { label: "", keyring: createKeyring(1) })).toThrow(
-    AuthenticationError,
-  );
+  expect(() => openPacket(packet, { keyring: createKeyring(1) })).toThrow(AuthenticationError);
 });
 
 test.for(["list", "install"] as const)(

@@ -37,9 +37,9 @@ const largestPacket = (nodes: readonly ClusterNode[]): number =>
   Math.max(...nodes.flatMap(({ sent }) => sent.map(({ payload }) => payload.length)));
 
 test.for([
-  { maxPacketBytes: 512, keyring: undefined, label: "" },
-  { maxPacketBytes: 512, keyring, label: "production" },
-  { maxPacketBytes: 1_232, keyring, label: "" },
+  { maxPacketBytes: 512, keyring: undefined },
+  { maxPacketBytes: 512, keyring },
+  { maxPacketBytes: 1_232, keyring },
 ])(
   "delivers the largest accepted messages in packets of at most $maxPacketBytes bytes (%#)",
   (options) => {

@@ -186,9 +186,9 @@ test.for(seeds(5))("accepts a member that restarts after a crash (SEED=%i)", (se
   expect(cluster.runUntil(() => cluster.isConverged(), 10_000)).toBe(true);
 });
 
-test.for(seeds(3))("detects a crash with encryption, compression and a label (SEED=%i)", (seed) => {
+test.for(seeds(3))("detects a crash with encryption and compression (SEED=%i)", (seed) => {
   const keyring = new Keyring([text("0123456789abcdef")]);
-  const config = { keyring, compression: true, label: "blue" };
+  const config = { keyring, compression: true };
   const { cluster, node } = startConverged({ seed, members: 8, loss: 0.02, config });
   cluster.crash(node("n5"));
   const isDetected = (): boolean => cluster.countSwimStates("n5").dead === 7;

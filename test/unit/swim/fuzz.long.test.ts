@@ -110,13 +110,10 @@ const plain = {
   compression: false,
   checksum: false,
   keyring: undefined,
-  label: "",
   nonce: () => new Uint8Array(12),
 };
 
-const streamBytes = streamMessage.map((message) =>
-  encodeStreamMessage(message, { ...plain, isInitiator: true }),
-);
+const streamBytes = streamMessage.map((message) => encodeStreamMessage(message, plain));
 const stream = fc.oneof(streamBytes, mutated(streamBytes), fc.uint8Array({ maxLength: 300 }));
 
 /**

@@ -1,7 +1,7 @@
 import { createCipheriv } from "node:crypto";
 import { describe, expect, test } from "vitest";
 import { decryptPayload, encryptionOverheadBytes, encryptPayload } from "../../../src/wire/aead.js";
-import { openPacket, prependLabelHeader, sealPacket } from "../../../src/wire/envelope.js";
+import { openPacket, sealPacket } from "../../../src/wire/envelope.js";
 import { AuthenticationError, DecodeError } from "../../../src/wire/errors.js";
 import { Keyring } from "../../../src/wire/keyring.js";
 import { StreamReader } from "../../../src/wire/stream.js";
@@ -18,17 +18,18 @@ interface Vector {
 }
 
 const { vectors } = loadVectors<{ vectors: Vector[] }>("crypto.json");
-const packets = vectors.filter(({ name }) => name.startsWith("packet"));
-const streams = vectors.filter(({ name }) => name.startsWith("stream"));
+const isLabelled = ({ name }: Vector): boolean => name.includes("label_blue");
+const unlabelled = vectors.filter((vector) => !isLabelled(vector));
+const packets = unlabelled.filter(({ name }) => name.startsWith("packet"));
+const streams = unlabelled.filter(({ name }) => name.startsWith("stream"));
 
-const vectorLabel = (vector: Vector): string => (vector.name.includes("label_blue") ? "blue" : "");
 const vectorKeyring = (vector: Vector): Keyring => new Keyring([unhex(vector.key)]);
 
 /** Returns the encrypted payload of a vector, without the stream and label headers. */
 function extractPayload(vector: Vector): Uint8Array {
   const out = unhex(vector.out);
   if (vector.name.startsWith("packet")) return out;
-  return out.subarray(vectorLabel(vector) === "" ? 5 : 11);
+  return out.subarray(isLabelled(vector) ? 11 : 5);
 }
 
 /** Encrypts with version 0, which only protocol 1 nodes send. */
@@ -59,23 +60,20 @@ describe("payload encryption", () => {
   );
 
   test.for(packets)("decrypts vector $name as a datagram", (vector) => {
-    const label = vectorLabel(vector);
-    const datagram = prependLabelHeader(label, unhex(vector.out));
-    expect(hex(openPacket(datagram, { keyring: vectorKeyring(vector), label }))).toBe(vector.plain);
+    const datagram = unhex(vector.out);
+    expect(hex(openPacket(datagram, { keyring: vectorKeyring(vector) }))).toBe(vector.plain);
   });
 
   test.for(packets.filter(({ version }) => version === 1))(
     "encrypts a datagram to the expected bytes for test vector $name",
     (vector) => {
-      const label = vectorLabel(vector);
       const datagram = sealPacket(unhex(vector.plain), {
         compression: false,
         checksum: false,
         keyring: vectorKeyring(vector),
-        label,
         nonce: () => unhex(vector.nonce),
       });
-      expect(hex(datagram)).toBe(hex(prependLabelHeader(label, unhex(vector.out))));
+      expect(hex(datagram)).toBe(vector.out);
     },
   );
 
@@ -84,14 +82,25 @@ describe("payload encryption", () => {
     (vector) => {
       const reader = new StreamReader({
         keyring: vectorKeyring(vector),
-        label: vectorLabel(vector),
-        isInitiator: false,
       });
       expect(() => reader.feed(unhex(vector.out))).toThrow(
         expect.objectContaining({ reason: "type", message: "received invalid msgType (3)" }),
       );
     },
   );
+
+  test.for(vectors.filter(isLabelled))("rejects labelled vector $name", (vector) => {
+    const secrets = { keyring: vectorKeyring(vector) };
+    const bytes = unhex(vector.out);
+    if (vector.name.startsWith("packet")) {
+      // Packet vectors have no label header, but the label is part of their authenticated data.
+      expect(() => openPacket(bytes, secrets)).toThrow(AuthenticationError);
+    } else {
+      expect(() => new StreamReader(secrets).feed(bytes)).toThrow(
+        expect.objectContaining({ reason: "label" }),
+      );
+    }
+  });
 
   const [vector] = packets as [Vector];
 

@@ -37,8 +37,6 @@ function sealOptions(capture: Capture) {
     compression: true,
     checksum: capture.layers.includes("crc"),
     keyring: captureKeyring(capture),
-    label: "",
-    isInitiator: capture.direction !== "response",
     nonce: () => extractNonce(capture),
   };
 }
@@ -46,8 +44,6 @@ function sealOptions(capture: Capture) {
 function readStream(capture: Capture): StreamMessage {
   const reader = new StreamReader({
     keyring: captureKeyring(capture),
-    label: "",
-    isInitiator: capture.direction === "response",
   });
   const message = reader.feed(unhex(capture.hex));
   if (message === undefined) throw new Error("the stream has no complete message");
@@ -142,7 +138,7 @@ describe("streams captured from Serf", () => {
   test.for(streams)("decodes stream $name to a complete message", (capture) => {
     const message = readStream(capture);
     expect(message.kind).toBe(capture.kind === "pushPull" ? "push-pull" : capture.kind);
-    const plain = new StreamReader({ keyring: undefined, label: "", isInitiator: true });
+    const plain = new StreamReader({ keyring: undefined });
     expect(plain.feed(unhex(capture.inner))).toEqual(message);
   });
 

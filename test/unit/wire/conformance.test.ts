@@ -15,11 +15,7 @@ import {
   encodeTags,
 } from "../../../src/wire/serf-codec.js";
 import type { QueryMessage, SerfPushPull } from "../../../src/wire/serf-messages.js";
-import {
-  encodeStreamMessage,
-  StreamReader,
-  type StreamSealOptions,
-} from "../../../src/wire/stream.js";
+import { encodeStreamMessage, StreamReader } from "../../../src/wire/stream.js";
 import type {
   AliveMessage,
   PacketMessage,
@@ -91,10 +87,8 @@ const plain: PacketSealOptions = {
   compression: false,
   checksum: false,
   keyring: undefined,
-  label: "",
   nonce,
 };
-const stream: StreamSealOptions = { ...plain, isInitiator: false };
 
 const encodeHex = (message: PacketMessage): string => hex(encodePacketMessage(message));
 
@@ -224,11 +218,11 @@ describe("wire conformance", () => {
     const captured = loadCaptures().find(
       ({ transport, kind }) => transport === "tcp" && kind === "ping",
     );
-    const message = new StreamReader(stream).feed(unhex(captured?.hex ?? ""));
+    const message = new StreamReader(plain).feed(unhex(captured?.hex ?? ""));
     expect(message?.kind).toBe("ping");
     if (message === undefined) return;
-    expect(encodeStreamMessage(message, stream).length).toBe(61);
-    expect(encodeStreamMessage(message, { ...stream, compression: true }).length).toBe(74);
+    expect(encodeStreamMessage(message, plain).length).toBe(61);
+    expect(encodeStreamMessage(message, { ...plain, compression: true }).length).toBe(74);
   });
 
   test("compresses empty input to 00 03 02 and requires the LZW end code", () => {
@@ -247,7 +241,7 @@ describe("wire conformance", () => {
     );
     const sealed = sealPacket(frame, { ...plain, compression: true, checksum: true, keyring });
     expect(sealed.length).toBe(checksummed.length + 29);
-    expect(hex(openPacket(sealed, { keyring, label: "" }))).toBe(hex(compressed));
+    expect(hex(openPacket(sealed, { keyring }))).toBe(hex(compressed));
   });
 
   test("adds a checksum only when requested", () => {
@@ -259,13 +253,11 @@ describe("wire conformance", () => {
   test("prefixes an encrypted packet with the encryption version, and an encrypted stream with type 0x0a and its length", () => {
     const packet = hex(sealPacket(encodePacketMessage(ping), { ...plain, keyring }));
     expect(packet.startsWith(`01${hex(nonce())}`)).toBe(true);
-    const bytes = encodeStreamMessage(ping, { ...stream, keyring });
+    const bytes = encodeStreamMessage(ping, { ...plain, keyring });
     const header = concat(Uint8Array.of(0x0a, 0, 0, 0), Uint8Array.of(bytes.length - 5));
     expect(hex(bytes).startsWith(`${hex(header)}01${hex(nonce())}`)).toBe(true);
     // The stream header is authenticated data, so decryption fails without it.
-    expect(() => openPacket(bytes.subarray(5), { keyring, label: "" })).toThrow(
-      AuthenticationError,
-    );
+    expect(() => openPacket(bytes.subarray(5), { keyring })).toThrow(AuthenticationError);
   });
 
   interface CryptoVector {
@@ -282,7 +274,7 @@ describe("wire conformance", () => {
     (name) => {
       const vector = vectors.find((candidate) => candidate.name === name) as CryptoVector;
       const ring = new Keyring([unhex(vector.key)]);
-      expect(hex(openPacket(unhex(vector.out), { keyring: ring, label: "" }))).toBe(vector.plain);
+      expect(hex(openPacket(unhex(vector.out), { keyring: ring }))).toBe(vector.plain);
     },
   );
 
@@ -291,7 +283,7 @@ describe("wire conformance", () => {
     const ring = new Keyring([capturedKey, old]);
     const frame = encodePacketMessage(ping);
     const encryptedWithOldKey = sealPacket(frame, { ...plain, keyring: new Keyring([old]) });
-    expect(openPacket(encryptedWithOldKey, { keyring: ring, label: "" })).toEqual(frame);
+    expect(openPacket(encryptedWithOldKey, { keyring: ring })).toEqual(frame);
     expect(sealPacket(frame, { ...plain, keyring: ring })).toEqual(
       sealPacket(frame, { ...plain, keyring }),
     );
@@ -304,19 +296,19 @@ describe("wire conformance", () => {
       members: [],
       userState: empty,
     };
-    const reader = new StreamReader({ keyring, label: "", isInitiator: false });
+    const reader = new StreamReader({ keyring });
     let response: Uint8Array | undefined;
     try {
-      reader.feed(encodeStreamMessage(pushPull, { ...stream, isInitiator: true }));
+      reader.feed(encodeStreamMessage(pushPull, plain));
     } catch (error) {
       if (!(error instanceof DecodeError) || !error.notifyPeer) throw error;
       response = encodeStreamMessage(
         { kind: "error", error: error.message },
-        { ...stream, compression: true, keyring },
+        { ...plain, compression: true, keyring },
       );
     }
     expect(response?.[0]).toBe(0x0a);
-    const initiator = new StreamReader({ keyring, label: "", isInitiator: true });
+    const initiator = new StreamReader({ keyring });
     expect(initiator.feed(response as Uint8Array)).toEqual({
       kind: "error",
       error: "Encryption is configured but remote state is not encrypted",
@@ -324,9 +316,9 @@ describe("wire conformance", () => {
   });
 
   test("accepts a stream ping with an empty node name", () => {
-    const unnamedPing = encodeStreamMessage({ ...ping, node: "" }, stream);
-    expect(new StreamReader(stream).feed(unnamedPing)).toEqual({ ...ping, node: "" });
-    expect(new StreamReader(stream).feed(unhex("0080"))).toMatchObject({ kind: "ping", node: "" });
+    const unnamedPing = encodeStreamMessage({ ...ping, node: "" }, plain);
+    expect(new StreamReader(plain).feed(unnamedPing)).toEqual({ ...ping, node: "" });
+    expect(new StreamReader(plain).feed(unhex("0080"))).toMatchObject({ kind: "ping", node: "" });
   });
 
   test("writes exactly six version bytes for each member in a push/pull", () => {
@@ -343,7 +335,7 @@ describe("wire conformance", () => {
     );
     const bytes = encodeStreamMessage(
       { kind: "push-pull", join: false, members, userState: empty },
-      stream,
+      plain,
     );
     const vsn = hex(bytes)
       .split(`a3${ascii("Vsn")}`)

@@ -1,5 +1,4 @@
 import { describe, expect, test } from "vitest";
-import { InvariantError } from "../../../src/base/errors.js";
 import {
   getEnvelopeOverheadBytes,
   openPacket,
@@ -18,29 +17,24 @@ const plain: PacketSealOptions = {
   compression: false,
   checksum: false,
   keyring: undefined,
-  label: "",
   nonce,
 };
 
 const optionSets = [false, true].flatMap((checksum) =>
   [false, true].flatMap((compression) =>
-    [undefined, keyring].flatMap((ring) =>
-      ["", "blue", "grün", "l".repeat(255)].map((label) => ({
-        ...plain,
-        checksum,
-        compression,
-        keyring: ring,
-        label,
-        encrypted: ring !== undefined,
-        letters: label.length,
-      })),
-    ),
+    [undefined, keyring].map((ring) => ({
+      ...plain,
+      checksum,
+      compression,
+      keyring: ring,
+      encrypted: ring !== undefined,
+    })),
   ),
 );
 
 describe("packet envelope", () => {
   test.for(optionSets)(
-    "round-trips a packet (checksum $checksum, compression $compression, encrypted $encrypted, label length $letters)",
+    "round-trips a packet (checksum $checksum, compression $compression, encrypted $encrypted)",
     (options) => {
       const datagram = sealPacket(frame, options);
       const expected = options.compression ? compressFrame(frame) : frame;
@@ -80,47 +74,23 @@ describe("packet envelope", () => {
   });
 
   test.for([
-    { what: "a missing label", sent: "", expected: "blue" },
-    { what: "an unexpected label", sent: "blue", expected: "" },
-    { what: "a different label", sent: "green", expected: "blue" },
-    { what: "a label that only starts with the expected one", sent: "bluer", expected: "blue" },
-  ])("rejects a packet with $what", ({ sent, expected }) => {
-    const datagram = sealPacket(frame, { ...plain, label: sent });
-    expect(() => openPacket(datagram, { ...plain, label: expected })).toThrow(
-      expect.objectContaining({ reason: "label" }),
-    );
-  });
-
-  test.for([
     { datagram: "", reason: "truncated" },
     { datagram: "f4", reason: "truncated" },
     { datagram: "f404626c75", reason: "truncated" },
     { datagram: "f400", reason: "label" },
+    { datagram: "f404626c7565", reason: "label" },
+    { datagram: "f404626c75650b81a55365714e6f01", reason: "label" },
   ])('rejects datagram "$datagram" with reason $reason', ({ datagram, reason }) => {
-    expect(() => openPacket(unhex(datagram), { ...plain, label: "blue" })).toThrow(
-      expect.objectContaining({ reason }),
-    );
+    expect(() => openPacket(unhex(datagram), plain)).toThrow(expect.objectContaining({ reason }));
   });
 
   test("rejects plaintext of any message type when encryption is enabled", () => {
     for (let type = 0; type <= 0xff; type += 1) {
       const datagram = Uint8Array.from(frame);
       datagram[0] = type;
-      expect(() => openPacket(datagram, { keyring, label: "" })).toThrow(DecodeError);
+      expect(() => openPacket(datagram, { keyring })).toThrow(DecodeError);
     }
-    expect(() => openPacket(frame, { keyring, label: "" })).toThrow(AuthenticationError);
-  });
-
-  test("fails to decrypt a packet whose label header was stripped", () => {
-    const datagram = sealPacket(frame, { ...plain, keyring, label: "blue" });
-    expect(() => openPacket(datagram.subarray(6), { keyring, label: "" })).toThrow(
-      AuthenticationError,
-    );
-  });
-
-  test("throws when sealing with a label longer than 255 bytes", () => {
-    const label = "l".repeat(256);
-    expect(() => sealPacket(frame, { ...plain, label })).toThrow(InvariantError);
+    expect(() => openPacket(frame, { keyring })).toThrow(AuthenticationError);
   });
 
   test("rejects a packet larger than the maximum datagram size", () => {

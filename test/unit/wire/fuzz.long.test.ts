@@ -41,8 +41,6 @@ const valid = fc.oneof(
     encodeStreamMessage(message, {
       compression: false,
       keyring: undefined,
-      label: "",
-      isInitiator: true,
       nonce: () => new Uint8Array(12),
     }),
   ),
@@ -124,10 +122,8 @@ describe("decoder fuzzing", () => {
     fc.assert(
       fc.property(fuzzInput, (bytes) => {
         for (const keyring of keyrings) {
-          for (const label of ["", "blue"]) {
-            const frame = tryDecodeOrIgnore(() => openPacket(bytes, { keyring, label }));
-            if (frame !== undefined) checkPacket(frame);
-          }
+          const frame = tryDecodeOrIgnore(() => openPacket(bytes, { keyring }));
+          if (frame !== undefined) checkPacket(frame);
         }
         checkPacket(bytes);
       }),
@@ -140,7 +136,7 @@ describe("decoder fuzzing", () => {
     fc.assert(
       fc.property(fuzzInput, size, (bytes, step) => {
         for (const keyring of keyrings) {
-          const secrets = { keyring, label: "", isInitiator: true };
+          const secrets = { keyring };
           const whole = tryDecodeOrIgnore(() => new StreamReader(secrets).feed(bytes.slice()));
           const chunked = tryDecodeOrIgnore(() => {
             const reader = new StreamReader(secrets);
@@ -194,9 +190,7 @@ describe("decoder fuzzing", () => {
           const bytes = inner.slice();
           bytes[index] = value;
           checkPacket(bytes);
-          tryDecodeOrIgnore(() =>
-            new StreamReader({ keyring: undefined, label: "", isInitiator: true }).feed(bytes),
-          );
+          tryDecodeOrIgnore(() => new StreamReader({ keyring: undefined }).feed(bytes));
         }
       }
     }

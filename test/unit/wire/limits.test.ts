@@ -119,7 +119,7 @@ describe("packet limits", () => {
 });
 
 describe("stream limits", () => {
-  const secrets = { keyring: undefined, label: "", isInitiator: false };
+  const secrets = { keyring: undefined };
   const sealing = { ...secrets, compression: false, nonce: () => empty };
 
   test("decompresses a 20 MiB message and rejects one above maxStreamBytes", () => {

@@ -27,7 +27,6 @@ import {
 import { capturedKey, unhex } from "./vectors.js";
 
 const keyring = fc.constantFrom(undefined, new Keyring([capturedKey]));
-const label = fc.constantFrom("", "blue");
 const nonce = (): Uint8Array => unhex("000102030405060708090a0b");
 
 describe("codec round trips", () => {
@@ -37,7 +36,6 @@ describe("codec round trips", () => {
       compression: fc.boolean(),
       checksum: fc.boolean(),
       keyring,
-      label,
       nonce: fc.constant(nonce),
     });
     fc.assert(
@@ -66,13 +64,11 @@ describe("codec round trips", () => {
     const sealing = fc.record({
       compression: fc.boolean(),
       keyring,
-      label,
-      isInitiator: fc.boolean(),
       nonce: fc.constant(nonce),
     });
     fc.assert(
       fc.property(streamMessage, sealing, (input, options) => {
-        const reader = new StreamReader({ ...options, isInitiator: !options.isInitiator });
+        const reader = new StreamReader(options);
         expect(reader.feed(encodeStreamMessage(input, options))).toStrictEqual(input);
       }),
       { numRuns: 300 },

@@ -1,15 +1,11 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { encryptPayload } from "../../../src/wire/aead.js";
-import { prependLabelHeader } from "../../../src/wire/envelope.js";
+import type { PacketSecurityConfig } from "../../../src/wire/envelope.js";
 import { AuthenticationError, DecodeError } from "../../../src/wire/errors.js";
 import { Keyring } from "../../../src/wire/keyring.js";
 import { compressFrame } from "../../../src/wire/lzw.js";
-import {
-  encodeStreamMessage,
-  StreamReader,
-  type StreamSecurityConfig,
-} from "../../../src/wire/stream.js";
+import { encodeStreamMessage, StreamReader } from "../../../src/wire/stream.js";
 import type { PushPullMessage, StreamMessage } from "../../../src/wire/swim-messages.js";
 import { capturedKey, concat, hex, unhex } from "./vectors.js";
 
@@ -47,17 +43,7 @@ const messages: StreamMessage[] = [
 ];
 
 const options = [false, true].flatMap((compression) =>
-  [undefined, keyring].flatMap((ring) =>
-    ["", "blue"].flatMap((label) =>
-      [false, true].map((dialled) => ({
-        compression,
-        keyring: ring,
-        label,
-        isInitiator: dialled,
-        nonce,
-      })),
-    ),
-  ),
+  [undefined, keyring].map((ring) => ({ compression, keyring: ring, nonce })),
 );
 const cases = options.flatMap((sealing) =>
   messages.map((message) => ({
@@ -67,20 +53,12 @@ const cases = options.flatMap((sealing) =>
       message.kind,
       sealing.compression ? "compressed" : "as it is",
       sealing.keyring ? "encrypted" : "in clear",
-      sealing.label || "no label",
-      sealing.isInitiator ? "to the one who listens" : "to the one who dialled",
     ].join(", "),
   })),
 );
 
-/** Creates the reader for the opposite end of a stream written with `sealing`. */
-const createPeerReader = (sealing: StreamSecurityConfig): StreamReader =>
-  new StreamReader({ ...sealing, isInitiator: !sealing.isInitiator });
-
-const plaintextSecrets: StreamSecurityConfig = {
+const plaintextSecrets: PacketSecurityConfig = {
   keyring: undefined,
-  label: "",
-  isInitiator: false,
 };
 
 /** Feeds one byte at a time. Returns the decoded message and the number of bytes consumed. */
@@ -95,15 +73,14 @@ function feedBytes(reader: StreamReader, bytes: Uint8Array): [StreamMessage | un
 describe("StreamReader", () => {
   test.for(cases)("decodes a message fed in one chunk: $name", ({ sealing, message }) => {
     const bytes = encodeStreamMessage(message, sealing);
-    expect(createPeerReader(sealing).feed(bytes.slice())).toEqual(message);
-    expect(bytes[0] === 0xf4).toBe(sealing.isInitiator && sealing.label !== "");
+    expect(new StreamReader(sealing).feed(bytes.slice())).toEqual(message);
   });
 
   test.for(cases)(
     "returns a message that is fed byte by byte only when its last byte arrives: $name",
     ({ sealing, message }) => {
       const bytes = encodeStreamMessage(message, sealing);
-      expect(feedBytes(createPeerReader(sealing), bytes)).toEqual([message, bytes.length]);
+      expect(feedBytes(new StreamReader(sealing), bytes)).toEqual([message, bytes.length]);
     },
   );
 
@@ -112,7 +89,7 @@ describe("StreamReader", () => {
     fc.assert(
       fc.property(fc.constantFrom(...cases), chunkSizes, ({ sealing, message }, sizes) => {
         const bytes = concat(encodeStreamMessage(message, sealing), unhex("ffff00ff"));
-        const reader = createPeerReader(sealing);
+        const reader = new StreamReader(sealing);
         let found: StreamMessage | undefined;
         for (let at = 0, step = 0; at < bytes.length; step += 1) {
           const size = 1 + (sizes[step % sizes.length] as number);
@@ -144,7 +121,7 @@ describe("StreamReader", () => {
 interface RejectionCase {
   readonly what: string;
   readonly bytes: string;
-  readonly secrets?: Partial<StreamSecurityConfig>;
+  readonly secrets?: Partial<PacketSecurityConfig>;
   readonly reason: string;
   /** The error message that is sent to the peer, if any. */
   readonly peerError?: string;
@@ -292,25 +269,8 @@ const rejections: RejectionCase[] = [
   { what: "a string in a numeric field", bytes: "0681a54e6f646573a131", reason: "malformed" },
   { what: "a reserved MessagePack type", bytes: "00c1", reason: "malformed" },
   { what: "an unexpected label", bytes: "f401610080", reason: "label" },
-  {
-    what: "a missing label",
-    bytes: "00",
-    secrets: { label: "blue" },
-    reason: "label",
-  },
-  {
-    what: "a different label",
-    bytes: "f405677265656e",
-    secrets: { label: "blue" },
-    reason: "label",
-  },
-  { what: "an empty label", bytes: "f400", secrets: { label: "blue" }, reason: "label" },
-  {
-    what: "a label in a response",
-    bytes: "f404626c7565",
-    secrets: { label: "blue", isInitiator: true },
-    reason: "label",
-  },
+  { what: "a label without a message", bytes: "f405677265656e", reason: "label" },
+  { what: "an empty label", bytes: "f400", reason: "label" },
 ];
 
 describe("invalid streams", () => {
@@ -337,13 +297,9 @@ describe("invalid streams", () => {
     },
   );
 
-  test("fails to decrypt a stream that was encrypted under another label", () => {
-    const sealing = { ...plaintextSecrets, keyring, compression: true, nonce };
-    const bytes = encodeStreamMessage(pushPull, { ...sealing, label: "green" });
-    const reader = new StreamReader({ keyring, label: "blue", isInitiator: true });
-    expect(() => reader.feed(bytes)).toThrow("No installed keys could decrypt the message");
-    const header = prependLabelHeader("blue", bytes);
-    const listener = new StreamReader({ keyring, label: "blue", isInitiator: false });
-    expect(() => listener.feed(header)).toThrow(AuthenticationError);
+  test("waits for the whole label header before rejecting it", () => {
+    const reader = new StreamReader(plaintextSecrets);
+    expect(reader.feed(unhex("f404626c75"))).toBeUndefined();
+    expect(() => reader.feed(unhex("65"))).toThrow(expect.objectContaining({ reason: "label" }));
   });
 });

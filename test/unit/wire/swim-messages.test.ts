@@ -116,8 +116,6 @@ const streams: Record<string, StreamMessage> = {
 const plainStream = {
   compression: false,
   keyring: undefined,
-  label: "",
-  isInitiator: true,
   nonce: () => emptyBytes,
 };
 

@@ -108,7 +108,7 @@ describe("a node that receives a push/pull identical to its own state", () => {
 
   test("decodes only the first two members of a push/pull that matches the local state", () => {
     const { codec, records } = roster.createStores().swim;
-    const secrets = { keyring: undefined, label: "", isInitiator: true };
+    const secrets = { keyring: undefined };
     const bytes = codec.seal(
       {
         kind: "push-pull",

@@ -130,7 +130,7 @@ test("the pre-encoded push/pull state equals the per-member encoding", () => {
         const remote = tableAfter(remoteSteps, theirStore);
         const remoteStates = Array.from(remote.all(), toPushNodeState);
 
-        const secrets = { keyring: undefined, label: "", isInitiator: true };
+        const secrets = { keyring: undefined };
         const sealing = { ...secrets, compression: false, nonce: () => noBytes };
         const message = { kind: "push-pull", join: false, userState: noBytes } as const;
         const bytes = theirStore.codec.seal(

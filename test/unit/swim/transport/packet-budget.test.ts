@@ -16,8 +16,7 @@ test.for([
   { maxPacketBytes: 600, keyring, gossip: 564, direct: 570 },
 ])(
   "leaves $gossip bytes for gossip and $direct for a direct message (limit: $maxPacketBytes)",
-  ({ direct, gossip, ...rest }) => {
-    const config = { ...rest, label: "" };
+  ({ direct, gossip, ...config }) => {
     expect(getPacketBudgetBytes(config)).toBe(gossip);
     expect(getMaxUserBroadcastBytes(config)).toBe(gossip - 3);
     expect(getMaxDirectUserMessageBytes(config)).toBe(direct);

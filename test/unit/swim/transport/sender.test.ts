@@ -74,15 +74,13 @@ describe("piggybacking", () => {
     return bench.runUntilSent("alive").bytes - 5 - 2;
   }
 
-  test("subtracts the encryption and label overhead from the delegate's budget", () => {
+  test("subtracts the encryption overhead from the delegate's budget", () => {
     const plain = measureBudget({});
     expect(plain).toBe(1_400 - 2);
     expect(measureBudget({ keyring: new Keyring([key]) })).toBe(plain - 29);
-    expect(measureBudget({ label: "blue" })).toBe(plain - 6);
-    expect(measureBudget({ keyring: new Keyring([key]), label: "blue" })).toBe(plain - 35);
   });
 
-  function measureBudget(changes: { keyring?: Keyring; label?: string }): number {
+  function measureBudget(changes: { keyring?: Keyring }): number {
     const bench = SwimHarness.started(changes);
     const versions = Uint8Array.of(1, 5, 2, 2, 5, 5);
     bench.swim.receivePacket(0, address("10.0.0.2:7946"), noBytes);

@@ -18,8 +18,6 @@ function encodePlaintext(message: StreamMessage, compression = false): Uint8Arra
   return encodeStreamMessage(message, {
     compression,
     keyring: undefined,
-    label: "",
-    isInitiator: true,
     nonce,
   });
 }
@@ -95,7 +93,7 @@ describe("stream error replies", () => {
     expect(outputs.at(-1)).toEqual({ kind: "close", stream });
     const [write] = outputs.filter((output) => output.kind === "write");
     if (write === undefined) return undefined;
-    return new StreamReader({ keyring: keys, label: "", isInitiator: true }).feed(write.bytes);
+    return new StreamReader({ keyring: keys }).feed(write.bytes);
   }
 
   test("sends an encrypted error if plaintext arrives while encryption is enabled", () => {
@@ -111,7 +109,7 @@ describe("stream error replies", () => {
   test("sends a plaintext error if ciphertext arrives while encryption is disabled", () => {
     const nonce = (): Uint8Array => new Uint8Array(12);
     const keyring = new Keyring([key]);
-    const sealing = { compression: false, keyring, label: "", isInitiator: true, nonce };
+    const sealing = { compression: false, keyring, nonce };
     expect(readErrorReply(SwimHarness.started(), encodeStreamMessage(ping, sealing))).toEqual({
       kind: "error",
       error: "Remote state is encrypted and encryption is not configured",
