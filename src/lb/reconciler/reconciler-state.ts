@@ -56,10 +56,6 @@ export class ReconcilerState {
     return this.#confirmedVersion;
   }
 
-  get verification(): Verification {
-    return this.#verification;
-  }
-
   /**
    * Returns {@link confirmedVersion} for the status. Clients treat a match with the desired version as
    * success, so that version is returned only while it is verified.
