@@ -1,3 +1,4 @@
+import type { Member } from "../base/cluster/member.js";
 import { ignoreOperatorError } from "../base/errors.js";
 import { type LbStatusResponse, parseStatusResponses } from "../lb/cluster/queries.js";
 import type {
@@ -119,11 +120,15 @@ export class PeerDiagnosticsClient {
   }
 
   /** Returns the members that do not ack a ping query. */
-  async findUnresponsive(names: readonly string[]): Promise<readonly string[]> {
+  async findUnresponsive(members: readonly Member[]): Promise<readonly Member[]> {
     const acked = new Set<string>();
-    const ping = { name: "_serf_ping", timeout: queryTimeout, awaited: names };
+    const ping = {
+      name: "_serf_ping",
+      timeout: queryTimeout,
+      awaited: members.map(({ name }) => name),
+    };
     await queryMembers(this.#agent, ping, ({ from }) => acked.add(from));
-    return names.filter((name) => !acked.has(name));
+    return members.filter(({ name }) => !acked.has(name));
   }
 
   /** Asks the named members to probe the local agent. Serf agents do not respond. */
@@ -222,17 +227,13 @@ export class ApplicationProblemCache {
   }
 }
 
-const pingOutcomeDescriptions: Record<Reachability["tcp"], string> = {
+export const pingOutcomeDescriptions: Readonly<Record<Reachability["tcp"], string>> = {
   answers: "reachable",
   refused: "connection refused",
   unreachable: "host unreachable",
   silent: "timed out",
   mute: "connected, but no reply",
 };
-
-export function describePingOutcome(result: Reachability["tcp"]): string {
-  return pingOutcomeDescriptions[result];
-}
 
 function createQuery(nodes: readonly string[], name: string) {
   return { name, filterNodes: nodes, timeout: queryTimeout, awaited: nodes };

@@ -16,7 +16,7 @@ import {
   quotePositionalArgument,
 } from "../finding.js";
 import type { PeerDiagnosticsClient } from "../peer-client.js";
-import { checkPeerLoopback } from "./loopback.js";
+import { getAdvertisedAddress, isLoopbackHost } from "./loopback.js";
 
 export interface AddressCheckContext {
   readonly self: string;
@@ -45,7 +45,12 @@ export async function findAddressProblems(
   const shared = findSharedAddresses(context);
   const explained = new Set(shared.flatMap(({ affected }) => affected));
   const remaining = silent.filter(({ name }) => !explained.has(name));
-  const ofPeers = await Promise.all(remaining.map((member) => checkPeerAddress(context, member)));
+  const ofPeers = await Promise.all(
+    remaining.map(async (member) => {
+      const findings = await checkPeerAddress(context, member);
+      return findings && { findings, affected: [member.name] };
+    }),
+  );
   const unexplained = remaining.filter((_, index) => ofPeers[index] === undefined);
   const own = await checkOwnAddress(context, unexplained, isCutOff);
   return [own, ...shared, ...ofPeers].filter((problem) => problem !== undefined);
@@ -78,19 +83,28 @@ function findSharedAddresses({ members }: AddressCheckContext): AddressProblem[]
 async function checkPeerAddress(
   { members, peers, self }: AddressCheckContext,
   { address, name, status }: Member,
-): Promise<AddressProblem | undefined> {
-  const affected = [name];
-  const loopback = checkPeerLoopback(self, members, affected);
-  if (loopback.length > 0) return { findings: loopback, affected };
+): Promise<readonly Finding[] | undefined> {
   const subject = `member ${name} at ${formatAddress(address)}`;
   const findings = new FindingCollector("ports", subject);
+  // Loopback addresses work if this agent advertises one too.
+  if (
+    isLoopbackHost(formatAddress(address)) &&
+    !isLoopbackHost(getAdvertisedAddress(self, members))
+  ) {
+    return findings.fail("does not respond, and advertises a loopback address", {
+      cause: "an agent on another host cannot be reached at a loopback address",
+      remedy: createHostRemediationStep(
+        name,
+        "restart the agent with an address that the other members can reach in -bind or -advertise",
+      ),
+    });
+  }
   const path = await peers.diagnosePath(name);
   if (path?.local?.verdict === "self") {
-    findings.fail("advertises an address of this host, so this agent probes itself", {
+    return findings.fail("advertises an address of this host, so this agent probes itself", {
       cause: "the address exists on both hosts, as the address of a container bridge does",
       remedy: createHostRemediationStep(name, setAdvertiseStep),
     });
-    return { findings: findings.all, affected };
   }
   if (path === undefined || path.reach.tcp === "answers") return undefined;
   const seenAt = await peers.findObservedAddress(name);
@@ -99,12 +113,11 @@ async function checkPeerAddress(
     status === "failed"
       ? [findings.forSubject(subject, "members").warn, "marked as failed"]
       : [findings.fail, "does not respond"];
-  report(`${state}, but its packets are arriving from a different address (${seenAt})`, {
+  return report(`${state}, but its packets are arriving from a different address (${seenAt})`, {
     cause:
       "it is behind NAT, it advertises an address on another network, or its host's address has changed",
     remedy: createHostRemediationStep(name, `restart the agent with ${seenAt} in -advertise`),
   });
-  return { findings: findings.all, affected };
 }
 
 /** Checks this agent's address, as seen by the silent members that can be reached over TCP. */

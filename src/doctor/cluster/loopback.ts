@@ -1,6 +1,6 @@
 import { formatAddress, formatIp } from "../../base/cluster/address.js";
 import type { Member } from "../../base/cluster/member.js";
-import { createHostRemediationStep, type Finding, FindingCollector } from "../finding.js";
+import { type Finding, FindingCollector } from "../finding.js";
 import { listLocalIps } from "../host/ports.js";
 
 /** Whether an IP address, with or without a port, is a loopback address. */
@@ -51,30 +51,8 @@ export function reportLoopbackAgent(
   );
 }
 
-/** Reports the `unresponsive` members that advertise a loopback address, unless this agent does too. */
-export function checkPeerLoopback(
-  self: string,
-  members: readonly Member[],
-  unresponsive: readonly string[],
-): readonly Finding[] {
-  if (isLoopbackHost(getAdvertisedAddress(self, members))) return [];
-  return members.flatMap(({ address, name }) => {
-    const text = formatAddress(address);
-    if (!isLoopbackHost(text) || !unresponsive.includes(name)) return [];
-    return new FindingCollector("ports", `member ${name} at ${text}`).fail(
-      "does not respond, and advertises a loopback address",
-      {
-        cause: "an agent on another host cannot be reached at a loopback address",
-        remedy: createHostRemediationStep(
-          name,
-          "restart the agent with an address that the other members can reach in -bind or -advertise",
-        ),
-      },
-    );
-  });
-}
-
-function getAdvertisedAddress(self: string, members: readonly Member[]): string {
+/** Returns an empty string if the local member is not listed. */
+export function getAdvertisedAddress(self: string, members: readonly Member[]): string {
   const local = members.find(({ name }) => name === self);
   return local === undefined ? "" : formatAddress(local.address);
 }

@@ -13,10 +13,10 @@ import {
   formatNameList,
   quotePositionalArgument,
 } from "../finding.js";
-import { describePingOutcome } from "../peer-client.js";
+import { pingOutcomeDescriptions } from "../peer-client.js";
 import { type AddressCheckContext, findAddressProblems } from "./advertised-address.js";
 import { ignoredPingsDetails, isIgnoringPings, keyMismatchDetails } from "./key-mismatch.js";
-import { checkLocalLoopback } from "./loopback.js";
+import { checkLocalLoopback, getAdvertisedAddress } from "./loopback.js";
 import {
   checkPeerSample,
   formatAllowUdpRemedy,
@@ -58,15 +58,12 @@ async function checkConnectivity(context: ClusterCheckContext): Promise<readonly
   const { members, peers, self } = context;
   const alive = getAlivePeers(context);
   const failed = members.filter(({ status }) => status === "failed");
-  const unacked = new Set(
-    alive.length === 0 ? [] : await peers.findUnresponsive(alive.map(({ name }) => name)),
-  );
-  const unresponsive = alive.filter(({ name }) => unacked.has(name));
+  const unresponsive = alive.length === 0 ? [] : await peers.findUnresponsive(alive);
   const silent = [
     ...unresponsive.slice(0, maxProbedAliveMembers),
     ...failed.slice(0, maxProbedFailedMembers),
   ];
-  const problems = await findAddressProblems(context, silent, unacked.size === alive.length);
+  const problems = await findAddressProblems(context, silent, unresponsive.length === alive.length);
   const explained = new Set(problems.flatMap(({ affected }) => affected));
   const isUnexplained = ({ name }: Member): boolean => !explained.has(name);
   const others = await Promise.all([
@@ -97,8 +94,7 @@ async function checkMembership(context: ClusterCheckContext): Promise<readonly F
       remedy: `retry the join to see the error: gossipd join ${quotePositionalArgument(seeds[0] ?? "")}`,
     });
   }
-  const local = members.find(({ name }) => name === self);
-  const address = local === undefined ? "ADDRESS" : formatAddress(local.address);
+  const address = getAdvertisedAddress(self, members) || "ADDRESS";
   return findings.warn("the agent has no live peers", {
     cause: "no seeds are configured",
     remedy: [
@@ -161,7 +157,7 @@ async function checkFailedMember(
   }
   const remedy = `restart its agent, or remove the member permanently: gossipd force-leave ${quotePositionalArgument(name)}`;
   const isRefused = reachability.tcp === "refused";
-  const summary = `marked as failed and not responding (${describePingOutcome(reachability.tcp)})`;
+  const summary = `marked as failed and not responding (${pingOutcomeDescriptions[reachability.tcp]})`;
   if (isIgnoringPings(reachability)) {
     return setup?.decryptionFailures
       ? createFindings("keys").fail(summary, keyMismatchDetails)
@@ -267,10 +263,7 @@ function reportUnenforced(
   names: readonly string[],
   findings: FindingCollector,
 ): readonly Finding[] {
-  const members = formatNameList(
-    names.map((name) => ({ name })),
-    5,
-  );
+  const members = names.slice(0, 5).join(", ");
   return findings.warn(`the cluster is not protected: encryption is not enforced on ${members}`, {
     cause: "the switch to encryption is not finished, so messages are accepted without the key",
     remedy:

@@ -6,7 +6,7 @@ import {
   FindingCollector,
   quotePositionalArgument,
 } from "../finding.js";
-import { describePingOutcome } from "../peer-client.js";
+import { pingOutcomeDescriptions } from "../peer-client.js";
 import { isLoopbackHost, isRemoteHost, reportLoopbackAgent } from "./loopback.js";
 import type { ClusterCheckContext } from "./membership.js";
 import { udpBlockedCause } from "./peer-sample.js";
@@ -98,7 +98,7 @@ function checkSeedAddress(
       });
     default:
       return findings.fail(
-        `${address} does not respond (${describePingOutcome(reachability.tcp)})`,
+        `${address} does not respond (${pingOutcomeDescriptions[reachability.tcp]})`,
         {
           cause: "the host is down, the address is wrong, or a firewall is dropping packets",
           remedy: [`nc -vz ${ip} ${port}`, `allow TCP and UDP port ${port} in both directions`],
