@@ -63,9 +63,9 @@ const accessDependentChecks: ReadonlySet<DoctorCheckName> = new Set([
 /** Checks gossipd's built-in load balancers: their files, proxies, pools and status. */
 export async function checkBalancers(context: BalancerCheckContext): Promise<readonly Finding[]> {
   const { config, hasAgentAccess, path, status, view } = context;
-  const findings = [...checkManager(context), ...checkVirtualIp(config, path, view, status)];
-  const isStale =
-    status !== undefined && describeStatusStaleness(status, new Date(), isPidRunning) !== undefined;
+  const stale = status && describeStatusStaleness(status, new Date(), isPidRunning);
+  const isStale = stale !== undefined;
+  const findings = [...checkManager(context, stale), ...checkVirtualIp(config, path, view, status)];
   for (const balancer of config.balancers) {
     const agentStatus = context.agentStatuses.find((entry) => entry.balancer === balancer.name);
     const isInSync =
@@ -103,12 +103,10 @@ export async function checkBalancers(context: BalancerCheckContext): Promise<rea
 }
 
 /** Checks that an agent or `lb watch` process is managing the balancers. */
-function checkManager({
-  config,
-  file,
-  status,
-  agentStatuses,
-}: BalancerCheckContext): readonly Finding[] {
+function checkManager(
+  { config, file, status, agentStatuses }: BalancerCheckContext,
+  stale: string | undefined,
+): readonly Finding[] {
   const findings = new FindingCollector("balancer", "load balancer management");
   const lb = `-lb ${file ? quotePath(file) : "FILE"}`;
   const remedy = `run gossipd agent ${lb}, or run gossipd lb watch ${lb} alongside an existing agent`;
@@ -117,7 +115,6 @@ function checkManager({
     const cause = "these balancers are not running, or are running as a different user";
     return findings.warn(`no status file in ${config.stateDir}`, { cause, remedy });
   }
-  const stale = describeStatusStaleness(status, new Date(), isPidRunning);
   const { keeper: manager } = status;
   // A clean stop is only a warning, because doctor is also used to check a host before a start.
   if (stale !== undefined)
@@ -150,7 +147,6 @@ async function checkBalancerProxy(
   const { file, name, proxy, template } = balancer;
   if (proxy.kind === "handlers") return [];
   if (proxy.kind !== "command") {
-    const reload = "check the pending reload: gossipd lb status";
     const emptyCause =
       "gossipd has not added any servers; see the pool and member checks for this balancer";
     return checkProxy(
@@ -163,7 +159,7 @@ async function checkBalancerProxy(
         isGenerated: template !== undefined,
         pools: balancer.pools.map((pool) => pool.name),
         hasServices: balancer.services !== undefined,
-        reloadRemedy: reload,
+        reloadRemedy: "check the pending reload: gossipd lb status",
         emptyCause,
       },
       deps,

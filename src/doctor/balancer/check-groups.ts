@@ -57,7 +57,7 @@ export function* createProxyCheckGroups(context: ProxyTaskContext): Generator<Do
   const lb =
     context.agentConfig.lb ??
     (lbFile === null ? undefined : catchOperatorError(() => readLbConfig(lbFile, warn)));
-  if (warnings.hasProblems) yield ["load balancer configuration", Promise.resolve(warnings.all)];
+  if (warnings.hasProblems) yield ["load balancer configuration", warnings.all];
   if (lb !== undefined) yield ["load balancer", checkLbConfig(lb, context, deps)];
   const balancers = lb instanceof Error ? undefined : lb?.balancers;
   for (const file of new Set([
@@ -157,13 +157,8 @@ function createServerDeps({ connection, agentConfig }: ProxyTaskContext): Server
     agentConfig.rpc?.port ?? 0,
     ...ports,
   ];
-  const ownPorts = new Set([...agentPorts, ...members.map(({ address }) => address.port)]);
-  return {
-    members,
-    peers,
-    applications: new ApplicationProblemCache(peers),
-    reservedPorts: ownPorts,
-  };
+  const reservedPorts = new Set([...agentPorts, ...members.map(({ address }) => address.port)]);
+  return { members, peers, applications: new ApplicationProblemCache(peers), reservedPorts };
 }
 
 /**

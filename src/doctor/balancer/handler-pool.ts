@@ -1,3 +1,4 @@
+import type { Member } from "../../base/cluster/member.js";
 import { handlerBalancerName } from "../../base/cluster/pool-handlers.js";
 import { formatTruncatedList } from "../../base/text/format-text.js";
 import { addHandlerPool } from "../../lb/config/handler-pool-config.js";
@@ -26,15 +27,13 @@ export async function checkHandlerPool(
 ): Promise<readonly Finding[]> {
   if (connection === undefined) return hasHandlerPool ? [] : checkMemberEventCoverage(handlers, []);
   const { members, peers, self, stats } = connection;
+  const others = members.filter(({ name }) => name !== self);
   if (!stats.get("load_balancer")?.has("handler_pool"))
-    return checkMemberEventCoverage(
-      handlers,
-      members.filter(({ name }) => name !== self),
-    );
-  const reported = ((await peers?.queryBalancerStatus()) ?? [])
+    return checkMemberEventCoverage(handlers, others);
+  const reported = (await peers.queryBalancerStatus())
     .filter(({ balancer }) => balancer === handlerBalancerName)
     .flatMap(checkReportedBalancerStatus);
-  return [...(await checkPoolMembers(connection, handlers)), ...reported];
+  return [...(await checkPoolMembers(connection, others, handlers)), ...reported];
 }
 
 /** Returns undefined if the agent has no handler pool. */
@@ -53,6 +52,7 @@ export async function readHandlerPoolStatus({
  */
 async function checkPoolMembers(
   connection: AgentConnection,
+  others: readonly Member[],
   handlers: readonly ConfiguredHandler[],
 ): Promise<readonly Finding[]> {
   const { members, peers, self, setup } = connection;
@@ -65,11 +65,10 @@ async function checkPoolMembers(
   const view = { self, members: members.map(toLbMember), health, joined: true };
   const applications = new ApplicationProblemCache(peers);
   const findings = await checkPool(status, pool, status, view, { applications });
-  const hasPeers = members.some((member) => member.name !== self && member.status === "alive");
+  const hasPeers = others.some((member) => member.status === "alive");
   const hasServers = status.pools.some(({ servers }) =>
     servers.some(({ desired }) => desired?.admission === "ready"),
   );
-  const others = members.filter(({ name }) => name !== self);
   return [
     ...(hasPeers && !hasServers ? findings : findings.map(downgradeToWarning)),
     ...checkPortTags(status),

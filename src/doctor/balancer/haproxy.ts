@@ -31,8 +31,7 @@ import {
   type SocketOwner,
 } from "../../system/listening-sockets.js";
 import { readProcessArgs, readProcessStartTime } from "../../system/processes.js";
-import type { Finding } from "../finding.js";
-import { FindingCollector } from "../finding.js";
+import { type Finding, FindingCollector } from "../finding.js";
 import type { ConfiguredPool, ProxyCheckContext, ProxyInspector } from "./proxy-inspection.js";
 
 const socketTimeout = 3_000;

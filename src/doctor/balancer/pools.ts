@@ -45,24 +45,18 @@ export async function checkPool(
   const ready = poolMembers.filter(({ requestedState }) => requestedState === "ready");
   const refused = status?.refused.filter((item) => item.pool === pool.name) ?? candidates.refused;
   for (const { node, reason } of refused.slice(0, 10)) {
-    const remedy = candidates.portRejections.has(node)
-      ? createHostRemediationStep(
-          node,
-          `run gossipd tags -set ${pool.portTag}=PORT (or set "port" in the pool's configuration)`,
-        )
-      : createHostRemediationStep(
-          node,
-          "correct the member's name, address or tags (see gossipd members)",
-        );
+    const action = candidates.portRejections.has(node)
+      ? `run gossipd tags -set ${pool.portTag}=PORT (or set "port" in the pool's configuration)`
+      : "correct the member's name, address or tags (see gossipd members)";
+    const remedy = createHostRemediationStep(node, action);
     findings.fail(`member ${node} was rejected: ${reason}`, { remedy });
   }
   const hasMatches = refused.length + candidates.refused.length > 0;
   if (poolMembers.length === 0 && hasMatches) return findings.all;
   if (poolMembers.length === 0) return explainNoMembers(pool, view, findings);
   const starting = poolMembers.filter(({ requestedState }) => requestedState === "starting");
-  const applicationFindings = await Promise.all(
-    starting.map(({ node }) => deps.applications.reportOnce(node)),
-  );
+  const reports = starting.map(({ node }) => deps.applications.reportOnce(node));
+  const applicationFindings = (await Promise.all(reports)).flat();
   const details =
     ready.length > 0
       ? { remedy: "gossipd lb status" }
@@ -77,7 +71,7 @@ export async function checkPool(
     const states = poolMembers.map(({ node, requestedState }) => `${node} (${requestedState})`);
     findings.fail(`no member is ready: ${states.join(", ")}`, details);
   }
-  return [...applicationFindings.flat(), ...findings.all];
+  return [...applicationFindings, ...findings.all];
 }
 
 /** Fails with `details` unless the balancer's verdict for one of the pool's members is "serving". */
@@ -106,7 +100,7 @@ function reportVerdicts(
  */
 function explainNotReady(
   candidates: readonly PoolCandidate[],
-  applicationFindings: readonly (readonly Finding[])[],
+  applicationFindings: readonly Finding[],
 ): FindingDetails {
   const outOfRotation = candidates.filter(
     ({ requestedState }) => requestedState === "draining" || requestedState === "maintenance",
@@ -122,19 +116,11 @@ function explainNotReady(
   const starting = candidates.filter(({ requestedState }) => requestedState === "starting");
   if (starting.length > 0) {
     const cause = "their applications are not running or have not passed their health checks";
-    if (applicationFindings.flat().length > 0) {
-      return {
-        cause,
-        remedy:
-          "fix the application problems reported for these members; the members will then become ready automatically",
-      };
-    }
-    return {
-      cause,
-      remedy: starting
-        .slice(0, 5)
-        .map(({ node }) => createHostRemediationStep(node, "gossipd doctor")),
-    };
+    const remedy =
+      applicationFindings.length > 0
+        ? "fix the application problems reported for these members; the members will then become ready automatically"
+        : starting.slice(0, 5).map(({ node }) => createHostRemediationStep(node, "gossipd doctor"));
+    return { cause, remedy };
   }
   return {
     cause:

@@ -10,13 +10,13 @@ import {
   readListeningSockets,
 } from "../../system/listening-sockets.js";
 import { probeSocket } from "../../system/probe.js";
+import { isRemoteHost } from "../cluster/loopback.js";
 import {
   createHostRemediationStep,
   type Finding,
   FindingCollector,
   quotePositionalArgument,
 } from "../finding.js";
-import { listLocalIps } from "../host/ports.js";
 import type { ApplicationProblemCache, PeerDiagnosticsClient } from "../peer-client.js";
 import type { LineSource } from "./line-sources.js";
 
@@ -165,7 +165,7 @@ async function reportRefused(context: ServerCheckContext): Promise<readonly Find
     findings.fail(formatNotListening(port), { cause });
     return findings.addAll(await applications.reportOnce(node));
   }
-  if (isLocalIp(ip) && listeners !== undefined) return reportLocalRefused(context, listeners);
+  if (!isRemoteHost(ip) && listeners !== undefined) return reportLocalRefused(context, listeners);
   const state = node === undefined ? undefined : await context.peers?.queryPortState(node, port);
   if (node !== undefined && state?.listens === "loopback") {
     const summary = `connection refused: the service on ${node} listens on port ${port} on loopback only`;
@@ -286,9 +286,4 @@ function dial(host: string, port: number): Promise<DialResult> {
       socket.once("close", () => resolve("closed"));
     });
   return probeSocket({ host, port }, dialTimeout, watch).catch(classifySocketError);
-}
-
-function isLocalIp(ip: string): boolean {
-  if (/^127\./.test(ip) || ip === "::1") return true;
-  return listLocalIps().some((address) => address.replace(/%.*$/, "") === ip);
 }

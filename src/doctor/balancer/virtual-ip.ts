@@ -3,7 +3,7 @@ import { parseFirstShellCommand, shellQuoteIfNeeded } from "../../base/text/shel
 import { type LbConfig, stripPrefixLength } from "../../lb/config/config.js";
 import { runProgram } from "../../lb/drivers/shared/run-program.js";
 import type { MembershipView } from "../../lb/model/membership-view.js";
-import { parseVipClaim, vipClaimTag } from "../../lb/model/vip-claim.js";
+import { holdsVirtualIp, parseVipClaim, vipClaimTag } from "../../lb/model/vip-claim.js";
 import type { LbStatus } from "../../lb/report/status.js";
 import { getPathKind } from "../../system/paths.js";
 import { readTextAnyEncoding } from "../../system/read-text.js";
@@ -68,7 +68,7 @@ function checkVirtualIpClaims(
     const claim = status === "alive" ? parseVipClaim(tags.get(vipClaimTag)) : undefined;
     return claim?.address === ip ? [{ name, state: claim.state }] : [];
   });
-  const holders = claims.filter(({ state }) => state === "holds" || state === "yields");
+  const holders = claims.filter(({ state }) => holdsVirtualIp(state));
   if (holders.length === 0) {
     findings.fail(`not held by any member${reason === undefined ? "" : `: ${reason}`}`, {
       remedy: createHostRemediationStep("each load balancer", "gossipd lb status"),
