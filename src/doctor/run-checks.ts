@@ -41,11 +41,8 @@ export async function runDoctorChecks(options: DoctorOptions): Promise<DoctorRep
       ["agent", checkAgent(options, connectResult)],
       ...createCheckTasks(options, connection),
     ];
-    const { cutOff: timedOutChecks, findings } = await collectFindings(tasks, options.timeout);
-    return {
-      findings: findings.map((finding) => addRpcAddrToRemedy(finding, options)),
-      cutOff: timedOutChecks,
-    };
+    const { cutOff, findings } = await collectFindings(tasks, options.timeout);
+    return { findings: findings.map((finding) => addRpcAddrToRemedy(finding, options)), cutOff };
   } finally {
     connection?.agent.close();
   }

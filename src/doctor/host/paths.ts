@@ -123,22 +123,16 @@ export function checkReadableFile(
   const kind = getPathKind(file);
   if (kind === "other") {
     findings.fail("not a regular file", { remedy: "use the path of the configuration file" });
-    return false;
-  }
-  if (kind === "file" && statSync(file).size > maxProxyConfigBytes) {
+  } else if (kind === "file" && statSync(file).size > maxProxyConfigBytes) {
     findings.fail(fileTooLargeError(maxProxyConfigBytes).message, {
       remedy: `check that this is the configuration file: head -c 500 ${quotePath(file)}`,
     });
-    return false;
-  }
-  if (kind === "file") {
+  } else if (kind === "file") {
     if (canAccess(file, constants.R_OK)) return true;
     findings.fail("not readable by the current user", {
       remedy: [`ls -l ${quotePath(file)}`, "run gossipd doctor as the agent's user or as root"],
     });
-    return false;
-  }
-  if (kind === "directory") {
+  } else if (kind === "directory") {
     const mountDetails = {
       cause: "Docker creates a directory when the source of a bind mount does not exist",
       remedy: `remove the directory (rmdir ${quotePath(file)}) and create the file`,
@@ -148,20 +142,20 @@ export function checkReadableFile(
       "expected a file but found a directory",
       listDirectory(file).length === 0 ? mountDetails : otherDetails,
     );
-    return false;
+  } else {
+    const similar = findSimilarPath(file);
+    const createRemedy =
+      sample === undefined
+        ? "create the file"
+        : `copy the sample file: install -D ${quoteBundledFilePath(sample)} ${quotePath(file)}`;
+    findings.fail("file does not exist", {
+      cause: explainMissingPath(file),
+      remedy:
+        similar === undefined
+          ? createRemedy
+          : `if you meant ${similar}, use that path; otherwise, ${createRemedy}`,
+    });
   }
-  const similar = findSimilarPath(file);
-  const createRemedy =
-    sample === undefined
-      ? "create the file"
-      : `copy the sample file: install -D ${quoteBundledFilePath(sample)} ${quotePath(file)}`;
-  findings.fail("file does not exist", {
-    cause: explainMissingPath(file),
-    remedy:
-      similar === undefined
-        ? createRemedy
-        : `if you meant ${similar}, use that path; otherwise, ${createRemedy}`,
-  });
   return false;
 }
 
