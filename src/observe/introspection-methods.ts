@@ -53,71 +53,51 @@ export const introspectionParameters = {
   reach: { node: json.string },
 };
 
-type Request<Name extends keyof typeof introspectionParameters> = json.InferFields<
-  (typeof introspectionParameters)[Name]
->;
-
-/**
- * The introspection methods that gossipd adds to the Serf RPC API, served by the `ask` RPC command
- * and over HTTP. Each method declares its JSON request (`ask`) and response (`answer`).
- */
-export interface IntrospectionMethods {
-  /** Returns the status of the supervised application. */
-  readonly application: {
-    readonly ask: Record<never, never>;
-    /** The response. `application` is null if the agent does not supervise one. */
-    readonly answer: { readonly application: ApplicationStatus | null };
-  };
+/** The JSON response of each introspection method. */
+export interface IntrospectionResponses {
+  /** Returns the status of the supervised application, or null if the agent has none. */
+  readonly application: { readonly application: ApplicationStatus | null };
   /** Returns the event history, oldest first. */
-  readonly chronicle: {
-    readonly ask: Request<"chronicle">;
-    readonly answer: { readonly entries: readonly EventHistoryEntry[] };
-  };
+  readonly chronicle: { readonly entries: readonly EventHistoryEntry[] };
   /** Returns the status of each handler, in configuration order. */
-  readonly handlers: {
-    readonly ask: Record<never, never>;
-    readonly answer: json.Infer<typeof handlerListSchema>;
-  };
+  readonly handlers: json.Infer<typeof handlerListSchema>;
   /** Returns the recorded handler runs that match the filter, oldest first. */
-  readonly "handlers-log": {
-    readonly ask: Request<"handlers-log">;
-    readonly answer: json.Infer<typeof handlerLogSchema>;
-  };
+  readonly "handlers-log": json.Infer<typeof handlerLogSchema>;
   /**
    * Reruns a handler for its original event, using the current member state. If `id` is given,
    * reruns that run. If `script` is given, reruns its last failed run, or its last run if none
    * failed. Otherwise reruns the last failed run of any handler.
    */
-  readonly "handlers-rerun": {
-    readonly ask: Request<"handlers-rerun">;
-    readonly answer: HandlerRerunResult;
-  };
+  readonly "handlers-rerun": HandlerRerunResult;
   /** Returns all known members, sorted by name. */
-  readonly members: {
-    readonly ask: Request<"members">;
-    readonly answer: { readonly members: readonly MemberInfo[] };
-  };
+  readonly members: { readonly members: readonly MemberInfo[] };
   /**
    * Explains the DNS response for a name. A name outside the cluster domain is treated as relative
    * to it.
    */
-  readonly resolve: { readonly ask: Request<"resolve">; readonly answer: Resolution };
-  readonly self: { readonly ask: Record<never, never>; readonly answer: LocalAgentInfo };
+  readonly resolve: Resolution;
+  readonly self: LocalAgentInfo;
   /** Returns the configuration that `gossipd doctor` checks. */
-  readonly setup: { readonly ask: Record<never, never>; readonly answer: AgentDiagnosticInfo };
-  /** Checks whether the agent can reach a member right now. */
-  readonly reach: {
-    readonly ask: Request<"reach">;
-    /** `reach` is null if the member is unknown. */
-    readonly answer: { readonly reach: Reachability | null; readonly local?: AddressDiagnosis };
-  };
+  readonly setup: AgentDiagnosticInfo;
+  /** Checks whether the agent can reach a member right now. `reach` is null if it is unknown. */
+  readonly reach: { readonly reach: Reachability | null; readonly local?: AddressDiagnosis };
   /** Checks whether the agent can reach its configured seeds right now. */
-  readonly seeds: {
-    readonly ask: Record<never, never>;
-    readonly answer: { readonly seeds: readonly SeedProbe[] };
-  };
+  readonly seeds: { readonly seeds: readonly SeedProbe[] };
   /** Returns a digest of the member list, which is equal on all agents that have the same view. */
-  readonly view: { readonly ask: object; readonly answer: MemberListDigestResponse };
+  readonly view: MemberListDigestResponse;
 }
 
-export type IntrospectionMethodName = keyof IntrospectionMethods;
+export type IntrospectionMethodName = keyof IntrospectionResponses;
+
+/**
+ * The introspection methods that gossipd adds to the Serf RPC API, served by the `ask` RPC command
+ * and over HTTP. Each method has a JSON request (`ask`) and response (`answer`).
+ */
+export type IntrospectionMethods = {
+  readonly [Name in IntrospectionMethodName]: {
+    readonly ask: Name extends keyof typeof introspectionParameters
+      ? json.InferFields<(typeof introspectionParameters)[Name]>
+      : Record<never, never>;
+    readonly answer: IntrospectionResponses[Name];
+  };
+};

@@ -50,7 +50,9 @@ export class IntrospectionRouter {
     const reject = (key: string, expected: string) =>
       new OperatorError(`"${key}" must be ${expected}`);
     this.#handlers.set(topic, (params) =>
-      handler(parseFields(declared[topic] ?? {}, params, reject)),
+      handler(
+        parseFields(declared[topic] ?? {}, params, reject) as IntrospectionMethods[Name]["ask"],
+      ),
     );
   }
 

@@ -13,12 +13,9 @@ export type LbStatus = json.Infer<typeof lbStatusSchema>;
 
 // The method is declared here, because `observe` cannot import the load balancer's types.
 declare module "../../observe/introspection-methods.js" {
-  interface IntrospectionMethods {
+  interface IntrospectionResponses {
     /** Returns the load balancer's status, or null if the agent has no balancer. */
-    readonly "lb-status": {
-      readonly ask: Record<never, never>;
-      readonly answer: { readonly status: LbStatus | null };
-    };
+    readonly "lb-status": { readonly status: LbStatus | null };
   }
 }
 
