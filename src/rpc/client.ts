@@ -1,7 +1,7 @@
 import type { KeyOperation, KeyReport } from "../base/cluster/key-report.js";
 import type { Member } from "../base/cluster/member.js";
 import { createDeferred } from "../base/deferred.js";
-import { OperatorError, type OperatorErrorCode } from "../base/errors.js";
+import { OperatorError } from "../base/errors.js";
 import type { Bytes, Millis } from "../base/units.js";
 import type {
   IntrospectionMethodName,
@@ -159,9 +159,7 @@ export class RpcClient {
         listener(record);
       }
     };
-    const onClose = (reason: string, code: OperatorErrorCode): void =>
-      done.reject(new OperatorError(reason, { code }));
-    const seq = await connection.subscribe("query", params, { onRecord, onClose });
+    const seq = await connection.subscribe("query", params, { onRecord, onClose: done.reject });
     const { answer, cluster } = connection.timeouts;
     const timeout = params.timeout === undefined ? cluster : params.timeout + answer;
     const timer = connection.endAfter(

@@ -58,7 +58,7 @@ interface RecordSubscriber {
   /** Called for each record of request `seq`. Throws `FramingError` if the record is malformed. */
   onRecord(record: unknown, seq: number): void;
   /** Called when the connection closes. */
-  onClose?(reason: string, code: OperatorErrorCode): void;
+  onClose?(error: OperatorError): void;
 }
 
 interface RpcResponse<C extends RpcCommand> {
@@ -93,9 +93,8 @@ export class RpcConnection {
   /** A response header whose body has not arrived yet. */
   #header: { readonly error: string; readonly seq: number } | undefined;
   #stallTimer: NodeJS.Timeout | undefined;
-  #closeReason: string | undefined;
-  /** The error code that accompanies `#closeReason`. */
-  #closeCode: OperatorErrorCode = "GOSSIPD_ERR_CONNECTION_CLOSED";
+  /** Why the connection closed, or undefined while it is open. */
+  #closeError: OperatorError | undefined;
 
   /** Connects, performs the handshake and authenticates. Throws `OperatorError` on failure. */
   static async open(target: RpcConnectOptions): Promise<RpcConnection> {
@@ -146,8 +145,7 @@ export class RpcConnection {
     body: RpcRequestBody<C>,
     timeout: Millis,
   ): Promise<RpcResponse<C>> {
-    if (this.#closeReason !== undefined)
-      throw new OperatorError(this.#closeReason, { code: this.#closeCode });
+    if (this.#closeError !== undefined) throw this.#closeError;
     this.#lastSeq += 1;
     const seq = this.#lastSeq;
     const { hasErrorBody, request, response } = rpcCommandCodecs[command];
@@ -197,24 +195,18 @@ export class RpcConnection {
    * which is that of the first call if it is called repeatedly.
    */
   end(reason: string, code: OperatorErrorCode = "GOSSIPD_ERR_CONNECTION_CLOSED"): string {
-    if (this.#closeReason === undefined) this.#closeCode = code;
-    this.#closeReason ??= reason;
+    this.#closeError ??= new OperatorError(reason, { code });
     clearTimeout(this.#stallTimer);
     this.#socket.destroy();
     for (const [seq, { reject }] of this.#pending) {
       // An agent that closes the connection may first send its error in a header without a body.
       const agentError = this.#header?.seq === seq ? this.#header.error : "";
-      reject(
-        agentError
-          ? toRpcError(agentError)
-          : new OperatorError(this.#closeReason, { code: this.#closeCode }),
-      );
+      reject(agentError ? toRpcError(agentError) : this.#closeError);
     }
     this.#pending.clear();
-    for (const subscriber of this.#subscribers.values())
-      subscriber.onClose?.(this.#closeReason, this.#closeCode);
+    for (const subscriber of this.#subscribers.values()) subscriber.onClose?.(this.#closeError);
     this.#subscribers.clear();
-    return this.#closeReason;
+    return this.#closeError.message;
   }
 
   /** Closes the connection after `timeout` unless the caller clears the returned timer. */
@@ -236,7 +228,7 @@ export class RpcConnection {
       this.end(`invalid response from the agent: ${error.message}`, "GOSSIPD_ERR_PROTOCOL");
     }
     clearTimeout(this.#stallTimer);
-    if (this.#closeReason !== undefined || !(this.#reader.hasPartialValue || this.#header)) return;
+    if (this.#closeError !== undefined || !(this.#reader.hasPartialValue || this.#header)) return;
     this.#stallTimer = this.endAfter(this.timeouts.answer, "incomplete response from the agent");
   }
 
