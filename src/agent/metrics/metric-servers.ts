@@ -7,11 +7,7 @@ import { computeBackoff } from "../../base/time/backoff.js";
 import { type Millis, minutes, seconds } from "../../base/units.js";
 import { NonBlockingWriter } from "../../system/non-blocking-writer.js";
 import { describeSystemError } from "../../system/system-errors.js";
-import {
-  type ConfigErrorHandler,
-  throwConfigError,
-  tryOrReportError,
-} from "../config/config-errors.js";
+import { type ConfigErrorHandler, tryOrReportError } from "../config/config-errors.js";
 import type { Settings } from "../config/settings.js";
 import { splitHostAndRequiredPort } from "../net/addresses.js";
 import { lookupForSocket, lookupPreferIpv4 } from "../net/lookup.js";
@@ -32,11 +28,13 @@ export interface MetricSinkAddresses {
  */
 export function parseMetricSinkAddresses(
   settings: Pick<Settings, "statsdAddr" | "statsiteAddr">,
-  onError: ConfigErrorHandler = throwConfigError,
+  onError: ConfigErrorHandler,
 ): MetricSinkAddresses {
   return {
-    statsd: tryOrReportError(onError, () => parseServer("statsd_addr", settings.statsdAddr)),
-    statsite: tryOrReportError(onError, () => parseServer("statsite_addr", settings.statsiteAddr)),
+    statsd: tryOrReportError(onError, () => parseSinkAddress("statsd_addr", settings.statsdAddr)),
+    statsite: tryOrReportError(onError, () =>
+      parseSinkAddress("statsite_addr", settings.statsiteAddr),
+    ),
   };
 }
 
@@ -53,7 +51,8 @@ export function openMetricSinks(
   return sinks.filter((sink) => sink !== undefined);
 }
 
-function parseServer(key: string, text: string): MetricSinkAddress | undefined {
+/** Returns undefined if `text` is empty. Throws `OperatorError`, which names the setting `key`. */
+export function parseSinkAddress(key: string, text: string): MetricSinkAddress | undefined {
   if (text === "") return undefined;
   return withErrorPrefix(`Invalid ${key}`, () => {
     const { host, port } = splitHostAndRequiredPort(text);

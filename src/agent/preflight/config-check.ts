@@ -7,6 +7,7 @@ import {
   withErrorPrefix,
 } from "../../base/errors.js";
 import type { WarningCallback } from "../../base/json/trailing-data.js";
+import type { Bytes } from "../../base/units.js";
 import { checkAliveMessageSize, validateMaxPacketSize } from "../../serf/packet-size.js";
 import { encodeLocalTags } from "../../serf/tags.js";
 import { validateUserEventSizeLimit } from "../../serf/user-events.js";
@@ -26,7 +27,7 @@ import { checkEncryptionPolicy, loadKeyring } from "../disk/keyring-file.js";
 import { nodeSnapshotFileSystem, snapshotFileExists } from "../disk/snapshot-disk.js";
 import { parseLogFormat } from "../log/log-format.js";
 import { parseLogLevel, parseSyslogFacility } from "../log/log-levels.js";
-import { parseMetricSinkAddresses } from "../metrics/metric-servers.js";
+import { parseSinkAddress } from "../metrics/metric-servers.js";
 import {
   parseHttpAddress,
   resolveAdvertisedAddress,
@@ -65,19 +66,15 @@ const checks: readonly SettingCheck[] = [
   { fields: ["nodeName", "validateNodeNames"], run: checkNodeName },
   { fields: ["tags", "tagsFile"], run: checkTagsFileConflict },
   { fields: ["tagsFile"], run: ({ tagsFile }, warn) => readTagsFile(tagsFile, warn) },
-  { fields: ["tags", "tagsFile"], run: checkTagsSize },
+  { fields: ["tags", "tagsFile"], run: encodeConfiguredTags },
   createFieldCheck("rpcAddr", splitHostAndRequiredPort),
   createFieldCheck("httpAddr", (httpAddr) => httpAddr.map(parseHttpAddress)),
   {
     fields: ["dnsAddr", "dnsDomain", "dnsDatacenter", "dnsServices", "dnsAllow"],
     run: parseDnsServerConfig,
   },
-  createFieldCheck("statsdAddr", (statsdAddr) =>
-    parseMetricSinkAddresses({ statsdAddr, statsiteAddr: "" }),
-  ),
-  createFieldCheck("statsiteAddr", (statsiteAddr) =>
-    parseMetricSinkAddresses({ statsdAddr: "", statsiteAddr }),
-  ),
+  createFieldCheck("statsdAddr", (text) => parseSinkAddress("statsd_addr", text)),
+  createFieldCheck("statsiteAddr", (text) => parseSinkAddress("statsite_addr", text)),
   { fields: ["syslogFacility"], run: checkFacility },
   { fields: ["checkTcp", "checkHttp", "checkExec"], run: parseReadinessChecks },
   { fields: ["handlerPool"], run: (settings) => withHandlerPool(undefined, settings) },
@@ -175,18 +172,16 @@ async function checkAdvertiseAddress(settings: Settings): Promise<void> {
   resolveAdvertisedAddress(await resolveAdvertiseFlag(settings.advertise), address);
 }
 
-function checkTagsSize({ protocol, tags, tagsFile }: Settings): void {
-  encodeLocalTags(readTagsFile(tagsFile) ?? tags, protocol);
+function encodeConfiguredTags({ protocol, tags, tagsFile }: Settings): Bytes {
+  return encodeLocalTags(readTagsFile(tagsFile) ?? tags, protocol);
 }
 
 function checkPacketSize(settings: Settings): void {
-  const { maxPacketSize, nodeName, protocol, tags, tagsFile } = settings;
+  const { maxPacketSize, nodeName, protocol } = settings;
   if (maxPacketSize === 0) return;
   validateMaxPacketSize(maxPacketSize);
   // Other checks report invalid tags and keys.
-  const meta = runIgnoringOperatorError(() =>
-    encodeLocalTags(readTagsFile(tagsFile) ?? tags, protocol),
-  );
+  const meta = runIgnoringOperatorError(() => encodeConfiguredTags(settings));
   if (meta === undefined) return;
   const keyring = runIgnoringOperatorError(() => loadKeyring(settings));
   const local = { name: nodeName, delegateVersion: protocol, maxPacketBytes: maxPacketSize };

@@ -1,4 +1,5 @@
 import { beforeEach, expect, test } from "vitest";
+import { throwConfigError } from "../../../../src/agent/config/config-errors.js";
 import { parseMetricSinkAddresses } from "../../../../src/agent/metrics/metric-servers.js";
 import { type MetricSink, MetricsAggregator } from "../../../../src/agent/metrics/metrics.js";
 
@@ -119,16 +120,18 @@ test.for([
   { address: "10.0.0.1:99999", fault: "address 99999: invalid port" },
   { address: ":::", fault: "address :::: too many colons in address" },
 ])("rejects the metrics server address $address", ({ address, fault }) => {
-  expect(() => parseMetricSinkAddresses({ statsdAddr: address, statsiteAddr: "" })).toThrow(
-    `Invalid statsd_addr: ${fault}`,
-  );
-  expect(() => parseMetricSinkAddresses({ statsdAddr: "", statsiteAddr: address })).toThrow(
-    `Invalid statsite_addr: ${fault}`,
-  );
+  expect(() =>
+    parseMetricSinkAddresses({ statsdAddr: address, statsiteAddr: "" }, throwConfigError),
+  ).toThrow(`Invalid statsd_addr: ${fault}`);
+  expect(() =>
+    parseMetricSinkAddresses({ statsdAddr: "", statsiteAddr: address }, throwConfigError),
+  ).toThrow(`Invalid statsite_addr: ${fault}`);
 });
 
 test("parses metrics servers given by IP address or with an empty host", () => {
-  expect(parseMetricSinkAddresses({ statsdAddr: "[::1]:8125", statsiteAddr: ":8126" })).toEqual({
+  expect(
+    parseMetricSinkAddresses({ statsdAddr: "[::1]:8125", statsiteAddr: ":8126" }, throwConfigError),
+  ).toEqual({
     statsd: { host: "::1", ip: "::1", port: 8_125 },
     statsite: { host: "localhost", ip: undefined, port: 8_126 },
   });
