@@ -30,14 +30,11 @@ export async function lookupHost(host: string): Promise<readonly Bytes[]> {
   const { addresses, code } = await (inProcess
     ? lookupInProcess(host)
     : lookupProcess.lookup(host));
-  if (code !== undefined)
-    throw new OperatorError(`lookup ${host}: ${describeLookupError(code)}`, {
-      code: "GOSSIPD_ERR_HOST_NOT_FOUND",
-    });
   const ips = addresses.flatMap(({ address }) => parseIp(address) ?? []);
-  if (ips.length === 0)
-    throw new OperatorError(`lookup ${host}: no such host`, { code: "GOSSIPD_ERR_HOST_NOT_FOUND" });
-  return ips;
+  if (ips.length > 0) return ips;
+  throw new OperatorError(`lookup ${host}: ${describeLookupError(code ?? "ENODATA")}`, {
+    code: "GOSSIPD_ERR_HOST_NOT_FOUND",
+  });
 }
 
 /** Resolves a host name to one address, preferring IPv4 as Go does. */
