@@ -223,16 +223,13 @@ function createLocalNode(
     persistent: initialTags,
     transient: new Map(),
   });
-  const localConfig = {
+
+  const outputs: ProtocolOutputs = new EventEmitter();
+  const config = buildSerfConfig(plan, {
     advertise: advertised,
     bindPort: bound.port,
     keyring: files.keyring,
     tags: advertisedTags,
-  };
-
-  const outputs: ProtocolOutputs = new EventEmitter();
-  const config = buildSerfConfig(plan, {
-    ...localConfig,
     snapshot: snapshot?.state,
     snapshotWrittenAt: snapshot?.writtenAt,
   });

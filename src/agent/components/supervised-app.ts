@@ -24,15 +24,8 @@ const shutdownBudget: Millis = seconds(7);
 /** Minimum time that the application gets to stop, regardless of how long the drain took. */
 const minStopTimeout: Millis = seconds(1);
 
-/** Returns a factory that runs `program` with `args` for the lifetime of the agent. */
-export function createSupervisedAppFactory(
-  program: string,
-  args: readonly string[],
-): SupervisedAppFactory {
-  return (settings) => createSupervisedApp(settings, program, args);
-}
-
-function createSupervisedApp(
+/** Returns an application that runs `program` with `args` for the lifetime of the agent. */
+export function createSupervisedApp(
   settings: Settings,
   program: string,
   args: readonly string[],

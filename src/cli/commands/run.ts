@@ -1,4 +1,4 @@
-import { createSupervisedAppFactory } from "../../agent/components/supervised-app.js";
+import { createSupervisedApp } from "../../agent/components/supervised-app.js";
 import { runAgent } from "../../agent/run-agent.js";
 import { UsageError } from "../argv.js";
 import { type CliCommand, markFlagsInherited } from "../command.js";
@@ -100,10 +100,8 @@ Configuration:
       err,
       enableLogMode: terminal.enableLogMode.bind(terminal),
     };
-    return await runAgent(
-      toConfigInputs(args, terminal),
-      agentOutput,
-      createSupervisedAppFactory(program, rest),
+    return await runAgent(toConfigInputs(args, terminal), agentOutput, (settings) =>
+      createSupervisedApp(settings, program, rest),
     );
   },
 };
