@@ -156,10 +156,7 @@ export class IncidentEvidence {
   get peersSuspectedBySubject(): readonly string[] {
     const { incident, selfReport, outage } = this;
     if (outage === undefined) return [];
-    const lastFailureAt = Math.max(
-      ...this.getPeerFailures(selfReport).map(({ at }) => at),
-      Number.NEGATIVE_INFINITY,
-    );
+    const lastFailureAt = Math.max(...this.getPeerFailures(selfReport).map(({ at }) => at));
     const until =
       selfReport === undefined && !incident.isResolved
         ? Number.POSITIVE_INFINITY
