@@ -53,7 +53,11 @@ export const introspectionParameters = {
   reach: { node: json.string },
 };
 
-/** The JSON response of each introspection method. */
+/**
+ * The JSON response of each introspection method.
+ *
+ * @public The load balancer adds a method by module augmentation.
+ */
 export interface IntrospectionResponses {
   /** Returns the status of the supervised application, or null if the agent has none. */
   readonly application: { readonly application: ApplicationStatus | null };
