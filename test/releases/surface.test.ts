@@ -33,7 +33,9 @@ describe.for(readdirSync(releases))("release %s", (release) => {
     const recorded = readFileSync(join(releases, release, file), "utf8")
       .trimEnd()
       .split("\n");
-    return recorded.filter((line) => !offered.has(line));
+    // A value that a release left opaque may since have been given a declared type.
+    const asDeclared = (line: string) => line.replace(/: opaque$/, ": object");
+    return recorded.filter((line) => !offered.has(line) && !offered.has(asDeclared(line)));
   }
 
   test("the current build still supports the release's flags, settings, exit codes, RPC, HTTP routes, metrics and handler input", () => {

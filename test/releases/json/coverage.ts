@@ -8,8 +8,6 @@ const nonJsonRoutes = ["GET /", "GET /metrics"];
 const allowedOpaque = [
   // The value of a setting is whatever the configuration file has for its key.
   "gossipd config show | .*.value: opaque",
-  // The topic takes no parameters.
-  "RPC ask | .view.ask: opaque",
 ];
 
 /**

@@ -1,4 +1,4 @@
-import { isInterfaceDeclaration } from "typescript/ast";
+import { isInterfaceDeclaration, isTypeAliasDeclaration } from "typescript/ast";
 import { createLiteralResolver } from "./assigned-literals.js";
 import { type JsonOutput, jsonOutputs } from "./outputs.js";
 import { locate, type Program, withProgram } from "./program.js";
@@ -55,11 +55,13 @@ function prefixFacts(name: string, facts: readonly string[]): string[] {
 
 /**
  * The RPC server dispatches `ask` by topic name and serializes an untyped result, so the documents come from
- * the interface that maps each topic to its request and response.
+ * the type that maps each topic to its request and response. Up to 0.5, that is an interface whose name varies.
  */
 function rpcTopics({ checker, nodes }: Program) {
-  return nodes
-    .filter(isInterfaceDeclaration)
-    .filter(({ members }) => members.some((member) => member.getText().includes('"handlers-log":')))
-    .flatMap(({ name }) => checker.getTypeAtLocation(name) ?? []);
+  const declaration =
+    nodes.filter(isTypeAliasDeclaration).find(({ name }) => name.text === "IntrospectionMethods") ??
+    nodes
+      .filter(isInterfaceDeclaration)
+      .find(({ members }) => members.some((it) => it.getText().includes('"handlers-log":')));
+  return [(declaration && checker.getTypeAtLocation(declaration.name)) ?? []].flat();
 }
