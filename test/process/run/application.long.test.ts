@@ -310,11 +310,28 @@ test("waits for -stop-delay before signalling the application", async ({ script 
   expect(stoppedAt - signalledAt).toBeGreaterThan(1_900);
 });
 
-test("treats two SIGINTs in quick succession as one", async ({ script }) => {
-  const proc = script("trap 'sleep 0.5; exit 6' TERM; echo up; while :; do sleep 0.02; done");
+test("treats two SIGINTs in quick succession as one", async ({ directory, script }) => {
+  // The agent's clock stands still between the signals, however long a busy machine takes.
+  const [preload, go] = [join(directory, "preload.cjs"), join(directory, "go")];
+  writeFileSync(
+    preload,
+    `process.once("SIGINT", () => {
+      const now = performance.now();
+      performance.now = () => now;
+      process.once("SIGINT", () => setImmediate(() => {
+        delete performance.now;
+        require("node:fs").writeFileSync(${JSON.stringify(go)}, "");
+      }));
+      console.log("interrupted");
+    });`,
+  );
+  const wait = `until test -e ${go}; do sleep 0.05; done`;
+  const proc = script(`trap '${wait}; exit 6' TERM; echo up; while :; do sleep 0.02; done`, {
+    env: { NODE_OPTIONS: `--require ${preload}` },
+  });
   await proc.waitForOutput("up");
   proc.signal("SIGINT");
-  await pause(5);
+  await proc.waitForOutput("interrupted");
   proc.signal("SIGINT");
   expect(await proc.exited).toBe(6);
 });
