@@ -24,6 +24,6 @@ export function findLockHolder(ctx: DispatchContext, handler: Handler): ActiveRu
 }
 
 /** Returns undefined while the member list may be incomplete. */
-export function listAlive({ members }: DispatchContext) {
+export function listAlive({ members }: DispatchContext): ReturnType<typeof members> {
   return members()?.filter(({ status }) => status === "alive");
 }

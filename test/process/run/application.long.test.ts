@@ -311,7 +311,7 @@ test("waits for -stop-delay before signalling the application", async ({ script 
 });
 
 test("treats two SIGINTs in quick succession as one", async ({ directory, script }) => {
-  // The agent's clock stands still between the signals, however long a busy machine takes.
+  // Freeze the agent's clock between the signals, so that scheduling delays cannot exceed the window.
   const [preload, go] = [join(directory, "preload.cjs"), join(directory, "go")];
   writeFileSync(
     preload,

@@ -52,7 +52,7 @@ export class MemberListSource implements Source {
     this.#cancelDebounce = this.#ctx.schedule(delay, () => this.#queueChangedLists());
   }
 
-  /** Without a pool, the members that share a departed member's role stand for its proxy's servers. */
+  /** Without a pool, the alive members with the departed member's role are treated as the backends. */
   reviseBatch(batch: ChangeBatch): ChangeBatch | undefined {
     if (batch[0].type !== "departure") return batch;
     for (const [role, [departure]] of groupBy(batch, ({ member }) => member.tags.get("role"))) {
