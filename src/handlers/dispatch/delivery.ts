@@ -76,7 +76,7 @@ export interface Progress {
   readonly id: number;
   readonly queuedAt: Instant;
   /** What the journal records for the first attempt. */
-  readonly cause: "event" | "recovery" | "rerun" | "retry";
+  cause: "event" | "recovery" | "rerun" | "retry";
   /** The number of runs that have ended. */
   attempts: number;
   /** How often the delivery has been backed off. */

@@ -83,10 +83,21 @@ function backOff({ backlog, journal, log }: DispatchContext, batch: Batch, retry
   const fields = { script, retryIn: formatDuration(dueAt - retry.failedAt) };
   if (!isRetried(first, first.attempts) || (event?.kind === "query" && event.deadline <= dueAt)) {
     for (const it of batch) backlog.finish(it, retry.run.id);
+    if (event?.kind !== "query") restartRetries(backlog.list(), first.handler.group);
     journal.getStats({ script, kind: "event" }).counts.givenUp += 1;
     log.error({ script, event: event?.kind }, "handler failed after all retries; dropping event");
   } else if (state) log.warn({ filter: state.filter, ...fields }, "state handler failed; retrying");
   else log.warn(fields, "handler failed; retrying");
+}
+
+/**
+ * Queues a group's failed deliveries afresh once one batch has run out of attempts. They are retried
+ * side by side, so a single outage would otherwise expire them all.
+ */
+function restartRetries(deliveries: readonly Delivery[], group: string): void {
+  for (const it of deliveries)
+    if (it.retry && it.handler.group === group && !isPoolChange(it))
+      Object.assign(it, { cause: "retry", retry: undefined, attempts: 0, backoffs: 0 });
 }
 
 function setRetry(batch: readonly Delivery[], retry: Retry): void {

@@ -131,7 +131,7 @@ export class Scheduler {
     this.#turns.set(handler.group, turn);
     if (handler.source.isPool) backlog.changes.recordRunStart(handler.group);
     const attempt = 1 + batch.reduce((most, { attempts }) => Math.max(most, attempts), 0);
-    const cause = retry ? "retry" : head.cause;
+    const cause = retry || batch.some((it) => it.cause === "retry") ? "retry" : head.cause;
     const origin = { attempt, cause, again: retries.isRetried(head, attempt) };
     const active = { handler, batch, startedAt: now(), retry, controller: new AbortController() };
     const { signal } = active.controller;

@@ -117,7 +117,8 @@ export class Trace {
       ...{ name, event, origin, lines, type, at: this.now(), draining: new Set(draining) },
       script: this.scripts.find((script) => script.name === name),
       message: this.messages.find((it) => it.event.ltime === event.ltime),
-      isUndo: type === "departure" && origin.cause === "retry" && origin.attempt === 1,
+      isUndo:
+        this.hasPool && type === "departure" && origin.cause === "retry" && origin.attempt === 1,
       isRetry: origin.cause === "retry",
     };
   }

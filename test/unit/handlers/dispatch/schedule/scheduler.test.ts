@@ -132,6 +132,35 @@ describe("a retry: handler", () => {
     expect([await site.advance(600_000), countGivenUp(site)]).toEqual([[], 1]);
   });
 
+  test("loses only the oldest of its events to an outage that outlasts ten attempts", async () => {
+    const site = new VirtualHub(["retry:member-failed,user=a"]);
+    site.fail(/./);
+    for (const event of [..."xyz"].map((it) => change("failed", it)).concat(userEvent("deploy"))) {
+      await site.send(event);
+      await site.advance(10_000);
+    }
+    await site.advance(320_000);
+    site.fail();
+    expect([await site.advance(600_000), countGivenUp(site)]).toEqual([
+      ["a member-failed y z", "a user deploy"],
+      1,
+    ]);
+  });
+
+  test("gives up on every event if it never succeeds, whatever queries fail meanwhile", async () => {
+    const site = new VirtualHub(["retry:member-failed,query=a"]);
+    site.fail(/./);
+    for (const name of "xyz") {
+      await site.send(change("failed", name));
+      await site.advance(10_000);
+    }
+    for (let minute = 0; minute < 8; minute += 1) {
+      await site.send(query("load", { deadline: 0 }));
+      await site.advance(60_000);
+    }
+    expect([await site.advance(600_000), countGivenUp(site)]).toEqual([[], 2 + 8]);
+  });
+
   test("gets a departure during the backoff of a join, which it replaces", async () => {
     const site = new VirtualHub(["retry:*=a"]);
     site.fail(/join/);
