@@ -1,9 +1,5 @@
 import { formatIp } from "../base/cluster/address.js";
-import {
-  getMemberServiceState,
-  type Member,
-  type MemberEventKind,
-} from "../base/cluster/member.js";
+import type { Member, MemberEventKind } from "../base/cluster/member.js";
 import { type MemberRecordTable, UnsharedMemberRecordTable } from "../base/record-map.js";
 import { compareByName } from "../base/text/compare-strings.js";
 import type { TimerScheduler } from "../base/time/timers.js";
@@ -58,10 +54,9 @@ const emitOrder = Object.keys(eventKinds) as readonly MemberEventKind[];
  * Problem. Serf delays every change by the quiescent period, even in a quiet cluster.
  *
  * Mechanism. A change that follows a quiescent period without any is emitted after {@link
- * immediateDelay}, and later ones at the end of the window as usual. Three kinds of change
- * wait: failures declared by timeout, which are often refuted within the window; the members that a
- * starting node discovers, because its list is still incomplete; and the join of a member whose
- * application is still starting, because a script would send it requests sooner than under Serf.
+ * immediateDelay}, and later ones at the end of the window as usual. Two kinds of change always
+ * wait: failures declared by timeout, which are often refuted within the window, and the members
+ * that a starting node discovers, because its list is still incomplete.
  *
  * How it can go wrong. A member that crashes and is back within seconds is seen to fail and join,
  * and a burst of changes takes one more event.
@@ -97,12 +92,10 @@ export class MemberEventCoalescer {
   }
 
   handle(now: Instant, change: MemberChange): void {
-    const isImmediate = this.#isImmediate(now);
-    // Such a join leaves the cluster quiet, so that the next change emits it without further delay.
-    // That is usually the member becoming ready, or the one that it replaces starting to stop.
-    if (!isImmediate || !isStartingJoin(change)) this.#changedAt = now;
-    if (isImmediate && !isStartingJoin(change))
+    if (this.#isImmediate(now)) {
       this.#ctx.timers.at(now + immediateDelay, () => this.#flushEarly());
+    }
+    this.#changedAt = now;
     for (const step of expandChange(change)) this.#recordChange(now, step);
   }
 
@@ -253,8 +246,4 @@ function formatLogLine({ forced = false, kind, member: { address, name } }: Memb
   const isShort = kind === "member-update" || (kind === "member-reap" && !forced);
   const subject = isShort ? name : `${name} ${formatIp(address.ip)}`;
   return `${eventKinds[kind].logged}${forced ? " (forced)" : ""}: ${subject}`;
-}
-
-function isStartingJoin({ kind, member }: MemberChange): boolean {
-  return kind === "member-join" && getMemberServiceState(member.tags) === "starting";
 }

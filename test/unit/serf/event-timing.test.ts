@@ -35,29 +35,6 @@ test.for(changes)("emits $event after 50 ms in a quiet cluster, and only once", 
   expect(takeEvents(local, 2_000)).toEqual([]);
 });
 
-test("emits the join of a member that is still starting after a second, as Serf does", () => {
-  const local = startQuiet();
-  local.receiveAlive("c", 4, { tags: { state: "starting" } });
-  expect(takeEvents(local, 999)).toEqual([]);
-  expect(takeEvents(local, 2)).toEqual(["member-join c"]);
-});
-
-test("emits the join of a starting member 50 ms after it becomes ready", () => {
-  const local = startQuiet();
-  local.receiveAlive("c", 4, { tags: { state: "starting" } });
-  expect(takeEvents(local, 500)).toEqual([]);
-  local.receiveAlive("c", 4, { incarnation: 9, tags: { state: "ready" } });
-  expect(takeEvents(local, 51)).toContain("member-join c");
-});
-
-test("emits the join of a starting member with the departure of the one that it replaces", () => {
-  const local = startQuiet();
-  local.receiveAlive("c", 4, { tags: { state: "starting" } });
-  expect(takeEvents(local, 500)).toEqual([]);
-  local.receiveDead("a", { from: "a" });
-  expect(takeEvents(local, 51).sort()).toEqual(["member-join c", "member-leave a"]);
-});
-
 test("merges the first 50 ms of a burst into one event and coalesces the rest", () => {
   const local = startQuiet();
   local.receiveAlive("c", 4);
