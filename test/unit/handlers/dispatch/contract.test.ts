@@ -44,6 +44,7 @@ function hasMetLimit({ hasLostState, setup, traces }: World): boolean {
   const hasReuse = traces.some(({ servers }) => [...servers.values()].some((it) => it.isReused));
   const skipsWork = trouble === "fails-first" || trouble === "reload-fails";
   const edits = runs.filter(({ name }) => name === "add" || name === "remove");
+  const lastReload = runs.findLast(({ name }) => name === "reload");
   const isUndoSkipped = edits.some(
     ({ isRetry, lines, type }, index) =>
       type === "join" &&
@@ -74,6 +75,8 @@ function hasMetLimit({ hasLostState, setup, traces }: World): boolean {
     (reload === "separate" && (trouble === "fails-first" || setup.takes > 10_000)) ||
     // A join waits for the retries of a departure of its name or address, but later handlers do not.
     (reload === "separate" && setup.retries && !setup.hasPool && trouble !== "none") ||
+    // A repeat that fails is only logged, even if it is the reload that an earlier handler needs.
+    (setup.hasPool && lastReload?.isOk === false && !lastReload.origin.again) ||
     (writer === "append" && isUndoSkipped)
   );
 }
