@@ -214,10 +214,10 @@ const coordinate: RpcCodec<RpcCoordinate | undefined> = {
 };
 
 /**
- * Minimum query timeout. Negative timeouts are clamped to it, because Serf ends such a query
- * immediately.
+ * Minimum query timeout, one nanosecond. Negative timeouts are clamped to it, because Serf ends such
+ * a query before any reply can arrive, even its own ack.
  */
-const minQueryTimeout: Millis = 1;
+const minQueryTimeout: Millis = 1 / nanosPerMilli;
 
 const queryParams = structCodec<RpcQueryParams>({
   filterNodes: stringListCodec,

@@ -204,7 +204,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
     );
   });
 
-  test("a negative query timeout selects the default timeout", async () => {
+  test("a negative query timeout ends the query without replies", async () => {
     expectSameOutput(await runQuery(["query", "-timeout=-1s", "-format=json", "load"]));
   });
 

@@ -55,7 +55,7 @@ test.for([
   },
   { body: { Name: "q", Timeout: 1_500_000 }, call: "query q  [[],[]] false,0,1.5" },
   // A negative timeout ends the query immediately, as in Serf.
-  { body: { Name: "q", Timeout: -5n }, call: "query q  [[],[]] false,0,1" },
+  { body: { Name: "q", Timeout: -5n }, call: "query q  [[],[]] false,0,0.000001" },
   { body: { Name: "q", Timeout: 2n ** 63n - 1n }, call: "query q  [[],[]] false,0,9007199254" },
 ])("decodes the query request $body", async ({ body, call }) => {
   const fixture = await TestRpcServer.start();
