@@ -21,7 +21,7 @@ import {
   parseStreamFilters,
 } from "./handler-spec.js";
 import { Backlog } from "./queue/backlog.js";
-import { getRetryTime } from "./schedule/retries.js";
+import { getRetryTime, isPoolChange } from "./schedule/retries.js";
 import { Scheduler } from "./schedule/scheduler.js";
 import { type HandlerDeps, type Runner, ScriptRunner } from "./script-runner.js";
 import { listChanges, MemberListSource } from "./source/member-list-source.js";
@@ -41,6 +41,7 @@ export interface EventHubOptions extends Omit<HandlerDeps, "journal" | "schedule
 
 /** What a script has yet to do. */
 interface QueueStatus {
+  /** Excludes the failed events of a `retry:` handler, which only `backoff` reports. */
   readonly waiting: number;
   /** The next attempt, if the script has failed and is not running. */
   readonly backoff: { readonly attempt: number; readonly until: Instant } | undefined;
@@ -162,9 +163,10 @@ export class EventHub {
     const handlers = this.#findHandlers(script);
     const own = this.#ctx.backlog.list().filter(({ handler }) => handlers.includes(handler));
     const pending = own.filter(({ isRunning }) => !isRunning);
+    const queued = pending.filter((it) => !it.retry || isPoolChange(it));
     const [failed] = pending.filter(getRetryTime).sort((a, b) => getRetryTime(a) - getRetryTime(b));
     return {
-      waiting: script.kind === "state" ? Math.min(1, pending.length) : pending.length,
+      waiting: script.kind === "state" ? Math.min(1, pending.length) : queued.length,
       backoff: failed && { attempt: failed.attempts + 1, until: getRetryTime(failed) },
       followsPool: handlers.some(({ source }) => source.isPool),
     };

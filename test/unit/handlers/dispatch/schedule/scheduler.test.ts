@@ -169,6 +169,16 @@ describe("a retry: handler", () => {
     expect(await site.advance(1_000)).toEqual(["a member-join y"]);
   });
 
+  test("reports a failed event as its backoff, and only the later ones as waiting", async () => {
+    const site = new VirtualHub(["retry:user=a"]);
+    site.fail(/./);
+    await site.send(...[..."xyz"].map((name) => userEvent(name)));
+    expect(site.hub.getQueueStatus(site.hub.scripts()[0])).toMatchObject({
+      waiting: 2,
+      backoff: { attempt: 2 },
+    });
+  });
+
   test("retries a query only until its deadline", async () => {
     const site = new VirtualHub(["retry:query=a"]);
     site.fail(/./);
