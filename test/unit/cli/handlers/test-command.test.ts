@@ -407,7 +407,9 @@ describe("limits on what is read", () => {
   test("works in the root directory, and reports a write below it as unwatched", async () => {
     const file = join(tempDir(), "out");
     const { report } = await testScript(`sleep 0.05; cut -f1 >${file}`, { cwd: "/" });
-    expect(report).toMatchObject({ trial: { failure: null }, files: [], outside: [file] });
+    expect(report).toMatchObject({ trial: { failure: null }, outside: [file] });
+    // Another program may be writing to the root directory itself, such as to a log of this run.
+    expect(report.files.filter(({ path }) => dirname(path) !== "/")).toEqual([]);
   });
 
   test.runIf(process.platform === "linux")("reads nothing from procfs", () => {
