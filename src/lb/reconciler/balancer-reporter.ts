@@ -152,7 +152,11 @@ export class BalancerReporter {
 
   drainStatus(node: string, view: MembershipView | undefined): DrainResponse {
     const { config, deadlines } = this.#ctx;
-    return { balancer: config.name, node, ...combineVerdicts(node, this.#judge(view), deadlines) };
+    return {
+      balancer: config.name,
+      node,
+      ...combineVerdicts(node, this.#judge(view), deadlines, config),
+    };
   }
 
   /** `isDecided` is false while the desired state awaits a health check or a deferred decision. */

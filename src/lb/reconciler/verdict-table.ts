@@ -10,6 +10,7 @@ import {
   receivesTraffic,
   serviceClaimsPool,
 } from "../model/desired-state.js";
+import { findEmptiedService } from "../model/emptied-service.js";
 import { getAddressKey, type LiveServer } from "../model/live-state.js";
 import type { LbMember, MembershipView } from "../model/membership-view.js";
 import { matchesSelector } from "../model/selector.js";
@@ -196,6 +197,7 @@ export function combineVerdicts(
   node: string,
   { inputs, memberships }: Verdicts,
   deadlines: DrainDeadlines,
+  config: BalancerConfig,
 ): Omit<DrainResponse, "balancer" | "node"> {
   const own = memberships
     .filter((membership) => membership.node === node)
@@ -209,11 +211,7 @@ export function combineVerdicts(
   const warning = state === "out" ? deadlines.getWarning(node) : undefined;
   const emptied = inputs.effective.pools
     .filter(({ name, staticServers }) => removedFrom.includes(name) && !staticServers?.length)
-    .map(({ name }) => name)
-    .filter(
-      (pool) =>
-        !memberships.some((other) => other.pool === pool && other.node !== node && other.isUsable),
-    );
+    .flatMap((pool) => describeEmptied(node, pool, memberships, config) ?? []);
   return {
     state,
     inUse: own.reduce((sum, { inUse }) => sum + inUse, 0),
@@ -226,6 +224,23 @@ export function combineVerdicts(
     ...(reason !== null && { reason }),
     ...(warning !== undefined && { warning }),
   };
+}
+
+/** Names what has no usable server without `node`: the pool, a service of the handler pool, or nothing. */
+function describeEmptied(
+  node: string,
+  { name, servers }: DesiredPool,
+  memberships: readonly PoolMembership[],
+  config: BalancerConfig,
+): string | undefined {
+  const usable = memberships.filter(
+    (other) => other.pool === name && other.node !== node && other.isUsable,
+  );
+  if (usable.length === 0) return name;
+  const handlerPool = config.pools.find(({ isHandlerPool }) => isHandlerPool);
+  if (handlerPool === undefined) return undefined;
+  const usableNodes = new Set(usable.map((other) => other.node));
+  return findEmptiedService(node, handlerPool.select, servers, (other) => usableNodes.has(other));
 }
 
 /**
