@@ -5,6 +5,7 @@ import { summarizeVerdicts } from "../lb/model/verdict.js";
 import {
   type BalancerStatus,
   formatBalancerCondition,
+  hasAppliedNothing,
   listVerdictsNeedingAttention,
 } from "../lb/report/status.js";
 import { formatMemberNames } from "./descriptions.js";
@@ -61,13 +62,15 @@ export const BalancerCard = memo(function BalancerCard(props: BalancerProps): JS
         <h2>Balancer {sanitizeText(name)}</h2>
         <span class={`pill ${ok ? tone : "bad"}`} data-condition={condition}>
           {condition === "paused" || !ok || problems.length === 0
-            ? formatBalancerCondition(condition)
+            ? formatBalancerCondition(balancer)
             : summarizeVerdicts(problems)}
         </span>
         <small>
           {sanitizeText(kind)}, {pluralize(servers, "server")}
           {dryRun && ", dry run (no changes are applied)"}
-          {appliedAt !== null && `, last synced ${formatTimeAgo(now - Date.parse(appliedAt))}`}
+          {appliedAt !== null &&
+            !hasAppliedNothing(balancer) &&
+            `, last synced ${formatTimeAgo(now - Date.parse(appliedAt))}`}
         </small>
       </summary>
       <Notices balancer={balancer} now={now} />
@@ -88,7 +91,7 @@ export const BalancerCard = memo(function BalancerCard(props: BalancerProps): JS
  */
 function getConditionTone(balancer: BalancerStatus): "good" | "info" | "warn" {
   const { condition, holds, refused } = balancer;
-  if (condition === "in step") return "good";
+  if (condition === "in step") return hasAppliedNothing(balancer) ? "info" : "good";
   const isBlocked = condition === "paused" || holds.length > 0 || refused.length > 0;
   return isBlocked ? "warn" : "info";
 }

@@ -206,9 +206,7 @@ function formatApplyResult(status: BalancerStatus): string {
   const outcome =
     last &&
     `${last.result}, ${applyMethodDescriptions[last.way]}, ${formatDuration(last.tookMillis)}`;
-  const lines = [
-    `${outcome ?? formatBalancerCondition(condition)}, version ${version ?? "unknown"}`,
-  ];
+  const lines = [`${outcome ?? formatBalancerCondition(status)}, version ${version ?? "unknown"}`];
   if (reason !== null) lines.push(`failed: ${reason}`);
   if (condition === "paused")
     lines.push('to apply changes, start "gossipd lb watch" and run "gossipd lb resume"');

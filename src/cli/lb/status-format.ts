@@ -6,6 +6,7 @@ import { isBalancerHealthy } from "../../lb/report/read-status.js";
 import {
   type BalancerStatus,
   formatBalancerCondition,
+  hasAppliedNothing,
   type LbStatus,
   listMembersWithoutPort,
   listMembersWithoutServer,
@@ -75,8 +76,8 @@ function formatVirtualIp(status: VirtualIpStatus, now: string): string {
 }
 
 function formatBalancer(balancer: BalancerStatus, now: string, width: number): string {
-  const { name, kind, condition, since, file, dryRun, reason, last, next, waits } = balancer;
-  const title = `${name} (${kind}): ${formatBalancerCondition(condition)} for ${formatTimeSpan(since, now)}${dryRun ? ", dry run" : ""}`;
+  const { name, kind, since, file, dryRun, reason, last, next, waits } = balancer;
+  const title = `${name} (${kind}): ${formatBalancerCondition(balancer)} for ${formatTimeSpan(since, now)}${dryRun ? ", dry run" : ""}`;
   const history = formatFields({
     version: formatVersion(balancer, now),
     file: file || null,
@@ -126,6 +127,11 @@ function formatBalancer(balancer: BalancerStatus, now: string, width: number): s
 
 function listWarnings(balancer: BalancerStatus): string[] {
   const warnings: string[] = [];
+  if (hasAppliedNothing(balancer)) {
+    warnings.push(
+      "the handlers first run when a server is ready; until then, the proxy keeps any servers that it had before the agent started",
+    );
+  }
   const withoutPort = listMembersWithoutPort(balancer);
   if (withoutPort.length > 0) {
     warnings.push(
@@ -147,11 +153,10 @@ function formatFields(fields: Record<string, string | readonly string[] | null>)
   );
 }
 
-function formatVersion(
-  { kind, version, applied, appliedAt, written }: BalancerStatus,
-  now: string,
-): string {
+function formatVersion(balancer: BalancerStatus, now: string): string {
+  const { kind, version, applied, appliedAt, written } = balancer;
   if (version === null) return "not computed yet";
+  if (hasAppliedNothing(balancer)) return `${version} desired`;
   if (version === applied) {
     return `${version}, live${appliedAt === null ? "" : ` for ${formatTimeSpan(appliedAt, now)}`}`;
   }

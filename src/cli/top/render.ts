@@ -161,11 +161,11 @@ function formatHealthLine({ health, members, self }: DashboardSnapshot): string 
 }
 
 function toBalancerCells(status: BalancerStatus): TableCell[] {
-  const { condition, name, ok, pools, reason } = status;
+  const { name, ok, pools, reason } = status;
   const servers = [...pools.flatMap((pool) => pool.servers), ...listMembersWithoutServer(status)];
   return [
     { text: `balancer ${escapeControlsAndWhitespace(name)}` },
-    { text: formatBalancerCondition(condition), styles: ok ? ["green"] : ["red"] },
+    { text: formatBalancerCondition(status), styles: ok ? ["green"] : ["red"] },
     { text: summarizeVerdicts(servers) },
     { text: escapeControlCharacters(reason ?? ""), styles: ["red"] },
   ];

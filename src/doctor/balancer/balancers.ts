@@ -214,7 +214,7 @@ function checkBalancerStatus(status: BalancerStatus): readonly Finding[] {
   const findings = new FindingCollector("balancer", `balancer ${name}`);
   if (condition === "failed" || reason !== null) {
     findings.fail(
-      `${formatBalancerCondition(condition)}: ${reason ?? last?.error ?? "no reason reported"}`,
+      `${formatBalancerCondition(status)}: ${reason ?? last?.error ?? "no reason reported"}`,
       {
         cause:
           "the last sync did not complete, so the proxy is still using its last valid configuration",
@@ -266,6 +266,6 @@ function checkBalancerStatus(status: BalancerStatus): readonly Finding[] {
   if (findings.all.length > 0) return findings.all;
   if (isUnconfirmed) return findings.warn(unconfirmedSummary, showStatus);
   return findings.ok(
-    `${formatBalancerCondition(condition)}, serving version ${status.applied ?? "none"}`,
+    `${formatBalancerCondition(status)}, serving version ${status.applied ?? "none"}`,
   );
 }

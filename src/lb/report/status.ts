@@ -265,7 +265,7 @@ export const drainResponseSchema = json.object({
   closed: json.count.orUndefined,
   /** Set if the drain has ended at its deadline, but an old worker may still send the node a request. */
   warning: json.string.orUndefined,
-  /** The pools that have no server in rotation without the node, if any. */
+  /** The pools, or services of the handler pool, that have no server in rotation without the node. */
   emptied: json.lenientArray(json.string).orUndefined,
   /** True if a pool selects the node, but the node is neither serving nor on standby there. */
   missing: json.onlyTrue.orUndefined,
@@ -301,8 +301,20 @@ export function listMembersWithoutPort({ pools }: BalancerStatus): readonly stri
  * Returns the display label for a balancer's condition. The JSON value `in step`, which is kept for
  * compatibility, is shown as "in sync".
  */
-export function formatBalancerCondition(condition: BalancerStatus["condition"]): string {
-  return condition === "in step" ? "in sync" : condition;
+export function formatBalancerCondition(balancer: BalancerStatus): string {
+  if (hasAppliedNothing(balancer)) return "nothing applied yet";
+  return balancer.condition === "in step" ? "in sync" : balancer.condition;
+}
+
+/**
+ * Whether a handler pool has had no server to give to its scripts since it started. Nothing is pending,
+ * but the proxy still has the list from before the start, which the pool cannot read.
+ */
+export function hasAppliedNothing({ condition, counters, kind, pools }: BalancerStatus): boolean {
+  if (kind !== "handlers" || condition !== "in step") return false;
+  // The successful runs of the scripts are counted as reloads.
+  const hasRun = counters.reloads > 0;
+  return !hasRun && pools.every(({ servers }) => servers.every(({ served }) => served === null));
 }
 
 /** Metrics counters, cumulative since startup. */

@@ -1,4 +1,4 @@
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import type { PoolHandlers } from "../../../../src/base/cluster/pool-handlers.js";
 import { formatLbStatus } from "../../../../src/cli/lb/status-format.js";
 import { buildHandlerEnvironment } from "../../../../src/handlers/script/handler-input.js";
@@ -11,13 +11,14 @@ import { createView } from "../../../support/lb/policy.js";
 import { VirtualHost } from "../../../support/lb/virtual-host.js";
 import { createMember } from "../../../support/members.js";
 
-/** Starts a handler pool without scripts. Returns its log, and a function that sets its members. */
-function startPool() {
+/** Starts a handler pool without scripts. */
+function startPool(selector = "role") {
   const host = new VirtualHost();
-  const lb = addHandlerPool(undefined, "role", "");
+  const lb = addHandlerPool(undefined, selector, "");
   const [config] = lb.balancers;
   const progress = { servers: [], isApplied: true, possiblyKept: [] };
-  const handlers = { attach() {}, setTarget() {}, retryNow() {}, readProgress: () => progress };
+  const attach = vi.fn();
+  const handlers = { attach, setTarget() {}, retryNow() {}, readProgress: () => progress };
   const stateStore = { read() {}, write() {}, flushSync() {} };
   const proxy = new HandlerPoolProxy(config, config.proxy, handlers as PoolHandlers, {
     now: () => host.now(),
@@ -31,7 +32,11 @@ function startPool() {
     await host.advance(lb.settleLimit);
     return balancer.status();
   };
-  return { log: host.log, setMembers };
+  const reportRun = () => {
+    const [controller] = attach.mock.lastCall;
+    controller.onRunStart([]).onEnd({ summary: "ran update.sh", isOk: true });
+  };
+  return { balancer, log: host.log, reportRun, setMembers };
 }
 
 function format(balancer, width = Number.POSITIVE_INFINITY): string {
@@ -63,4 +68,38 @@ test("shows the gossip port of a server without a port tag only in the piped tab
   ]);
   expect(format(status)).toMatch(/web1 +10\.0\.0\.2:7946 /);
   expect(format(status, 100)).toMatch(/web1 +10\.0\.0\.2 /);
+});
+
+test("shows an empty pool as in sync only after a script has run, and keeps the JSON condition", async () => {
+  const { reportRun, setMembers } = startPool("role=web");
+  const members = [createMember("db1", { tags: { role: "db" } })];
+  const status = await setMembers(members);
+  expect(status).toMatchObject({ condition: "in step", ok: true, applied: status.version });
+  expect(format(status)).toMatch(/^handlers \(handlers\): nothing applied yet/);
+  expect(format(status)).toContain("the proxy keeps any servers");
+  expect(format(status)).not.toContain("live for");
+  reportRun();
+  expect(format(await setMembers(members))).toMatch(/^handlers \(handlers\): in sync/);
+});
+
+const [api, web] = [{ role: "api" }, { role: "web" }];
+
+test.for([
+  ["role in (web|api)", api, [web], ["role=api"]],
+  ["role in (web|api)", api, [web, api], undefined],
+  ["role in (web|api)", api, [web, { ...api, state: "starting" }], ["role=api"]],
+  ["role=api", api, [web], ["api"]],
+  ["*", api, [web], ["role=api"]],
+  ["*", {}, [web], undefined],
+  ["app in (shop|blog)", { app: "blog" }, [{ app: "shop" }], ["app=blog"]],
+  ["role=web,zone in (a|b)", { ...web, zone: "a" }, [{ ...web, zone: "b" }], undefined],
+])("with %s, a drain of %j beside %j empties %j", async ([selector, own, others, emptied]) => {
+  const { balancer, setMembers } = startPool(selector);
+  for (const state of ["ready", "draining"]) {
+    const members = [{ ...own, state }, ...others].map((tags, index) =>
+      createMember(`node${index}`, { ip: `10.0.1.${index + 1}`, tags }),
+    );
+    await setMembers(members);
+  }
+  expect(balancer.drainStatus("node0").emptied).toEqual(emptied);
 });
