@@ -26,13 +26,11 @@ const compiledSources: Plugin = {
   enforce: "pre",
   apply: () => !measuresCoverage,
   resolveId(source, importer = "") {
-    if (!relative(root, importer).startsWith("test/") || mockingTests.test(importer)) {
+    if (relative(root, importer).startsWith("src/") || mockingTests.test(importer)) {
       return undefined;
     }
     const path = source.startsWith(".") ? relative(root, resolve(importer, "..", source)) : "";
-    return /^src\/(?!page\/).*\.js$/.test(path)
-      ? resolve(root, path.replace("src", "dist"))
-      : undefined;
+    return /^src\/(?!page\/).*\.js$/.test(path) ? resolve(root, "dist", path) : undefined;
   },
 };
 

@@ -1,6 +1,6 @@
 import { Packr } from "msgpackr";
-import { decodePacket, encodePacketMessage } from "#wire/packet.js";
-import type { PacketMessage } from "#wire/swim-messages.js";
+import { decodePacket, encodePacketMessage } from "../src/wire/packet.js";
+import type { PacketMessage } from "../src/wire/swim-messages.js";
 import { measureInterleaved, printRatios } from "./measure.js";
 
 const ip = Buffer.from([192, 168, 0, 200]);

@@ -1,9 +1,9 @@
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { encode } from "dns-packet";
-import { freshNet } from "#harness/loopback.js";
-import { exitOnSignals } from "#harness/managed-process.js";
-import { pause } from "#harness/waiting.js";
+import { freshNet } from "../test/support/harness/loopback.js";
+import { exitOnSignals } from "../test/support/harness/managed-process.js";
+import { pause } from "../test/support/harness/waiting.js";
 import { BenchAgent } from "./peers/bench-agent.js";
 import { FakeMembers } from "./peers/fake-members.js";
 import { readCpuMillis } from "./peers/proc.js";

@@ -1,4 +1,4 @@
-import { Trace } from "#trial/trace.js";
+import { Trace } from "../test/support/trial/trace.js";
 import type { SeedResult } from "./sim-worker.js";
 
 /** Buffers simulation results and emits them in seed order. */

@@ -1,7 +1,7 @@
 import { parentPort } from "node:worker_threads";
-import { generatePlan } from "#trial/plan.js";
-import { formatFailureReport } from "#trial/report.js";
-import { runTrial } from "#trial/trial.js";
+import { generatePlan } from "../test/support/trial/plan.js";
+import { formatFailureReport } from "../test/support/trial/report.js";
+import { runTrial } from "../test/support/trial/trial.js";
 
 /** The result of simulating one seed. */
 export interface SeedResult {

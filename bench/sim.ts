@@ -2,9 +2,9 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { performance } from "node:perf_hooks";
 import { parseArgs } from "node:util";
-import { generatePlan, type TrialPlan } from "#trial/plan.js";
-import { formatFailureReport, formatPlan, withSteps } from "#trial/report.js";
-import { runTrial } from "#trial/trial.js";
+import { generatePlan, type TrialPlan } from "../test/support/trial/plan.js";
+import { formatFailureReport, formatPlan, withSteps } from "../test/support/trial/report.js";
+import { runTrial } from "../test/support/trial/trial.js";
 import { simulateMany } from "./sim-pool.js";
 import { ReorderBuffer } from "./sim-reorder-buffer.js";
 

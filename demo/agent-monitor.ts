@@ -1,6 +1,6 @@
 // Reports what the balancer's agent is doing, based on its log and the files that it changes.
 import { readFileSync } from "node:fs";
-import type { Millis } from "#base/units.js";
+import type { Millis } from "../src/base/units.js";
 import { paint, printEvent } from "./screen.js";
 
 const pollInterval: Millis = 100;

@@ -2,9 +2,9 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { createServer, type IncomingMessage, request, type ServerResponse } from "node:http";
 import { isIPv4 } from "node:net";
 import { join } from "node:path";
-import { getErrorMessage } from "#base/errors.js";
-import type { Millis } from "#base/units.js";
-import { packageRoot } from "#harness/agent-process.js";
+import { getErrorMessage } from "../src/base/errors.js";
+import type { Millis } from "../src/base/units.js";
+import { packageRoot } from "../test/support/harness/agent-process.js";
 import { type DemoEnvironment, startServer } from "./environment.js";
 import { type DemoProxy, fetchStatus, type ListenConfig } from "./load-balancer.js";
 

@@ -2,11 +2,15 @@ import { execFile } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { shellQuote } from "#base/text/shell-words.js";
-import type { Millis } from "#base/units.js";
-import { AgentProcess, type AgentProcessOptions, packageRoot } from "#harness/agent-process.js";
-import { findFreePort } from "#harness/loopback.js";
-import type { ManagedProcess } from "#harness/managed-process.js";
+import { shellQuote } from "../src/base/text/shell-words.js";
+import type { Millis } from "../src/base/units.js";
+import {
+  AgentProcess,
+  type AgentProcessOptions,
+  packageRoot,
+} from "../test/support/harness/agent-process.js";
+import { findFreePort } from "../test/support/harness/loopback.js";
+import type { ManagedProcess } from "../test/support/harness/managed-process.js";
 import { reportLogLine } from "./agent-monitor.js";
 import { type DemoEnvironment, startServer } from "./environment.js";
 import type { ClusterChange, DemoStep } from "./expectation.js";

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { OperatorError } from "#base/errors.js";
-import type { Millis } from "#base/units.js";
-import { findFreePort, hasFullLoopbackRange } from "#harness/loopback.js";
+import { OperatorError } from "../src/base/errors.js";
+import type { Millis } from "../src/base/units.js";
+import { findFreePort, hasFullLoopbackRange } from "../test/support/harness/loopback.js";
 import { watchFiles } from "./agent-monitor.js";
 import { startBuiltin } from "./builtin.js";
 import { DemoCluster } from "./cluster.js";

@@ -1,12 +1,12 @@
 import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { delimiter, join, resolve } from "node:path";
-import { OperatorError } from "#base/errors.js";
-import { shellQuote } from "#base/text/shell-words.js";
-import type { Millis } from "#base/units.js";
-import { gossipdBin, packageRoot } from "#harness/agent-process.js";
-import { ManagedProcess } from "#harness/managed-process.js";
-import { findInPath } from "#system/paths.js";
+import { OperatorError } from "../src/base/errors.js";
+import { shellQuote } from "../src/base/text/shell-words.js";
+import type { Millis } from "../src/base/units.js";
+import { findInPath } from "../src/system/paths.js";
+import { gossipdBin, packageRoot } from "../test/support/harness/agent-process.js";
+import { ManagedProcess } from "../test/support/harness/managed-process.js";
 import type { DemoMode } from "./options.js";
 
 /** Timeout for a server or proxy to start. */

@@ -1,4 +1,4 @@
-import type { Instant, Millis } from "#base/units.js";
+import type { Instant, Millis } from "../src/base/units.js";
 
 /** The expected backends: the `ip:port` of each web node, by name. */
 export type ExpectedServers = ReadonlyMap<string, string>;

@@ -3,9 +3,9 @@ import { existsSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { join } from "node:path";
 import { text as readText } from "node:stream/consumers";
-import { shellQuote } from "#base/text/shell-words.js";
-import { packageRoot } from "#harness/agent-process.js";
-import { ManagedProcess } from "#harness/managed-process.js";
+import { shellQuote } from "../src/base/text/shell-words.js";
+import { packageRoot } from "../test/support/harness/agent-process.js";
+import { ManagedProcess } from "../test/support/harness/managed-process.js";
 import { type DemoEnvironment, startTimeout } from "./environment.js";
 import { type DemoProxy, type ListenConfig, statusTimeout } from "./load-balancer.js";
 

@@ -1,8 +1,8 @@
 import type { ReadStream } from "node:tty";
-import { createDeferred } from "#base/deferred.js";
-import { getErrorMessage } from "#base/errors.js";
-import type { Millis } from "#base/units.js";
-import { resolvesWithin } from "#system/timers.js";
+import { createDeferred } from "../src/base/deferred.js";
+import { getErrorMessage } from "../src/base/errors.js";
+import type { Millis } from "../src/base/units.js";
+import { resolvesWithin } from "../src/system/timers.js";
 import type { DemoCluster } from "./cluster.js";
 import type { DemoStep } from "./expectation.js";
 import { formatTally } from "./report.js";

@@ -1,4 +1,4 @@
-import type { Millis } from "#base/units.js";
+import type { Millis } from "../src/base/units.js";
 import { requestOnce } from "./load.js";
 
 /** Timeout for a status request to a proxy. */

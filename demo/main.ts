@@ -1,8 +1,8 @@
 import { constants } from "node:os";
 import { inspect } from "node:util";
-import { OperatorError } from "#base/errors.js";
-import type { Millis } from "#base/units.js";
-import { killAll, stopAll } from "#harness/managed-process.js";
+import { OperatorError } from "../src/base/errors.js";
+import type { Millis } from "../src/base/units.js";
+import { killAll, stopAll } from "../test/support/harness/managed-process.js";
 import { runBalancer } from "./builtin.js";
 import { runDemo } from "./demo.js";
 import { DemoEnvironment } from "./environment.js";

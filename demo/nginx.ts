@@ -1,7 +1,7 @@
 import { spawnSync } from "node:child_process";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
-import { ManagedProcess } from "#harness/managed-process.js";
-import { listChildProcesses, readProcessArgs } from "#system/processes.js";
+import { listChildProcesses, readProcessArgs } from "../src/system/processes.js";
+import { ManagedProcess } from "../test/support/harness/managed-process.js";
 import { type DemoEnvironment, startTimeout } from "./environment.js";
 import { type DemoProxy, fetchStatus, type ListenConfig } from "./load-balancer.js";
 

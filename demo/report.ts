@@ -1,5 +1,5 @@
-import { pluralize } from "#base/text/format-text.js";
-import type { Millis } from "#base/units.js";
+import { pluralize } from "../src/base/text/format-text.js";
+import type { Millis } from "../src/base/units.js";
 import type { ConvergenceChecker } from "./expectation.js";
 import { type RequestOutcome, RequestTally } from "./load.js";
 

@@ -12,6 +12,5 @@ if ! [ node_modules/.package-lock.json -nt package-lock.json ]; then
 fi
 npm run --silent packages
 echo "Building (about 10 seconds) ..."
-node_modules/.bin/tsc -b demo src/lib
-node scripts/build/main.js
+npm run --silent build
 exec node dist/demo/main.js "$@"

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { pluralize } from "#base/text/format-text.js";
-import type { Instant, Millis } from "#base/units.js";
-import { pollUntil } from "#harness/waiting.js";
+import { pluralize } from "../src/base/text/format-text.js";
+import type { Instant, Millis } from "../src/base/units.js";
+import { pollUntil } from "../test/support/harness/waiting.js";
 import type { DemoCluster } from "./cluster.js";
 import {
   applyChange,

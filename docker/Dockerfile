@@ -22,9 +22,8 @@ RUN npm ci --ignore-scripts
 COPY . .
 ARG SOURCE_DATE_EPOCH=0
 # The image is the archive of `npm run package`, without the man page and the shell completions.
-RUN npm run --silent prepare \
-    && npx tsc -b scripts/package \
-    && node dist/package/main.js --only archive \
+RUN npm run --silent build \
+    && node dist/scripts/package/main.js --only archive \
     && mkdir /out \
     && tar -C /out -xzf dist/release/gossipd-*.tar.gz bin lib \
     && find /out -exec touch -h -d "@$SOURCE_DATE_EPOCH" {} +

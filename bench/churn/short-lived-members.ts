@@ -1,8 +1,12 @@
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { createServer } from "node:net";
-import { gossipPort } from "#harness/agent-process.js";
-import { encodeAckFor, encodeJoinPacket, encodeLeavePacket } from "#trial/short-lived-member.js";
+import { gossipPort } from "../../test/support/harness/agent-process.js";
+import {
+  encodeAckFor,
+  encodeJoinPacket,
+  encodeLeavePacket,
+} from "../../test/support/trial/short-lived-member.js";
 
 /** Time from a member's join until it leaves, in ms. */
 const lifetime = 4_000;

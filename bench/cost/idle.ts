@@ -1,9 +1,9 @@
 import { execFileSync } from "node:child_process";
 import { parseArgs } from "node:util";
-import { gossipdBin } from "#harness/agent-process.js";
-import { exitOnSignals, ManagedProcess } from "#harness/managed-process.js";
-import { pause } from "#harness/waiting.js";
-import { type Host, Network } from "#traffic/network.js";
+import { gossipdBin } from "../../test/support/harness/agent-process.js";
+import { exitOnSignals, ManagedProcess } from "../../test/support/harness/managed-process.js";
+import { pause } from "../../test/support/harness/waiting.js";
+import { type Host, Network } from "../../test/traffic/support/network.js";
 import { readCpuMillis, readMemory } from "../peers/proc.js";
 import { median } from "../statistics.js";
 import { install } from "./installation.js";

@@ -1,9 +1,9 @@
 import { execFileSync } from "node:child_process";
 import { parseArgs } from "node:util";
-import { type AgentKind, gossipPort, rpcPort } from "#harness/agent-process.js";
-import { freshNet } from "#harness/loopback.js";
-import { exitOnSignals, ManagedProcess } from "#harness/managed-process.js";
-import { eventually, pause } from "#harness/waiting.js";
+import { type AgentKind, gossipPort, rpcPort } from "../../test/support/harness/agent-process.js";
+import { freshNet } from "../../test/support/harness/loopback.js";
+import { exitOnSignals, ManagedProcess } from "../../test/support/harness/managed-process.js";
+import { eventually, pause } from "../../test/support/harness/waiting.js";
 import { BenchAgent } from "../peers/bench-agent.js";
 import { BenchCluster } from "../peers/bench-cluster.js";
 import { FakeMembers } from "../peers/fake-members.js";

@@ -1,4 +1,4 @@
-import { seconds } from "#base/units.js";
+import { seconds } from "../../src/base/units.js";
 import { type DetectionOptions, type Interruption, measureDetection } from "./scenario.js";
 
 /** A fault during which all members keep running, so that every reported failure is false. */

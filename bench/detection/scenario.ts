@@ -1,10 +1,14 @@
-import { randomIntBelow, SeededRandom } from "#base/random.js";
-import { type Instant, type Millis, seconds } from "#base/units.js";
-import type { SerfEvent } from "#serf/events.js";
-import { ClusterSimulator, type SimNode, type SimNodeConfig } from "#sim/cluster-simulator.js";
-import { defaultNetworkConditions, type NetworkFault } from "#sim/network.js";
-import type { SimProcess } from "#sim/sim-process.js";
-import { noGossipExtensions } from "#swim/config.js";
+import { randomIntBelow, SeededRandom } from "../../src/base/random.js";
+import { type Instant, type Millis, seconds } from "../../src/base/units.js";
+import type { SerfEvent } from "../../src/serf/events.js";
+import {
+  ClusterSimulator,
+  type SimNode,
+  type SimNodeConfig,
+} from "../../src/sim/engine/cluster-simulator.js";
+import { defaultNetworkConditions, type NetworkFault } from "../../src/sim/engine/network.js";
+import type { SimProcess } from "../../src/sim/engine/sim-process.js";
+import { noGossipExtensions } from "../../src/swim/config.js";
 
 /**
  * A temporary fault of one member, whose process keeps running.

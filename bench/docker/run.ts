@@ -1,7 +1,7 @@
 import { spawnSync } from "node:child_process";
 import { resolve } from "node:path";
 import { parseArgs } from "node:util";
-import { packageRoot } from "#harness/agent-process.js";
+import { packageRoot } from "../../test/support/harness/agent-process.js";
 import { readResults, renderResults } from "./results.js";
 
 export const dockerUsage = `  docker [--only FILE,...] [--save FILE]

@@ -1,4 +1,4 @@
-import { eventually, pause } from "#harness/waiting.js";
+import { eventually, pause } from "../../test/support/harness/waiting.js";
 import type { Impairment } from "./impairments.js";
 import { startMachineCpuMeter } from "./machine-cpu.js";
 import { withNetwork } from "./network.js";

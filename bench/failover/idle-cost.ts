@@ -1,4 +1,4 @@
-import { pause } from "#harness/waiting.js";
+import { pause } from "../../test/support/harness/waiting.js";
 import { BenchCluster, type ClusterOptions } from "../peers/bench-cluster.js";
 import { readCpuMillis, readSentTraffic } from "../peers/proc.js";
 import { withNetwork } from "./network.js";

@@ -2,8 +2,8 @@ import { execFileSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { fileURLToPath } from "node:url";
-import { ManagedProcess } from "#harness/managed-process.js";
-import type { Host, Network } from "#traffic/network.js";
+import { ManagedProcess } from "../../test/support/harness/managed-process.js";
+import type { Host, Network } from "../../test/traffic/support/network.js";
 
 /** Degrades a network or the machine. Resolves with a function that stops its helper processes. */
 export type Impairment = (network: Network) => Promise<() => Promise<unknown>>;

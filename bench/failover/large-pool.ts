@@ -1,5 +1,5 @@
-import { freshNet } from "#harness/loopback.js";
-import { pause } from "#harness/waiting.js";
+import { freshNet } from "../../test/support/harness/loopback.js";
+import { pause } from "../../test/support/harness/waiting.js";
 import { readCpuMillis, readMemory } from "../peers/proc.js";
 import { startMachineCpuMeter } from "./machine-cpu.js";
 import type { StartProxy } from "./proxies.js";

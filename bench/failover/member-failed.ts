@@ -1,5 +1,5 @@
-import type { AgentKind } from "#harness/agent-process.js";
-import { pause } from "#harness/waiting.js";
+import type { AgentKind } from "../../test/support/harness/agent-process.js";
+import { pause } from "../../test/support/harness/waiting.js";
 import { BenchCluster } from "../peers/bench-cluster.js";
 import { measureDeparture } from "../peers/scenarios/departure.js";
 import { withCpuLock } from "./cpu-lock.js";

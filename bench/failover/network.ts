@@ -1,5 +1,5 @@
 import { networkInterfaces } from "node:os";
-import { Network } from "#traffic/network.js";
+import { Network } from "../../test/traffic/support/network.js";
 
 /** Runs `use` with `count` hosts in network namespaces that this process can reach. */
 export async function withNetwork<T>(

@@ -1,12 +1,16 @@
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { AgentKind } from "#harness/agent-process.js";
-import { findNginxProcesses, isActiveWorker } from "#lb/drivers/nginx/processes.js";
-import { globalSection, Haproxy, type HaproxyLayout } from "#traffic/haproxy.js";
-import type { Host } from "#traffic/network.js";
-import { Nginx, type NginxLayout, recommendedNginxConfig } from "#traffic/nginx.js";
-import { webPort } from "#traffic/testbed.js";
-import { TutorialHandlers, tutorialConfig } from "#traffic/tutorial-handlers.js";
+import { findNginxProcesses, isActiveWorker } from "../../src/lb/drivers/nginx/processes.js";
+import type { AgentKind } from "../../test/support/harness/agent-process.js";
+import { globalSection, Haproxy, type HaproxyLayout } from "../../test/traffic/support/haproxy.js";
+import type { Host } from "../../test/traffic/support/network.js";
+import {
+  Nginx,
+  type NginxLayout,
+  recommendedNginxConfig,
+} from "../../test/traffic/support/nginx.js";
+import { webPort } from "../../test/traffic/support/testbed.js";
+import { TutorialHandlers, tutorialConfig } from "../../test/traffic/support/tutorial-handlers.js";
 
 /** A running proxy, managed by gossipd's balancer or by Serf with a minimal handler script. */
 export interface ManagedProxy {

@@ -1,10 +1,14 @@
-import { type AgentKind, AgentProcess, type AgentProcessOptions } from "#harness/agent-process.js";
-import type { ManagedProcess } from "#harness/managed-process.js";
-import { timeUntil } from "#harness/waiting.js";
-import { LoadGenerator } from "#traffic/load-client.js";
-import type { Host } from "#traffic/network.js";
-import { webPort } from "#traffic/testbed.js";
-import { WebProcess } from "#traffic/web-process.js";
+import {
+  type AgentKind,
+  AgentProcess,
+  type AgentProcessOptions,
+} from "../../test/support/harness/agent-process.js";
+import type { ManagedProcess } from "../../test/support/harness/managed-process.js";
+import { timeUntil } from "../../test/support/harness/waiting.js";
+import { LoadGenerator } from "../../test/traffic/support/load-client.js";
+import type { Host } from "../../test/traffic/support/network.js";
+import { webPort } from "../../test/traffic/support/testbed.js";
+import { WebProcess } from "../../test/traffic/support/web-process.js";
 import { resolveCommand } from "../peers/kinds.js";
 import type { ManagedProxy, StartProxy } from "./proxies.js";
 

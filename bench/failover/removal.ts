@@ -1,6 +1,6 @@
-import type { AgentKind } from "#harness/agent-process.js";
-import { pause } from "#harness/waiting.js";
-import type { Host, Network } from "#traffic/network.js";
+import type { AgentKind } from "../../test/support/harness/agent-process.js";
+import { pause } from "../../test/support/harness/waiting.js";
+import type { Host, Network } from "../../test/traffic/support/network.js";
 import { withCpuLock } from "./cpu-lock.js";
 import { withNetwork } from "./network.js";
 import type { StartProxy } from "./proxies.js";

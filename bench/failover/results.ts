@@ -1,4 +1,4 @@
-import type { AgentKind } from "#harness/agent-process.js";
+import type { AgentKind } from "../../test/support/harness/agent-process.js";
 import { alignColumns, formatSummary } from "../peers/tables.js";
 import { median, summarize } from "../statistics.js";
 

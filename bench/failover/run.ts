@@ -1,8 +1,8 @@
 import { setMaxListeners } from "node:events";
 import { cpus } from "node:os";
 import { parseArgs } from "node:util";
-import type { AgentKind } from "#harness/agent-process.js";
-import { exitOnSignals } from "#harness/managed-process.js";
+import type { AgentKind } from "../../test/support/harness/agent-process.js";
+import { exitOnSignals } from "../../test/support/harness/managed-process.js";
 import { kinds as allKinds } from "../peers/kinds.js";
 import { parseInteger } from "../peers/options.js";
 import { countFalseRemovals } from "./false-removals.js";

@@ -1,9 +1,9 @@
-import type { Millis } from "#base/units.js";
-import { ManagedProcess } from "#harness/managed-process.js";
-import { pause } from "#harness/waiting.js";
-import type { Network } from "#traffic/network.js";
-import { Recipe } from "#traffic/recipe.js";
-import { SlowStartingServer } from "#traffic/slow-starting-server.js";
+import type { Millis } from "../../src/base/units.js";
+import { ManagedProcess } from "../../test/support/harness/managed-process.js";
+import { pause } from "../../test/support/harness/waiting.js";
+import type { Network } from "../../test/traffic/support/network.js";
+import { Recipe } from "../../test/traffic/support/recipe.js";
+import { SlowStartingServer } from "../../test/traffic/support/slow-starting-server.js";
 import { BenchAgent } from "../peers/bench-agent.js";
 import { resolveCommand } from "../peers/kinds.js";
 

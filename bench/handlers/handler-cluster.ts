@@ -1,11 +1,11 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { MemberEventKind } from "#base/cluster/member.js";
-import type { Millis } from "#base/units.js";
-import type { AgentKind } from "#harness/agent-process.js";
-import { eventually, pause } from "#harness/waiting.js";
-import type { Host, Network } from "#traffic/network.js";
+import type { MemberEventKind } from "../../src/base/cluster/member.js";
+import type { Millis } from "../../src/base/units.js";
+import type { AgentKind } from "../../test/support/harness/agent-process.js";
+import { eventually, pause } from "../../test/support/harness/waiting.js";
+import type { Host, Network } from "../../test/traffic/support/network.js";
 import { BenchAgent } from "../peers/bench-agent.js";
 
 /** Minimum time between two changes, so that each one happens in a quiet cluster. */

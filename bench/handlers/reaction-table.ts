@@ -1,4 +1,4 @@
-import type { Millis } from "#base/units.js";
+import type { Millis } from "../../src/base/units.js";
 import { median } from "../statistics.js";
 
 /** The clusters under comparison. In `mixed`, a Serf agent joins, leaves or dies among gossipd agents. */

@@ -1,7 +1,7 @@
 import { cpus } from "node:os";
 import { parseArgs } from "node:util";
-import type { AgentKind } from "#harness/agent-process.js";
-import { exitOnSignals } from "#harness/managed-process.js";
+import type { AgentKind } from "../../test/support/harness/agent-process.js";
+import { exitOnSignals } from "../../test/support/harness/managed-process.js";
 import { withNetwork } from "../failover/network.js";
 import { kinds as allKinds } from "../peers/kinds.js";
 import { parseInteger } from "../peers/options.js";

@@ -1,7 +1,7 @@
 import { createServer } from "node:http";
-import { eventually, pause } from "#harness/waiting.js";
-import { recommendedConfig } from "#traffic/haproxy.js";
-import { Testbed, webPort } from "#traffic/testbed.js";
+import { eventually, pause } from "../../test/support/harness/waiting.js";
+import { recommendedConfig } from "../../test/traffic/support/haproxy.js";
+import { Testbed, webPort } from "../../test/traffic/support/testbed.js";
 import { allocateAddresses, FakeMembers } from "../peers/fake-members.js";
 import { readCpuMillis } from "../peers/proc.js";
 import { median } from "../statistics.js";

@@ -1,6 +1,6 @@
-import { waitForResponse } from "#traffic/request-host.js";
-import type { ProxyName } from "#traffic/sample-proxy.js";
-import { getServiceHost, ServicesTestbed } from "#traffic/services-testbed.js";
+import { waitForResponse } from "../../test/traffic/support/request-host.js";
+import type { ProxyName } from "../../test/traffic/support/sample-proxy.js";
+import { getServiceHost, ServicesTestbed } from "../../test/traffic/support/services-testbed.js";
 
 /**
  * Measures the time from the moment a new service's first member reports that it is ready until the

@@ -1,16 +1,16 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { freshNet } from "#harness/loopback.js";
-import { timeUntil } from "#harness/waiting.js";
-import { BalancerGroup } from "#lb/balancer-group.js";
-import { readLbConfig } from "#lb/config/config-file.js";
-import type { LbMember } from "#lb/model/membership-view.js";
-import { noopLogger } from "#sim/sim-process.js";
-import { runCrashScenario } from "#traffic/crash.js";
-import { Haproxy, recommendedConfig, waitForServers } from "#traffic/haproxy.js";
-import { LoadGenerator } from "#traffic/load-client.js";
-import { lbConfig, Testbed, type TestbedOptions } from "#traffic/testbed.js";
-import { WebFleet } from "#traffic/web-fleet.js";
+import { BalancerGroup } from "../../src/lb/balancer-group.js";
+import { readLbConfig } from "../../src/lb/config/config-file.js";
+import type { LbMember } from "../../src/lb/model/membership-view.js";
+import { noopLogger } from "../../src/sim/engine/sim-process.js";
+import { freshNet } from "../../test/support/harness/loopback.js";
+import { timeUntil } from "../../test/support/harness/waiting.js";
+import { runCrashScenario } from "../../test/traffic/support/crash.js";
+import { Haproxy, recommendedConfig, waitForServers } from "../../test/traffic/support/haproxy.js";
+import { LoadGenerator } from "../../test/traffic/support/load-client.js";
+import { lbConfig, Testbed, type TestbedOptions } from "../../test/traffic/support/testbed.js";
+import { WebFleet } from "../../test/traffic/support/web-fleet.js";
 import { measureNewService } from "./new-service.js";
 import { measureHandover, measureLinkDown, measureUnfitBalancer } from "./virtual-ip.js";
 

@@ -1,9 +1,9 @@
 import { cpus } from "node:os";
 import { parseArgs } from "node:util";
-import { timeUntil } from "#harness/waiting.js";
-import { LoadGenerator } from "#traffic/load-client.js";
-import { formatLoadReport } from "#traffic/load-recorder.js";
-import { Testbed, type TestbedOptions } from "#traffic/testbed.js";
+import { timeUntil } from "../../test/support/harness/waiting.js";
+import { LoadGenerator } from "../../test/traffic/support/load-client.js";
+import { formatLoadReport } from "../../test/traffic/support/load-recorder.js";
+import { Testbed, type TestbedOptions } from "../../test/traffic/support/testbed.js";
 import { formatSummary } from "../peers/tables.js";
 import { summarize } from "../statistics.js";
 import { reactions } from "./reactions.js";

@@ -1,19 +1,19 @@
-import { SeededRandom, shuffle } from "#base/random.js";
-import { type Instant, type Millis, seconds } from "#base/units.js";
-import type { SerfEvent } from "#serf/events.js";
+import { SeededRandom, shuffle } from "../../src/base/random.js";
+import { type Instant, type Millis, seconds } from "../../src/base/units.js";
+import type { SerfEvent } from "../../src/serf/events.js";
 import {
   ClusterSimulator,
   type SimNode,
   type SimNodeConfig,
   type SimulationObserver,
-} from "#sim/cluster-simulator.js";
-import type { SimProcess } from "#sim/sim-process.js";
+} from "../../src/sim/engine/cluster-simulator.js";
+import type { SimProcess } from "../../src/sim/engine/sim-process.js";
 import {
   allGossipExtensions,
   type LifeguardOptions,
   noGossipExtensions,
   timingProfiles,
-} from "#swim/config.js";
+} from "../../src/swim/config.js";
 
 /** The enabled Lifeguard components and the suspicion timeout parameters. */
 export interface LifeguardConfiguration {

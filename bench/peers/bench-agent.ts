@@ -1,6 +1,6 @@
-import { assert } from "#base/errors.js";
-import { type AgentKind, AgentProcess, rpcPort } from "#harness/agent-process.js";
-import { RpcClient } from "#rpc/client.js";
+import { assert } from "../../src/base/errors.js";
+import { RpcClient } from "../../src/rpc/client.js";
+import { type AgentKind, AgentProcess, rpcPort } from "../../test/support/harness/agent-process.js";
 import { resolveCommand } from "./kinds.js";
 
 /** RPC timeout in ms. It is generous because the benchmarks overload the agent. */

@@ -1,8 +1,8 @@
-import type { AgentKind } from "#harness/agent-process.js";
-import { gossipPort } from "#harness/agent-process.js";
-import { freshNet } from "#harness/loopback.js";
-import { pause, pollUntil } from "#harness/waiting.js";
-import type { Host } from "#traffic/network.js";
+import type { AgentKind } from "../../test/support/harness/agent-process.js";
+import { gossipPort } from "../../test/support/harness/agent-process.js";
+import { freshNet } from "../../test/support/harness/loopback.js";
+import { pause, pollUntil } from "../../test/support/harness/waiting.js";
+import type { Host } from "../../test/traffic/support/network.js";
 import { type AgentOptions, BenchAgent } from "./bench-agent.js";
 import { MemberWatcher } from "./member-watcher.js";
 

@@ -1,13 +1,17 @@
 import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
 import { connect, createServer, type Server } from "node:net";
-import { gossipPort } from "#harness/agent-process.js";
-import { freshNet } from "#harness/loopback.js";
-import { openPacket } from "#wire/envelope.js";
-import { decodePacket, encodePacketMessage } from "#wire/packet.js";
-import { encodeSerfMessage, encodeTags } from "#wire/serf-codec.js";
-import { encodeStreamMessage, StreamReader, type StreamSealOptions } from "#wire/stream.js";
-import type { PushNodeState } from "#wire/swim-messages.js";
+import { openPacket } from "../../src/wire/envelope.js";
+import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
+import { encodeSerfMessage, encodeTags } from "../../src/wire/serf-codec.js";
+import {
+  encodeStreamMessage,
+  StreamReader,
+  type StreamSealOptions,
+} from "../../src/wire/stream.js";
+import type { PushNodeState } from "../../src/wire/swim-messages.js";
+import { gossipPort } from "../../test/support/harness/agent-process.js";
+import { freshNet } from "../../test/support/harness/loopback.js";
 
 /** The memberlist and Serf protocol versions that both implementations advertise. */
 const versions = Uint8Array.of(1, 5, 2, 2, 5, 5);

@@ -1,8 +1,8 @@
 import { writeFileSync } from "node:fs";
 import { cpus } from "node:os";
-import type { AgentKind } from "#harness/agent-process.js";
-import { exitOnSignals } from "#harness/managed-process.js";
-import { withDeadline } from "#harness/waiting.js";
+import type { AgentKind } from "../../test/support/harness/agent-process.js";
+import { exitOnSignals } from "../../test/support/harness/managed-process.js";
+import { withDeadline } from "../../test/support/harness/waiting.js";
 import { BenchCluster } from "./bench-cluster.js";
 import { kinds, readVersion } from "./kinds.js";
 import type { Sample } from "./metrics.js";

@@ -1,10 +1,14 @@
-import { assert } from "#base/errors.js";
-import { randomIntBelow, SeededRandom } from "#base/random.js";
-import { type Instant, type Millis, seconds } from "#base/units.js";
-import type { SerfEvent } from "#serf/events.js";
-import { ClusterSimulator, type SimNode, type SimNodeConfig } from "#sim/cluster-simulator.js";
-import { defaultNetworkConditions } from "#sim/network.js";
-import { timingProfiles } from "#swim/config.js";
+import { assert } from "../../src/base/errors.js";
+import { randomIntBelow, SeededRandom } from "../../src/base/random.js";
+import { type Instant, type Millis, seconds } from "../../src/base/units.js";
+import type { SerfEvent } from "../../src/serf/events.js";
+import {
+  ClusterSimulator,
+  type SimNode,
+  type SimNodeConfig,
+} from "../../src/sim/engine/cluster-simulator.js";
+import { defaultNetworkConditions } from "../../src/sim/engine/network.js";
+import { timingProfiles } from "../../src/swim/config.js";
 
 /** The update to broadcast: a user event, a tag change or a leave. */
 export type BroadcastKind = "event" | "tags" | "leave";

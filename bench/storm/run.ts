@@ -1,5 +1,5 @@
 import { parseArgs } from "node:util";
-import { computePercentiles } from "#sim/scenario/quantiles.js";
+import { computePercentiles } from "../../src/sim/engine/scenario/quantiles.js";
 import { type BroadcastKind, measureDissemination } from "./dissemination.js";
 import { memberlistConfig, runStorm, type StormOptions } from "./storm.js";
 

@@ -1,13 +1,13 @@
-import { assert } from "#base/errors.js";
-import { SeededRandom } from "#base/random.js";
-import { type Instant, type Millis, minutes, seconds } from "#base/units.js";
+import { assert } from "../../src/base/errors.js";
+import { SeededRandom } from "../../src/base/random.js";
+import { type Instant, type Millis, minutes, seconds } from "../../src/base/units.js";
 import {
   ClusterSimulator,
   type SimNodeConfig,
   type SimulationObserver,
-} from "#sim/cluster-simulator.js";
-import { defaultNetworkConditions } from "#sim/network.js";
-import { noGossipExtensions } from "#swim/config.js";
+} from "../../src/sim/engine/cluster-simulator.js";
+import { defaultNetworkConditions } from "../../src/sim/engine/network.js";
+import { noGossipExtensions } from "../../src/swim/config.js";
 
 /** Config for a node that disseminates updates like memberlist, and therefore like Serf. */
 export const memberlistConfig: SimNodeConfig = { gossipExtensions: noGossipExtensions };

@@ -11,7 +11,7 @@ export function writeDeclarations(outdir) {
   // Iterating over a Set also visits the entries that are added along the way.
   const modules = new Set(["lib/index"]);
   for (const module of modules) {
-    const text = readFileSync(`dist/${module}.d.ts`, "utf8");
+    const text = readFileSync(`dist/src/${module}.d.ts`, "utf8");
     for (const [, , path] of text.matchAll(relativeImport))
       modules.add(join(dirname(module), path));
     mkdirSync(join(outdir, dirname(module)), { recursive: true });

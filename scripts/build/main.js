@@ -1,5 +1,5 @@
 // Builds dist/bundle, the compiled part of the npm package. Run it from the repository root, after
-// `tsc -b src/lib` has emitted the library's declarations. A build step or V8 flag is worth keeping
+// `tsc -b` has emitted the library's declarations. A build step or V8 flag is worth keeping
 // if it saves about 5 % of the start-up time or 2 MB of memory. Without bundling, the agent takes
 // 3.5 times the CPU time to start and 6 MB more memory.
 import { readFileSync, rmSync, writeFileSync } from "node:fs";

@@ -8,7 +8,7 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } 
 import { tmpdir } from "node:os";
 import { join, relative } from "node:path";
 import { parseArgs } from "node:util";
-import { SeededRandom, shuffle } from "#base/random.js";
+import { SeededRandom, shuffle } from "../../src/base/random.js";
 import { findMutants } from "./mutants.js";
 import { printMessage } from "./print.js";
 import type { Plan } from "./protocol.js";

@@ -49,5 +49,5 @@ export interface Reply {
 
 /** Returns the file that the tests import in place of a file in `src`. */
 export function toCompiledPath(source: string): string {
-  return source.replace(/^src/, "dist").replace(/\.ts$/, ".js");
+  return `dist/${source.replace(/\.ts$/, ".js")}`;
 }

@@ -38,7 +38,7 @@ export function fillSandbox(sandbox: string, plan: Plan): void {
 
 /** Runs `run.ts` in the sandbox and returns its exit code. */
 export async function runInSandbox(sandbox: string): Promise<number> {
-  const script = join(sandbox, "dist/mutate/run.js");
+  const script = join(sandbox, "dist/scripts/mutate/run.js");
   const hasNamespaces = spawnSync("unshare", [...unshareArguments, "true"]).status === 0;
   if (!hasNamespaces) {
     printMessage("mutate: cannot create namespaces; mutants can signal your other processes");

@@ -1,9 +1,9 @@
 // Installs the npm package and its dependencies from the checkout, without contacting a registry.
 import { cpSync, readFileSync } from "node:fs";
 import { join, relative } from "node:path";
-import { fileURLToPath } from "node:url";
+import { findPackageRoot } from "../../src/system/package-root.js";
 
-export const checkout = fileURLToPath(new URL("../../", import.meta.url));
+export const checkout = findPackageRoot();
 
 interface Manifest {
   readonly version: string;

@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test } from "vitest";
-import { freshIp } from "#harness/loopback.js";
 import { Agent, runCli } from "../support/agent/agents.js";
+import { freshIp } from "../support/harness/loopback.js";
 import { startBrowser } from "../support/page/browser.js";
 import { getPageViolations, openPage } from "../support/page/open-page.js";
 

@@ -1,6 +1,6 @@
 import type { Browser, Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
-import { defaultWaitTimeout, eventually } from "#harness/waiting.js";
+import { defaultWaitTimeout, eventually } from "../support/harness/waiting.js";
 import { createMemberInfo } from "../support/members.js";
 import { startBrowser } from "../support/page/browser.js";
 import { getPageViolations, openPage } from "../support/page/open-page.js";

@@ -1,5 +1,5 @@
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from "vitest";
-import { timeUntil } from "#harness/waiting.js";
+import { timeUntil } from "../support/harness/waiting.js";
 import { LoadGenerator } from "../traffic/support/load-client.js";
 import { diagnose, extractRemedyCommands, formatFinding } from "./cache/doctor.js";
 import { docker } from "./support/engine.js";

@@ -1,8 +1,8 @@
 import { readFileSync } from "node:fs";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { parseAllDocuments } from "yaml";
-import { timeUntil } from "#harness/waiting.js";
 import manifest from "../../package.json" with { type: "json" };
+import { timeUntil } from "../support/harness/waiting.js";
 import { buildImage, type Host, Hosts, toolsImage } from "./image/hosts.js";
 import { docker, gossipdImage } from "./support/engine.js";
 import { recordResult } from "./support/results.js";

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { timeUntil } from "#harness/waiting.js";
+import { timeUntil } from "../support/harness/waiting.js";
 import { testLab } from "./lab/behaviour.js";
 import { Lab } from "./lab/lab.js";
 import { docker } from "./support/engine.js";

@@ -1,6 +1,6 @@
 import { connect } from "node:net";
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from "vitest";
-import { timeUntil } from "#harness/waiting.js";
+import { timeUntil } from "../support/harness/waiting.js";
 import { Database, databaseNodes } from "./roles/database.js";
 import { UploadGenerator, type UploadReport } from "./roles/uploads.js";
 import { ComposeProject } from "./support/project.js";

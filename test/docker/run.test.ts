@@ -2,7 +2,7 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { timeUntil } from "#harness/waiting.js";
+import { timeUntil } from "../support/harness/waiting.js";
 import { LoadGenerator } from "../traffic/support/load-client.js";
 import { type ContainerOptions, TestContainer } from "./run/container.js";
 import { docker, gossipdImage } from "./support/engine.js";

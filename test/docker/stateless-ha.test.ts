@@ -1,5 +1,5 @@
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { eventually, timeUntil } from "#harness/waiting.js";
+import { eventually, timeUntil } from "../support/harness/waiting.js";
 import { LoadGenerator } from "../traffic/support/load-client.js";
 import type { LoadReport } from "../traffic/support/load-recorder.js";
 import { docker } from "./support/engine.js";

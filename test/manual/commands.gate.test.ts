@@ -3,10 +3,10 @@ import { once } from "node:events";
 import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { gossipdBin } from "#harness/agent-process.js";
-import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { docPages, readCodeBlocks, root } from "../support/docs/doc-pages.js";
 import { type DocScript, readDocScript } from "../support/docs/doc-script.js";
+import { gossipdBin } from "../support/harness/agent-process.js";
+import { createTempDir, removeTempDir } from "../support/harness/temp-dir.js";
 import { missingNamespaces, missingPrograms } from "../support/system/programs.js";
 
 interface ProcessResult {

@@ -2,7 +2,7 @@ import { execFileSync, spawnSync } from "node:child_process";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { packageRoot } from "#harness/agent-process.js";
+import { packageRoot } from "../support/harness/agent-process.js";
 import { missingPrograms } from "../support/system/programs.js";
 import { Root } from "./root.js";
 

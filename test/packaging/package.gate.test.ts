@@ -14,10 +14,10 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { packageRoot } from "#harness/agent-process.js";
-import { freshIp } from "#harness/loopback.js";
-import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import manifest from "../../package.json" with { type: "json" };
+import { packageRoot } from "../support/harness/agent-process.js";
+import { freshIp } from "../support/harness/loopback.js";
+import { createTempDir, removeTempDir } from "../support/harness/temp-dir.js";
 import { findProgram, missingNamespaces, missingPrograms } from "../support/system/programs.js";
 import { gossipd, home, Root } from "./root.js";
 
@@ -25,7 +25,7 @@ const canRun =
   missingPrograms("apt-get", "dpkg", "gcc", "setcap", "unshare").length === 0 &&
   missingNamespaces() === undefined;
 
-const packager = join(packageRoot, "dist/package/main.js");
+const packager = join(packageRoot, "dist/scripts/package/main.js");
 
 /** Only an official build can be bundled. .ci/common.sh names one if the tests run on another build. */
 const node = process.env.TEST_PACKAGE_NODE ?? process.execPath;

@@ -1,11 +1,11 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import type { AgentKind } from "#harness/agent-process.js";
-import { freshNet } from "#harness/loopback.js";
-import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
-import { eventually, pollUntil } from "#harness/waiting.js";
 import { Agent } from "../support/agent/agents.js";
+import type { AgentKind } from "../support/harness/agent-process.js";
+import { freshNet } from "../support/harness/loopback.js";
+import { createTempDir, removeTempDir } from "../support/harness/temp-dir.js";
+import { eventually, pollUntil } from "../support/harness/waiting.js";
 import { missingPrograms } from "../support/system/programs.js";
 
 const firstKey = "MDEyMzQ1Njc4OWFiY2RlZg==";

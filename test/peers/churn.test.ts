@@ -1,11 +1,11 @@
 import { randomBytes } from "node:crypto";
 import { afterAll, expect, test } from "vitest";
-import { freshNet } from "#harness/loopback.js";
-import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
-import { eventually, pause } from "#harness/waiting.js";
 import { randomIntBelow, SeededRandom } from "../../src/base/random.js";
 import { EventLedger } from "../support/agent/churn-ledger.js";
 import { ChurnNode } from "../support/agent/churn-node.js";
+import { freshNet } from "../support/harness/loopback.js";
+import { createTempDir, removeTempDir } from "../support/harness/temp-dir.js";
+import { eventually, pause } from "../support/harness/waiting.js";
 import { missingPrograms } from "../support/system/programs.js";
 
 // For a longer run or another seed: CHURN_MINUTES=10 CHURN_SEED=7 npm run test:peers -- churn

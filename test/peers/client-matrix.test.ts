@@ -1,10 +1,6 @@
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { AgentKind } from "#harness/agent-process.js";
-import { freshNet } from "#harness/loopback.js";
-import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
-import { eventually } from "#harness/waiting.js";
 import { Agent, runCli, waitForMemberStatuses } from "../support/agent/agents.js";
 import {
   ClientMatrix,
@@ -12,6 +8,10 @@ import {
   type MatrixResult,
   normalizeCliOutput,
 } from "../support/agent/client-matrix.js";
+import type { AgentKind } from "../support/harness/agent-process.js";
+import { freshNet } from "../support/harness/loopback.js";
+import { createTempDir, removeTempDir } from "../support/harness/temp-dir.js";
+import { eventually } from "../support/harness/waiting.js";
 import { missingPrograms } from "../support/system/programs.js";
 
 const kinds: readonly AgentKind[] = ["serf", "gossipd"];

@@ -1,10 +1,10 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { AgentKind } from "#harness/agent-process.js";
-import { freshNet } from "#harness/loopback.js";
-import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { Agent, type CliResult, runCli } from "../support/agent/agents.js";
+import type { AgentKind } from "../support/harness/agent-process.js";
+import { freshNet } from "../support/harness/loopback.js";
+import { createTempDir, removeTempDir } from "../support/harness/temp-dir.js";
 import { missingPrograms } from "../support/system/programs.js";
 
 /** Every command that connects to an agent, with valid arguments. */

@@ -1,11 +1,11 @@
 import { spawn } from "node:child_process";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { type AgentKind, gossipdBin } from "#harness/agent-process.js";
-import { freshNet } from "#harness/loopback.js";
-import { eventually } from "#harness/waiting.js";
 import { Agent, type CliResult } from "../support/agent/agents.js";
 import { ClientMatrix, longQueryTimeout } from "../support/agent/client-matrix.js";
 import { Observer } from "../support/agent/observer.js";
+import { type AgentKind, gossipdBin } from "../support/harness/agent-process.js";
+import { freshNet } from "../support/harness/loopback.js";
+import { eventually } from "../support/harness/waiting.js";
 import { missingPrograms } from "../support/system/programs.js";
 
 const kinds: readonly AgentKind[] = ["serf", "gossipd"];

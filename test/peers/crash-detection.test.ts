@@ -1,9 +1,9 @@
 import { execFileSync } from "node:child_process";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { AgentKind } from "#harness/agent-process.js";
-import { freshNet } from "#harness/loopback.js";
-import { eventually } from "#harness/waiting.js";
 import { Agent, waitForMemberStatuses } from "../support/agent/agents.js";
+import type { AgentKind } from "../support/harness/agent-process.js";
+import { freshNet } from "../support/harness/loopback.js";
+import { eventually } from "../support/harness/waiting.js";
 import { findProgram, missingPrograms } from "../support/system/programs.js";
 
 /** Waits until a connection to the agent's gossip port has outlasted any request. */

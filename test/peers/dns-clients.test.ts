@@ -2,9 +2,9 @@ import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { createTempDir } from "#harness/temp-dir.js";
-import { eventually } from "#harness/waiting.js";
 import { Agent } from "../support/agent/agents.js";
+import { createTempDir } from "../support/harness/temp-dir.js";
+import { eventually } from "../support/harness/waiting.js";
 import { missingNamespaces, missingPrograms } from "../support/system/programs.js";
 import { type Host, Network } from "../traffic/support/network.js";
 

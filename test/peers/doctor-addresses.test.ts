@@ -1,8 +1,8 @@
 import { execFileSync } from "node:child_process";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { gossipdBin } from "#harness/agent-process.js";
-import { ManagedProcess } from "#harness/managed-process.js";
-import { eventually } from "#harness/waiting.js";
+import { gossipdBin } from "../support/harness/agent-process.js";
+import { ManagedProcess } from "../support/harness/managed-process.js";
+import { eventually } from "../support/harness/waiting.js";
 import { missingPrograms } from "../support/system/programs.js";
 import { type Host, Network } from "../traffic/support/network.js";
 

@@ -2,7 +2,6 @@ import { once } from "node:events";
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
-import { ManagedProcess } from "#harness/managed-process.js";
 import { agentTest } from "../support/agent/agent-fixture.js";
 import { runCli } from "../support/agent/agents.js";
 import {
@@ -11,6 +10,7 @@ import {
   pathWithSbin,
   runDoctor,
 } from "../support/cli/doctor-command.js";
+import { ManagedProcess } from "../support/harness/managed-process.js";
 import { missingPrograms } from "../support/system/programs.js";
 
 const test = agentTest.skipIf(missingPrograms("haproxy").length > 0);

@@ -1,12 +1,12 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
-import { gossipdBin } from "#harness/agent-process.js";
-import { ManagedProcess } from "#harness/managed-process.js";
-import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
-import { eventually } from "#harness/waiting.js";
 import { Agent, waitForMemberStatuses } from "../support/agent/agents.js";
 import { type DoctorResult, formatFindings, listFailures } from "../support/cli/doctor-command.js";
+import { gossipdBin } from "../support/harness/agent-process.js";
+import { ManagedProcess } from "../support/harness/managed-process.js";
+import { createTempDir, removeTempDir } from "../support/harness/temp-dir.js";
+import { eventually } from "../support/harness/waiting.js";
 import { missingPrograms } from "../support/system/programs.js";
 import { type DropRule, type Host, Network } from "../traffic/support/network.js";
 import { WebProcess } from "../traffic/support/web-process.js";

@@ -2,9 +2,6 @@ import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { networkInterfaces } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { freshIp, freshNet } from "#harness/loopback.js";
-import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
-import { eventually } from "#harness/waiting.js";
 import { createHaproxyInspector } from "../../src/doctor/balancer/haproxy.js";
 import { Agent, runCli, waitForMemberStatuses } from "../support/agent/agents.js";
 import {
@@ -14,6 +11,9 @@ import {
   pathWithSbin,
   runDoctor,
 } from "../support/cli/doctor-command.js";
+import { freshIp, freshNet } from "../support/harness/loopback.js";
+import { createTempDir, removeTempDir } from "../support/harness/temp-dir.js";
+import { eventually } from "../support/harness/waiting.js";
 import { missingPrograms } from "../support/system/programs.js";
 import { Haproxy } from "../traffic/support/haproxy.js";
 import { Nginx } from "../traffic/support/nginx.js";

@@ -3,11 +3,6 @@ import { chmodSync, copyFileSync, mkdirSync, renameSync, rmSync, writeFileSync }
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { gossipdBin } from "#harness/agent-process.js";
-import { freshNet } from "#harness/loopback.js";
-import { ManagedProcess } from "#harness/managed-process.js";
-import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
-import { eventually } from "#harness/waiting.js";
 import { Agent, waitForMemberStatuses } from "../support/agent/agents.js";
 import {
   formatFindings,
@@ -17,6 +12,11 @@ import {
   runDoctorText,
 } from "../support/cli/doctor-command.js";
 import { handlersDir } from "../support/handlers/handler-sandbox.js";
+import { gossipdBin } from "../support/harness/agent-process.js";
+import { freshNet } from "../support/harness/loopback.js";
+import { ManagedProcess } from "../support/harness/managed-process.js";
+import { createTempDir, removeTempDir } from "../support/harness/temp-dir.js";
+import { eventually } from "../support/harness/waiting.js";
 import { missingPrograms } from "../support/system/programs.js";
 import { defaultsSection, globalSection, Haproxy } from "../traffic/support/haproxy.js";
 

@@ -1,13 +1,13 @@
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { rpcPort } from "#harness/agent-process.js";
-import { freshNet } from "#harness/loopback.js";
-import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
-import { eventually } from "#harness/waiting.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { Agent } from "../support/agent/agents.js";
 import { handlersDir, Sandbox } from "../support/handlers/handler-sandbox.js";
+import { rpcPort } from "../support/harness/agent-process.js";
+import { freshNet } from "../support/harness/loopback.js";
+import { createTempDir, removeTempDir } from "../support/harness/temp-dir.js";
+import { eventually } from "../support/harness/waiting.js";
 import { missingPrograms } from "../support/system/programs.js";
 
 /**

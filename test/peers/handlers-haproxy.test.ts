@@ -2,8 +2,6 @@ import { spawnSync } from "node:child_process";
 import { chmodSync, chownSync, copyFileSync, existsSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { freshIp } from "#harness/loopback.js";
-import { eventually } from "#harness/waiting.js";
 import {
   handlersDir,
   type ListedMember,
@@ -17,6 +15,8 @@ import {
   membersWithHostileTags,
   unrelatedMembers,
 } from "../support/handlers/hostile-members.js";
+import { freshIp } from "../support/harness/loopback.js";
+import { eventually } from "../support/harness/waiting.js";
 import { findProgram, missingPrograms } from "../support/system/programs.js";
 import {
   expectLossless,

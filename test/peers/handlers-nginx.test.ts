@@ -3,8 +3,6 @@ import { readFileSync, statSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { freshIp } from "#harness/loopback.js";
-import { eventually } from "#harness/waiting.js";
 import {
   handlersDir,
   type ListedMember,
@@ -16,6 +14,8 @@ import {
   membersWithHostileTags,
   unrelatedMembers,
 } from "../support/handlers/hostile-members.js";
+import { freshIp } from "../support/harness/loopback.js";
+import { eventually } from "../support/harness/waiting.js";
 import { findProgram, missingPrograms } from "../support/system/programs.js";
 import {
   expectLossless,

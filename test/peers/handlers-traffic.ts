@@ -1,10 +1,10 @@
 import { Agent, request } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, onTestFinished } from "vitest";
-import { freshIp } from "#harness/loopback.js";
-import { ManagedProcess } from "#harness/managed-process.js";
-import { defaultWaitTimeout, eventually } from "#harness/waiting.js";
 import type { ListedMember, Sandbox, ScriptResult } from "../support/handlers/handler-sandbox.js";
+import { freshIp } from "../support/harness/loopback.js";
+import { ManagedProcess } from "../support/harness/managed-process.js";
+import { defaultWaitTimeout, eventually } from "../support/harness/waiting.js";
 import { createOrigin } from "../support/lb/origin.js";
 
 /**

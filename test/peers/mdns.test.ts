@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
-import type { AgentKind } from "#harness/agent-process.js";
-import { eventually } from "#harness/waiting.js";
 import { Agent, type AgentOptions } from "../support/agent/agents.js";
+import type { AgentKind } from "../support/harness/agent-process.js";
+import { eventually } from "../support/harness/waiting.js";
 import { missingNamespaces, missingPrograms } from "../support/system/programs.js";
 import { type Host, Network } from "../traffic/support/network.js";
 

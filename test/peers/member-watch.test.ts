@@ -1,9 +1,9 @@
 import { describe, expect, onTestFinished, test } from "vitest";
-import { freshIp } from "#harness/loopback.js";
-import { eventually } from "#harness/waiting.js";
 import { timingProfiles } from "../../src/swim/config.js";
 import { Agent } from "../support/agent/agents.js";
 import { parseTestIp, startMember } from "../support/agent/loopback-member.js";
+import { freshIp } from "../support/harness/loopback.js";
+import { eventually } from "../support/harness/waiting.js";
 import { missingPrograms } from "../support/system/programs.js";
 
 /** Starts a Serf agent and a member that watches it, and waits for the first idle connection. */

@@ -1,10 +1,10 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { AgentProcess, agentCommands } from "#harness/agent-process.js";
-import { freshNet } from "#harness/loopback.js";
-import { eventually } from "#harness/waiting.js";
 import { Agent, type AgentOptions, waitForMemberStatuses } from "../support/agent/agents.js";
+import { AgentProcess, agentCommands } from "../support/harness/agent-process.js";
+import { freshNet } from "../support/harness/loopback.js";
+import { eventually } from "../support/harness/waiting.js";
 import { missingPrograms } from "../support/system/programs.js";
 import { tempDir } from "../support/temp-dir.js";
 import { buildRelease, releases } from "../traffic/support/releases.js";

@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { AgentKind } from "#harness/agent-process.js";
-import { freshNet } from "#harness/loopback.js";
-import { eventually } from "#harness/waiting.js";
 import { Agent, waitForMemberStatuses } from "../support/agent/agents.js";
+import type { AgentKind } from "../support/harness/agent-process.js";
+import { freshNet } from "../support/harness/loopback.js";
+import { eventually } from "../support/harness/waiting.js";
 import { missingPrograms } from "../support/system/programs.js";
 
 const key = "MDEyMzQ1Njc4OWFiY2RlZg==";

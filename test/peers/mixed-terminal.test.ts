@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { freshNet } from "#harness/loopback.js";
 import { Agent, waitForMemberStatuses } from "../support/agent/agents.js";
+import { freshNet } from "../support/harness/loopback.js";
 import { missingPrograms } from "../support/system/programs.js";
 
 describe.skipIf(missingPrograms("serf").length > 0)(

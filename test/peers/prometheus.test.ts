@@ -3,10 +3,10 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { freshNet } from "#harness/loopback.js";
-import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
-import { eventually } from "#harness/waiting.js";
 import { Agent, waitForMemberStatuses } from "../support/agent/agents.js";
+import { freshNet } from "../support/harness/loopback.js";
+import { createTempDir, removeTempDir } from "../support/harness/temp-dir.js";
+import { eventually } from "../support/harness/waiting.js";
 import { Prometheus } from "../support/metrics/prometheus.js";
 import { missingPrograms } from "../support/system/programs.js";
 

@@ -1,12 +1,12 @@
 import { readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { AgentKind } from "#harness/agent-process.js";
-import { freshNet } from "#harness/loopback.js";
-import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
-import { eventually } from "#harness/waiting.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { Agent, type CliResult } from "../support/agent/agents.js";
+import type { AgentKind } from "../support/harness/agent-process.js";
+import { freshNet } from "../support/harness/loopback.js";
+import { createTempDir, removeTempDir } from "../support/harness/temp-dir.js";
+import { eventually } from "../support/harness/waiting.js";
 import { missingPrograms } from "../support/system/programs.js";
 
 const [oldKey, newKey, thirdKey] = [1, 2, 3].map((fill) =>

@@ -4,11 +4,11 @@ import { copyFileSync, existsSync, mkdirSync, renameSync } from "node:fs";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { freshIp } from "#harness/loopback.js";
-import type { ManagedProcess } from "#harness/managed-process.js";
-import { eventually } from "#harness/waiting.js";
 import { readHereDocument } from "../support/docs/doc-pages.js";
 import { handlersDir, Sandbox, type ScriptResult } from "../support/handlers/handler-sandbox.js";
+import { freshIp } from "../support/harness/loopback.js";
+import type { ManagedProcess } from "../support/harness/managed-process.js";
+import { eventually } from "../support/harness/waiting.js";
 import { findProgram, missingPrograms } from "../support/system/programs.js";
 import { httpGet, startInSandbox, startWebMember, waitUntilServedBy } from "./handlers-traffic.js";
 

@@ -5,10 +5,10 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
-import { gossipdBin } from "#harness/agent-process.js";
-import { freshNet } from "#harness/loopback.js";
-import { defaultWaitTimeout, eventually, withDeadline } from "#harness/waiting.js";
 import { Agent, waitForMemberStatuses } from "../support/agent/agents.js";
+import { gossipdBin } from "../support/harness/agent-process.js";
+import { freshNet } from "../support/harness/loopback.js";
+import { defaultWaitTimeout, eventually, withDeadline } from "../support/harness/waiting.js";
 import { missingPrograms } from "../support/system/programs.js";
 import { tempDir } from "../support/temp-dir.js";
 

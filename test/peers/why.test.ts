@@ -1,8 +1,8 @@
 import { isDeepStrictEqual } from "node:util";
 import { describe, expect, test as plain } from "vitest";
-import type { AgentKind } from "#harness/agent-process.js";
-import { eventually } from "#harness/waiting.js";
 import { Agent } from "../support/agent/agents.js";
+import type { AgentKind } from "../support/harness/agent-process.js";
+import { eventually } from "../support/harness/waiting.js";
 import { missingNamespaces, missingPrograms } from "../support/system/programs.js";
 import { Network } from "../traffic/support/network.js";
 

@@ -2,10 +2,10 @@ import { cpSync, existsSync, readdirSync, readFileSync, writeFileSync } from "no
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import type { ServerStatus } from "../../src/lb/report/status.js";
 import { agentTest } from "../support/agent/agent-fixture.js";
 import { runCli } from "../support/agent/agents.js";
+import { eventually } from "../support/harness/waiting.js";
 import { closedPort } from "../support/system/ports.js";
 
 /** One directory per version, containing the files that ./record captured from that release. */

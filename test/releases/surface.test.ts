@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { beforeAll, describe, expect, test } from "vitest";
-import { hasFullLoopbackRange, requireLoopbackRange } from "#harness/loopback.js";
+import { hasFullLoopbackRange, requireLoopbackRange } from "../support/harness/loopback.js";
 import { findCoverageGaps, findUnderivedFields } from "./json/coverage.js";
 import { deriveJsonSurface, type JsonSurface } from "./json/derive.js";
 import { jsonOutputs } from "./json/outputs.js";

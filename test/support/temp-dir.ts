@@ -1,7 +1,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
-import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
+import { createTempDir, removeTempDir } from "./harness/temp-dir.js";
 
 /** Creates a temporary directory with the given files. It is removed when the test finishes. */
 export function tempDir(files: Readonly<Record<string, string>> = {}): string {

@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { onTestFinished } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import { Agent } from "../support/agent/agents.js";
+import { eventually } from "../support/harness/waiting.js";
 import { createOrigin } from "../support/lb/origin.js";
 import { Machine, machineIp } from "./machine.js";
 

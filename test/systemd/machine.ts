@@ -1,9 +1,9 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
-import { ManagedProcess } from "#harness/managed-process.js";
-import { eventually } from "#harness/waiting.js";
 import { readDocPage, root } from "../support/docs/doc-pages.js";
+import { ManagedProcess } from "../support/harness/managed-process.js";
+import { eventually } from "../support/harness/waiting.js";
 
 export const machineIp = "192.0.2.21";
 

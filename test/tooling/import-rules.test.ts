@@ -1,8 +1,7 @@
-// Checks two rules for the imports in `src`. Both rules include type-only and dynamic imports.
+// Checks two rules for imports. Both rules include type-only and dynamic imports.
 //
-// 1. A project imports only from the projects that its tsconfig.json references. A project is a directory
-//    with a tsconfig.json, at any depth, and a file belongs to the nearest one above it.
-// 2. The entries of a directory do not import each other in a cycle. Each file directly in the directory is
+// 1. A layer imports only from the layers that allowed-imports.ts lists for it.
+// 2. The entries of a directory in `src` do not import each other in a cycle. Each file directly in it is
 //    one node, and each subdirectory is one node that stands for everything below it. A subdirectory may
 //    therefore import a file next to it (`components/` imports `component.ts`) and be imported by another one
 //    (`agent.ts` imports `net/`), as long as no path leads back. This also rules out all cycles between files.
@@ -11,6 +10,7 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { describe, expect, test } from "vitest";
+import { allowedImports } from "./allowed-imports.js";
 
 /** An import of one source file by another. Both paths are relative to the repository root. */
 type Import = readonly [importer: string, imported: string];
@@ -18,31 +18,25 @@ type Import = readonly [importer: string, imported: string];
 /** Maps each node to the nodes that it imports, with one import as an example of each edge. */
 type Graph = Map<string, Map<string, Import>>;
 
-const files = readdirSync("src", { recursive: true, encoding: "utf8" })
-  .map((path) => join("src", path))
-  .sort();
-const projects = files.filter((path) => path.endsWith("/tsconfig.json")).map(dirname);
-const sources = files.filter((path) => /\.tsx?$/.test(path));
-const imports = sources.flatMap(readImports);
+const layers = Object.keys(allowedImports);
 
-describe("project references", () => {
-  test("every source file belongs to a project", () => {
-    expect(sources.filter((file) => findProject(file) === undefined)).toEqual([]);
+describe("layers", () => {
+  test("every file in src belongs to a layer", () => {
+    expect(listSources("src").filter((file) => findLayer(file) === undefined)).toEqual([]);
   });
 
-  // The compiler does not enforce this, because it also accepts imports from transitive references.
-  test.for(projects)("%s imports only from the projects that it references", (project) => {
-    const allowed = new Set<string | undefined>([project, ...readReferences(project)]);
-    const violations = imports.filter(
-      ([importer, imported]) =>
-        findProject(importer) === project && !allowed.has(findProject(imported)),
-    );
+  test.for(Object.entries(allowedImports))("%s imports only what it may", ([layer, others]) => {
+    const allowed = new Set<string | undefined>([layer, ...others]);
+    const violations = listSources(layer)
+      .flatMap(readImports)
+      .filter(([, imported]) => !allowed.has(findLayer(imported)));
     expect(violations.map(formatImport)).toEqual([]);
   });
 });
 
 describe("import cycles", () => {
   test("src has no cycle between files or directories at any depth", () => {
+    const imports = listSources("src").flatMap(readImports);
     expect(imports).not.toEqual([]);
     expect(findCycles(imports)).toEqual([]);
   });
@@ -84,27 +78,24 @@ describe("import cycles", () => {
   });
 });
 
+function listSources(directory: string): string[] {
+  return readdirSync(directory, { recursive: true, encoding: "utf8" })
+    .filter((path) => /\.tsx?$/.test(path))
+    .map((path) => join(directory, path))
+    .sort();
+}
+
 /** Returns the relative imports and re-exports of a source file. */
 function readImports(importer: string): Import[] {
-  const specifiers = /(?:\bfrom |\bimport\(\s*|^import )"(\.[^"]+)\.js"/gm;
+  const specifiers = /(?:\bfrom |\bimport\(\s*|^import )"(\.[^"]+)\.[jt]s"/gm;
   return Array.from(readFileSync(importer, "utf8").matchAll(specifiers), ([, specifier = ""]) => {
     const base = join(dirname(importer), specifier);
     return [importer, existsSync(`${base}.tsx`) ? `${base}.tsx` : `${base}.ts`];
   });
 }
 
-function readReferences(project: string): string[] {
-  const { references = [] } = JSON.parse(readFileSync(`${project}/tsconfig.json`, "utf8")) as {
-    references?: { path: string }[];
-  };
-  return references.map(({ path }) => join(project, path));
-}
-
-/** Returns the innermost project that contains the file, or undefined if the file is in none. */
-function findProject(file: string): string | undefined {
-  return projects
-    .filter((project) => file.startsWith(`${project}/`))
-    .sort((a, b) => b.length - a.length)[0];
+function findLayer(file: string): string | undefined {
+  return layers.find((layer) => file.startsWith(`${layer}/`));
 }
 
 /** Returns at least one cycle for each group of mutually dependent nodes, with the imports that form it. */

@@ -1,6 +1,6 @@
-import { freshNet } from "#harness/loopback.js";
-import { ManagedProcess } from "#harness/managed-process.js";
-import { pause } from "#harness/waiting.js";
+import { freshNet } from "../../../test/support/harness/loopback.js";
+import { ManagedProcess } from "../../../test/support/harness/managed-process.js";
+import { pause } from "../../../test/support/harness/waiting.js";
 import { BenchAgent } from "../bench-agent.js";
 import { type Candidate, kinds } from "../kinds.js";
 import { readCpuMillis, readMemory } from "../proc.js";

@@ -1,4 +1,4 @@
-import { pause } from "#harness/waiting.js";
+import { pause } from "../../../test/support/harness/waiting.js";
 import type { BenchCluster } from "../bench-cluster.js";
 import type { ClusterScenario } from "../scenario.js";
 import { watchEvents } from "./event-watch.js";

@@ -1,4 +1,4 @@
-import { pollUntil } from "#harness/waiting.js";
+import { pollUntil } from "../../../test/support/harness/waiting.js";
 import type { BenchCluster } from "../bench-cluster.js";
 import type { Sample } from "../metrics.js";
 

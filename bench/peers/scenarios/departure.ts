@@ -1,4 +1,4 @@
-import { pause, pollUntil } from "#harness/waiting.js";
+import { pause, pollUntil } from "../../../test/support/harness/waiting.js";
 import type { BenchCluster } from "../bench-cluster.js";
 import type { ChangeKind } from "../member-watcher.js";
 

@@ -1,4 +1,4 @@
-import { pause, pollUntil } from "#harness/waiting.js";
+import { pause, pollUntil } from "../../../test/support/harness/waiting.js";
 import { median } from "../../statistics.js";
 import type { ClusterScenario } from "../scenario.js";
 import { watchEvents } from "./event-watch.js";

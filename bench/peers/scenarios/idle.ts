@@ -1,4 +1,4 @@
-import { eventually, pause } from "#harness/waiting.js";
+import { eventually, pause } from "../../../test/support/harness/waiting.js";
 import { median } from "../../statistics.js";
 import type { BenchCluster } from "../bench-cluster.js";
 import type { Traffic } from "../metric-dump.js";

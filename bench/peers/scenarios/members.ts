@@ -1,6 +1,6 @@
-import type { AgentKind } from "#harness/agent-process.js";
-import { freshNet } from "#harness/loopback.js";
-import { eventually, pause } from "#harness/waiting.js";
+import type { AgentKind } from "../../../test/support/harness/agent-process.js";
+import { freshNet } from "../../../test/support/harness/loopback.js";
+import { eventually, pause } from "../../../test/support/harness/waiting.js";
 import { median } from "../../statistics.js";
 import { BenchAgent } from "../bench-agent.js";
 import { FakeMembers } from "../fake-members.js";

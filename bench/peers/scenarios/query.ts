@@ -1,5 +1,5 @@
-import { pause, pollUntil } from "#harness/waiting.js";
-import type { RemoteQuery } from "#rpc/client.js";
+import type { RemoteQuery } from "../../../src/rpc/client.js";
+import { pause, pollUntil } from "../../../test/support/harness/waiting.js";
 import type { ClusterScenario } from "../scenario.js";
 
 const queries = 6;

@@ -1,4 +1,4 @@
-import { pause } from "#harness/waiting.js";
+import { pause } from "../../../test/support/harness/waiting.js";
 import type { ClusterScenario } from "../scenario.js";
 
 const suspendedCount = 5;

@@ -1,9 +1,9 @@
 import { spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { connect } from "node:net";
-import { type AgentKind, rpcPort } from "#harness/agent-process.js";
-import { freshNet } from "#harness/loopback.js";
-import { eventually } from "#harness/waiting.js";
+import { type AgentKind, rpcPort } from "../../../test/support/harness/agent-process.js";
+import { freshNet } from "../../../test/support/harness/loopback.js";
+import { eventually } from "../../../test/support/harness/waiting.js";
 import { BenchAgent } from "../bench-agent.js";
 import { kinds, resolveCommand } from "../kinds.js";
 import type { SingleAgentScenario } from "../scenario.js";

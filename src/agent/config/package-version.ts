@@ -1,4 +1,6 @@
 import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { findPackageRoot } from "../../system/package-root.js";
 
 /** Only the library's build defines this, because applications may bundle it. */
 declare const INLINED_VERSION: string | undefined;
@@ -12,8 +14,7 @@ export const packageVersion: string =
 
 function readVersion(): string {
   try {
-    // This relative path holds for the sources and for both the bundled and unbundled builds.
-    const file = new URL("../../../package.json", import.meta.url);
+    const file = join(findPackageRoot(), "package.json");
     return (JSON.parse(readFileSync(file, "utf8")) as { version: string }).version;
   } catch {
     return "unknown";

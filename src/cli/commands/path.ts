@@ -1,6 +1,6 @@
 import { existsSync } from "node:fs";
-import { join, resolve } from "node:path";
-import { fileURLToPath } from "node:url";
+import { join } from "node:path";
+import { findPackageRoot } from "../../system/package-root.js";
 import type { CliCommand } from "../command.js";
 
 export const pathCommand: CliCommand = {
@@ -20,7 +20,7 @@ export const pathCommand: CliCommand = {
     };
     if (positionals.length > 1) return fail(`Expected one file, got ${positionals.length}.`);
     const [file = "."] = positionals;
-    const root = resolve(fileURLToPath(new URL("../../../", import.meta.url)));
+    const root = findPackageRoot();
     const path = join(root, file);
     if (!`${path}/`.startsWith(`${root}/`) || !existsSync(path)) {
       return fail(

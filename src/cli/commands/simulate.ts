@@ -1,8 +1,10 @@
+import { pathToFileURL } from "node:url";
 import { shellQuoteIfNeeded } from "../../base/text/shell-words.js";
 import type { JobProgress, SimulationJob } from "../../sim/report/job.js";
 import { runSimulationJob } from "../../sim/report/simulation.js";
 import { buildTables, formatTables } from "../../sim/report/tables.js";
 import { formatCount, formatPercent, formatSimTime } from "../../sim/report/units.js";
+import { findPackageRoot } from "../../system/package-root.js";
 import { UsageError } from "../argv.js";
 import type { CliCommand, ParsedArgs } from "../command.js";
 import { createResultPrinter } from "../output.js";
@@ -11,11 +13,7 @@ import { parseSimulationJob, simulateFlags } from "../simulate-options.js";
 import { createProgressBar, StatusLine } from "../status-line.js";
 import { readPackageVersion } from "./version.js";
 
-/**
- * The directory of the bundled build. The relative path works from both this file and the bundle,
- * because each is three levels below the package root.
- */
-const bundleDirectory = new URL("../../../dist/bundle/", import.meta.url);
+const bundleDirectory = pathToFileURL(`${findPackageRoot()}/dist/bundle/`);
 const workerFile = new URL("simulate/worker.js", bundleDirectory);
 const pageAssets = new URL("simulate-page/", bundleDirectory);
 

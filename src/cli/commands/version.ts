@@ -1,4 +1,6 @@
 import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { findPackageRoot } from "../../system/package-root.js";
 import type { CliCommand } from "../command.js";
 
 export const versionCommand: CliCommand = {
@@ -16,7 +18,7 @@ export const versionCommand: CliCommand = {
 
 /** Reads the version from package.json. */
 export function readPackageVersion(): string {
-  const file = new URL("../../../package.json", import.meta.url);
+  const file = join(findPackageRoot(), "package.json");
   const { version } = JSON.parse(readFileSync(file, "utf8")) as { version: string };
   return version;
 }

@@ -1,7 +1,7 @@
 import { constants, type Dirent, openSync, readdirSync, readSync, statSync } from "node:fs";
 import { basename, dirname, isAbsolute, join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { findClosestMatch } from "../../base/input/suggest.js";
+import { findPackageRoot } from "../../system/package-root.js";
 import { canAccess, getPathKind, trySyscall } from "../../system/paths.js";
 import {
   fileTooLargeError,
@@ -106,8 +106,7 @@ export function findNearbyFile(path: string): string | undefined {
  * Returns the shell-quoted path of a file that ships with gossipd, such as `handlers/haproxy.sh`.
  */
 export function quoteBundledFilePath(file: string): string {
-  // This file and the bundle are both three directories below the package root.
-  const path = fileURLToPath(new URL(`../../../${file}`, import.meta.url));
+  const path = join(findPackageRoot(), file);
   return quotePath(getPathKind(path) === "file" ? path : file);
 }
 

@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import { timeUntil } from "#harness/waiting.js";
+import { timeUntil } from "../../support/harness/waiting.js";
 import { docker } from "../support/engine.js";
 import { ComposeProject } from "../support/project.js";
 

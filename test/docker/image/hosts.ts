@@ -1,6 +1,6 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
 import { docker, gossipdImage } from "../support/engine.js";
 
 const prefix = "gossipd-test-image";

@@ -1,5 +1,5 @@
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
-import { timeUntil } from "#harness/waiting.js";
+import { timeUntil } from "../../support/harness/waiting.js";
 import type { LoadGenerator } from "../../traffic/support/load-client.js";
 import { formatLoadReport } from "../../traffic/support/load-recorder.js";
 import { printMeasurement } from "../../traffic/support/print-measurement.js";

@@ -1,4 +1,4 @@
-import { timeUntil } from "#harness/waiting.js";
+import { timeUntil } from "../../support/harness/waiting.js";
 import { browserClients, LoadGenerator } from "../../traffic/support/load-client.js";
 import { docker } from "../support/engine.js";
 import { ComposeProject } from "../support/project.js";

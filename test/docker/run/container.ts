@@ -1,4 +1,4 @@
-import { timeUntil } from "#harness/waiting.js";
+import { timeUntil } from "../../support/harness/waiting.js";
 import { docker, run } from "../support/engine.js";
 
 export interface ContainerOptions {

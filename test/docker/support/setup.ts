@@ -1,8 +1,8 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { readResults, renderResults } from "../../../bench/docker/results.js";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
 import { baseImages, buildTimeout, docker, findCompose, gossipdImage, run } from "./engine.js";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));

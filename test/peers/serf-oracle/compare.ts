@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, test } from "vitest";
-import { packageRoot } from "#harness/agent-process.js";
+import { packageRoot } from "../../support/harness/agent-process.js";
 import { missingNamespaces, missingPrograms } from "../../support/system/programs.js";
 import { Lab } from "./lab.js";
 

@@ -1,4 +1,4 @@
-import { pause } from "#harness/waiting.js";
+import { pause } from "../../support/harness/waiting.js";
 import type { Scenario } from "./compare.js";
 import { type Lab, recorder, waitForFileCommand } from "./lab.js";
 

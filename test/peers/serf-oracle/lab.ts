@@ -1,9 +1,9 @@
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { type AgentKind, AgentProcess, gossipdBin } from "#harness/agent-process.js";
-import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
-import { eventually } from "#harness/waiting.js";
 import { runCli } from "../../support/agent/agents.js";
+import { type AgentKind, AgentProcess, gossipdBin } from "../../support/harness/agent-process.js";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { Network } from "../../traffic/support/network.js";
 
 /** A handler that appends one `KIND SUBJECT` line per member or user event to `SELF.events`. */

@@ -1,10 +1,10 @@
 import { expect } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import type { Resolution } from "../../../src/observe/resolution.js";
 import { RpcClient } from "../../../src/rpc/client.js";
 import { agentTest } from "../../support/agent/agent-fixture.js";
 import type { Agent } from "../../support/agent/agents.js";
 import { createResolver, queryUdp } from "../../support/dns/client.js";
+import { eventually } from "../../support/harness/waiting.js";
 
 const test = agentTest.concurrent;
 

@@ -1,11 +1,11 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { gossipPort } from "#harness/agent-process.js";
-import { freshIp } from "#harness/loopback.js";
-import { eventually } from "#harness/waiting.js";
 import { agentTest } from "../../support/agent/agent-fixture.js";
 import { runCli } from "../../support/agent/agents.js";
+import { gossipPort } from "../../support/harness/agent-process.js";
+import { freshIp } from "../../support/harness/loopback.js";
+import { eventually } from "../../support/harness/waiting.js";
 
 const test = agentTest.concurrent;
 

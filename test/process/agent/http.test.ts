@@ -1,9 +1,9 @@
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import { agentTest, runAgentToExit } from "../../support/agent/agent-fixture.js";
 import type { Agent } from "../../support/agent/agents.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { httpUrl, openEventStream, startHttpAgent } from "../../support/http/http-client.js";
 import {
   paths,

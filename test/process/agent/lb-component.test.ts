@@ -1,11 +1,11 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { freshIp } from "#harness/loopback.js";
-import { eventually } from "#harness/waiting.js";
 import { stripBlockRecords } from "../../../src/lb/blocks/block-record.js";
 import { agentTest, runAgentToExit, waitForOutput } from "../../support/agent/agent-fixture.js";
 import { runCli } from "../../support/agent/agents.js";
+import { freshIp } from "../../support/harness/loopback.js";
+import { eventually } from "../../support/harness/waiting.js";
 
 /**
  * Sets up a fake proxy: a config file with a managed block and a reload command that always

@@ -1,10 +1,10 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { freshIp } from "#harness/loopback.js";
-import { eventually } from "#harness/waiting.js";
 import { agentTest } from "../../support/agent/agent-fixture.js";
 import { runCli } from "../../support/agent/agents.js";
+import { freshIp } from "../../support/harness/loopback.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { httpUrl, openEventStream } from "../../support/http/http-client.js";
 import { paths } from "../../support/http/openapi-validation.js";
 

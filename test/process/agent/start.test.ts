@@ -2,15 +2,15 @@ import { spawn } from "node:child_process";
 import { symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { gossipdBin, gossipPort } from "#harness/agent-process.js";
-import { freshIp } from "#harness/loopback.js";
-import { eventually } from "#harness/waiting.js";
 import {
   agentTest,
   getOutputLines,
   runAgentToExit,
   waitForOutput,
 } from "../../support/agent/agent-fixture.js";
+import { gossipdBin, gossipPort } from "../../support/harness/agent-process.js";
+import { freshIp } from "../../support/harness/loopback.js";
+import { eventually } from "../../support/harness/waiting.js";
 
 const test = agentTest.concurrent;
 

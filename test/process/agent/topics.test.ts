@@ -1,10 +1,10 @@
 import { expect } from "vitest";
-import { gossipPort } from "#harness/agent-process.js";
-import { eventually, pause } from "#harness/waiting.js";
 import type { EventHistoryEntry } from "../../../src/observe/event-history.js";
 import { RpcClient } from "../../../src/rpc/client.js";
 import { agentTest } from "../../support/agent/agent-fixture.js";
 import type { Agent } from "../../support/agent/agents.js";
+import { gossipPort } from "../../support/harness/agent-process.js";
+import { eventually, pause } from "../../support/harness/waiting.js";
 
 const test = agentTest.concurrent;
 

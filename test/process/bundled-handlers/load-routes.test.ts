@@ -2,7 +2,7 @@ import { execFileSync } from "node:child_process";
 import { chmodSync, mkdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { packageRoot } from "#harness/agent-process.js";
+import { packageRoot } from "../../support/harness/agent-process.js";
 import { tempDir } from "../../support/temp-dir.js";
 
 test("load-routes.sh installs a file that Traefik's user can read, whatever the umask", () => {

@@ -14,7 +14,6 @@ import {
   writeSync,
 } from "node:fs";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import {
   type ListedMember,
   Sandbox,
@@ -26,6 +25,7 @@ import {
   membersWithHostileTags,
   unrelatedMembers,
 } from "../../support/handlers/hostile-members.js";
+import { eventually } from "../../support/harness/waiting.js";
 
 const surroundingText = {
   before: "global\n\n  backend web\n\t# gossipd begin  \n",

@@ -1,7 +1,7 @@
 import { join, resolve } from "node:path";
 import { expect, test } from "vitest";
-import { packageRoot } from "#harness/agent-process.js";
 import { runCli } from "../../support/agent/agents.js";
+import { packageRoot } from "../../support/harness/agent-process.js";
 
 test.for([[], ["handlers"], ["handlers/lb/haproxy.cfg"]])(
   "path %s prints an absolute path in the package",

@@ -1,10 +1,10 @@
 import { stripVTControlCharacters } from "node:util";
 import { describe, expect, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import { renderTable } from "../../../src/cli/live/table.js";
 import { parseKeyPresses } from "../../../src/cli/live/tty-screen.js";
 import { supportsColours } from "../../../src/cli/standard-output.js";
 import { missingPty, Pty } from "../../support/cli/pty.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { createMember } from "../../support/members.js";
 import { TestRpcServer } from "../../support/rpc/test-server.js";
 

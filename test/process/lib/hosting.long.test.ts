@@ -5,8 +5,8 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { build } from "esbuild";
 import { expect, test } from "vitest";
-import { gossipPort } from "#harness/agent-process.js";
-import { freshIp } from "#harness/loopback.js";
+import { gossipPort } from "../../support/harness/agent-process.js";
+import { freshIp } from "../../support/harness/loopback.js";
 import { servicePort } from "../../support/system/ports.js";
 import { tempDir } from "../../support/temp-dir.js";
 

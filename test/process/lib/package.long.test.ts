@@ -3,9 +3,9 @@ import { mkdirSync, mkdtempSync, readFileSync, symlinkSync, writeFileSync } from
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import manifest from "../../../package.json" with { type: "json" };
 import { readCodeBlocks } from "../../support/docs/doc-pages.js";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
 const tempRoot = createTempDir("consumer");

@@ -2,9 +2,9 @@ import { chmodSync, existsSync, readFileSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { gossipdBin } from "#harness/agent-process.js";
-import { eventually, pause } from "#harness/waiting.js";
 import { isProcessAlive, runTest } from "../../support/agent/run-fixture.js";
+import { gossipdBin } from "../../support/harness/agent-process.js";
+import { eventually, pause } from "../../support/harness/waiting.js";
 
 const test = runTest.concurrent;
 

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
-import { gossipdBin, gossipPort } from "#harness/agent-process.js";
-import { freshIp } from "#harness/loopback.js";
-import { eventually } from "#harness/waiting.js";
 import { missingPty, Pty } from "../../support/cli/pty.js";
+import { gossipdBin, gossipPort } from "../../support/harness/agent-process.js";
+import { freshIp } from "../../support/harness/loopback.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { missingPrograms } from "../../support/system/programs.js";
 
 const ctrlC = "\u0003";

@@ -2,9 +2,9 @@ import { spawnSync } from "node:child_process";
 import { closeSync, openSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { describe, expect } from "vitest";
-import { gossipdBin, gossipPort, packageRoot } from "#harness/agent-process.js";
-import { freshIp } from "#harness/loopback.js";
 import { runTest as test } from "../../support/agent/run-fixture.js";
+import { gossipdBin, gossipPort, packageRoot } from "../../support/harness/agent-process.js";
+import { freshIp } from "../../support/harness/loopback.js";
 
 const PATH = `${dirname(process.execPath)}:${process.env.PATH}`;
 

@@ -2,10 +2,10 @@ import { execFile, spawn } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
-import { gossipPort } from "#harness/agent-process.js";
-import { freshNet } from "#harness/loopback.js";
-import { createTempDir } from "#harness/temp-dir.js";
-import { eventually } from "#harness/waiting.js";
+import { gossipPort } from "../../support/harness/agent-process.js";
+import { freshNet } from "../../support/harness/loopback.js";
+import { createTempDir } from "../../support/harness/temp-dir.js";
+import { eventually } from "../../support/harness/waiting.js";
 
 type Environment = Readonly<Record<string, string>>;
 

@@ -1,6 +1,6 @@
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { eventually } from "#harness/waiting.js";
+import { eventually } from "../../support/harness/waiting.js";
 import type { RunningAgent } from "./agent.js";
 
 /** Lists the environment variables and the standard input of event handlers. Must follow `rpcLines`. */

@@ -1,4 +1,4 @@
-import { eventually } from "#harness/waiting.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { RawRpcClient } from "../../support/rpc/raw-client.js";
 import { type RunningAgent, rpcToken } from "./agent.js";
 import { isRecord, listFieldPaths } from "./sample.js";

@@ -1,8 +1,8 @@
 import { test } from "vitest";
-import { gossipPort } from "#harness/agent-process.js";
-import { freshIp } from "#harness/loopback.js";
-import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
-import { eventually } from "#harness/waiting.js";
+import { gossipPort } from "../harness/agent-process.js";
+import { freshIp } from "../harness/loopback.js";
+import { createTempDir, removeTempDir } from "../harness/temp-dir.js";
+import { eventually } from "../harness/waiting.js";
 import { Agent, type AgentOptions, runCli } from "./agents.js";
 
 export type StartAgent = (

@@ -1,7 +1,7 @@
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { AgentKind } from "#harness/agent-process.js";
 import { RpcClient } from "../../../src/rpc/client.js";
+import type { AgentKind } from "../harness/agent-process.js";
 import { Agent, type CliResult } from "./agents.js";
 import type { AgentSession, EventLedger } from "./churn-ledger.js";
 

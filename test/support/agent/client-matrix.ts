@@ -1,5 +1,5 @@
-import type { AgentKind } from "#harness/agent-process.js";
-import { defaultWaitTimeout, eventually } from "#harness/waiting.js";
+import type { AgentKind } from "../harness/agent-process.js";
+import { defaultWaitTimeout, eventually } from "../harness/waiting.js";
 import { type Agent, type CliResult, runCli } from "./agents.js";
 
 const kinds: readonly AgentKind[] = ["serf", "gossipd"];

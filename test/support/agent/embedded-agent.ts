@@ -1,6 +1,6 @@
 import { onTestFinished } from "vitest";
-import { gossipPort } from "#harness/agent-process.js";
-import { freshIp } from "#harness/loopback.js";
+import { gossipPort } from "../harness/agent-process.js";
+import { freshIp } from "../harness/loopback.js";
 // Imported eagerly so that the first test that starts an agent does not pay for the lazy import.
 import "../../../src/lib/embedded.js";
 import { Agent, type AgentOptions } from "../../../src/lib/index.js";

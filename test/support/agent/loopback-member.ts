@@ -1,5 +1,4 @@
 import { onTestFinished } from "vitest";
-import { requireLoopbackRange } from "#harness/loopback.js";
 import { SerfDriver } from "../../../src/agent/net/driver.js";
 import { generateNonce } from "../../../src/agent/net/nonce.js";
 import { type GossipSockets, openGossipSockets } from "../../../src/agent/net/sockets.js";
@@ -11,6 +10,7 @@ import type { SerfEvent } from "../../../src/serf/events.js";
 import { Serf } from "../../../src/serf/serf.js";
 import { timingProfiles } from "../../../src/swim/config.js";
 import type { JoinResult } from "../../../src/swim/join.js";
+import { requireLoopbackRange } from "../harness/loopback.js";
 import { RecordedLog } from "../recorded-log.js";
 
 /** A real Serf member on a loopback address and an ephemeral port. */

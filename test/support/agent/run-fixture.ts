@@ -1,8 +1,8 @@
 import { test } from "vitest";
-import { AgentProcess, gossipdBin } from "#harness/agent-process.js";
-import { freshIp } from "#harness/loopback.js";
-import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
-import { eventually } from "#harness/waiting.js";
+import { AgentProcess, gossipdBin } from "../harness/agent-process.js";
+import { freshIp } from "../harness/loopback.js";
+import { createTempDir, removeTempDir } from "../harness/temp-dir.js";
+import { eventually } from "../harness/waiting.js";
 import { Agent, type AgentOptions, type CliResult, fetchCliMembers, runCli } from "./agents.js";
 
 interface RunOptions {

@@ -13,8 +13,8 @@ import { join, resolve as resolvePath } from "node:path";
 import { fileURLToPath } from "node:url";
 import { getCurrentTest } from "@vitest/runner";
 import { onTestFinished } from "vitest";
-import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { formatGoJson } from "../../../src/cli/output.js";
+import { createTempDir, removeTempDir } from "../harness/temp-dir.js";
 import { findProgram, missingPrograms } from "../system/programs.js";
 
 export const handlersDir = fileURLToPath(new URL("../../../handlers/", import.meta.url));

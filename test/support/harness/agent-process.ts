@@ -1,10 +1,9 @@
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
-import type { Millis } from "#base/units.js";
+import type { Millis } from "../../../src/base/units.js";
+import { findPackageRoot } from "../../../src/system/package-root.js";
 import { ManagedProcess, type ManagedProcessOptions } from "./managed-process.js";
 
-/** Root directory of this package. The path is relative to the compiled file in dist/harness. */
-export const packageRoot = fileURLToPath(new URL("../..", import.meta.url));
+export const packageRoot = findPackageRoot();
 
 /** Path of the gossipd executable. */
 export const gossipdBin = join(packageRoot, "bin", "gossipd.js");

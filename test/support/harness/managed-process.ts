@@ -1,9 +1,9 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { tmpdir } from "node:os";
 import { createInterface } from "node:readline";
-import { OperatorError } from "#base/errors.js";
-import type { Millis } from "#base/units.js";
-import { type Environment, signalGroup } from "#system/process-group.js";
+import { OperatorError } from "../../../src/base/errors.js";
+import type { Millis } from "../../../src/base/units.js";
+import { type Environment, signalGroup } from "../../../src/system/process-group.js";
 import { defaultWaitTimeout, pollUntil, withDeadline } from "./waiting.js";
 
 /** Maximum captured output in characters. Beyond it, the older half is dropped. */

@@ -1,5 +1,5 @@
-import { OperatorError } from "#base/errors.js";
-import type { Millis } from "#base/units.js";
+import { OperatorError } from "../../../src/base/errors.js";
+import type { Millis } from "../../../src/base/units.js";
 
 /**
  * Default timeout for waits. With real agents, an update that gossip missed arrives with the next

@@ -1,8 +1,8 @@
 import { expect } from "vitest";
-import { freshIp } from "#harness/loopback.js";
-import { eventually } from "#harness/waiting.js";
 import type { StartAgent } from "../agent/agent-fixture.js";
 import type { Agent, AgentOptions } from "../agent/agents.js";
+import { freshIp } from "../harness/loopback.js";
+import { eventually } from "../harness/waiting.js";
 
 export function httpUrl({ ip }: Agent): string {
   return `http://${ip}:7380`;

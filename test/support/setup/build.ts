@@ -1,11 +1,9 @@
 import { execFileSync } from "node:child_process";
 
 /**
- * Builds `src`. The unit tests import the compiled output, so this must also run when a single test
+ * Compiles the sources. The unit tests import the compiled output, so this must also run when a single test
  * file is run manually.
  */
 export function setup(): void {
-  execFileSync("node_modules/.bin/tsc", ["-b", "src/cli", "demo", "src/lib"], {
-    stdio: "inherit",
-  });
+  execFileSync("node_modules/.bin/tsc", ["-b"], { stdio: "inherit" });
 }

@@ -1,12 +1,12 @@
-import { type Address, isSameAddress } from "#base/cluster/address.js";
-import type { Bytes, Instant, Millis } from "#base/units.js";
-import type { SerfEvent } from "#serf/events.js";
-import type { Serf } from "#serf/serf.js";
-import type { SnapshotState } from "#serf/snapshot/snapshot.js";
-import { isDeadOrLeft, type SwimMember } from "#swim/members/member.js";
-import type { LamportTime } from "#wire/serf-messages.js";
-import { decodeText } from "#wire/text.js";
+import { type Address, isSameAddress } from "../../../src/base/cluster/address.js";
 import type { MemberEventKind } from "../../../src/base/cluster/member.js";
+import type { Bytes, Instant, Millis } from "../../../src/base/units.js";
+import type { SerfEvent } from "../../../src/serf/events.js";
+import type { Serf } from "../../../src/serf/serf.js";
+import type { SnapshotState } from "../../../src/serf/snapshot/snapshot.js";
+import { isDeadOrLeft, type SwimMember } from "../../../src/swim/members/member.js";
+import type { LamportTime } from "../../../src/wire/serf-messages.js";
+import { decodeText } from "../../../src/wire/text.js";
 
 /** The parts of a process that the invariant checks read. */
 export interface CheckedProcess {

@@ -1,9 +1,9 @@
-import { type Address, isSameAddress } from "#base/cluster/address.js";
-import { type Instant, type Millis, seconds } from "#base/units.js";
-import type { SerfOutput } from "#serf/events.js";
-import { Serf } from "#serf/serf.js";
-import { ClusterSimulator, type SimNodeConfig } from "#sim/cluster-simulator.js";
-import type { SimProcess } from "#sim/sim-process.js";
+import { type Address, isSameAddress } from "../../../src/base/cluster/address.js";
+import { type Instant, type Millis, seconds } from "../../../src/base/units.js";
+import type { SerfOutput } from "../../../src/serf/events.js";
+import { Serf } from "../../../src/serf/serf.js";
+import { ClusterSimulator, type SimNodeConfig } from "../../../src/sim/engine/cluster-simulator.js";
+import type { SimProcess } from "../../../src/sim/engine/sim-process.js";
 import { encodeAckFor, encodeJoinPacket, encodeLeavePacket } from "./short-lived-member.js";
 
 /** A cluster of lasting members through which short-lived members pass at a constant rate. */

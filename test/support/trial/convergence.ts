@@ -1,7 +1,7 @@
-import { type Address, formatAddress, isSameAddress } from "#base/cluster/address.js";
-import type { SimNode } from "#sim/cluster-simulator.js";
-import type { SimProcess } from "#sim/sim-process.js";
+import { type Address, formatAddress, isSameAddress } from "../../../src/base/cluster/address.js";
 import type { Member } from "../../../src/base/cluster/member.js";
+import type { SimNode } from "../../../src/sim/engine/cluster-simulator.js";
+import type { SimProcess } from "../../../src/sim/engine/sim-process.js";
 import { getEventKey } from "./checkers.js";
 import type { InvariantMonitor } from "./invariant-monitor.js";
 import type { SentEvent } from "./operator.js";

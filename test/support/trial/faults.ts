@@ -1,6 +1,6 @@
-import type { Instant } from "#base/units.js";
-import type { NetworkFault } from "#sim/network.js";
-import type { DiskStateAfterCrash } from "#sim/virtual-disk.js";
+import type { Instant } from "../../../src/base/units.js";
+import type { NetworkFault } from "../../../src/sim/engine/network.js";
+import type { DiskStateAfterCrash } from "../../../src/sim/engine/virtual-disk.js";
 
 /** Whether and where a stopped process is restarted. */
 export type RestartMode = "never" | "same" | "elsewhere";

@@ -1,9 +1,12 @@
-import { isSameAddress } from "#base/cluster/address.js";
-import type { Bytes, Instant, Millis } from "#base/units.js";
-import type { SerfEvent } from "#serf/events.js";
-import type { ClusterSimulator, SimulationObserver } from "#sim/cluster-simulator.js";
-import type { SimProcess } from "#sim/sim-process.js";
-import type { TimingProfile } from "#swim/config.js";
+import { isSameAddress } from "../../../src/base/cluster/address.js";
+import type { Bytes, Instant, Millis } from "../../../src/base/units.js";
+import type { SerfEvent } from "../../../src/serf/events.js";
+import type {
+  ClusterSimulator,
+  SimulationObserver,
+} from "../../../src/sim/engine/cluster-simulator.js";
+import type { SimProcess } from "../../../src/sim/engine/sim-process.js";
+import type { TimingProfile } from "../../../src/swim/config.js";
 import {
   type ClusterTotals,
   checkBounds,

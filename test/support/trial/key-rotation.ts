@@ -1,10 +1,10 @@
-import { bytesEqual } from "#base/cluster/address.js";
-import { OperatorError } from "#base/errors.js";
-import { type Bytes, type Millis, seconds } from "#base/units.js";
-import type { KeyChangeOperation } from "#serf/queries/key-query-handler.js";
-import type { ClusterSimulator } from "#sim/cluster-simulator.js";
-import type { SimProcess } from "#sim/sim-process.js";
-import { Keyring } from "#wire/keyring.js";
+import { bytesEqual } from "../../../src/base/cluster/address.js";
+import { OperatorError } from "../../../src/base/errors.js";
+import { type Bytes, type Millis, seconds } from "../../../src/base/units.js";
+import type { KeyChangeOperation } from "../../../src/serf/queries/key-query-handler.js";
+import type { ClusterSimulator } from "../../../src/sim/engine/cluster-simulator.js";
+import type { SimProcess } from "../../../src/sim/engine/sim-process.js";
+import { Keyring } from "../../../src/wire/keyring.js";
 import type { Operator } from "./operator.js";
 
 /** Delay before retrying a key operation that not all members have applied. */

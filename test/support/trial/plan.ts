@@ -1,7 +1,7 @@
-import { type RandomSource, randomIntBelow, SeededRandom } from "#base/random.js";
-import { hours, type Instant, type Millis, seconds } from "#base/units.js";
-import type { AffectedLinks, NetworkConditions } from "#sim/network.js";
-import type { DiskStateAfterCrash } from "#sim/virtual-disk.js";
+import { type RandomSource, randomIntBelow, SeededRandom } from "../../../src/base/random.js";
+import { hours, type Instant, type Millis, seconds } from "../../../src/base/units.js";
+import type { AffectedLinks, NetworkConditions } from "../../../src/sim/engine/network.js";
+import type { DiskStateAfterCrash } from "../../../src/sim/engine/virtual-disk.js";
 import type { Fault, TrialStep } from "./faults.js";
 
 /** Everything that determines a simulation run. Plans are saved as JSON fixtures. */

@@ -1,10 +1,10 @@
-import type { Address } from "#base/cluster/address.js";
-import type { Bytes } from "#base/units.js";
-import { createVersionVector } from "#serf/membership-record.js";
-import { packCompound } from "#wire/compound.js";
-import { openPacket } from "#wire/envelope.js";
-import { decodePacket, encodePacketMessage } from "#wire/packet.js";
-import { encodeSerfMessage, encodeTags } from "#wire/serf-codec.js";
+import type { Address } from "../../../src/base/cluster/address.js";
+import type { Bytes } from "../../../src/base/units.js";
+import { createVersionVector } from "../../../src/serf/membership-record.js";
+import { packCompound } from "../../../src/wire/compound.js";
+import { openPacket } from "../../../src/wire/envelope.js";
+import { decodePacket, encodePacketMessage } from "../../../src/wire/packet.js";
+import { encodeSerfMessage, encodeTags } from "../../../src/wire/serf-codec.js";
 
 /*
  * The packets of a scripted member that joins, acks pings and leaves. Such members cost almost

@@ -1,9 +1,13 @@
-import { assert, getErrorMessage } from "#base/errors.js";
-import { SeededRandom } from "#base/random.js";
-import { type Instant, type Millis, seconds } from "#base/units.js";
-import { ClusterSimulator, type NodeStartOptions, type SimNode } from "#sim/cluster-simulator.js";
-import type { SimProcess } from "#sim/sim-process.js";
-import { timingProfiles } from "#swim/config.js";
+import { assert, getErrorMessage } from "../../../src/base/errors.js";
+import { SeededRandom } from "../../../src/base/random.js";
+import { type Instant, type Millis, seconds } from "../../../src/base/units.js";
+import {
+  ClusterSimulator,
+  type NodeStartOptions,
+  type SimNode,
+} from "../../../src/sim/engine/cluster-simulator.js";
+import type { SimProcess } from "../../../src/sim/engine/sim-process.js";
+import { timingProfiles } from "../../../src/swim/config.js";
 import { Violation } from "./checkers.js";
 import {
   findComponents,

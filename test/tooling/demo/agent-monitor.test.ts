@@ -2,9 +2,9 @@ import { execFileSync } from "node:child_process";
 import { chmodSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { watchFiles } from "#demo/agent-monitor.js";
-import { packageRoot } from "#harness/agent-process.js";
-import { eventually } from "#harness/waiting.js";
+import { watchFiles } from "../../../demo/agent-monitor.js";
+import { packageRoot } from "../../support/harness/agent-process.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { tempDir } from "../../support/temp-dir.js";
 
 test("prints each handler run once, with its input and then the lines that it changed", async () => {

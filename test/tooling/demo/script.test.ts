@@ -1,6 +1,10 @@
 import { expect, test } from "vitest";
-import { initialNodes, scriptedSteps } from "#demo/demo.js";
-import { applyChange, type ClusterChange, type ExpectedServers } from "#demo/expectation.js";
+import { initialNodes, scriptedSteps } from "../../../demo/demo.js";
+import {
+  applyChange,
+  type ClusterChange,
+  type ExpectedServers,
+} from "../../../demo/expectation.js";
 
 const variants = [
   {

@@ -2,7 +2,7 @@ import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { createServer, isIPv4 } from "node:net";
 import { expect, test } from "vitest";
-import { findFreePort, freshIp } from "#harness/loopback.js";
+import { findFreePort, freshIp } from "../../support/harness/loopback.js";
 
 test("findFreePort returns distinct, bindable ports below the ephemeral range", async () => {
   const ip = freshIp();
@@ -28,7 +28,7 @@ test("allocates another loopback address block when the preferred one is in use"
   // The preferred block follows from the process ID.
   const script = `
     Object.defineProperty(process, "pid", { value: ${process.pid} });
-    const { freshIp } = await import("#harness/loopback.js");
+    const { freshIp } = await import("./dist/test/support/harness/loopback.js");
     console.log(freshIp());`;
   const childIp = execFileSync(process.execPath, ["--input-type=module", "-e", script], {
     encoding: "utf8",

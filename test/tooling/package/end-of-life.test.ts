@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { getEndOfLifeWarning } from "#package/end-of-life.js";
+import { getEndOfLifeWarning } from "../../../scripts/package/end-of-life.js";
 
 test.for([
   ["20.20.2", "2026-04-30T23:59Z", undefined],

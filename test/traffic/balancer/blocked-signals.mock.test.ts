@@ -1,5 +1,5 @@
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { freshIp } from "#harness/loopback.js";
+import { freshIp } from "../../support/harness/loopback.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import { HaproxyScenario } from "../haproxy/scenario.js";
 import { makeServer, NginxDriverHarness } from "../nginx/driver-harness.js";

@@ -1,10 +1,10 @@
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { describe, expect, test } from "vitest";
-import { freshNet } from "#harness/loopback.js";
-import { timeUntil } from "#harness/waiting.js";
 import { runCli } from "../../support/agent/agents.js";
 import { encodeQuery } from "../../support/dns/query-helpers.js";
+import { freshNet } from "../../support/harness/loopback.js";
+import { timeUntil } from "../../support/harness/waiting.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import { startLoad } from "../harness/start-load.js";
 import { ClusterAgent } from "../support/cluster-agent.js";

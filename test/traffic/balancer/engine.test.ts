@@ -10,15 +10,15 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { packageRoot } from "#harness/agent-process.js";
-import { ManagedProcess } from "#harness/managed-process.js";
-import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
-import { timeUntil } from "#harness/waiting.js";
 import type { Millis } from "../../../src/base/units.js";
 import { BalancerGroup } from "../../../src/lb/balancer-group.js";
 import { readLbConfig } from "../../../src/lb/config/config-file.js";
 import type { LbMember } from "../../../src/lb/model/membership-view.js";
 import type { BalancerStatus } from "../../../src/lb/report/status.js";
+import { packageRoot } from "../../support/harness/agent-process.js";
+import { ManagedProcess } from "../../support/harness/managed-process.js";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
+import { timeUntil } from "../../support/harness/waiting.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import { expectNoLossDuring, print, startHaproxy, startWebServer } from "../haproxy/helpers.js";
@@ -343,7 +343,7 @@ testWithHaproxy(
       writeFileSync(members, `${lines.join("\n")}\n`);
     };
     const spawnBalancer = (crashAt: number): ManagedProcess => {
-      const program = join(packageRoot, "dist", "traffic", "keeper.js");
+      const program = join(packageRoot, "dist/test/traffic/support/keeper.js");
       const child = new ManagedProcess("keeper", [
         process.execPath,
         program,

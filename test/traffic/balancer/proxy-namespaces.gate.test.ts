@@ -1,8 +1,8 @@
 import { existsSync, mkdirSync, renameSync } from "node:fs";
 import { describe, expect, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import { findHaproxyLaunchInfo } from "../../../src/lb/drivers/haproxy/process/launch-discovery.js";
 import { tryConnect } from "../../../src/system/probe.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { missingNamespaces, missingPrograms } from "../../support/system/programs.js";
 import { InProcessBalancer } from "../harness/in-process-balancer.js";
 import { asNobody, ProxyFiles, startProcess } from "../harness/isolated-proxy.js";

@@ -1,6 +1,5 @@
 import { chmodSync, chownSync, copyFileSync, readFileSync, symlinkSync } from "node:fs";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import { decodeLbConfig } from "../../../src/lb/config/config-file.js";
 import { ParsedHaproxyConfig } from "../../../src/lb/drivers/haproxy/config/parsed-config.js";
 import { HaproxyEndpoints } from "../../../src/lb/drivers/haproxy/process/endpoints.js";
@@ -21,6 +20,7 @@ import {
 import { tryConnect } from "../../../src/system/probe.js";
 import { listChildProcesses, readProcessEntrySync } from "../../../src/system/processes.js";
 import { Agent, runCli } from "../../support/agent/agents.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { findProgram, missingNamespaces, missingPrograms } from "../../support/system/programs.js";
 import { InProcessBalancer } from "../harness/in-process-balancer.js";
 import { asNobody, nobody, ProxyFiles, startProcess } from "../harness/isolated-proxy.js";

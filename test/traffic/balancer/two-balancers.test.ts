@@ -1,10 +1,10 @@
 import { chmodSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { agentCommands } from "#harness/agent-process.js";
-import { freshNet } from "#harness/loopback.js";
-import { ManagedProcess } from "#harness/managed-process.js";
-import { timeUntil } from "#harness/waiting.js";
+import { agentCommands } from "../../support/harness/agent-process.js";
+import { freshNet } from "../../support/harness/loopback.js";
+import { ManagedProcess } from "../../support/harness/managed-process.js";
+import { timeUntil } from "../../support/harness/waiting.js";
 import { findProgram, missingPrograms } from "../../support/system/programs.js";
 import { ClusterAgent } from "../support/cluster-agent.js";
 import { Haproxy, waitForServers } from "../support/haproxy.js";

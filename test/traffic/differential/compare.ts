@@ -1,6 +1,6 @@
 import { expect } from "vitest";
-import { freshNet } from "#harness/loopback.js";
-import { eventually } from "#harness/waiting.js";
+import { freshNet } from "../../support/harness/loopback.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { InProcessBalancer } from "../harness/in-process-balancer.js";
 import type { Certificate } from "./certificate.js";
 import { type Reply, sendRequest } from "./clients.js";

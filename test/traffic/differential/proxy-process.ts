@@ -1,9 +1,9 @@
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { onTestFinished } from "vitest";
-import { ManagedProcess } from "#harness/managed-process.js";
-import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
-import { eventually } from "#harness/waiting.js";
+import { ManagedProcess } from "../../support/harness/managed-process.js";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
+import { eventually } from "../../support/harness/waiting.js";
 
 export interface ProxyLaunch {
   /** The contents of the files, by path relative to the working directory. */

@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { defaultWaitTimeout, timeUntil } from "#harness/waiting.js";
+import { defaultWaitTimeout, timeUntil } from "../../support/harness/waiting.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import { startLoad } from "../harness/start-load.js";
 import { formatLoadReport } from "../support/load-recorder.js";

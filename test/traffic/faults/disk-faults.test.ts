@@ -9,9 +9,9 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { freshIp } from "#harness/loopback.js";
-import { timeUntil } from "#harness/waiting.js";
 import { ConfigStore } from "../../../src/lb/file/config-store.js";
+import { freshIp } from "../../support/harness/loopback.js";
+import { timeUntil } from "../../support/harness/waiting.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import { tempDir } from "../../support/temp-dir.js";
 import { InProcessBalancer, type NamedMember } from "../harness/in-process-balancer.js";

@@ -2,12 +2,12 @@ import { spawnSync } from "node:child_process";
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { gossipdBin, packageRoot } from "#harness/agent-process.js";
-import { freshNet } from "#harness/loopback.js";
-import { ManagedProcess } from "#harness/managed-process.js";
-import { createTempDir } from "#harness/temp-dir.js";
-import { timeUntil } from "#harness/waiting.js";
 import { hostileMembers } from "../../support/handlers/hostile-members.js";
+import { gossipdBin, packageRoot } from "../../support/harness/agent-process.js";
+import { freshNet } from "../../support/harness/loopback.js";
+import { ManagedProcess } from "../../support/harness/managed-process.js";
+import { createTempDir } from "../../support/harness/temp-dir.js";
+import { timeUntil } from "../../support/harness/waiting.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import { startLoad } from "../harness/start-load.js";
 import { ClusterAgent } from "../support/cluster-agent.js";
@@ -242,7 +242,7 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)(
         args: [`-lb=${file}`],
       });
       children.push(edge);
-      const program = join(packageRoot, "dist", "traffic", "hostile-crowd.js");
+      const program = join(packageRoot, "dist/test/traffic/support/hostile-crowd.js");
       crowd = new ManagedProcess("hostile crowd", [process.execPath, program, edge.gossip], {
         stdin: "pipe",
         cwd,

@@ -1,9 +1,9 @@
 import { expect } from "vitest";
-import { eventually, pause } from "#harness/waiting.js";
 import type { AgentEvent } from "../../../src/observe/agent-event.js";
 import type { EventHistoryEntry } from "../../../src/observe/event-history.js";
 import { agentTest } from "../../support/agent/agent-fixture.js";
 import type { Agent } from "../../support/agent/agents.js";
+import { eventually, pause } from "../../support/harness/waiting.js";
 import { httpUrl, openEventStream, startHttpAgent } from "../../support/http/http-client.js";
 import { formatGetRequest, RawHttpClient } from "../../support/http/raw-client.js";
 

@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
-import { defaultWaitTimeout, pause, timeUntil } from "#harness/waiting.js";
+import { defaultWaitTimeout, pause, timeUntil } from "../../support/harness/waiting.js";
 import { missingNamespaces, missingPrograms } from "../../support/system/programs.js";
 import { startLoad } from "../harness/start-load.js";
 import type { LoadGenerator } from "../support/load-client.js";

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { defaultWaitTimeout, timeUntil } from "#harness/waiting.js";
 import { randomIntBelow, SeededRandom } from "../../../src/base/random.js";
+import { defaultWaitTimeout, timeUntil } from "../../support/harness/waiting.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import { startLoad } from "../harness/start-load.js";
 import { ConfigWatcher } from "../support/config-watch.js";

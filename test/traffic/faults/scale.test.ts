@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { defaultWaitTimeout, timeUntil } from "#harness/waiting.js";
+import { defaultWaitTimeout, timeUntil } from "../../support/harness/waiting.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import { startLoad } from "../harness/start-load.js";
 import { readFileAndRuntime } from "../support/file-state.js";

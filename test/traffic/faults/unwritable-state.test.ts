@@ -2,9 +2,9 @@ import { spawnSync } from "node:child_process";
 import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import { agentTest, waitForOutput } from "../../support/agent/agent-fixture.js";
 import type { Agent } from "../../support/agent/agents.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { canMount, mountTmpfs, remount } from "../harness/mounts.js";
 
 const test = agentTest.skipIf(!canMount());

@@ -1,11 +1,11 @@
 import { describe, expect, onTestFailed, onTestFinished, test } from "vitest";
-import { AgentProcess, agentCommands } from "#harness/agent-process.js";
-import { freshNet } from "#harness/loopback.js";
-import { eventually } from "#harness/waiting.js";
 import { randomIntBelow, SeededRandom } from "../../../src/base/random.js";
 import { runProgram } from "../../../src/lb/drivers/shared/run-program.js";
 import type { LbStatus } from "../../../src/lb/report/status.js";
 import { runCli } from "../../support/agent/agents.js";
+import { AgentProcess, agentCommands } from "../../support/harness/agent-process.js";
+import { freshNet } from "../../support/harness/loopback.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import { browserClients, LoadGenerator } from "../support/load-client.js";
 import { printMeasurement } from "../support/print-measurement.js";

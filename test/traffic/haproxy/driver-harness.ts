@@ -1,5 +1,4 @@
 import { readFileSync, renameSync, writeFileSync } from "node:fs";
-import { pause } from "#harness/waiting.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import type { BalancerConfig } from "../../../src/lb/config/config.js";
 import { decodeLbConfig } from "../../../src/lb/config/config-file.js";
@@ -12,6 +11,7 @@ import type {
 } from "../../../src/lb/model/desired-state.js";
 import type { ProxyObservation, ProxyPlan } from "../../../src/lb/model/live-state.js";
 import type { StateStore } from "../../../src/lb/model/state-store.js";
+import { pause } from "../../support/harness/waiting.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 import type { HaproxyLayout } from "../support/haproxy.js";
 

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { timeUntil } from "#harness/waiting.js";
 import { parseServerLine } from "../../../src/lb/drivers/haproxy/config/server-lines.js";
+import { timeUntil } from "../../support/harness/waiting.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import { startLoad } from "../harness/start-load.js";
 import type { Haproxy } from "../support/haproxy.js";

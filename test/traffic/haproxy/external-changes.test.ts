@@ -1,9 +1,9 @@
 import { statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import { ConfigStore } from "../../../src/lb/file/config-store.js";
 import { hasListeningSocket } from "../../../src/system/listening-sockets.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import { holdRequests } from "../harness/start-load.js";
 import { type HaproxyLayout, recommendedConfig, sendSocketCommand } from "../support/haproxy.js";

@@ -1,5 +1,5 @@
 import { expect, onTestFinished } from "vitest";
-import { freshNet } from "#harness/loopback.js";
+import { freshNet } from "../../support/harness/loopback.js";
 import { startLoad } from "../harness/start-load.js";
 import { Haproxy, type HaproxyOptions } from "../support/haproxy.js";
 import type { LoadGenerator } from "../support/load-client.js";

@@ -3,11 +3,11 @@ import { once } from "node:events";
 import { existsSync, mkdirSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import { getPoolServerDefaults } from "../../../src/lb/drivers/haproxy/config/declared-servers.js";
 import { ParsedHaproxyConfig } from "../../../src/lb/drivers/haproxy/config/parsed-config.js";
 import { validateHaproxyConfig } from "../../../src/lb/drivers/haproxy/process/config-validation.js";
 import { HaproxyLaunchWatcher } from "../../../src/lb/drivers/haproxy/process/launch-watcher.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import { tempDir } from "../../support/temp-dir.js";
 

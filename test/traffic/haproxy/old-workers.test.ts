@@ -3,7 +3,7 @@ import { connect } from "node:http2";
 import { createConnection } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { timeUntil } from "#harness/waiting.js";
+import { timeUntil } from "../../support/harness/waiting.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import type { HaproxyLayout } from "../support/haproxy.js";
 import { HttpConnection } from "../support/http-connection.js";

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import type { DesiredState } from "../../../src/lb/model/desired-state.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import {
   HaproxyDriverHarness,

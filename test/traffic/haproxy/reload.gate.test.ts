@@ -1,6 +1,6 @@
 import { existsSync } from "node:fs";
 import { expect, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import { startLoad } from "../harness/start-load.js";
 import { recommendedConfig } from "../support/haproxy.js";

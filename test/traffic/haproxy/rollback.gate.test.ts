@@ -1,6 +1,6 @@
 import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import { InProcessBalancer } from "../harness/in-process-balancer.js";
 import type { HaproxyLayout } from "../support/haproxy.js";

@@ -1,11 +1,11 @@
 import { once } from "node:events";
 import { connect } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { freshNet } from "#harness/loopback.js";
-import { timeUntil } from "#harness/waiting.js";
 import { isSuccessReply } from "../../../src/lb/drivers/haproxy/runtime/responses.js";
 import { RuntimeSocket } from "../../../src/lb/drivers/haproxy/runtime/sockets.js";
 import type { DesiredServer } from "../../../src/lb/model/desired-state.js";
+import { freshNet } from "../../support/harness/loopback.js";
+import { timeUntil } from "../../support/harness/waiting.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import { desiredServer, SlotRunner, type SlotRunnerOptions } from "../harness/slot-runner.js";
 import { startLoad } from "../harness/start-load.js";

@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { chmodSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import type { AddressInfo } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { createOrigin } from "../../support/lb/origin.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import { HaproxyDriverHarness, makeDesiredState } from "./driver-harness.js";

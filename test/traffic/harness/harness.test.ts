@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test } from "vitest";
-import { freshIp } from "#harness/loopback.js";
+import { freshIp } from "../../support/harness/loopback.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import { Haproxy } from "../support/haproxy.js";
 import { formatLoadReport } from "../support/load-recorder.js";

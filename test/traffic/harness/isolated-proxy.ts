@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { chmodSync, chownSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
-import { freshIp } from "#harness/loopback.js";
+import { freshIp } from "../../support/harness/loopback.js";
 import { tempDir } from "../../support/temp-dir.js";
 
 export const nobody = 65_534;

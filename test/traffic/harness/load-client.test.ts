@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { freshIp } from "#harness/loopback.js";
+import { freshIp } from "../../support/harness/loopback.js";
 import type { ClientName, LoadOptions } from "../support/load-client.js";
 import type { LoadReport } from "../support/load-recorder.js";
 import { startLoad } from "./start-load.js";

@@ -2,8 +2,8 @@ import { execFileSync } from "node:child_process";
 import { closeSync, constants, openSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import { trySyscall } from "../../../src/system/paths.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { tempDir } from "../../support/temp-dir.js";
 
 /** An empty file for a proxy's config to include. It can hold up a reload for as long as a test needs. */

@@ -1,6 +1,6 @@
 import { spawnSync } from "node:child_process";
 import { onTestFinished } from "vitest";
-import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
 
 function run(...argv: [string, ...string[]]): boolean {
   const [program, ...args] = argv;

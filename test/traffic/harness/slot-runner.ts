@@ -1,6 +1,5 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { timeUntil } from "#harness/waiting.js";
 import { findManagedBlocks, replaceManagedBlocks } from "../../../src/lb/blocks/marker.js";
 import { assignSlots } from "../../../src/lb/drivers/haproxy/blocks/slots.js";
 import {
@@ -29,6 +28,7 @@ import {
   createFailedObservation,
   type ProxyObservation,
 } from "../../../src/lb/model/live-state.js";
+import { timeUntil } from "../../support/harness/waiting.js";
 import { type Haproxy, parseShowProc, sendSocketCommand } from "../support/haproxy.js";
 
 export interface SlotRunnerOptions {

@@ -1,5 +1,5 @@
 import { onTestFinished } from "vitest";
-import { defaultWaitTimeout, eventually } from "#harness/waiting.js";
+import { defaultWaitTimeout, eventually } from "../../support/harness/waiting.js";
 import { LoadGenerator, type LoadOptions } from "../support/load-client.js";
 import type { LoadReport } from "../support/load-recorder.js";
 import type { WebProcess } from "../support/web-process.js";

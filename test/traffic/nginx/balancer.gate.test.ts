@@ -1,6 +1,6 @@
 import { describe, expect, onTestFinished, test } from "vitest";
-import { freshIp } from "#harness/loopback.js";
-import { timeUntil } from "#harness/waiting.js";
+import { freshIp } from "../../support/harness/loopback.js";
+import { timeUntil } from "../../support/harness/waiting.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import { InProcessBalancer, type NamedMember } from "../harness/in-process-balancer.js";
 import { startLoad } from "../harness/start-load.js";

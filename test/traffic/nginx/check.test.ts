@@ -1,8 +1,8 @@
 import { chmodSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { describe, expect, test, vi } from "vitest";
-import { packageRoot } from "#harness/agent-process.js";
 import { validateNginxConfig } from "../../../src/lb/drivers/nginx/config-validation.js";
+import { packageRoot } from "../../support/harness/agent-process.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import { tempDir } from "../../support/temp-dir.js";
 

@@ -1,8 +1,8 @@
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { packageRoot } from "#harness/agent-process.js";
 import { runProgram } from "../../../src/lb/drivers/shared/run-program.js";
+import { packageRoot } from "../../support/harness/agent-process.js";
 import { findProgram, missingPrograms } from "../../support/system/programs.js";
 
 const samples = ["handlers", "docker"].flatMap((directory) =>

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { get } from "node:http";
 import type { Socket } from "node:net";
 import { promisify } from "node:util";
-import { gossipdBin } from "#harness/agent-process.js";
+import { gossipdBin } from "../../support/harness/agent-process.js";
 import { findProgram, missingNamespaces, missingPrograms } from "../../support/system/programs.js";
 import type { ProxyName } from "../support/sample-proxy.js";
 import type { Edge } from "../support/services-testbed.js";

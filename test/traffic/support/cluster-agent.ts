@@ -1,11 +1,11 @@
+import { RpcClient } from "../../../src/rpc/client.js";
 import {
   type AgentKind,
   AgentProcess,
   type AgentProcessOptions,
   agentCommands,
   rpcPort,
-} from "#harness/agent-process.js";
-import { RpcClient } from "#rpc/client.js";
+} from "../../support/harness/agent-process.js";
 
 export interface AgentOptions extends AgentProcessOptions {
   readonly kind: AgentKind;

@@ -1,4 +1,4 @@
-import { timeUntil } from "#harness/waiting.js";
+import { timeUntil } from "../../support/harness/waiting.js";
 import { LoadGenerator } from "./load-client.js";
 import type { LoadReport, LostRequest } from "./load-recorder.js";
 import { Testbed, type TestbedOptions, type WebNode } from "./testbed.js";

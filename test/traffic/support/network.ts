@@ -1,7 +1,7 @@
 import { execFileSync, spawnSync } from "node:child_process";
 import { join } from "node:path";
-import { packageRoot } from "#harness/agent-process.js";
-import { timeUntil } from "#harness/waiting.js";
+import { packageRoot } from "../../support/harness/agent-process.js";
+import { timeUntil } from "../../support/harness/waiting.js";
 
 /** A simulated host, backed by a network namespace. */
 export interface Host {

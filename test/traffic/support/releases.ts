@@ -2,7 +2,7 @@ import { execFileSync } from "node:child_process";
 import { existsSync, mkdtempSync, readdirSync, renameSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { packageRoot } from "#harness/agent-process.js";
+import { packageRoot } from "../../support/harness/agent-process.js";
 
 /** The recorded releases, as `VERSION-COMMIT`. */
 export const releases = readdirSync(join(packageRoot, "test/fixtures/releases"));

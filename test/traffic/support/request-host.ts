@@ -1,5 +1,5 @@
 import { get, type IncomingMessage } from "node:http";
-import { defaultWaitTimeout, eventually } from "#harness/waiting.js";
+import { defaultWaitTimeout, eventually } from "../../support/harness/waiting.js";
 import { HttpConnection } from "./http-connection.js";
 import type { LoadOptions } from "./load-client.js";
 

@@ -1,9 +1,9 @@
 import { execFileSync } from "node:child_process";
 import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { packageRoot } from "#harness/agent-process.js";
-import { ManagedProcess } from "#harness/managed-process.js";
-import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
+import { packageRoot } from "../../support/harness/agent-process.js";
+import { ManagedProcess } from "../../support/harness/managed-process.js";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
 import { sendSocketCommand } from "./haproxy.js";
 import type { Host } from "./network.js";
 

@@ -1,8 +1,8 @@
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { agentCommands, packageRoot } from "#harness/agent-process.js";
-import { ManagedProcess } from "#harness/managed-process.js";
-import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
+import { agentCommands, packageRoot } from "../../support/harness/agent-process.js";
+import { ManagedProcess } from "../../support/harness/managed-process.js";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
 import type { Host } from "./network.js";
 
 export type ScriptProxyKind = keyof typeof proxies;

@@ -1,5 +1,5 @@
-import type { AgentProcessOptions } from "#harness/agent-process.js";
-import type { ManagedProcess } from "#harness/managed-process.js";
+import type { AgentProcessOptions } from "../../support/harness/agent-process.js";
+import type { ManagedProcess } from "../../support/harness/managed-process.js";
 import { ClusterAgent } from "./cluster-agent.js";
 import { type Host, Network } from "./network.js";
 import { requestHost } from "./request-host.js";

@@ -1,5 +1,5 @@
-import { AgentProcess, agentCommands } from "#harness/agent-process.js";
-import { ManagedProcess } from "#harness/managed-process.js";
+import { AgentProcess, agentCommands } from "../../support/harness/agent-process.js";
+import { ManagedProcess } from "../../support/harness/managed-process.js";
 import type { Host } from "./network.js";
 
 export interface SlowServerOptions extends Host {

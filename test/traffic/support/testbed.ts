@@ -1,10 +1,10 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { AgentKind } from "#harness/agent-process.js";
-import { agentCommands, packageRoot } from "#harness/agent-process.js";
-import { freshNet } from "#harness/loopback.js";
-import { ManagedProcess } from "#harness/managed-process.js";
-import { timeUntil } from "#harness/waiting.js";
+import type { AgentKind } from "../../support/harness/agent-process.js";
+import { agentCommands, packageRoot } from "../../support/harness/agent-process.js";
+import { freshNet } from "../../support/harness/loopback.js";
+import { ManagedProcess } from "../../support/harness/managed-process.js";
+import { timeUntil } from "../../support/harness/waiting.js";
 import { ClusterAgent } from "./cluster-agent.js";
 import { Haproxy, type HaproxyLayout, isInService, recommendedConfig } from "./haproxy.js";
 import type { Network } from "./network.js";

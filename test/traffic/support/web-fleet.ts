@@ -1,6 +1,6 @@
 import { join } from "node:path";
-import { packageRoot } from "#harness/agent-process.js";
-import { ManagedProcess } from "#harness/managed-process.js";
+import { packageRoot } from "../../support/harness/agent-process.js";
+import { ManagedProcess } from "../../support/harness/managed-process.js";
 import { type Testbed, webPort } from "./testbed.js";
 
 /**
@@ -30,7 +30,7 @@ export class WebFleet {
       { length: count },
       (_, index) => [`${prefix}${index + 1}`, testbed.allocateIp()] as const,
     );
-    const program = join(packageRoot, "dist", "traffic", "crowd.js");
+    const program = join(packageRoot, "dist/test/traffic/support/crowd.js");
     const child = new ManagedProcess(
       `crowd ${prefix}`,
       [

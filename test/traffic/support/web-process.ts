@@ -1,7 +1,7 @@
 import { join } from "node:path";
-import { packageRoot } from "#harness/agent-process.js";
-import { findFreePort } from "#harness/loopback.js";
-import { ManagedProcess } from "#harness/managed-process.js";
+import { packageRoot } from "../../support/harness/agent-process.js";
+import { findFreePort } from "../../support/harness/loopback.js";
+import { ManagedProcess } from "../../support/harness/managed-process.js";
 import type { RequestCounts } from "./web-server.js";
 
 export interface WebOptions {
@@ -30,7 +30,7 @@ export class WebProcess {
   static async start(options: WebOptions): Promise<WebProcess> {
     const { name, ip, within = [] } = options;
     const port = options.port ?? (await findFreePort(ip));
-    const program = join(packageRoot, "dist", "traffic", "web-server.js");
+    const program = join(packageRoot, "dist/test/traffic/support/web-server.js");
     const child = new ManagedProcess(
       `web server ${name}`,
       [process.execPath, program, name, ip, `${port}`],

@@ -2,7 +2,7 @@ import { execFileSync, spawnSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { gossipdBin } from "#harness/agent-process.js";
+import { gossipdBin } from "../../support/harness/agent-process.js";
 import { missingNamespaces, missingPrograms } from "../../support/system/programs.js";
 import { tempDir } from "../../support/temp-dir.js";
 import { ClusterAgent } from "../support/cluster-agent.js";

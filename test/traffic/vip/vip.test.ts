@@ -1,6 +1,6 @@
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
-import { timeUntil } from "#harness/waiting.js";
-import { keepalivedTrackValues } from "#lb/report/track-file.js";
+import { keepalivedTrackValues } from "../../../src/lb/report/track-file.js";
+import { timeUntil } from "../../support/harness/waiting.js";
 import { missingNamespaces, missingPrograms } from "../../support/system/programs.js";
 import { startLoad } from "../harness/start-load.js";
 import { sendSocketCommand } from "../support/haproxy.js";

@@ -1,7 +1,4 @@
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { gossipPort } from "#harness/agent-process.js";
-import { freshNet } from "#harness/loopback.js";
-import { eventually } from "#harness/waiting.js";
 import type { SupervisedApp } from "../../../src/agent/component.js";
 import { DrainCoordinator } from "../../../src/agent/components/drain.js";
 import { LbComponent } from "../../../src/agent/components/lb-component.js";
@@ -18,6 +15,9 @@ import { HandlerJournal } from "../../../src/handlers/journal/handler-journal.js
 import { HttpServer } from "../../../src/http/server.js";
 import { RpcServer } from "../../../src/rpc/server.js";
 import { Serf } from "../../../src/serf/serf.js";
+import { gossipPort } from "../../support/harness/agent-process.js";
+import { freshNet } from "../../support/harness/loopback.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { tempDir } from "../../support/temp-dir.js";
 
 /** The components and the lifecycle methods to spy on. */

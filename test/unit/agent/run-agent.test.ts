@@ -1,10 +1,10 @@
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { gossipPort } from "#harness/agent-process.js";
-import { freshNet } from "#harness/loopback.js";
-import { eventually } from "#harness/waiting.js";
 import { runAgent } from "../../../src/agent/run-agent.js";
+import { gossipPort } from "../../support/harness/agent-process.js";
+import { freshNet } from "../../support/harness/loopback.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { tempDir } from "../../support/temp-dir.js";
 
 /** Runs an agent in this process that is expected to fail at startup. */

@@ -1,8 +1,8 @@
 import { once } from "node:events";
 import type { Socket } from "node:net";
 import { expect, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import { EventReplayBuffer } from "../../../src/http/event-replay-buffer.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { formatGetRequest, RawHttpClient } from "../../support/http/raw-client.js";
 import { fixedTime, type HttpFixture, startHttpFixture } from "../../support/http/scripted-host.js";
 

@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import { HttpServer } from "../../../src/http/server.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { formatGetRequest, RawHttpClient } from "../../support/http/raw-client.js";
 import {
   type HttpFixture,

@@ -2,9 +2,6 @@ import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { gossipPort } from "#harness/agent-process.js";
-import { freshIp } from "#harness/loopback.js";
-import { eventually } from "#harness/waiting.js";
 import { launchEmbeddedAgent } from "../../../src/lib/embedded.js";
 import {
   Agent,
@@ -15,6 +12,9 @@ import {
 } from "../../../src/lib/index.js";
 import { AgentLifecycle } from "../../../src/lib/lifecycle.js";
 import { getGossipAddress, startEmbeddedAgent } from "../../support/agent/embedded-agent.js";
+import { gossipPort } from "../../support/harness/agent-process.js";
+import { freshIp } from "../../support/harness/loopback.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { tempDir } from "../../support/temp-dir.js";
 
 async function bindUdpSocket(ip: string): Promise<Socket> {

@@ -1,5 +1,4 @@
 import { expect, onTestFinished, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import {
   type Agent,
   type ClusterEvent,
@@ -11,6 +10,7 @@ import {
 } from "../../../src/lib/index.js";
 import { ListenerRegistry } from "../../../src/lib/listener-registry.js";
 import { getGossipAddress, startEmbeddedAgent } from "../../support/agent/embedded-agent.js";
+import { eventually } from "../../support/harness/waiting.js";
 
 const createUserEvent = (name: string): UserEvent => ({
   type: "user",

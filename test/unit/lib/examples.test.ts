@@ -1,9 +1,9 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { expect, test } from "vitest";
-import { freshIp } from "#harness/loopback.js";
 import { startEmbeddedAgent } from "../../support/agent/embedded-agent.js";
 import { readCodeBlocks } from "../../support/docs/doc-pages.js";
+import { freshIp } from "../../support/harness/loopback.js";
 
 const [membersExample = "", clientExample = ""] = readCodeBlocks("docs/reference/library.md", "js");
 

@@ -1,6 +1,4 @@
 import { expect, test } from "vitest";
-import { freshIp } from "#harness/loopback.js";
-import { eventually } from "#harness/waiting.js";
 import {
   type Agent,
   KeyError,
@@ -9,6 +7,8 @@ import {
   RpcClient,
 } from "../../../src/lib/index.js";
 import { getGossipAddress, startEmbeddedAgent } from "../../support/agent/embedded-agent.js";
+import { freshIp } from "../../support/harness/loopback.js";
+import { eventually } from "../../support/harness/waiting.js";
 
 async function collectReplies(replies: AsyncIterable<QueryReply>): Promise<string[]> {
   const lines: string[] = [];

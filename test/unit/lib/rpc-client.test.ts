@@ -1,6 +1,4 @@
 import { expect, onTestFinished, test } from "vitest";
-import { freshIp } from "#harness/loopback.js";
-import { eventually } from "#harness/waiting.js";
 import {
   type Member,
   OperatorError,
@@ -9,6 +7,8 @@ import {
   type UserEvent,
 } from "../../../src/lib/index.js";
 import { getGossipAddress, startEmbeddedAgent } from "../../support/agent/embedded-agent.js";
+import { freshIp } from "../../support/harness/loopback.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { createMember } from "../../support/members.js";
 import { TestRpcServer } from "../../support/rpc/test-server.js";
 

@@ -1,12 +1,12 @@
 import { once } from "node:events";
 import { createServer, type Socket } from "node:net";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import type { RpcEvent, RpcQueryParams, RpcQueryReply } from "../../../src/rpc/api.js";
 import { RpcClient, UnknownIntrospectionMethodError } from "../../../src/rpc/client.js";
 import type { RpcTimeouts } from "../../../src/rpc/connection.js";
 import { packMsgpackValues } from "../../../src/rpc/framing.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { createMember } from "../../support/members.js";
 import { TestRpcServer } from "../../support/rpc/test-server.js";
 

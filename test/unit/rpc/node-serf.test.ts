@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { connect, type Done, type NodeSerf } from "node-serf";
 import { expect, onTestFinished, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { createMember } from "../../support/members.js";
 import { TestRpcServer } from "../../support/rpc/test-server.js";
 

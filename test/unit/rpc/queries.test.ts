@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import type { RpcQueryRecord } from "../../../src/rpc/api.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { ok, type PlainValue, type RawRpcClient } from "../../support/rpc/raw-client.js";
 import { TestRpcServer } from "../../support/rpc/test-server.js";
 

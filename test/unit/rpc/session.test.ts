@@ -1,10 +1,10 @@
 import type { Socket } from "node:net";
 import { Duplex } from "node:stream";
 import { expect, onTestFinished, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import { packMsgpackValues } from "../../../src/rpc/framing.js";
 import { rpcLimits } from "../../../src/rpc/host.js";
 import { RpcSession } from "../../../src/rpc/session.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { createMember } from "../../support/members.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 import { ok } from "../../support/rpc/raw-client.js";

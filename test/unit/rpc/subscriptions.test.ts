@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { createMember } from "../../support/members.js";
 import { ok, type PlainValue } from "../../support/rpc/raw-client.js";
 import { TestRpcServer } from "../../support/rpc/test-server.js";

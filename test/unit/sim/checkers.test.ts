@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
-import type { UserEvent } from "#serf/events.js";
-import type { SerfResourceCounts } from "#serf/stats.js";
-import { SwimCounters } from "#swim/counters.js";
-import type { SwimMember } from "#swim/members/member.js";
-import { encodeText } from "#wire/text.js";
 import type { Member, MemberEventKind } from "../../../src/base/cluster/member.js";
+import type { UserEvent } from "../../../src/serf/events.js";
+import type { SerfResourceCounts } from "../../../src/serf/stats.js";
+import { SwimCounters } from "../../../src/swim/counters.js";
+import type { SwimMember } from "../../../src/swim/members/member.js";
+import { encodeText } from "../../../src/wire/text.js";
 import { createMember } from "../../support/members.js";
 import {
   type CheckedProcess,

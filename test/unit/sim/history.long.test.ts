@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { ClusterSimulator } from "#sim/cluster-simulator.js";
+import { ClusterSimulator } from "../../../src/sim/engine/cluster-simulator.js";
 import { seeds } from "../../support/seeds.js";
 import { generatePlan } from "../../support/trial/plan.js";
 import { Trace } from "../../support/trial/trace.js";

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { expect, test } from "vitest";
-import { minutes, seconds } from "#base/units.js";
-import { ClusterSimulator } from "#sim/cluster-simulator.js";
-import type { SimProcess } from "#sim/sim-process.js";
-import { timingProfiles } from "#swim/config.js";
+import { minutes, seconds } from "../../../src/base/units.js";
+import { ClusterSimulator } from "../../../src/sim/engine/cluster-simulator.js";
+import type { SimProcess } from "../../../src/sim/engine/sim-process.js";
+import { timingProfiles } from "../../../src/swim/config.js";
 import { findComponents, findDisagreement } from "../../support/trial/convergence.js";
 import { InvariantMonitor } from "../../support/trial/invariant-monitor.js";
 

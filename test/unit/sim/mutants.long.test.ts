@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
-import type { Instant } from "#base/units.js";
-import type { SerfEvent, SerfOutput } from "#serf/events.js";
-import { Serf } from "#serf/serf.js";
-import type { SerfResourceCounts, SerfStats } from "#serf/stats.js";
-import type { SwimMember } from "#swim/members/member.js";
+import type { Instant } from "../../../src/base/units.js";
+import type { SerfEvent, SerfOutput } from "../../../src/serf/events.js";
+import { Serf } from "../../../src/serf/serf.js";
+import type { SerfResourceCounts, SerfStats } from "../../../src/serf/stats.js";
+import type { SwimMember } from "../../../src/swim/members/member.js";
 import type { TrialPlan } from "../../support/trial/plan.js";
 import { runTrial } from "../../support/trial/trial.js";
 

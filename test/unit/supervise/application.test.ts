@@ -1,9 +1,9 @@
 import { chmodSync, closeSync, existsSync, openSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import { ApplicationProcess } from "../../../src/supervise/application.js";
 import { Watchdog } from "../../../src/supervise/watchdog.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { tempDir } from "../../support/temp-dir.js";
 
 function start(program: string, args: string[] = [], overrides = {}) {

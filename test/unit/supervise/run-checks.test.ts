@@ -3,11 +3,11 @@ import { createServer, type Server } from "node:http";
 import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
-import { eventually } from "#harness/waiting.js";
 import type { ReadinessCheck } from "../../../src/supervise/checks.js";
 import { runReadinessChecks } from "../../../src/supervise/run-checks.js";
 import { isProcessAlive } from "../../support/agent/run-fixture.js";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { closedPort } from "../../support/system/ports.js";
 
 const defaultTimeout = 5_000;

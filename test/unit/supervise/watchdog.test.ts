@@ -3,13 +3,13 @@ import { once } from "node:events";
 import { chmodSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import { Watchdog } from "../../../src/supervise/watchdog.js";
 import { isProcessAlive } from "../../support/agent/run-fixture.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { replaceBuiltin } from "../../support/system/replace-builtin.js";
 import { tempDir } from "../../support/temp-dir.js";
 
-const watchdogUrl = new URL("../../../dist/supervise/watchdog.js", import.meta.url);
+const watchdogUrl = new URL("../../../dist/src/supervise/watchdog.js", import.meta.url);
 
 /**
  * An agent that exits before it sends the application's PID to the watchdog. The application ignores

@@ -1,12 +1,12 @@
 import { execFileSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import { readProcessEntry } from "../../../src/system/processes.js";
 import { Subprocess } from "../../../src/system/subprocess.js";
+import { eventually } from "../../support/harness/waiting.js";
 import { tempDir } from "../../support/temp-dir.js";
 
-const module = new URL("../../../dist/system/subprocess.js", import.meta.url);
+const module = new URL("../../../dist/src/system/subprocess.js", import.meta.url);
 
 /** A program that spawns a 60-second child, prints its PID and exits. */
 const program = `import { Subprocess } from "${module}";

@@ -2,8 +2,8 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { planInPlaceWrites, writeFileInPlace } from "../../../src/system/write-in-place.js";
+import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
 
 test("planInPlaceWrites reserves space first and leaves the complete old or new text after each write", () => {
   fc.assert(

@@ -25,9 +25,9 @@ export function renderLibrary(): Sections {
 }
 
 function listExports(): [string, Declaration][] {
-  const statements = readFile("dist/lib/index.d.ts").matchAll(/\{([^{}]*)\} from "(.*)\.js"/g);
+  const statements = readFile("dist/src/lib/index.d.ts").matchAll(/\{([^{}]*)\} from "(.*)\.js"/g);
   return Array.from(statements).flatMap(([, names = "", path = ""]) => {
-    const declarations = parseDeclarations(readFile(posix.join("dist/lib", `${path}.d.ts`)));
+    const declarations = parseDeclarations(readFile(posix.join("dist/src/lib", `${path}.d.ts`)));
     return (names.match(/\b[A-Z]\w*/g) ?? []).map((name): [string, Declaration] => {
       const start = new RegExp(`^export (?:declare class|interface|type) ${name}\\b`);
       const declaration = declarations.find(({ text }) => start.test(text));

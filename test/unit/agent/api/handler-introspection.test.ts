@@ -1,7 +1,6 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import { registerHandlerIntrospectionMethods } from "../../../../src/agent/api/handler-introspection.js";
 import { IntrospectionRouter } from "../../../../src/agent/queries/introspection.js";
 import type { Member } from "../../../../src/base/cluster/member.js";
@@ -18,6 +17,7 @@ import {
   userEvent,
 } from "../../../support/handlers/handler-events.js";
 import { createTestHub } from "../../../support/handlers/handler-scripts.js";
+import { eventually } from "../../../support/harness/waiting.js";
 import { createMember } from "../../../support/members.js";
 import { tempDir } from "../../../support/temp-dir.js";
 

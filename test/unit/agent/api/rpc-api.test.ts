@@ -1,8 +1,6 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { requireLoopbackRange } from "#harness/loopback.js";
-import { eventually } from "#harness/waiting.js";
 import { createRpcApi } from "../../../../src/agent/api/rpc-api.js";
 import { LogRouter } from "../../../../src/agent/log/log-router.js";
 import { LocalTagStore } from "../../../../src/agent/member/local-tags.js";
@@ -20,6 +18,8 @@ import type {
   RpcQueryRecord,
 } from "../../../../src/rpc/api.js";
 import { type LoopbackMember, startMember } from "../../../support/agent/loopback-member.js";
+import { requireLoopbackRange } from "../../../support/harness/loopback.js";
+import { eventually } from "../../../support/harness/waiting.js";
 import { createSerfPeer } from "../../../support/members.js";
 import { tempDir } from "../../../support/temp-dir.js";
 

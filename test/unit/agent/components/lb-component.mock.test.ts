@@ -3,7 +3,6 @@ import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from "no
 import { createServer } from "node:http";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { freshIp } from "#harness/loopback.js";
 import { LbComponent } from "../../../../src/agent/components/lb-component.js";
 import type { AgentConfig } from "../../../../src/agent/config/config.js";
 import { createConfigFromSettings } from "../../../../src/agent/config/config.js";
@@ -18,6 +17,7 @@ import type * as lb from "../../../../src/lb/drivers/proxy-driver.js";
 import type { DesiredState } from "../../../../src/lb/model/desired-state.js";
 import type { ProxyObservation, ProxyPlan } from "../../../../src/lb/model/live-state.js";
 import { createRecordingLog } from "../../../support/handlers/handler-events.js";
+import { freshIp } from "../../../support/harness/loopback.js";
 import { VirtualHost } from "../../../support/lb/virtual-host.js";
 import { createMember } from "../../../support/members.js";
 import { servicePort } from "../../../support/system/ports.js";

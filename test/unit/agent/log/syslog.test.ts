@@ -3,9 +3,9 @@ import { chmodSync, existsSync, readFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { delimiter, join } from "node:path";
 import { afterEach, describe, expect, onTestFinished, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import { LogRouter } from "../../../../src/agent/log/log-router.js";
 import { createSyslogCommandTransport, SyslogWriter } from "../../../../src/agent/log/syslog.js";
+import { eventually } from "../../../support/harness/waiting.js";
 import { missingPrograms, missingVersion } from "../../../support/system/programs.js";
 import { tempDir } from "../../../support/temp-dir.js";
 
@@ -178,7 +178,7 @@ test("throws when the logger program is missing", async () => {
 
 test("drops lines while file descriptors are exhausted and recovers afterwards", () => {
   replaceLogger('[ "$1" = --version ] && echo util-linux && exit; exec cat');
-  const module = new URL("../../../../dist/agent/log/syslog.js", import.meta.url);
+  const module = new URL("../../../../dist/src/agent/log/syslog.js", import.meta.url);
   const script = `
     import { closeSync, openSync } from "node:fs";
     import { createSyslogCommandTransport, SyslogWriter } from ${JSON.stringify(module.href)};

@@ -2,12 +2,12 @@ import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import {
   type MetricSinkAddress,
   openStatsdSink,
   openStatsiteSink,
 } from "../../../../src/agent/metrics/metric-servers.js";
+import { eventually } from "../../../support/harness/waiting.js";
 import { RecordedLog } from "../../../support/recorded-log.js";
 import { closedPort } from "../../../support/system/ports.js";
 

@@ -2,11 +2,11 @@ import type { Socket } from "node:dgram";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { connect } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import { DnsServer } from "../../../../src/agent/net/dns-server.js";
 import { DnsNameIndex } from "../../../../src/dns/name-index.js";
 import { queryTcp, queryUdp, splitAddress } from "../../../support/dns/client.js";
 import { db1, encodeQuery, web1, web2 } from "../../../support/dns/query-helpers.js";
+import { eventually } from "../../../support/harness/waiting.js";
 import { RecordedLog } from "../../../support/recorded-log.js";
 
 const domain = "gossipd";

@@ -2,9 +2,6 @@ import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { connect, createServer } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { gossipPort } from "#harness/agent-process.js";
-import { freshIp, requireLoopbackRange } from "#harness/loopback.js";
-import { eventually } from "#harness/waiting.js";
 import { Keyring } from "../../../../src/wire/keyring.js";
 import {
   type LoopbackMember,
@@ -12,6 +9,9 @@ import {
   startMember,
   tcpLimits,
 } from "../../../support/agent/loopback-member.js";
+import { gossipPort } from "../../../support/harness/agent-process.js";
+import { freshIp, requireLoopbackRange } from "../../../support/harness/loopback.js";
+import { eventually } from "../../../support/harness/waiting.js";
 
 /** Waits until every member reports the given statuses. */
 async function waitForStatuses(

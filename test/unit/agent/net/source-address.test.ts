@@ -1,5 +1,4 @@
 import { expect, test } from "vitest";
-import { requireLoopbackRange } from "#harness/loopback.js";
 import {
   findSourceAddressForSeeds,
   type RouteFinder,
@@ -7,6 +6,7 @@ import {
 } from "../../../../src/agent/net/source-address.js";
 import { formatIp, parseIp } from "../../../../src/base/cluster/address.js";
 import type { Bytes } from "../../../../src/base/units.js";
+import { requireLoopbackRange } from "../../../support/harness/loopback.js";
 
 function ip(text: string): Bytes {
   const bytes = parseIp(text);

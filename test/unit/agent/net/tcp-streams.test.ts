@@ -1,9 +1,9 @@
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import { TcpStreamTransport } from "../../../../src/agent/net/tcp-streams.js";
 import { parseTestIp, tcpLimits } from "../../../support/agent/loopback-member.js";
+import { eventually } from "../../../support/harness/waiting.js";
 import { RecordedLog } from "../../../support/recorded-log.js";
 import { closedPort } from "../../../support/system/ports.js";
 

@@ -1,10 +1,10 @@
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { expect, onTestFinished, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import { UdpSocket } from "../../../../src/agent/net/sockets.js";
 import { type Address, formatAddress, formatIp } from "../../../../src/base/cluster/address.js";
 import { parseTestIp } from "../../../support/agent/loopback-member.js";
+import { eventually } from "../../../support/harness/waiting.js";
 import { RecordedLog } from "../../../support/recorded-log.js";
 
 interface Received {

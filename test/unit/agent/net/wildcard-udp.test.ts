@@ -1,7 +1,6 @@
 import { createSocket, type RemoteInfo } from "node:dgram";
 import { once } from "node:events";
 import { expect, onTestFinished, test } from "vitest";
-import { freshIp, requireLoopbackRange } from "#harness/loopback.js";
 import { bindUdp } from "../../../../src/agent/net/sockets.js";
 import { listUdpDestinations } from "../../../../src/agent/net/udp-destinations.js";
 import {
@@ -9,6 +8,7 @@ import {
   WildcardUdpListener,
 } from "../../../../src/agent/net/wildcard-udp.js";
 import { scheduleTimeout } from "../../../../src/system/timers.js";
+import { freshIp, requireLoopbackRange } from "../../../support/harness/loopback.js";
 
 function createDeps(listAddresses: WildcardUdpDeps["listAddresses"]): WildcardUdpDeps {
   return {

@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import { createBuiltinQueryHandler } from "../../../../src/agent/queries/builtin-queries.js";
 import type { PeerQueryHandler } from "../../../../src/agent/queries/introspection.js";
 import { OperatorError } from "../../../../src/base/errors.js";
 import type { QueryEvent } from "../../../../src/serf/events.js";
 import { decodeText, encodeText } from "../../../../src/wire/text.js";
+import { eventually } from "../../../support/harness/waiting.js";
 import { RecordedLog } from "../../../support/recorded-log.js";
 
 const query: QueryEvent = {

@@ -2,8 +2,6 @@ import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { createServer, type Server } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { gossipPort } from "#harness/agent-process.js";
-import { freshIp } from "#harness/loopback.js";
 import { createPathProber } from "../../../../src/agent/net/path-check.js";
 import { probeNetworkPath } from "../../../../src/agent/net/reachability-probe.js";
 import { registerDoctorQueries } from "../../../../src/agent/queries/doctor-queries.js";
@@ -20,6 +18,8 @@ import {
   parseTestIp,
   startMember,
 } from "../../../support/agent/loopback-member.js";
+import { gossipPort } from "../../../support/harness/agent-process.js";
+import { freshIp } from "../../../support/harness/loopback.js";
 import { closedPort } from "../../../support/system/ports.js";
 
 const setup: AgentDiagnosticInfo = {

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import { runCommandLine } from "../../../../src/cli/main.js";
 import { FakeTerminal } from "../../../support/cli/fake-terminal.js";
 import { failureResult, runCliCommand, successResult } from "../../../support/cli/run-command.js";
+import { eventually } from "../../../support/harness/waiting.js";
 import { createMember } from "../../../support/members.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";
 import { refuseConnections } from "../../../support/system/refuse-connections.js";

@@ -1,5 +1,4 @@
 import { describe, expect, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import type { RpcQueryRecord } from "../../../../src/rpc/api.js";
 import {
   failureResult,
@@ -7,6 +6,7 @@ import {
   startCommand,
   successResult,
 } from "../../../support/cli/run-command.js";
+import { eventually } from "../../../support/harness/waiting.js";
 import { createMember } from "../../../support/members.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";
 

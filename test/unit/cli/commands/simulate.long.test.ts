@@ -1,7 +1,6 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { parseArguments } from "../../../../src/cli/argv.js";
 import { runCommandLine } from "../../../../src/cli/main.js";
 import { parseSimulationJob, simulateFlags } from "../../../../src/cli/simulate-options.js";
@@ -17,6 +16,7 @@ import {
 } from "../../../../src/sim/report/units.js";
 import { FakeTerminal } from "../../../support/cli/fake-terminal.js";
 import { type CommandResult, failureResult } from "../../../support/cli/run-command.js";
+import { createTempDir, removeTempDir } from "../../../support/harness/temp-dir.js";
 
 const directory = createTempDir("simulate");
 afterAll(() => removeTempDir(directory));

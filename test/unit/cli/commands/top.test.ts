@@ -2,7 +2,6 @@ import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { stripVTControlCharacters } from "node:util";
 import { expect, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import { runCommandLine } from "../../../../src/cli/main.js";
 import { renderMemberTable } from "../../../../src/cli/top/render.js";
 import type { LbStatus } from "../../../../src/lb/report/status.js";
@@ -11,6 +10,7 @@ import type { LocalAgentInfo, MemberInfo } from "../../../../src/observe/member-
 import { getGossipAddress, startEmbeddedAgent } from "../../../support/agent/embedded-agent.js";
 import { FakeScreen, FakeTerminal } from "../../../support/cli/fake-terminal.js";
 import { runCliCommand } from "../../../support/cli/run-command.js";
+import { eventually } from "../../../support/harness/waiting.js";
 import { balancerStatus, serverStatus } from "../../../support/lb/balancer-status.js";
 import { createMember, createMemberInfo } from "../../../support/members.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";

@@ -1,8 +1,6 @@
 import { once } from "node:events";
 import { createServer, type Socket } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { freshIp } from "#harness/loopback.js";
-import { eventually } from "#harness/waiting.js";
 import { formatAddress } from "../../../../src/base/cluster/address.js";
 import type { Member } from "../../../../src/base/cluster/member.js";
 import { runCommandLine } from "../../../../src/cli/main.js";
@@ -15,6 +13,8 @@ import { RpcClient } from "../../../../src/rpc/client.js";
 import { getGossipAddress, startEmbeddedAgent } from "../../../support/agent/embedded-agent.js";
 import { FakeTerminal } from "../../../support/cli/fake-terminal.js";
 import { runCliCommand, startCommand } from "../../../support/cli/run-command.js";
+import { freshIp } from "../../../support/harness/loopback.js";
+import { eventually } from "../../../support/harness/waiting.js";
 import { createMember } from "../../../support/members.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";
 

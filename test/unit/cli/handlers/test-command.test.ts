@@ -10,7 +10,6 @@ import {
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import {
   readSmallFile,
   snapshotDirectories,
@@ -29,6 +28,7 @@ import { runCommandLine } from "../../../../src/cli/main.js";
 import { buildHandlerInput } from "../../../../src/handlers/script/handler-input.js";
 import { FakeTerminal } from "../../../support/cli/fake-terminal.js";
 import { hasExited } from "../../../support/handlers/handler-scripts.js";
+import { eventually } from "../../../support/harness/waiting.js";
 import { tempDir } from "../../../support/temp-dir.js";
 
 /** Runs a handler test in a watched directory, which the script sees as `$DIR`. */

@@ -1,7 +1,6 @@
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import { LbSidecar, type LbSidecarDeps } from "../../../../src/cli/lb/watch.js";
 import { BalancerGroup } from "../../../../src/lb/balancer-group.js";
 import { BalancerHost } from "../../../../src/lb/balancer-host.js";
@@ -9,6 +8,7 @@ import { decodeLbConfig } from "../../../../src/lb/config/config-file.js";
 import type { LbCommand } from "../../../../src/lb/host.js";
 import type { MembershipView } from "../../../../src/lb/model/membership-view.js";
 import { RpcClient } from "../../../../src/rpc/client.js";
+import { eventually } from "../../../support/harness/waiting.js";
 import { createMember } from "../../../support/members.js";
 import { RecordedLog } from "../../../support/recorded-log.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";

@@ -1,5 +1,4 @@
 import { expect, onTestFinished, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import { OperatorError } from "../../../../src/base/errors.js";
 import {
   type AgentWatchOptions,
@@ -7,6 +6,7 @@ import {
   watchAgent,
 } from "../../../../src/cli/live/watch-agent.js";
 import { RpcClient } from "../../../../src/rpc/client.js";
+import { eventually } from "../../../support/harness/waiting.js";
 import { createMember } from "../../../support/members.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";
 

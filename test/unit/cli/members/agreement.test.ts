@@ -1,5 +1,4 @@
 import { describe, expect, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import { formatAddress } from "../../../../src/base/cluster/address.js";
 import type { Member } from "../../../../src/base/cluster/member.js";
 import { MemberListDigest } from "../../../../src/observe/view/view-digest.js";
@@ -10,6 +9,7 @@ import {
 import type { RpcQueryParams, RpcQueryRecord } from "../../../../src/rpc/api.js";
 import { getGossipAddress, startEmbeddedAgent } from "../../../support/agent/embedded-agent.js";
 import { runCliCommand } from "../../../support/cli/run-command.js";
+import { eventually } from "../../../support/harness/waiting.js";
 import { createMember } from "../../../support/members.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";
 

@@ -1,11 +1,11 @@
 import { stripVTControlCharacters } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
-import { freshIp } from "#harness/loopback.js";
-import { eventually } from "#harness/waiting.js";
 import { runCommandLine } from "../../../../src/cli/main.js";
 import { diffMemberLists } from "../../../../src/cli/members/changes.js";
 import { FakeScreen, FakeTerminal } from "../../../support/cli/fake-terminal.js";
 import { startCommand } from "../../../support/cli/run-command.js";
+import { freshIp } from "../../../support/harness/loopback.js";
+import { eventually } from "../../../support/harness/waiting.js";
 import { createMember } from "../../../support/members.js";
 import { TestRpcServer } from "../../../support/rpc/test-server.js";
 

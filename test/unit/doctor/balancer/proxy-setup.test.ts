@@ -1,9 +1,9 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { freshIp } from "#harness/loopback.js";
 import { checkProxy } from "../../../../src/doctor/balancer/proxy-setup.js";
 import { ApplicationProblemCache } from "../../../../src/doctor/peer-client.js";
+import { freshIp } from "../../../support/harness/loopback.js";
 import { closedPort } from "../../../support/system/ports.js";
 import { formatProblems, summarizeFindings, TestDirectory } from "../helpers.js";
 

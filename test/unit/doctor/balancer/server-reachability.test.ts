@@ -1,7 +1,6 @@
 import { once } from "node:events";
 import { createServer, type Server } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { freshIp, requireLoopbackRange } from "#harness/loopback.js";
 import {
   checkServers,
   type ServerCheckDeps,
@@ -12,6 +11,7 @@ import {
   parseListeningSockets,
 } from "../../../../src/system/listening-sockets.js";
 import { parseTestIp } from "../../../support/agent/loopback-member.js";
+import { freshIp, requireLoopbackRange } from "../../../support/harness/loopback.js";
 import { closedPort } from "../../../support/system/ports.js";
 import { formatProblems, summarizeFindings } from "../helpers.js";
 

@@ -2,8 +2,6 @@ import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { gossipPort } from "#harness/agent-process.js";
-import { freshIp, requireLoopbackRange } from "#harness/loopback.js";
 import { probeSeeds } from "../../../../src/agent/net/seed-probe.js";
 import { formatAddress, formatHostPort } from "../../../../src/base/cluster/address.js";
 import { checkSeeds } from "../../../../src/doctor/cluster/seeds.js";
@@ -14,6 +12,8 @@ import { Keyring } from "../../../../src/wire/keyring.js";
 import { getGossipAddress, startEmbeddedAgent } from "../../../support/agent/embedded-agent.js";
 import { parseTestIp, startMember } from "../../../support/agent/loopback-member.js";
 import { runDoctor } from "../../../support/cli/doctor-command.js";
+import { gossipPort } from "../../../support/harness/agent-process.js";
+import { freshIp, requireLoopbackRange } from "../../../support/harness/loopback.js";
 import { formatProblems, summarizeFindings } from "../helpers.js";
 
 const host = freshIp();

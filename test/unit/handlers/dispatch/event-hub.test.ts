@@ -1,12 +1,12 @@
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import type { Member } from "../../../../src/base/cluster/member.js";
 import { OperatorError } from "../../../../src/base/errors.js";
 import { parseEventHandlerSpec } from "../../../../src/handlers/dispatch/handler-spec.js";
 import type { SerfEvent } from "../../../../src/serf/events.js";
 import { memberEvent, query, userEvent } from "../../../support/handlers/handler-events.js";
 import { createTestHub } from "../../../support/handlers/handler-scripts.js";
+import { eventually } from "../../../support/harness/waiting.js";
 import { createMember } from "../../../support/members.js";
 import { tempDir } from "../../../support/temp-dir.js";
 import { createTestJournal } from "../journal/journal-fixture.js";

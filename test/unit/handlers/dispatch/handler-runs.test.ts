@@ -2,7 +2,6 @@ import { existsSync, readdirSync, writeFileSync } from "node:fs";
 import { constants as osConstants } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import { OperatorError } from "../../../../src/base/errors.js";
 import { HandlerJournal } from "../../../../src/handlers/journal/handler-journal.js";
 import type { SerfEvent } from "../../../../src/serf/events.js";
@@ -14,6 +13,7 @@ import {
   userEvent,
 } from "../../../support/handlers/handler-events.js";
 import { createTestHub, hasExited } from "../../../support/handlers/handler-scripts.js";
+import { eventually } from "../../../support/harness/waiting.js";
 import { createMember } from "../../../support/members.js";
 import { missingPrograms } from "../../../support/system/programs.js";
 

@@ -2,7 +2,6 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import fc from "fast-check";
 import { afterAll, describe, expect, test } from "vitest";
-import { createTempDir, removeTempDir } from "#harness/temp-dir.js";
 import { OperatorError } from "../../../../src/base/errors.js";
 import type { LbConfig } from "../../../../src/lb/config/config.js";
 import {
@@ -11,6 +10,7 @@ import {
   readLbConfig,
 } from "../../../../src/lb/config/config-file.js";
 import { parseSelector } from "../../../../src/lb/model/selector.js";
+import { createTempDir, removeTempDir } from "../../../support/harness/temp-dir.js";
 
 const directory = createTempDir("lb-config");
 afterAll(() => removeTempDir(directory));

@@ -1,14 +1,17 @@
 import { afterEach, describe, expect, test, vi } from "vitest";
-import { minutes, seconds } from "#base/units.js";
-import { serfDefaults } from "#serf/config.js";
-import { Serf } from "#serf/serf.js";
-import { defaultStateCodec } from "#serf/state-codec.js";
-import { ClusterSimulator, type SimNodeConfig } from "#sim/cluster-simulator.js";
-import { SharedSerfState } from "#sim/shared-member-list.js";
-import { defaultPushPullCodec } from "#swim/members/push-pull-codec.js";
-import { emptyBytes } from "#wire/bytes.js";
-import type { SerfPushPull } from "#wire/serf-messages.js";
-import { StreamReader } from "#wire/stream.js";
+import { minutes, seconds } from "../../../../src/base/units.js";
+import { serfDefaults } from "../../../../src/serf/config.js";
+import { Serf } from "../../../../src/serf/serf.js";
+import { defaultStateCodec } from "../../../../src/serf/state-codec.js";
+import {
+  ClusterSimulator,
+  type SimNodeConfig,
+} from "../../../../src/sim/engine/cluster-simulator.js";
+import { SharedSerfState } from "../../../../src/sim/engine/shared-member-list.js";
+import { defaultPushPullCodec } from "../../../../src/swim/members/push-pull-codec.js";
+import { emptyBytes } from "../../../../src/wire/bytes.js";
+import type { SerfPushPull } from "../../../../src/wire/serf-messages.js";
+import { StreamReader } from "../../../../src/wire/stream.js";
 import { address } from "../../../support/cluster/swim-host.js";
 import { generatePlan } from "../../../support/trial/plan.js";
 import { Trace } from "../../../support/trial/trace.js";

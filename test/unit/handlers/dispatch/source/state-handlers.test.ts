@@ -1,9 +1,9 @@
 import { describe, expect, test, vi } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import type { Member } from "../../../../../src/base/cluster/member.js";
 import { parseStateHandlerSpec } from "../../../../../src/handlers/dispatch/handler-spec.js";
 import { createTestHub } from "../../../../support/handlers/handler-scripts.js";
 import { VirtualHub } from "../../../../support/handlers/virtual-hub.js";
+import { eventually } from "../../../../support/harness/waiting.js";
 import { createMember } from "../../../../support/members.js";
 
 describe("parseStateHandlerSpec", () => {

@@ -1,6 +1,5 @@
 import { createServer } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { eventually } from "#harness/waiting.js";
 import {
   computeEffectiveBinds,
   excludeBindDirectives,
@@ -15,6 +14,7 @@ import {
   estimateFileDescriptors,
 } from "../../../../../../src/lb/drivers/haproxy/process/config-validation.js";
 import { summarizeHaproxyAlerts } from "../../../../../../src/lb/drivers/haproxy/runtime/responses.js";
+import { eventually } from "../../../../../support/harness/waiting.js";
 
 const file = "/etc/haproxy/haproxy.cfg";
 const withBinds = (...binds: string[]): ParsedHaproxyConfig =>
