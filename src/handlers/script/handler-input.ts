@@ -3,7 +3,7 @@ import { formatPoolServer, joinColumns } from "../../base/cluster/handler-column
 import type { Member } from "../../base/cluster/member.js";
 import { sortEntriesByKey } from "../../base/text/compare-strings.js";
 import type { Bytes } from "../../base/units.js";
-import type { QueryEvent, SerfEvent, UserEvent } from "../../serf/events.js";
+import type { SerfEvent } from "../../serf/events.js";
 import {
   baseListBytes,
   countOmittedLines,
@@ -34,7 +34,7 @@ interface MemberListEvent {
 export type HandlerEvent = (SerfEvent | MemberListEvent) & {
   /** With `-handler-pool`, all members that were in rotation when the run started. */
   readonly rotation?: readonly Member[] | undefined;
-  /** The same, but a retry leaves out the other members that have made the script fail. */
+  /** The same, but a retry can leave out new servers that have made the script fail. */
   readonly pool?: readonly Member[] | undefined;
 };
 
@@ -70,7 +70,7 @@ export function buildHandlerEnvironment(
     SERF_EVENT: event.kind,
     SERF_SELF_NAME: self.name,
     SERF_SELF_ROLE: self.tags.get("role") ?? "",
-    ...("members" in event ? buildPortVariables(event.members) : buildMessageVariables(event)),
+    ...buildEventVariables(event),
     ...(event.pool && buildPoolVariables(event.pool)),
   });
   const values = variables.map(
@@ -128,14 +128,21 @@ function ensureTrailingNewline(payload: Bytes): Bytes {
   return Buffer.concat([payload, Buffer.from("\n")]);
 }
 
-function buildMessageVariables({
-  kind,
-  ltime,
-  name,
-}: UserEvent | QueryEvent): Record<string, string> {
-  return kind === "user"
-    ? { SERF_USER_EVENT: name.slice(0, maxNameLength), SERF_USER_LTIME: String(ltime) }
-    : { SERF_QUERY_NAME: name.slice(0, maxNameLength), SERF_QUERY_LTIME: String(ltime) };
+function buildEventVariables(event: HandlerEvent): Record<string, string> {
+  switch (event.kind) {
+    case "user":
+      return {
+        SERF_USER_EVENT: event.name.slice(0, maxNameLength),
+        SERF_USER_LTIME: String(event.ltime),
+      };
+    case "query":
+      return {
+        SERF_QUERY_NAME: event.name.slice(0, maxNameLength),
+        SERF_QUERY_LTIME: String(event.ltime),
+      };
+    default:
+      return buildPortVariables(event.members);
+  }
 }
 
 function buildPortVariables(members: readonly Member[]): Record<string, string> {

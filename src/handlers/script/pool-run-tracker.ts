@@ -27,7 +27,12 @@ export interface PoolRun {
 }
 
 /** What is kept of a run after {@link delegationDelay}. Its event can hold thousands of members. */
-type PastRun = Pick<PoolRun, "child" | "endedAt" | "startTicks">;
+interface PastRun extends Pick<PoolRun, "child" | "startTicks"> {
+  readonly event: undefined;
+  readonly endedAt: Instant;
+}
+
+type TrackedRun = PoolRun | PastRun;
 
 /**
  * How a client is related to the pool's scripts.
@@ -60,7 +65,7 @@ const maxFinishedRuns = 256;
 export class PoolRunTracker {
   readonly #now: () => Instant;
   /** Oldest first. Bounded by the number of concurrent scripts plus {@link maxFinishedRuns}. */
-  #runs: (PoolRun | PastRun)[] = [];
+  #runs: TrackedRun[] = [];
 
   constructor(now: () => Instant) {
     this.#now = now;
@@ -77,61 +82,78 @@ export class PoolRunTracker {
 
   async identify(client: Socket): Promise<ClientOrigin> {
     this.#prune();
-    const recent = this.#runs.filter(hasEvent);
-    const running = recent.filter(({ endedAt }) => endedAt === undefined);
-    // Searching the socket table is the expensive step.
-    if (recent.length === 0 && !(await this.#hasLeftovers()))
-      return { kind: "other", suspects: [] };
-    const scripts = running.flatMap(({ child }) => child.pid ?? []);
-    const found = await findClientProcess(client, scripts);
-    // After a run, a remote client or one with a terminal is most likely a monitor or an operator.
-    const isLocalService = found !== undefined && found.foregroundPgid <= 0;
-    const suspects = (isLocalService ? recent : running).filter(
-      (run) => !found || found.startTicks >= run.startTicks,
-    );
-    return (found && (await this.#findOrigin(found))) ?? { kind: "other", suspects };
+    const recent = this.#runs.filter(isRecent);
+    const running = recent.filter(isRunning);
+    // Searching the socket table is expensive, so it is skipped if no script can be involved.
+    const mayInvolveScript = recent.length > 0 || (await this.#hasBackgroundProcesses());
+    if (!mayInvolveScript) return { kind: "other", suspects: [] };
+
+    const scriptPids = running.flatMap(({ child }) => child.pid ?? []);
+    const clientProcess = await findClientProcess(client, scriptPids);
+    // After a run, a remote client is most likely a monitor.
+    if (clientProcess === undefined) return { kind: "other", suspects: running };
+
+    const origin = await this.#findOrigin(clientProcess);
+    if (origin !== undefined) return origin;
+
+    // After a run, a client with a terminal is most likely an operator.
+    const hasTerminal = clientProcess.foregroundPgid > 0;
+    const candidates = hasTerminal ? running : recent;
+    // A run cannot have started a process that is older than itself.
+    const suspects = candidates.filter((run) => clientProcess.startTicks >= run.startTicks);
+    return { kind: "other", suspects };
   }
 
-  async #hasLeftovers(): Promise<boolean> {
+  async #hasBackgroundProcesses(): Promise<boolean> {
     if (this.#runs.length === 0) return false;
-    for (const entry of await listProcesses()) if (await this.#findOrigin(entry)) return true;
+    for (const entry of await listProcesses()) {
+      if ((await this.#findOrigin(entry)) !== undefined) return true;
+    }
     return false;
   }
 
+  /** Returns undefined if the process does not descend from a script. */
   async #findOrigin(entry: ProcessEntry): Promise<ClientOrigin | undefined> {
-    if (!this.#isNew(entry)) return undefined;
+    if (this.#predatesAllRuns(entry)) return undefined;
     const run = this.#findRun(entry);
-    if (run && hasEvent(run) && run.endedAt === undefined) return { kind: "script", run };
-    return run || (await hasPoolEnvironment(entry)) ? { kind: "background" } : undefined;
+    if (run !== undefined && isRunning(run)) return { kind: "script", run };
+    const isLeftRunning = run !== undefined || (await hasPoolEnvironment(entry));
+    return isLeftRunning ? { kind: "background" } : undefined;
   }
 
-  #findRun(entry: ProcessEntry | undefined): PoolRun | PastRun | undefined {
-    if (entry === undefined || !this.#isNew(entry)) return undefined;
+  #findRun(entry: ProcessEntry | undefined): TrackedRun | undefined {
+    if (entry === undefined || this.#predatesAllRuns(entry)) return undefined;
     const run = this.#runs.findLast(({ child }) => child.pid === entry.session);
     // A descendant can start a session of its own, as `sudo` does.
     return run ?? this.#findRun(readProcessEntrySync(entry.ppid));
   }
 
-  #isNew({ startTicks }: ProcessEntry): boolean {
-    return startTicks >= (this.#runs[0]?.startTicks ?? Number.POSITIVE_INFINITY);
+  #predatesAllRuns({ startTicks }: ProcessEntry): boolean {
+    const [oldest] = this.#runs;
+    return oldest === undefined || startTicks < oldest.startTicks;
   }
 
   #prune(): void {
     const firstKept = this.#runs.length - maxFinishedRuns;
     const now = this.#now();
-    this.#runs = this.#runs.flatMap((run, index) => {
+    this.#runs = this.#runs.flatMap((run, index): TrackedRun[] => {
       const { child, endedAt, startTicks } = run;
-      if (endedAt === undefined) return run;
-      if (now >= endedAt + retention || index < firstKept) return [];
-      return now < endedAt + delegationDelay
-        ? run
-        : { child: { pid: child.pid }, endedAt, startTicks };
+      if (endedAt === undefined) return [run];
+      const age = now - endedAt;
+      if (age >= retention || index < firstKept) return [];
+      if (age < delegationDelay) return [run];
+      return [{ event: undefined, child: { pid: child.pid }, endedAt, startTicks }];
     });
   }
 }
 
-function hasEvent(run: PoolRun | PastRun): run is PoolRun {
-  return "event" in run;
+/** Whether a run is in progress, or ended less than {@link delegationDelay} ago. */
+function isRecent(run: TrackedRun): run is PoolRun {
+  return run.event !== undefined;
+}
+
+function isRunning(run: TrackedRun): run is PoolRun {
+  return run.endedAt === undefined;
 }
 
 /** Recognizes a daemon, which has left both the script's session and its process tree. */

@@ -138,11 +138,12 @@ export class ScriptRun {
 
   async #waitForResult(keepsReading: boolean): Promise<ScriptResult> {
     const { spawnError, signal, status } = await this.child.exited;
-    while (this.#sentSignal === "SIGTERM" && this.child.signal(0)) await sleep(groupPollInterval);
+    await this.#waitForTerminatedGroup();
     this.#isFinished = true;
     for (const cancel of this.#timerCancels) cancel();
-    const isRead = await this.child.finishReading(outputGrace);
-    if (!isRead && !keepsReading) this.child.detach();
+    const isOutputClosed = await this.child.finishReading(outputGrace);
+    if (!isOutputClosed && !keepsReading) this.child.detach();
+    // A script that traps SIGTERM can exit with status 0, but has not finished its work.
     const stopReason = this.#sentSignal !== undefined ? "terminated by the agent" : undefined;
     return {
       output: this.tail.bytes(),
@@ -152,8 +153,14 @@ export class ScriptRun {
           ? (describeFailure(status, signal) ?? stopReason)
           : getErrorMessage(spawnError),
       exitStatus: status,
-      background: isRead ? undefined : watchBackgroundWork(this.child),
+      background: isOutputClosed ? undefined : watchBackgroundWork(this.child),
     };
+  }
+
+  /** After SIGTERM, waits until the script's children have exited too, or have been sent SIGKILL. */
+  async #waitForTerminatedGroup(): Promise<void> {
+    const isGroupAlive = (): boolean => this.child.signal(0);
+    while (this.#sentSignal === "SIGTERM" && isGroupAlive()) await sleep(groupPollInterval);
   }
 
   #setTimer(delay: Millis, callback: () => void): void {
