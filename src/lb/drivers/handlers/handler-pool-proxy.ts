@@ -7,7 +7,9 @@ import {
   type PoolServer,
   type Rotation,
 } from "../../../base/cluster/pool-handlers.js";
+import { groupBy } from "../../../base/collections.js";
 import * as json from "../../../base/json/json-schema.js";
+import type { Instant } from "../../../base/units.js";
 import { countOmittedLines, readLargeListLimit } from "../../../system/list-variable.js";
 import {
   type BalancerConfig,
@@ -56,6 +58,17 @@ const warnings = {
     'a process that its leave handler has started is still running; end the script with "wait", or redirect the output of that process',
 } as const;
 
+/** The runs for the departure of a server that is still listed. */
+interface Departure {
+  /** The start of the first run. Any of the runs may reload the proxy. */
+  readonly start: ChangeStart;
+  /**
+   * When the last run, or its background work, ended. Undefined before that, and once it has turned
+   * out that no reload followed within `linger`.
+   */
+  endedAt: Instant | undefined;
+}
+
 /** The balancer's side of the connection to the handlers. */
 export interface PoolListener {
   isPaused(): boolean;
@@ -71,7 +84,9 @@ export interface PoolListener {
  */
 export class HandlerPoolProxy {
   readonly #config: BalancerConfig;
+  readonly #proxy: HandlerProxyConfig;
   readonly #pool: PoolConfig;
+  readonly #now: () => Instant;
   readonly #handlers: PoolHandlers;
   readonly #store: ProxyDriverDeps["stateStore"];
   readonly #oldWorkers: GenericOldWorkers;
@@ -82,8 +97,8 @@ export class HandlerPoolProxy {
   #progress: PoolProgress | undefined;
   #saved: PoolProgress | undefined;
   #listed: readonly MonitoredServer[] = [];
-  /** For each listed server, the start of the first run for its departure. Any of them may reload. */
-  readonly #departureStarts = new Map<string, ChangeStart>();
+  /** By key. Bounded by the number of listed servers. */
+  readonly #departures = new Map<string, Departure>();
 
   constructor(
     config: BalancerConfig,
@@ -93,6 +108,8 @@ export class HandlerPoolProxy {
   ) {
     this.#config = config;
     this.#pool = config.pools[0] as PoolConfig;
+    this.#proxy = proxy;
+    this.#now = now;
     this.#handlers = handlers;
     this.#store = stateStore;
     this.#oldWorkers = new GenericOldWorkers(config, proxy, now);
@@ -130,9 +147,14 @@ export class HandlerPoolProxy {
       onChange: report,
       onRunStart: (departures) => {
         const start = this.#recordRunStart(departures);
+        const onWorkEnd = (): void => {
+          this.#recordEnd(departures);
+          report();
+        };
         const onEnd = (run?: PoolRunResult): void => {
           const work = run?.isOk && departures.length > 0 ? run.background : undefined;
-          if (work) void this.#backgroundDrains.track(departures, work).then(() => report());
+          this.#recordEnd(departures);
+          if (work) void this.#backgroundDrains.track(departures, work).then(onWorkEnd);
           // Such a change ends with its work. Recording it twice would make it look like two.
           report(work ? undefined : start, run);
         };
@@ -148,7 +170,7 @@ export class HandlerPoolProxy {
       return { node, ip, port, tags, rotation: toRotation(server) };
     });
     for (const [key, { admission }] of this.#target)
-      if (admission === "ready") this.#departureStarts.delete(key);
+      if (admission === "ready") this.#departures.delete(key);
     this.#backgroundDrains.prune((key) => this.#target?.get(key)?.admission === "ready");
     this.#handlers.setTarget(servers);
     this.#protocols.retain(
@@ -175,6 +197,7 @@ export class HandlerPoolProxy {
     if (this.#target === undefined)
       return { process: "", servers: [], oldWorkers: 0, error: undefined };
     this.#save();
+    await this.#releaseReloadedDrains();
     // A server that is removed while the old workers are inspected must be in one of the two lists.
     const listed = this.#listed;
     const { oldWorkers, servers } = await this.#oldWorkers.observe();
@@ -201,12 +224,46 @@ export class HandlerPoolProxy {
   #recordRunStart(departures: readonly PoolServer[]): ChangeStart {
     const start = this.#oldWorkers.startChange();
     for (const key of departures.map(getServerKey))
-      if (!this.#departureStarts.has(key)) this.#departureStarts.set(key, start);
+      if (!this.#departures.has(key)) this.#departures.set(key, { start, endedAt: undefined });
     return start;
   }
 
+  #recordEnd(servers: readonly PoolServer[]): void {
+    for (const server of servers) {
+      const departure = this.#departures.get(getServerKey(server));
+      if (departure !== undefined) departure.endedAt = this.#now();
+    }
+  }
+
+  /**
+   * Stops waiting for background work after `linger` if the proxy has reloaded by then. The work is
+   * then probably a notifier, and waiting for it would use up the application's time to stop.
+   */
+  async #releaseReloadedDrains(): Promise<void> {
+    // Another balancer reloads its own proxy for the same drain, which says nothing about the work.
+    if (this.#proxy.hasOtherBalancers) return;
+    const awaited = new Set(this.#backgroundDrains.awaited.map(getServerKey));
+    const lingerStart = this.#now() - this.#proxy.linger;
+    const isDue = ([key, { endedAt }]: readonly [string, Departure]): boolean =>
+      awaited.has(key) && endedAt !== undefined && endedAt <= lingerStart;
+    const dueByStart = groupBy([...this.#departures].filter(isDue), ([, { start }]) => start);
+    for (const [start, departures] of dueByStart) {
+      const evidence = await this.#oldWorkers.findReloadSince(start);
+      // Another run may have ended during the search.
+      const due = departures.filter(isDue);
+      if (evidence.kind === "reloaded") {
+        for (const [key] of due) this.#backgroundDrains.expire(key);
+        // The time that has passed also counts towards the wait for the old workers.
+        this.#refresh(undefined, lingerStart);
+      } else if (evidence.kind === "none") {
+        // A later reload is more likely to stem from another run than from this one.
+        for (const [, departure] of due) departure.endedAt = undefined;
+      }
+    }
+  }
+
   /** Reads what the handlers have applied, and starts a drain for each server that all have removed. */
-  #refresh(runStart?: ChangeStart): void {
+  #refresh(runStart?: ChangeStart, endedAt?: Instant): void {
     if (this.#target === undefined) return;
     const before = this.#listed;
     this.#progress = this.#handlers.readProgress();
@@ -219,9 +276,9 @@ export class HandlerPoolProxy {
     );
     const listed = new Map([...awaited, ...applied].map((it) => [getServerKey(it), it]));
     this.#listed = [...listed.values()];
-    const ended = [...this.#departureStarts].filter(([key]) => !listed.has(key));
-    for (const [key] of ended) this.#departureStarts.delete(key);
-    this.#oldWorkers.recordChange(before, this.#listed, ended[0]?.[1] ?? runStart);
+    const ended = [...this.#departures].filter(([key]) => !listed.has(key));
+    for (const [key] of ended) this.#departures.delete(key);
+    this.#oldWorkers.recordChange(before, this.#listed, ended[0]?.[1].start ?? runStart, endedAt);
   }
 
   #toLiveServer(server: PoolServer, use: Partial<LiveServer>): readonly MonitoredServer[] {
