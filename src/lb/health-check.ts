@@ -1,6 +1,7 @@
 import { once } from "node:events";
 import type { IncomingMessage } from "node:http";
 import type { Socket } from "node:net";
+import { Duplex } from "node:stream";
 import { getErrnoCode } from "../base/system-errors.js";
 import type { Millis } from "../base/units.js";
 import { probeSocket } from "../system/probe.js";
@@ -79,13 +80,21 @@ async function attemptCheck(
   const http = path === undefined ? undefined : await import("node:http");
   const exchange = async (socket: Socket): Promise<AttemptResult> => {
     if (http === undefined) return { fingerprint: "" };
-    const connection = await handshake(socket, transport);
+    const connection = wrapSocket(await handshake(socket, transport));
     const headers = { host: "localhost", connection: "close" };
     const request = http.request({ path, headers, createConnection: () => connection });
     const [response] = await once(request.on("error", ignoreLateError).end(), "response");
     return classifyResponse(response);
   };
   return probeSocket({ host: ip, port }, probe.timeout, exchange).catch(classifyError);
+}
+
+/**
+ * Hides a socket behind a plain stream. The HTTP client of current Node.js releases refuses a socket
+ * that has unread data, which would fail a service that greets first, such as MySQL or SMTP.
+ */
+function wrapSocket(socket: Socket): Duplex {
+  return Duplex.from({ readable: socket, writable: socket }).on("error", ignoreLateError);
 }
 
 /** Swallows errors that arrive after the result is known, so that they do not crash the process. */

@@ -1,6 +1,6 @@
 import { once } from "node:events";
 import { createServer } from "node:http";
-import { type AddressInfo, createServer as createTcpServer } from "node:net";
+import { type AddressInfo, createServer as createTcpServer, type Socket } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { runHealthCheck } from "../../../src/lb/health-check.js";
 import type { HealthCheckTarget } from "../../../src/lb/policy/decision.js";
@@ -249,15 +249,34 @@ describe("runHealthCheck", () => {
     expect(await runHealthCheck(realTarget(await startService(404)))).toBe("");
   });
 
-  test("treats a service that responds with a non-HTTP protocol as healthy", async () => {
-    const server = createTcpServer((socket) => socket.end("-ERR unknown command\r\n"));
+  test.for<[string, (socket: Socket) => void, boolean]>([
+    ["passes if the service greets first", (socket) => socket.write("220 ready\r\n"), true],
+    [
+      "passes if the service greets and closes the connection",
+      (socket) => socket.end("-ERR max clients\r\n"),
+      true,
+    ],
+    [
+      "passes if the service responds in another protocol",
+      (socket) => socket.once("data", () => socket.write("-ERR unknown command\r\n")),
+      true,
+    ],
+    [
+      "fails if the service closes the connection without a response",
+      (socket) => socket.end(),
+      false,
+    ],
+    ["fails if the service resets the connection", (socket) => socket.resetAndDestroy(), false],
+  ])("an HTTP check %s", async ([, serve, passes]) => {
+    // The check may close its connection with unread data, which resets it.
+    const server = createTcpServer((socket) => serve(socket.on("error", () => {}).resume()));
     server.listen(0, "127.0.0.1");
     await once(server, "listening");
     onTestFinished(() => {
       server.close();
     });
     const { port } = server.address() as AddressInfo;
-    expect(await runHealthCheck(realTarget(port, "/"))).toBeDefined();
+    expect(await runHealthCheck(realTarget(port, "/"))).toBe(passes ? "" : undefined);
   });
 
   test("fails when nothing listens on the port", async () => {
