@@ -54,7 +54,10 @@ const plainExpression = /^\^?[\w.-]{0,64}\$?$/;
  */
 export function compileRe2Pattern(expression: string): CompiledPattern {
   if (!plainExpression.test(expression)) return RE2JS.compile(expression);
-  return new RegExp(expression.replaceAll(".", "[^\\n]"), "u");
+  // In Node.js 26, `[^\n]$` misses a final character outside the BMP, such as an emoji. A lookahead
+  // for the end of the text does not.
+  const source = expression.replaceAll(".", "[^\\n]").replace("$", "(?![^])");
+  return new RegExp(source, "u");
 }
 
 function tryCompile(expression: string): CompiledPattern | undefined {
