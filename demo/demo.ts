@@ -1,5 +1,5 @@
+import { existsSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { OperatorError } from "../src/base/errors.js";
 import type { Millis } from "../src/base/units.js";
 import { findFreePort, hasFullLoopbackRange } from "../test/support/harness/loopback.js";
 import { watchFiles } from "./agent-monitor.js";
@@ -13,6 +13,7 @@ import { type RequestOutcome, startLoad } from "./load.js";
 import type { DemoProxy, ListenConfig } from "./load-balancer.js";
 import { startNginx } from "./nginx.js";
 import type { DemoMode, DemoOptions, ProxyName } from "./options.js";
+import { chooseProxy } from "./proxy-choice.js";
 import { evaluateRun, formatSummary, formatTally } from "./report.js";
 import { paint, paintName, printEvent, printLine, startStatusLine } from "./screen.js";
 import { formatStepTitle, StepRunner } from "./step-runner.js";
@@ -80,23 +81,26 @@ export async function runDemo(
   return passed || !options.script ? 0 : 1;
 }
 
-/** Starts the named proxy. Throws `OperatorError` if it is not installed or fails to start. */
+/** Starts the named proxy. Throws `OperatorError` if it cannot be used here or fails to start. */
 async function startLoadBalancer(
   name: ProxyName,
   environment: DemoEnvironment,
   listen: ListenConfig,
 ): Promise<DemoProxy> {
-  for (const [kind, start] of Object.entries({ haproxy: startHaproxy, nginx: startNginx })) {
-    const program = name === kind || name === "auto" ? environment.find(kind) : undefined;
-    if (program !== undefined) return start(program, environment, listen);
-    if (name === kind)
-      throw new OperatorError(
-        `--proxy ${name}: ${name} is not installed; install it or use --proxy builtin`,
-      );
+  const choice = chooseProxy(name, {
+    mode: environment.mode,
+    hasProc: existsSync("/proc/self"),
+    find: (program) => environment.find(program),
+  });
+  switch (choice.kind) {
+    case "haproxy":
+      return startHaproxy(choice.program, environment, listen);
+    case "nginx":
+      return startNginx(choice.program, environment, listen);
+    case "builtin":
+      if (choice.reason !== undefined) printEvent("demo", `${choice.reason}; using the demo proxy`);
+      return startBuiltin(environment, listen);
   }
-  if (name === "auto")
-    printEvent("demo", "neither HAProxy nor nginx is installed; using the demo proxy");
-  return startBuiltin(environment, listen);
 }
 
 /**
