@@ -31,6 +31,14 @@ print_port() {
   }'
 }
 
+# Copies the configuration on stdin, without the line of the server $1 in the last backend.
+drop_server() {
+  name=$1 awk '
+    /^(backend|listen)/ { last_backend = NR }
+    { lines[NR] = $0; is_server[NR] = ($1 " " $2 == "server " ENVIRON["name"]) }
+    END { for (i = 1; i <= NR; i++) if (i < last_backend || !is_server[i]) print lines[i] }'
+}
+
 config=$(cat "$file") status=0
 while read -r name address tags; do
   if [ "$action" = add ] && ! port=$(print_port "$name" "$tags"); then
@@ -39,8 +47,7 @@ while read -r name address tags; do
     continue
   fi
   # Dropping the member's previous line makes the script safe to run twice.
-  config=$(printf '%s\n' "$config" | tac |
-    awk -v name="$name" '/^(backend|listen)/ { done = 1 } done || $1 " " $2 != "server " name' | tac)
+  config=$(printf '%s\n' "$config" | drop_server "$name")
   [ "$action" = add ] || continue
   config=$(printf '%s\n    server %s %s:%s' "$config" "$name" "$address" "${port:-80}")
 done
