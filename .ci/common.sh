@@ -9,10 +9,12 @@ if [ "$(id -u)" != 0 ]; then
   exit 2
 fi
 
-# The stages run on the version of Node.js that releases bundle.
+# shellcheck source=test/versions/node.sh
+. test/versions/node.sh
+
+# The stages run on the newest release of the Node.js line that the image ships.
 shipped_node=$(sed -n 's/^FROM node:\([0-9]*\)-.*/\1/p' docker/Dockerfile)
-# conda-forge's build needs shared libraries that cannot be bundled, so packages get the machine's own.
-export TEST_PACKAGE_NODE=${TEST_PACKAGE_NODE:-$(node -p process.execPath)}
+node_prefix=/opt/gossipd-node-$shipped_node
 
 reports=$(mktemp -d)
 stage_results=()
@@ -39,7 +41,7 @@ apt_install() (
 install_gate_packages() {
   apt_install serf haproxy nginx-light libnginx-mod-stream openssl shellcheck socat busybox \
     procps iproute2 curl bsdutils man-db systemd gcc libc6-dev libcap2-bin zsh jq
-  is_current_node "$shipped_node" || install_node "$shipped_node"
+  install_node "$shipped_node" "$node_prefix"
 }
 
 # conda_install PREFIX SPEC...: installs programs from conda-forge in PREFIX/bin.
@@ -49,23 +51,6 @@ conda_install() {
     return 1
   fi
   micromamba create -y -q -p "$1" -c conda-forge "${@:2}"
-}
-
-is_current_node() { [[ $(node --version) == "v$1".* ]]; }
-
-# install_node VERSION: installs that Node.js in /opt/gossipd-node-VERSION.
-install_node() {
-  local prefix=/opt/gossipd-node-$1
-  [ -x "$prefix/bin/node" ] || conda_install "$prefix" "nodejs=$1"
-  # The other programs in bin, such as openssl, must not replace those of the system.
-  mkdir -p "$prefix/path"
-  ln -sf ../bin/node "$prefix/path/node"
-}
-
-use_node() {
-  is_current_node "$1" || PATH=/opt/gossipd-node-$1/path:$PATH
-  echo "Node.js $(node --version)"
-  is_current_node "$1"
 }
 
 # with_report NAME COMMAND...: runs a Vitest command so that its tests count in the summary.
@@ -100,7 +85,8 @@ run_stage() {
 prepare() {
   run_stage packages
   ((failed_stages == 0)) || exit 1
-  use_node "$shipped_node"
+  PATH=$node_prefix/bin:$PATH
+  echo "Node.js $(node --version)"
   run_stage build
   ((failed_stages == 0)) || exit 1
 }

@@ -1,24 +1,25 @@
 #!/usr/bin/env bash
-# Usage: test/packaging/fresh-clone.sh NODE_PREFIX [VITEST_ARGUMENT...]
-# Runs the README's demo and `npm test` as a new user does: each in a fresh clone of the last commit,
-# without root, on a minimal Debian system that has only the Node.js and npm of NODE_PREFIX. Requires
-# root and debootstrap.
+# Usage: test/packaging/fresh-clone.sh NODE_VERSION...
+# Runs the README's commands as a new user does: each in a fresh clone of the last commit, without
+# root, on a minimal Debian system that has only Node.js and npm. `npm test` runs on every version of
+# Node.js, and the demo on the first and the last. Requires root and debootstrap.
 set -euo pipefail
-prefix=$(realpath "${1:?usage: test/packaging/fresh-clone.sh NODE_PREFIX [VITEST_ARGUMENT...]}")
-shift
+: "${1:?usage: test/packaging/fresh-clone.sh NODE_VERSION...}"
 cd "$(dirname "$0")/../.."
 # shellcheck source=test/versions/releases.sh
 . test/versions/releases.sh
+# shellcheck source=test/versions/node.sh
+. test/versions/node.sh
 
-bootstrap_tree bookworm-minimal bookworm base-files
+# Node.js 26 links against libatomic.
+bootstrap_tree bookworm-minimal bookworm libatomic1
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 system=$work/root
 cp -a "$root/bookworm-minimal" "$system"
 
-# The other programs in the prefix, such as conda-forge's openssl, are left out.
-cp -a "$prefix"/bin/{node,npm,npx} "$system/usr/local/bin"
-cp -a "$prefix/lib" "$system/usr/local"
+cp -a "$(dirname "$(realpath "$(command -v npm)")")/.." "$system/usr/local/lib/npm"
+for program in npm npx; do ln -s "../lib/npm/bin/$program-cli.js" "$system/usr/local/bin/$program"; done
 cp /etc/hosts /etc/resolv.conf "$system/etc"
 useradd --prefix "$system" --uid 1000 --user-group user
 environment=(HOME=/home/user PATH=/usr/local/bin:/usr/bin:/bin "npm_config_registry=$(npm config get registry)")
@@ -41,5 +42,20 @@ run_in_clone() {
     exit' "$system" env -i -C /home/user/gossipd "${environment[@]}" "$@" </dev/null
 }
 
-run_in_clone npm run demo -- --script
-run_in_clone npm test -- "$@"
+results=() status=0
+# check COMMAND...: records the result, so that one run reports every version that fails.
+check() {
+  local title result=passed
+  title="Node.js $(chroot "$system" /usr/local/bin/node --version): $*"
+  printf '\n--> %s\n' "$title"
+  run_in_clone "$@" || result=FAILED status=1
+  results+=("$title: $result")
+}
+
+for version; do
+  install_node "$version" "$system/usr/local"
+  if [[ $version == "$1" || $version == "${*: -1}" ]]; then check npm run demo -- --script; fi
+  check npm test
+done
+printf '%s\n' "" "${results[@]}"
+exit "$status"

@@ -66,10 +66,8 @@ check_refusal() {
 
 # check_node_version VERSION PACKAGE
 check_node_version() (
-  mkdir "node-$1"
-  platform=$(node -p 'process.platform + "-" + process.arch')
-  tar -xzf "$(npm pack --silent "node-$platform@$1" | tail -n 1)" -C "node-$1" package/bin/node
-  PATH=$work/node-$1/package/bin:$PATH
+  install_node "$1" "$work/node-$1"
+  PATH=$work/node-$1/bin:$PATH
   label="Node.js $(node --version)"
   check_global_install "$label, global" "$2"
   check_project_install "$label, in a project" "$2"
@@ -79,7 +77,8 @@ check_node_version() (
 [ -f dist/bundle/THIRD-PARTY.txt ] || fail "the checkout is not built: run 'npm run build'"
 checkout=$PWD
 version=$(node -p 'require("./package.json").version')
-lowest_node_versions=$(node -p 'require("./package.json").engines.node.match(/\d+\.\d+\.\d+/g).join(" ")')
+# shellcheck source=test/versions/node.sh
+. test/versions/node.sh
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 git clone -q --bare . "$work/gossipd.git"
@@ -99,6 +98,6 @@ check_project_install "project install from a git URL" "$git_url"
 
 git clone -q gossipd.git clone
 package=$work/clone/$(cd clone && npm pack --silent)
-for node_version in $lowest_node_versions 20 22 24 26; do
+for node_version in "${lowest_node_versions[@]}" 20 "${maintained_node_lines[@]}"; do
   check_node_version "$node_version" "$package"
 done

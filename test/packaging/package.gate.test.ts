@@ -27,8 +27,7 @@ const canRun =
 
 const packager = join(packageRoot, "dist/scripts/package/main.js");
 
-/** Only an official build can be bundled. .ci/common.sh names one if the tests run on another build. */
-const node = process.env.TEST_PACKAGE_NODE ?? process.execPath;
+const node = process.execPath;
 
 describe.runIf(canRun)("npm run package", () => {
   let work: string;

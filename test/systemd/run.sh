@@ -15,7 +15,7 @@ export SYSTEMD_TREE=$root/trixie-systemd
 if [ -z "${GOSSIPD_DEB:-}" ] || [ -z "${GOSSIPD_ARCHIVE:-}" ]; then
   packages=$(mktemp -d)
   trap 'rm -rf "$packages"' EXIT
-  npm run --silent package -- --node "${TEST_PACKAGE_NODE:-$(node -p process.execPath)}" --out "$packages"
+  npm run --silent package -- --out "$packages"
   : "${GOSSIPD_DEB:=$(echo "$packages"/*.deb)}" "${GOSSIPD_ARCHIVE:=$(echo "$packages"/*.tar.gz)}"
 fi
 export GOSSIPD_DEB GOSSIPD_ARCHIVE
