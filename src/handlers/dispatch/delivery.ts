@@ -1,120 +1,89 @@
-// The terms that the queues, the scheduler and the sources share. A source queues one delivery for
-// each handler that takes a change or a message, and the scheduler runs the deliveries in batches.
+// A delivery is a change, a message or a rerun that is pending for one handler. This module owns
+// its state. The queues, the scheduler and the sources decide when to call a transition.
+//
+//            start            end            Backlog.finish
+//   queued ────────► running ──────► ended ─────────────────► (succeeded or given up)
+//     ▲                 ▲              │
+//     │                 │ start        │ scheduleRetry
+//     └───────────── failed ◄──────────┘
+//      resetAttempts
+//
+// A queued or failed delivery can also leave the backlog because a later change replaces it, its
+// handler is removed or its queue is full.
 
-import type { Member, MemberEventKind } from "../../base/cluster/member.js";
-import type { PoolServer } from "../../base/cluster/pool-handlers.js";
-import type { Instant, Millis } from "../../base/units.js";
+import type { Member } from "../../base/cluster/member.js";
+import type { Instant } from "../../base/units.js";
 import type { MemberEvent, QueryEvent, UserEvent } from "../../serf/events.js";
-import type { HandlerEvent } from "../script/handler-input.js";
-import type { EventLabel, StateHandlerSpec } from "./handler-spec.js";
+import type { Change, ChangeType } from "./change.js";
+import type { Handler } from "./handler.js";
 import type { CompletedRun } from "./script-runner.js";
 
-/** One filter with its script. A reload keeps the object unless it changes the script's filters. */
-export interface Handler {
-  readonly script: string;
-  /** Undefined for an event handler. */
-  readonly state: StateHandlerSpec | undefined;
-  readonly source: Source;
-  /** A state handler takes every member event. */
-  takes(event: EventLabel): boolean;
-  /** Whether the filter has the `retry:` prefix. */
-  retries: boolean;
-  /** The position in the configuration. */
-  index: number;
-  /** The name of a lock. The handlers of one group run one at a time. */
-  group: string;
-  isRemoved?: boolean;
-}
+export type Delivery = ChangeDelivery | MessageDelivery | RerunDelivery;
 
-/** Where a handler's member events come from: the member list or the handler pool. */
-export interface Source {
-  readonly isPool: boolean;
-  /** Returns the time before which the source does not let a delivery start. */
-  getHoldEnd?(delivery: Delivery): Instant;
-  getMaxRetryDelay?(delivery: ChangeDelivery): Millis;
-  /** Returns the part of a batch to run now, or undefined if it has put other deliveries first. */
-  reviseBatch?(batch: ChangeBatch): ChangeBatch | undefined;
-  /** Returns the script's input, or undefined if the run has become unnecessary. */
-  prepareRun(batch: Batch, event: HandlerEvent | undefined): PreparedRun | undefined;
-}
+/** The deliveries of one run, which all have the same handler. Only changes are batched. */
+export type Batch = readonly [Delivery, ...Delivery[]];
 
-export interface PreparedRun {
-  readonly event: HandlerEvent;
-  /** Called once the backlog reflects the result. */
-  onEnd?(run: CompletedRun): void;
-}
+export type ChangeBatch = readonly [ChangeDelivery, ...ChangeDelivery[]];
 
-/** What happened to one member. */
-export interface Change {
-  readonly type: "departure" | "join" | "update";
-  readonly kind: MemberEventKind;
-  /** Changes with the same key are merged. It is the member's name, or the server in a pool. */
-  readonly key: string;
-  /** What a script may remove the member by, apart from its name. */
-  readonly address: string;
-  member: Member;
-  /** For an update, the member as the handler last saw it. */
-  before?: Member | undefined;
-  /** Set in a pool. */
-  readonly server?: PoolServer | undefined;
-  /** Set if the proxy has the server from before a restart or a reload, or at least may have it. */
-  readonly inheritance?: "known" | "possible" | undefined;
-}
+/** Why a script is run, as the journal records it. */
+export type Cause = "event" | "recovery" | "rerun" | "retry";
 
-/** A failed run. The deliveries that share this object are retried as one batch. */
-export interface Retry {
-  readonly run: CompletedRun;
-  readonly failedAt: Instant;
-  /** Determines the delay. 0 means that the retry is due at once. */
-  readonly backoffs: number;
-}
-
-/** The progress of a delivery. */
-export interface Progress {
-  handler: Handler;
-  /** The order of arrival. The deliveries of one event have the same ID. */
-  readonly id: number;
+/** When and why an event entered the backlog. */
+export interface Arrival {
+  /** Increases with each event. All deliveries of one event, or of one target of a pool, share it. */
+  readonly eventId: number;
   readonly queuedAt: Instant;
-  /** What the journal records for the first attempt. */
-  cause: "event" | "recovery" | "rerun" | "retry";
-  /** The number of runs that have ended. */
-  attempts: number;
-  /** How often the delivery has been backed off. */
-  backoffs: number;
-  /** Set between a failed run and the next one. */
-  retry?: Retry | undefined;
-  /** Why the last run failed. */
-  failure?: string | undefined;
-  isRunning?: boolean;
+  readonly cause: Cause;
 }
 
-export interface ChangeDelivery extends Progress, Change {
-  /** The ID of the oldest change that was merged into this one. */
-  readonly firstId: number;
-  /** How many runs the group had started when the change arrived. */
-  round: number;
-  /** Whether the opposite change would cancel this one, because no script can have seen its effect. */
-  isRevocable?: boolean;
-  /** Whether a later change has reversed or replaced this one. */
-  isObsolete?: boolean;
-  /** Whether it goes first in its group, without waiting for other groups. */
-  isExpedited?: boolean;
-  /** Set for a departure that is not a change of its own. It gets only one attempt. */
-  readonly purpose?: "repeat" | "undo" | undefined;
-  /** What later handlers were given too early, and get again when this delivery is finished. */
-  readonly followers: Set<ChangeDelivery>;
-  /** Whether the proxy has been seen to reload for one of the attempts. Set in a pool. */
-  hasReloaded?: () => boolean;
+/** The plan for another attempt. The deliveries that share this object are retried as one batch. */
+export interface Retry {
+  readonly failedRun: CompletedRun;
+  readonly failedAt: Instant;
+  /** 0 means that the retry is due at once, and 1 after a second. Each further level doubles that. */
+  readonly backoffLevel: number;
 }
 
-export interface MessageDelivery extends Progress {
-  readonly type: "user" | "query";
-  readonly event: UserEvent | QueryEvent;
+type State =
+  | { readonly name: "queued" | "running" | "ended" }
+  | { readonly name: "failed"; readonly retry: Retry };
+
+/**
+ * How a change relates to the later changes of its member. It only moves down this list.
+ *
+ * - `revocable`: no script can have seen its effect, so the opposite change cancels it. Only a
+ *   pool's joins and departures start like this.
+ * - `committed`: a script may have seen its effect, so the opposite change must be delivered too.
+ * - `obsolete`: a later change has reversed or replaced it. An obsolete join or update only finishes
+ *   its current run. An obsolete departure is still delivered before the join, but never repeated.
+ */
+export type Standing = "revocable" | "committed" | "obsolete";
+
+/**
+ * Why a handler gets a change. Only a departure has a purpose other than `apply`.
+ *
+ * - `apply`: it has happened to the member.
+ * - `repeat`: the script may have to reload what an earlier handler has written (`repeats.ts`).
+ * - `undo`: the server is in rotation, but its failed join must be cleaned up (`undo-joins.ts`).
+ */
+export type Purpose = "apply" | "repeat" | "undo";
+
+/**
+ * - `expedited`: it goes first in its group, and does not wait for other groups.
+ * - `deferred`: it did not fit into a batch, and goes after the group's other changes.
+ */
+type Priority = "expedited" | "normal" | "deferred";
+
+/** How a new delivery differs from that of an ordinary change. */
+export interface ChangeOptions {
+  readonly standing?: Standing;
+  readonly purpose?: Purpose;
+  readonly firstEventId?: number;
+  readonly backoffs?: number;
 }
 
-/** A run that an operator has requested. */
-export interface RerunDelivery extends Progress {
-  readonly type: "rerun";
+/** What an operator asks for with `gossipd handlers rerun`. */
+export interface RerunRequest {
   /** Undefined for a state handler, which gets its current list. */
   readonly event: MemberEvent | UserEvent | undefined;
   /** The journal ID of the run to repeat. */
@@ -123,19 +92,246 @@ export interface RerunDelivery extends Progress {
   readonly done: (runId: number | undefined) => void;
 }
 
-export type Delivery = ChangeDelivery | MessageDelivery | RerunDelivery;
+abstract class BaseDelivery implements Arrival {
+  readonly eventId: number;
+  readonly queuedAt: Instant;
+  #handler: Handler;
+  #cause: Cause;
+  #state: State = { name: "queued" };
+  #attempts = 0;
+  #backoffs: number;
+  #lastFailure: string | undefined;
 
-/** The deliveries of one run. Only changes are batched. */
-export type Batch<Item = Delivery> = readonly [Item, ...Item[]];
+  constructor(handler: Handler, arrival: Arrival, backoffs = 0) {
+    this.eventId = arrival.eventId;
+    this.queuedAt = arrival.queuedAt;
+    this.#handler = handler;
+    this.#cause = arrival.cause;
+    this.#backoffs = backoffs;
+  }
 
-export type ChangeBatch = Batch<ChangeDelivery>;
+  get handler(): Handler {
+    return this.#handler;
+  }
 
-export interface ActiveRun {
-  /** The handler at the start of the run. A reload can give the batch another. */
-  readonly handler: Handler;
-  readonly batch: Batch;
-  readonly startedAt: Instant;
-  /** The failure that the run retries. */
-  readonly retry: Retry | undefined;
-  readonly controller: AbortController;
+  /** The cause of the first attempt. */
+  get cause(): Cause {
+    return this.#cause;
+  }
+
+  get state(): State["name"] {
+    return this.#state.name;
+  }
+
+  /** Defined exactly in the state `failed`. */
+  get retry(): Retry | undefined {
+    return this.#state.name === "failed" ? this.#state.retry : undefined;
+  }
+
+  /** Whether it has failed, and its retry was given a delay. The delay may have passed. */
+  get isBackedOff(): boolean {
+    return this.retry !== undefined && this.retry.backoffLevel > 0;
+  }
+
+  /** The number of its runs that have ended. */
+  get attempts(): number {
+    return this.#attempts;
+  }
+
+  /** Whether its first attempt is queued or still running. */
+  get isOnFirstAttempt(): boolean {
+    return this.#attempts === 0;
+  }
+
+  /** The number of its failures that were followed by a delay. */
+  get backoffs(): number {
+    return this.#backoffs;
+  }
+
+  /** Why its last run failed. Unlike {@link retry}, it is kept during the next run. */
+  get lastFailure(): string | undefined {
+    return this.#lastFailure;
+  }
+
+  start(): void {
+    this.#state = { name: "running" };
+  }
+
+  /** The caller must go on to finish the delivery or to schedule its retry. */
+  end(): void {
+    this.#state = { name: "ended" };
+    this.#attempts += 1;
+  }
+
+  /** Also moves a delivery that has already failed into another batch, or to another time. */
+  scheduleRetry(retry: Retry): void {
+    this.#state = { name: "failed", retry };
+    this.#lastFailure = retry.failedRun.failure;
+  }
+
+  increaseBackoff(): void {
+    this.#backoffs += 1;
+  }
+
+  resetBackoff(): void {
+    this.#backoffs = 0;
+  }
+
+  /** Queues a failed delivery as if it had never been tried. */
+  resetAttempts(): void {
+    this.#state = { name: "queued" };
+    this.#cause = "retry";
+    this.#attempts = 0;
+    this.#backoffs = 0;
+  }
+
+  /** Passes the delivery to the handler that has replaced its own in a reload. */
+  transferTo(successor: Handler): void {
+    this.#handler = successor;
+  }
+}
+
+export class ChangeDelivery extends BaseDelivery {
+  readonly type: ChangeType;
+  readonly key: string;
+  readonly purpose: Purpose;
+  /** For a departure into which older ones were merged, the `eventId` of the oldest. */
+  readonly firstEventId: number;
+  /** How many runs the group had started when the change was queued. Always 0 without a pool. */
+  readonly round: number;
+  #change: Change;
+  #standing: Standing;
+  #priority: Priority = "normal";
+  #followers: readonly ChangeDelivery[] = [];
+  #detectReload: (() => boolean) | undefined;
+
+  constructor(
+    handler: Handler,
+    change: Change,
+    arrival: Arrival,
+    round: number,
+    options: ChangeOptions,
+  ) {
+    super(handler, arrival, options.backoffs);
+    this.type = change.type;
+    this.key = change.key;
+    this.purpose = options.purpose ?? "apply";
+    this.firstEventId = options.firstEventId ?? arrival.eventId;
+    this.round = round;
+    this.#change = change;
+    this.#standing = options.standing ?? "committed";
+  }
+
+  get change(): Change {
+    return this.#change;
+  }
+
+  get standing(): Standing {
+    return this.#standing;
+  }
+
+  get isExpedited(): boolean {
+    return this.#priority === "expedited";
+  }
+
+  get isDeferred(): boolean {
+    return this.#priority === "deferred";
+  }
+
+  /** The deliveries of later handlers that ran too early, and are repeated after this one. */
+  get followers(): readonly ChangeDelivery[] {
+    return this.#followers;
+  }
+
+  /** Whether a pool's proxy has been seen to reload for one of the attempts. */
+  get hasReloadedProxy(): boolean {
+    return this.#detectReload?.() ?? false;
+  }
+
+  override end(): void {
+    super.end();
+    this.#priority = "normal";
+  }
+
+  commit(): void {
+    if (this.#standing === "revocable") this.#standing = "committed";
+  }
+
+  markObsolete(): void {
+    this.#standing = "obsolete";
+  }
+
+  /** Applies to the next attempt only. */
+  expedite(): void {
+    this.#priority = "expedited";
+  }
+
+  defer(): void {
+    this.#priority = "deferred";
+  }
+
+  addFollower(follower: ChangeDelivery): void {
+    if (!this.#followers.includes(follower)) this.#followers = [...this.#followers, follower];
+  }
+
+  /** Gives a join the member's newest tags. */
+  absorbUpdate(member: Member): void {
+    this.#change = { ...this.#change, member };
+  }
+
+  /** Makes an update or a departure refer to the member as the script last saw it. */
+  rebase(lastSeen: Member): void {
+    if (this.type === "update") this.#change = { ...this.#change, before: lastSeen };
+    else this.#change = { ...this.#change, member: lastSeen };
+  }
+
+  /** Called for each attempt in a pool. A reload can become visible after the run has ended. */
+  watchForReload(detectReload: () => boolean): void {
+    if (!this.hasReloadedProxy) this.#detectReload = detectReload;
+  }
+}
+
+export class MessageDelivery extends BaseDelivery {
+  readonly type: "user" | "query";
+  readonly event: UserEvent | QueryEvent;
+
+  constructor(handler: Handler, event: UserEvent | QueryEvent, arrival: Arrival) {
+    super(handler, arrival);
+    this.type = event.kind;
+    this.event = event;
+  }
+}
+
+export class RerunDelivery extends BaseDelivery {
+  readonly type = "rerun";
+  readonly event: RerunRequest["event"];
+  readonly request: RerunRequest;
+
+  constructor(handler: Handler, request: RerunRequest, arrival: Arrival) {
+    super(handler, arrival);
+    this.event = request.event;
+    this.request = request;
+  }
+}
+
+export function isChange(delivery: Delivery): delivery is ChangeDelivery {
+  return delivery instanceof ChangeDelivery;
+}
+
+export function isMessage(delivery: Delivery): delivery is MessageDelivery {
+  return delivery instanceof MessageDelivery;
+}
+
+export function isChangeBatch(batch: Batch): batch is ChangeBatch {
+  return isChange(batch[0]);
+}
+
+/** A pool's script can also take user events and queries, to which the pool's rules do not apply. */
+export function isPoolChange(delivery: Delivery): boolean {
+  return isChange(delivery) && delivery.handler.followsPool;
+}
+
+/** Whether there are enough deliveries for a batch. */
+export function isNonEmpty<Item>(items: readonly Item[]): items is readonly [Item, ...Item[]] {
+  return items.length > 0;
 }

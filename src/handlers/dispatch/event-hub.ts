@@ -10,7 +10,8 @@ import { scheduleTimeout, type TimeoutScheduler } from "../../system/timers.js";
 import { HandlerJournal } from "../journal/handler-journal.js";
 import { type HandlerId, type RunRecord, rebuildEventForRerun } from "../journal/run-record.js";
 import type { DispatchContext } from "./context.js";
-import type { ActiveRun, Handler, RerunDelivery } from "./delivery.js";
+import { type Delivery, isChange, isPoolChange, type RerunRequest } from "./delivery.js";
+import { type Handler, isStateHandler } from "./handler.js";
 import { HandlerSet } from "./handler-set.js";
 import {
   type AnyHandlerSpec,
@@ -21,7 +22,7 @@ import {
   parseStreamFilters,
 } from "./handler-spec.js";
 import { Backlog } from "./queue/backlog.js";
-import { getRetryTime, isPoolChange } from "./schedule/retries.js";
+import { getRetryTime } from "./schedule/retries.js";
 import { Scheduler } from "./schedule/scheduler.js";
 import { type HandlerDeps, type Runner, ScriptRunner } from "./script-runner.js";
 import { listChanges, MemberListSource } from "./source/member-list-source.js";
@@ -51,8 +52,18 @@ interface QueueStatus {
 type EventSink = (event: SerfEvent) => void;
 
 /**
- * Dispatches cluster events to the log, event streams and handlers. A source adds the handlers'
- * deliveries to the {@link Backlog}, from which the {@link Scheduler} starts them.
+ * Dispatches cluster events to the log, event streams and handlers. A member change reaches a script
+ * in five steps:
+ *
+ * 1. A source produces it: the {@link MemberListSource}, or with `-handler-pool` the {@link PoolSource}.
+ * 2. The {@link Backlog} merges it with the member's older changes, and keeps one delivery for each
+ *    handler that takes it.
+ * 3. The {@link Scheduler} asks `ChangeOrder` which deliveries may start, and `selectTurn` which of a
+ *    group's go first.
+ * 4. The source may revise that batch, and builds the script's input.
+ * 5. The {@link ScriptRunner} runs the script. If it fails, `retries.ts` decides what happens next.
+ *
+ * A user event or query goes straight into the backlog, and `MessageOrder` says when it may start.
  */
 export class EventHub {
   readonly journal: HandlerJournal;
@@ -69,9 +80,16 @@ export class EventHub {
     const { log, now } = options;
     this.journal = options.journal ?? new HandlerJournal({ log, now, wallClock: () => Date.now() });
     const handlers = new HandlerSet();
-    const state = { handlers, backlog: new Backlog(options), runs: new Set<ActiveRun>() };
-    const wake = (): void => this.#scheduler.wake();
-    this.#ctx = { schedule: scheduleTimeout, ...options, ...state, journal: this.journal, wake };
+    this.#ctx = {
+      schedule: scheduleTimeout,
+      ...options,
+      journal: this.journal,
+      handlers,
+      backlog: new Backlog(options),
+      runs: new Set(),
+      getSource: ({ followsPool }) => (followsPool && this.pool ? this.pool : this.#memberList),
+      wake: () => this.#scheduler.wake(),
+    };
     this.#runner = options.runner ?? new ScriptRunner(this.#ctx);
     this.#scheduler = new Scheduler(this.#ctx, this.#runner);
     this.#memberList = new MemberListSource(this.#ctx);
@@ -81,18 +99,18 @@ export class EventHub {
 
   /** Events discarded by {@link stop} or by removing a handler are not counted. */
   get counters(): { readonly dropped: number; readonly merged: number } {
-    return { dropped: this.#ctx.backlog.dropped, merged: this.#ctx.backlog.changes.merged };
+    return { dropped: this.#ctx.backlog.dropped, merged: this.#ctx.backlog.merger.merged };
   }
 
   /** Dispatches an event without waiting for handlers. */
   dispatch(event: SerfEvent): void {
     this.#ctx.log.info({}, `Received event: ${describeEvent(event)}`);
-    if ("members" in event) this.#ctx.record?.(toDispatchedEvent(event));
+    if (isMemberEvent(event)) this.#ctx.record?.(toDispatchedEvent(event));
     for (const sink of this.#sinks) sink(event);
     if (this.#isStopped) return;
     // A failure that was withheld enters the state handlers' list only now.
     if (event.kind === "member-failed") this.#memberList.onMembersChanged();
-    if (!("members" in event)) this.#ctx.backlog.addMessage(this.#ctx.handlers.list, event);
+    if (!isMemberEvent(event)) this.#ctx.backlog.addMessage(this.#ctx.handlers.list, event);
     else if (this.pool === undefined) this.#memberList.addEvent(event);
     else this.pool.onMemberEvent(event.members);
     this.#scheduler.wake();
@@ -134,11 +152,9 @@ export class EventHub {
   setHandlers(specs: readonly AnyHandlerSpec[]): void {
     const { backlog, handlers } = this.#ctx;
     const { pool } = this;
-    const [previous, pending] = [handlers.list, backlog.changes.list()];
-    handlers.replace(
-      specs,
-      (own) => (own.some((it) => pool?.serves(it)) && pool) || this.#memberList,
-    );
+    const previous = handlers.list;
+    const pending = backlog.changes.list();
+    handlers.replace(specs, (spec) => pool?.serves(spec) ?? false);
     this.journal.setHandlers(this.scripts());
     backlog.reassign(handlers);
     pool?.onReload(previous, pending);
@@ -162,13 +178,18 @@ export class EventHub {
   getQueueStatus(script: HandlerId): QueueStatus {
     const handlers = this.#findHandlers(script);
     const own = this.#ctx.backlog.list().filter(({ handler }) => handlers.includes(handler));
-    const pending = own.filter(({ isRunning }) => !isRunning);
-    const queued = pending.filter((it) => !it.retry || isPoolChange(it));
-    const [failed] = pending.filter(getRetryTime).sort((a, b) => getRetryTime(a) - getRetryTime(b));
+    const pending = own.filter(({ state }) => state !== "running");
+    const waiting = pending.filter(
+      (delivery) => delivery.state === "queued" || isPoolChange(delivery),
+    );
+    const backoffs = pending
+      .filter(({ isBackedOff }) => isBackedOff)
+      .map((failed) => ({ attempt: failed.attempts + 1, until: getRetryTime(this.#ctx, failed) }));
     return {
-      waiting: script.kind === "state" ? Math.min(1, pending.length) : queued.length,
-      backoff: failed && { attempt: failed.attempts + 1, until: getRetryTime(failed) },
-      followsPool: handlers.some(({ source }) => source.isPool),
+      // One run of a state handler applies all of its changes.
+      waiting: script.kind === "state" ? Math.min(1, pending.length) : waiting.length,
+      backoff: backoffs.sort((a, b) => a.until - b.until)[0],
+      followsPool: handlers.some(({ followsPool }) => followsPool),
     };
   }
 
@@ -180,15 +201,15 @@ export class EventHub {
   async rerun(
     script: string,
     originalRunId: number,
-    event?: RerunDelivery["event"],
+    event?: RerunRequest["event"],
   ): Promise<number | undefined> {
     const all = this.#findHandlers({ script, kind: event ? "event" : "state" });
-    const handlers = event ? all.filter((it) => it.takes(event)).slice(0, 1) : all;
+    const handlers = event ? all.filter((handler) => handler.takes(event)).slice(0, 1) : all;
     if (handlers.length === 0)
       throw new OperatorError(`handler '${script}' is no longer configured for this event`);
     const rerun = (handler: Handler): Promise<number | undefined> =>
       new Promise((done) => {
-        if (this.#isStopped || !this.#ctx.backlog.addRerun({ handler, event, originalRunId, done }))
+        if (this.#isStopped || !this.#ctx.backlog.addRerun(handler, { event, originalRunId, done }))
           throw new OperatorError(`the queue for handler '${script}' is full; try again later`);
         this.#scheduler.wake();
       });
@@ -201,9 +222,7 @@ export class EventHub {
     this.#memberList.stop();
     this.#scheduler.stop();
     const { backlog, log } = this.#ctx;
-    // A pool's departures must stay in its saved progress, and state handlers run at the next start.
-    const waiting = backlog.list().filter((it) => !it.isRunning);
-    const dropped = waiting.filter((it) => !("member" in it && (it.server || it.handler.state)));
+    const dropped = backlog.list().filter(isLostAtShutdown);
     for (const delivery of dropped) backlog.remove(delivery);
     if (dropped.length > 0)
       log.warn({ waiting: dropped.length }, "dropped queued handler events during shutdown");
@@ -212,8 +231,8 @@ export class EventHub {
   }
 
   #findHandlers({ kind, script }: HandlerId): readonly Handler[] {
-    const own = this.#ctx.handlers.list.filter((it) => it.script === script);
-    return own.filter(({ state }) => (state ? "state" : "event") === kind);
+    const own = this.#ctx.handlers.list.filter((handler) => handler.script === script);
+    return own.filter((handler) => (isStateHandler(handler) ? "state" : "event") === kind);
   }
 
   /**
@@ -224,24 +243,38 @@ export class EventHub {
   #recover(record: RunRecord, members: readonly Member[]): void {
     const { backlog, handlers, log } = this.#ctx;
     const { event: kind, id: run, script } = record;
-    const own = handlers.list.filter((it) => this.journal.redactScript(it.script) === script);
+    const own = handlers.list.filter(
+      (handler) => this.journal.redactScript(handler.script) === script,
+    );
+    if (!own.some(({ hasRetryPrefix }) => hasRetryPrefix)) return;
     // State runs and joins need no replay. After a restart, event handlers receive a join for every
     // alive member and state handlers receive the full member list.
-    if (!own.some(({ retries }) => retries) || kind === "state" || kind === "member-join") return;
+    if (kind === "state" || kind === "member-join") return;
     const event = rebuildEventForRerun(record, members);
     if ("refusal" in event) {
       const fields = { run, script, reason: event.refusal };
       log.info(fields, "skipping replay of interrupted handler run");
       return;
     }
-    const handler = own.find((it) => !it.state && it.takes(event));
-    if (handler === undefined || !("members" in event)) return;
+    const handler = own.find((candidate) => !isStateHandler(candidate) && candidate.takes(event));
+    if (handler === undefined || !isMemberEvent(event)) return;
     log.info({ run, script, event: kind }, "replaying interrupted handler run");
     // It happened before everything that is queued.
-    const arrival = { ...backlog.recordArrival("recovery"), id: 0 };
-    backlog.changes.add([handler], listChanges(event), arrival);
+    const arrival = { ...backlog.recordArrival("recovery"), eventId: 0 };
+    backlog.merger.add([handler], listChanges(event), arrival);
     this.#scheduler.wake();
   }
+}
+
+function isMemberEvent(event: SerfEvent): event is MemberEvent {
+  return event.kind !== "user" && event.kind !== "query";
+}
+
+function isLostAtShutdown(delivery: Delivery): boolean {
+  if (delivery.state === "running") return false;
+  if (!isChange(delivery)) return true;
+  // A pool's departures must stay in its saved progress, and state handlers run at the next start.
+  return !isPoolChange(delivery) && !isStateHandler(delivery.handler);
 }
 
 function toDispatchedEvent({ kind: event, members }: MemberEvent): MemberEventDispatchedEvent {

@@ -1,7 +1,9 @@
 import { groupBy } from "../../base/collections.js";
-import type { Handler, Source } from "./delivery.js";
+import { type Handler, type HandlerGroup, isStateHandler } from "./handler.js";
 import {
   type AnyHandlerSpec,
+  type ConfiguredScript,
+  type EventFilter,
   type EventLabel,
   isEventHandlerSpec,
   isStateHandlerSpec,
@@ -10,52 +12,68 @@ import {
   matchesJoinLeaveAndFailedEvents,
 } from "./handler-spec.js";
 
+type MutableHandler = { -readonly [Field in keyof Handler]: Handler[Field] };
+
+/** A command that a reload has replaced with another. */
+interface ScriptEdit {
+  readonly from: string;
+  readonly to: string;
+}
+
+/** The group of all scripts that take only some member events. */
+const sharedGroup = "partial";
+
 /** The configured handlers and their groups. */
 export class HandlerSet {
   specs: readonly AnyHandlerSpec[] = [];
   /** In configuration order. */
   list: readonly Handler[] = [];
-  #byKey: ReadonlyMap<string, Handler> = new Map();
-  #edit: ReturnType<typeof findEditedScript>;
+  /** The key has everything that a reload must leave unchanged for the handler to be kept. */
+  #byKey: ReadonlyMap<string, MutableHandler> = new Map();
+  #lastEdit: ScriptEdit | undefined;
 
-  /** `selectSource` receives the event handlers of one script, or one state handler. */
-  replace(specs: typeof this.specs, selectSource: (specs: typeof this.specs) => Source): void {
-    const byKey = new Map<string, Handler>();
-    const getName = (it: AnyHandlerSpec) => `${isStateHandlerSpec(it) && it.filter}=${it.script}`;
-    for (const [name, own] of groupBy(specs, getName)) {
-      const source = selectSource(own);
-      const filters = own.filter(isEventHandlerSpec).map(({ filter }) => filter);
-      // Scripts that each take only some member events undo each other's work, so they share a lock.
-      const takesChanges = filters.some(({ kind }) => kind.startsWith("member-"));
-      const group = takesChanges && !matchesJoinLeaveAndFailedEvents(filters) ? "partial" : name;
+  /** A script follows the pool with all of its filters if the pool serves one of them. */
+  replace(
+    specs: readonly AnyHandlerSpec[],
+    isServedByPool: (spec: AnyHandlerSpec) => boolean,
+  ): void {
+    const previous = this.#byKey;
+    const current = new Map<string, MutableHandler>();
+    for (const [scriptId, scriptSpecs] of groupBy(specs, getScriptId)) {
+      const followsPool = scriptSpecs.some(isServedByPool);
+      const filters = scriptSpecs.filter(isEventHandlerSpec).map(({ filter }) => filter);
       // As in Serf, a duplicate filter runs a script twice. A state handler gains nothing from that.
-      for (const [position, spec] of own.slice(0, filters.length || 1).entries()) {
-        const key = JSON.stringify([name, source.isPool, filters, position]);
-        const settings = { group, index: specs.indexOf(spec), retries: "retry" in spec };
-        byKey.set(key, Object.assign(this.#byKey.get(key) ?? describe(spec, source), settings));
+      const used = isStateHandlerSpec(scriptSpecs[0]) ? [scriptSpecs[0]] : scriptSpecs;
+      for (const [position, spec] of used.entries()) {
+        const key = JSON.stringify([scriptId, followsPool, filters, position]);
+        const handler = previous.get(key) ?? createHandler(spec, filters, followsPool);
+        handler.index = specs.indexOf(spec);
+        handler.hasRetryPrefix = isEventHandlerSpec(spec) && spec.retry === true;
+        current.set(key, handler);
       }
     }
-    this.#edit = findEditedScript(this.specs, specs);
+    this.#lastEdit = findEditedScript(this.specs, specs);
+    this.#byKey = current;
     this.specs = specs;
-    this.list = [...byKey.values()].sort((a, b) => a.index - b.index);
-    for (const [key, handler] of this.#byKey) {
-      handler.isRemoved = !byKey.has(key);
+    this.list = [...current.values()].sort((a, b) => a.index - b.index);
+
+    for (const [key, handler] of previous) {
+      if (current.has(key)) continue;
+      handler.isRemoved = true;
       // A script that is still running keeps the lock that its successor needs.
       handler.group = this.listSuccessors(handler)[0]?.group ?? handler.group;
     }
-    this.#byKey = byKey;
   }
 
   /** Returns the handlers that take over the queue of one that the last reload has removed. */
-  listSuccessors({ script, state }: Handler): readonly Handler[] {
-    const successor = script === this.#edit?.from ? this.#edit.to : script;
-    return this.list.filter((it) => !state && !it.state && it.script === successor);
+  listSuccessors(removed: Handler): readonly Handler[] {
+    if (isStateHandler(removed)) return [];
+    const script = removed.script === this.#lastEdit?.from ? this.#lastEdit.to : removed.script;
+    return this.list.filter((handler) => !isStateHandler(handler) && handler.script === script);
   }
 
-  /** Returns the handlers of one source, by group. */
-  listGroups(source: Source): readonly (readonly [Handler, ...Handler[]])[] {
-    const own = this.list.filter((handler) => handler.source === source);
-    return [...groupBy(own, ({ group }) => group).values()];
+  listGroups(): readonly HandlerGroup[] {
+    return [...groupBy(this.list, ({ group }) => group).values()];
   }
 
   /** Returns the handlers of a group that take an event. */
@@ -64,13 +82,34 @@ export class HandlerSet {
   }
 }
 
-function describe(spec: AnyHandlerSpec, source: Source) {
-  const state = isStateHandlerSpec(spec) ? spec : undefined;
-  const takes = (event: EventLabel): boolean =>
-    isStateHandlerSpec(spec)
-      ? event.kind.startsWith("member-")
-      : matchesEventFilter(spec.filter, event);
-  return { script: spec.script, state, source, takes };
+/** The event handlers of one command count as one script, and so does each state handler. */
+function getScriptId(spec: AnyHandlerSpec): string {
+  return `${isStateHandlerSpec(spec) ? spec.filter : "event"}=${spec.script}`;
+}
+
+/** `filters` are all event filters of the script. The caller sets what a reload can change. */
+function createHandler(
+  spec: AnyHandlerSpec,
+  filters: readonly EventFilter[],
+  followsPool: boolean,
+): MutableHandler {
+  // A script that lacks joins, leaves or failures probably shares its file with one that has them,
+  // so all such scripts share a lock. Any other script is a group of its own.
+  const takesChanges = filters.some(({ kind }) => kind.startsWith("member-"));
+  const isPartial = takesChanges && !matchesJoinLeaveAndFailedEvents(filters);
+  return {
+    script: spec.script,
+    stateSpec: isStateHandlerSpec(spec) ? spec : undefined,
+    followsPool,
+    takes: (event) =>
+      isStateHandlerSpec(spec)
+        ? event.kind.startsWith("member-")
+        : matchesEventFilter(spec.filter, event),
+    group: isPartial ? sharedGroup : getScriptId(spec),
+    index: 0,
+    hasRetryPrefix: false,
+    isRemoved: false,
+  };
 }
 
 /**
@@ -78,14 +117,26 @@ function describe(spec: AnyHandlerSpec, source: Source) {
  * the new script then receives the backlog. With more changes, a guess could give a script events
  * that it has already handled.
  */
-function findEditedScript(before: readonly AnyHandlerSpec[], after: typeof before) {
-  const subtract = (specs: typeof before, others: typeof before) =>
-    listConfiguredScripts(
-      specs.filter(
-        (it) => isEventHandlerSpec(it) && others.every(({ script }) => script !== it.script),
-      ),
-    );
-  const [[from, ...removed], [to, ...added]] = [subtract(before, after), subtract(after, before)];
-  if (from === undefined || to === undefined || removed.length + added.length > 0) return undefined;
-  return `${from.filters}` === `${to.filters}` ? { from: from.script, to: to.script } : undefined;
+function findEditedScript(
+  before: readonly AnyHandlerSpec[],
+  after: readonly AnyHandlerSpec[],
+): ScriptEdit | undefined {
+  const removed = findOnlyExtraScript(before, after);
+  const added = findOnlyExtraScript(after, before);
+  if (removed === undefined || added === undefined) return undefined;
+  const hasSameFilters = removed.filters.join() === added.filters.join();
+  return hasSameFilters ? { from: removed.script, to: added.script } : undefined;
+}
+
+/** Returns the event script of `specs` that `others` lacks, if there is exactly one. */
+function findOnlyExtraScript(
+  specs: readonly AnyHandlerSpec[],
+  others: readonly AnyHandlerSpec[],
+): ConfiguredScript | undefined {
+  const otherScripts = new Set(others.map(({ script }) => script));
+  const extraSpecs = specs
+    .filter(isEventHandlerSpec)
+    .filter(({ script }) => !otherScripts.has(script));
+  const extra = listConfiguredScripts(extraSpecs);
+  return extra.length === 1 ? extra[0] : undefined;
 }

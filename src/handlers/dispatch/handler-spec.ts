@@ -96,7 +96,10 @@ export interface StateHandlerSpec {
   readonly script: string;
 }
 
-export function matchesStateFilter(spec: StateHandlerSpec, tags: typeof spec.tags): boolean {
+export function matchesStateFilter(
+  spec: StateHandlerSpec,
+  tags: ReadonlyMap<string, string>,
+): boolean {
   return [...spec.tags].every(([tag, value]) => tags.get(tag) === value);
 }
 

@@ -1,9 +1,21 @@
 import { type Millis, seconds } from "../../../base/units.js";
-import type { Delivery, Handler, MessageDelivery, Progress, RerunDelivery } from "../delivery.js";
+import type { QueryEvent, UserEvent } from "../../../serf/events.js";
+import {
+  type Arrival,
+  type Cause,
+  type Delivery,
+  isChange,
+  isMessage,
+  RerunDelivery,
+  type RerunRequest,
+} from "../delivery.js";
+import type { Handler } from "../handler.js";
 import type { HandlerSet } from "../handler-set.js";
 import type { HandlerDeps } from "../script-runner.js";
+import { ChangeMerger } from "./change-merger.js";
 import { ChangeQueue } from "./change-queue.js";
 import { MessageQueue } from "./message-queue.js";
+import { queueRepeats } from "./repeats.js";
 
 /** Maximum number of queued reruns. Further requests are rejected. */
 const maxQueuedReruns = 64;
@@ -14,13 +26,14 @@ const dropWarningInterval: Millis = seconds(10);
 /** Every delivery that has not succeeded or been given up, including the running ones. */
 export class Backlog {
   readonly changes = new ChangeQueue();
+  readonly merger = new ChangeMerger(this.changes);
   readonly user = new MessageQueue();
   readonly query = new MessageQueue();
   readonly reruns = new Set<RerunDelivery>();
   /** The number of deliveries that were dropped because a queue was full. */
   dropped = 0;
   readonly #deps: Pick<HandlerDeps, "log" | "now">;
-  #lastId = 0;
+  #lastEventId = 0;
   #lastWarning = { at: Number.NEGATIVE_INFINITY, dropped: 0 };
   /** The scripts that have lost deliveries since the last warning. */
   readonly #behind = new Set<string>();
@@ -33,35 +46,42 @@ export class Backlog {
     return [...this.reruns, ...this.changes.list(), ...this.user.list(), ...this.query.list()];
   }
 
-  /** Returns the initial progress of the deliveries of an event that arrives now. */
-  recordArrival(cause: Progress["cause"] = "event"): Omit<Progress, "handler"> {
-    this.#lastId += 1;
-    return { id: this.#lastId, queuedAt: this.#deps.now(), cause, attempts: 0, backoffs: 0 };
+  listFailed(group: string): readonly Delivery[] {
+    return this.list().filter(
+      ({ handler, state }) => state === "failed" && handler.group === group,
+    );
+  }
+
+  /** Gives an event that arrives now its place in the order. */
+  recordArrival(cause: Cause = "event"): Arrival {
+    this.#lastEventId += 1;
+    return { eventId: this.#lastEventId, queuedAt: this.#deps.now(), cause };
   }
 
   /** Queues a user event or query for those of `handlers` that take it. */
-  addMessage(handlers: readonly Handler[], event: MessageDelivery["event"]): void {
+  addMessage(handlers: readonly Handler[], event: UserEvent | QueryEvent): void {
     const takers = handlers.filter((handler) => handler.takes(event));
-    this[event.kind].add(takers, { ...this.recordArrival(), type: event.kind, event });
+    this[event.kind].add(takers, event, this.recordArrival());
   }
 
   /** Returns false if too many reruns are queued. */
-  addRerun(rerun: Pick<RerunDelivery, "done" | "event" | "handler" | "originalRunId">): boolean {
+  addRerun(handler: Handler, request: RerunRequest): boolean {
     if (this.reruns.size >= maxQueuedReruns) return false;
-    this.reruns.add({ ...this.recordArrival("rerun"), ...rerun, type: "rerun" });
+    this.reruns.add(new RerunDelivery(handler, request, this.recordArrival("rerun")));
     return true;
   }
 
-  /** Removes a delivery whose last run has ended. Even one that has failed may have had an effect. */
+  /** Removes a delivery whose last run has ended. */
   finish(delivery: Delivery, runId: number): void {
     this.remove(delivery, runId);
-    if ("member" in delivery) this.changes.repeatForFollowers(delivery, this.#deps.now());
+    // Even a run that has failed may have written something that a later handler must reload.
+    if (isChange(delivery)) queueRepeats(this.changes, delivery, this.#deps.now());
   }
 
   remove(delivery: Delivery, runId?: number): void {
-    if ("member" in delivery) this.changes.remove(delivery);
-    else if (delivery.type !== "rerun") this[delivery.type].remove(delivery);
-    else if (this.reruns.delete(delivery)) delivery.done(runId);
+    if (isChange(delivery)) this.changes.remove(delivery);
+    else if (isMessage(delivery)) this[delivery.type].remove(delivery);
+    else if (this.reruns.delete(delivery)) delivery.request.done(runId);
   }
 
   /** Drops the oldest deliveries of each queue that is full, and warns at a limited rate. */
@@ -73,9 +93,36 @@ export class Backlog {
         this.dropped += excess.length;
       }
     }
+    if (this.#behind.size > 0) this.#warnOfDrops();
+  }
+
+  /** Passes the deliveries of removed handlers on to their successors, and drops the rest. */
+  reassign(handlers: HandlerSet): void {
+    let waiting = 0;
+    for (const delivery of this.list().filter(({ handler }) => handler.isRemoved)) {
+      const { handler, state, type } = delivery;
+      const successor = findSuccessor(handlers, delivery);
+      // An edited command does not get what its predecessor has started.
+      if (successor !== undefined && (successor.script === handler.script || state === "queued")) {
+        delivery.transferTo(successor);
+        continue;
+      }
+      // The scheduler drops a failed delivery, with a warning of its own.
+      if (state === "failed") continue;
+      // The later handlers, or the operator, are still waiting for the end of this run.
+      if (state === "running" && (successor !== undefined || type === "rerun")) continue;
+
+      this.remove(delivery);
+      if (state === "queued") waiting += 1;
+    }
+    if (waiting > 0) this.#deps.log.info({ waiting }, "dropped queued events for removed handlers");
+  }
+
+  #warnOfDrops(): void {
     const at = this.#deps.now();
-    if (this.#behind.size === 0) return;
-    if (at < this.#lastWarning.at + dropWarningInterval && this.list().length > 0) return;
+    const isTooSoon = at < this.#lastWarning.at + dropWarningInterval;
+    // Once the backlog is empty, there may be no later occasion to report the rest.
+    if (isTooSoon && this.list().length > 0) return;
     const fields = {
       scripts: [...this.#behind],
       dropped: this.dropped - this.#lastWarning.dropped,
@@ -84,22 +131,10 @@ export class Backlog {
     this.#behind.clear();
     this.#lastWarning = { at, dropped: this.dropped };
   }
+}
 
-  /** Passes the deliveries of removed handlers on to their successors, and drops the rest. */
-  reassign(handlers: HandlerSet): void {
-    let waiting = 0;
-    for (const delivery of this.list().filter(({ handler }) => handler.isRemoved)) {
-      const { handler, isRunning, retry, type } = delivery;
-      const event = "member" in delivery ? delivery : delivery.event;
-      const successor = handlers.listSuccessors(handler).find((it) => event && it.takes(event));
-      // An edited script does not get what its predecessor has started.
-      const isTransferable = successor?.script === handler.script || !(isRunning || retry);
-      if (successor !== undefined && isTransferable) delivery.handler = successor;
-      else if (!retry && !(isRunning && (successor || type === "rerun"))) {
-        this.remove(delivery);
-        waiting += Number(!isRunning);
-      }
-    }
-    if (waiting > 0) this.#deps.log.info({ waiting }, "dropped queued events for removed handlers");
-  }
+function findSuccessor(handlers: HandlerSet, delivery: Delivery): Handler | undefined {
+  const event = isChange(delivery) ? delivery.change : delivery.event;
+  if (event === undefined) return undefined;
+  return handlers.listSuccessors(delivery.handler).find((successor) => successor.takes(event));
 }

@@ -1,17 +1,21 @@
 import { groupBy } from "../../../base/collections.js";
-import type { Change } from "../delivery.js";
+import type { Change } from "../change.js";
+import type { ChangeDelivery } from "../delivery.js";
 
 /**
- * Returns a function that finds the departures that would undo a join if they were delivered after
- * it. A script removes a member by its name or by its address, so these share either with the join.
+ * Finds the departures that would undo a join if they were delivered after it. A script removes a
+ * member by its name or by its address, so these share either with the join.
  */
-export function indexDepartures<Item extends Change>(
-  changes: readonly Item[],
-  getAddress = ({ address }: Change): string | undefined => address,
-): (join: Change) => readonly Item[] {
-  const departures = changes.filter(({ type }) => type === "departure");
-  const byName = groupBy(departures, ({ member }) => member.name);
-  const byAddress = groupBy(departures, getAddress);
+export type ConflictFinder = (join: Change) => readonly ChangeDelivery[];
+
+/** Indexes the departures among `deliveries`. */
+export function indexDepartures(
+  deliveries: readonly ChangeDelivery[],
+  getAddress = ({ address }: Change): string => address,
+): ConflictFinder {
+  const departures = deliveries.filter(({ type }) => type === "departure");
+  const byName = groupBy(departures, ({ change }) => change.member.name);
+  const byAddress = groupBy(departures, ({ change }) => getAddress(change));
   return (join) => [
     ...(byName.get(join.member.name) ?? []),
     ...(byAddress.get(getAddress(join)) ?? []),

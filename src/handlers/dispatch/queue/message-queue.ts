@@ -1,5 +1,7 @@
 import { groupBy } from "../../../base/collections.js";
-import type { Handler, MessageDelivery } from "../delivery.js";
+import type { QueryEvent, UserEvent } from "../../../serf/events.js";
+import { type Arrival, isNonEmpty, MessageDelivery } from "../delivery.js";
+import type { Handler } from "../handler.js";
 
 /** For each script, and for user events and queries separately. */
 const limits = {
@@ -13,12 +15,12 @@ interface QueuedMessage {
   /** The scripts that take it. */
   readonly scripts: ReadonlySet<string>;
   /** In configuration order. */
-  pending: readonly MessageDelivery[];
+  pending: readonly [MessageDelivery, ...MessageDelivery[]];
 }
 
 /** The pending user events, or the pending queries, of all handlers in the order of their arrival. */
 export class MessageQueue {
-  /** By the ID of their deliveries. */
+  /** By the `eventId` of their deliveries. */
   readonly messages = new Map<number, QueuedMessage>();
   readonly #all = new Set<MessageDelivery>();
   #payloadBytes = 0;
@@ -27,31 +29,36 @@ export class MessageQueue {
     return [...this.#all];
   }
 
-  add(handlers: readonly Handler[], message: Omit<MessageDelivery, "handler">): void {
-    if (handlers.length === 0) return;
+  add(handlers: readonly Handler[], event: UserEvent | QueryEvent, arrival: Arrival): void {
+    const pending = handlers.map((handler) => new MessageDelivery(handler, event, arrival));
+    if (!isNonEmpty(pending)) return;
     const scripts = new Set(handlers.map(({ script }) => script));
-    const pending = handlers.map((handler) => ({ ...message, handler }));
-    this.messages.set(message.id, { scripts, pending });
+    this.messages.set(arrival.eventId, { scripts, pending });
     for (const delivery of pending) this.#all.add(delivery);
-    this.#payloadBytes += message.event.payload.length;
+    this.#payloadBytes += event.payload.length;
   }
 
   remove(delivery: MessageDelivery): void {
-    const message = this.messages.get(delivery.id);
-    if (message === undefined || !this.#all.delete(delivery)) return;
-    message.pending = message.pending.filter((it) => it !== delivery);
-    if (message.pending.length > 0) return;
-    this.messages.delete(delivery.id);
-    this.#payloadBytes -= delivery.event.payload.length;
+    const message = this.messages.get(delivery.eventId);
+    if (message === undefined) return;
+    this.#all.delete(delivery);
+    const rest = message.pending.filter((other) => other !== delivery);
+    if (isNonEmpty(rest)) {
+      message.pending = rest;
+    } else {
+      this.messages.delete(delivery.eventId);
+      this.#payloadBytes -= delivery.event.payload.length;
+    }
   }
 
-  /** Returns the oldest untried delivery of each script that is over a limit. */
+  /** Returns the oldest queued delivery of each script that is over a limit. */
   listExcess(): readonly MessageDelivery[] {
     if (!isOverLimit(this.messages.size, this.#payloadBytes)) return [];
-    return [...groupBy(this.#all, ({ handler }) => handler.script).values()].flatMap((own) => {
-      const bytes = own.reduce((sum, { event }) => sum + event.payload.length, 0);
-      const oldest = own.find(({ attempts, isRunning }) => attempts === 0 && !isRunning);
-      return (isOverLimit(own.length, bytes) && oldest) || [];
+    const byScript = groupBy(this.#all, ({ handler }) => handler.script);
+    return [...byScript.values()].flatMap((deliveries) => {
+      const bytes = deliveries.reduce((sum, { event }) => sum + event.payload.length, 0);
+      if (!isOverLimit(deliveries.length, bytes)) return [];
+      return deliveries.find(({ state }) => state === "queued") ?? [];
     });
   }
 }

@@ -1,25 +1,39 @@
 import { formatDuration } from "../../../base/time/duration.js";
 import { type Instant, type Millis, seconds } from "../../../base/units.js";
-import { type DispatchContext, findLockHolder } from "../context.js";
-import type { ChangeBatch, ChangeDelivery } from "../delivery.js";
-import { indexDepartures } from "../queue/departure-index.js";
+import type { ChangeType } from "../change.js";
+import { blocked, type DispatchContext, findLockHolder, immediately } from "../context.js";
+import { type ChangeBatch, type ChangeDelivery, isPoolChange } from "../delivery.js";
+import { type Handler, isStateHandler } from "../handler.js";
+import { type ConflictFinder, indexDepartures } from "../queue/departure-index.js";
+import { followEarlierHandlers } from "../queue/repeats.js";
 
-/** How long a change waits for a run of another group. */
-const waitLimits = { departure: seconds(2), join: seconds(10), update: seconds(10) } as const;
+/** How long a change waits for a run of another group before it overtakes that group. */
+const waitLimits: Readonly<Record<ChangeType, Millis>> = {
+  departure: seconds(2),
+  join: seconds(10),
+  update: seconds(10),
+};
+
+/** How long the retry of a pool's join waits for the later handlers. */
+const maxUndoDelay: Millis = seconds(2);
 
 /**
- * Decides when a member change may start.
+ * Decides when a member change may start. It can wait for two kinds of deliveries:
+ *
+ * - A prerequisite must have succeeded or been given up, however long that takes.
+ * - A predecessor must have had its first attempt, as under Serf. One in another group is overtaken
+ *   if that group is slow.
  *
  * A change waits only for changes that arrived before it, or that arrived with it and belong to an
  * earlier handler. It holds no lock meanwhile, so the waits cannot form a cycle.
  */
 export class ChangeOrder {
   readonly #ctx: DispatchContext;
-  #findConflicts = indexDepartures<ChangeDelivery>([]);
-  /** The position of the last handler that has a change to attempt. */
+  #findConflicts: ConflictFinder = indexDepartures([]);
+  /** The position of the last event handler that has a change on its first attempt. */
   #lastBusyIndex = -1;
   /** When each group's last run ended. */
-  readonly runEnds = new Map<string, Instant>();
+  readonly #runEnds = new Map<string, Instant>();
   /** The longest limit that each overtaken group has exceeded since it last caught up. */
   readonly #exceededLimits = new Map<string, Millis>();
   /** The warnings that have been logged. Bounded by the number of pairs of scripts. */
@@ -31,100 +45,130 @@ export class ChangeOrder {
 
   /** Must be called when the backlog or the runs have changed, before the other methods. */
   refresh(): void {
-    const { backlog, runs } = this.#ctx;
-    const changes = backlog.changes.list();
-    const untried = changes.filter(({ attempts, handler }) => attempts === 0 && !handler.state);
+    const changes = this.#ctx.backlog.changes.list();
     this.#findConflicts = indexDepartures(changes);
-    this.#lastBusyIndex = untried.reduce((last, it) => Math.max(last, it.handler.index), -1);
+    this.#lastBusyIndex = changes
+      .filter(({ handler, isOnFirstAttempt }) => isOnFirstAttempt && !isStateHandler(handler))
+      .reduce((last, { handler }) => Math.max(last, handler.index), -1);
     for (const group of this.#exceededLimits.keys()) {
-      // A script that has timed out is likely to hang again.
-      const isBehind =
-        [...runs].some(({ handler }) => handler.group === group) ||
-        backlog.changes
-          .listForGroup(group)
-          .some((it) => it.retry?.run.hasTimedOut ?? !this.#isStalled(it));
-      if (!isBehind) this.#exceededLimits.delete(group);
+      if (!this.#isBehind(group)) this.#exceededLimits.delete(group);
     }
   }
 
-  /** Returns infinity if the change waits for something other than the clock. */
-  getStartTime(change: ChangeDelivery): Instant {
-    if (this.#listPrerequisites(change).length > 0) return Infinity;
-    const { handler, isExpedited, retry, server, type } = change;
-    // The retry may begin with an undo, during which a later handler would reload without the server.
-    if (server && retry && type === "join" && !isExpedited && handler.index < this.#lastBusyIndex)
-      return (this.runEnds.get(handler.group) ?? 0) + waitLimits.departure;
-    return Math.max(0, ...this.#listAwaited(change).map((it) => this.#getWaitEnd(change, it)));
+  getStartTime(delivery: ChangeDelivery): Instant {
+    const { handler } = delivery;
+    if (this.#listPrerequisites(delivery).length > 0) return blocked;
+
+    // During an undo, a later handler would reload the proxy without the server.
+    if (mayStartWithUndo(delivery) && handler.index < this.#lastBusyIndex) {
+      return (this.#runEnds.get(handler.group) ?? 0) + maxUndoDelay;
+    }
+
+    const overtakingTimes = this.#listPredecessors(delivery).map((predecessor) =>
+      this.#getOvertakingTime(delivery, predecessor.handler),
+    );
+    return Math.max(immediately, ...overtakingTimes);
   }
 
-  /** Records which deliveries a batch overtakes, so that it can be repeated after them. */
+  /** Records what a batch overtakes. */
   recordStart(batch: ChangeBatch): void {
-    for (const change of batch) {
-      for (const awaited of this.#listAwaited(change)) this.#recordOvertaking(change, awaited);
-      if (change.type === "join" || change.purpose === "undo") continue;
-      for (const { followers, handler, type } of this.#listPeers(change))
-        if (type === change.type && handler.index < change.handler.index) followers.add(change);
+    for (const delivery of batch) {
+      for (const { handler } of this.#listPredecessors(delivery))
+        this.#recordIfSlow(delivery, handler);
+      followEarlierHandlers(this.#ctx.backlog.changes, delivery);
     }
   }
 
-  /**
-   * Lists what must succeed or be given up first: the script's own older changes of the member, and
-   * the group's departures that would undo a join.
-   */
-  #listPrerequisites(change: ChangeDelivery): readonly ChangeDelivery[] {
-    const { group, script, state } = change.handler;
-    const own = this.#listPeers(change).filter((it) => it.handler.script === script);
-    const conflicts = change.type === "join" && !state ? this.#findConflicts(change) : [];
-    return [
-      ...own.filter((it) => precedes(it, change) && change.purpose !== "undo"),
-      ...conflicts.filter(
-        ({ firstId, handler }) => handler.group === group && firstId <= change.id,
-      ),
-    ];
+  recordEnd(group: string): void {
+    this.#runEnds.set(group, this.#ctx.now());
   }
 
-  /** Lists the member's changes whose first attempt comes before this one, and can be expected. */
-  #listAwaited(change: ChangeDelivery): readonly ChangeDelivery[] {
-    const { attempts, handler, id, purpose, type } = change;
-    if (attempts > 0 || purpose === "undo") return [];
-    return this.#listPeers(change).filter((it) => {
-      const isEarlier =
-        it.handler.group === handler.group
-          ? precedes(it, change)
-          : it.handler.index < handler.index && it.id <= id;
-      const isRelevant = type !== "departure" || it.type === type;
-      return isEarlier && isRelevant && it.attempts === 0 && !this.#isStalled(it);
+  /** Whether a group that has been overtaken has yet to catch up. */
+  #isBehind(group: string): boolean {
+    const { backlog, runs } = this.#ctx;
+    if ([...runs].some(({ handler }) => handler.group === group)) return true;
+    return backlog.changes.listForGroup(group).some((delivery) => {
+      // A script that has timed out is likely to hang again.
+      if (delivery.retry !== undefined) return delivery.retry.failedRun.hasTimedOut;
+      return !this.#isStalled(delivery);
     });
   }
 
-  /** Lists the deliveries for the same member. State handlers take no part in the order. */
-  #listPeers({ handler, key }: ChangeDelivery): readonly ChangeDelivery[] {
-    return this.#ctx.backlog.changes.list(key).filter((it) => !handler.state && !it.handler.state);
+  #listPrerequisites(delivery: ChangeDelivery): readonly ChangeDelivery[] {
+    const { change, eventId, handler, purpose } = delivery;
+    // A state handler gets the current list in any order, and an undo goes before its own join.
+    if (isStateHandler(handler) || purpose === "undo") return [];
+
+    // A script gets the changes of one member in order.
+    const older = this.#listPeers(delivery).filter(
+      (peer) => peer.handler.script === handler.script && precedes(peer, delivery),
+    );
+    if (change.type !== "join") return older;
+
+    // After the join, a departure of the same name or address would remove the new member.
+    const conflicts = this.#findConflicts(change).filter(
+      (departure) => departure.handler.group === handler.group && departure.firstEventId <= eventId,
+    );
+    return [...older, ...conflicts];
   }
 
-  #isStalled(change: ChangeDelivery): boolean {
-    return this.#listPrerequisites(change).some((it) => it.retry?.backoffs || this.#isStalled(it));
+  #listPredecessors(delivery: ChangeDelivery): readonly ChangeDelivery[] {
+    const { eventId, handler, isOnFirstAttempt, purpose, type } = delivery;
+    if (isStateHandler(handler) || purpose === "undo" || !isOnFirstAttempt) return [];
+    return this.#listPeers(delivery).filter((peer) => {
+      // The join or update of a member that has since departed is not worth waiting for.
+      if (type === "departure" && peer.type !== "departure") return false;
+      const comesFirst =
+        peer.handler.group === handler.group
+          ? precedes(peer, delivery)
+          : peer.handler.index < handler.index && peer.eventId <= eventId;
+      return comesFirst && peer.isOnFirstAttempt && !this.#isStalled(peer);
+    });
   }
 
-  #getWaitEnd(change: ChangeDelivery, { handler }: ChangeDelivery): Instant {
-    if (handler.group === change.handler.group) return Infinity;
-    const limit = waitLimits[change.type];
-    if (change.isExpedited || limit <= (this.#exceededLimits.get(handler.group) ?? 0)) return 0;
-    const run = findLockHolder(this.#ctx, handler);
-    if (run === undefined) return Infinity;
-    // A departure is repeated, so it loses nothing by overtaking early. A join is not.
-    if (change.type === "departure") return run.retry ? 0 : run.startedAt + limit;
-    return Math.max(run.startedAt, change.queuedAt) + limit;
+  /** Lists the deliveries for the same member to all event handlers. */
+  #listPeers({ key }: ChangeDelivery): readonly ChangeDelivery[] {
+    const { changes } = this.#ctx.backlog;
+    return changes.listForMember(key).filter(({ handler }) => !isStateHandler(handler));
   }
 
-  #recordOvertaking(change: ChangeDelivery, { handler }: ChangeDelivery): void {
-    const limit = waitLimits[change.type];
-    const run = findLockHolder(this.#ctx, handler);
+  /** Whether a delivery is stuck behind a backoff, which must not hold up other scripts. */
+  #isStalled(delivery: ChangeDelivery): boolean {
+    return this.#listPrerequisites(delivery).some(
+      (prerequisite) => prerequisite.isBackedOff || this.#isStalled(prerequisite),
+    );
+  }
+
+  /** Returns when a delivery stops waiting for the handler of a predecessor. */
+  #getOvertakingTime(delivery: ChangeDelivery, awaited: Handler): Instant {
+    if (awaited.group === delivery.handler.group) return blocked;
+    if (delivery.isExpedited) return immediately;
+
+    // Waiting again for a group that is known to be slow would delay every change.
+    const limit = waitLimits[delivery.type];
+    if (limit <= (this.#exceededLimits.get(awaited.group) ?? 0)) return immediately;
+
+    // The limit applies to each run, and the handler has yet to start one.
+    const run = findLockHolder(this.#ctx, awaited);
+    if (run === undefined) return blocked;
+
+    // A join is not repeated, so it waits for the full limit even if the run is older than it.
+    if (delivery.type !== "departure") return Math.max(run.startedAt, delivery.queuedAt) + limit;
+
+    // A departure is urgent and can be repeated, so it does not wait for a script that is failing.
+    if (run.retry !== undefined) return immediately;
+    return run.startedAt + limit;
+  }
+
+  #recordIfSlow(delivery: ChangeDelivery, overtaken: Handler): void {
+    const limit = waitLimits[delivery.type];
+    const run = findLockHolder(this.#ctx, overtaken);
     if (run === undefined || this.#ctx.now() < run.startedAt + limit) return;
-    const exceeded = this.#exceededLimits.get(handler.group) ?? 0;
-    this.#exceededLimits.set(handler.group, Math.max(exceeded, limit));
+    const exceeded = this.#exceededLimits.get(overtaken.group) ?? 0;
+    this.#exceededLimits.set(overtaken.group, Math.max(exceeded, limit));
+
     const waited = formatDuration(limit);
-    const fields = { slow: run.handler.script, next: change.handler.script, waited };
+    const fields = { slow: run.handler.script, next: delivery.handler.script, waited };
     if (this.#warnings.has(JSON.stringify(fields))) return;
     this.#warnings.add(JSON.stringify(fields));
     this.#ctx.log.warn(
@@ -134,7 +178,14 @@ export class ChangeOrder {
   }
 }
 
+/** Whether a delivery is a pool's failed join. One that is expedited has had its undo. */
+export function mayStartWithUndo(delivery: ChangeDelivery): boolean {
+  const { isExpedited, state, type } = delivery;
+  return isPoolChange(delivery) && type === "join" && state === "failed" && !isExpedited;
+}
+
 /** Whether Serf would deliver `a` before `b`. */
 function precedes(a: ChangeDelivery, b: ChangeDelivery): boolean {
-  return (a.id - b.id || a.handler.index - b.handler.index) < 0;
+  if (a.eventId !== b.eventId) return a.eventId < b.eventId;
+  return a.handler.index < b.handler.index;
 }

@@ -1,17 +1,24 @@
 import { type Instant, type Millis, seconds } from "../../../base/units.js";
-import { type DispatchContext, findLockHolder } from "../context.js";
+import { type DispatchContext, findLockHolder, immediately } from "../context.js";
 import type { Delivery, MessageDelivery } from "../delivery.js";
+import type { Handler } from "../handler.js";
 import { isEventHandlerSpec } from "../handler-spec.js";
 import type { CompletedRun } from "../script-runner.js";
 
 /** How long after a script's exit its next user event waits for what it has left running. */
 const maxBackgroundWait: Millis = seconds(10);
 
+/** A run whose background work holds back its script's user events. */
+interface BackgroundWait {
+  readonly script: string;
+  readonly until: Instant;
+}
+
 /** Decides when a user event or query may start. */
 export class MessageOrder {
   readonly #ctx: DispatchContext;
-  /** The runs whose background work holds back their script's user events, oldest first. */
-  #waits: readonly { readonly script: string; readonly until: Instant }[] = [];
+  /** Oldest first. */
+  #waits: readonly BackgroundWait[] = [];
 
   constructor(ctx: DispatchContext) {
     this.#ctx = ctx;
@@ -27,21 +34,26 @@ export class MessageOrder {
    */
   *listUserEvents(): Iterable<MessageDelivery> {
     const { user } = this.#ctx.backlog;
-    const retrying = user.list().filter(({ attempts }) => attempts > 0);
+    const retrying = user.list().filter(({ isOnFirstAttempt }) => !isOnFirstAttempt);
     yield* retrying;
-    const stalled = new Set(retrying.map(({ handler }) => handler.script));
-    let unblocked: readonly string[] | undefined;
+
+    const stalledScripts = new Set(retrying.map(({ handler }) => handler.script));
+    // The scripts that have finished all older events in progress. Undefined if there is no such event.
+    let caughtUp: readonly string[] | undefined;
     for (const { pending, scripts } of user.messages.values()) {
-      const next = pending[0] as MessageDelivery;
-      if (stalled.has(next.handler.script)) {
-        for (const { handler } of pending) stalled.add(handler.script);
+      const [next] = pending;
+      const unfinished = pending.map(({ handler }) => handler.script);
+      if (stalledScripts.has(next.handler.script)) {
+        for (const script of unfinished) stalledScripts.add(script);
         continue;
       }
-      if (unblocked?.includes(next.handler.script) ?? true) yield next;
-      unblocked = (unblocked ?? [...scripts]).filter(
-        (script) => scripts.has(script) && pending.every((it) => it.handler.script !== script),
-      );
-      if (unblocked.length === 0) return;
+      if (caughtUp === undefined || caughtUp.includes(next.handler.script)) yield next;
+
+      // A script that does not take this event has not finished it either, so it has to wait.
+      const hasFinished = (script: string): boolean =>
+        scripts.has(script) && !unfinished.includes(script);
+      caughtUp = (caughtUp ?? [...scripts]).filter(hasFinished);
+      if (caughtUp.length === 0) return;
     }
   }
 
@@ -50,44 +62,57 @@ export class MessageOrder {
    * the first attempts at queries, and not for a handler whose script is busy with anything else.
    */
   *listQueries(): Iterable<MessageDelivery> {
-    const blocked = new Set<string>();
+    const scriptsWithOlderQuery = new Set<string>();
     for (const { pending } of this.#ctx.backlog.query.messages.values()) {
-      yield* pending.filter(({ attempts }) => attempts > 0);
-      let isWaiting = false;
-      for (const query of pending.filter(({ attempts }) => attempts === 0)) {
-        if (!isWaiting && !blocked.has(query.handler.script)) yield query;
-        blocked.add(query.handler.script);
-        isWaiting ||=
-          (findLockHolder(this.#ctx, query.handler)?.batch[0].type ?? "query") === "query";
+      yield* pending.filter(({ isOnFirstAttempt }) => !isOnFirstAttempt);
+
+      let awaitsEarlierHandler = false;
+      for (const query of pending.filter(({ isOnFirstAttempt }) => isOnFirstAttempt)) {
+        const { handler } = query;
+        if (!awaitsEarlierHandler && !scriptsWithOlderQuery.has(handler.script)) yield query;
+        scriptsWithOlderQuery.add(handler.script);
+        if (!this.#isBusyWithOtherWork(handler)) awaitsEarlierHandler = true;
       }
     }
   }
 
   /** Two deploys must not overlap because the first runs in the background. Serf waits without a limit. */
   getStartTime({ handler, type }: Delivery): Instant {
-    return (
-      this.#waits.findLast((it) => type === "user" && it.script === handler.script)?.until ?? 0
-    );
+    if (type !== "user") return immediately;
+    return this.#waits.findLast(({ script }) => script === handler.script)?.until ?? immediately;
   }
 
+  /** Warns if a user event has waited for background work in vain. */
   recordStart(delivery: Delivery): void {
     const { script } = delivery.handler;
     if (this.getStartTime(delivery) <= delivery.queuedAt) return;
-    this.#waits = this.#waits.filter((it) => it.script !== script);
+    this.#waits = this.#waits.filter((wait) => wait.script !== script);
     this.#ctx.log.warn(
       { script },
       'handler has left a process running; starting its next user event anyway. End the script with "wait", or redirect the output of that process',
     );
   }
 
+  /** Holds back a script's user events until the background work of its run has ended. */
   async recordEnd(script: string, { background }: CompletedRun): Promise<void> {
-    const { handlers, now, wake } = this.#ctx;
-    const own = handlers.specs.filter(isEventHandlerSpec).filter((it) => it.script === script);
-    if (!background || !own.some(({ filter }) => ["*", "user"].includes(filter.kind))) return;
+    const { now, wake } = this.#ctx;
+    if (background === undefined || !this.#takesUserEvents(script)) return;
     const wait = { script, until: background.startedAt + maxBackgroundWait };
-    this.#waits = [...this.#waits.filter((it) => it.script !== script || it.until > now()), wait];
+    const others = this.#waits.filter((other) => other.script !== script || other.until > now());
+    this.#waits = [...others, wait];
     await background.waitForEnd();
-    this.#waits = this.#waits.filter((it) => it !== wait);
+    this.#waits = this.#waits.filter((other) => other !== wait);
     wake();
+  }
+
+  #isBusyWithOtherWork(handler: Handler): boolean {
+    const run = findLockHolder(this.#ctx, handler);
+    return run !== undefined && run.batch[0].type !== "query";
+  }
+
+  #takesUserEvents(script: string): boolean {
+    return this.#ctx.handlers.specs
+      .filter(isEventHandlerSpec)
+      .some((spec) => spec.script === script && ["*", "user"].includes(spec.filter.kind));
   }
 }

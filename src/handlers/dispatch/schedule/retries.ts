@@ -1,51 +1,76 @@
+// Decides what happens to the deliveries of a failed run.
+//
 // A pool's failed batch is bisected at once, so that a member that makes a script fail does not hold
 // back the others. The changes that fail by themselves are backed off, and retried as one batch.
+// Any other batch is backed off as a whole.
 
 import { groupBy } from "../../../base/collections.js";
 import { computeBackoff } from "../../../base/time/backoff.js";
 import { formatDuration } from "../../../base/time/duration.js";
 import { type Instant, type Millis, seconds } from "../../../base/units.js";
-import type { DispatchContext } from "../context.js";
-import type { Batch, ChangeDelivery, Delivery, Retry } from "../delivery.js";
+import { type DispatchContext, immediately } from "../context.js";
+import {
+  type Batch,
+  type ChangeDelivery,
+  type Delivery,
+  isChange,
+  isMessage,
+  isNonEmpty,
+  isPoolChange,
+  type Retry,
+} from "../delivery.js";
+import { isStateHandler } from "../handler.js";
+import type { CompletedRun } from "../script-runner.js";
 
-/** The longest delay between two attempts, unless a handler's source has a shorter one. */
-const maxRetryDelay: Millis = seconds(60);
+/** The delays between two attempts. A handler's source can have a lower maximum. */
+const retryDelay = { min: seconds(1), max: seconds(60) } as const;
 
 /** Maximum number of attempts for a `retry:` handler. With backoff, they span about four minutes. */
-const maxAttempts = 10;
+const maxPrefixAttempts = 10;
 
-/** Whether a delivery gets another attempt after it has failed this many times. */
-export function isRetried(delivery: Delivery, failures = 0): boolean {
-  const { isRemoved, retries, state } = delivery.handler;
-  if (isRemoved || delivery.type === "rerun" || ("member" in delivery && delivery.purpose))
-    return false;
-  return isPoolChange(delivery) || state !== undefined || (retries && failures < maxAttempts);
+/** Returns how many attempts a delivery gets in total. */
+export function getMaxAttempts(delivery: Delivery): number {
+  const { handler } = delivery;
+  if (handler.isRemoved || delivery.type === "rerun") return 1;
+  // A script may fail for good when it is asked to remove a member that it does not have.
+  if (isChange(delivery) && delivery.purpose !== "apply") return 1;
+  if (isPoolChange(delivery) || isStateHandler(handler)) return Number.POSITIVE_INFINITY;
+  return handler.hasRetryPrefix ? maxPrefixAttempts : 1;
 }
 
-/** Returns when a delivery's next attempt is due. */
-export function getRetryTime(delivery: Delivery): Instant {
-  const { handler, retry } = delivery;
-  if (!retry?.backoffs) return 0;
-  const max = "member" in delivery ? handler.source.getMaxRetryDelay?.(delivery) : undefined;
-  return retry.failedAt + computeBackoff([seconds(1), max ?? maxRetryDelay], retry.backoffs - 1);
+/** Returns when a delivery's backoff ends, if it has one. */
+export function getRetryTime(ctx: DispatchContext, delivery: Delivery): Instant {
+  const { retry } = delivery;
+  if (retry === undefined || retry.backoffLevel === 0) return immediately;
+  const maxDelay = getMaxRetryDelay(ctx, delivery);
+  return retry.failedAt + computeBackoff([retryDelay.min, maxDelay], retry.backoffLevel - 1);
 }
 
-export function recordFailure(ctx: DispatchContext, batch: Batch, run: Retry["run"]): void {
-  const retry = { run, failedAt: ctx.now(), backoffs: 0 };
-  // A join does not replace a departure until that has been tried by itself.
-  const isReplaced = (it: Delivery): it is ChangeDelivery =>
-    "member" in it && it.isObsolete === true && it.type !== "departure";
-  const retried = batch.filter((it) => isRetried(it) && !isReplaced(it));
-  for (const it of batch) if (!retried.includes(it)) ctx.backlog.finish(it, run.id);
-  for (const it of batch.filter(isReplaced)) ctx.backlog.changes.rebaseSuccessors(it);
-  const [first, ...rest] = retried;
-  if (first === undefined) return;
-  if (isPoolChange(first) && batch.length > 1) {
-    const middle = Math.ceil(retried.length / 2);
-    setRetry(retried.slice(0, middle), retry);
-    setRetry(retried.slice(middle), { ...retry });
-  } else if (yieldsToJoin(first)) first.retry = { ...retry, backoffs: 1 };
-  else backOff(ctx, [first, ...rest], retry);
+/** Finishes each delivery of a failed run, or schedules its retry. */
+export function recordFailure(ctx: DispatchContext, batch: Batch, failedRun: CompletedRun): void {
+  const retried = finishUnretried(ctx, batch, failedRun);
+  if (!isNonEmpty(retried)) return;
+  const [head] = retried;
+  const retry: Retry = { failedRun, failedAt: ctx.now(), backoffLevel: 0 };
+
+  if (!isPoolChange(head)) {
+    backOff(retried, retry);
+    if (isOutOfAttempts(ctx, head)) giveUp(ctx, retried, failedRun);
+    else logRetry(ctx, head, retry);
+  } else if (batch.length > 1) {
+    bisect(retried, retry);
+  } else if (isBlockingJoin(head)) {
+    // It has had its attempt by itself, so `pruneRetries` drops it.
+    backOff(retried, retry);
+  } else {
+    const waiting = ctx.backlog.changes
+      .listForGroup(head.handler.group)
+      .filter(
+        (other) => other.handler === head.handler && getRetryTime(ctx, other) > retry.failedAt,
+      );
+    scheduleBatch(waiting, backOff(retried, retry));
+    logRetry(ctx, head, retry);
+  }
 }
 
 /** Drops the failed deliveries that a reload or a join has made pointless. */
@@ -53,62 +78,114 @@ export function pruneRetries({ backlog, log }: DispatchContext): void {
   for (const delivery of backlog.list()) {
     const { handler, retry } = delivery;
     if (retry === undefined) continue;
-    const fields = { script: handler.script, run: retry.run.id };
-    if (!isRetried(delivery))
+    const fields = { script: handler.script, run: retry.failedRun.id };
+    if (getMaxAttempts(delivery) === 1) {
       log.warn(fields, "handler was changed or removed; no longer retrying its failed run");
-    else if (retry.backoffs > 0 && yieldsToJoin(delivery))
+      backlog.remove(delivery);
+    } else if (delivery.isBackedOff && isBlockingJoin(delivery)) {
       log.warn(fields, "a join supersedes a departure that the handler has failed to apply");
-    else continue;
-    backlog.remove(delivery);
+      backlog.remove(delivery);
+    }
   }
 }
 
 /** Ends the backoff of deliveries, because the cause of their failure may have been fixed. */
 export function retryNow(deliveries: readonly Delivery[]): void {
-  for (const it of deliveries) it.backoffs = 0;
-  for (const [retry, batch] of groupBy(deliveries, (it) => it.retry))
-    if (retry !== undefined) setRetry(batch, { ...retry, backoffs: 0 });
+  for (const delivery of deliveries) delivery.resetBackoff();
+  for (const [retry, batch] of groupBy(deliveries, (delivery) => delivery.retry)) {
+    if (retry !== undefined) scheduleBatch(batch, { ...retry, backoffLevel: 0 });
+  }
 }
 
-function backOff({ backlog, journal, log }: DispatchContext, batch: Batch, retry: Retry): void {
-  const [first] = batch;
-  const { script, state } = first.handler;
-  for (const it of batch) it.backoffs += 1;
-  const others = (isPoolChange(first) ? backlog.changes.list() : []).filter(
-    (it) => it.handler === first.handler && getRetryTime(it) > retry.failedAt,
+function getMaxRetryDelay(ctx: DispatchContext, delivery: Delivery): Millis {
+  if (!isChange(delivery)) return retryDelay.max;
+  return ctx.getSource(delivery.handler).getMaxRetryDelay?.(delivery) ?? retryDelay.max;
+}
+
+/** Finishes the deliveries of a failed run that are not to be retried, and returns the others. */
+function finishUnretried(
+  { backlog }: DispatchContext,
+  batch: Batch,
+  run: CompletedRun,
+): readonly Delivery[] {
+  const retried: Delivery[] = [];
+  for (const delivery of batch) {
+    if (isChange(delivery) && wasReplacedDuringRun(delivery)) {
+      backlog.finish(delivery, run.id);
+      backlog.merger.rebaseSuccessors(delivery);
+    } else if (getMaxAttempts(delivery) === 1) {
+      backlog.finish(delivery, run.id);
+    } else {
+      retried.push(delivery);
+    }
+  }
+  return retried;
+}
+
+/** An obsolete departure does not count, because it is still needed before the join. */
+function wasReplacedDuringRun({ standing, type }: ChangeDelivery): boolean {
+  return standing === "obsolete" && type !== "departure";
+}
+
+/**
+ * Whether a delivery is a pool's departure for which a join is waiting. It can fail for good, as
+ * nginx rejects an empty upstream, so it is dropped once it has failed by itself.
+ */
+function isBlockingJoin(delivery: Delivery): boolean {
+  return (
+    delivery.type === "departure" && isPoolChange(delivery) && delivery.standing === "obsolete"
   );
-  setRetry([...batch, ...others], { ...retry, backoffs: first.backoffs });
-  const event = "member" in first ? first : first.event;
-  const dueAt = getRetryTime(first);
-  const fields = { script, retryIn: formatDuration(dueAt - retry.failedAt) };
-  if (!isRetried(first, first.attempts) || (event?.kind === "query" && event.deadline <= dueAt)) {
-    for (const it of batch) backlog.finish(it, retry.run.id);
-    if (event?.kind !== "query") restartRetries(backlog.list(), first.handler.group);
-    journal.getStats({ script, kind: "event" }).counts.givenUp += 1;
-    log.error({ script, event: event?.kind }, "handler failed after all retries; dropping event");
-  } else if (state) log.warn({ filter: state.filter, ...fields }, "state handler failed; retrying");
-  else log.warn(fields, "handler failed; retrying");
+}
+
+function bisect(batch: Batch, retry: Retry): void {
+  const middle = Math.ceil(batch.length / 2);
+  // Each half needs an object of its own to be a batch of its own.
+  scheduleBatch(batch.slice(0, middle), { ...retry });
+  scheduleBatch(batch.slice(middle), { ...retry });
+}
+
+/** Schedules and returns a retry with the batch's next longer delay. */
+function backOff(batch: Batch, retry: Retry): Retry {
+  for (const delivery of batch) delivery.increaseBackoff();
+  const delayed = { ...retry, backoffLevel: batch[0].backoffs };
+  scheduleBatch(batch, delayed);
+  return delayed;
+}
+
+function scheduleBatch(batch: readonly Delivery[], retry: Retry): void {
+  for (const delivery of batch) delivery.scheduleRetry(retry);
+}
+
+function isOutOfAttempts(ctx: DispatchContext, delivery: Delivery): boolean {
+  if (delivery.attempts >= getMaxAttempts(delivery)) return true;
+  // Nobody would receive the response to a query after its deadline.
+  if (!isMessage(delivery) || delivery.event.kind !== "query") return false;
+  return delivery.event.deadline <= getRetryTime(ctx, delivery);
+}
+
+function giveUp(ctx: DispatchContext, batch: Batch, failedRun: CompletedRun): void {
+  const [head] = batch;
+  const { group, script } = head.handler;
+  for (const delivery of batch) ctx.backlog.finish(delivery, failedRun.id);
+  if (head.type !== "query") restartRetries(ctx, group);
+  ctx.journal.getStats({ script, kind: "event" }).counts.givenUp += 1;
+  const event = isChange(head) ? head.change.kind : head.type;
+  ctx.log.error({ script, event }, "handler failed after all retries; dropping event");
 }
 
 /**
  * Queues a group's failed deliveries afresh once one batch has run out of attempts. They are retried
  * side by side, so a single outage would otherwise expire them all.
  */
-function restartRetries(deliveries: readonly Delivery[], group: string): void {
-  for (const it of deliveries)
-    if (it.retry && it.handler.group === group && !isPoolChange(it))
-      Object.assign(it, { cause: "retry", retry: undefined, attempts: 0, backoffs: 0 });
+function restartRetries({ backlog }: DispatchContext, group: string): void {
+  for (const delivery of backlog.listFailed(group)) {
+    if (!isPoolChange(delivery)) delivery.resetAttempts();
+  }
 }
 
-function setRetry(batch: readonly Delivery[], retry: Retry): void {
-  for (const it of batch) Object.assign(it, { retry, failure: retry.run.failure });
-}
-
-export function isPoolChange(delivery: Delivery): boolean {
-  return "member" in delivery && delivery.server !== undefined;
-}
-
-/** A pool's departure can fail for good, as nginx rejects an empty upstream, so a join replaces it. */
-function yieldsToJoin(delivery: Delivery): boolean {
-  return isPoolChange(delivery) && (delivery as ChangeDelivery).isObsolete === true;
+function logRetry(ctx: DispatchContext, delivery: Delivery, { failedAt }: Retry): void {
+  const { script, stateSpec } = delivery.handler;
+  const fields = { script, retryIn: formatDuration(getRetryTime(ctx, delivery) - failedAt) };
+  if (stateSpec === undefined) ctx.log.warn(fields, "handler failed; retrying");
+  else ctx.log.warn({ filter: stateSpec.filter, ...fields }, "state handler failed; retrying");
 }

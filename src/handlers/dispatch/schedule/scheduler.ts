@@ -1,13 +1,31 @@
 import { groupBy } from "../../../base/collections.js";
 import { compareByName } from "../../../base/text/compare-strings.js";
 import type { Instant, Millis } from "../../../base/units.js";
-import { type DispatchContext, findLockHolder } from "../context.js";
-import type { Batch, ChangeBatch, Delivery } from "../delivery.js";
+import type { HandlerRunOrigin } from "../../journal/run-record.js";
+import type { HandlerEvent } from "../../script/handler-input.js";
+import {
+  type ActiveRun,
+  blocked,
+  type DispatchContext,
+  findLockHolder,
+  immediately,
+  type PreparedRun,
+} from "../context.js";
+import {
+  type Batch,
+  type ChangeDelivery,
+  type Delivery,
+  isChange,
+  isChangeBatch,
+  isMessage,
+  isPoolChange,
+  type RerunDelivery,
+} from "../delivery.js";
 import type { CompletedRun, Runner } from "../script-runner.js";
 import { ChangeOrder } from "./change-order.js";
 import { MessageOrder } from "./message-order.js";
-import * as retries from "./retries.js";
-import { selectTurn, type Turn } from "./turns.js";
+import { getMaxAttempts, getRetryTime, pruneRetries, recordFailure, retryNow } from "./retries.js";
+import { selectTurn, type Turn, type TurnHistory } from "./turns.js";
 
 /** Keeps an agent with many handlers from spawning a process for each of them at once. */
 const maxConcurrentRuns = 16;
@@ -27,9 +45,12 @@ export class Scheduler {
   readonly #runner: Runner;
   readonly #changeOrder: ChangeOrder;
   readonly #messageOrder: MessageOrder;
-  /** The last turn of each group, and the end of its reload pause. */
-  readonly #turns = new Map<string, Turn>();
+  /** The last turn of each group. */
+  readonly #histories = new Map<string, TurnHistory>();
+  /** When each group's {@link reloadPause} ends. */
   readonly #pauseEnds = new Map<string, Instant>();
+  /** The earliest future time for which the last search has found something waiting. */
+  #wakeAt: Instant = blocked;
   #cancelTimer: () => void = () => {};
   #state: "idle" | "woken" | "stopped" = "idle";
 
@@ -56,111 +77,174 @@ export class Scheduler {
   }
 
   #step(): void {
-    const { backlog, now, runs, schedule } = this.#ctx;
+    const { now, runs, schedule } = this.#ctx;
     if (this.#state === "stopped") return;
     this.#state = "idle";
     this.#cancelTimer();
-    retries.pruneRetries(this.#ctx);
-    let wakeAt = this.#startNext();
-    while (wakeAt === undefined) wakeAt = this.#startNext();
-    if (wakeAt < Infinity) this.#cancelTimer = schedule(wakeAt - now(), () => this.wake());
-    // The retry of a pool's run that timed out probably hangs too, and must not hold up a new change.
-    for (const { batch, controller, handler, retry } of runs) {
-      if (!retry?.run.hasTimedOut || !retries.isPoolChange(batch[0])) continue;
-      for (const it of backlog.changes.listForGroup(handler.group))
-        if (!it.attempts && !it.isExpedited && this.#getStartTime(it) < Infinity)
-          controller.abort();
+    pruneRetries(this.#ctx);
+
+    // Each turn changes what the other deliveries wait for, so the search starts again after it.
+    for (let turn = this.#findTurn(); turn !== undefined; turn = this.#findTurn()) {
+      this.#takeTurn(turn);
+    }
+    if (this.#wakeAt !== blocked) {
+      this.#cancelTimer = schedule(this.#wakeAt - now(), () => this.wake());
+    }
+
+    for (const run of runs) {
+      if (this.#shouldAbort(run)) run.controller.abort();
     }
   }
 
-  /** Starts or revises one batch and returns undefined, or else returns when one may be ready. */
-  #startNext(): Instant | undefined {
-    const { backlog, handlers, runs } = this.#ctx;
-    const now = this.#ctx.now();
-    let wakeAt = Infinity;
-    const isDue = (time: Instant): boolean => {
-      if (time > now) wakeAt = Math.min(wakeAt, time);
-      return time <= now;
-    };
+  /** Returns a batch that can start now. The group with the oldest delivery is served first. */
+  #findTurn(): Turn | undefined {
+    this.#wakeAt = blocked;
     this.#changeOrder.refresh();
-    const free = new Set(handlers.list.filter((handler) => !findLockHolder(this.#ctx, handler)));
-    if (free.size === 0 || runs.size >= maxConcurrentRuns) return wakeAt;
-    const messages = [...this.#messageOrder.listUserEvents(), ...this.#messageOrder.listQueries()];
-    const ready = [...backlog.reruns, ...backlog.changes.list(), ...messages]
-      .filter((it) => free.has(it.handler) && !it.isRunning && isDue(this.#getStartTime(it)))
-      .sort((a, b) => a.id - b.id);
-    for (const [group, deliveries] of groupBy(ready, ({ handler }) => handler.group)) {
-      const turn = selectTurn(deliveries, this.#turns.get(group));
-      const [head] = turn.batch;
-      const { source } = head.handler;
-      const isMessage = head.type === "user" || head.type === "query";
-      if (!isMessage && !isDue(this.#pauseEnds.get(group) ?? 0)) continue;
-      const batch =
-        "member" in head && source.reviseBatch
-          ? source.reviseBatch(turn.batch as ChangeBatch)
-          : turn.batch;
-      if (batch !== undefined) void this.#run({ ...turn, batch });
-      return undefined;
+    if (this.#ctx.runs.size >= maxConcurrentRuns) return undefined;
+
+    const now = this.#ctx.now();
+    for (const [group, ready] of groupBy(this.#listReady(now), ({ handler }) => handler.group)) {
+      const turn = selectTurn(ready, this.#histories.get(group));
+      // A user event or query is not expected to reload the proxy, so it needs no pause.
+      if (isMessage(turn.batch[0])) return turn;
+      if (this.#checkDue(this.#pauseEnds.get(group) ?? immediately, now)) return turn;
     }
-    return wakeAt;
+    return undefined;
+  }
+
+  /** Lists the deliveries that wait for nothing but their turn, oldest first. */
+  #listReady(now: Instant): readonly Delivery[] {
+    const { backlog, handlers } = this.#ctx;
+    const idle = new Set(handlers.list.filter((handler) => !findLockHolder(this.#ctx, handler)));
+    if (idle.size === 0) return [];
+    const messages = [...this.#messageOrder.listUserEvents(), ...this.#messageOrder.listQueries()];
+    return [...backlog.reruns, ...backlog.changes.list(), ...messages]
+      .filter(({ handler, state }) => idle.has(handler) && state !== "running")
+      .filter((delivery) => this.#checkDue(this.#getStartTime(delivery), now))
+      .sort((a, b) => a.eventId - b.eventId);
+  }
+
+  /** Returns whether a time has come. If it has not, the scheduler wakes up by then. */
+  #checkDue(time: Instant, now: Instant): boolean {
+    if (time <= now) return true;
+    this.#wakeAt = Math.min(this.#wakeAt, time);
+    return false;
   }
 
   #getStartTime(delivery: Delivery): Instant {
-    const held = delivery.handler.source.getHoldEnd?.(delivery) ?? 0;
-    const ordered =
-      "member" in delivery
-        ? this.#changeOrder.getStartTime(delivery)
-        : this.#messageOrder.getStartTime(delivery);
-    return Math.max(retries.getRetryTime(delivery), held, ordered);
+    const holdEnd = this.#ctx.getSource(delivery.handler).getHoldEnd?.(delivery) ?? immediately;
+    const inOrderAt = isChange(delivery)
+      ? this.#changeOrder.getStartTime(delivery)
+      : this.#messageOrder.getStartTime(delivery);
+    return Math.max(getRetryTime(this.#ctx, delivery), holdEnd, inOrderAt);
   }
 
-  async #run(turn: Turn): Promise<void> {
-    const { backlog, now, runs } = this.#ctx;
-    const { batch } = turn;
-    const [head] = batch;
-    const { handler, retry } = head;
-    const members = batch.flatMap((it) => ("member" in it ? it.member : [])).sort(compareByName);
-    const event = "member" in head ? { kind: head.kind, members } : head.event;
-    const prepared = handler.source.prepareRun(batch, event);
+  /** The retry of a pool's run that timed out probably hangs too, and must not hold up a new change. */
+  #shouldAbort({ batch, handler, retry }: ActiveRun): boolean {
+    if (!retry?.failedRun.hasTimedOut || !isPoolChange(batch[0])) return false;
+    // The expedited joins that follow an undo are part of the retry.
+    const isNewAndUnblocked = (delivery: ChangeDelivery): boolean =>
+      delivery.state === "queued" &&
+      !delivery.isExpedited &&
+      this.#getStartTime(delivery) !== blocked;
+    return this.#ctx.backlog.changes.listForGroup(handler.group).some(isNewAndUnblocked);
+  }
+
+  /** Starts a batch, unless its source puts something else first or finds the run unnecessary. */
+  #takeTurn(turn: Turn): void {
+    const [{ handler }] = turn.batch;
+    const source = this.#ctx.getSource(handler);
+    const batch = isChangeBatch(turn.batch) ? source.reviseBatch(turn.batch) : turn.batch;
+    if (batch === "reordered") return;
+
+    const prepared = source.prepareRun(batch, toEvent(batch));
     if (prepared === undefined) {
-      for (const it of batch) backlog.remove(it);
+      for (const delivery of batch) this.#ctx.backlog.remove(delivery);
       return;
     }
-    if ("member" in head) this.#changeOrder.recordStart(batch as ChangeBatch);
-    else this.#messageOrder.recordStart(head);
-    this.#turns.set(handler.group, turn);
-    if (handler.source.isPool) backlog.changes.recordRunStart(handler.group);
-    const attempt = 1 + batch.reduce((most, { attempts }) => Math.max(most, attempts), 0);
-    const cause = retry || batch.some((it) => it.cause === "retry") ? "retry" : head.cause;
-    const origin = { attempt, cause, again: retries.isRetried(head, attempt) };
-    const active = { handler, batch, startedAt: now(), retry, controller: new AbortController() };
-    const { signal } = active.controller;
-    runs.add(active);
-    for (const it of batch) Object.assign(it, { isRunning: true, retry: undefined });
-    const run = await this.#runner.run(handler.script, prepared.event, origin, signal);
-    runs.delete(active);
-    this.#changeOrder.runEnds.set(handler.group, now());
-    for (const it of batch)
-      Object.assign(it, { isRunning: false, isExpedited: false, attempts: it.attempts + 1 });
-    if (run.isOk) this.#recordSuccess(batch, run);
-    else retries.recordFailure(this.#ctx, batch, signal.aborted && retry ? retry.run : run);
-    void this.#messageOrder.recordEnd(handler.script, run);
-    retries.pruneRetries(this.#ctx);
+    this.#histories.set(handler.group, turn.history);
+    void this.#run(batch, prepared);
+  }
+
+  async #run(batch: Batch, prepared: PreparedRun): Promise<void> {
+    const origin = describeOrigin(batch);
+    const active = this.#recordStart(batch);
+    const { controller, handler, retry } = active;
+    const run = await this.#runner.run(handler.script, prepared.event, origin, controller.signal);
+    this.#recordEnd(active, run);
+
+    if (run.isOk) {
+      this.#recordSuccess(batch, run);
+    } else if (controller.signal.aborted && retry !== undefined) {
+      // The abort says nothing about the script, so the timeout remains the reason for the failure.
+      recordFailure(this.#ctx, batch, retry.failedRun);
+    } else {
+      recordFailure(this.#ctx, batch, run);
+    }
+
+    // The pool reads its progress in `onEnd`, and must not report a failure that no longer matters.
+    pruneRetries(this.#ctx);
     prepared.onEnd?.(run);
     this.wake();
+  }
+
+  /** Takes the group's lock. */
+  #recordStart(batch: Batch): ActiveRun {
+    const { backlog, now, runs } = this.#ctx;
+    const [head] = batch;
+    const { handler, retry } = head;
+    if (isChangeBatch(batch)) this.#changeOrder.recordStart(batch);
+    else this.#messageOrder.recordStart(head);
+    if (handler.followsPool) backlog.changes.startRound(handler.group);
+
+    const active = { handler, batch, startedAt: now(), retry, controller: new AbortController() };
+    runs.add(active);
+    for (const delivery of batch) delivery.start();
+    return active;
+  }
+
+  /** Releases the group's lock. */
+  #recordEnd(active: ActiveRun, run: CompletedRun): void {
+    this.#ctx.runs.delete(active);
+    for (const delivery of active.batch) delivery.end();
+    this.#changeOrder.recordEnd(active.handler.group);
+    void this.#messageOrder.recordEnd(active.handler.script, run);
   }
 
   #recordSuccess(batch: Batch, run: CompletedRun): void {
     const { backlog, now } = this.#ctx;
     const [head] = batch;
-    const { group, source } = head.handler;
-    if (source.isPool) this.#pauseEnds.set(group, now() + reloadPause);
-    // After a rerun, the operator has probably fixed the script. In a pool, it applies no change.
-    const pending = head.type === "rerun" ? backlog.list() : [];
-    const failed = pending.filter(({ handler, retry }) => retry && handler.group === group);
-    const redoneId = head.type === "rerun" && !source.isPool && head.originalRunId;
-    const redone = failed.filter(({ retry }) => retry?.run.id === redoneId);
-    retries.retryNow(failed);
-    for (const it of [...batch, ...redone]) backlog.finish(it, run.id);
+    if (head.handler.followsPool) this.#pauseEnds.set(head.handler.group, now() + reloadPause);
+    for (const delivery of batch) backlog.finish(delivery, run.id);
+    if (head.type === "rerun") this.#resumeAfterRerun(head, run);
   }
+
+  #resumeAfterRerun({ handler, request }: RerunDelivery, run: CompletedRun): void {
+    const { backlog } = this.#ctx;
+    // The operator has probably fixed the script.
+    const failed = backlog.listFailed(handler.group);
+    retryNow(failed);
+
+    // The rerun takes the place of the original run's retry, except that it applies no pool's change.
+    if (handler.followsPool) return;
+    for (const delivery of failed) {
+      if (delivery.retry?.failedRun.id === request.originalRunId) backlog.finish(delivery, run.id);
+    }
+  }
+}
+
+/** Returns the event that an event handler gets. A state handler's source replaces it with a list. */
+function toEvent(batch: Batch): HandlerEvent | undefined {
+  const [head] = batch;
+  if (!isChange(head)) return head.event;
+  const members = batch.filter(isChange).map(({ change }) => change.member);
+  return { kind: head.change.kind, members: members.sort(compareByName) };
+}
+
+/** Describes a batch that has not started yet for the journal. */
+function describeOrigin(batch: Batch): HandlerRunOrigin {
+  const [head] = batch;
+  const attempt = 1 + batch.reduce((most, { attempts }) => Math.max(most, attempts), 0);
+  const isRetry = head.state === "failed" || batch.some(({ cause }) => cause === "retry");
+  return { attempt, cause: isRetry ? "retry" : head.cause, again: attempt < getMaxAttempts(head) };
 }

@@ -1,68 +1,142 @@
-import type { Batch, ChangeDelivery, Delivery } from "../delivery.js";
+import type { MemberEventKind } from "../../../base/cluster/member.js";
+import { InvariantError } from "../../../base/errors.js";
+import {
+  type Batch,
+  type ChangeDelivery,
+  type Delivery,
+  isChange,
+  isMessage,
+  isPoolChange,
+} from "../delivery.js";
+import { isStateHandler } from "../handler.js";
 
-/** What a group has run last. */
-export interface Turn {
-  readonly batch: Batch;
+/** What a group remembers of its last turn, so that no kind of work starves another. */
+export interface TurnHistory {
   readonly wasRetry: boolean;
-  /** Whether a user event or query has gone ahead of a waiting member change. */
-  readonly isChangeDue: boolean | undefined;
+  /** Whether another first attempt has gone ahead of a member change that was ready. */
+  readonly hasSkippedChange: boolean;
 }
 
-/** The order of a pool's changes that have arrived during the same run. */
-const kindsByUrgency = ["member-failed", "member-leave", "member-join", "member-update"];
+export interface Turn {
+  readonly batch: Batch;
+  /** The argument for the group's next call of {@link selectTurn}, if the batch is run. */
+  readonly history: TurnHistory;
+}
 
-/**
- * Selects a group's next batch from the deliveries that may start, which are sorted by arrival.
- *
- * The oldest goes first, with three exceptions that keep one kind of work from starving another. A
- * member change waits behind at most one message. Retries and first attempts alternate. A pool's
- * departure waits for neither.
- */
-export function selectTurn(ready: readonly Delivery[], last: Turn | undefined): Turn {
-  const changes = ready.filter((it) => "member" in it);
-  const [change] = changes.filter(({ retry }) => !retry).sort(compareChanges);
-  const message = ready.find((it) => "event" in it && !it.retry);
-  const [retry] = ready.filter((it) => it.retry).sort(compareRetries);
-  const [expedited] = changes.filter((it) => it.isExpedited).sort(compareHandlers);
-  const urgent = change?.server && change.type === "departure" ? change : undefined;
-  const isChangeFirst = change && (!message || change.id < message.id || last?.isChangeDue);
-  const untried = isChangeFirst ? change : message;
-  const next = last?.wasRetry ? (untried ?? retry) : (retry ?? untried);
-  const head = (ready.find(({ type }) => type === "rerun") ??
-    expedited ??
-    urgent ??
-    next) as Delivery;
+/** The first delivery of each kind of work that is ready. */
+interface Candidates {
+  readonly rerun: Delivery | undefined;
+  readonly expedited: ChangeDelivery | undefined;
+  readonly newChange: ChangeDelivery | undefined;
+  readonly newMessage: Delivery | undefined;
+  readonly retry: Delivery | undefined;
+}
+
+const noHistory: TurnHistory = { wasRetry: false, hasSkippedChange: false };
+
+/** The order of a pool's changes within a round. */
+const kindsByUrgency: readonly MemberEventKind[] = [
+  "member-failed",
+  "member-leave",
+  "member-join",
+  "member-update",
+];
+
+/** Selects a group's next batch from the deliveries that may start, which are sorted by arrival. */
+export function selectTurn(ready: readonly Delivery[], last: TurnHistory = noHistory): Turn {
+  const candidates = findCandidates(ready);
+  const head = selectHead(candidates, last);
+  if (head === undefined) throw new InvariantError("a turn needs a delivery that is ready");
+
+  const wasRetry = head.state === "failed";
+  // A retry uses up neither the turn of the changes nor that of the messages.
+  const isChangeNext = wasRetry ? last.hasSkippedChange : head !== candidates.newChange;
+  const hasSkippedChange = candidates.newChange !== undefined && isChangeNext;
+  const others = ready.filter((other) => other !== head && canShareRun(head, other));
+  return { batch: [head, ...others], history: { wasRetry, hasSkippedChange } };
+}
+
+function findCandidates(ready: readonly Delivery[]): Candidates {
+  const queued = ready.filter(({ state }) => state === "queued");
+  const failed = ready.filter(({ state }) => state === "failed");
+  const expedited = ready.filter(isChange).filter(({ isExpedited }) => isExpedited);
   return {
-    batch: [
-      head,
-      ...changes.filter((it) => "member" in head && it !== head && isSameBatch(head, it)),
-    ],
-    wasRetry: head.retry !== undefined,
-    isChangeDue: change && (head.retry ? last?.isChangeDue : head !== change),
+    rerun: queued.find(({ type }) => type === "rerun"),
+    expedited: findFirst(expedited, compareHandlers),
+    newChange: findFirst(queued.filter(isChange), compareNewChanges),
+    newMessage: queued.find(isMessage),
+    retry: findFirst(failed, compareRetries),
   };
 }
 
-/**
- * A pool's departure passes the joins that have arrived during the same run, and no older ones, so
- * that joins and departures take turns. Without a pool, the order is Serf's.
- */
-function compareChanges(a: ChangeDelivery, b: ChangeDelivery): number {
-  const urgency = kindsByUrgency.indexOf(a.kind) - kindsByUrgency.indexOf(b.kind);
-  return (a.server && (a.round - b.round || urgency)) || a.id - b.id || compareHandlers(a, b);
+function selectHead(candidates: Candidates, last: TurnHistory): Delivery | undefined {
+  const { expedited, newChange, rerun, retry } = candidates;
+  // An operator is waiting for the result.
+  if (rerun !== undefined) return rerun;
+
+  // The proxy is about to lose its last server, or lacks one between an undo and its join.
+  if (expedited !== undefined) return expedited;
+
+  // A departed server gets requests until its script has run, so it goes before retries and messages.
+  if (newChange?.type === "departure" && isPoolChange(newChange)) return newChange;
+
+  // Retries and first attempts alternate, because either can keep coming forever.
+  const firstAttempt = selectFirstAttempt(candidates, last);
+  if (last.wasRetry) return firstAttempt ?? retry;
+  return retry ?? firstAttempt;
 }
 
-/** Departures go first, and the halves of a failed batch before those that have been backed off. */
+function selectFirstAttempt(
+  { newChange, newMessage }: Candidates,
+  last: TurnHistory,
+): Delivery | undefined {
+  if (newChange === undefined || newMessage === undefined) return newChange ?? newMessage;
+
+  // A change waits behind at most one message, however many have arrived before it.
+  if (last.hasSkippedChange) return newChange;
+
+  return newChange.eventId < newMessage.eventId ? newChange : newMessage;
+}
+
+function compareNewChanges(a: ChangeDelivery, b: ChangeDelivery): number {
+  const serfOrder = a.eventId - b.eventId || compareHandlers(a, b);
+  if (!isPoolChange(a)) return serfOrder;
+
+  // A pool's departure passes the joins that have arrived during the same run, and no older ones, so
+  // that joins and departures take turns.
+  if (a.isDeferred !== b.isDeferred) return a.isDeferred ? 1 : -1;
+  if (a.round !== b.round && !a.isDeferred) return a.round - b.round;
+  const urgency = kindsByUrgency.indexOf(a.change.kind) - kindsByUrgency.indexOf(b.change.kind);
+  return urgency || serfOrder;
+}
+
 function compareRetries(a: Delivery, b: Delivery): number {
-  const rank = (it: Delivery): number =>
-    (it.type === "departure" ? 0 : 2) + (it.retry?.backoffs ? 1 : 0);
-  return rank(a) - rank(b) || (a.retry?.failedAt ?? 0) - (b.retry?.failedAt ?? 0);
+  const isDeparture = ({ type }: Delivery): boolean => type === "departure";
+  if (isDeparture(a) !== isDeparture(b)) return isDeparture(a) ? -1 : 1;
+
+  // The halves of a failed batch are more likely to succeed than what has been backed off.
+  if (a.isBackedOff !== b.isBackedOff) return a.isBackedOff ? 1 : -1;
+
+  return (a.retry?.failedAt ?? 0) - (b.retry?.failedAt ?? 0);
 }
 
 function compareHandlers(a: Delivery, b: Delivery): number {
   return a.handler.index - b.handler.index;
 }
 
-function isSameBatch(a: ChangeDelivery, b: ChangeDelivery): boolean {
+function canShareRun(a: Delivery, b: Delivery): boolean {
+  if (!isChange(a) || !isChange(b)) return false;
   if (a.handler !== b.handler || a.retry !== b.retry) return false;
-  return a.handler.state !== undefined || (a.kind === b.kind && a.purpose === b.purpose);
+  // One list applies changes of every kind.
+  if (isStateHandler(a.handler)) return true;
+  return a.change.kind === b.change.kind && a.purpose === b.purpose;
+}
+
+/** Returns the item that a stable sort would put first. */
+function findFirst<Item>(
+  items: readonly Item[],
+  compare: (a: Item, b: Item) => number,
+): Item | undefined {
+  if (items.length === 0) return undefined;
+  return items.reduce((first, item) => (compare(item, first) < 0 ? item : first));
 }

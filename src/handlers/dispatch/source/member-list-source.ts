@@ -1,15 +1,17 @@
 import { formatIp, isSameAddress } from "../../../base/cluster/address.js";
-import type { Member } from "../../../base/cluster/member.js";
+import type { Member, MemberEventKind } from "../../../base/cluster/member.js";
 import { groupBy } from "../../../base/collections.js";
 import type { Instant, Millis } from "../../../base/units.js";
 import type { MemberEvent } from "../../../serf/events.js";
 import { tagsEqual } from "../../../serf/tags.js";
 import { isDepartureEvent } from "../../journal/run-record.js";
 import type { HandlerEvent } from "../../script/handler-input.js";
-import { type DispatchContext, listAlive } from "../context.js";
-import type { Batch, Change, ChangeBatch, Handler, PreparedRun, Source } from "../delivery.js";
+import type { Change, ChangeType } from "../change.js";
+import { type DispatchContext, listAlive, type PreparedRun, type Source } from "../context.js";
+import type { Batch, ChangeBatch } from "../delivery.js";
+import { type Handler, isStateHandler } from "../handler.js";
 import { matchesStateFilter } from "../handler-spec.js";
-import { expediteJoins } from "./batch-revisions.js";
+import { expediteJoins, listReplacements } from "./expedite-joins.js";
 
 /** Changes come in bursts, so a state handler starts only after this long without a change. */
 const debounceDelay: Millis = 50;
@@ -20,7 +22,6 @@ const quietPeriod: Millis = 1_000;
 
 /** Feeds Serf's member events to event handlers, and the list of alive members to state handlers. */
 export class MemberListSource implements Source {
-  readonly isPool = false;
   readonly #ctx: DispatchContext;
   /** The input of each state handler's last run. */
   readonly #lastRuns = new WeakMap<Handler, { members: readonly Member[]; isOk: boolean }>();
@@ -33,11 +34,14 @@ export class MemberListSource implements Source {
     this.#ctx = ctx;
   }
 
+  /** Only called if the agent has no pool. */
   addEvent(event: MemberEvent): void {
     const { backlog, handlers } = this.#ctx;
     const arrival = backlog.recordArrival();
-    for (const group of handlers.listGroups(this))
-      if (!group[0].state) backlog.changes.add(group, listChanges(event), arrival);
+    const changes = listChanges(event);
+    for (const group of handlers.listGroups()) {
+      if (!isStateHandler(group[0])) backlog.merger.add(group, changes, arrival);
+    }
   }
 
   /** Schedules a debounced comparison of the state handlers' lists. */
@@ -53,24 +57,27 @@ export class MemberListSource implements Source {
   }
 
   /** Without a pool, the alive members with the departed member's role are treated as the backends. */
-  reviseBatch(batch: ChangeBatch): ChangeBatch | undefined {
+  reviseBatch(batch: ChangeBatch): ChangeBatch | "reordered" {
     if (batch[0].type !== "departure") return batch;
-    for (const [role, [departure]] of groupBy(batch, ({ member }) => member.tags.get("role"))) {
+    for (const [role, [departure]] of groupBy(batch, ({ change }) =>
+      change.member.tags.get("role"),
+    )) {
       const peers = listAlive(this.#ctx)?.filter(({ tags }) => tags.get("role") === role);
       const names = new Set(peers?.map(({ name }) => name));
-      if (expediteJoins(this.#ctx, departure, names)) return undefined;
+      const replacements = listReplacements(this.#ctx, departure, names);
+      if (expediteJoins(this.#ctx, departure, replacements)) return "reordered";
     }
     return batch;
   }
 
   prepareRun([{ handler, type }]: Batch, event: HandlerEvent | undefined): PreparedRun | undefined {
-    if (handler.state === undefined) return event && { event };
+    if (handler.stateSpec === undefined) return event && { event };
     const members = this.#readList(handler);
     const isApplied = this.#lastRuns.get(handler)?.isOk && !this.#hasChanged(handler, members);
     if (members === undefined || (isApplied && type !== "rerun")) return undefined;
     this.#lastRuns.set(handler, { members, isOk: false });
     return {
-      event: { kind: "state", members, json: handler.state.json },
+      event: { kind: "state", members, json: handler.stateSpec.json },
       onEnd: ({ isOk }) => this.#lastRuns.set(handler, { members, isOk }),
     };
   }
@@ -90,35 +97,44 @@ export class MemberListSource implements Source {
       // Until the agent has started, there is neither a list nor a local member.
       if (!this.#hasChanged(handler, this.#readList(handler))) continue;
       const changes = listChanges({ kind: "member-update", members: [self()] });
-      backlog.changes.add([handler], changes, backlog.recordArrival());
+      backlog.merger.add([handler], changes, backlog.recordArrival());
     }
     wake();
   }
 
   #listStateHandlers(): readonly Handler[] {
-    return this.#ctx.handlers.list.filter(({ source, state }) => source === this && state);
+    return this.#ctx.handlers.list.filter(
+      (handler) => isStateHandler(handler) && !handler.followsPool,
+    );
   }
 
-  #readList({ state }: Handler): readonly Member[] | undefined {
-    return listAlive(this.#ctx)?.filter(({ tags }) => state && matchesStateFilter(state, tags));
+  #readList({ stateSpec }: Handler): readonly Member[] | undefined {
+    return listAlive(this.#ctx)?.filter(
+      ({ tags }) => stateSpec && matchesStateFilter(stateSpec, tags),
+    );
   }
 
   #hasChanged(handler: Handler, list: readonly Member[] | undefined): boolean {
     const last = this.#lastRuns.get(handler)?.members;
+    if (list === undefined || last === undefined) return list !== last;
     return (
-      list?.length !== last?.length ||
-      (list ?? []).some((it, index) => !isSameInput(it, last?.[index]))
+      list.length !== last.length || list.some((member, index) => !isSameInput(member, last[index]))
     );
   }
 }
 
 /** A script reads no port from stdin, so a member's address is its IP address. */
 export function listChanges({ before, kind, members }: MemberEvent): readonly Change[] {
-  const type = isDepartureEvent(kind) ? "departure" : kind === "member-join" ? "join" : "update";
+  const type = getChangeType(kind);
   return members.map((member) => {
     const { address, name: key } = member;
     return { type, kind, key, address: formatIp(address.ip), member, before: before?.get(key) };
   });
+}
+
+function getChangeType(kind: MemberEventKind): ChangeType {
+  if (isDepartureEvent(kind)) return "departure";
+  return kind === "member-join" ? "join" : "update";
 }
 
 /** Unchanged members are identical objects, which is the fast path. */

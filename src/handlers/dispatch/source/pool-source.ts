@@ -1,26 +1,52 @@
 import type { Member } from "../../../base/cluster/member.js";
-import type * as pool from "../../../base/cluster/pool-handlers.js";
+import {
+  getServerKey,
+  type PoolController,
+  type PoolHandlers,
+  type PoolProgress,
+  type PoolServer,
+  type TargetServer,
+} from "../../../base/cluster/pool-handlers.js";
 import { groupBy } from "../../../base/collections.js";
 import { type Instant, type Millis, seconds } from "../../../base/units.js";
 import type { HandlerEvent } from "../../script/handler-input.js";
-import { type DispatchContext, listAlive } from "../context.js";
-import type {
-  Batch,
-  Change,
-  ChangeBatch,
-  ChangeDelivery,
-  Delivery,
-  Handler,
-  PreparedRun,
-  Source,
+import type { Change } from "../change.js";
+import {
+  blocked,
+  type DispatchContext,
+  immediately,
+  listAlive,
+  type PreparedRun,
+  type Source,
+} from "../context.js";
+import {
+  type Batch,
+  type ChangeBatch,
+  type ChangeDelivery,
+  type Delivery,
+  isChange,
+  isMessage,
+  isPoolChange,
 } from "../delivery.js";
+import { type Handler, type HandlerGroup, isStateHandler } from "../handler.js";
 import { type AnyHandlerSpec, isStateHandlerSpec } from "../handler-spec.js";
-import { getRetryTime, retryNow } from "../schedule/retries.js";
+import { mayStartWithUndo } from "../schedule/change-order.js";
+import { retryNow } from "../schedule/retries.js";
 import type { CompletedRun } from "../script-runner.js";
-import { expediteJoins, undoJoins } from "./batch-revisions.js";
+import { expediteJoins, listReplacements } from "./expedite-joins.js";
+import { JoinBatchSizer } from "./join-batch-sizer.js";
+import { describeProgress, getPublicName } from "./pool-progress.js";
 import { adaptChange, listPoolServers } from "./pool-view.js";
-import { createMissedMemberCheck } from "./pool-warnings.js";
-import { Rotation } from "./rotation.js";
+import { PoolWarnings } from "./pool-warnings.js";
+import { getServer, Rotation } from "./rotation.js";
+import { undoJoins } from "./undo-joins.js";
+
+/** A server out of rotation that scripts may have kept, because they have seen its member as alive. */
+interface KeptServer {
+  readonly server: PoolServer;
+  /** The groups of those scripts. */
+  readonly groups: ReadonlySet<string>;
+}
 
 /** The longest delay between retries. It is shorter while a drain is waiting for the departure. */
 const maxRetryDelay = { drain: seconds(5), other: seconds(30) } as const;
@@ -29,31 +55,18 @@ const maxRetryDelay = { drain: seconds(5), other: seconds(30) } as const;
 const maxStartWait: Millis = seconds(10);
 
 /**
- * A batch of joins is sized to take about this long, but has at least this many servers. A run that
- * timed out would have added servers that nobody knows of, and a long one delays the departures.
- */
-const joinBatch = { duration: seconds(5), minSize: 64 } as const;
-
-/** Maximum number of members that an error names. */
-const maxNamedMembers = 5;
-
-/**
  * Feeds the rotation of `-handler-pool` to the member and state handlers. The load balancer sets the
  * target, which becomes changes, and reads the progress, which is whatever is left in the backlog.
  */
-export class PoolSource implements pool.PoolHandlers, Source {
-  readonly isPool = true;
+export class PoolSource implements PoolHandlers, Source {
   readonly rotation = new Rotation();
   readonly #ctx: DispatchContext;
   readonly #onAttach: () => void;
-  readonly #checkMissedMembers: ReturnType<typeof createMissedMemberCheck>;
-  readonly #joinLimits = new WeakMap<Handler, number>();
-  /**
-   * The servers out of rotation that a script may have seen as alive, with the scripts' groups. Each
-   * is dropped when its member is gone or it returns to rotation.
-   */
-  readonly #possiblyKept = new Map<string, { server: pool.PoolServer; groups: string[] }>();
-  #controller: pool.PoolController | undefined;
+  readonly #warnings: PoolWarnings;
+  readonly #joinSizer = new JoinBatchSizer();
+  /** By key. An entry is dropped when its member is gone or its server returns to rotation. */
+  readonly #possiblyKept = new Map<string, KeptServer>();
+  #controller: PoolController | undefined;
   #startWaitEnd: Instant | undefined;
   #isStopped = false;
 
@@ -61,12 +74,12 @@ export class PoolSource implements pool.PoolHandlers, Source {
   constructor(ctx: DispatchContext, onAttach: () => void) {
     this.#ctx = ctx;
     this.#onAttach = onAttach;
-    this.#checkMissedMembers = createMissedMemberCheck(ctx);
+    this.#warnings = new PoolWarnings(ctx);
   }
 
   /** Returns the current rotation to a script, which may apply it before it gets the changes. */
   readRotation(): readonly Member[] | undefined {
-    this.#makeIrrevocable();
+    this.#commitPending();
     return this.rotation.members;
   }
 
@@ -76,7 +89,7 @@ export class PoolSource implements pool.PoolHandlers, Source {
     return spec.filter.kind !== "user" && spec.filter.kind !== "query";
   }
 
-  attach(controller: pool.PoolController): void {
+  attach(controller: PoolController): void {
     this.#controller = controller;
     this.rotation.restore(controller.restored);
     this.#onAttach();
@@ -84,54 +97,38 @@ export class PoolSource implements pool.PoolHandlers, Source {
 
   /** Gives the handlers that a reload has added the pending departures, and a new script every join. */
   onReload(previous: readonly Handler[], pending: readonly ChangeDelivery[]): void {
+    const oldHandlers = previous.filter(({ followsPool }) => followsPool);
+    const isNewHandler = (handler: Handler): boolean => !oldHandlers.includes(handler);
+    const isNewScript = ({ script, stateSpec }: Handler): boolean =>
+      !oldHandlers.some(
+        (old) => old.script === script && old.stateSpec?.filter === stateSpec?.filter,
+      );
+
     const departures = pending.filter(
-      (it) => it.type === "departure" && !it.isObsolete && !it.purpose,
+      ({ purpose, standing, type }) =>
+        type === "departure" && purpose === "apply" && standing !== "obsolete",
     );
-    const own = previous.filter(({ source }) => source === this);
-    const isNewScript = ({ script, state }: Handler): boolean =>
-      own.every((it) => it.script !== script || it.state?.filter !== state?.filter);
-    const distinct = Array.from(groupBy(departures, ({ key }) => key).values(), ([first]) => first);
-    this.#queue(distinct, (handler) => !own.includes(handler));
+    const byServer = groupBy(departures, ({ key }) => key);
+    const distinctDepartures = Array.from(byServer.values(), ([first]) => first.change);
+    this.#queue(distinctDepartures, isNewHandler);
     this.#queue(this.rotation.listJoins(), isNewScript);
-    // A new script gets a server's join only if that does not cancel a departure.
-    if (this.#ctx.handlers.listGroups(this).flat().some(isNewScript)) this.#makeIrrevocable();
+
+    // If a returning server cancelled its departure, a new script would never get its join.
+    if (this.#listGroups().flat().some(isNewScript)) this.#commitPending();
     this.retryNow();
     this.#controller?.onChange();
   }
 
-  setTarget(servers: readonly pool.TargetServer[]): void {
+  setTarget(servers: readonly TargetServer[]): void {
     const { hasRestarted, members } = this.#ctx;
     this.#queue(this.rotation.advance(servers, members() ?? [], hasRestarted()));
-    this.#repeatKeptDepartures();
+    this.#reviewKeptServers();
   }
 
-  readProgress(): pool.PoolProgress {
-    const pending = this.#listPending();
-    const joins = new Set(pending.map(({ key, type }) => type === "join" && key));
-    const departures = pending.filter(({ type }) => type === "departure");
-    const departed = departures.map(({ key, server }) => [key, server as pool.PoolServer] as const);
-    const servers = new Map([...departed, ...this.rotation.servers]);
-    const retryAt = pending.reduce((at, it) => Math.min(at, getRetryTime(it) || at), Infinity);
-    const failed = groupBy(
-      pending.filter((it) => it.failure),
-      ({ handler }) => handler.script,
-    );
-    const errors = Array.from(failed, ([script, changes]) => {
-      const names = changes.slice(0, maxNamedMembers).map(({ member }) => member.name);
-      return `handler ${this.#getPublicName(script)} failed for ${names.join(", ")}: ${changes[0].failure}; `;
-    });
+  readProgress(): PoolProgress {
     return {
-      servers: Array.from(servers, ([key, server]) => ({
-        ...server,
-        isJoinPending: joins.has(key),
-      })),
-      isApplied: pending.length === 0,
-      error:
-        failed.size > 0
-          ? `${errors.join("")}see "gossipd handlers log -failed -output"`
-          : undefined,
+      ...describeProgress(this.#ctx, this.rotation, this.#listPending()),
       possiblyKept: Array.from(this.#possiblyKept.values(), ({ server }) => server.node),
-      retryAt: retryAt < Infinity ? retryAt : undefined,
     };
   }
 
@@ -146,9 +143,10 @@ export class PoolSource implements pool.PoolHandlers, Source {
 
   /** Called for each member event, which the pool's handlers do not receive. */
   onMemberEvent(members: readonly Member[]): void {
-    for (const [handler] of this.#ctx.handlers.listGroups(this))
-      if (this.#controller) this.#checkMissedMembers(handler, members, this.#controller);
-    this.#repeatKeptDepartures();
+    if (this.#controller === undefined) return;
+    for (const [handler] of this.#listGroups())
+      this.#warnings.check(handler, members, this.#controller);
+    this.#reviewKeptServers();
   }
 
   /** Prevents the delivery of further changes. */
@@ -157,112 +155,148 @@ export class PoolSource implements pool.PoolHandlers, Source {
   }
 
   getHoldEnd(delivery: Delivery): Instant {
-    if ("member" in delivery) return this.#isStopped || this.#controller?.isPaused() ? Infinity : 0;
-    if (delivery.type !== "user" || !this.rotation.isStarting) return 0;
-    this.#startWaitEnd ??= delivery.queuedAt + maxStartWait;
-    return this.#startWaitEnd;
+    if (isChange(delivery)) {
+      return this.#isStopped || this.#controller?.isPaused() ? blocked : immediately;
+    }
+    // A script may write its list for a user event too, so that waits until there is a rotation.
+    if (delivery.type === "user" && this.rotation.isStarting) {
+      this.#startWaitEnd ??= delivery.queuedAt + maxStartWait;
+      return this.#startWaitEnd;
+    }
+    return immediately;
   }
 
-  getMaxRetryDelay({ member, type }: ChangeDelivery): Millis {
-    const isAwaited = type === "departure" && this.#controller?.isDraining(member.name);
+  getMaxRetryDelay({ change, type }: ChangeDelivery): Millis {
+    const isAwaited = type === "departure" && this.#controller?.isDraining(change.member.name);
     return isAwaited ? maxRetryDelay.drain : maxRetryDelay.other;
   }
 
-  reviseBatch(batch: ChangeBatch): ChangeBatch | undefined {
-    const [head, ...rest] = batch;
-    const { handler, isExpedited, purpose, retry, type } = head;
-    if (handler.state || purpose || type === "update") return batch;
-    if (type === "departure")
-      return expediteJoins(this.#ctx, head, this.rotation.servers) ? undefined : batch;
-    const limit = this.#joinLimits.get(handler) ?? joinBatch.minSize;
-    // The rest takes its turn after the departures that arrive during this run.
-    for (const join of rest.splice(limit - 1))
-      Object.assign(join, { round: Number.MAX_VALUE, isExpedited: false });
-    const isUndone = retry && !isExpedited && undoJoins(this.#ctx, [head, ...rest], this.rotation);
-    return isUndone ? undefined : [head, ...rest];
+  reviseBatch(batch: ChangeBatch): ChangeBatch | "reordered" {
+    const [head] = batch;
+    // A state handler applies its joins and departures together, and is idempotent.
+    if (isStateHandler(head.handler)) return batch;
+    switch (head.type) {
+      case "departure": {
+        const replacements = listReplacements(this.#ctx, head, this.rotation.servers);
+        return expediteJoins(this.#ctx, head, replacements) ? "reordered" : batch;
+      }
+      case "join": {
+        const joins = this.#limitJoins(batch);
+        const hasQueuedUndo = mayStartWithUndo(head) && undoJoins(this.#ctx, joins, this.rotation);
+        return hasQueuedUndo ? "reordered" : joins;
+      }
+      case "update":
+        return batch;
+    }
   }
 
   prepareRun(batch: Batch, original: HandlerEvent | undefined): PreparedRun | undefined {
-    const [{ handler }] = batch;
+    const { stateSpec } = batch[0].handler;
     const { isStarting, members: rotation } = this.rotation;
     // Until the pool has started, a script gets the ordinary member list instead of an empty one.
-    if (original && "name" in original && isStarting) return { event: original };
+    const isUserEventOrQuery = original?.kind === "user" || original?.kind === "query";
+    if (isUserEventOrQuery && isStarting) return { event: original };
     if (rotation === undefined || this.#controller === undefined) return undefined;
+
     const servers = listPoolServers(this.#ctx, batch, rotation);
-    const event: HandlerEvent | undefined = handler.state
-      ? { kind: "state", members: servers, json: handler.state.json }
+    const event: HandlerEvent | undefined = stateSpec
+      ? { kind: "state", members: servers, json: stateSpec.json }
       : original;
-    const onEnd = event && this.#observeRun(batch, event, this.#controller);
-    return onEnd && { event: { ...event, pool: servers, rotation }, onEnd };
+    if (event === undefined) return undefined;
+    const onEnd = this.#observeRun(batch, event, this.#controller);
+    return { event: { ...event, pool: servers, rotation }, onEnd };
+  }
+
+  #listGroups(): readonly HandlerGroup[] {
+    return this.#ctx.handlers.listGroups().filter(([handler]) => handler.followsPool);
   }
 
   #listPending(): readonly ChangeDelivery[] {
-    return this.#ctx.backlog.changes.list().filter(({ server }) => server !== undefined);
+    return this.#ctx.backlog.changes.list().filter(isPoolChange);
   }
 
-  #makeIrrevocable(): void {
-    for (const delivery of this.#listPending()) delivery.isRevocable = false;
+  #commitPending(): void {
+    for (const delivery of this.#listPending()) delivery.commit();
   }
 
   #queue(changes: readonly Change[], isRecipient = (_: Handler): boolean => true): void {
-    const { backlog, handlers, wake } = this.#ctx;
+    const { backlog, wake } = this.#ctx;
     const arrival = backlog.recordArrival();
-    for (const group of handlers.listGroups(this)) {
-      const adapted = changes.flatMap((change) => adaptChange(change, group));
-      backlog.changes.add(group.filter(isRecipient), adapted, arrival);
+    for (const group of this.#listGroups()) {
+      const adapted = changes.flatMap((change) => adaptChange(change, group) ?? []);
+      backlog.merger.add(group.filter(isRecipient), adapted, arrival);
     }
     wake();
   }
 
+  /** Returns the joins that fit into one run. */
+  #limitJoins(batch: ChangeBatch): ChangeBatch {
+    const [head] = batch;
+    const limit = this.#joinSizer.getLimit(head.handler);
+    // The rest takes its turn after the departures that arrive during this run.
+    for (const join of batch.slice(limit)) join.defer();
+    return [head, ...batch.slice(1, limit)];
+  }
+
   /** Notifies the pool controller that a run has started, and returns its completion callback. */
-  #observeRun(batch: Batch, { kind }: HandlerEvent, controller: pool.PoolController) {
-    const [{ handler, type }] = batch;
-    const changes = batch.filter((it) => "member" in it);
-    const departures = changes.filter((it) => it.type === "departure" && it.purpose !== "undo");
-    const departed = departures.map(({ key, server }) => [key, server as pool.PoolServer] as const);
-    const observer = controller.onRunStart(departed.map(([, server]) => server));
+  #observeRun(
+    batch: Batch,
+    { kind }: HandlerEvent,
+    controller: PoolController,
+  ): (run: CompletedRun) => void {
+    const [head] = batch;
+    const { handler } = head;
+    const changes = batch.filter(isChange);
+    const departed = changes
+      .filter(({ purpose, type }) => type === "departure" && purpose !== "undo")
+      .map(({ change }) => getServer(change));
+    const observer = controller.onRunStart(departed);
     // A user event or query applies no change, and does not count as a reload.
-    if (type === "user" || type === "query") return () => observer.onEnd();
-    const [startedAt, wasAlive] = [this.#ctx.now(), this.#listAliveNames()];
-    for (const it of changes) if (!it.hasReloaded?.()) it.hasReloaded = observer.hasReloaded;
-    return ({ background, isOk, rawMembersRead }: CompletedRun): void => {
-      const size = (batch.length * joinBatch.duration) / (this.#ctx.now() - startedAt + 1);
-      if (type === "join" && batch.length >= joinBatch.minSize)
-        this.#joinLimits.set(handler, Math.max(joinBatch.minSize, Math.floor(size)));
+    if (isMessage(head)) return () => observer.onEnd();
+
+    const startedAt = this.#ctx.now();
+    const aliveAtStart = this.#listAliveNames();
+    for (const delivery of changes) delivery.watchForReload(observer.hasReloaded);
+    return ({ background, isOk, rawMembersRead }) => {
+      this.#joinSizer.recordRun(batch, this.#ctx.now() - startedAt);
       void rawMembersRead?.then(() => {
-        for (const [key, server] of [...this.rotation.target, ...departed]) {
-          const groups = [...new Set(this.#possiblyKept.get(key)?.groups).add(handler.group)];
-          if (wasAlive.has(server.node)) this.#possiblyKept.set(key, { server, groups });
-        }
-        this.#repeatKeptDepartures();
+        const servers = [...this.rotation.target.values(), ...departed];
+        const seenAlive = servers.filter(({ node }) => aliveAtStart.has(node));
+        this.#recordPossiblyKept(seenAlive, handler.group);
         controller.onChange();
       });
-      const summary = `ran ${this.#getPublicName(handler.script)} for ${kind}`;
+      const summary = `ran ${getPublicName(this.#ctx, handler.script)} for ${kind}`;
       observer.onEnd({ summary, isOk, background });
     };
   }
 
-  /**
-   * Repeats the departure of each server that a script may have kept because its member was still
-   * alive, once it no longer is.
-   */
-  #repeatKeptDepartures(): void {
-    const alive = this.#possiblyKept.size > 0 ? this.#listAliveNames() : undefined;
+  /** Called when a script may have read the ordinary member list instead of the rotation. */
+  #recordPossiblyKept(seenAlive: readonly PoolServer[], group: string): void {
+    for (const server of seenAlive) {
+      const key = getServerKey(server);
+      if (this.rotation.servers.has(key)) continue;
+      const groups = new Set(this.#possiblyKept.get(key)?.groups).add(group);
+      this.#possiblyKept.set(key, { server, groups });
+    }
+    this.#reviewKeptServers();
+  }
+
+  /** Delivers the departure of each possibly kept server again once its member is no longer alive. */
+  #reviewKeptServers(): void {
+    if (this.#possiblyKept.size === 0) return;
+    const alive = this.#listAliveNames();
     for (const [key, { groups, server }] of this.#possiblyKept) {
-      const isBack = this.rotation.servers.has(key);
-      if (!isBack && alive?.has(server.node)) continue;
-      this.#possiblyKept.delete(key);
-      const departure = this.rotation.toDeparture(server, "possible");
-      if (!isBack) this.#queue([departure], ({ group }) => groups.includes(group));
+      if (this.rotation.servers.has(key)) {
+        this.#possiblyKept.delete(key);
+      } else if (!alive.has(server.node)) {
+        this.#possiblyKept.delete(key);
+        const departure = this.rotation.toDeparture(server, "possible");
+        this.#queue([departure], ({ group }) => groups.has(group));
+      }
     }
   }
 
   #listAliveNames(): ReadonlySet<string> {
     return new Set(listAlive(this.#ctx)?.map(({ name }) => name));
-  }
-
-  /** Readers of the balancer's status may not see a script's arguments. */
-  #getPublicName(script: string): string {
-    return this.#ctx.journal.getPublicName(this.#ctx.journal.redactScript(script));
   }
 }

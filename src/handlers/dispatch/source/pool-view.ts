@@ -2,22 +2,37 @@
 
 import type { Member } from "../../../base/cluster/member.js";
 import { groupBy } from "../../../base/collections.js";
+import type { Change } from "../change.js";
 import type { DispatchContext } from "../context.js";
-import type { Batch, Change, Handler } from "../delivery.js";
-import { matchesStateFilter } from "../handler-spec.js";
+import { type Batch, isChange } from "../delivery.js";
+import type { HandlerGroup } from "../handler.js";
+import { matchesStateFilter, type StateHandlerSpec } from "../handler-spec.js";
 
-/** Returns what a change means for a group, if anything. */
-export function adaptChange(change: Change, group: Batch<Handler>): readonly Change[] {
-  const [{ state }] = group;
-  const { member, before = member, kind, type } = change;
-  const left = { ...before, status: "left" } as const;
-  const leave: Change = { ...change, type: "departure", kind: "member-leave", member: left };
-  if (!state)
-    return [kind === "member-failed" && !group.some((it) => it.takes(change)) ? leave : change];
-  // A change of tags can move a server into or out of a state handler's filter.
-  const isListed = type !== "departure" && matchesStateFilter(state, member.tags);
-  if (type !== "join" && matchesStateFilter(state, before.tags)) return [isListed ? change : leave];
-  return isListed ? [{ ...change, type: "join", kind: "member-join", before: undefined }] : [];
+/** Returns what a pool's change means for a group, if anything. */
+export function adaptChange(change: Change, group: HandlerGroup): Change | undefined {
+  const [{ stateSpec }] = group;
+  if (stateSpec !== undefined) return adaptToStateFilter(change, stateSpec);
+
+  // A failed server must be removed even if the group has only a leave script.
+  const isUnhandledFailure =
+    change.kind === "member-failed" && !group.some((handler) => handler.takes(change));
+  return isUnhandledFailure ? toLeave(change) : change;
+}
+
+/** A change of tags can move a server into or out of a state handler's filter. */
+function adaptToStateFilter(change: Change, spec: StateHandlerSpec): Change | undefined {
+  const { member, before = member, type } = change;
+  const wasListed = type !== "join" && matchesStateFilter(spec, before.tags);
+  const isListed = type !== "departure" && matchesStateFilter(spec, member.tags);
+  if (wasListed && isListed) return change;
+  if (wasListed) return toLeave(change);
+  if (isListed) return { ...change, type: "join", kind: "member-join", before: undefined };
+  return undefined;
+}
+
+function toLeave(change: Change): Change {
+  const member: Member = { ...(change.before ?? change.member), status: "left" };
+  return { ...change, type: "departure", kind: "member-leave", member };
 }
 
 /**
@@ -26,26 +41,33 @@ export function adaptChange(change: Change, group: Batch<Handler>): readonly Cha
  * A retry leaves out the other changes that have made the script fail, so that one of them cannot
  * block all. For a script without joins, these are the servers that no script of its group could add.
  */
-export function listPoolServers(ctx: DispatchContext, batch: Batch, rotation: readonly Member[]) {
+export function listPoolServers(
+  ctx: DispatchContext,
+  batch: Batch,
+  rotation: readonly Member[],
+): readonly Member[] {
   const [{ handler, retry }] = batch;
-  const { group, script, state } = handler;
-  const all = state ? rotation.filter(({ tags }) => matchesStateFilter(state, tags)) : rotation;
+  const { group, script, stateSpec } = handler;
+  const all = stateSpec
+    ? rotation.filter(({ tags }) => matchesStateFilter(stateSpec, tags))
+    : rotation;
   if (retry === undefined) return all;
   const joinHandlers = ctx.handlers.listTakers(group, "member-join");
-  const own = joinHandlers.filter((it) => it.script === script);
+  const own = joinHandlers.filter((other) => other.script === script);
   const witnesses = own.length === 0 ? joinHandlers : own;
-  const included = new Set(batch.map((it) => "key" in it && it.key));
+  const included = new Set(batch.filter(isChange).map(({ key }) => key));
   const failed = ctx.backlog.changes
     .listForGroup(group)
-    .filter((it) => it.retry && !included.has(it.key));
-  const byName = groupBy(failed, ({ member }) => member.name);
+    .filter(({ key, state }) => state === "failed" && !included.has(key));
+  const byName = groupBy(failed, ({ change }) => change.member.name);
   const servers = all.flatMap((member) => {
-    const changes = byName.get(member.name) ?? [];
-    const failedJoins = changes.filter(
-      (it) => it.type === "join" && witnesses.includes(it.handler),
+    const failures = byName.get(member.name) ?? [];
+    const joins = failures.filter(
+      (other) => other.type === "join" && witnesses.includes(other.handler),
     );
-    if (failedJoins.length >= Math.max(1, witnesses.length)) return [];
-    return changes.find((it) => it.before && it.handler.script === script)?.before ?? member;
+    if (joins.length >= Math.max(1, witnesses.length)) return [];
+    const update = failures.find((other) => other.change.before && other.handler.script === script);
+    return update?.change.before ?? member;
   });
   // If every join has failed, the servers are not the cause.
   return servers.length > 0 ? servers : all;

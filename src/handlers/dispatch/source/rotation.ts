@@ -1,33 +1,42 @@
 import { parseIp } from "../../../base/cluster/address.js";
-import type { Member } from "../../../base/cluster/member.js";
+import type { Member, MemberEventKind } from "../../../base/cluster/member.js";
 import {
   getServerKey,
   type PoolServer,
   type TargetServer,
 } from "../../../base/cluster/pool-handlers.js";
+import { InvariantError } from "../../../base/errors.js";
 import { compareByName } from "../../../base/text/compare-strings.js";
-import type { Bytes } from "../../../base/units.js";
 import { tagsEqual } from "../../../serf/tags.js";
 import { zeroVersions } from "../../journal/journal-lines.js";
-import type { Change } from "../delivery.js";
+import type { Change, ChangeType, Inheritance } from "../change.js";
+
+type PoolEventKind = Exclude<MemberEventKind, "member-reap">;
 
 /** The type of each of a pool's events, and the status of its members. */
-const poolEvents = {
-  "member-failed": ["departure", "failed"],
-  "member-leave": ["departure", "left"],
-  "member-join": ["join", "alive"],
-  "member-update": ["update", "alive"],
-} as const;
+const poolEvents: Readonly<Record<PoolEventKind, { type: ChangeType; status: Member["status"] }>> =
+  {
+    "member-failed": { type: "departure", status: "failed" },
+    "member-leave": { type: "departure", status: "left" },
+    "member-join": { type: "join", status: "alive" },
+    "member-update": { type: "update", status: "alive" },
+  };
 
 export function toChange(
-  kind: keyof typeof poolEvents,
+  kind: PoolEventKind,
   server: PoolServer,
-  inheritance?: Change["inheritance"],
+  inheritance?: Inheritance,
 ): Change {
-  const [type, status] = poolEvents[kind];
+  const { status, type } = poolEvents[kind];
   const address = `${server.ip} ${server.port}`;
   const member = toMember(server, status);
   return { type, kind, key: getServerKey(server), address, member, server, inheritance };
+}
+
+/** Returns the server of a change that comes from a pool. */
+export function getServer({ server }: Change): PoolServer {
+  if (server === undefined) throw new InvariantError("change has no pool server");
+  return server;
 }
 
 /** The servers that the handlers should have. It turns a sequence of targets into changes. */
@@ -41,12 +50,16 @@ export class Rotation {
   #gossip: ReadonlyMap<string, Member> = new Map();
   /** The servers from before a restart. They may be dead, so a join waits until its member is seen. */
   #unconfirmed = new Set<string>();
-  /** The servers that have been waiting or failed since the first target that had any. */
+  /**
+   * The servers that have been waiting or failed since the first target that had any servers.
+   * Undefined before that target.
+   */
   #undelivered: ReadonlySet<string> | undefined;
 
   /** Whether there is no rotation yet, or it is empty only because of pending health checks. */
   get isStarting(): boolean {
-    return !this.members || (this.members.length === 0 && Boolean(this.#undelivered?.size));
+    if (this.members === undefined) return true;
+    return this.members.length === 0 && (this.#undelivered?.size ?? 0) > 0;
   }
 
   restore(servers: readonly PoolServer[]): void {
@@ -67,65 +80,107 @@ export class Rotation {
     gossip: readonly Member[],
     hasRestarted: boolean,
   ): Change[] {
-    const { servers: known, target: previous } = this;
-    this.#gossip = new Map(gossip.map((member) => [member.name, member]));
-    const entries = servers.map((server) => {
-      const key = getServerKey(server);
-      const gossipPort = this.#gossip.get(server.node)?.address.port ?? known.get(key)?.gossipPort;
-      return [key, { ...server, gossipPort }] as const;
-    });
-    const wanted = entries.filter(
-      ([, { rotation }]) => rotation === "ready" || rotation === "held",
-    );
-    this.target = new Map(entries);
-    this.servers = new Map(wanted);
-    this.members = wanted.map(([, server]) => toMember(server, "alive")).sort(compareByName);
-    const departed = [...known].filter(([key]) => !this.servers.has(key));
-    const changes = departed.map(([key, server]) =>
-      this.toDeparture(server, this.#unconfirmed.delete(key) ? "known" : undefined),
-    );
+    const { servers: oldServers, target: oldTarget } = this;
+    this.#setTarget(servers, gossip);
+
+    const departures: Change[] = [];
+    for (const [key, server] of oldServers) {
+      if (this.servers.has(key)) continue;
+      const isInherited = this.#unconfirmed.delete(key);
+      departures.push(this.toDeparture(server, isInherited ? "known" : undefined));
+    }
+
+    const joinsAndUpdates: Change[] = [];
     const undelivered = new Set<string>();
-    for (const [key, server] of entries) {
-      const { rotation } = server;
+    for (const [key, server] of this.target) {
+      const before = oldServers.get(key);
+      // The server was there when the pool started, and the handlers have not heard of it since.
       const isInitial = this.#undelivered?.has(key) ?? true;
-      const before = known.get(key);
-      if (rotation === "drained") {
-        // A previous agent may have added the server, so only a departure confirms its drain.
-        if (!before && (isInitial || !previous.has(key)))
-          changes.unshift(toChange("member-leave", server, "possible"));
-      } else if (rotation === "waiting" || rotation === "failed") {
-        if (isInitial) undelivered.add(key);
-      } else if (!before) {
-        const inheritance = isInitial && hasRestarted ? "possible" : undefined;
-        changes.push(toChange("member-join", server, inheritance));
-      } else if (rotation === "ready" && this.#unconfirmed.delete(key)) {
-        changes.push(toChange("member-join", server, "known"));
-      } else if (!this.#unconfirmed.has(key) && !tagsEqual(before.tags, server.tags)) {
-        changes.push({ ...toChange("member-update", server), before: toMember(before, "alive") });
+      switch (server.rotation) {
+        case "drained": {
+          // A previous agent may have added the server, so only a departure confirms its drain.
+          const isUnreported = before === undefined && (isInitial || !oldTarget.has(key));
+          if (isUnreported) departures.unshift(toChange("member-leave", server, "possible"));
+          break;
+        }
+        case "waiting":
+        case "failed":
+          if (isInitial) undelivered.add(key);
+          break;
+        case "ready":
+        case "held": {
+          const change =
+            before === undefined
+              ? toChange("member-join", server, isInitial && hasRestarted ? "possible" : undefined)
+              : this.#confirmOrUpdate(key, before, server);
+          if (change !== undefined) joinsAndUpdates.push(change);
+          break;
+        }
       }
     }
-    if (this.#undelivered !== undefined || entries.length > 0) this.#undelivered = undelivered;
-    return changes;
+    if (this.#undelivered !== undefined || this.target.size > 0) this.#undelivered = undelivered;
+    return [...departures, ...joinsAndUpdates];
   }
 
   /** Returns the change that reports the removal of a server that is out of rotation. */
-  toDeparture(server: PoolServer, inheritance: Change["inheritance"]): Change {
-    const { gossipPort, ip, node } = server;
-    const rotation = this.target.get(getServerKey(server))?.rotation;
-    const status = this.#gossip.get(node)?.status ?? "failed";
+  toDeparture(server: PoolServer, inheritance: Inheritance | undefined): Change {
+    return toChange(
+      this.#hasFailed(server) ? "member-failed" : "member-leave",
+      server,
+      inheritance,
+    );
+  }
+
+  #setTarget(servers: readonly TargetServer[], gossip: readonly Member[]): void {
+    this.#gossip = new Map(gossip.map((member) => [member.name, member]));
+    const target = new Map<string, TargetServer>();
+    const inRotation = new Map<string, PoolServer>();
+    for (const server of servers) {
+      const key = getServerKey(server);
+      const gossipPort =
+        this.#gossip.get(server.node)?.address.port ?? this.servers.get(key)?.gossipPort;
+      const entry = { ...server, gossipPort };
+      target.set(key, entry);
+      if (server.rotation === "ready" || server.rotation === "held") inRotation.set(key, entry);
+    }
+    this.target = target;
+    this.servers = inRotation;
+    this.members = Array.from(inRotation.values(), (server) => toMember(server, "alive")).sort(
+      compareByName,
+    );
+  }
+
+  /** Returns the change for a server that stays in rotation, if there is one. */
+  #confirmOrUpdate(key: string, before: PoolServer, server: TargetServer): Change | undefined {
+    if (this.#unconfirmed.has(key)) {
+      if (server.rotation === "held") return undefined;
+      this.#unconfirmed.delete(key);
+      return toChange("member-join", server, "known");
+    }
+    if (tagsEqual(before.tags, server.tags)) return undefined;
+    return { ...toChange("member-update", server), before: toMember(before, "alive") };
+  }
+
+  #hasFailed(server: PoolServer): boolean {
+    // The balancer knows best why it has taken a server out of rotation.
+    const targeted = this.target.get(getServerKey(server));
+    if (targeted !== undefined) return targeted.rotation === "failed";
+
+    // A member that is unknown after a restart has not announced a leave.
+    const status = this.#gossip.get(server.node)?.status ?? "failed";
+    if (status !== "alive") return status === "failed";
+
     // A new member can take over an address before gossip has noticed that the old one is dead.
-    const isReplaced = (): boolean =>
-      [...this.target.values()].some(
-        (it) => it.ip === ip && it.gossipPort === gossipPort && it.node !== node,
-      );
-    const hasFailed =
-      (rotation ?? status) === "failed" || (!rotation && status === "alive" && isReplaced());
-    return toChange(hasFailed ? "member-failed" : "member-leave", server, inheritance);
+    return [...this.target.values()].some(
+      ({ gossipPort, ip, node }) =>
+        ip === server.ip && gossipPort === server.gossipPort && node !== server.node,
+    );
   }
 }
 
 function toMember(server: PoolServer, status: Member["status"]): Member {
-  const { node: name, ip, gossipPort: port = 0, tags } = server;
-  // The balancer has validated the address.
-  return { name, address: { ip: parseIp(ip) as Bytes, port }, tags, status, ...zeroVersions };
+  const { node: name, gossipPort: port = 0, tags } = server;
+  const ip = parseIp(server.ip);
+  if (ip === undefined) throw new InvariantError("pool server has an invalid IP address");
+  return { name, address: { ip, port }, tags, status, ...zeroVersions };
 }

@@ -1,0 +1,29 @@
+import type { EventLabel, StateHandlerSpec } from "./handler-spec.js";
+
+/**
+ * One filter with its script, so `member-join,member-leave=./update.sh` is two handlers. A reload
+ * keeps the object unless it changes the script's filters. Only `HandlerSet` modifies it.
+ */
+export interface Handler {
+  readonly script: string;
+  /** Set for a state handler, and undefined for an event handler. */
+  readonly stateSpec: StateHandlerSpec | undefined;
+  /** Whether its member changes come from `-handler-pool` instead of the member list. */
+  readonly followsPool: boolean;
+  /** Whether the filter matches an event. A state handler takes every member event. */
+  takes(event: EventLabel): boolean;
+  readonly hasRetryPrefix: boolean;
+  /** The position in the configuration. An "earlier" handler is one with a lower index. */
+  readonly index: number;
+  /** The name of a lock. The handlers of one group run one at a time. */
+  readonly group: string;
+  /** Whether a reload has removed it. Its script may still be running. */
+  readonly isRemoved: boolean;
+}
+
+/** The handlers that share a lock, in configuration order. A state handler is alone in its group. */
+export type HandlerGroup = readonly [Handler, ...Handler[]];
+
+export function isStateHandler(handler: Handler): boolean {
+  return handler.stateSpec !== undefined;
+}

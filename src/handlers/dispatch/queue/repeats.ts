@@ -1,0 +1,65 @@
+// One handler may write a file that a later handler makes the proxy reload. If the later one runs
+// first, because the writer is slow or has failed, it reloads the old file. Its delivery is therefore
+// recorded as a follower of the writer's, and is repeated when the writer has finished.
+//
+// Departures and updates are repeated. A join never is, because a script may append a line for it.
+
+import type { Instant } from "../../../base/units.js";
+import type { Arrival, ChangeDelivery } from "../delivery.js";
+import { isStateHandler } from "../handler.js";
+import type { ChangeQueue } from "./change-queue.js";
+
+/** Makes a delivery that is starting follow the earlier handlers that have not finished its change. */
+export function followEarlierHandlers(queue: ChangeQueue, starting: ChangeDelivery): void {
+  if (starting.type === "join" || starting.purpose === "undo") return;
+  for (const overtaken of listOvertaken(queue, starting)) overtaken.addFollower(starting);
+}
+
+/**
+ * An expedited join does not wait for the earlier groups, and cannot be repeated after them. The
+ * departure that has expedited it is repeated in its place, which reloads the proxy just as well.
+ */
+export function followInPlaceOfJoin(
+  queue: ChangeQueue,
+  departure: ChangeDelivery,
+  join: ChangeDelivery,
+): void {
+  for (const overtaken of listOvertaken(queue, join)) {
+    if (overtaken.handler.group !== join.handler.group) overtaken.addFollower(departure);
+  }
+}
+
+/** Gives the followers of a finished delivery their change again. */
+export function queueRepeats(queue: ChangeQueue, finished: ChangeDelivery, now: Instant): void {
+  // The change that has replaced this one runs the later handlers anyway.
+  if (finished.standing === "obsolete") return;
+  for (const follower of finished.followers) {
+    // The follower of a join is another member's departure. Any other has the same member.
+    const original = finished.type === "join" ? follower : finished;
+    if (original.standing === "obsolete" || follower.handler.isRemoved) continue;
+    if (willRunAgain(queue, follower)) continue;
+
+    // With an older ID, the repeat would not wait for the handlers between the two.
+    const eventId = Math.max(finished.eventId, follower.eventId);
+    const arrival: Arrival = { eventId, queuedAt: now, cause: "event" };
+    queue.insert(follower.handler, { ...original.change, kind: follower.change.kind }, arrival, {
+      firstEventId: original.firstEventId,
+      purpose: follower.type === "departure" ? "repeat" : "apply",
+    });
+  }
+}
+
+/** Lists the unfinished deliveries of the same change to earlier event handlers. */
+function listOvertaken(queue: ChangeQueue, delivery: ChangeDelivery): readonly ChangeDelivery[] {
+  if (isStateHandler(delivery.handler)) return [];
+  const isOvertaken = ({ handler, type }: ChangeDelivery): boolean =>
+    type === delivery.type && !isStateHandler(handler) && handler.index < delivery.handler.index;
+  return queue.listForMember(delivery.key).filter(isOvertaken);
+}
+
+/** Whether the follower's handler has the same event waiting, for example as a retry. */
+function willRunAgain(queue: ChangeQueue, follower: ChangeDelivery): boolean {
+  const isWaitingCopy = ({ change, handler, state }: ChangeDelivery): boolean =>
+    handler === follower.handler && change.kind === follower.change.kind && state !== "running";
+  return queue.listForMember(follower.key).some(isWaitingCopy);
+}

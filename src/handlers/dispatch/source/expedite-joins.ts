@@ -1,0 +1,58 @@
+// A departure waits less for a slow handler than a join does, and in a pool it also goes first. It
+// could therefore remove the proxy's last server while the replacement is still queued.
+
+import type { DispatchContext } from "../context.js";
+import type { ChangeDelivery } from "../delivery.js";
+import { indexDepartures } from "../queue/departure-index.js";
+import { followInPlaceOfJoin } from "../queue/repeats.js";
+import { PendingJoins } from "./pending-joins.js";
+
+/** The keys of the servers that the proxy should have. */
+interface ServerKeys {
+  has(key: string): boolean;
+  keys(): Iterable<string>;
+}
+
+/**
+ * If a departure would leave the proxy with none of `servers`, returns the joins that could run before
+ * it. Otherwise the list is empty.
+ */
+export function listReplacements(
+  ctx: DispatchContext,
+  departure: ChangeDelivery,
+  servers: ServerKeys,
+): readonly ChangeDelivery[] {
+  // A repeat removes nothing new, and an undo has its own safeguards.
+  if (departure.purpose !== "apply") return [];
+
+  const { group } = departure.handler;
+  const joins = new PendingJoins(ctx, group);
+  for (const key of servers.keys()) {
+    if (joins.isServing(key)) return [];
+  }
+
+  // A leave script reads no port from stdin, and may remove every server at an IP address.
+  const pending = ctx.backlog.changes.listForGroup(group);
+  const findConflicts = indexDepartures(pending, ({ address, server }) => server?.ip ?? address);
+  const canGoFirst = (join: ChangeDelivery): boolean =>
+    join.isOnFirstAttempt && servers.has(join.key) && findConflicts(join.change).length === 0;
+  return joins.list().filter(canGoFirst);
+}
+
+/** Puts joins before a departure. Returns false if that changes nothing, so the departure can run. */
+export function expediteJoins(
+  ctx: DispatchContext,
+  departure: ChangeDelivery,
+  replacements: readonly ChangeDelivery[],
+): boolean {
+  // An obsolete departure cannot be repeated in place of the joins, so a reload script could miss
+  // them. It takes only the oldest along, which an earlier handler adds first.
+  const isAllowed = ({ eventId }: ChangeDelivery): boolean =>
+    departure.standing !== "obsolete" || eventId === replacements[0]?.eventId;
+  const joins = replacements.filter((join) => !join.isExpedited && isAllowed(join));
+  for (const join of joins) {
+    join.expedite();
+    followInPlaceOfJoin(ctx.backlog.changes, departure, join);
+  }
+  return joins.length > 0;
+}
