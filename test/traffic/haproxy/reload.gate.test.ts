@@ -109,10 +109,8 @@ testWithHaproxy(
     ];
     const haproxy = await startHaproxy();
     const harness = new HaproxyDriverHarness(haproxy.layout);
-    const all = [web1, web2, web3].map(toTestMember);
-    await harness.converge(makeDesiredState(all));
-    const [first, second, third] = all;
-    if (first === undefined || second === undefined || third === undefined) return;
+    const [first, second, third] = [toTestMember(web1), toTestMember(web2), toTestMember(web3)];
+    await harness.converge(makeDesiredState([first, second, third]));
     // Make manual runtime changes that are not reflected in the file.
     for (const server of await haproxy.servers()) {
       if (server.ip === first.ip)
