@@ -17,6 +17,15 @@ interface JoinFailure {
 }
 
 /**
+ * Adds the likely cause to the reason for a failed join. An agent's RPC port closes the connection when
+ * it receives a push/pull, which Serf reports only as "EOF".
+ */
+export function explainJoinFailure(reason: string): string {
+  if (reason !== closedByPeerReason) return reason;
+  return `${reason} (closed without a reply; check that the port is the member's gossip port, 7946 by default, and not its RPC port)`;
+}
+
+/**
  * Runs a push/pull with each of `targets` in sequence. Like Serf, it continues after the first
  * success.
  */

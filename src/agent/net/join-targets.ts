@@ -14,7 +14,7 @@ import {
   withErrorPrefixAsync,
 } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
-import type { JoinResult } from "../../swim/join.js";
+import { explainJoinFailure, type JoinResult } from "../../swim/join.js";
 import { filterListenersByIp, readListeningSockets } from "../../system/listening-sockets.js";
 import { defaultGossipPort, parseHostIp, splitHostPort } from "./addresses.js";
 import { lookupHost, lookupSrv } from "./lookup.js";
@@ -64,7 +64,8 @@ export function createJoinFunction({ bindPort, contact, log }: JoinFunctionDeps)
     const failures = [
       ...results.flatMap(({ unresolved }) => unresolved),
       ...unreachable.map(
-        ({ address, reason }) => `Failed to join ${formatIp(address.ip)}: ${reason}`,
+        ({ address, reason }) =>
+          `Failed to join ${formatIp(address.ip)}: ${explainJoinFailure(reason)}`,
       ),
     ];
     if (contacted > 0) log.info({}, `joined: ${contacted} nodes`);

@@ -124,7 +124,8 @@ function reportKeyMismatch(
     ? "the seed probably uses a different encryption key"
     : "it probably requires encryption";
   return findings.fail(`accepts connections but does not respond to this agent: ${reason}`, {
-    cause: "the encryption settings do not match, or another program is using the port",
+    cause:
+      "the encryption settings do not match, the address has the RPC port instead of the gossip port, or another program is using the port",
     remedy: [
       "start this agent with the key from the seed's configuration: -encrypt KEY",
       ...(encrypted ? [createHostRemediationStep("a cluster member", "gossipd keys -list")] : []),

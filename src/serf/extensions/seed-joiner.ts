@@ -3,6 +3,7 @@ import type { StructuredLogger } from "../../base/log.js";
 import { shuffle } from "../../base/random.js";
 import { formatDuration } from "../../base/time/duration.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
+import { explainJoinFailure } from "../../swim/join.js";
 import type { SerfContext } from "../context.js";
 import { joinCluster } from "../join-leave.js";
 
@@ -245,7 +246,7 @@ export class SeedJoiner {
       joinCluster(this.#ctx, now, [target], replay ? "replay" : mode, ({ failures: [failure] }) => {
         this.#inFlight.delete(key);
         if (failure !== undefined) {
-          this.#recordFailure(key, `Failed to join ${key}: ${failure.reason}`);
+          this.#recordFailure(key, `Failed to join ${key}: ${explainJoinFailure(failure.reason)}`);
           firstAttempts.end(key);
         } else {
           // A successful join may add no member at this address, for example if the address is

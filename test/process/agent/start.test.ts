@@ -108,6 +108,15 @@ test("exits with 1 when the retry-join attempts are exhausted", async () => {
   expect(lines.join("\n")).toContain("[ERR] agent: maximum retry join attempts made, exiting");
 });
 
+test.for(["-join", "-retry-join"])(
+  "suggests the gossip port when %s names an RPC port",
+  async (flag, { start }) => {
+    const { rpc } = await start([]);
+    const { lines } = await runAgentToExit(`${flag}=${rpc}`, "-retry-max=1", "-retry-interval=1s");
+    expect(lines.join("\n")).toMatch(/Failed to join \S+ EOF \(.*gossip port/);
+  },
+);
+
 test("reports the address and suggests other ports when the gossip or RPC port is in use", async ({
   start,
 }) => {
