@@ -1,3 +1,4 @@
+import { normalizeIp } from "../../base/cluster/address.js";
 import { runIgnoringOperatorError } from "../../base/errors.js";
 import { parseBlockRecord } from "../../lb/blocks/block-record.js";
 import { requireServiceBlocks } from "../../lb/drivers/haproxy/blocks/service-blocks.js";
@@ -47,7 +48,11 @@ export async function createHaproxyInspector(
       ...(configDirectory === undefined ? [] : listOtherGroups(launchWatcher, text)),
     ],
     serverIps: isComplete
-      ? new Set(listDeclaredServers(parsed).flatMap(({ ip }) => ip ?? []))
+      ? new Set(
+          listDeclaredServers(parsed).flatMap(
+            ({ host }) => normalizeIp(removeTcpPrefix(host)) ?? [],
+          ),
+        )
       : undefined,
   };
 }
@@ -106,7 +111,9 @@ function listServerGroups(
     .flatMap((section) => {
       const { keyword, name } = section;
       const backendServers = listSectionServers(section);
-      const servers = backendServers.filter(({ disabled }) => !disabled);
+      const servers = backendServers
+        .filter(({ disabled }) => !disabled)
+        .map((server) => ({ ...server, host: removeTcpPrefix(server.host) }));
       const needsNoServers =
         keyword === "listen" || (backendServers.length === 0 && respondsWithoutServers(section));
       if (servers.length === 0 && needsNoServers) return [];
@@ -118,6 +125,11 @@ function listServerGroups(
       const remedy = `add "server NAME ADDRESS:PORT check" to backend ${name}, or let gossipd manage its servers`;
       return [{ name, servers, emptyDescription, remedy }];
     });
+}
+
+/** Returns the host of an address whose prefix selects TCP (configuration manual, "Address formats"). */
+function removeTcpPrefix(host: string): string {
+  return /^(?:stream\+)?(?:ip|ipv[46]|(?:mp)?tcp[46]?)@\[?(.*?)\]?$/.exec(host)?.[1] ?? host;
 }
 
 function respondsWithoutServers({ directives }: ConfigSection): boolean {

@@ -127,11 +127,13 @@ async function checkServerGroups(
         return pool.fail(`${prefix} it has ${emptyDescription}`, { cause: emptyCause, remedy });
       const groupResults = remaining.splice(0, total);
       const up = groupResults.filter(([first]) => first?.result === "ok").length;
-      const untried =
-        groupResults.length < total ? `; ${total - groupResults.length} not checked` : "";
+      const checked = groupResults.filter(([first]) => first?.result !== "skipped").length;
+      const untried = checked < total ? `; ${total - checked} not checked` : "";
       if (up > 0)
         return pool.ok(`${up} of ${pluralize(total, "server")} accepting connections${untried}`);
-      if (untried) return pool.skip(`too many servers to check${untried}`);
+      if (groupResults.length < total) return pool.skip(`too many servers to check${untried}`);
+      if (checked < total)
+        return pool.skip(`${total - checked} of ${pluralize(total, "server")} not checked`);
       const failures = groupResults.map((findings) =>
         findings.find(({ result }) => result === "fail"),
       );

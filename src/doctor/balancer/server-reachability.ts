@@ -24,6 +24,7 @@ import type { LineSource } from "./line-sources.js";
 export interface ConfiguredServer extends LineSource {
   /** Name of the server in the config file. */
   readonly name: string;
+  /** An IP address or host name, or else the address as written if the server does not use TCP. */
   readonly host: string;
   readonly port: number;
 }
@@ -38,6 +39,12 @@ export interface ServerCheckDeps {
   /** Local ports that belong to agents or balancers and therefore cannot be a backend service. */
   readonly reservedPorts: ReadonlySet<number>;
 }
+
+/**
+ * Matches a socket path, nginx's `unix:` and HAProxy's prefixes, such as `unix@`, `abns@` and `quic4@`.
+ * Even a path cannot be tested reliably, because the proxy opens it as its own user and in its chroot.
+ */
+const nonTcpAddress = /^(\/|unix:|[\w+]+@)/;
 
 const dialTimeout = 2_000;
 
@@ -97,6 +104,10 @@ async function checkServer(
   shared: SharedServerContext,
 ): Promise<readonly Finding[]> {
   const { host, name, port, location } = server;
+  if (nonTcpAddress.test(host)) {
+    const subject = `server ${name} at ${host}`;
+    return new FindingCollector("backend", subject).skip("not checked: not a TCP address");
+  }
   const findings = new FindingCollector(
     "backend",
     `server ${name} at ${formatHostPort(host, port)}`,

@@ -22,11 +22,12 @@ interface UpstreamNeighbours {
   readonly hasOtherPools: boolean;
 }
 
-/** A TCP server in an `upstream` block that is not marked `down`. */
+/** A server in an `upstream` block that is not marked `down`. */
 interface UpstreamServer {
   readonly line: number;
   /** The address as written, such as `10.0.0.1:8080`. */
   readonly name: string;
+  /** For a Unix socket, this is the whole address, and the port is 0. */
   readonly host: string;
   readonly port: number;
 }
@@ -118,8 +119,10 @@ function createBodyParser(text: string): (directives: readonly Directive[]) => U
   let counted = 0;
   const toServer = ({ name, args, start }: Directive): UpstreamServer[] => {
     const [address = "", ...options] = args;
-    const { host, port } = parseServerAddress(address);
-    if (name !== "server" || options.includes("down") || !host || !port) return [];
+    const { host, port } = address.startsWith("unix:")
+      ? { host: address, port: 0 }
+      : parseServerAddress(address);
+    if (name !== "server" || options.includes("down") || !host || port === undefined) return [];
     line += text.slice(counted, start).split("\n").length - 1;
     counted = start;
     return [{ line, name: address, host, port }];

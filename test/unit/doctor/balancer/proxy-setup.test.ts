@@ -177,3 +177,37 @@ test("refers to the template when it advises a change to a generated file", asyn
     "manage its servers\nthe config file is generated, so make any change to it in the template",
   );
 });
+
+/** Returns the findings for a backend or upstream with the given server lines. */
+async function checkPoolOf(kind: Kind, ...servers: readonly string[]) {
+  const findings = await check(kind, render(kind, servers.join("\nserver "), noMarkers));
+  return findings.filter(({ check }) => check === "backend" || check === "pool");
+}
+
+test.for([
+  ["haproxy", "app unix@/run/app.sock"],
+  ["haproxy", "app /run/app.sock"],
+  ["haproxy", "app stream+unix@app.sock"],
+  ["haproxy", "app abns@app"],
+  ["haproxy", "app sockpair@5"],
+  ["haproxy", "app quic4@127.0.0.1:1"],
+  ["nginx", "unix:/run/app.sock;"],
+] as const)("%s: skips the server %s and its pool", async ([kind, server]) => {
+  expect(summarizeFindings(await checkPoolOf(kind, server))).toEqual([
+    "skipped: not checked: not a TCP address",
+    "skipped: 1 of 1 server not checked",
+  ]);
+});
+
+test.for(["ip", "ipv4", "tcp4", "mptcp", "stream+ipv4"])(
+  "connects to an HAProxy server with the prefix %s@",
+  async (prefix) => {
+    const findings = await checkPoolOf("haproxy", `app ${prefix}@${await startHealthyServer()}`);
+    expect(findings.map(({ result }) => result)).toEqual(["ok", "ok"]);
+  },
+);
+
+test("reports a closed port beside a Unix socket, but does not report the pool as down", async () => {
+  const findings = await checkPoolOf("haproxy", `a 127.0.0.1:${closedPort}`, "b unix@/run/b.sock");
+  expect(findings.map(({ result }) => result)).toEqual(["fail", "skipped", "skipped"]);
+});
