@@ -1,6 +1,7 @@
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { memberEventKinds } from "../../base/cluster/member.js";
+import { groupBy } from "../../base/collections.js";
 import { runIgnoringOperatorError } from "../../base/errors.js";
 import {
   findMistake,
@@ -15,7 +16,9 @@ import { parseFirstShellCommand } from "../../base/text/shell-words.js";
 import {
   type AnyHandlerSpec,
   formatEventFilter,
+  isEventHandlerSpec,
   isStateHandlerSpec,
+  matchesJoinLeaveAndFailedEvents,
   parseAnyHandlerSpec,
   type StateHandlerSpec,
 } from "../../handlers/dispatch/handler-spec.js";
@@ -73,16 +76,7 @@ export function findMissingHandlerEvents({ eventHandlers, handlerPool }: Setting
   const specs = eventHandlers.flatMap(
     (text) => runIgnoringOperatorError(() => parseAnyHandlerSpec(text)) ?? [],
   );
-  const takes = (event: string) => (spec: AnyHandlerSpec) =>
-    isStateHandlerSpec(spec) || spec.filter.kind === "*" || spec.filter.kind === event;
-  if (handlerPool !== "") {
-    return ["member-join", "member-leave"]
-      .filter((event) => !specs.some(takes(event)))
-      .map(
-        (event) =>
-          `Warning: -handler-pool is set, but no handler takes ${event}, so such changes are confirmed without any effect; add -event-handler ${event}=SCRIPT`,
-      );
-  }
+  if (handlerPool !== "") return [...findUnhandledPoolEvents(specs), ...findMissedFailures(specs)];
   const bundled = specs.filter(({ script }) =>
     parseFirstShellCommand(script).words.some(isBundledProxyScript),
   );
@@ -90,6 +84,42 @@ export function findMissingHandlerEvents({ eventHandlers, handlerPool }: Setting
   return [
     "Warning: the bundled handler takes member-join but not member-update, so a server that becomes ready after it has joined is not added; set -handler-pool, or add member-update to the filter",
   ];
+}
+
+function findUnhandledPoolEvents(specs: readonly AnyHandlerSpec[]): string[] {
+  return ["member-join", "member-leave"]
+    .filter((event) => !specs.some(takes(event)))
+    .map(
+      (event) =>
+        `Warning: -handler-pool is set, but no handler takes ${event}, so such changes are confirmed without any effect; add -event-handler ${event}=SCRIPT`,
+    );
+}
+
+/**
+ * Warns of a pool's script that adds and removes servers, but does not run for a failed one.
+ *
+ * The scripts that take only some member events form a group. The pool delivers a failure to it as
+ * `member-leave` only if none of them takes `member-failed`, so adding an alert takes the failures away.
+ * A script that takes only leaves is not reported, because one script for each event is a valid set-up.
+ */
+function findMissedFailures(specs: readonly AnyHandlerSpec[]): string[] {
+  const scripts = groupBy(specs.filter(isEventHandlerSpec), ({ script }) => script);
+  const group = [...scripts.values()].filter(
+    (own) => !matchesJoinLeaveAndFailedEvents(own.map(({ filter }) => filter)),
+  );
+  const failureHandler = group.flat().find(takes("member-failed"));
+  if (failureHandler === undefined) return [];
+  return group
+    .filter((own) => own.some(takes("member-join")) && own.some(takes("member-leave")))
+    .map(
+      ([{ script }]) =>
+        `Warning: the handler ${quoteValue(hideArguments(script))} does not run when a server fails, because ${quoteValue(hideArguments(failureHandler.script))} takes member-failed instead; add member-failed to the filter of the first handler`,
+    );
+}
+
+function takes(event: string): (spec: AnyHandlerSpec) => boolean {
+  return (spec) =>
+    isStateHandlerSpec(spec) || spec.filter.kind === "*" || spec.filter.kind === event;
 }
 
 function isBundledProxyScript(path: string): boolean {

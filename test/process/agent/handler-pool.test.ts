@@ -164,6 +164,23 @@ test.for([
   },
 );
 
+test("warns at start-up and in doctor if an alert takes the failures from the pool's script", async ({
+  expect,
+  start,
+}) => {
+  const lb = await start([
+    "-handler-pool=role=web",
+    "-event-handler=member-join,member-leave=cat",
+    "-event-handler=member-failed=true",
+  ]);
+  const warning = '"cat" does not run when a server fails';
+  expect(await run(lb, "doctor")).toMatchObject({
+    code: 0,
+    stdout: expect.stringContaining(warning),
+  });
+  expect(lb.combinedOutput).toContain(warning);
+});
+
 test("names a server without a port tag in lb status and doctor until it has one", async ({
   directory,
   expect,
