@@ -16,6 +16,7 @@ test("ships the documented handler scripts", () => {
       "member-leave.sh",
       "nginx.sh",
       "reload-haproxy.sh",
+      "reload-nginx.sh",
       "router.sh",
     ]),
   );
