@@ -1,5 +1,5 @@
 #!/bin/sh
-# A member-leave handler for -handler-pool. It removes each member's server line from
+# A member-leave,member-failed handler for -handler-pool. It removes each member's server line from
 # $LB_DIR/web.cfg, and reloads HAProxy. See add-server.sh.
 set -eu
 # Without LB_DIR, the servers are in HAProxy's main file, which single-file.sh edits.

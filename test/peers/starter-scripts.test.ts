@@ -12,6 +12,8 @@ import { eventually } from "../support/harness/waiting.js";
 import { findProgram, missingPrograms } from "../support/system/programs.js";
 import { httpGet, startInSandbox, startWebMember, waitUntilServedBy } from "./handlers-traffic.js";
 
+const readmeScript = readHereDocument("README.md", "update.sh");
+
 /** The README's HAProxy. Its backend is in `$LB_DIR/web.cfg`, or at the end of a single file. */
 class StarterSandbox extends Sandbox {
   readonly target = { host: freshIp(), port: 8000 };
@@ -82,9 +84,9 @@ class StarterSandbox extends Sandbox {
     this.write("stats.cfg", `listen stats\n  bind ${this.target.host}:8404\n`);
   }
 
-  /** Runs the README's script with the given `SERF_POOL_SERVERS`. */
-  update(servers: string | undefined): Promise<ScriptResult> {
-    this.write("update.sh", readHereDocument("README.md", "update.sh"));
+  /** Runs a script, by default the README's, with the given `SERF_POOL_SERVERS`. */
+  update(servers: string | undefined, script = readmeScript): Promise<ScriptResult> {
+    this.write("update.sh", script);
     copyFileSync(join(handlersDir, "reload-haproxy.sh"), this.path("reload-haproxy.sh"));
     const pool = servers === undefined ? {} : { SERF_POOL_SERVERS: servers };
     return this.run(this.path("update.sh"), { ...this.#environment, ...pool });
@@ -235,6 +237,14 @@ describe.skipIf(isMissingPrograms)("the README's update.sh", () => {
     await waitUntilServedBy(sandbox.target, ["503"]);
   });
 
+  test("gives a while-read loop in place of awk every server, and no line for an empty list", async () => {
+    const sandbox = new StarterSandbox("LB_DIR");
+    const script = readmeScript.replace(/awk .*/s, 'while read -r name _; do echo "<$name>"; done');
+    const servers = "a\t127.0.0.1\t1\tweb\nb\t127.0.0.1\t2\tweb";
+    expect(await sandbox.update(servers, script)).toMatchObject({ stdout: "<a>\n<b>\n" });
+    expect(await sandbox.update("", script)).toMatchObject({ ...success, stdout: "" });
+  });
+
   test("keeps the list and names the missing flag if there is no handler pool", async () => {
     const sandbox = new StarterSandbox("LB_DIR");
     const original = "backend web\n  server web1 127.0.0.1:1\n";
@@ -271,5 +281,23 @@ describe.skipIf(isMissingPrograms)("the README's update.sh", () => {
     await sandbox.beginSlowReload();
     expect(await sandbox.update(`web1\t${ip}\t${tags?.port}\tweb`)).toMatchObject(success);
     await waitUntilServedBy(sandbox.target, ["web1"]);
+  });
+});
+
+describe.skipIf(isMissingPrograms)("the guide's update-services.sh", () => {
+  test("writes each server to the backend of its role, and keeps an empty backend", async () => {
+    const script = readHereDocument("docs/guides/handlers.md", "update-services.sh");
+    const sandbox = new StarterSandbox("LB_DIR");
+    await sandbox.start();
+    sandbox.write("haproxy.cfg", `${sandbox.read("haproxy.cfg")}  use_backend api\n`);
+    const { ip, tags } = await startWebMember("api1");
+    const servers = `web1\t${ip}\t\tweb\napi1\t${ip}\t${tags?.port}\tapi`;
+    expect(await sandbox.update(servers, script)).toMatchObject(success);
+    expect(sandbox.read("web.cfg")).toBe(
+      `backend web\n  server web1 ${ip}:8080\nbackend api\n  server api1 ${ip}:${tags?.port}\n`,
+    );
+    await waitUntilServedBy(sandbox.target, ["api1"]);
+    expect(await sandbox.update("", script)).toMatchObject(success);
+    expect(sandbox.read("web.cfg")).toBe("backend web\nbackend api\n");
   });
 });

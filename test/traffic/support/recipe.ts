@@ -6,7 +6,14 @@ import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js"
 import { HttpConnection } from "./http-connection.js";
 import type { Host } from "./network.js";
 
-export const recipeNames = ["README", "haproxy.sh", "nginx.sh", "lb-haproxy", "lb-nginx"] as const;
+export const recipeNames = [
+  "README",
+  "update-nginx.sh",
+  "haproxy.sh",
+  "nginx.sh",
+  "lb-haproxy",
+  "lb-nginx",
+] as const;
 
 export type RecipeName = (typeof recipeNames)[number];
 
@@ -24,6 +31,12 @@ const nginxCommand = "nginx -e /var/log/nginx/error.log -c /etc/proxy";
 
 const readShippedFile = (path: string): string => readFileSync(join(packageRoot, path), "utf8");
 
+/** Returns the files that the commands of a page create, by name. */
+function readHereDocuments(page: string): Readonly<Record<string, string>> {
+  const blocks = readShippedFile(page).matchAll(/^cat >(\S+) <<'EOF'\n(.*?)^EOF$/gms);
+  return Object.fromEntries(Array.from(blocks, ([, name, text]) => [name, text]));
+}
+
 const readNginxSample = (path: string): string => `daemon off;\n${readShippedFile(path)}`;
 
 const createPoolFlags = (...handlers: readonly string[]): readonly string[] => [
@@ -39,16 +52,28 @@ const createLbFile = (keys: object): string =>
 
 const setups: Readonly<Record<RecipeName, () => Setup>> = {
   README() {
-    const blocks = readShippedFile("README.md").matchAll(/^cat >(\S+) <<'EOF'\n(.*?)^EOF$/gms);
-    const files = Object.fromEntries(Array.from(blocks, ([, name, text]) => [name, text]));
     return {
       files: {
-        ...files,
+        ...readHereDocuments("README.md"),
         "reload-haproxy.sh": readShippedFile("handlers/reload-haproxy.sh"),
         "web.cfg": "backend web\n",
       },
       proxyCommand: "haproxy -W -S /etc/master.sock -f /etc/",
-      agentFlags: createPoolFlags("member-join,member-leave=/etc/update.sh"),
+      agentFlags: createPoolFlags("member-join,member-leave,member-failed=/etc/update.sh"),
+    };
+  },
+  "update-nginx.sh"() {
+    const guide = readHereDocuments("docs/guides/handlers.md");
+    const site = guide["/etc/nginx/conf.d/web.conf"];
+    return {
+      files: {
+        "update-nginx.sh": guide["update-nginx.sh"] ?? "",
+        "nginx/nginx.conf": `daemon off; pid /run/nginx.pid; events {} http { access_log off; ${site} }`,
+        "nginx/reload-nginx.sh": readShippedFile("handlers/reload-nginx.sh"),
+        "nginx/web.servers": "server 127.0.0.1:1 down;\n",
+      },
+      proxyCommand: "nginx -e /var/log/nginx/error.log -c /etc/nginx/nginx.conf",
+      agentFlags: createPoolFlags("member-join,member-leave,member-failed=/etc/update-nginx.sh"),
     };
   },
   "haproxy.sh": () => ({
@@ -100,7 +125,7 @@ export class Recipe {
         .replace(/(?<=^|[ "=-])\/(?:etc|run|var)\//g, (path) => this.#root + path)
         .replace(/(?<=bind |listen |BIND-):?80\b/g, `${ip}:${port}`)
         .replace(/127\.0\.0\.1(?=:80(?:00|81))/g, ip);
-    for (const directory of ["etc", "run/haproxy", "var/log/nginx"])
+    for (const directory of ["etc/nginx", "run/haproxy", "var/log/nginx"])
       mkdirSync(join(this.#root, directory), { recursive: true });
     for (const [file, text] of Object.entries(files))
       writeFileSync(join(this.#root, "etc", file), relocate(text), { mode: 0o755 });
