@@ -14,6 +14,16 @@ export function groupBy<Item, Key>(items: Iterable<Item>, getKey: (item: Item) =
   return groups;
 }
 
+/** Indexes items by key. If several have the same key, the last one is kept. */
+export function indexBy<Item, Key>(
+  items: Iterable<Item>,
+  getKey: (item: Item) => Key,
+): Map<Key, Item> {
+  const index = new Map<Key, Item>();
+  for (const item of items) index.set(getKey(item), item);
+  return index;
+}
+
 /** Counts how often each string occurs. Keys are ordered by first occurrence. */
 export function countOccurrences(strings: readonly string[]): Map<string, number> {
   const counts = new Map<string, number>();

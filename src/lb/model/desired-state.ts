@@ -1,4 +1,5 @@
 import { getServerKey } from "../../base/cluster/pool-handlers.js";
+import { indexBy, weakMemoize } from "../../base/collections.js";
 import type { Instant } from "../../base/units.js";
 import type { LiveServer } from "./live-state.js";
 
@@ -217,7 +218,11 @@ export function pickLeastRestricted(a: DesiredServer, b: DesiredServer): Desired
  * Indexes a pool's servers by {@link getServerKey}. Returns an empty map if the pool does not
  * exist.
  */
-export function indexPoolServers(desired: DesiredState, pool: string): Map<string, DesiredServer> {
+export function indexPoolServers(desired: DesiredState, pool: string): ReadonlyMap<string, DesiredServer> {
   const servers = desired.pools.find(({ name }) => name === pool)?.servers ?? [];
-  return new Map(servers.map((server) => [getServerKey(server), server]));
+  return indexServers(servers);
 }
+
+const indexServers = weakMemoize((servers: readonly DesiredServer[]) =>
+  indexBy(servers, getServerKey),
+);

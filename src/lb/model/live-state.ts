@@ -153,7 +153,7 @@ export function isSameServerList(a: readonly LiveServer[], b: readonly LiveServe
 }
 
 function isSameServer(a: LiveServer, b: LiveServer | undefined): boolean {
-  return comparedFields.every((key) => a[key] === b?.[key]);
+  return a === b || comparedFields.every((key) => a[key] === b?.[key]);
 }
 
 /** The type makes sure that a new field is not forgotten, which would leave a verdict outdated. */

@@ -1,4 +1,4 @@
-import { groupBy } from "../../base/collections.js";
+import { groupBy, indexBy } from "../../base/collections.js";
 import { compareStrings } from "../../base/text/compare-strings.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { LbMember, MembershipView } from "../model/membership-view.js";
@@ -37,7 +37,7 @@ export class AddressOwnerTracker {
    * has taken over.
    */
   update(now: Instant, { members, self }: MembershipView): ReadonlySet<string> {
-    const present = new Map(members.map((member) => [member.name, member]));
+    const present = indexBy(members, ({ name }) => name);
     // The local member can never be evicted.
     present.delete(self);
     for (const [name, evicted] of this.#evicted) {
@@ -66,13 +66,18 @@ export class AddressOwnerTracker {
   /** Returns the owner of each address and evicts the other members that share it. */
   #assignOwners(now: Instant, members: Iterable<LbMember>): ReadonlyMap<string, string> {
     const owners = new Map<string, string>();
-    for (const [address, sharing] of groupBy(members, gossipAddress)) {
+    const alive = [...members].filter(({ status }) => status === "alive");
+    for (const [address, sharing] of groupBy(alive, gossipAddress)) {
       if (address === undefined) continue;
+      if (sharing.length === 1) {
+        owners.set(address, sharing[0].name);
+        continue;
+      }
       // The member that arrived last owns the address.
       const seniority = (name: string): number =>
         this.#evicted.has(name) ? 2 : Number(this.#owners.get(address) === name);
       const [owner, ...displaced] = sharing
-        .flatMap(({ name, status }) => (status === "alive" ? name : []))
+        .map(({ name }) => name)
         .sort((a, b) => seniority(a) - seniority(b) || compareStrings(a, b));
       if (owner !== undefined) owners.set(address, owner);
       // If the members were already present in the first view, their order is unknown, so evict none.

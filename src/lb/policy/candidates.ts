@@ -4,7 +4,7 @@ import {
   type MemberServiceState,
 } from "../../base/cluster/member.js";
 import { getServerKey } from "../../base/cluster/pool-handlers.js";
-import { groupBy, weakMemoize } from "../../base/collections.js";
+import { weakMemoize } from "../../base/collections.js";
 import { compareStrings } from "../../base/text/compare-strings.js";
 import { getHealthCheck, type PoolConfig } from "../config/config.js";
 import type { DesiredServer, MemberRejection } from "../model/desired-state.js";
@@ -40,6 +40,8 @@ export type RequestedServerState = MemberServiceState | "left" | "failed";
 
 /** A member that matches a pool's selector and passes validation. */
 export interface PoolCandidate extends ServiceEndpoint {
+  /** The result of {@link getAddressKey}. */
+  readonly addressKey: string;
   readonly requestedState: RequestedServerState;
   /**
    * Whether another member has taken over this member's address, so that any response there comes
@@ -153,11 +155,12 @@ export class PoolCandidates {
   #findMatching(): readonly PoolCandidate[] {
     const { includeSelf, select } = this.#pool;
     const matching: PoolCandidate[] = [];
-    for (const entry of this.#membersByName.values()) {
-      const { name, status, tags } = entry.member;
-      if (status === "left" || (entry.isSelf && !includeSelf)) continue;
+    const validate = getValidator(this.#pool);
+    for (const { evicted, isSelf, member } of this.#membersByName.values()) {
+      const { name, status, tags } = member;
+      if (status === "left" || (isSelf && !includeSelf)) continue;
       if (!matchesSelector(select, tags)) continue;
-      const result = validateCandidate(this.#pool, entry);
+      const result = evicted ? validateCandidate(this.#pool, member, true) : validate(member);
       if (result.error === undefined) matching.push(result.value);
       // Report validation errors only for alive members.
       else if (status === "alive")
@@ -171,13 +174,15 @@ export class PoolCandidates {
    * it is unknown which of them used the address last.
    */
   #dedupe(candidates: readonly PoolCandidate[]): readonly PoolCandidate[] {
-    // The sort is stable, so ties go to the first by name.
-    const ranked = candidates
-      .filter(isAlive)
-      .sort((a, b) => addressPriority(b) - addressPriority(a));
-    const claimants = groupBy(ranked, getAddressKey);
+    const holders = new Map<string, PoolCandidate>();
+    for (const candidate of candidates.filter(isAlive)) {
+      const holder = holders.get(candidate.addressKey);
+      // Ties go to the first by name.
+      if (holder === undefined || addressPriority(candidate) > addressPriority(holder))
+        holders.set(candidate.addressKey, candidate);
+    }
     return candidates.filter((candidate) => {
-      const holder = claimants.get(getAddressKey(candidate))?.[0];
+      const holder = holders.get(candidate.addressKey);
       if (holder === undefined || holder === candidate) return true;
       const reason = `${candidate.ip} port ${candidate.port} is already used by ${holder.node}; give each member a unique address or port`;
       if (isAlive(candidate)) this.#reject(candidate.node, reason, true);
@@ -199,7 +204,7 @@ export class PoolCandidates {
       else {
         this.byKey.set(candidate.key, candidate);
         this.#outcomes.set(candidate.node, "moved");
-        if (isAlive(candidate)) this.#occupiedAddresses.add(getAddressKey(candidate));
+        if (isAlive(candidate)) this.#occupiedAddresses.add(candidate.addressKey);
       }
     }
   }
@@ -221,7 +226,7 @@ function selectExcess(
 ): readonly PoolCandidate[] {
   const known = new Set(admitted.map((server) => server.node ?? getAddressKey(server)));
   const rank = (candidate: PoolCandidate): number =>
-    known.has(candidate.node) || known.has(getAddressKey(candidate)) ? 0 : 1;
+    known.has(candidate.node) || known.has(candidate.addressKey) ? 0 : 1;
   return candidates.toSorted((a, b) => rank(a) - rank(b)).slice(limit);
 }
 
@@ -230,8 +235,16 @@ function hasValidPort({ port, portTag }: PoolConfig, tags: LbMember["tags"]): bo
   return (text === undefined ? port : validatePort(text).value) !== undefined;
 }
 
-/** Validates the values that do not depend on the pool, once per decision. */
-const validateSharedValues = weakMemoize(({ member }: IndexedMember) => ({
+/**
+ * Returns {@link validateCandidate} for a pool, memoized. Both arguments are immutable, and a member
+ * keeps its identity until it changes, so a decision validates only the members that have changed.
+ */
+const getValidator = weakMemoize((pool: PoolConfig) =>
+  weakMemoize((member: LbMember) => validateCandidate(pool, member, false)),
+);
+
+/** Validates the values that do not depend on the pool. */
+const validateSharedValues = weakMemoize((member: LbMember) => ({
   name: validateNodeName(member.name),
   ownIp: validateIp(member.ip),
   safeTags: filterSafeMemberTags(member.tags),
@@ -240,10 +253,10 @@ const validateSharedValues = weakMemoize(({ member }: IndexedMember) => ({
 /** Validates a member as a server of `pool`. Returns the candidate or all validation errors. */
 function validateCandidate(
   pool: PoolConfig,
-  entry: IndexedMember,
+  member: LbMember,
+  evicted: boolean,
 ): ValidationResult<PoolCandidate> {
-  const { evicted, member } = entry;
-  const { name, ownIp, safeTags } = validateSharedValues(entry);
+  const { name, ownIp, safeTags } = validateSharedValues(member);
   const { addressTag, portTag, weightTag, exclusive } = pool;
   const errors: string[] = [];
   const unwrap = <T>(result: ValidationResult<T>, prefix: string): T | undefined => {
@@ -277,6 +290,7 @@ function validateCandidate(
     member.locallySuspected === true && getHealthCheck(pool, member) !== undefined;
   const candidate = {
     key: getServerKey({ node, ip, port }),
+    addressKey: getAddressKey({ ip, port }),
     node,
     ip,
     port,

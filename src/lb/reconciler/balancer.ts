@@ -44,6 +44,9 @@ const decisionCooldownFactor = 4;
  */
 const saveInterval: Millis = 250;
 
+/** Minimum interval between saves of an unchanged policy state, which make up for a failed write. */
+const resaveInterval: Millis = 5_000;
+
 /** Maximum time that a preview waits for health check results. */
 const previewTimeout: Millis = 2_000;
 
@@ -90,6 +93,7 @@ export class Balancer {
   #deferredCause: string | undefined;
   #saveAt = noDeadline;
   #savedAt: Instant = Number.NEGATIVE_INFINITY;
+  #hasUnsavedDecision = false;
 
   constructor(config: BalancerConfig, shared: SharedBalancerDeps, resources: BalancerResources) {
     this.config = config;
@@ -123,7 +127,8 @@ export class Balancer {
       this.#scheduler,
       (run, result, duration) => {
         this.#reporter.recordRun(run, result, duration);
-        this.#savePolicyState();
+        if (this.#hasUnsavedDecision || host.now() >= this.#savedAt + resaveInterval)
+          this.#savePolicyState();
         shared.onStatusChange();
       },
     );
@@ -316,6 +321,7 @@ export class Balancer {
     const decision = this.#policy.decide(now, this.#view, this.#healthChecker, () =>
       this.#readServedRouting(),
     );
+    this.#hasUnsavedDecision = true;
     this.#decideAt = decision.deadline ?? noDeadline;
     this.#healthChecker.setTargets(decision.checkTargets);
     this.#loop.setDesired(now, decision.desired, cause);
@@ -366,6 +372,7 @@ export class Balancer {
     if (host.now() < this.#saveAt && !this.#scheduler.isStopped) return;
     this.#saveAt = noDeadline;
     this.#savedAt = host.now();
+    this.#hasUnsavedDecision = false;
     const memory = this.#policy.serialize(host.now()) ?? null;
     this.#ctx.stateStore.write("policy", { at: host.wallClock(), memory });
   }

@@ -51,9 +51,9 @@ export class ConnectionCloser {
     const now = this.#ctx.host.now();
     const started = { removedAt: now, nextAttemptAt: now, wasClosed: false, error: undefined };
     const drains = new Map<string, ServerDrain>();
-    for (const removal of listRemovals(desired, servers)) {
+    const outOfRotation = servers.filter(({ state }) => state !== "ready");
+    for (const removal of listRemovals(desired, outOfRotation)) {
       const { live } = removal;
-      if (live.state === "ready") continue;
       const key = `${live.pool} ${getAddressKey(live)} ${live.name}`;
       const previous = this.#drains.get(key);
       // A member that has left is no longer in the file, but its deadline still applies.

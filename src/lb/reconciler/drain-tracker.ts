@@ -20,7 +20,7 @@ export interface ServerIdentity extends Pick<LiveServer, "pool" | "ip" | "port">
 /** What the proxy serves, and what the file and the changes in progress can still do to it. */
 export interface ProxySnapshot {
   readonly servers: readonly LiveServer[];
-  /** The servers that the file or a change in progress puts in rotation. */
+  /** The further servers that the file or a change in progress puts in rotation. */
   readonly upcoming: readonly ServerIdentity[];
   /**
    * `isFileStuck` is set while the file cannot be updated. A change that the proxy has already taken
@@ -166,7 +166,7 @@ export class DrainTracker {
 
   /** Records that the proxy has loaded the file that was last written. */
   confirm(): void {
-    this.#setUnloaded(new Set());
+    if (this.#unloaded.size > 0) this.#setUnloaded(new Set());
   }
 
   /**
@@ -201,19 +201,28 @@ export class DrainTracker {
     const written = this.#replaced.map(({ servers }) => servers);
     if (this.#written !== undefined) written.push(this.#written);
     const sharing = this.#sharing;
+    const loaded = indexLoaded(this.#servers);
+    const upcoming = [...additions, ...written].flatMap((set) => subtract(set, loaded));
     return {
       servers: this.#servers,
-      upcoming: [...new Set([...additions, ...written].flatMap((set) => [...set]))].map(parseKey),
-      mayBeAdded: (server, isFileStuck) =>
-        [...additions, ...(isFileStuck ? [] : written)].some((set) => set.has(getKey(server))),
-      mayBeRemoved: (server, isFileStuck) =>
-        [...goals, ...(isFileStuck ? [] : written)].some((set) => !set.has(getKey(server))),
+      upcoming: Array.from(new Set(upcoming), parseKey),
+      mayBeAdded: (server, isFileStuck) => {
+        const key = getKey(server);
+        const adds = (set: ServerSet): boolean => set.has(key);
+        return additions.some(adds) || (!isFileStuck && written.some(adds));
+      },
+      mayBeRemoved: (server, isFileStuck) => {
+        const key = getKey(server);
+        const removes = (set: ServerSet): boolean => !set.has(key);
+        return goals.some(removes) || (!isFileStuck && written.some(removes));
+      },
       hasSharedTraffic: (server) => sharing.has(getPoolAddressKey(server)),
     };
   }
 
   #setWritten(servers: ServerSet): void {
-    if (this.#written !== undefined && this.#written !== servers)
+    if (this.#written === servers) return;
+    if (this.#written !== undefined)
       this.#replaced.push({ servers: this.#written, after: this.#lastSeq });
     this.#written = servers;
     this.#store.write(writtenKey, [...servers]);
@@ -223,8 +232,7 @@ export class DrainTracker {
   /** Records those of `servers` that the proxy does not serve as unloaded. */
   #setUnloaded(servers: ServerSet): void {
     const live = servers.size > 0 && this.#isKnown ? this.#servers : [];
-    const loaded = indexOwned(live.filter(({ state }) => state === "ready"));
-    this.#unloaded = new Set([...servers].filter((key) => !loaded.has(key)));
+    this.#unloaded = new Set(subtract(servers, indexLoaded(live)));
     this.#snapshot = undefined;
   }
 }
@@ -236,6 +244,15 @@ const indexServing = weakMemoize(({ pools }: DesiredState): ServerSet => {
   );
   return new Set(keys);
 });
+
+/** Returns the members' servers that a proxy has in rotation. */
+const indexLoaded = weakMemoize((servers: readonly LiveServer[]): ServerSet =>
+  indexOwned(servers.filter(({ state }) => state === "ready")),
+);
+
+function subtract(servers: ServerSet, excluded: ServerSet): readonly string[] {
+  return [...servers].filter((key) => !excluded.has(key));
+}
 
 /** Returns those of `servers` that belong to a member. */
 function indexOwned(servers: readonly LiveServer[]): ServerSet {

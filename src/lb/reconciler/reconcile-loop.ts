@@ -1,4 +1,3 @@
-import { getServerKey } from "../../base/cluster/pool-handlers.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { LbConfig } from "../config/config.js";
 import type { LoadBalancerDeps } from "../host.js";
@@ -326,16 +325,16 @@ function diffServers(before: DesiredState, after: DesiredState) {
   let hasRemovals = false;
   for (const pool of after.pools) {
     const old = indexPoolServers(before, pool.name);
-    for (const server of pool.servers) {
-      const key = getServerKey(server);
+    let removed = old.size;
+    for (const [key, server] of indexPoolServers(after, pool.name)) {
       const previous = old.get(key);
-      old.delete(key);
+      if (previous !== undefined) removed -= 1;
       if (previous?.weight !== server.weight || previous.admission !== server.admission)
         servers += 1;
       if (previous !== undefined && hasStricterAdminState(server, previous)) hasRemovals = true;
     }
-    servers += old.size;
-    if (old.size > 0) hasRemovals = true;
+    servers += removed;
+    if (removed > 0) hasRemovals = true;
   }
   return { servers, hasRemovals };
 }
