@@ -29,12 +29,8 @@ import { AuditLog } from "./report/audit-log.js";
 import { summarizeOneShot } from "./report/one-shot-status.js";
 import { getStatusFilePath } from "./report/read-status.js";
 import type { BalancerStatus, DrainResponse, LbStatus } from "./report/status.js";
-import { minWriteInterval, StatusFile } from "./report/status-file.js";
-import {
-  areProxiesReachable,
-  computeKeepalivedTrackValue,
-  KeepalivedTrackFile,
-} from "./report/track-file.js";
+import { StatusFile } from "./report/status-file.js";
+import { computeKeepalivedTrackValue, KeepalivedTrackFile } from "./report/track-file.js";
 import { InterfaceAddressManager } from "./vip/interface-address.js";
 import { VirtualIpController } from "./vip/virtual-ip.js";
 
@@ -68,7 +64,6 @@ export class BalancerGroup {
   /** The member that the operator prefers as the holder of the virtual IP. */
   #preferred: string | undefined;
   #view: MembershipView | undefined;
-  #cancelSample: (() => void) | undefined;
   /** How long {@link reconcileOnce} took for each balancer that has finished it. */
   readonly #oneShotDurations = new Map<Balancer, Millis>();
 
@@ -104,7 +99,7 @@ export class BalancerGroup {
       address: new InterfaceAddressManager(virtualIp, host.log),
       host,
       checkHealth: runHealthCheck,
-      isProxyReachable: () => areProxiesReachable(this.#statuses()),
+      isProxyReachable: () => this.#areProxiesReachable,
       onStatusChange: () => this.#statusFile?.touch(),
     });
   }
@@ -244,21 +239,9 @@ export class BalancerGroup {
   }
 
   #onStatusChange(): void {
-    if (this.#statusFile === undefined) this.#sampleStatusSoon();
-    else this.#statusFile.touch();
+    this.#statusFile?.touch();
     this.#updateTrackFile();
     this.#virtualIp?.evaluate();
-  }
-
-  /**
-   * Verdicts are computed on demand, and a server's `since` is the time at which its verdict was first
-   * computed. Without a status file, that would otherwise be the time of the next request.
-   */
-  #sampleStatusSoon(): void {
-    this.#cancelSample ??= this.#host.after(minWriteInterval, () => {
-      this.#cancelSample = undefined;
-      this.#statuses();
-    });
   }
 
   #updateTrackFile(): void {
@@ -267,15 +250,15 @@ export class BalancerGroup {
     const localMember = this.#view?.members.find(({ name }) => name === this.#view?.self);
     this.#trackFile.set(
       computeKeepalivedTrackValue(
-        this.#statuses(),
+        this.#areProxiesReachable,
         isPreferred,
         localMember && isDrainingOrInMaintenance(localMember.tags),
       ),
     );
   }
 
-  #statuses(): readonly BalancerStatus[] {
-    return this.#balancers.map((balancer) => this.#statusOf(balancer));
+  get #areProxiesReachable(): boolean {
+    return this.#balancers.every(({ isProxyReachable }) => isProxyReachable);
   }
 
   #statusOf(balancer: Balancer): BalancerStatus {
@@ -291,7 +274,7 @@ export class BalancerGroup {
       self: this.#view?.self ?? "",
       joined: this.#view?.joined ?? false,
       virtualIp: this.#virtualIp?.status() ?? null,
-      balancers: this.#statuses(),
+      balancers: this.#balancers.map((balancer) => this.#statusOf(balancer)),
     };
   }
 
@@ -301,7 +284,6 @@ export class BalancerGroup {
    */
   async stop({ isOneShot = false } = {}): Promise<void> {
     await Promise.all([this.#virtualIp, ...this.#balancers].map((component) => component?.stop()));
-    this.#cancelSample?.();
     await this.#statusFile?.stop(isOneShot);
     await this.#audit?.flush();
     try {

@@ -218,7 +218,10 @@ export function pickLeastRestricted(a: DesiredServer, b: DesiredServer): Desired
  * Indexes a pool's servers by {@link getServerKey}. Returns an empty map if the pool does not
  * exist.
  */
-export function indexPoolServers(desired: DesiredState, pool: string): ReadonlyMap<string, DesiredServer> {
+export function indexPoolServers(
+  desired: DesiredState,
+  pool: string,
+): ReadonlyMap<string, DesiredServer> {
   const servers = desired.pools.find(({ name }) => name === pool)?.servers ?? [];
   return indexServers(servers);
 }

@@ -1,3 +1,4 @@
+import { groupBy } from "../../base/collections.js";
 import { compareStrings } from "../../base/text/compare-strings.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { type BalancerReconciledEvent, maxMemberNamesPerEvent } from "../../observe/agent-event.js";
@@ -6,7 +7,7 @@ import {
   type MemberRejection,
   serviceClaimsPool,
 } from "../model/desired-state.js";
-import type { ProxyObservation } from "../model/live-state.js";
+import type { LiveServer, ProxyObservation } from "../model/live-state.js";
 import type { MembershipView } from "../model/membership-view.js";
 import { explainDelay } from "../model/verdict.js";
 import type { PolicyDecision } from "../policy/decision.js";
@@ -17,6 +18,7 @@ import type {
   DrainResponse,
   ReconcileSummary,
 } from "../report/status.js";
+import type { VerdictInputs } from "./pool-judge.js";
 import type { ReconcileLoop } from "./reconcile-loop.js";
 import {
   type BalancerContext,
@@ -25,7 +27,8 @@ import {
   type ReconcileResult,
 } from "./reconcile-run.js";
 import { RejectionLogLimiter } from "./rejection-log-limiter.js";
-import { combineVerdicts, type Verdicts, VerdictTable } from "./verdict-table.js";
+import { ServerChangeTimes } from "./server-change-times.js";
+import { VerdictTable } from "./verdict-table.js";
 
 /**
  * Maximum length of a cause or error in the event history. The log and the status have the full
@@ -36,21 +39,25 @@ const maxEventTextLength = 250;
 /** Maximum number of waiting members that the status lists. */
 const maxListedWaits = 100;
 
+/** The fields of a live server that determine which requests it gets. */
+const routingFields = ["pool", "ip", "port", "state", "weight"] as const;
+
 /** Reports reconciliation results to the log, the audit log and the status. */
 export class BalancerReporter {
   readonly #ctx: BalancerContext;
   readonly #loop: ReconcileLoop;
   readonly #audit: Pick<AuditLog, "add">;
-  readonly #table: VerdictTable;
+  readonly #changeTimes = new ServerChangeTimes();
   readonly #rejectionLog = new RejectionLogLimiter();
   readonly #waitLog = new RejectionLogLimiter();
+  #table: VerdictTable | undefined;
   #decidedView: MembershipView | undefined;
   #damped: PolicyDecision["damped"] = [];
   /**
-   * A signature of each node's live servers as of the last agent event, used to detect changes.
+   * Each node's live servers as of the last agent event, used to detect changes.
    * Bounded by the proxy's server count.
    */
-  #serverSignatures: ReadonlyMap<string, string> = new Map();
+  #reportedServers: ReadonlyMap<string | undefined, readonly LiveServer[]> = new Map();
   /** The condition after the last reconciliation, and the time at which it last changed. */
   #condition: BalancerCondition = "warming up";
   #since: string;
@@ -65,7 +72,6 @@ export class BalancerReporter {
     this.#ctx = ctx;
     this.#loop = loop;
     this.#audit = audit;
-    this.#table = new VerdictTable(ctx.config);
     this.#since = ctx.host.wallClock();
   }
 
@@ -124,6 +130,14 @@ export class BalancerReporter {
       host.log.info({ balancer: config.name, pool, member, reason }, "member is not in rotation");
   }
 
+  /** Must be called when the desired or live state may have changed. */
+  recordServerChanges(): void {
+    const { desired, host } = this.#ctx;
+    const { drainTracker, observed } = this.#loop.reconciler.observer;
+    const state = { desired, reported: observed?.servers, isKnown: drainTracker.isKnown };
+    this.#changeTimes.record(host.wallClock(), state);
+  }
+
   #logNewWarnings(): void {
     const { config, host } = this.#ctx;
     const { name: balancer } = config;
@@ -152,11 +166,16 @@ export class BalancerReporter {
 
   drainStatus(node: string, view: MembershipView | undefined): DrainResponse {
     const { config, deadlines } = this.#ctx;
-    return {
-      balancer: config.name,
-      node,
-      ...combineVerdicts(node, this.#judge(view), deadlines, config),
-    };
+    return { balancer: config.name, node, ...this.#getTable(view).judgeDrain(node, deadlines) };
+  }
+
+  /** Whether the proxy has responded to the last observation, or is not expected to have yet. */
+  get isProxyReachable(): boolean {
+    const { observed } = this.#loop.reconciler.observer;
+    const isWarmingUp = this.#condition === "warming up";
+    if (observed === undefined) return isWarmingUp;
+    // A paused balancer does not reconcile, so its warm-up never ends.
+    return observed.error === undefined || (isWarmingUp && !this.#loop.isPaused);
   }
 
   /** `isDecided` is false while the desired state awaits a health check or a deferred decision. */
@@ -169,7 +188,8 @@ export class BalancerReporter {
     const applied = state.getApplied(desired);
     const proxyError = observed?.error;
     const reason = getResultError(result) ?? proxyError ?? null;
-    const { pools, unserved } = this.#judge(view);
+    this.recordServerChanges();
+    const { pools, unserved } = this.#getTable(view).judgeAll(this.#changeTimes);
     const next = this.#loop.describeNextAction(host.now());
     const problems = unserved.filter(({ remedy }) => remedy !== undefined);
     const { holds, refused } = this.#effectiveDesired;
@@ -221,9 +241,9 @@ export class BalancerReporter {
     return this.#loop.reconciler.file?.effectiveDesired() ?? this.#ctx.desired;
   }
 
-  #judge(view: MembershipView | undefined): Verdicts {
+  #getTable(view: MembershipView | undefined): VerdictTable {
     const { file, observer } = this.#loop.reconciler;
-    return this.#table.evaluate(this.#ctx.host.wallClock(), {
+    const inputs: VerdictInputs = {
       view,
       decidedView: this.#decidedView,
       desired: this.#ctx.desired,
@@ -233,7 +253,10 @@ export class BalancerReporter {
       proxy: observer.drainTracker.snapshot(),
       isApplied: this.#ctx.state.isApplied(this.#ctx.desired),
       isFileStuck: this.#ctx.state.isIn("validating") || this.#loop.result?.kind === "failed",
-    });
+    };
+    if (!this.#table?.hasInputs(inputs))
+      this.#table = new VerdictTable(this.#ctx.config, inputs, this.#table);
+    return this.#table;
   }
 
   #createAppliedEvent(summary: ReconcileSummary, version?: string): BalancerReconciledEvent {
@@ -261,18 +284,15 @@ export class BalancerReporter {
    */
   #collectChangedNodes(observed: ProxyObservation | undefined): readonly string[] {
     if (observed === undefined || observed.error !== undefined) return [];
-    const before = this.#serverSignatures;
-    const current = new Map<string, string>();
-    for (const { ip, node, pool, port, state, weight } of observed.servers) {
-      if (node === undefined || state === "maint") continue;
-      current.set(
-        node,
-        `${current.get(node) ?? ""}${JSON.stringify([pool, ip, port, state, weight])}`,
-      );
-    }
-    this.#serverSignatures = current;
-    const nodes = new Set([...before.keys(), ...current.keys()]);
-    return [...nodes].filter((node) => before.get(node) !== current.get(node)).sort(compareStrings);
+    const before = this.#reportedServers;
+    const active = observed.servers.filter(({ state }) => state !== "maint");
+    const current = groupBy(active, ({ node }) => node);
+    this.#reportedServers = current;
+    const removed = [...before.keys()].filter((node) => !current.has(node));
+    const changed = [...current.keys()].filter(
+      (node) => !isSameRouting(before.get(node), current.get(node)),
+    );
+    return [...removed, ...changed].filter((node) => node !== undefined).sort(compareStrings);
   }
 
   #toWallClock(at: Instant | undefined): string | null {
@@ -280,6 +300,12 @@ export class BalancerReporter {
     const wall = new Date(Date.parse(this.#ctx.host.wallClock()) + at - this.#ctx.host.now());
     return Number.isNaN(wall.getTime()) ? null : wall.toISOString();
   }
+}
+
+function isSameRouting(a: readonly LiveServer[] = [], b: readonly LiveServer[] = []): boolean {
+  const isSame = (server: LiveServer, index: number): boolean =>
+    routingFields.every((field) => server[field] === b[index]?.[field]);
+  return a.length === b.length && a.every(isSame);
 }
 
 /** Returns the alive members that the policy keeps out of rotation, and that may need a fix. */

@@ -123,13 +123,13 @@ export class Balancer {
     this.#loop = new ReconcileLoop(
       this.#ctx,
       reconciler,
-      shared,
+      { ...shared, onStatusChange: () => this.#onStatusChange() },
       this.#scheduler,
       (run, result, duration) => {
         this.#reporter.recordRun(run, result, duration);
         if (this.#hasUnsavedDecision || host.now() >= this.#savedAt + resaveInterval)
           this.#savePolicyState();
-        shared.onStatusChange();
+        this.#onStatusChange();
       },
     );
     this.#reporter = new BalancerReporter(this.#ctx, this.#loop, shared.audit);
@@ -240,6 +240,10 @@ export class Balancer {
     return this.#reporter.status(this.#view, this.#isDecided);
   }
 
+  get isProxyReachable(): boolean {
+    return this.#reporter.isProxyReachable;
+  }
+
   /** Whether the proxy serves all that the policy wants, or would in a dry run. */
   get isInSync(): boolean {
     const { nextTrialAt } = this.#fileReconciler.file.isolator;
@@ -274,6 +278,11 @@ export class Balancer {
     const { reconciler } = this.#loop;
     if (reconciler.file === undefined) throw new InvariantError("the handler pool has no file");
     return reconciler;
+  }
+
+  #onStatusChange(): void {
+    this.#reporter.recordServerChanges();
+    this.#shared.onStatusChange();
   }
 
   /** Saves an operator's decision. Returns a warning to append to the response if that fails. */
@@ -316,7 +325,7 @@ export class Balancer {
     this.#deferredCause = undefined;
     this.#decideAt = noDeadline;
     if (this.#view === undefined) return;
-    const { onStatusChange, host } = this.#shared;
+    const { host } = this.#shared;
     const now = host.now();
     const decision = this.#policy.decide(now, this.#view, this.#healthChecker, () =>
       this.#readServedRouting(),
@@ -326,7 +335,7 @@ export class Balancer {
     this.#healthChecker.setTargets(decision.checkTargets);
     this.#loop.setDesired(now, decision.desired, cause);
     this.#reporter.recordDecision(this.#view, decision);
-    onStatusChange();
+    this.#onStatusChange();
     this.#cooldownUntil =
       now + Math.max(minDecisionInterval, (1 + decisionCooldownFactor) * (host.now() - now));
     this.#scheduler.reschedule();

@@ -92,6 +92,11 @@ export class DrainTracker {
     this.#planned = planned;
   }
 
+  /** Whether the latest observation supports a verdict. */
+  get isKnown(): boolean {
+    return this.#isKnown;
+  }
+
   /** Whether the proxy has been changed since its servers were last observed. */
   get hasUnobservedChanges(): boolean {
     return this.#unobservedChanges.length > 0;
@@ -246,8 +251,9 @@ const indexServing = weakMemoize(({ pools }: DesiredState): ServerSet => {
 });
 
 /** Returns the members' servers that a proxy has in rotation. */
-const indexLoaded = weakMemoize((servers: readonly LiveServer[]): ServerSet =>
-  indexOwned(servers.filter(({ state }) => state === "ready")),
+const indexLoaded = weakMemoize(
+  (servers: readonly LiveServer[]): ServerSet =>
+    indexOwned(servers.filter(({ state }) => state === "ready")),
 );
 
 function subtract(servers: ServerSet, excluded: ServerSet): readonly string[] {

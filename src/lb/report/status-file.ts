@@ -6,7 +6,7 @@ import type { LoadBalancerDeps } from "../host.js";
 import type { LbStatus } from "./status.js";
 
 /** Minimum interval between writes. Changes within it are coalesced. */
-export const minWriteInterval: Millis = 100;
+const minWriteInterval: Millis = 100;
 
 /**
  * The file is rewritten at least this often, so that readers can detect a hung process. Both this and

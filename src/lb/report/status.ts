@@ -68,7 +68,7 @@ const server = json.component("Server", "The desired and live state of one serve
     up: json.boolean,
     inUse: json.integer,
   }).nullable,
-  /** Time at which the server's desired state, live state or verdict last changed. */
+  /** Time at which the server's desired or live state last changed. */
   since: json.dateTime,
   verdict: json.oneOf(...verdicts),
   reason: json.string.nullable,

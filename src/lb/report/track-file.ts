@@ -1,7 +1,6 @@
 import { getErrorMessage } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { writeFileInPlace } from "../../system/write-in-place.js";
-import type { BalancerStatus } from "./status.js";
 
 /**
  * Priority adjustments for a keepalived `track_file` of weight 1 (see handlers/lb/keepalived.conf).
@@ -21,20 +20,13 @@ export const keepalivedTrackValues = {
  * state.
  */
 export function computeKeepalivedTrackValue(
-  balancers: readonly BalancerStatus[],
+  areProxiesReachable: boolean,
   preferred: boolean,
   isDraining = false,
 ): number {
-  if (!areProxiesReachable(balancers)) return keepalivedTrackValues.unfit;
+  if (!areProxiesReachable) return keepalivedTrackValues.unfit;
   if (isDraining) return keepalivedTrackValues.unwilling;
   return preferred ? keepalivedTrackValues.preferred : keepalivedTrackValues.normal;
-}
-
-/** Returns true if no local proxy is known to be unreachable. */
-export function areProxiesReachable(balancers: readonly BalancerStatus[]): boolean {
-  return balancers.every(
-    ({ condition, process }) => condition === "warming up" || process !== null,
-  );
 }
 
 /** Writes keepalived's `track_file`. */
