@@ -112,7 +112,11 @@ export class StateDir {
     const values =
       this.path === "" ? new Map<string, unknown>() : await readStateFile(path, this.#log);
     if (this.#unlock === undefined)
-      return { read: (key) => values.get(key), write: (key, value) => values.set(key, value) };
+      return {
+        isVolatile: true,
+        read: (key) => values.get(key),
+        write: (key, value) => values.set(key, value),
+      };
     const file = new StateFile(path, values, this.#log);
     this.#files.push(file);
     return file;

@@ -2,6 +2,8 @@
  * Key-value store that persists across restarts. Losing it costs at most one unnecessary reload.
  */
 export interface StateStore {
+  /** True if nothing outlives the process, so that state for the next one need not be written. */
+  readonly isVolatile?: boolean;
   /** Returns the value last written under `key`, or undefined. */
   read(key: string): unknown;
   /** Stores `value`, which must be JSON-serialisable. Never throws. */

@@ -376,6 +376,7 @@ export class Balancer {
    * was just added.
    */
   #savePolicyState(): void {
+    if (this.#ctx.stateStore.isVolatile) return;
     const { host } = this.#shared;
     this.#saveAt = this.#savedAt + saveInterval;
     if (host.now() < this.#saveAt && !this.#scheduler.isStopped) return;

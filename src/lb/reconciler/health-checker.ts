@@ -27,6 +27,12 @@ const resultRetention: Millis = seconds(10);
 /** Maximum number of concurrent checks. Additional checks are queued. */
 const maxConcurrentChecks = 50;
 
+/**
+ * Maximum delay in reporting that new services have passed, while other new ones are queued. Each report
+ * causes a decision about the whole pool, which would otherwise be repeated for every few servers.
+ */
+const maxReportDelay: Millis = seconds(1);
+
 /** Maximum number of tracked services. The result for any further service stays "unknown". */
 const maxServices = 10_000;
 
@@ -63,6 +69,8 @@ export class HealthChecker implements HealthCheckResults {
   readonly #watched = new Set<CheckedService>();
   readonly #queued = new Set<CheckedService>();
   readonly #running = new Set<CheckedService>();
+  /** The services whose first check has passed since the last report. They are not checked meanwhile. */
+  #unreported: CheckedService[] = [];
 
   constructor(deps: HealthCheckerDeps) {
     this.#deps = deps;
@@ -78,9 +86,11 @@ export class HealthChecker implements HealthCheckResults {
     return this.#services.get(getHealthCheckKey(target))?.fingerprint;
   }
 
-  /** Whether any watched service has no result yet. */
+  /** Whether any watched service has no result yet, or one that has not been reported. */
   get hasPendingChecks(): boolean {
-    return [...this.#watched].some(({ result }) => result === "unknown");
+    return (
+      this.#unreported.length > 0 || [...this.#watched].some(({ result }) => result === "unknown")
+    );
   }
 
   /** When the next check is due. Infinite if no service is watched. */
@@ -138,9 +148,8 @@ export class HealthChecker implements HealthCheckResults {
   #finishCheck(service: CheckedService, fingerprint: unknown): void {
     const isHealthy = typeof fingerprint === "string";
     if (isHealthy) service.fingerprint = fingerprint;
-    const { now, onChange, timers } = this.#deps;
     this.#running.delete(service);
-    service.checkedAt = now();
+    service.checkedAt = this.#deps.now();
     // Start queued checks up to the concurrency limit, skipping services that are no longer
     // watched.
     for (const next of this.#queued) {
@@ -155,10 +164,38 @@ export class HealthChecker implements HealthCheckResults {
     const backoff = isHealthy ? healthyBackoff : unhealthyBackoff;
     service.nextCheckAt = service.checkedAt + computeBackoff(backoff, service.streak);
     service.streak += 1;
-    // Call `onChange` before setting the timer. Setting it resolves the scheduler's waiters, which
+    const isFirstPass = before === "unknown" && isHealthy;
+    if (isFirstPass && this.#hasQueuedFirstChecks()) this.#reportLater(service);
+    else if (service.result !== before) this.#report([...this.#unreported, service]);
+    else this.#scheduleCheck(service);
+  }
+
+  /** Repeated checks do not count, because a pool with many failing servers always has some queued. */
+  #hasQueuedFirstChecks(): boolean {
+    for (const service of this.#queued)
+      if (service.result === "unknown" && this.#watched.has(service)) return true;
+    return false;
+  }
+
+  #reportLater(service: CheckedService): void {
+    const batch = this.#unreported;
+    batch.push(service);
+    if (batch.length > 1) return;
+    this.#deps.timers.at(service.checkedAt + maxReportDelay, () => {
+      if (batch === this.#unreported) this.#report(batch);
+    });
+  }
+
+  #report(services: readonly CheckedService[]): void {
+    this.#unreported = [];
+    // Call `onChange` before setting the timers. Setting one resolves the scheduler's waiters, which
     // must see the policy decision that `onChange` triggers.
-    if (service.result !== before) onChange();
-    timers.at(service.nextCheckAt, (firedAt) => {
+    this.#deps.onChange();
+    for (const service of services) if (this.#watched.has(service)) this.#scheduleCheck(service);
+  }
+
+  #scheduleCheck(service: CheckedService): void {
+    this.#deps.timers.at(service.nextCheckAt, (firedAt) => {
       if (firedAt >= service.nextCheckAt) this.#startCheck(service);
     });
   }

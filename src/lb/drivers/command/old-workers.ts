@@ -36,6 +36,8 @@ type GenericProxy = GenericProxyConfig | HandlerProxyConfig;
 
 export type MonitoredServer = LiveServer & Pick<WorkerServer, "isPortUnknown">;
 
+type ServerFilter = (server: LiveServer) => boolean;
+
 export interface ChangeStart {
   readonly at: Instant;
   /** The PIDs that were in use, from which new workers can be told. */
@@ -141,7 +143,8 @@ export class GenericOldWorkers {
 
   /**
    * Records that the proxy has switched from the servers `before` to the servers `after`, in a
-   * change from `start` to `endedAt`. Without `start`, no workers are looked for.
+   * change from `start` to `endedAt`. Without `start`, no workers are looked for. `before` may omit
+   * the servers that remain.
    */
   recordChange(
     before: readonly MonitoredServer[],
@@ -164,9 +167,15 @@ export class GenericOldWorkers {
       if (previous === undefined || previous.endedAt <= endedAt) this.#latest = change;
       this.#processes = new ProcessTable();
     }
-    const served = new Set(after.map(getPoolAddressKey));
-    const removed = [...before, ...this.servers].filter((it) => !served.has(getPoolAddressKey(it)));
-    const counted = selectCountedServers(removed, after, this.#config).slice(0, maxRemovedServers);
+    const candidates = [...before, ...this.servers];
+    const ips = new Set(candidates.map(({ ip }) => ip));
+    const neighbours = after.filter(({ ip }) => ips.has(ip));
+    const served = new Set(neighbours.map(getPoolAddressKey));
+    const removed = candidates.filter((it) => !served.has(getPoolAddressKey(it)));
+    const counted = selectCountedServers(removed, neighbours, this.#config).slice(
+      0,
+      maxRemovedServers,
+    );
     this.#removed = new Map(
       counted.map((server) => [
         server,
@@ -177,13 +186,16 @@ export class GenericOldWorkers {
 
   /**
    * Returns the removed servers that may still be in use, and the number of old workers. If inspections
-   * have used up their share of the time, every drain continues as it was.
+   * have used up their share of the time, every drain continues as it was. `isAwaited` tells whether
+   * anything may be waiting for a server's drain.
    */
-  async observe(): Promise<Pick<ProxyObservation, "oldWorkers" | "servers">> {
+  async observe(
+    isAwaited: ServerFilter = () => true,
+  ): Promise<Pick<ProxyObservation, "oldWorkers" | "servers">> {
     const removed = [...this.#removed];
     const startedAt = this.#now();
     if (this.#budget.tryConsume(startedAt, this.#lastInspectionTime)) {
-      await this.#inspect(removed);
+      await this.#inspect(removed, isAwaited);
       this.#lastInspectionTime = Math.min(this.#now() - startedAt, inspectionBurst);
     }
     const servers = removed.flatMap(([server, { use }]): LiveServer[] =>
@@ -229,7 +241,10 @@ export class GenericOldWorkers {
   }
 
   /** Updates the use of each server. All changes share one reading of the processes and sockets. */
-  async #inspect(removed: readonly (readonly [MonitoredServer, Removal])[]): Promise<void> {
+  async #inspect(
+    removed: readonly (readonly [MonitoredServer, Removal])[],
+    isAwaited: ServerFilter,
+  ): Promise<void> {
     const removals = groupBy(removed, ([, { change }]) => change);
     await this.#findWorkers([...removals.keys(), this.#latest ?? []].flat());
     const since = performance.now();
@@ -237,6 +252,9 @@ export class GenericOldWorkers {
     const [byPort, withoutPort] = [this.#openWorkers(running), this.#openWorkers(running, true)];
     for (const [change, entries] of removals) {
       const servers = entries.map(([server]) => server);
+      // Reading the sockets is the most expensive part, and can wait until it may end the drain.
+      const isOnlyLingering = entries.every(([, removal]) => this.#isOnlyLingering(removal));
+      if (isOnlyLingering && !servers.some(isAwaited)) continue;
       const opened = servers.some((it) => it.isPortUnknown) ? withoutPort : byPort;
       const isOld = ({ id }: OldWorker): boolean => change.oldWorkers.some((it) => it.id === id);
       const workers = opened.filter(isOld);
@@ -317,6 +335,14 @@ export class GenericOldWorkers {
       ...(this.#proxy.kind === "handlers" && { close: undefined }),
     };
     return workers.map((worker) => ({ ...worker, ...limits }));
+  }
+
+  /** Whether inspections have found no connection and no reload, so that only time keeps a drain open. */
+  #isOnlyLingering(removal: Removal): boolean {
+    const { change, use, wasSeen } = removal;
+    const wasInspected = use !== unknownUse;
+    const hasEvidence = wasSeen || change.isLoading || change.oldWorkers.length > 0;
+    return wasInspected && !hasEvidence && this.#isSettling(removal);
   }
 
   /** Whether the proxy may still use a server in a way that cannot be observed. */

@@ -1,3 +1,4 @@
+import { formatHostPort } from "../../../base/cluster/address.js";
 import { formatPoolServer } from "../../../base/cluster/handler-columns.js";
 import {
   getServerKey,
@@ -33,7 +34,6 @@ import {
   type MonitoredServer,
 } from "../command/old-workers.js";
 import type { CloseResult, ProxyDriverDeps } from "../proxy-driver.js";
-import { toLiveServer } from "../shared/loaded-servers.js";
 import { BackgroundDrains } from "./background-drains.js";
 import { ProtocolDetector } from "./protocol-detector.js";
 
@@ -96,7 +96,9 @@ export class HandlerPoolProxy {
   #target: ReadonlyMap<string, DesiredServer> | undefined;
   #progress: PoolProgress | undefined;
   #saved: PoolProgress | undefined;
-  #listed: readonly MonitoredServer[] = [];
+  /** By key, the servers that the handlers have been given and have not finished removing. */
+  #listed: ReadonlyMap<string, MonitoredServer> = new Map();
+  #isDraining: PoolListener["isDraining"] = () => false;
   /** By key. Bounded by the number of listed servers. */
   readonly #departures = new Map<string, Departure>();
 
@@ -130,6 +132,7 @@ export class HandlerPoolProxy {
 
   attach({ isDraining, isPaused, onProgress }: PoolListener): void {
     const { select } = this.#pool;
+    this.#isDraining = isDraining;
     const report = (start?: ChangeStart, run?: PoolRunResult): void => {
       this.#refresh(start);
       onProgress(run);
@@ -169,9 +172,9 @@ export class HandlerPoolProxy {
       const { node, ip, port, tags } = server;
       return { node, ip, port, tags, rotation: toRotation(server) };
     });
-    for (const [key, { admission }] of this.#target)
-      if (admission === "ready") this.#departures.delete(key);
-    this.#backgroundDrains.prune((key) => this.#target?.get(key)?.admission === "ready");
+    const isInRotation = (key: string): boolean => this.#target?.get(key)?.admission === "ready";
+    for (const key of this.#departures.keys()) if (isInRotation(key)) this.#departures.delete(key);
+    this.#backgroundDrains.prune(isInRotation);
     this.#handlers.setTarget(servers);
     this.#protocols.retain(
       servers.filter(({ rotation }) => rotation !== "waiting" && rotation !== "drained"),
@@ -200,10 +203,10 @@ export class HandlerPoolProxy {
     await this.#releaseReloadedDrains();
     // A server that is removed while the old workers are inspected must be in one of the two lists.
     const listed = this.#listed;
-    const { oldWorkers, servers } = await this.#oldWorkers.observe();
+    const { oldWorkers, servers } = await this.#oldWorkers.observe((it) => this.#mayBeAwaited(it));
     return {
       process: this.#config.name,
-      servers: [...listed, ...servers],
+      servers: [...listed.values()].concat(servers),
       oldWorkers,
       error: undefined,
     };
@@ -219,6 +222,12 @@ export class HandlerPoolProxy {
     if (wasAwaited) this.#refresh();
     const result = await this.#oldWorkers.closeConnections(server, hasFailed);
     return wasAwaited && !hasFailed ? { ...result, warning: warnings.background } : result;
+  }
+
+  /** Whether a command may be waiting for a server's drain, or be about to. */
+  #mayBeAwaited(server: LiveServer): boolean {
+    const isStillMember = this.#target?.has(getServerKey(server)) === true;
+    return isStillMember || (server.node !== undefined && this.#isDraining(server.node));
   }
 
   #recordRunStart(departures: readonly PoolServer[]): ChangeStart {
@@ -267,32 +276,68 @@ export class HandlerPoolProxy {
     if (this.#target === undefined) return;
     const before = this.#listed;
     this.#progress = this.#handlers.readProgress();
-    const awaited = this.#backgroundDrains.awaited.flatMap((server) =>
-      this.#toLiveServer(server, { state: "drain", hasUncountedConnections: true }),
-    );
-    // A join that has failed or is still running may have taken effect, so it is not `maint`.
-    const applied = this.#progress.servers.flatMap((server) =>
-      this.#toLiveServer(server, { state: server.isJoinPending ? "drain" : "ready" }),
-    );
-    const listed = new Map([...awaited, ...applied].map((it) => [getServerKey(it), it]));
-    this.#listed = [...listed.values()];
+    const listed = new Map<string, MonitoredServer>();
+    for (const server of this.#backgroundDrains.awaited) {
+      const key = getServerKey(server);
+      listed.set(key, this.#toLiveServer(key, server, "drain", true));
+    }
+    for (const server of this.#progress.servers) {
+      const key = getServerKey(server);
+      // A join that has failed or is still running may have taken effect, so it is not `maint`.
+      listed.set(
+        key,
+        this.#toLiveServer(key, server, server.isJoinPending ? "drain" : "ready", false),
+      );
+    }
+    this.#listed = listed;
     const ended = [...this.#departures].filter(([key]) => !listed.has(key));
     for (const [key] of ended) this.#departures.delete(key);
-    this.#oldWorkers.recordChange(before, this.#listed, ended[0]?.[1].start ?? runStart, endedAt);
+    const removed = [...before.keys()]
+      .filter((key) => !listed.has(key))
+      .flatMap((key) => before.get(key) ?? []);
+    const start = ended[0]?.[1].start ?? runStart;
+    this.#oldWorkers.recordChange(removed, [...listed.values()], start, endedAt);
   }
 
-  #toLiveServer(server: PoolServer, use: Partial<LiveServer>): readonly MonitoredServer[] {
-    const weight = this.#target?.get(getServerKey(server))?.weight ?? defaultWeight;
-    const live = toLiveServer({ ...server, pool: this.#pool.name, weight });
-    const isPortUnknown = !hasServicePort(this.#pool, server.tags);
-    return live === undefined ? [] : [{ ...live, ...use, isPortUnknown }];
+  /** An unchanged server keeps its identity, which makes observations cheap to compare. */
+  #toLiveServer(
+    key: string,
+    { node, ip, port, tags }: PoolServer,
+    state: LiveServer["state"],
+    hasUncountedConnections: boolean,
+  ): MonitoredServer {
+    const weight = this.#target?.get(key)?.weight ?? defaultWeight;
+    const isPortUnknown = !hasServicePort(this.#pool, tags);
+    const known = this.#listed.get(key);
+    const isUnchanged =
+      known?.state === state &&
+      known.weight === weight &&
+      known.isPortUnknown === isPortUnknown &&
+      known.hasUncountedConnections === hasUncountedConnections;
+    if (isUnchanged) return known;
+    return {
+      pool: this.#pool.name,
+      name: formatHostPort(ip, port),
+      node,
+      ip,
+      port,
+      weight,
+      state,
+      up: true,
+      inUse: 0,
+      hasUncountedConnections,
+      isPortUnknown,
+    };
   }
 
   #save(): void {
-    if (this.#progress === this.#saved) return;
+    if (this.#progress === this.#saved || this.#store.isVolatile) return;
     this.#saved = this.#progress;
-    const servers = this.#progress?.servers.map(({ isJoinPending, tags, ...rest }) => ({
-      ...rest,
+    const servers = this.#progress?.servers.map(({ node, ip, port, gossipPort, tags }) => ({
+      node,
+      ip,
+      port,
+      gossipPort,
       tags: Object.fromEntries(tags),
     }));
     this.#store.write(serversKey, servers);
