@@ -47,7 +47,7 @@ export class FakeProxy implements ProxyDriver {
   readonly delays = new Map<DriverMethod, Millis>();
   readonly performed: string[] = [];
   reloads: Instant[] = [];
-  checkHealth: ProxyDriver["checkHealth"];
+  checkHealth?: NonNullable<ProxyDriver["checkHealth"]>;
   /** Number of observations that listed the servers. */
   listings = 0;
   oldWorkers = 0;
@@ -158,7 +158,7 @@ export class FakeProxy implements ProxyDriver {
       isOutdated,
       servers,
       oldWorkers,
-      reloadFallbacks,
+      ...(reloadFallbacks && { reloadFallbacks }),
     };
   }
 

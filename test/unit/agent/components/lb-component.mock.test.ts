@@ -64,6 +64,10 @@ class FakeProxy implements lb.ProxyDriver {
     return { steps: [], reload, waits: [], recheckAfter: undefined };
   }
 
+  async closeConnections(): Promise<lb.CloseResult> {
+    return { closed: 0 };
+  }
+
   async reload(desired: DesiredState): Promise<void> {
     this.#served = desired;
   }
