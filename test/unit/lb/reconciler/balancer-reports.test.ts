@@ -318,3 +318,20 @@ test("a paused balancer says that a sync must wait, and warns about the pause af
     'balancer is paused until "gossipd lb resume" is run',
   ]);
 });
+
+test("counts the proxy as reachable during the warm-up and after a failed sync, but not while it is down", async () => {
+  const harness = new VirtualBalancer();
+  const readAfter = async (delay: number) => {
+    await harness.host.advance(delay);
+    return [harness.status.condition, harness.balancer.isProxyReachable];
+  };
+  harness.proxy.isDown = true;
+  harness.setMember("web1");
+  expect(await readAfter(100)).toEqual(["warming up", true]);
+  expect(await readAfter(5_000)).toEqual(["failed", false]);
+  harness.proxy.isDown = false;
+  expect(await readAfter(60_000)).toEqual(["in step", true]);
+  harness.proxy.failures.set("render", "the template is invalid");
+  harness.setMember("web2");
+  expect(await readAfter(5_000)).toEqual(["failed", true]);
+});

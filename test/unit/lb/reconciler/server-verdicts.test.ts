@@ -1,4 +1,5 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { PoolJudge } from "../../../../src/lb/reconciler/pool-judge.js";
 import { sampleBalancer } from "../../../support/lb/samples.js";
 import { createSyncedBalancer, VirtualBalancer } from "../../../support/lb/virtual-balancer.js";
 
@@ -39,12 +40,20 @@ describe("a server in the status", () => {
     const harness = await createSyncedBalancer(["web1", "web2"]);
     const since = findServer(harness, "web1")?.since;
     harness.setMember("web2", { tag: ["weight", "7"] });
-    await harness.host.advance(1_000);
+    await harness.host.advance(60_000);
     expect(findServer(harness, "web1")?.since).toBe(since);
     expect(findServer(harness, "web2")).toMatchObject({
       weight: 7,
-      since: harness.host.wallClock(),
+      since: harness.status.appliedAt,
     });
+  });
+
+  test("keeps its time of change while only its number of requests changes", async () => {
+    const harness = await createSyncedBalancer(["web1"]);
+    const since = findServer(harness, "web1")?.since;
+    harness.proxy.server("web1").inUse = 3;
+    await harness.host.advance(5_000);
+    expect(findServer(harness, "web1")).toMatchObject({ served: { inUse: 3 }, since });
   });
 
   test("is pending and not served while the balancer is paused", async () => {
@@ -114,4 +123,15 @@ describe("the drain status", () => {
     const { balancer, status } = await createSyncedBalancer(["lb1", "web2"], { pools });
     expect([balancer.drainStatus("lb1").verdict, status.unserved]).toEqual([verdict, []]);
   });
+});
+
+test("judges nobody for a change, and only the member and one other for a drain query", async () => {
+  const harness = await createSyncedBalancer(["web1", "web2", "web3", "web4"]);
+  const judgeMember = vi.spyOn(PoolJudge.prototype, "judgeMember");
+  onTestFinished(() => judgeMember.mockRestore());
+  harness.setMember("web3", draining);
+  await harness.host.advance(5_000);
+  expect(judgeMember).not.toHaveBeenCalled();
+  expect(harness.balancer.drainStatus("web3").state).toBe("out");
+  expect(judgeMember.mock.calls.flat()).toEqual(["web3", "web1"]);
 });

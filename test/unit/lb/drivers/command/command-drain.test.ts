@@ -67,10 +67,11 @@ function createHarness() {
 }
 
 /** Starts a server, and another process that is connected to it. */
-async function startConnection() {
+async function startConnection(beforeConnect?: (port: number) => Promise<void>) {
   const listener = createServer((socket) => socket.on("error", () => {})).listen(0, "127.0.0.1");
   await once(listener, "listening");
   const { port } = listener.address() as AddressInfo;
+  await beforeConnect?.(port);
   const client = spawn(process.execPath, ["-e", `net.connect(${port}, "127.0.0.1")`]);
   onTestFinished(() => {
     client.kill();
@@ -264,3 +265,27 @@ describe("hand-written lines of a command balancer", () => {
     expect(await render({}, inheritors)).toBe(wrap("to 10.0.0.1:80"));
   });
 });
+
+test.skipIf(process.platform !== "linux").for([
+  { isAwaited: true, inUse: 1 },
+  { isAwaited: false, inUse: 0 },
+])(
+  "counts $inUse new connections during linger, and finds them all at its end (drain awaited: $isAwaited)",
+  async ({ inUse, isAwaited }) => {
+    const { clock, workers } = createHarness();
+    const observe = async () => (await workers.observe(() => isAwaited)).servers;
+    await startConnection(async (port) => {
+      const server = toLiveServer({
+        ...createServerEntry("a"),
+        pool: "web",
+        ip: "127.0.0.1",
+        port,
+      });
+      workers.recordChange([server], []);
+      expect(await observe()).toMatchObject([{ inUse: 0 }]);
+    });
+    expect(await observe()).toMatchObject([{ inUse, hasUncountedConnections: true }]);
+    clock.now += 60_000;
+    expect(await observe()).toMatchObject([{ inUse: 1 }]);
+  },
+);

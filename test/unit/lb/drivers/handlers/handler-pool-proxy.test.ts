@@ -1,9 +1,12 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import type { PoolController } from "../../../../../src/base/cluster/pool-handlers.js";
 import { createDeferred } from "../../../../../src/base/deferred.js";
+import { randomIntBelow, SeededRandom } from "../../../../../src/base/random.js";
 import { addHandlerPool } from "../../../../../src/lb/config/handler-pool-config.js";
 import { GenericOldWorkers } from "../../../../../src/lb/drivers/command/old-workers.js";
 import { HandlerPoolProxy } from "../../../../../src/lb/drivers/handlers/handler-pool-proxy.js";
+import { createMemoryStore } from "../../../../support/lb/samples.js";
+import { seeds } from "../../../../support/seeds.js";
 
 /** Lets a leave script remove the only server and exit with work left in the background. */
 function removeInBackground(proxyOverrides = {}) {
@@ -100,3 +103,33 @@ test("keeps waiting for background work if another balancer may have caused the 
   evidence.kind = "reloaded";
   expect(await observeLater()).toHaveLength(1);
 });
+
+test.for(seeds(2))(
+  "lists the same servers after random changes as a new proxy does (SEED=%i)",
+  async (seed) => {
+    const random = new SeededRandom(seed);
+    const isUnusual = () => randomIntBelow(random, 4) === 0;
+    const [config] = addHandlerPool(undefined, "role", "").balancers;
+    let servers = [];
+    const handlers = { setTarget() {}, readProgress: () => ({ servers }) };
+    const deps = { now: () => 0, stateStore: createMemoryStore() };
+    const open = () => new HandlerPoolProxy(config, config.proxy, handlers, deps);
+    const observe = (proxy: HandlerPoolProxy) => {
+      proxy.setTarget({ pools: [{ name: config.pools[0].name, servers }] });
+      return proxy.observe();
+    };
+    const reused = open();
+    for (let step = 0; step < 50; step += 1) {
+      servers = [1, 2, 3].map((host) => ({
+        node: `web${host}`,
+        ip: `192.0.2.${host}`,
+        port: 80,
+        admission: "ready",
+        weight: isUnusual() ? 7 : 100,
+        tags: new Map(isUnusual() ? [] : [["port", "80"]]),
+        isJoinPending: isUnusual(),
+      }));
+      expect(await observe(reused)).toEqual(await observe(open()));
+    }
+  },
+);
