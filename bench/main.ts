@@ -7,6 +7,7 @@ import { benchDocker, dockerUsage } from "./docker/run.js";
 import { benchFailover, failoverUsage } from "./failover/run.js";
 import { benchHandlerCost, handlerCostUsage } from "./handlers/cost.js";
 import { benchHandlerPool, handlerPoolUsage } from "./handlers/pool.js";
+import { benchPoolGrowth, poolGrowthUsage } from "./handlers/pool-growth.js";
 import { benchHandlers, handlersUsage } from "./handlers/run.js";
 import { benchLbIdle } from "./lb/idle.js";
 import { benchLb, lbUsage } from "./lb/run.js";
@@ -20,7 +21,7 @@ import { benchStorm, stormUsage } from "./storm/run.js";
 const usage = `Usage: npm run bench -- BENCHMARK [OPTIONS]
 
 Benchmarks with real processes:
-${peersUsage}${churnUsage}${costUsage}${failoverUsage}${handlersUsage}${handlerCostUsage}${handlerPoolUsage}${idleUsage}${lbUsage}  lb-idle
+${peersUsage}${churnUsage}${costUsage}${failoverUsage}${handlersUsage}${handlerCostUsage}${handlerPoolUsage}${poolGrowthUsage}${idleUsage}${lbUsage}  lb-idle
       Measure the CPU usage of an idle load balancer.
   dns
       Measure DNS throughput and CPU usage.
@@ -91,6 +92,9 @@ switch (benchmark) {
     break;
   case "peers":
     process.exit(await benchPeers(args));
+    break;
+  case "pool-growth":
+    await benchPoolGrowth(args);
     break;
   case "simulator":
     await benchSimulator();

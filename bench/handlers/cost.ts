@@ -1,5 +1,4 @@
 import { readFileSync, rmSync } from "node:fs";
-import { createServer } from "node:http";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import type { Millis } from "../../src/base/units.js";
@@ -131,13 +130,13 @@ async function measureFailingScript(directory: string): Promise<readonly Row[]> 
   const ips = allocateAddresses(1_000);
   const members = new FakeMembers(ips, ips.length);
   await members.open();
-  const services = ips.map((ip) => createServer((_, response) => response.end()).listen(8080, ip));
+  await members.openServices();
   const subjects = await startSubjects(directory, 3, "*=echo; exit 1", freshNet(), []);
   const usage = await measure(subjects, async () => {
     await Promise.all(subjects.map(({ agent }) => members.pushTo(agent.ip)));
     await pause(duration);
   });
-  for (const closable of [members, ...services]) closable.close();
+  members.close();
   return [
     ["CPU with a failing script, % of a core", usage.map(({ cpu }) => (100 * cpu) / duration)],
     ["Peak memory with a failing script, MiB", usage.map(({ peakMemory }) => peakMemory)],

@@ -1,7 +1,6 @@
-import { createServer } from "node:http";
 import { eventually, pause } from "../../test/support/harness/waiting.js";
 import { recommendedConfig } from "../../test/traffic/support/haproxy.js";
-import { Testbed, webPort } from "../../test/traffic/support/testbed.js";
+import { Testbed } from "../../test/traffic/support/testbed.js";
 import { allocateAddresses, FakeMembers } from "../peers/fake-members.js";
 import { readCpuMillis } from "../peers/proc.js";
 import { median } from "../statistics.js";
@@ -50,11 +49,9 @@ async function measure({ megabytes, servers, watchesServers }: IdleCase): Promis
   });
   const ips = allocateAddresses(servers);
   const fakeMembers = new FakeMembers(ips, servers);
-  const services = ips.map((ip) =>
-    createServer((_, response) => response.end()).listen(webPort, ip),
-  );
   try {
     await fakeMembers.open();
+    await fakeMembers.openServices();
     await fakeMembers.pushTo(testbed.balancer.ip);
     const isServed = async (): Promise<boolean> => (await testbed.liveServers()).length === servers;
     await eventually(`${servers} servers are in service`, isServed, {
@@ -72,7 +69,7 @@ async function measure({ megabytes, servers, watchesServers }: IdleCase): Promis
     return median(cpuPercents);
   } finally {
     await testbed.stop();
-    for (const closable of [fakeMembers, ...services]) closable.close();
+    fakeMembers.close();
   }
 }
 

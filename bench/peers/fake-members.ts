@@ -1,5 +1,6 @@
 import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
+import { createServer as createHttpServer } from "node:http";
 import { connect, createServer, type Server } from "node:net";
 import { openPacket } from "../../src/wire/envelope.js";
 import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
@@ -16,6 +17,8 @@ import { freshNet } from "../../test/support/harness/loopback.js";
 /** The memberlist and Serf protocol versions that both implementations advertise. */
 const versions = Uint8Array.of(1, 5, 2, 2, 5, 5);
 
+const servicePort = 8_080;
+
 const sealing: StreamSealOptions = {
   compression: true,
   keyring: undefined,
@@ -29,7 +32,9 @@ const sealing: StreamSealOptions = {
 export class FakeMembers {
   readonly #ips: readonly string[];
   readonly #size: number;
-  readonly #sockets: (Socket | Server)[] = [];
+  readonly #udpSockets: Socket[] = [];
+  readonly #listeners: Server[] = [];
+  readonly #silentIps = new Set<string>();
 
   constructor(ips: readonly string[], size: number) {
     this.#ips = ips;
@@ -39,6 +44,7 @@ export class FakeMembers {
   async open(): Promise<void> {
     for (const ip of this.#ips) {
       const udp = createSocket("udp4", (packet, { address, port }) => {
+        if (this.#silentIps.has(ip)) return;
         const frame = openPacket(packet, { keyring: undefined });
         for (const message of decodePacket(frame).messages) {
           if (message.kind !== "ping") continue;
@@ -47,8 +53,20 @@ export class FakeMembers {
         }
       });
       const tcp = createServer((socket) => socket.on("error", () => {}).destroy());
-      this.#sockets.push(udp.bind(gossipPort, ip), tcp.listen(gossipPort, ip));
+      this.#udpSockets.push(udp.bind(gossipPort, ip));
+      this.#listeners.push(tcp.listen(gossipPort, ip));
       await Promise.all([once(udp, "listening"), once(tcp, "listening")]);
+    }
+  }
+
+  /** Starts a web server at each address, on the port that the members advertise. */
+  async openServices(): Promise<void> {
+    for (const ip of this.#ips) {
+      const service = createHttpServer((_, response) => {
+        if (!this.#silentIps.has(ip)) response.end();
+      });
+      this.#listeners.push(service.listen(servicePort, ip));
+      await once(service, "listening");
     }
   }
 
@@ -77,20 +95,36 @@ export class FakeMembers {
     }
   }
 
+  /** Tells the agent at `ip` that a member has left. */
+  leave(index: number, ip: string): void {
+    const { incarnation, node } = this.#createMember(index);
+    const packet = encodePacketMessage({ kind: "dead", incarnation, node, from: node });
+    this.#udpSockets[0]?.send(packet, gossipPort, ip);
+  }
+
+  /** Stops responding to pings and HTTP requests at a member's address. */
+  silence(index: number): void {
+    this.#silentIps.add(this.#getIp(index));
+  }
+
   close(): void {
-    for (const socket of this.#sockets) socket.close();
+    for (const socket of [...this.#udpSockets, ...this.#listeners]) socket.close();
+  }
+
+  #getIp(index: number): string {
+    return this.#ips[index % this.#ips.length] as string;
   }
 
   #createMember(index: number): PushNodeState {
     const tags = new Map([
       ["role", "web"],
-      ["port", "8080"],
+      ["port", String(servicePort)],
       ["zone", `zone-${index % 5}`],
     ]);
     return {
       node: `made-up-${index}`,
       incarnation: 1,
-      ip: Uint8Array.from((this.#ips[index % this.#ips.length] as string).split("."), Number),
+      ip: Uint8Array.from(this.#getIp(index).split("."), Number),
       port: gossipPort,
       meta: encodeTags(tags, 5),
       state: "alive",
