@@ -93,6 +93,8 @@ export interface PoolProgress {
   readonly error: string | undefined;
   /** The members whose servers a script may have kept, because it has seen them as alive. */
   readonly possiblyKept: readonly string[];
+  /** The members for whose departure a script kept failing when it ran again after an earlier one. */
+  readonly failedRepeats: readonly string[];
   /** When the next failed change is retried, unless that is happening now. */
   readonly retryAt: Instant | undefined;
 }

@@ -68,12 +68,6 @@ export type Standing = "revocable" | "committed" | "obsolete";
  */
 export type Purpose = "apply" | "repeat" | "undo";
 
-/**
- * - `expedited`: it goes first in its group, and does not wait for other groups.
- * - `deferred`: it did not fit into a batch, and goes after the group's other changes.
- */
-type Priority = "expedited" | "normal" | "deferred";
-
 /** How a new delivery differs from that of an ordinary change. */
 export interface ChangeOptions {
   readonly standing?: Standing;
@@ -197,11 +191,10 @@ export class ChangeDelivery extends BaseDelivery {
   readonly purpose: Purpose;
   /** For a departure into which older ones were merged, the `eventId` of the oldest. */
   readonly firstEventId: number;
-  /** How many runs the group had started when the change was queued. Always 0 without a pool. */
-  readonly round: number;
+  #round: number;
   #change: Change;
   #standing: Standing;
-  #priority: Priority = "normal";
+  #isExpedited = false;
   #followers: readonly ChangeDelivery[] = [];
   #detectReload: (() => boolean) | undefined;
 
@@ -217,7 +210,7 @@ export class ChangeDelivery extends BaseDelivery {
     this.key = change.key;
     this.purpose = options.purpose ?? "apply";
     this.firstEventId = options.firstEventId ?? arrival.eventId;
-    this.round = round;
+    this.#round = round;
     this.#change = change;
     this.#standing = options.standing ?? "committed";
   }
@@ -230,12 +223,14 @@ export class ChangeDelivery extends BaseDelivery {
     return this.#standing;
   }
 
-  get isExpedited(): boolean {
-    return this.#priority === "expedited";
+  /** How many runs the group had started when the change was queued. Always 0 without a pool. */
+  get round(): number {
+    return this.#round;
   }
 
-  get isDeferred(): boolean {
-    return this.#priority === "deferred";
+  /** Whether it goes first in its group, and does not wait for other groups. */
+  get isExpedited(): boolean {
+    return this.#isExpedited;
   }
 
   /** The deliveries of later handlers that ran too early, and are repeated after this one. */
@@ -250,7 +245,7 @@ export class ChangeDelivery extends BaseDelivery {
 
   override end(): void {
     super.end();
-    this.#priority = "normal";
+    this.#isExpedited = false;
   }
 
   commit(): void {
@@ -263,15 +258,21 @@ export class ChangeDelivery extends BaseDelivery {
 
   /** Applies to the next attempt only. */
   expedite(): void {
-    this.#priority = "expedited";
+    this.#isExpedited = true;
   }
 
-  defer(): void {
-    this.#priority = "deferred";
+  /** Moves a join that did not fit into a batch to a later round. */
+  deferTo(round: number): void {
+    this.#round = round;
+    this.#isExpedited = false;
   }
 
   addFollower(follower: ChangeDelivery): void {
     if (!this.#followers.includes(follower)) this.#followers = [...this.#followers, follower];
+  }
+
+  dropFollowers(group: string): void {
+    this.#followers = this.#followers.filter(({ handler }) => handler.group !== group);
   }
 
   /** Gives a join the member's newest tags. */

@@ -82,7 +82,6 @@ export class HandlerSet {
   }
 }
 
-/** The event handlers of one command count as one script, and so does each state handler. */
 function getScriptId(spec: AnyHandlerSpec): string {
   return `${isStateHandlerSpec(spec) ? spec.filter : "event"}=${spec.script}`;
 }
@@ -99,6 +98,10 @@ function createHandler(
   const isPartial = takesChanges && !matchesJoinLeaveAndFailedEvents(filters);
   return {
     script: spec.script,
+    scriptId: getScriptId(spec),
+    scriptTakesJoins:
+      isStateHandlerSpec(spec) ||
+      filters.some((filter) => matchesEventFilter(filter, { kind: "member-join" })),
     stateSpec: isStateHandlerSpec(spec) ? spec : undefined,
     followsPool,
     takes: (event) =>

@@ -6,6 +6,10 @@ import type { EventLabel, StateHandlerSpec } from "./handler-spec.js";
  */
 export interface Handler {
   readonly script: string;
+  /** The event handlers of one command count as one script, and so does each state handler. */
+  readonly scriptId: string;
+  /** Whether any handler of the script takes joins. */
+  readonly scriptTakesJoins: boolean;
   /** Set for a state handler, and undefined for an event handler. */
   readonly stateSpec: StateHandlerSpec | undefined;
   /** Whether its member changes come from `-handler-pool` instead of the member list. */

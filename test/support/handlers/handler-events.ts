@@ -1,9 +1,16 @@
 import type { Member, MemberEventKind } from "../../../src/base/cluster/member.js";
 import type { LogFields, StructuredLogger } from "../../../src/base/log.js";
 import type { MemberEvent, QueryEvent, UserEvent } from "../../../src/serf/events.js";
+import { createMember } from "../members.js";
 
 export function memberEvent(kind: MemberEventKind, ...members: Member[]): MemberEvent {
   return { kind, members };
+}
+
+/** Creates a `member-KIND` event. Members share an address if their names start with the same letter. */
+export function change(kind: string, ...names: string[]): MemberEvent {
+  const members = names.map((name) => createMember(name, { ip: `10.0.0.${name.charCodeAt(0)}` }));
+  return memberEvent(`member-${kind}` as MemberEventKind, ...members);
 }
 
 export function userEvent(name: string, payload = "", ltime = 7): UserEvent {

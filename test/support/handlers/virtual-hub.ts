@@ -20,6 +20,22 @@ export function poolServer(node: string, overrides: Partial<TargetServer> = {}):
   return { node, ip, port: 80, tags: new Map(), rotation: "ready", ...overrides };
 }
 
+export function poolServers(count: number): TargetServer[] {
+  return Array.from({ length: count }, (_, index) =>
+    poolServer(`web${index}`, { ip: `10.1.${index >> 8}.${index & 255}` }),
+  );
+}
+
+/** Creates a pool whose scripts have applied `servers`. */
+export async function createPool(
+  handlers: readonly string[],
+  servers: readonly TargetServer[] = [],
+): Promise<VirtualHub> {
+  const site = new VirtualHub(handlers, { restored: [] });
+  await site.deliver(servers, 5_000);
+  return site;
+}
+
 /** How a fake script ends. By default, it succeeds at once. */
 export interface FakeOutcome {
   readonly result?: "ok" | "failed" | "timed out";
@@ -38,6 +54,8 @@ interface VirtualHubOptions {
   /** Enables the handler pool, with the servers from before a restart. Its selector is `role!=db`. */
   readonly restored?: readonly TargetServer[];
   readonly startAt?: number;
+  /** What the dispatcher is told. A fake script times out only if its outcome says so. */
+  readonly handlerTimeout?: number;
 }
 
 /** Runs the production dispatcher with fake scripts in virtual time. */
@@ -64,7 +82,10 @@ export class VirtualHub {
   readonly #lines: string[] = [];
   #lastObserver = { hasReloaded: false };
 
-  constructor(handlers: readonly string[], { restored, startAt = 0 }: VirtualHubOptions = {}) {
+  constructor(
+    handlers: readonly string[],
+    { handlerTimeout = 60_000, restored, startAt = 0 }: VirtualHubOptions = {},
+  ) {
     this.now = startAt;
     this.hub = new EventHub({
       log: { ...this.log, info() {} },
@@ -74,6 +95,7 @@ export class VirtualHub {
       hasRestarted: () => this.hasRestarted,
       members: () => this.members,
       schedule: (delay, run) => this.schedule(delay, run),
+      handlerTimeout,
       hasPool: restored !== undefined,
       runner: { run: (...args) => this.#run(...args), stop: async () => {} },
     });

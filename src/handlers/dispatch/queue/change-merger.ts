@@ -4,6 +4,7 @@ import { type Arrival, type ChangeDelivery, isNonEmpty } from "../delivery.js";
 import { type Handler, type HandlerGroup, isStateHandler } from "../handler.js";
 import type { ChangeQueue } from "./change-queue.js";
 import { type ConflictFinder, indexDepartures } from "./departure-index.js";
+import { cancelUpdateRepeats } from "./repeats.js";
 
 /** One change on its way into the queue of a group. */
 interface Addition {
@@ -80,6 +81,7 @@ export class ChangeMerger {
     // As in Serf, a group that does not take the departure still gets the join. A pool must not add
     // a server that has left rotation.
     if (takers.length === 0 && !isPool) return;
+    cancelUpdateRepeats(this.#queue, addition.handlers[0].group, change.key);
 
     const joinsAndUpdates = pending.filter(({ type }) => type !== "departure");
     const cancelsJoin = joinsAndUpdates.some(({ standing }) => standing === "revocable");

@@ -3,6 +3,8 @@
 // recorded as a follower of the writer's, and is repeated when the writer has finished.
 //
 // Departures and updates are repeated. A join never is, because a script may append a line for it.
+// A script that reloads a proxy takes joins too. Any other script, such as one that launches a
+// replacement for a failed member, gets no repeats.
 
 import type { Instant } from "../../../base/units.js";
 import type { Arrival, ChangeDelivery } from "../delivery.js";
@@ -11,6 +13,7 @@ import type { ChangeQueue } from "./change-queue.js";
 
 /** Makes a delivery that is starting follow the earlier handlers that have not finished its change. */
 export function followEarlierHandlers(queue: ChangeQueue, starting: ChangeDelivery): void {
+  if (!starting.handler.scriptTakesJoins) return;
   if (starting.type === "join" || starting.purpose === "undo") return;
   for (const overtaken of listOvertaken(queue, starting)) overtaken.addFollower(starting);
 }
@@ -24,8 +27,16 @@ export function followInPlaceOfJoin(
   departure: ChangeDelivery,
   join: ChangeDelivery,
 ): void {
+  if (!departure.handler.scriptTakesJoins) return;
   for (const overtaken of listOvertaken(queue, join)) {
     if (overtaken.handler.group !== join.handler.group) overtaken.addFollower(departure);
+  }
+}
+
+/** Called when a group gets a member's departure, after which an update would restore the member. */
+export function cancelUpdateRepeats(queue: ChangeQueue, group: string, key: string): void {
+  for (const delivery of queue.listForMember(key)) {
+    if (delivery.type === "update") delivery.dropFollowers(group);
   }
 }
 

@@ -32,6 +32,8 @@ export class ChangeOrder {
   #findConflicts: ConflictFinder = indexDepartures([]);
   /** The position of the last event handler that has a change on its first attempt. */
   #lastBusyIndex = -1;
+  /** The results of `#findOldestDeparture` since the last refresh, by group. */
+  readonly #oldestDepartures = new Map<string, number>();
   /** When each group's last run ended. */
   readonly #runEnds = new Map<string, Instant>();
   /** The longest limit that each overtaken group has exceeded since it last caught up. */
@@ -45,6 +47,7 @@ export class ChangeOrder {
 
   /** Must be called when the backlog or the runs have changed, before the other methods. */
   refresh(): void {
+    this.#oldestDepartures.clear();
     const changes = this.#ctx.backlog.changes.list();
     this.#findConflicts = indexDepartures(changes);
     this.#lastBusyIndex = changes
@@ -58,6 +61,11 @@ export class ChangeOrder {
   getStartTime(delivery: ChangeDelivery): Instant {
     const { handler } = delivery;
     if (this.#listPrerequisites(delivery).length > 0) return blocked;
+
+    // Without a pool, a script may keep one value for all members, such as the database's address,
+    // which an older departure of any member would erase after the join.
+    const isPlainJoin = delivery.type === "join" && !isPoolChange(delivery);
+    if (isPlainJoin && this.#findOldestDeparture(handler.group) < delivery.eventId) return blocked;
 
     // During an undo, a later handler would reload the proxy without the server.
     if (mayStartWithUndo(delivery) && handler.index < this.#lastBusyIndex) {
@@ -124,6 +132,22 @@ export class ChangeOrder {
           : peer.handler.index < handler.index && peer.eventId <= eventId;
       return comesFirst && peer.isOnFirstAttempt && !this.#isStalled(peer);
     });
+  }
+
+  /** Returns the lowest event ID of the group's departures whose first attempt is to come. */
+  #findOldestDeparture(group: string): number {
+    const known = this.#oldestDepartures.get(group);
+    if (known !== undefined) return known;
+    const oldest = this.#ctx.backlog.changes
+      .listForGroup(group)
+      .filter(({ type }) => type === "departure")
+      .filter((departure) => departure.isOnFirstAttempt && !this.#isStalled(departure))
+      .reduce(
+        (lowest, { firstEventId }) => Math.min(lowest, firstEventId),
+        Number.POSITIVE_INFINITY,
+      );
+    this.#oldestDepartures.set(group, oldest);
+    return oldest;
   }
 
   /** Lists the deliveries for the same member to all event handlers. */

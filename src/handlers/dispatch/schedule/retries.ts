@@ -28,12 +28,16 @@ const retryDelay = { min: seconds(1), max: seconds(60) } as const;
 /** Maximum number of attempts for a `retry:` handler. With backoff, they span about four minutes. */
 const maxPrefixAttempts = 10;
 
+/** Maximum number of attempts for a pool's repeat. They are a second apart, because a drain waits. */
+const maxRepeatAttempts = 3;
+
 /** Returns how many attempts a delivery gets in total. */
 export function getMaxAttempts(delivery: Delivery): number {
   const { handler } = delivery;
   if (handler.isRemoved || delivery.type === "rerun") return 1;
   // A script may fail for good when it is asked to remove a member that it does not have.
-  if (isChange(delivery) && delivery.purpose !== "apply") return 1;
+  if (isChange(delivery) && delivery.purpose === "undo") return 1;
+  if (isRepeat(delivery)) return handler.followsPool ? maxRepeatAttempts : 1;
   if (isPoolChange(delivery) || isStateHandler(handler)) return Number.POSITIVE_INFINITY;
   return handler.hasRetryPrefix ? maxPrefixAttempts : 1;
 }
@@ -53,7 +57,7 @@ export function recordFailure(ctx: DispatchContext, batch: Batch, failedRun: Com
   const [head] = retried;
   const retry: Retry = { failedRun, failedAt: ctx.now(), backoffLevel: 0 };
 
-  if (!isPoolChange(head)) {
+  if (!isPoolChange(head) || isRepeat(head)) {
     backOff(retried, retry);
     if (isOutOfAttempts(ctx, head)) giveUp(ctx, retried, failedRun);
     else logRetry(ctx, head, retry);
@@ -66,7 +70,10 @@ export function recordFailure(ctx: DispatchContext, batch: Batch, failedRun: Com
     const waiting = ctx.backlog.changes
       .listForGroup(head.handler.group)
       .filter(
-        (other) => other.handler === head.handler && getRetryTime(ctx, other) > retry.failedAt,
+        (other) =>
+          other.handler === head.handler &&
+          !isRepeat(other) &&
+          getRetryTime(ctx, other) > retry.failedAt,
       );
     scheduleBatch(waiting, backOff(retried, retry));
     logRetry(ctx, head, retry);
@@ -99,6 +106,7 @@ export function retryNow(deliveries: readonly Delivery[]): void {
 
 function getMaxRetryDelay(ctx: DispatchContext, delivery: Delivery): Millis {
   if (!isChange(delivery)) return retryDelay.max;
+  if (isRepeat(delivery)) return retryDelay.min;
   return ctx.getSource(delivery.handler).getMaxRetryDelay?.(delivery) ?? retryDelay.max;
 }
 
@@ -122,9 +130,13 @@ function finishUnretried(
   return retried;
 }
 
-/** An obsolete departure does not count, because it is still needed before the join. */
-function wasReplacedDuringRun({ standing, type }: ChangeDelivery): boolean {
-  return standing === "obsolete" && type !== "departure";
+function wasReplacedDuringRun({ purpose, standing, type }: ChangeDelivery): boolean {
+  const isNeededBeforeJoin = type === "departure" && purpose === "apply";
+  return standing === "obsolete" && !isNeededBeforeJoin;
+}
+
+function isRepeat(delivery: Delivery): boolean {
+  return isChange(delivery) && delivery.purpose === "repeat";
 }
 
 /**
@@ -167,7 +179,8 @@ function giveUp(ctx: DispatchContext, batch: Batch, failedRun: CompletedRun): vo
   const [head] = batch;
   const { group, script } = head.handler;
   for (const delivery of batch) ctx.backlog.finish(delivery, failedRun.id);
-  if (head.type !== "query") restartRetries(ctx, group);
+  // A query or a repeat is given up within seconds, which is no sign of an outage.
+  if (head.type !== "query" && !isRepeat(head)) restartRetries(ctx, group);
   ctx.journal.getStats({ script, kind: "event" }).counts.givenUp += 1;
   const event = isChange(head) ? head.change.kind : head.type;
   ctx.log.error({ script, event }, "handler failed after all retries; dropping event");

@@ -104,8 +104,7 @@ function compareNewChanges(a: ChangeDelivery, b: ChangeDelivery): number {
 
   // A pool's departure passes the joins that have arrived during the same run, and no older ones, so
   // that joins and departures take turns.
-  if (a.isDeferred !== b.isDeferred) return a.isDeferred ? 1 : -1;
-  if (a.round !== b.round && !a.isDeferred) return a.round - b.round;
+  if (a.round !== b.round) return a.round - b.round;
   const urgency = kindsByUrgency.indexOf(a.change.kind) - kindsByUrgency.indexOf(b.change.kind);
   return urgency || serfOrder;
 }

@@ -8,7 +8,7 @@ import { isDepartureEvent } from "../../journal/run-record.js";
 import type { HandlerEvent } from "../../script/handler-input.js";
 import type { Change, ChangeType } from "../change.js";
 import { type DispatchContext, listAlive, type PreparedRun, type Source } from "../context.js";
-import type { Batch, ChangeBatch } from "../delivery.js";
+import { type Batch, type ChangeBatch, type ChangeDelivery, isNonEmpty } from "../delivery.js";
 import { type Handler, isStateHandler } from "../handler.js";
 import { matchesStateFilter } from "../handler-spec.js";
 import { expediteJoins, listReplacements } from "./expedite-joins.js";
@@ -56,16 +56,19 @@ export class MemberListSource implements Source {
     this.#cancelDebounce = this.#ctx.schedule(delay, () => this.#queueChangedLists());
   }
 
-  /** Without a pool, the alive members with the departed member's role are treated as the backends. */
+  /** Keeps departures from removing the last member of a role while an older join is waiting. */
   reviseBatch(batch: ChangeBatch): ChangeBatch | "reordered" {
     if (batch[0].type !== "departure") return batch;
-    for (const [role, [departure]] of groupBy(batch, ({ change }) =>
-      change.member.tags.get("role"),
-    )) {
-      const peers = listAlive(this.#ctx)?.filter(({ tags }) => tags.get("role") === role);
-      const names = new Set(peers?.map(({ name }) => name));
-      const replacements = listReplacements(this.#ctx, departure, names);
-      if (expediteJoins(this.#ctx, departure, replacements)) return "reordered";
+    for (const departures of groupBy(batch, ({ change }) => getRole(change.member)).values()) {
+      const joins = this.#listOlderReplacements(departures);
+      if (joins.length === 0) continue;
+
+      // A join never passes a departure, so those that came before all the joins run by themselves.
+      const oldestJoin = joins.reduce((a, b) => (b.eventId < a.eventId ? b : a));
+      const before = batch.filter(({ firstEventId }) => firstEventId < oldestJoin.eventId);
+      if (isNonEmpty(before)) return this.reviseBatch(before);
+
+      if (expediteJoins(this.#ctx, departures[0], joins)) return "reordered";
     }
     return batch;
   }
@@ -84,6 +87,20 @@ export class MemberListSource implements Source {
 
   stop(): void {
     this.#cancelDebounce();
+  }
+
+  /**
+   * Lists the joins that could replace the departures of one role, and came before one of them.
+   * Without a pool, the alive members with that role are treated as the proxy's servers.
+   */
+  #listOlderReplacements(departures: ChangeBatch): readonly ChangeDelivery[] {
+    const role = getRole(departures[0].change.member);
+    const peers = listAlive(this.#ctx)?.filter((member) => getRole(member) === role);
+    const names = new Set(peers?.map(({ name }) => name));
+    const newest = departures.reduce((a, b) => (b.firstEventId > a.firstEventId ? b : a));
+    return listReplacements(this.#ctx, newest, names).filter(
+      ({ eventId }) => eventId < newest.firstEventId,
+    );
   }
 
   /**
@@ -130,6 +147,10 @@ export function listChanges({ before, kind, members }: MemberEvent): readonly Ch
     const { address, name: key } = member;
     return { type, kind, key, address: formatIp(address.ip), member, before: before?.get(key) };
   });
+}
+
+function getRole({ tags }: Member): string | undefined {
+  return tags.get("role");
 }
 
 function getChangeType(kind: MemberEventKind): ChangeType {

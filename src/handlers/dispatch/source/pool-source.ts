@@ -33,12 +33,13 @@ import { type AnyHandlerSpec, isStateHandlerSpec } from "../handler-spec.js";
 import { mayStartWithUndo } from "../schedule/change-order.js";
 import { retryNow } from "../schedule/retries.js";
 import type { CompletedRun } from "../script-runner.js";
+import { adaptChange } from "./adapt-change.js";
 import { expediteJoins, listReplacements } from "./expedite-joins.js";
 import { JoinBatchSizer } from "./join-batch-sizer.js";
 import { describeProgress, getPublicName } from "./pool-progress.js";
-import { adaptChange, listPoolServers } from "./pool-view.js";
 import { PoolWarnings } from "./pool-warnings.js";
 import { getServer, Rotation } from "./rotation.js";
+import { ServerLists } from "./server-lists.js";
 import { undoJoins } from "./undo-joins.js";
 
 /** A server out of rotation that scripts may have kept, because they have seen its member as alive. */
@@ -63,9 +64,12 @@ export class PoolSource implements PoolHandlers, Source {
   readonly #ctx: DispatchContext;
   readonly #onAttach: () => void;
   readonly #warnings: PoolWarnings;
-  readonly #joinSizer = new JoinBatchSizer();
+  readonly #lists: ServerLists;
+  readonly #joinSizer: JoinBatchSizer;
   /** By key. An entry is dropped when its member is gone or its server returns to rotation. */
   readonly #possiblyKept = new Map<string, KeptServer>();
+  /** The servers whose repeated departure was given up, by key. They are dropped in the same way. */
+  readonly #failedRepeats = new Map<string, PoolServer>();
   #controller: PoolController | undefined;
   #startWaitEnd: Instant | undefined;
   #isStopped = false;
@@ -75,6 +79,8 @@ export class PoolSource implements PoolHandlers, Source {
     this.#ctx = ctx;
     this.#onAttach = onAttach;
     this.#warnings = new PoolWarnings(ctx);
+    this.#lists = new ServerLists(ctx, this.rotation);
+    this.#joinSizer = new JoinBatchSizer(ctx.handlerTimeout);
   }
 
   /** Returns the current rotation to a script, which may apply it before it gets the changes. */
@@ -99,10 +105,9 @@ export class PoolSource implements PoolHandlers, Source {
   onReload(previous: readonly Handler[], pending: readonly ChangeDelivery[]): void {
     const oldHandlers = previous.filter(({ followsPool }) => followsPool);
     const isNewHandler = (handler: Handler): boolean => !oldHandlers.includes(handler);
-    const isNewScript = ({ script, stateSpec }: Handler): boolean =>
-      !oldHandlers.some(
-        (old) => old.script === script && old.stateSpec?.filter === stateSpec?.filter,
-      );
+    const isNewScript = ({ scriptId }: Handler): boolean =>
+      !oldHandlers.some((old) => old.scriptId === scriptId);
+    this.#lists.forgetRemovedScripts();
 
     const departures = pending.filter(
       ({ purpose, standing, type }) =>
@@ -129,6 +134,7 @@ export class PoolSource implements PoolHandlers, Source {
     return {
       ...describeProgress(this.#ctx, this.rotation, this.#listPending()),
       possiblyKept: Array.from(this.#possiblyKept.values(), ({ server }) => server.node),
+      failedRepeats: Array.from(this.#failedRepeats.values(), ({ node }) => node),
     };
   }
 
@@ -191,20 +197,26 @@ export class PoolSource implements PoolHandlers, Source {
   }
 
   prepareRun(batch: Batch, original: HandlerEvent | undefined): PreparedRun | undefined {
-    const { stateSpec } = batch[0].handler;
+    const [{ handler }] = batch;
+    const { stateSpec } = handler;
     const { isStarting, members: rotation } = this.rotation;
     // Until the pool has started, a script gets the ordinary member list instead of an empty one.
     const isUserEventOrQuery = original?.kind === "user" || original?.kind === "query";
     if (isUserEventOrQuery && isStarting) return { event: original };
     if (rotation === undefined || this.#controller === undefined) return undefined;
 
-    const servers = listPoolServers(this.#ctx, batch, rotation);
+    const list = this.#lists.build(batch);
     const event: HandlerEvent | undefined = stateSpec
-      ? { kind: "state", members: servers, json: stateSpec.json }
+      ? { kind: "state", members: list.members, json: stateSpec.json }
       : original;
     if (event === undefined) return undefined;
-    const onEnd = this.#observeRun(batch, event, this.#controller);
-    return { event: { ...event, pool: servers, rotation }, onEnd };
+    const reportEnd = this.#observeRun(batch, event, this.#controller);
+    const onEnd = (run: CompletedRun): void => {
+      if (run.isOk) this.#lists.recordSuccess(handler, list);
+      else this.#recordFailedRepeats(batch);
+      reportEnd(run);
+    };
+    return { event: { ...event, pool: list.members, rotation }, onEnd };
   }
 
   #listGroups(): readonly HandlerGroup[] {
@@ -224,7 +236,9 @@ export class PoolSource implements PoolHandlers, Source {
     const arrival = backlog.recordArrival();
     for (const group of this.#listGroups()) {
       const adapted = changes.flatMap((change) => adaptChange(change, group) ?? []);
-      backlog.merger.add(group.filter(isRecipient), adapted, arrival);
+      const recipients = group.filter(isRecipient);
+      backlog.merger.add(recipients, adapted, arrival);
+      for (const handler of recipients) this.#lists.recordInherited(handler, adapted);
     }
     wake();
   }
@@ -232,9 +246,10 @@ export class PoolSource implements PoolHandlers, Source {
   /** Returns the joins that fit into one run. */
   #limitJoins(batch: ChangeBatch): ChangeBatch {
     const [head] = batch;
-    const limit = this.#joinSizer.getLimit(head.handler);
-    // The rest takes its turn after the departures that arrive during this run.
-    for (const join of batch.slice(limit)) join.defer();
+    const limit = this.#joinSizer.getLimit(head);
+    // The rest is treated as if it arrived during this run: after its departures, before its updates.
+    const nextRound = this.#ctx.backlog.changes.getRound(head.handler.group) + 1;
+    for (const join of batch.slice(limit)) join.deferTo(nextRound);
     return [head, ...batch.slice(1, limit)];
   }
 
@@ -258,7 +273,7 @@ export class PoolSource implements PoolHandlers, Source {
     const aliveAtStart = this.#listAliveNames();
     for (const delivery of changes) delivery.watchForReload(observer.hasReloaded);
     return ({ background, isOk, rawMembersRead }) => {
-      this.#joinSizer.recordRun(batch, this.#ctx.now() - startedAt);
+      this.#joinSizer.recordRun(batch, this.#ctx.now() - startedAt, isOk);
       void rawMembersRead?.then(() => {
         const servers = [...this.rotation.target.values(), ...departed];
         const seenAlive = servers.filter(({ node }) => aliveAtStart.has(node));
@@ -268,6 +283,14 @@ export class PoolSource implements PoolHandlers, Source {
       const summary = `ran ${getPublicName(this.#ctx, handler.script)} for ${kind}`;
       observer.onEnd({ summary, isOk, background });
     };
+  }
+
+  /** If the script reloads the proxy for an earlier handler, these servers still get requests. */
+  #recordFailedRepeats(batch: Batch): void {
+    for (const { change, key, purpose, standing, state } of batch.filter(isChange)) {
+      const isGivenUp = purpose === "repeat" && state === "ended" && standing !== "obsolete";
+      if (isGivenUp) this.#failedRepeats.set(key, getServer(change));
+    }
   }
 
   /** Called when a script may have read the ordinary member list instead of the rotation. */
@@ -281,10 +304,16 @@ export class PoolSource implements PoolHandlers, Source {
     this.#reviewKeptServers();
   }
 
-  /** Delivers the departure of each possibly kept server again once its member is no longer alive. */
+  /**
+   * Forgets the servers that the proxy may have kept once they are back or their members are gone. A
+   * script that has seen such a member as alive then gets its departure again.
+   */
   #reviewKeptServers(): void {
-    if (this.#possiblyKept.size === 0) return;
+    if (this.#possiblyKept.size === 0 && this.#failedRepeats.size === 0) return;
     const alive = this.#listAliveNames();
+    for (const [key, { node }] of this.#failedRepeats) {
+      if (this.rotation.servers.has(key) || !alive.has(node)) this.#failedRepeats.delete(key);
+    }
     for (const [key, { groups, server }] of this.#possiblyKept) {
       if (this.rotation.servers.has(key)) {
         this.#possiblyKept.delete(key);

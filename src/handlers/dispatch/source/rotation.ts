@@ -5,6 +5,7 @@ import {
   type PoolServer,
   type TargetServer,
 } from "../../../base/cluster/pool-handlers.js";
+import { weakMemoize } from "../../../base/collections.js";
 import { InvariantError } from "../../../base/errors.js";
 import { compareByName } from "../../../base/text/compare-strings.js";
 import { tagsEqual } from "../../../serf/tags.js";
@@ -21,6 +22,8 @@ const poolEvents: Readonly<Record<PoolEventKind, { type: ChangeType; status: Mem
     "member-join": { type: "join", status: "alive" },
     "member-update": { type: "update", status: "alive" },
   };
+
+const toAliveMember = weakMemoize((server: PoolServer) => toMember(server, "alive"));
 
 export function toChange(
   kind: PoolEventKind,
@@ -60,6 +63,12 @@ export class Rotation {
   get isStarting(): boolean {
     if (this.members === undefined) return true;
     return this.members.length === 0 && (this.#undelivered?.size ?? 0) > 0;
+  }
+
+  /** Returns the element of {@link members} for a server in rotation. */
+  getMember(key: string): Member | undefined {
+    const server = this.servers.get(key);
+    return server && toAliveMember(server);
   }
 
   restore(servers: readonly PoolServer[]): void {
@@ -145,9 +154,7 @@ export class Rotation {
     }
     this.target = target;
     this.servers = inRotation;
-    this.members = Array.from(inRotation.values(), (server) => toMember(server, "alive")).sort(
-      compareByName,
-    );
+    this.members = Array.from(inRotation.values(), toAliveMember).sort(compareByName);
   }
 
   /** Returns the change for a server that stays in rotation, if there is one. */

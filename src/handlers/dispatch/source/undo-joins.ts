@@ -9,16 +9,12 @@ import type { Arrival, ChangeBatch, ChangeDelivery, Retry } from "../delivery.js
 import { PendingJoins } from "./pending-joins.js";
 import { getServer, type Rotation, toChange } from "./rotation.js";
 
-type UndoKind = "member-leave" | "member-failed";
-
-/** The events that can undo a join, in order of preference. */
-const undoKinds: readonly UndoKind[] = ["member-leave", "member-failed"];
-
 /** Queues the undo of failed joins. Returns false if they are to be retried without one. */
 export function undoJoins(ctx: DispatchContext, batch: ChangeBatch, rotation: Rotation): boolean {
   const [{ handler, retry }] = batch;
-  const kind = undoKinds.find((event) => ctx.handlers.listTakers(handler.group, event).length > 0);
-  if (retry === undefined || kind === undefined) return false;
+  // A script for failures alone is no substitute, because it may raise an alarm or replace the host.
+  const hasLeaveScript = ctx.handlers.listTakers(handler.group, "member-leave").length > 0;
+  if (retry === undefined || !hasLeaveScript) return false;
 
   // The first join script is taken to edit the proxy. A later one may only notify, and its failure
   // must not remove a working server.
@@ -47,7 +43,7 @@ export function undoJoins(ctx: DispatchContext, batch: ChangeBatch, rotation: Ro
   for (const join of batch.slice(0, Math.max(1, addedCount))) {
     join.scheduleRetry(afterUndo);
     join.expedite();
-    if (isSafeToUndo(join)) queueUndo(ctx, join, kind, joins);
+    if (isSafeToUndo(join)) queueUndo(ctx, join, joins);
   }
   return true;
 }
@@ -56,12 +52,12 @@ export function undoJoins(ctx: DispatchContext, batch: ChangeBatch, rotation: Ro
 function queueUndo(
   { backlog, handlers }: DispatchContext,
   join: ChangeDelivery,
-  kind: UndoKind,
+
   joins: PendingJoins,
 ): void {
   const arrival: Arrival = { eventId: join.eventId, queuedAt: join.queuedAt, cause: "retry" };
-  const departure = toChange(kind, getServer(join.change));
-  for (const handler of handlers.listTakers(join.handler.group, kind)) {
+  const departure = toChange("member-leave", getServer(join.change));
+  for (const handler of handlers.listTakers(join.handler.group, departure.kind)) {
     backlog.changes.insert(handler, departure, arrival, { purpose: "undo" }).expedite();
   }
 

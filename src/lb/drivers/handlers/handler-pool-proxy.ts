@@ -54,6 +54,8 @@ const savedServers = json.lenientArray(
 const warnings = {
   possiblyKept:
     "a handler may have kept it, because another program asked for the members during or just after the run; pass SERF_POOL_SERVERS to that program",
+  failedRepeat:
+    'a handler failed when it ran again after an earlier handler, so the proxy may not have been reloaded; see "gossipd handlers log -failed -output"',
   background:
     'a process that its leave handler has started is still running; end the script with "wait", or redirect the output of that process',
 } as const;
@@ -126,6 +128,9 @@ export class HandlerPoolProxy {
   listWarnings(): readonly (readonly [node: string, warning: string])[] {
     return [
       ...(this.#progress?.possiblyKept ?? []).map((node) => [node, warnings.possiblyKept] as const),
+      ...(this.#progress?.failedRepeats ?? []).map(
+        (node) => [node, warnings.failedRepeat] as const,
+      ),
       ...this.#backgroundDrains.overdue.map(({ node }) => [node, warnings.background] as const),
     ];
   }

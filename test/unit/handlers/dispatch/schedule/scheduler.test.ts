@@ -1,16 +1,15 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { memberEvent, query, userEvent } from "../../../../support/handlers/handler-events.js";
+import {
+  change,
+  memberEvent,
+  query,
+  userEvent,
+} from "../../../../support/handlers/handler-events.js";
 import { createManualHub, VirtualHub } from "../../../../support/handlers/virtual-hub.js";
 import { createMember } from "../../../../support/members.js";
 
 /* The order, the waits and their limits are checked in ../contract.test.ts. */
-
-const change = (kind, ...names) =>
-  memberEvent(
-    `member-${kind}`,
-    ...names.map((name) => createMember(name, { ip: `10.0.0.${name.charCodeAt(0)}` })),
-  );
 
 test("runs a script twice for a duplicate filter, in the order of the handlers", async () => {
   const site = new VirtualHub(["user=a", "user=b", "*,user=a"]);
@@ -116,6 +115,38 @@ test("never deadlocks, so fast scripts finish all events without any timeout", a
     expect(waiting).toEqual([]);
   });
   await fc.assert(property, { numRuns: 500 });
+});
+
+describe("a join without a pool", () => {
+  test.for([
+    { events: "leave x, join a", runs: "leave x, join a" },
+    { events: "join a, leave x, join b", runs: "join a, leave x, join b" },
+    { events: "leave x, join a, leave y", runs: "leave x, join a, leave y" },
+    { events: "leave x, join a, join x, leave x", runs: "leave x, join a" },
+  ])("passes no departure when a busy script is sent $events", async ({ events, runs }) => {
+    const site = new VirtualHub(["all"]);
+    site.members = change("join", "a").members;
+    site.script = () => ({ takes: 1_000 });
+    await site.send(userEvent("deploy"));
+    await site.send(...events.split(", ").map((event) => change(...event.split(" "))));
+    expect(await site.advance(9_000)).toEqual(runs.split(", ").map((run) => `all member-${run}`));
+  });
+
+  test("stays behind a departure that is waiting for another group", async () => {
+    const site = createManualHub("member-leave=notify", "all");
+    expect(await site.send(change("leave", "x"), change("join", "a"))).toEqual([
+      "notify member-leave x",
+    ]);
+    expect(await site.advance(2_000)).toEqual(["all member-leave x"]);
+    expect(await site.finish("all")).toEqual(["all member-join a"]);
+  });
+
+  test("does not wait for the backoff of another member's departure", async () => {
+    const site = new VirtualHub(["retry:*=all"]);
+    site.fail(/failed/);
+    const runs = await site.send(change("failed", "x"), change("reap", "x"), change("join", "a"));
+    expect(runs).toEqual(["all member-failed x", "all member-join a"]);
+  });
 });
 
 describe("a retry: handler", () => {

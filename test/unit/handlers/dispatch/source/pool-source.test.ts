@@ -1,6 +1,11 @@
 import { describe, expect, test } from "vitest";
 import { createDeferred } from "../../../../../src/base/deferred.js";
-import { poolServer as server, VirtualHub } from "../../../../support/handlers/virtual-hub.js";
+import {
+  createPool,
+  poolServers,
+  poolServer as server,
+  VirtualHub,
+} from "../../../../support/handlers/virtual-hub.js";
 import { createMember } from "../../../../support/members.js";
 
 const addAndRemove = ["member-join=add", "member-leave=remove"];
@@ -8,13 +13,6 @@ const addAndRemove = ["member-join=add", "member-leave=remove"];
 const [a, b, c] = [server("a"), server("b"), server("c")];
 
 const as = (rotation, ...servers) => servers.map((it) => ({ ...it, rotation }));
-
-/** Creates a pool whose scripts have applied `servers`. */
-async function createPool(handlers, servers = []) {
-  const site = new VirtualHub(handlers, { restored: [] });
-  await site.deliver(servers, 5_000);
-  return site;
-}
 
 describe("member handlers", () => {
   test("receive a join when a server enters rotation, and a leave when it is drained", async () => {
@@ -116,9 +114,7 @@ describe("member handlers", () => {
 
   test("add 1,000 servers without a timeout at 0.1 s each, and remove one in between", async () => {
     const site = await createPool(addAndRemove, [a, b]);
-    const servers = Array.from({ length: 1_000 }, (_, index) =>
-      server(`web${index}`, { ip: `10.1.${index >> 8}.${index & 255}` }),
-    );
+    const servers = poolServers(1_000);
     site.script = (_line, _script, { members: { length } }) =>
       length > 600 ? { takes: 60_000, result: "timed out" } : { takes: length * 100 };
     await site.deliver([a, b, ...servers], 20_000);
@@ -132,6 +128,34 @@ describe("member handlers", () => {
     const servers = Array.from({ length: 1_000 }, (_, port) => server(`web${port}`, { port }));
     site.script = () => ({ takes: 200 });
     expect(await site.deliver(servers, 60_000)).toHaveLength(2);
+  });
+
+  test.for([
+    { takes: 5_000, handlerTimeout: 60_000, sizes: [64, 128, 208] },
+    { takes: 9_999, handlerTimeout: 0, sizes: [64, 128, 208] },
+    { takes: 10_000, handlerTimeout: 60_000, sizes: [64, 64, 64] },
+    { takes: 5_000, handlerTimeout: 20_000, sizes: [64, 64, 64] },
+  ])(
+    "get batches of $sizes joins if a run takes $takes of $handlerTimeout ms",
+    async ({ handlerTimeout, sizes, takes }) => {
+      const site = new VirtualHub(["add"], { restored: [], handlerTimeout });
+      site.script = () => ({ takes });
+      const runs = await site.deliver(poolServers(400), 30_000);
+      expect(runs.slice(0, 3).map((run) => run.match(/web/g).length)).toEqual(sizes);
+    },
+  );
+
+  test("get the remaining joins and the updates in turns while tags keep changing", async () => {
+    const site = await createPool(["all"], [a]);
+    site.script = () => ({ takes: 10_000 });
+    const runs = [];
+    for (let load = 0; load < 12; load += 1) {
+      const busy = { ...a, tags: new Map([["load", `${load}`]]) };
+      runs.push(...(await site.deliver([busy, ...poolServers(200)], 5_000)));
+    }
+    expect(runs.map((run) => /member-(\w+)/.exec(run)[1]).join(" ")).toBe(
+      "join update join update join update",
+    );
   });
 
   test("are terminated for a new change while they retry a run that timed out", async () => {
@@ -289,6 +313,12 @@ describe("a failed join", () => {
       "add member-join b",
       "reload member-join b",
     ]);
+  });
+
+  test("is not undone by a script that takes only failures", async () => {
+    const site = await createPool(["member-join=notify", "member-failed=replace"], [a]);
+    site.fail(/notify/);
+    expect(await site.deliver([a, b], 1_000)).toEqual(Array(2).fill("notify member-join b"));
   });
 
   test("is never undone for a server from before a restart", async () => {

@@ -43,7 +43,7 @@ function removeInBackground(proxyOverrides = {}) {
     return (await proxy.observe()).servers;
   };
   const runAnotherScript = () => controller.onRunStart([server]).onEnd({ summary: "", isOk: true });
-  return { evidence, observeLater, proxy, runAnotherScript, work };
+  return { evidence, observeLater, progress, proxy, runAnotherScript, work };
 }
 
 test("keeps a removed server draining until the leave script's background work has ended", async () => {
@@ -133,3 +133,11 @@ test.for(seeds(2))(
     }
   },
 );
+
+test("warns of a member whose repeated departure was given up", () => {
+  const { progress, proxy } = removeInBackground();
+  progress.failedRepeats = ["web1"];
+  expect(proxy.listWarnings()).toEqual([
+    ["web1", expect.stringContaining("may not have been reloaded")],
+  ]);
+});
