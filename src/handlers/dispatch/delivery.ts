@@ -1,8 +1,8 @@
 // A delivery is a change, a message or a rerun that is pending for one handler. This module owns
 // its state. The queues, the scheduler and the sources decide when to call a transition.
 //
-//            start            end            Backlog.finish
-//   queued ────────► running ──────► ended ─────────────────► (succeeded or given up)
+//            start            end             finish
+//   queued ────────► running ──────► ended ──────────► finished (succeeded or given up)
 //     ▲                 ▲              │
 //     │                 │ start        │ scheduleRetry
 //     └───────────── failed ◄──────────┘
@@ -42,10 +42,12 @@ export interface Retry {
   readonly failedAt: Instant;
   /** 0 means that the retry is due at once, and 1 after a second. Each further level doubles that. */
   readonly backoffLevel: number;
+  /** Set while nothing succeeds for a pool's handler. See `PoolRetries`. */
+  readonly outageStep?: "trial" | "all";
 }
 
 type State =
-  | { readonly name: "queued" | "running" | "ended" }
+  | { readonly name: "queued" | "running" | "ended" | "finished" }
   | { readonly name: "failed"; readonly retry: Retry };
 
 /**
@@ -157,6 +159,11 @@ abstract class BaseDelivery implements Arrival {
     this.#attempts += 1;
   }
 
+  /** Called by the backlog. A failed delivery is finished if it is given up or a rerun replaces it. */
+  finish(): void {
+    this.#state = { name: "finished" };
+  }
+
   /** Also moves a delivery that has already failed into another batch, or to another time. */
   scheduleRetry(retry: Retry): void {
     this.#state = { name: "failed", retry };
@@ -195,6 +202,8 @@ export class ChangeDelivery extends BaseDelivery {
   #change: Change;
   #standing: Standing;
   #isExpedited = false;
+  #hasFailedAlone = false;
+  #failedTrials = 0;
   #followers: readonly ChangeDelivery[] = [];
   #detectReload: (() => boolean) | undefined;
 
@@ -233,6 +242,16 @@ export class ChangeDelivery extends BaseDelivery {
     return this.#isExpedited;
   }
 
+  /** Whether a pool's run that had no other change has failed. */
+  get hasFailedAlone(): boolean {
+    return this.#hasFailedAlone;
+  }
+
+  /** How often it has failed as the trial of an outage. */
+  get failedTrials(): number {
+    return this.#failedTrials;
+  }
+
   /** The deliveries of later handlers that ran too early, and are repeated after this one. */
   get followers(): readonly ChangeDelivery[] {
     return this.#followers;
@@ -246,6 +265,12 @@ export class ChangeDelivery extends BaseDelivery {
   override end(): void {
     super.end();
     this.#isExpedited = false;
+  }
+
+  /** `retry` is what the failed run carried out, unless it was a first attempt. */
+  recordFailureAlone(retry: Retry | undefined): void {
+    this.#hasFailedAlone = true;
+    if (retry?.outageStep === "trial") this.#failedTrials += 1;
   }
 
   commit(): void {

@@ -22,7 +22,7 @@ import {
   parseStreamFilters,
 } from "./handler-spec.js";
 import { Backlog } from "./queue/backlog.js";
-import { getRetryTime } from "./schedule/retries.js";
+import { dropCancelledRetries, getRetryTime } from "./schedule/retries.js";
 import { Scheduler } from "./schedule/scheduler.js";
 import { type HandlerDeps, type Runner, ScriptRunner } from "./script-runner.js";
 import { listChanges, MemberListSource } from "./source/member-list-source.js";
@@ -61,7 +61,7 @@ type EventSink = (event: SerfEvent) => void;
  * 3. The {@link Scheduler} asks `ChangeOrder` which deliveries may start, and `selectTurn` which of a
  *    group's go first.
  * 4. The source may revise that batch, and builds the script's input.
- * 5. The {@link ScriptRunner} runs the script. If it fails, `retries.ts` decides what happens next.
+ * 5. The {@link ScriptRunner} runs the script. If it fails, `retries.ts` and `PoolRetries` take over.
  *
  * A user event or query goes straight into the backlog, and `MessageOrder` says when it may start.
  */
@@ -157,6 +157,7 @@ export class EventHub {
     handlers.replace(specs, (spec) => pool?.serves(spec) ?? false);
     this.journal.setHandlers(this.scripts());
     backlog.reassign(handlers);
+    dropCancelledRetries(this.#ctx);
     pool?.onReload(previous, pending);
     this.#memberList.onMembersChanged();
     this.#scheduler.wake();

@@ -73,6 +73,7 @@ export class Backlog {
 
   /** Removes a delivery whose last run has ended. */
   finish(delivery: Delivery, runId: number): void {
+    delivery.finish();
     this.remove(delivery, runId);
     // Even a run that has failed may have written something that a later handler must reload.
     if (isChange(delivery)) queueRepeats(this.changes, delivery, this.#deps.now());
@@ -107,7 +108,7 @@ export class Backlog {
         delivery.transferTo(successor);
         continue;
       }
-      // The scheduler drops a failed delivery, with a warning of its own.
+      // `dropCancelledRetries` drops a failed delivery, with a warning of its own.
       if (state === "failed") continue;
       // The later handlers, or the operator, are still waiting for the end of this run.
       if (state === "running" && (successor !== undefined || type === "rerun")) continue;
@@ -115,14 +116,20 @@ export class Backlog {
       this.remove(delivery);
       if (state === "queued") waiting += 1;
     }
+    this.changes.regroup();
     if (waiting > 0) this.#deps.log.info({ waiting }, "dropped queued events for removed handlers");
+  }
+
+  #isEmpty(): boolean {
+    const queues = [this.changes, this.user.messages, this.query.messages, this.reruns];
+    return queues.every(({ size }) => size === 0);
   }
 
   #warnOfDrops(): void {
     const at = this.#deps.now();
     const isTooSoon = at < this.#lastWarning.at + dropWarningInterval;
     // Once the backlog is empty, there may be no later occasion to report the rest.
-    if (isTooSoon && this.list().length > 0) return;
+    if (isTooSoon && !this.#isEmpty()) return;
     const fields = {
       scripts: [...this.#behind],
       dropped: this.dropped - this.#lastWarning.dropped,

@@ -8,9 +8,15 @@ const maxMembers = 65_536;
 /** The pending member changes of all handlers. Each list is in the order of insertion. */
 export class ChangeQueue {
   readonly #all = new Set<ChangeDelivery>();
+  readonly #departures = new Set<ChangeDelivery>();
+  readonly #byGroup = new Map<string, Set<ChangeDelivery>>();
   readonly #byKey = new Map<string, readonly ChangeDelivery[]>();
   /** How many runs each of a pool's groups has started. */
   readonly #rounds = new Map<string, number>();
+
+  get size(): number {
+    return this.#all.size;
+  }
 
   list(): readonly ChangeDelivery[] {
     return [...this.#all];
@@ -22,7 +28,11 @@ export class ChangeQueue {
   }
 
   listForGroup(group: string): readonly ChangeDelivery[] {
-    return this.list().filter(({ handler }) => handler.group === group);
+    return [...(this.#byGroup.get(group) ?? [])];
+  }
+
+  listDepartures(): readonly ChangeDelivery[] {
+    return [...this.#departures];
   }
 
   /** Queues a change for one handler, without merging it. */
@@ -36,11 +46,15 @@ export class ChangeQueue {
     const delivery = new ChangeDelivery(handler, change, arrival, round, options);
     this.#byKey.set(change.key, [...this.listForMember(change.key), delivery]);
     this.#all.add(delivery);
+    this.#addToGroup(delivery);
+    if (change.type === "departure") this.#departures.add(delivery);
     return delivery;
   }
 
   remove(delivery: ChangeDelivery): void {
     this.#all.delete(delivery);
+    this.#departures.delete(delivery);
+    this.#byGroup.get(delivery.handler.group)?.delete(delivery);
     const rest = this.listForMember(delivery.key).filter((other) => other !== delivery);
     if (rest.length > 0) this.#byKey.set(delivery.key, rest);
     else this.#byKey.delete(delivery.key);
@@ -64,5 +78,17 @@ export class ChangeQueue {
   startRound(group: string): void {
     this.#rounds.set(group, this.getRound(group) + 1);
     for (const delivery of this.listForGroup(group)) delivery.commit();
+  }
+
+  /** Must be called after a reload, which can move deliveries into other groups. */
+  regroup(): void {
+    this.#byGroup.clear();
+    for (const delivery of this.#all) this.#addToGroup(delivery);
+  }
+
+  #addToGroup(delivery: ChangeDelivery): void {
+    const { group } = delivery.handler;
+    const deliveries = this.#byGroup.get(group) ?? new Set();
+    this.#byGroup.set(group, deliveries.add(delivery));
   }
 }

@@ -23,10 +23,20 @@ export class MessageQueue {
   /** By the `eventId` of their deliveries. */
   readonly messages = new Map<number, QueuedMessage>();
   readonly #all = new Set<MessageDelivery>();
+  readonly #started = new Set<MessageDelivery>();
   #payloadBytes = 0;
 
   list(): readonly MessageDelivery[] {
     return [...this.#all];
+  }
+
+  /** Lists the deliveries whose first attempt has failed. */
+  listRetrying(): readonly MessageDelivery[] {
+    return [...this.#started].filter(({ isOnFirstAttempt }) => !isOnFirstAttempt);
+  }
+
+  recordStart(delivery: MessageDelivery): void {
+    this.#started.add(delivery);
   }
 
   add(handlers: readonly Handler[], event: UserEvent | QueryEvent, arrival: Arrival): void {
@@ -42,6 +52,7 @@ export class MessageQueue {
     const message = this.messages.get(delivery.eventId);
     if (message === undefined) return;
     this.#all.delete(delivery);
+    this.#started.delete(delivery);
     const rest = message.pending.filter((other) => other !== delivery);
     if (isNonEmpty(rest)) {
       message.pending = rest;

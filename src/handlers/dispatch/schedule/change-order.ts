@@ -7,6 +7,13 @@ import { type Handler, isStateHandler } from "../handler.js";
 import { type ConflictFinder, indexDepartures } from "../queue/departure-index.js";
 import { followEarlierHandlers } from "../queue/repeats.js";
 
+/** What many deliveries need to know about the backlog. Each part is computed on first use. */
+interface BacklogSummary {
+  findConflicts?: ConflictFinder;
+  lastBusyIndex?: number;
+  oldestDepartures?: ReadonlyMap<string, number>;
+}
+
 /** How long a change waits for a run of another group before it overtakes that group. */
 const waitLimits: Readonly<Record<ChangeType, Millis>> = {
   departure: seconds(2),
@@ -29,11 +36,7 @@ const maxUndoDelay: Millis = seconds(2);
  */
 export class ChangeOrder {
   readonly #ctx: DispatchContext;
-  #findConflicts: ConflictFinder = indexDepartures([]);
-  /** The position of the last event handler that has a change on its first attempt. */
-  #lastBusyIndex = -1;
-  /** The results of `#findOldestDeparture` since the last refresh, by group. */
-  readonly #oldestDepartures = new Map<string, number>();
+  #summary: BacklogSummary = {};
   /** When each group's last run ended. */
   readonly #runEnds = new Map<string, Instant>();
   /** The longest limit that each overtaken group has exceeded since it last caught up. */
@@ -47,12 +50,7 @@ export class ChangeOrder {
 
   /** Must be called when the backlog or the runs have changed, before the other methods. */
   refresh(): void {
-    this.#oldestDepartures.clear();
-    const changes = this.#ctx.backlog.changes.list();
-    this.#findConflicts = indexDepartures(changes);
-    this.#lastBusyIndex = changes
-      .filter(({ handler, isOnFirstAttempt }) => isOnFirstAttempt && !isStateHandler(handler))
-      .reduce((last, { handler }) => Math.max(last, handler.index), -1);
+    this.#summary = {};
     for (const group of this.#exceededLimits.keys()) {
       if (!this.#isBehind(group)) this.#exceededLimits.delete(group);
     }
@@ -65,10 +63,10 @@ export class ChangeOrder {
     // Without a pool, a script may keep one value for all members, such as the database's address,
     // which an older departure of any member would erase after the join.
     const isPlainJoin = delivery.type === "join" && !isPoolChange(delivery);
-    if (isPlainJoin && this.#findOldestDeparture(handler.group) < delivery.eventId) return blocked;
+    if (isPlainJoin && this.#followsDeparture(delivery)) return blocked;
 
     // During an undo, a later handler would reload the proxy without the server.
-    if (mayStartWithUndo(delivery) && handler.index < this.#lastBusyIndex) {
+    if (mayStartWithUndo(delivery) && this.#isLaterHandlerBusy(handler)) {
       return (this.#runEnds.get(handler.group) ?? 0) + maxUndoDelay;
     }
 
@@ -114,9 +112,13 @@ export class ChangeOrder {
     if (change.type !== "join") return older;
 
     // After the join, a departure of the same name or address would remove the new member.
-    const conflicts = this.#findConflicts(change).filter(
-      (departure) => departure.handler.group === handler.group && departure.firstEventId <= eventId,
-    );
+    this.#summary.findConflicts ??= indexDepartures(this.#ctx.backlog.changes.listDepartures());
+    const conflicts = this.#summary
+      .findConflicts(change)
+      .filter(
+        (departure) =>
+          departure.handler.group === handler.group && departure.firstEventId <= eventId,
+      );
     return [...older, ...conflicts];
   }
 
@@ -134,19 +136,30 @@ export class ChangeOrder {
     });
   }
 
-  /** Returns the lowest event ID of the group's departures whose first attempt is to come. */
-  #findOldestDeparture(group: string): number {
-    const known = this.#oldestDepartures.get(group);
-    if (known !== undefined) return known;
-    const oldest = this.#ctx.backlog.changes
-      .listForGroup(group)
-      .filter(({ type }) => type === "departure")
-      .filter((departure) => departure.isOnFirstAttempt && !this.#isStalled(departure))
-      .reduce(
-        (lowest, { firstEventId }) => Math.min(lowest, firstEventId),
-        Number.POSITIVE_INFINITY,
-      );
-    this.#oldestDepartures.set(group, oldest);
+  /** Whether a later event handler has a change on its first attempt. */
+  #isLaterHandlerBusy({ index }: Handler): boolean {
+    this.#summary.lastBusyIndex ??= this.#ctx.backlog.changes
+      .list()
+      .filter(({ handler, isOnFirstAttempt }) => isOnFirstAttempt && !isStateHandler(handler))
+      .reduce((last, { handler }) => Math.max(last, handler.index), -1);
+    return index < this.#summary.lastBusyIndex;
+  }
+
+  /** Whether the group has an older departure, of any member, whose first attempt is to come. */
+  #followsDeparture({ eventId, handler }: ChangeDelivery): boolean {
+    this.#summary.oldestDepartures ??= this.#findOldestDepartures();
+    const oldest = this.#summary.oldestDepartures.get(handler.group);
+    return oldest !== undefined && oldest < eventId;
+  }
+
+  /** Returns the lowest event ID of those departures for each group. */
+  #findOldestDepartures(): ReadonlyMap<string, number> {
+    const oldest = new Map<string, number>();
+    for (const departure of this.#ctx.backlog.changes.listDepartures()) {
+      const { firstEventId, handler, isOnFirstAttempt } = departure;
+      if (!isOnFirstAttempt || this.#isStalled(departure)) continue;
+      oldest.set(handler.group, Math.min(firstEventId, oldest.get(handler.group) ?? firstEventId));
+    }
     return oldest;
   }
 

@@ -34,7 +34,7 @@ export class MessageOrder {
    */
   *listUserEvents(): Iterable<MessageDelivery> {
     const { user } = this.#ctx.backlog;
-    const retrying = user.list().filter(({ isOnFirstAttempt }) => !isOnFirstAttempt);
+    const retrying = user.listRetrying();
     yield* retrying;
 
     const stalledScripts = new Set(retrying.map(({ handler }) => handler.script));
@@ -62,10 +62,10 @@ export class MessageOrder {
    * the first attempts at queries, and not for a handler whose script is busy with anything else.
    */
   *listQueries(): Iterable<MessageDelivery> {
+    yield* this.#ctx.backlog.query.listRetrying();
+
     const scriptsWithOlderQuery = new Set<string>();
     for (const { pending } of this.#ctx.backlog.query.messages.values()) {
-      yield* pending.filter(({ isOnFirstAttempt }) => !isOnFirstAttempt);
-
       let awaitsEarlierHandler = false;
       for (const query of pending.filter(({ isOnFirstAttempt }) => isOnFirstAttempt)) {
         const { handler } = query;
@@ -82,10 +82,12 @@ export class MessageOrder {
     return this.#waits.findLast(({ script }) => script === handler.script)?.until ?? immediately;
   }
 
-  /** Warns if a user event has waited for background work in vain. */
-  recordStart(delivery: Delivery): void {
+  recordStart(delivery: MessageDelivery): void {
     const { script } = delivery.handler;
-    if (this.getStartTime(delivery) <= delivery.queuedAt) return;
+    this.#ctx.backlog[delivery.type].recordStart(delivery);
+
+    const hasWaitedInVain = this.getStartTime(delivery) > delivery.queuedAt;
+    if (!hasWaitedInVain) return;
     this.#waits = this.#waits.filter((wait) => wait.script !== script);
     this.#ctx.log.warn(
       { script },

@@ -1,8 +1,4 @@
-// Decides what happens to the deliveries of a failed run.
-//
-// A pool's failed batch is bisected at once, so that a member that makes a script fail does not hold
-// back the others. The changes that fail by themselves are backed off, and retried as one batch.
-// Any other batch is backed off as a whole.
+// How often and when a failed delivery is tried again. `PoolRetries` adds the rules for a pool.
 
 import { groupBy } from "../../../base/collections.js";
 import { computeBackoff } from "../../../base/time/backoff.js";
@@ -15,7 +11,6 @@ import {
   type Delivery,
   isChange,
   isMessage,
-  isNonEmpty,
   isPoolChange,
   type Retry,
 } from "../delivery.js";
@@ -50,49 +45,23 @@ export function getRetryTime(ctx: DispatchContext, delivery: Delivery): Instant 
   return retry.failedAt + computeBackoff([retryDelay.min, maxDelay], retry.backoffLevel - 1);
 }
 
-/** Finishes each delivery of a failed run, or schedules its retry. */
-export function recordFailure(ctx: DispatchContext, batch: Batch, failedRun: CompletedRun): void {
-  const retried = finishUnretried(ctx, batch, failedRun);
-  if (!isNonEmpty(retried)) return;
-  const [head] = retried;
-  const retry: Retry = { failedRun, failedAt: ctx.now(), backoffLevel: 0 };
-
-  if (!isPoolChange(head) || isRepeat(head)) {
-    backOff(retried, retry);
-    if (isOutOfAttempts(ctx, head)) giveUp(ctx, retried, failedRun);
-    else logRetry(ctx, head, retry);
-  } else if (batch.length > 1) {
-    bisect(retried, retry);
-  } else if (isBlockingJoin(head)) {
-    // It has had its attempt by itself, so `pruneRetries` drops it.
-    backOff(retried, retry);
-  } else {
-    const waiting = ctx.backlog.changes
-      .listForGroup(head.handler.group)
-      .filter(
-        (other) =>
-          other.handler === head.handler &&
-          !isRepeat(other) &&
-          getRetryTime(ctx, other) > retry.failedAt,
-      );
-    scheduleBatch(waiting, backOff(retried, retry));
-    logRetry(ctx, head, retry);
-  }
+/** Backs off a failed batch as a whole, or gives it up if it is out of attempts. */
+export function retryOrGiveUp(ctx: DispatchContext, batch: Batch, retry: Retry): void {
+  const [head] = batch;
+  for (const delivery of batch) delivery.increaseBackoff();
+  scheduleBatch(batch, { ...retry, backoffLevel: head.backoffs });
+  if (isOutOfAttempts(ctx, head)) giveUp(ctx, batch, retry.failedRun);
+  else logRetry(ctx, head, retry);
 }
 
-/** Drops the failed deliveries that a reload or a join has made pointless. */
-export function pruneRetries({ backlog, log }: DispatchContext): void {
+/** Drops the failed deliveries whose handler a reload has removed, or has stripped of `retry:`. */
+export function dropCancelledRetries({ backlog, log }: DispatchContext): void {
   for (const delivery of backlog.list()) {
     const { handler, retry } = delivery;
-    if (retry === undefined) continue;
+    if (retry === undefined || getMaxAttempts(delivery) > 1) continue;
     const fields = { script: handler.script, run: retry.failedRun.id };
-    if (getMaxAttempts(delivery) === 1) {
-      log.warn(fields, "handler was changed or removed; no longer retrying its failed run");
-      backlog.remove(delivery);
-    } else if (delivery.isBackedOff && isBlockingJoin(delivery)) {
-      log.warn(fields, "a join supersedes a departure that the handler has failed to apply");
-      backlog.remove(delivery);
-    }
+    log.warn(fields, "handler was changed or removed; no longer retrying its failed run");
+    backlog.remove(delivery);
   }
 }
 
@@ -104,14 +73,8 @@ export function retryNow(deliveries: readonly Delivery[]): void {
   }
 }
 
-function getMaxRetryDelay(ctx: DispatchContext, delivery: Delivery): Millis {
-  if (!isChange(delivery)) return retryDelay.max;
-  if (isRepeat(delivery)) return retryDelay.min;
-  return ctx.getSource(delivery.handler).getMaxRetryDelay?.(delivery) ?? retryDelay.max;
-}
-
 /** Finishes the deliveries of a failed run that are not to be retried, and returns the others. */
-function finishUnretried(
+export function finishUnretried(
   { backlog }: DispatchContext,
   batch: Batch,
   run: CompletedRun,
@@ -130,6 +93,24 @@ function finishUnretried(
   return retried;
 }
 
+export function scheduleBatch(batch: readonly Delivery[], retry: Retry): void {
+  for (const delivery of batch) delivery.scheduleRetry(retry);
+}
+
+export function logRetry(ctx: DispatchContext, delivery: Delivery, { failedAt }: Retry): void {
+  const { script, stateSpec } = delivery.handler;
+  const delay = Math.max(0, getRetryTime(ctx, delivery) - failedAt);
+  const fields = { script, retryIn: formatDuration(delay) };
+  if (stateSpec === undefined) ctx.log.warn(fields, "handler failed; retrying");
+  else ctx.log.warn({ filter: stateSpec.filter, ...fields }, "state handler failed; retrying");
+}
+
+function getMaxRetryDelay(ctx: DispatchContext, delivery: Delivery): Millis {
+  if (!isChange(delivery)) return retryDelay.max;
+  if (isRepeat(delivery)) return retryDelay.min;
+  return ctx.getSource(delivery.handler).getMaxRetryDelay?.(delivery) ?? retryDelay.max;
+}
+
 function wasReplacedDuringRun({ purpose, standing, type }: ChangeDelivery): boolean {
   const isNeededBeforeJoin = type === "departure" && purpose === "apply";
   return standing === "obsolete" && !isNeededBeforeJoin;
@@ -137,35 +118,6 @@ function wasReplacedDuringRun({ purpose, standing, type }: ChangeDelivery): bool
 
 function isRepeat(delivery: Delivery): boolean {
   return isChange(delivery) && delivery.purpose === "repeat";
-}
-
-/**
- * Whether a delivery is a pool's departure for which a join is waiting. It can fail for good, as
- * nginx rejects an empty upstream, so it is dropped once it has failed by itself.
- */
-function isBlockingJoin(delivery: Delivery): boolean {
-  return (
-    delivery.type === "departure" && isPoolChange(delivery) && delivery.standing === "obsolete"
-  );
-}
-
-function bisect(batch: Batch, retry: Retry): void {
-  const middle = Math.ceil(batch.length / 2);
-  // Each half needs an object of its own to be a batch of its own.
-  scheduleBatch(batch.slice(0, middle), { ...retry });
-  scheduleBatch(batch.slice(middle), { ...retry });
-}
-
-/** Schedules and returns a retry with the batch's next longer delay. */
-function backOff(batch: Batch, retry: Retry): Retry {
-  for (const delivery of batch) delivery.increaseBackoff();
-  const delayed = { ...retry, backoffLevel: batch[0].backoffs };
-  scheduleBatch(batch, delayed);
-  return delayed;
-}
-
-function scheduleBatch(batch: readonly Delivery[], retry: Retry): void {
-  for (const delivery of batch) delivery.scheduleRetry(retry);
 }
 
 function isOutOfAttempts(ctx: DispatchContext, delivery: Delivery): boolean {
@@ -194,11 +146,4 @@ function restartRetries({ backlog }: DispatchContext, group: string): void {
   for (const delivery of backlog.listFailed(group)) {
     if (!isPoolChange(delivery)) delivery.resetAttempts();
   }
-}
-
-function logRetry(ctx: DispatchContext, delivery: Delivery, { failedAt }: Retry): void {
-  const { script, stateSpec } = delivery.handler;
-  const fields = { script, retryIn: formatDuration(getRetryTime(ctx, delivery) - failedAt) };
-  if (stateSpec === undefined) ctx.log.warn(fields, "handler failed; retrying");
-  else ctx.log.warn({ filter: stateSpec.filter, ...fields }, "state handler failed; retrying");
 }

@@ -18,13 +18,23 @@ import {
   isChange,
   isChangeBatch,
   isMessage,
+  isNonEmpty,
   isPoolChange,
   type RerunDelivery,
+  type Retry,
 } from "../delivery.js";
+import type { HandlerGroup } from "../handler.js";
 import type { CompletedRun, Runner } from "../script-runner.js";
 import { ChangeOrder } from "./change-order.js";
 import { MessageOrder } from "./message-order.js";
-import { getMaxAttempts, getRetryTime, pruneRetries, recordFailure, retryNow } from "./retries.js";
+import { appliesPoolChanges, PoolRetries } from "./pool-retries.js";
+import {
+  finishUnretried,
+  getMaxAttempts,
+  getRetryTime,
+  retryNow,
+  retryOrGiveUp,
+} from "./retries.js";
 import { selectTurn, type Turn, type TurnHistory } from "./turns.js";
 
 /** Keeps an agent with many handlers from spawning a process for each of them at once. */
@@ -45,6 +55,7 @@ export class Scheduler {
   readonly #runner: Runner;
   readonly #changeOrder: ChangeOrder;
   readonly #messageOrder: MessageOrder;
+  readonly #poolRetries: PoolRetries;
   /** The last turn of each group. */
   readonly #histories = new Map<string, TurnHistory>();
   /** When each group's {@link reloadPause} ends. */
@@ -59,6 +70,7 @@ export class Scheduler {
     this.#runner = runner;
     this.#changeOrder = new ChangeOrder(ctx);
     this.#messageOrder = new MessageOrder(ctx);
+    this.#poolRetries = new PoolRetries(ctx);
   }
 
   /** Must be called when the backlog or a hold may have changed. */
@@ -81,7 +93,7 @@ export class Scheduler {
     if (this.#state === "stopped") return;
     this.#state = "idle";
     this.#cancelTimer();
-    pruneRetries(this.#ctx);
+    this.#poolRetries.unblockJoins();
 
     // Each turn changes what the other deliveries wait for, so the search starts again after it.
     for (let turn = this.#findTurn(); turn !== undefined; turn = this.#findTurn()) {
@@ -102,26 +114,43 @@ export class Scheduler {
     this.#changeOrder.refresh();
     if (this.#ctx.runs.size >= maxConcurrentRuns) return undefined;
 
-    const now = this.#ctx.now();
-    for (const [group, ready] of groupBy(this.#listReady(now), ({ handler }) => handler.group)) {
-      const turn = selectTurn(ready, this.#histories.get(group));
-      // A user event or query is not expected to reload the proxy, so it needs no pause.
-      if (isMessage(turn.batch[0])) return turn;
-      if (this.#checkDue(this.#pauseEnds.get(group) ?? immediately, now)) return turn;
+    const { backlog, handlers } = this.#ctx;
+    const idle = handlers.list.filter((handler) => !findLockHolder(this.#ctx, handler));
+    if (idle.length === 0) return undefined;
+
+    const messagesAndReruns = [
+      ...backlog.reruns,
+      ...this.#messageOrder.listUserEvents(),
+      ...this.#messageOrder.listQueries(),
+    ];
+    let oldest: Turn | undefined;
+    for (const group of groupBy(idle, (handler) => handler.group).values()) {
+      const own = messagesAndReruns.filter(({ handler }) => group.includes(handler));
+      const turn = this.#findGroupTurn(group, own);
+      if (turn === undefined) continue;
+      if (oldest === undefined || turn.oldestEventId < oldest.oldestEventId) oldest = turn;
     }
-    return undefined;
+    return oldest;
   }
 
-  /** Lists the deliveries that wait for nothing but their turn, oldest first. */
-  #listReady(now: Instant): readonly Delivery[] {
-    const { backlog, handlers } = this.#ctx;
-    const idle = new Set(handlers.list.filter((handler) => !findLockHolder(this.#ctx, handler)));
-    if (idle.size === 0) return [];
-    const messages = [...this.#messageOrder.listUserEvents(), ...this.#messageOrder.listQueries()];
-    return [...backlog.reruns, ...backlog.changes.list(), ...messages]
-      .filter(({ handler, state }) => idle.has(handler) && state !== "running")
-      .filter((delivery) => this.#checkDue(this.#getStartTime(delivery), now))
-      .sort((a, b) => a.eventId - b.eventId);
+  /** `idle` are those handlers of one group whose lock is free. */
+  #findGroupTurn(idle: HandlerGroup, messagesAndReruns: readonly Delivery[]): Turn | undefined {
+    const [{ group }] = idle;
+    const now = this.#ctx.now();
+    // A user event or query is not expected to reload the proxy, so only it can run during the pause.
+    const isPausing = !this.#checkDue(this.#pauseEnds.get(group) ?? immediately, now);
+    if (isPausing && !messagesAndReruns.some(isMessage)) return undefined;
+
+    const isReady = (delivery: Delivery): boolean =>
+      idle.includes(delivery.handler) &&
+      delivery.state !== "running" &&
+      this.#checkDue(getRetryTime(this.#ctx, delivery), now) &&
+      this.#checkDue(this.#getStartTime(delivery), now);
+    const changes = this.#ctx.backlog.changes.listForGroup(group);
+    const ready = [...messagesAndReruns.filter(isReady), ...changes.filter(isReady)];
+    const turn = selectTurn(ready, this.#histories.get(group));
+    if (turn === undefined || (isPausing && !isMessage(turn.batch[0]))) return undefined;
+    return turn;
   }
 
   /** Returns whether a time has come. If it has not, the scheduler wakes up by then. */
@@ -131,12 +160,13 @@ export class Scheduler {
     return false;
   }
 
+  /** Returns when a delivery may start, apart from its backoff. */
   #getStartTime(delivery: Delivery): Instant {
     const holdEnd = this.#ctx.getSource(delivery.handler).getHoldEnd?.(delivery) ?? immediately;
     const inOrderAt = isChange(delivery)
       ? this.#changeOrder.getStartTime(delivery)
       : this.#messageOrder.getStartTime(delivery);
-    return Math.max(getRetryTime(this.#ctx, delivery), holdEnd, inOrderAt);
+    return Math.max(holdEnd, inOrderAt);
   }
 
   /** The retry of a pool's run that timed out probably hangs too, and must not hold up a new change. */
@@ -169,21 +199,12 @@ export class Scheduler {
   async #run(batch: Batch, prepared: PreparedRun): Promise<void> {
     const origin = describeOrigin(batch);
     const active = this.#recordStart(batch);
-    const { controller, handler, retry } = active;
+    const { controller, handler } = active;
     const run = await this.#runner.run(handler.script, prepared.event, origin, controller.signal);
     this.#recordEnd(active, run);
 
-    if (run.isOk) {
-      this.#recordSuccess(batch, run);
-    } else if (controller.signal.aborted && retry !== undefined) {
-      // The abort says nothing about the script, so the timeout remains the reason for the failure.
-      recordFailure(this.#ctx, batch, retry.failedRun);
-    } else {
-      recordFailure(this.#ctx, batch, run);
-    }
-
-    // The pool reads its progress in `onEnd`, and must not report a failure that no longer matters.
-    pruneRetries(this.#ctx);
+    if (run.isOk) this.#recordSuccess(active, run);
+    else this.#recordFailure(active, run);
     prepared.onEnd?.(run);
     this.wake();
   }
@@ -194,7 +215,7 @@ export class Scheduler {
     const [head] = batch;
     const { handler, retry } = head;
     if (isChangeBatch(batch)) this.#changeOrder.recordStart(batch);
-    else this.#messageOrder.recordStart(head);
+    else if (isMessage(head)) this.#messageOrder.recordStart(head);
     if (handler.followsPool) backlog.changes.startRound(handler.group);
 
     const active = { handler, batch, startedAt: now(), retry, controller: new AbortController() };
@@ -211,11 +232,25 @@ export class Scheduler {
     void this.#messageOrder.recordEnd(active.handler.script, run);
   }
 
-  #recordSuccess(batch: Batch, run: CompletedRun): void {
+  #recordFailure(active: ActiveRun, run: CompletedRun): void {
+    // An abort says nothing about the script, so the earlier timeout remains the reason for the failure.
+    const abortedRetry = active.controller.signal.aborted ? active.retry : undefined;
+    const failedRun = abortedRetry?.failedRun ?? run;
+    const failed = finishUnretried(this.#ctx, active.batch, failedRun);
+    if (!isNonEmpty(failed)) return;
+
+    const retry: Retry = { failedRun, failedAt: this.#ctx.now(), backoffLevel: 0 };
+    if (appliesPoolChanges(failed)) this.#poolRetries.recordFailure(active, failed, retry);
+    else retryOrGiveUp(this.#ctx, failed, retry);
+  }
+
+  #recordSuccess(active: ActiveRun, run: CompletedRun): void {
+    const { batch } = active;
     const { backlog, now } = this.#ctx;
     const [head] = batch;
     if (head.handler.followsPool) this.#pauseEnds.set(head.handler.group, now() + reloadPause);
     for (const delivery of batch) backlog.finish(delivery, run.id);
+    if (appliesPoolChanges(batch)) this.#poolRetries.recordSuccess(active);
     if (head.type === "rerun") this.#resumeAfterRerun(head, run);
   }
 

@@ -1,5 +1,4 @@
 import type { MemberEventKind } from "../../../base/cluster/member.js";
-import { InvariantError } from "../../../base/errors.js";
 import {
   type Batch,
   type ChangeDelivery,
@@ -19,6 +18,8 @@ export interface TurnHistory {
 
 export interface Turn {
   readonly batch: Batch;
+  /** The lowest ID among the deliveries from which the batch was selected. */
+  readonly oldestEventId: number;
   /** The argument for the group's next call of {@link selectTurn}, if the batch is run. */
   readonly history: TurnHistory;
 }
@@ -42,18 +43,27 @@ const kindsByUrgency: readonly MemberEventKind[] = [
   "member-update",
 ];
 
-/** Selects a group's next batch from the deliveries that may start, which are sorted by arrival. */
-export function selectTurn(ready: readonly Delivery[], last: TurnHistory = noHistory): Turn {
+/** Selects a group's next batch from the deliveries that may start, if there are any. */
+export function selectTurn(
+  deliveries: readonly Delivery[],
+  last: TurnHistory = noHistory,
+): Turn | undefined {
+  const ready = deliveries.toSorted((a, b) => a.eventId - b.eventId);
+  const [oldest] = ready;
   const candidates = findCandidates(ready);
   const head = selectHead(candidates, last);
-  if (head === undefined) throw new InvariantError("a turn needs a delivery that is ready");
+  if (head === undefined || oldest === undefined) return undefined;
 
   const wasRetry = head.state === "failed";
   // A retry uses up neither the turn of the changes nor that of the messages.
   const isChangeNext = wasRetry ? last.hasSkippedChange : head !== candidates.newChange;
   const hasSkippedChange = candidates.newChange !== undefined && isChangeNext;
   const others = ready.filter((other) => other !== head && canShareRun(head, other));
-  return { batch: [head, ...others], history: { wasRetry, hasSkippedChange } };
+  return {
+    batch: [head, ...others],
+    oldestEventId: oldest.eventId,
+    history: { wasRetry, hasSkippedChange },
+  };
 }
 
 function findCandidates(ready: readonly Delivery[]): Candidates {
@@ -110,6 +120,11 @@ function compareNewChanges(a: ChangeDelivery, b: ChangeDelivery): number {
 }
 
 function compareRetries(a: Delivery, b: Delivery): number {
+  // The failure of any other retry would postpone an outage's trial.
+  const isTrial = ({ retry }: Delivery): boolean => retry?.outageStep === "trial";
+  if (isTrial(a) !== isTrial(b)) return isTrial(a) ? -1 : 1;
+
+  // A departed server is still getting requests.
   const isDeparture = ({ type }: Delivery): boolean => type === "departure";
   if (isDeparture(a) !== isDeparture(b)) return isDeparture(a) ? -1 : 1;
 

@@ -1,13 +1,19 @@
 import type { PoolProgress, PoolServer } from "../../../base/cluster/pool-handlers.js";
-import { groupBy } from "../../../base/collections.js";
+import { groupBy, weakMemoize } from "../../../base/collections.js";
 import type { Instant } from "../../../base/units.js";
 import type { DispatchContext } from "../context.js";
 import type { ChangeDelivery } from "../delivery.js";
 import { getRetryTime } from "../schedule/retries.js";
 import { getServer, type Rotation } from "./rotation.js";
 
+type ServerProgress = PoolProgress["servers"][number];
+
 /** Maximum number of members that an error names. */
 const maxNamedMembers = 5;
+
+// The progress is read after every run, and most servers are the same as before.
+const toAdded = weakMemoize((server: PoolServer) => describeServer(server, false));
+const toJoining = weakMemoize((server: PoolServer) => describeServer(server, true));
 
 /** Describes a pool's pending changes to the balancer. */
 export function describeProgress(
@@ -31,15 +37,25 @@ export function getPublicName({ journal }: DispatchContext, script: string): str
 function listServers(
   rotation: Rotation,
   pending: readonly ChangeDelivery[],
-): PoolProgress["servers"] {
+): readonly ServerProgress[] {
   const joining = new Set<string>();
-  const servers = new Map<string, PoolServer>();
+  const departing = new Map<string, PoolServer>();
   for (const { change, key, type } of pending) {
     if (type === "join") joining.add(key);
-    if (type === "departure") servers.set(key, getServer(change));
+    if (type === "departure" && !rotation.servers.has(key)) departing.set(key, getServer(change));
   }
-  for (const [key, server] of rotation.servers) servers.set(key, server);
-  return Array.from(servers, ([key, server]) => ({ ...server, isJoinPending: joining.has(key) }));
+  const servers = Array.from(departing.values(), toAdded);
+  for (const [key, server] of rotation.servers) {
+    servers.push(joining.has(key) ? toJoining(server) : toAdded(server));
+  }
+  return servers;
+}
+
+function describeServer(
+  { gossipPort, ip, node, port, tags }: PoolServer,
+  isJoinPending: boolean,
+): ServerProgress {
+  return { node, ip, port, gossipPort, tags, isJoinPending };
 }
 
 function describeFailures(

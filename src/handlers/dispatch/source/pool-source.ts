@@ -15,7 +15,6 @@ import {
   blocked,
   type DispatchContext,
   immediately,
-  listAlive,
   type PreparedRun,
   type Source,
 } from "../context.js";
@@ -270,11 +269,12 @@ export class PoolSource implements PoolHandlers, Source {
     if (isMessage(head)) return () => observer.onEnd();
 
     const startedAt = this.#ctx.now();
-    const aliveAtStart = this.#listAliveNames();
+    const membersAtStart = this.#ctx.members();
     for (const delivery of changes) delivery.watchForReload(observer.hasReloaded);
     return ({ background, isOk, rawMembersRead }) => {
       this.#joinSizer.recordRun(batch, this.#ctx.now() - startedAt, isOk);
       void rawMembersRead?.then(() => {
+        const aliveAtStart = listAliveNames(membersAtStart);
         const servers = [...this.rotation.target.values(), ...departed];
         const seenAlive = servers.filter(({ node }) => aliveAtStart.has(node));
         this.#recordPossiblyKept(seenAlive, handler.group);
@@ -288,7 +288,7 @@ export class PoolSource implements PoolHandlers, Source {
   /** If the script reloads the proxy for an earlier handler, these servers still get requests. */
   #recordFailedRepeats(batch: Batch): void {
     for (const { change, key, purpose, standing, state } of batch.filter(isChange)) {
-      const isGivenUp = purpose === "repeat" && state === "ended" && standing !== "obsolete";
+      const isGivenUp = purpose === "repeat" && state === "finished" && standing !== "obsolete";
       if (isGivenUp) this.#failedRepeats.set(key, getServer(change));
     }
   }
@@ -310,7 +310,7 @@ export class PoolSource implements PoolHandlers, Source {
    */
   #reviewKeptServers(): void {
     if (this.#possiblyKept.size === 0 && this.#failedRepeats.size === 0) return;
-    const alive = this.#listAliveNames();
+    const alive = listAliveNames(this.#ctx.members());
     for (const [key, { node }] of this.#failedRepeats) {
       if (this.rotation.servers.has(key) || !alive.has(node)) this.#failedRepeats.delete(key);
     }
@@ -324,8 +324,8 @@ export class PoolSource implements PoolHandlers, Source {
       }
     }
   }
+}
 
-  #listAliveNames(): ReadonlySet<string> {
-    return new Set(listAlive(this.#ctx)?.map(({ name }) => name));
-  }
+function listAliveNames(members: readonly Member[] = []): ReadonlySet<string> {
+  return new Set(members.filter(({ status }) => status === "alive").map(({ name }) => name));
 }

@@ -5,7 +5,7 @@ import {
   type PoolServer,
   type TargetServer,
 } from "../../../base/cluster/pool-handlers.js";
-import { weakMemoize } from "../../../base/collections.js";
+import { groupBy, weakMemoize } from "../../../base/collections.js";
 import { InvariantError } from "../../../base/errors.js";
 import { compareByName } from "../../../base/text/compare-strings.js";
 import { tagsEqual } from "../../../serf/tags.js";
@@ -23,7 +23,16 @@ const poolEvents: Readonly<Record<PoolEventKind, { type: ChangeType; status: Mem
     "member-update": { type: "update", status: "alive" },
   };
 
+// Servers and their maps are replaced instead of modified, so these results cannot become stale.
 const toAliveMember = weakMemoize((server: PoolServer) => toMember(server, "alive"));
+
+const toSortedMembers = weakMemoize((servers: ReadonlyMap<string, PoolServer>) =>
+  Array.from(servers.values(), toAliveMember).sort(compareByName),
+);
+
+const indexByIp = weakMemoize((servers: ReadonlyMap<string, PoolServer>) =>
+  groupBy(servers.values(), ({ ip }) => ip),
+);
 
 export function toChange(
   kind: PoolEventKind,
@@ -46,10 +55,10 @@ export function getServer({ server }: Change): PoolServer {
 export class Rotation {
   /** By key. Before the first target, these are the servers from before a restart. */
   servers: ReadonlyMap<string, PoolServer> = new Map();
-  /** The same as members, sorted by name. Undefined before the first target. */
-  members: readonly Member[] | undefined;
   /** All servers of the last target, including those out of rotation. */
   target: ReadonlyMap<string, TargetServer> = new Map();
+  #hasTarget = false;
+  /** The member list at the time of the last target, by name. */
   #gossip: ReadonlyMap<string, Member> = new Map();
   /** The servers from before a restart. They may be dead, so a join waits until its member is seen. */
   #unconfirmed = new Set<string>();
@@ -59,10 +68,15 @@ export class Rotation {
    */
   #undelivered: ReadonlySet<string> | undefined;
 
+  /** The {@link servers} as members, sorted by name. Undefined before the first target. */
+  get members(): readonly Member[] | undefined {
+    return this.#hasTarget ? toSortedMembers(this.servers) : undefined;
+  }
+
   /** Whether there is no rotation yet, or it is empty only because of pending health checks. */
   get isStarting(): boolean {
-    if (this.members === undefined) return true;
-    return this.members.length === 0 && (this.#undelivered?.size ?? 0) > 0;
+    if (!this.#hasTarget) return true;
+    return this.servers.size === 0 && (this.#undelivered?.size ?? 0) > 0;
   }
 
   /** Returns the element of {@link members} for a server in rotation. */
@@ -72,7 +86,7 @@ export class Rotation {
   }
 
   restore(servers: readonly PoolServer[]): void {
-    if (this.members !== undefined) return;
+    if (this.#hasTarget) return;
     this.servers = new Map(servers.map((server) => [getServerKey(server), server]));
     this.#unconfirmed = new Set(this.servers.keys());
   }
@@ -148,13 +162,18 @@ export class Rotation {
       const key = getServerKey(server);
       const gossipPort =
         this.#gossip.get(server.node)?.address.port ?? this.servers.get(key)?.gossipPort;
-      const entry = { ...server, gossipPort };
+      // Keeping the object of an unchanged server also keeps its member.
+      const { ip, node, port, rotation, tags } = server;
+      const old = this.target.get(key);
+      const isUnchanged =
+        old?.rotation === rotation && old.tags === tags && old.gossipPort === gossipPort;
+      const entry = isUnchanged ? old : { node, ip, port, gossipPort, tags, rotation };
       target.set(key, entry);
-      if (server.rotation === "ready" || server.rotation === "held") inRotation.set(key, entry);
+      if (rotation === "ready" || rotation === "held") inRotation.set(key, entry);
     }
     this.target = target;
     this.servers = inRotation;
-    this.members = Array.from(inRotation.values(), toAliveMember).sort(compareByName);
+    this.#hasTarget = true;
   }
 
   /** Returns the change for a server that stays in rotation, if there is one. */
@@ -164,7 +183,7 @@ export class Rotation {
       this.#unconfirmed.delete(key);
       return toChange("member-join", server, "known");
     }
-    if (tagsEqual(before.tags, server.tags)) return undefined;
+    if (before === server || tagsEqual(before.tags, server.tags)) return undefined;
     return { ...toChange("member-update", server), before: toMember(before, "alive") };
   }
 
@@ -178,9 +197,9 @@ export class Rotation {
     if (status !== "alive") return status === "failed";
 
     // A new member can take over an address before gossip has noticed that the old one is dead.
-    return [...this.target.values()].some(
-      ({ gossipPort, ip, node }) =>
-        ip === server.ip && gossipPort === server.gossipPort && node !== server.node,
+    const neighbours = indexByIp(this.target).get(server.ip) ?? [];
+    return neighbours.some(
+      ({ gossipPort, node }) => gossipPort === server.gossipPort && node !== server.node,
     );
   }
 }

@@ -162,5 +162,9 @@ function isListed({ stateSpec }: Handler, tags: Member["tags"]): boolean {
 }
 
 function leavesOutFailures(batch: Batch): boolean {
-  return batch[0].state === "failed";
+  const [{ retry }] = batch;
+  if (retry === undefined) return false;
+  // This run stands for all failed joins, even if an undo or the size limit leaves it only some.
+  const triesAllJoins = retry.outageStep === "all" && batch.some(({ type }) => type === "join");
+  return !triesAllJoins;
 }

@@ -46,7 +46,7 @@ test.for([
   },
   {
     steps: ["join first", "leave old:2", "join new:2", "join other:3"],
-    told: ["join first:1,other:3", "leave old:2", "join new:2"],
+    told: ["join first:1", "leave old:2", "join new:2,other:3"],
   },
   { filter: "member-join", steps: ["join a", "update a:2", "failed a"], told: ["join a:2"] },
 ])("delivers the queued events $steps as $told", async ({ filter = "*", steps, told }) => {

@@ -1,0 +1,156 @@
+import type { ActiveRun, DispatchContext } from "../context.js";
+import {
+  type Batch,
+  type ChangeBatch,
+  type ChangeDelivery,
+  isChangeBatch,
+  isPoolChange,
+  type Retry,
+} from "../delivery.js";
+import type { Handler } from "../handler.js";
+import { getRetryTime, logRetry, scheduleBatch } from "./retries.js";
+
+/**
+ * How many of a handler's runs may fail in a row before that counts as an outage. The first limit is
+ * enough to try each quarter of a batch. A successful retry shows that the search is worth more.
+ */
+const toleratedFailures = { initially: 7, afterSuccessfulRetry: 64 } as const;
+
+/**
+ * Plans the retries of a pool's changes, which continue until they succeed.
+ *
+ * One member may be what makes a script fail, and must not hold back the others. A failed batch is
+ * therefore bisected at once. The changes that fail alone are backed off, and retried as one batch.
+ *
+ * If nothing succeeds, the script itself is probably broken, and bisecting would run it twice for
+ * every server. In such an outage, all of the handler's failed changes are backed off, and each
+ * backoff is followed by two steps:
+ *
+ * 1. `trial`: one change alone, a different one each time, in case the members are the cause after all.
+ * 2. `all`: all changes together.
+ *
+ * The outage ends when either succeeds.
+ */
+export class PoolRetries {
+  readonly #ctx: DispatchContext;
+  /** What is left of {@link toleratedFailures}. A negative number means an outage. */
+  readonly #failuresLeft = new WeakMap<Handler, number>();
+
+  constructor(ctx: DispatchContext) {
+    this.#ctx = ctx;
+  }
+
+  recordSuccess({ batch: [{ handler }], retry }: ActiveRun): void {
+    if (this.#listFailed(handler).length === 0) this.#failuresLeft.delete(handler);
+    else if (retry !== undefined)
+      this.#failuresLeft.set(handler, toleratedFailures.afterSuccessfulRetry);
+  }
+
+  /** `failed` is the part of the run's batch that is still needed. `retry` is due at once. */
+  recordFailure(run: ActiveRun, failed: ChangeBatch, retry: Retry): void {
+    const [head] = failed;
+    const wasAlone = run.batch.length === 1;
+    if (wasAlone) head.recordFailureAlone(run.retry);
+    if (wasAlone && isBlockingJoin(head)) {
+      this.#dropForJoin(head, retry);
+      return;
+    }
+
+    const failuresLeft = (this.#failuresLeft.get(head.handler) ?? toleratedFailures.initially) - 1;
+    this.#failuresLeft.set(head.handler, failuresLeft);
+    if (failuresLeft < 0) this.#continueOutage(run, failed, retry);
+    else if (wasAlone) this.#backOffAlone(head, retry);
+    else bisect(failed, retry);
+  }
+
+  /**
+   * Keeps joins from waiting for the backoff of a departure with their name or address. Such a
+   * departure can fail for good, as nginx rejects an empty upstream, so it gets one attempt alone.
+   */
+  unblockJoins(): void {
+    for (const departure of this.#ctx.backlog.changes.listDepartures()) {
+      const { hasFailedAlone, isBackedOff, retry } = departure;
+      if (retry === undefined || !isBackedOff || !isBlockingJoin(departure)) continue;
+      const { failedAt, failedRun } = retry;
+      if (hasFailedAlone) this.#dropForJoin(departure, retry);
+      else departure.scheduleRetry({ failedAt, failedRun, backoffLevel: 0 });
+    }
+  }
+
+  #dropForJoin(departure: ChangeDelivery, { failedRun }: Retry): void {
+    const { backlog, log } = this.#ctx;
+    const fields = { script: departure.handler.script, run: failedRun.id };
+    log.warn(fields, "a join supersedes a departure that the handler has failed to apply");
+    backlog.remove(departure);
+  }
+
+  /** The handler's other changes in backoff join the new retry, so that one run can apply them all. */
+  #backOffAlone(delivery: ChangeDelivery, retry: Retry): void {
+    const waiting = this.#listFailed(delivery.handler).filter(
+      (other) => getRetryTime(this.#ctx, other) > retry.failedAt,
+    );
+    delivery.increaseBackoff();
+    scheduleBatch([delivery, ...waiting], { ...retry, backoffLevel: delivery.backoffs });
+    logRetry(this.#ctx, delivery, retry);
+  }
+
+  #continueOutage(run: ActiveRun, failed: ChangeBatch, retry: Retry): void {
+    const others = this.#listFailed(failed[0].handler);
+    const planned = others.find((other) => other.retry?.outageStep === "all")?.retry;
+    if (run.retry?.outageStep === "trial" && planned !== undefined) {
+      scheduleBatch(failed, planned);
+      return;
+    }
+
+    // The newest change sets the delay, so that it does not inherit the long backoff of the others.
+    const all = [...failed, ...others];
+    for (const delivery of all) delivery.increaseBackoff();
+    const backoffLevel = all.reduce(
+      (lowest, { backoffs }) => Math.min(lowest, backoffs),
+      failed[0].backoffs,
+    );
+    // A first attempt does not restart the delay, or a stream of changes would prevent every retry.
+    const wasFirstAttempt = run.retry === undefined;
+    const failedAt = wasFirstAttempt && planned !== undefined ? planned.failedAt : retry.failedAt;
+
+    const delayed = { ...retry, backoffLevel, failedAt };
+    const trial = all.reduce(selectTrial);
+    scheduleBatch(all, { ...delayed, outageStep: "all" });
+    trial.scheduleRetry({ ...delayed, outageStep: "trial" });
+    logRetry(this.#ctx, trial, retry);
+  }
+
+  #listFailed(handler: Handler): readonly ChangeDelivery[] {
+    return this.#ctx.backlog.changes
+      .listForGroup(handler.group)
+      .filter(
+        (other) =>
+          other.handler === handler && other.state === "failed" && other.purpose === "apply",
+      );
+  }
+}
+
+/** Whether {@link PoolRetries} is responsible for a batch. A repeat or an undo has limited attempts. */
+export function appliesPoolChanges(batch: Batch): batch is ChangeBatch {
+  return isChangeBatch(batch) && isPoolChange(batch[0]) && batch[0].purpose === "apply";
+}
+
+/** A departure becomes obsolete when a join with its name or address arrives. */
+function isBlockingJoin(delivery: ChangeDelivery): boolean {
+  return (
+    isPoolChange(delivery) && delivery.type === "departure" && delivery.standing === "obsolete"
+  );
+}
+
+function bisect(batch: ChangeBatch, retry: Retry): void {
+  const middle = Math.ceil(batch.length / 2);
+  // Each half needs an object of its own to be a batch of its own.
+  scheduleBatch(batch.slice(0, middle), { ...retry });
+  scheduleBatch(batch.slice(middle), { ...retry });
+}
+
+/** The changes take turns. Among equals, the newest is the least likely to have caused the outage. */
+function selectTrial(a: ChangeDelivery, b: ChangeDelivery): ChangeDelivery {
+  if (a.failedTrials !== b.failedTrials) return a.failedTrials < b.failedTrials ? a : b;
+  return b.eventId > a.eventId ? b : a;
+}

@@ -1,0 +1,91 @@
+import { describe, expect, test } from "vitest";
+import {
+  createPool,
+  poolServer,
+  poolServers,
+  VirtualHub,
+} from "../../../../support/handlers/virtual-hub.js";
+
+const listUnadded = (site) =>
+  site.pool
+    .readProgress()
+    .servers.filter(({ isJoinPending }) => isJoinPending)
+    .map(({ node }) => node);
+
+describe.for([
+  "member-join,member-leave,member-failed=update",
+  "member-join=update",
+  "state=update",
+])("while %s fails for everything", (handler) => {
+  test("1,000 servers cost at most 40 runs in 30 s, and are added within 35 s of the repair", async () => {
+    const site = await createPool([handler]);
+    site.fail(/./);
+    expect((await site.deliver(poolServers(1_000), 30_000)).length).toBeLessThanOrEqual(40);
+    site.fail();
+    await site.advance(35_000);
+    expect(site.pool.readProgress().isApplied).toBe(true);
+  });
+
+  test("the last run before each backoff has the whole list", async () => {
+    const site = await createPool([handler]);
+    const lastSizes = new Map();
+    site.script = (_line, _script, { pool }) =>
+      lastSizes.set(site.now, pool.length) && { result: "failed" };
+    await site.deliver(poolServers(200), 0);
+    lastSizes.clear();
+    await site.advance(61_000);
+    expect([...lastSizes.values()]).toEqual(Array(6).fill(200));
+  });
+});
+
+test("adds the other servers even if every third one makes the script fail", async () => {
+  const site = await createPool(["member-join=add"]);
+  const servers = poolServers(64);
+  const rejected = servers.filter((_, index) => index % 3 === 0).map(({ node }) => node);
+  site.fail(new RegExp(` (${rejected.join("|")})\\b`));
+  await site.deliver(servers, 20_000);
+  expect(listUnadded(site)).toEqual(rejected);
+});
+
+test("does not give a repaired script more joins than it has handled in time", async () => {
+  const servers = poolServers(1_000);
+  const site = new VirtualHub(["add"], { restored: servers });
+  site.fail(/./);
+  await site.deliver(servers, 30_000);
+  site.script = (_line, _script, { members }) => ({ takes: members.length * 100 });
+  const runs = await site.advance(120_000);
+  expect(Math.max(...runs.map((run) => run.match(/web/g).length))).toBe(128);
+  expect(listUnadded(site)).toEqual([]);
+});
+
+test("retries during an outage although new changes keep failing", async () => {
+  const site = await createPool(["member-join=add"]);
+  site.fail(/./);
+  await site.deliver(poolServers(10), 60_000);
+  site.script = (_line, _script, _event, { attempt }) => ({
+    result: attempt > 1 ? "ok" : "failed",
+  });
+  for (let count = 11; count < 20; count += 1) await site.deliver(poolServers(count), 500);
+  expect(listUnadded(site)).not.toContain("web0");
+});
+
+test("tries a departure alone during an outage before a join supersedes it", async () => {
+  const [kept, servers] = [poolServer("a"), poolServers(32)];
+  const site = await createPool(["member-join=add", "member-leave=remove"], [kept, ...servers]);
+  site.fail(/remove/);
+  await site.deliver([kept], 500);
+  expect(await site.deliver([kept, servers[20]], 0)).toEqual([
+    "remove member-leave web20",
+    "add member-join web20",
+  ]);
+});
+
+test("bisects at once again after an outage has ended", async () => {
+  const site = await createPool(["member-join=add"]);
+  site.fail(/./);
+  await site.deliver(poolServers(1), 600_000);
+  site.fail(/web1/);
+  await site.advance(60_000);
+  await site.deliver(poolServers(3), 0);
+  expect(listUnadded(site)).toEqual(["web1"]);
+});
