@@ -24,6 +24,7 @@ import type { MdnsComponent } from "./net/mdns-component.js";
 import type { GossipSockets } from "./net/sockets.js";
 import type { AgentStartupConfig } from "./preflight/startup-config.js";
 import type { IntrospectionServices } from "./queries/introspection.js";
+import type { RemoteControlFilter } from "./queries/remote-control-filter.js";
 
 /** Configuration and callbacks provided by the program that embeds the agent. */
 export interface AgentEmbeddingOptions {
@@ -66,6 +67,8 @@ export interface AgentContext extends AgentEmbeddingOptions, AgentResources, Int
   readonly coordinates: boolean;
   /** The current settings. Unlike `plan.config.settings`, they reflect configuration reloads. */
   readonly liveSettings: ReloadableSettings;
+  /** Decides which commands, user events and queries of other members take effect. */
+  readonly remoteControl: RemoteControlFilter;
   /** The RPC and HTTP listen addresses, set by the listeners once they are bound. */
   readonly listeners: ListenAddresses;
   /** The current bind and advertise addresses, which can change when the host's address does. */

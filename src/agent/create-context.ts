@@ -33,6 +33,7 @@ import { openGossipSockets } from "./net/sockets.js";
 import { buildSerfConfig } from "./preflight/startup-config.js";
 import { createBuiltinQueryHandler } from "./queries/builtin-queries.js";
 import { createIntrospectionServices } from "./queries/introspection.js";
+import { RemoteControlFilter } from "./queries/remote-control-filter.js";
 
 /** The outputs of the protocol for components that are created after it, because they also drive it. */
 type ProtocolOutputs = EventEmitter<{ ack: []; event: [SerfEvent] }>;
@@ -144,6 +145,8 @@ export function createAgentContext(
 
   // Components that follow changes to the configuration, the host and the process.
   const liveSettings = new ReloadableSettings(settings, { hub, log, logs, tags });
+  const remoteControl = new RemoteControlFilter({ lbComponent, liveSettings, log, serf });
+  serf.setRemoteFilter(remoteControl);
   const mdns = new MdnsComponent({ live: liveSettings, logs, serf });
   const addressMonitor = new AddressMonitor({
     log,
@@ -190,6 +193,7 @@ export function createAgentContext(
     dns,
     lbComponent,
     liveSettings,
+    remoteControl,
     mdns,
     addressMonitor,
     idleGc,

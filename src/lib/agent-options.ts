@@ -84,6 +84,12 @@ export interface AgentOptions {
    * `encryptVerifyIncoming`. Default: true.
    */
   readonly encryptVerifyOutgoing?: boolean | undefined;
+  /**
+   * What other members may do to this agent: `all`, `none`, or a comma-separated list of `lb`,
+   * `state`, `keys`, `events` and `queries`. What the agent sends itself is always accepted.
+   * Default: `all`.
+   */
+  readonly remoteControl?: string | undefined;
 
   /**
    * Seed addresses to join at startup, as `host` or `host:port`. Startup fails if none of them

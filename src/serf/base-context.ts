@@ -11,6 +11,7 @@ import { SerfCounters } from "./counters.js";
 import type { SerfEvent, SerfOutput } from "./events.js";
 import { FirstAttempts } from "./first-attempts.js";
 import { LamportClock } from "./lamport-clock.js";
+import { acceptAll, type RemoteFilter } from "./remote-filter.js";
 import type { SnapshotRecord } from "./snapshot/snapshot.js";
 import { SnapshotRecorder } from "./snapshot/snapshot-recorder.js";
 import { defaultStateCodec, type SerfStateCodec } from "./state-codec.js";
@@ -57,6 +58,7 @@ export class LocalNodeState {
   tags: ReadonlyMap<string, string>;
   /** Whether the node has tried to join a cluster, or to rejoin one, and has not succeeded yet. */
   isSeekingCluster = false;
+  remoteFilter: RemoteFilter = acceptAll;
   /** The seed joiner, once it has been started. */
   seeds: { onMembersChanged(now: Instant): void } | undefined;
 

@@ -31,6 +31,8 @@ export interface QueryEvent {
   readonly deadline: Instant;
   /** Name of the member that sent the query. */
   readonly from: string;
+  /** Set if only the handlers and streams whose filter is `query:NAME` may receive the query. */
+  readonly requiresNamedFilter?: true;
 }
 
 /** An event delivered to handlers and event streams, in order and after coalescing. */

@@ -29,6 +29,7 @@ import { validateUserQuery } from "./queries/internal-queries.js";
 import type { QueryListener, QueryParams, RunningQuery } from "./queries/query-manager.js";
 import { startReaper } from "./reaper.js";
 import { startRejoin } from "./rejoin.js";
+import type { RemoteFilter } from "./remote-filter.js";
 import { SerfDelegate } from "./serf-delegate.js";
 import type { LeaveKind } from "./snapshot/snapshot-recorder.js";
 import {
@@ -88,6 +89,11 @@ export class Serf {
     this.#timers = ctx.timers;
     this.#swim = ctx.swim;
     this.#localState = ctx.localState;
+  }
+
+  /** Restricts the user events and queries of other members. By default, all are accepted. */
+  setRemoteFilter(filter: RemoteFilter): void {
+    this.#localState.remoteFilter = filter;
   }
 
   /** Starts the node as a cluster of one. */

@@ -85,14 +85,15 @@ export class UserEventManager {
     const encoded = encodeSerfMessage(message);
     if (encoded.length > limit) throw new OperatorError(`encoded ${sizeError} after encoding`);
     checkBroadcastSize(config, "user event", encoded);
-    this.handle(now, message);
+    const buffered = this.#buffer(message, now);
+    if (buffered !== undefined) this.#deliver(now, { ...message, payload: buffered.payload });
     this.#ctx.broadcasts.add("event", encoded);
   }
 
-  /** Handles a user event. Returns true if it is new and should be rebroadcast. */
+  /** Handles a user event from the network. Returns true if it is new and should be rebroadcast. */
   handle(now: Instant, message: UserEventMessage): boolean {
     const buffered = this.#buffer(message, now);
-    if (buffered !== undefined) this.#deliver(now, { ...message, payload: buffered.payload });
+    if (buffered !== undefined) this.#deliverRemote(now, { ...message, payload: buffered.payload });
     return buffered !== undefined;
   }
 
@@ -112,7 +113,7 @@ export class UserEventManager {
         buffered.sentAt ??= sentAt;
         buffered.isSkipped = isOld(ltime, sentAt);
         if (buffered.isSkipped) this.#ctx.recorder?.witness("event-clock", ltime);
-        else this.#deliver(now, { ...message, payload: buffered.payload });
+        else this.#deliverRemote(now, { ...message, payload: buffered.payload });
       }
     }
     if (this.cutoff.hasMerged) this.#ctx.recorder?.confirmEventClock();
@@ -154,6 +155,16 @@ export class UserEventManager {
     if (buffered?.isSkipped !== true) return undefined;
     const hasLearnedAge = buffered.sentAt === undefined && sentAt !== undefined;
     return hasLearnedAge || this.cutoff.isReplaying ? buffered : undefined;
+  }
+
+  /**
+   * A refused event stays in the buffer and advances the snapshot's clock, so that it is not
+   * delivered later, when a reload or a restart has allowed events.
+   */
+  #deliverRemote(now: Instant, message: UserEventMessage): void {
+    const { localState, recorder } = this.#ctx;
+    if (localState.remoteFilter.acceptsEvent(now, message.name)) this.#deliver(now, message);
+    else recorder?.witness("event-clock", message.ltime);
   }
 
   #deliver(now: Instant, { ltime, name, payload, coalesce }: UserEventMessage): void {

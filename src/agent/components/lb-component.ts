@@ -139,6 +139,11 @@ export class LbComponent {
     return this.#host?.group.names ?? [];
   }
 
+  /** Names of all balancers, including those in dry-run mode. */
+  get configuredNames(): readonly string[] {
+    return this.#host?.config.balancers.map(({ name }) => name) ?? [];
+  }
+
   /** The load balancer's status, or undefined if load balancing is not configured. */
   get status(): LbStatus | undefined {
     return this.#host?.group.status();

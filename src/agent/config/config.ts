@@ -1,4 +1,5 @@
 import { hostname } from "node:os";
+import { parseRemoteControl } from "../../base/cluster/remote-control.js";
 import { OperatorError, withErrorPrefix } from "../../base/errors.js";
 import type { WarningCallback } from "../../base/json/trailing-data.js";
 import { stripQuotes } from "../../base/text/shell-words.js";
@@ -130,6 +131,9 @@ function validateConfig(
     return tryOrReportError(onError, () => parseAnyHandlerSpec(text), from) ?? [];
   });
   validateNetwork(merged, onError);
+  tryOrReportError(onError, () => parseRemoteControl(settings.remoteControl), [
+    origins.remoteControl,
+  ]);
   if (settings.role !== "") {
     warnings.push("Deprecation warning: 'Role' has been replaced with 'Tags'");
     settings.tags = new Map(settings.tags).set("role", settings.role);

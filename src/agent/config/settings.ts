@@ -1,3 +1,4 @@
+import { remoteControlKinds } from "../../base/cluster/remote-control.js";
 import type { CompletionHint } from "../../base/input/completion-hint.js";
 import { formatDuration } from "../../base/time/duration.js";
 import type { Millis } from "../../base/units.js";
@@ -162,6 +163,15 @@ const agentSettings = {
   ),
   encryptVerifyOutgoing: toggle({ default: true }).help(
     "Encrypt outgoing gossip if a key is set (default true). Can be disabled only together with encrypt_verify_incoming. Not available in Serf.",
+  ),
+  remoteControl: token({
+    flag: "remote-control LIST",
+    default: "all",
+    value: ["all", "none", ...remoteControlKinds],
+    lowerCase: true,
+    reloadable: true,
+  }).help(
+    "What other members may do to this agent: all (default), none, or a comma-separated list of lb (send commands to its load balancers), state (drain it, put it into maintenance or make it ready), keys (list or change its keys), events and queries (deliver user events or queries to it). Requests through the agent's own RPC and HTTP interfaces are always accepted. Not available in Serf.",
   ),
   eventHandlers: list({
     flag: "event-handler [FILTER=]SCRIPT",

@@ -1,4 +1,5 @@
 import { stateTagName } from "../../base/cluster/member.js";
+import { isBuiltinQuery } from "../../base/cluster/remote-control.js";
 import { asOperatorErrorOrRethrow, getErrorMessage, OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import type { Bytes } from "../../base/units.js";
@@ -28,6 +29,15 @@ export interface BuiltinQueryDeps {
 }
 
 /**
+ * Returns the state that an `lb-state` query requests, or undefined if it is not addressed to `self`.
+ * The payload is `NODE STATE`, where NODE may contain spaces.
+ */
+export function parseStateRequest(payload: Bytes | undefined, self: string): string | undefined {
+  const [, node, state] = /^(.*) (\S+)\n?$/s.exec(new TextDecoder().decode(payload)) ?? [];
+  return node === self ? state : undefined;
+}
+
+/**
  * Creates the handler for the queries that the agent answers itself. The handler returns true if it
  * consumed the query. Consumed queries are hidden from event handlers and streams, because a member
  * can respond only once.
@@ -35,12 +45,12 @@ export interface BuiltinQueryDeps {
 export function createBuiltinQueryHandler(deps: BuiltinQueryDeps): (query: QueryEvent) => boolean {
   const { lbComponent, log, peerQueries, self, tags } = deps;
   return (query) => {
+    if (!isBuiltinQuery(query.name)) return false;
     const handler = peerQueries.get(query.name);
     if (handler !== undefined) {
       void handlePeerQuery(query, handler);
       return true;
     }
-    if (!query.name.startsWith("lb-")) return false;
     if (query.name === "lb-state") return handleStateQuery(query);
     if (query.name === "lb-state-stored") return handleStoredQuery(query);
     const response = lbComponent.handleQuery(query.name, query.payload);
@@ -65,13 +75,10 @@ export function createBuiltinQueryHandler(deps: BuiltinQueryDeps): (query: Query
     }
   }
 
-  /**
-   * Handles `lb-state`, which takes a member out of rotation or puts it back. The payload is `NODE
-   * STATE`, where NODE may contain spaces.
-   */
+  /** Handles `lb-state`, which takes a member out of rotation or puts it back. */
   function handleStateQuery(query: QueryEvent): boolean {
-    const [, node, state] = /^(.*) (\S+)\n?$/s.exec(new TextDecoder().decode(query.payload)) ?? [];
-    if (node !== self || state === undefined) return false;
+    const state = parseStateRequest(query.payload, self);
+    if (state === undefined) return false;
     void setState(query, state);
     return true;
   }

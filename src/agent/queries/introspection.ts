@@ -1,3 +1,4 @@
+import type { BuiltinQueryName } from "../../base/cluster/remote-control.js";
 import { OperatorError } from "../../base/errors.js";
 import { type Fields, parseFields } from "../../base/json/json-schema.js";
 import type { Bytes } from "../../base/units.js";
@@ -21,7 +22,7 @@ export interface IntrospectionServices {
    * Handlers for built-in queries, by query name. All names start with `gossipd-`. A Serf agent
    * passes such queries to its event handlers.
    */
-  readonly peerQueries: Map<string, PeerQueryHandler>;
+  readonly peerQueries: Map<BuiltinQueryName, PeerQueryHandler>;
 }
 
 /**

@@ -1,6 +1,7 @@
 import { formatAddress } from "../../base/cluster/address.js";
 import { encryptionNotEnforcedMessage } from "../../base/cluster/key-report.js";
 import type { Member } from "../../base/cluster/member.js";
+import { formatRefusal } from "../../base/cluster/remote-control.js";
 import { asOperatorErrorOrRethrow } from "../../base/errors.js";
 import { pluralize } from "../../base/text/format-text.js";
 import type { AgentDiagnosticInfo } from "../../observe/agent-setup.js";
@@ -235,16 +236,22 @@ async function checkKeys({
   if (!encrypted) return findings.skip("gossip is not encrypted");
   const response = await agent.keys("list").catch(asOperatorErrorOrRethrow);
   if (response instanceof Error) return findings.skip(`cannot list keys: ${response.message}`);
-  const { error, keys, messages, numNodes } = response;
+  const { error, keys, messages, numErrors, numNodes, numResponses } = response;
   const unenforced = [...messages.keys()].filter(
     (name) => messages.get(name) === encryptionNotEnforcedMessage,
   );
   if (unenforced.length > 0) return reportUnenforced(unenforced, findings);
-  const partial = [...keys.values()].filter((count) => count < numNodes);
+  // A member that refuses to list its keys does so on purpose, and its keys are unknown.
+  const failures = [...messages].filter(([name, text]) => text !== formatRefusal(name, "keys"));
+  const numRefused = messages.size - failures.length;
+  const numChecked = numNodes - numRefused;
+  const unchecked =
+    numRefused > 0 ? ` (${numRefused} more not checked because of -remote-control)` : "";
+  const partial = [...keys.values()].filter((count) => count < numChecked);
   if (partial.length > 0) {
     const summary =
       `${partial.length} of ${pluralize(keys.size, "key")} ${partial.length === 1 ? "is" : "are"} ` +
-      `not installed on all ${numNodes} members`;
+      `not installed on all ${numChecked} members${unchecked}`;
     return findings.fail(summary, {
       cause: "a key rotation was not completed, or a member was offline during the rotation",
       remedy: [
@@ -253,8 +260,10 @@ async function checkKeys({
       ],
     });
   }
-  if (error === undefined) return findings.ok(`consistent across ${pluralize(numNodes, "member")}`);
-  const memberErrors = [...messages].slice(0, 3).map(([name, text]) => `${name}: ${text}`);
+  const hasOnlyRefusals = numRefused > 0 && numErrors === numRefused && numResponses === numNodes;
+  if (error === undefined || hasOnlyRefusals)
+    return findings.ok(`consistent across ${pluralize(numChecked, "member")}${unchecked}`);
+  const memberErrors = failures.slice(0, 3).map(([name, text]) => `${name}: ${text}`);
   const cause = memberErrors.join("; ") || undefined;
   return findings.warn(`some members did not report their keys: ${error}`, { cause });
 }

@@ -19,6 +19,8 @@ export interface EventFilter {
 export interface EventLabel {
   readonly kind: SerfEvent["kind"];
   readonly name?: string;
+  /** See `QueryEvent.requiresNamedFilter`. */
+  readonly requiresNamedFilter?: true;
 }
 
 /** An event handler: a filter and the command to run for matching events. */
@@ -63,6 +65,7 @@ export function formatEventFilter(filter: EventFilter): string {
 
 /** Whether the event matches the filter. Names must match exactly. */
 export function matchesEventFilter(filter: EventFilter, event: EventLabel): boolean {
+  if (event.requiresNamedFilter && filter.name === "") return false;
   if (filter.kind === "*") return true;
   return filter.kind === event.kind && (filter.name === "" || filter.name === event.name);
 }

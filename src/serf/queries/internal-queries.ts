@@ -1,5 +1,6 @@
 import { type Address, isSameAddress } from "../../base/cluster/address.js";
 import { type Member, memberStatuses } from "../../base/cluster/member.js";
+import { isBuiltinQuery } from "../../base/cluster/remote-control.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Bytes, Instant } from "../../base/units.js";
 import { probeNameAtAddresses } from "../../swim/extensions/address-change/name-probe.js";
@@ -49,6 +50,10 @@ export class InternalQueryHandler {
   handle(now: Instant, query: QueryMessage): void {
     const ctx = this.#ctx;
     const { config, log } = ctx;
+    if (!isBuiltinQuery(query.name)) {
+      log.debug({ query: query.name }, "ignoring unknown internal query");
+      return;
+    }
     const respond = (response: Bytes | undefined): void => {
       const reason = response && sendQueryResponse(ctx, query, response);
       if (reason) log.error({ query: query.name, reason }, "failed to answer internal query");
@@ -63,7 +68,6 @@ export class InternalQueryHandler {
       this.verifyClaimant(now, query, (address) =>
         respond(this.#encodeConflictResponse(query, address)),
       );
-    else if (name !== "ping") log.debug({ query: query.name }, "ignoring unknown internal query");
   }
 
   /**

@@ -105,7 +105,11 @@ export function handleListKeys(
   return undefined;
 }
 
+export function encodeKeyFailure(message: string): Bytes {
+  return encodeSerfMessage({ ...baseResponse, message });
+}
+
 function failureResponse(log: StructuredLogger, message: string, logMessage = message): Bytes {
   log.error({}, logMessage);
-  return encodeSerfMessage({ ...baseResponse, message });
+  return encodeKeyFailure(message);
 }

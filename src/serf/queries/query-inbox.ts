@@ -5,6 +5,7 @@ import { decodeQueryFilter } from "../../wire/serf-codec.js";
 import { type QueryMessage, queryFlagAck, queryFlagNoBroadcast } from "../../wire/serf-messages.js";
 import type { SerfBaseContext } from "../base-context.js";
 import { DedupBuffer, recordDroppedMessage } from "../dedup-buffer.js";
+import { acceptAll } from "../remote-filter.js";
 import { InternalQueryHandler, isInternalQuery } from "./internal-queries.js";
 import { estimateRegexCost, PatternCache } from "./pattern-cache.js";
 import {
@@ -25,6 +26,9 @@ const maxPendingQueries = 1_024;
 
 /** Maximum total cost of the filter expressions in one query. See {@link estimateRegexCost}. */
 const maxQueryCost = 4_096;
+
+/** Whether this node started a query, or received it from the network. */
+type QuerySource = "local" | "remote";
 
 /** A query that has been delivered and may still be responded to. */
 interface PendingQuery {
@@ -58,9 +62,9 @@ export class QueryInbox {
 
   /**
    * Handles a query. Returns true if it should be rebroadcast, which does not depend on whether its
-   * filters match.
+   * filters match or it is refused.
    */
-  handle(now: Instant, message: QueryMessage): boolean {
+  handle(now: Instant, message: QueryMessage, source: QuerySource = "remote"): boolean {
     const { clocks, counters, meter } = this.#ctx;
     clocks.query.witness(message.ltime);
     const dedupResult = this.recent.add(message.ltime, String(message.id), 1, undefined);
@@ -70,7 +74,8 @@ export class QueryInbox {
     }
     counters.queries += 1;
     meter.count(`serf.queries.${message.name}`);
-    if (matchesFilters(this.#ctx, this.#patterns, message.filters)) this.#accept(now, message);
+    if (matchesFilters(this.#ctx, this.#patterns, message.filters))
+      this.#handleMatching(now, message, source);
     return (message.flags & queryFlagNoBroadcast) === 0;
   }
 
@@ -88,14 +93,23 @@ export class QueryInbox {
     query.responded = true;
   }
 
-  #accept(now: Instant, message: QueryMessage): void {
-    this.#ctx.recorder?.witness("query-clock", message.ltime);
+  #handleMatching(now: Instant, message: QueryMessage, source: QuerySource): void {
+    const { localState, log, recorder } = this.#ctx;
+    recorder?.witness("query-clock", message.ltime);
+    const filter = source === "local" ? acceptAll : localState.remoteFilter;
+    const decision = filter.judgeQuery(now, message);
+    if (decision.kind === "drop") return;
     if ((message.flags & queryFlagAck) !== 0) sendQueryAck(this.#ctx, message);
+    if (decision.kind === "reject") {
+      const reason = sendQueryResponse(this.#ctx, message, decision.response);
+      if (reason) log.debug({ query: message.name, reason }, "failed to answer refused query");
+      return;
+    }
     if (isInternalQuery(message.name)) this.#internal.handle(now, message);
-    else this.#deliver(now, message);
+    else this.#deliver(now, message, decision.requiresNamedFilter);
   }
 
-  #deliver(now: Instant, message: QueryMessage): void {
+  #deliver(now: Instant, message: QueryMessage, requiresNamedFilter: boolean): void {
     const deadline = now + message.timeout;
     this.#lastId += 1;
     for (const [id, query] of this.#pending) {
@@ -110,6 +124,7 @@ export class QueryInbox {
       payload: Uint8Array.from(message.payload ?? []),
       deadline,
       from: message.sourceNode,
+      ...(requiresNamedFilter && { requiresNamedFilter }),
     });
   }
 }

@@ -159,7 +159,7 @@ export class QueryManager {
     };
     this.#running.set(id, collector);
     const cancelTimeout = timers.cancellableAt(deadline, collector.end);
-    inbox.handle(now, message);
+    inbox.handle(now, message, "local");
     broadcasts.add("query", encoded);
     return collector;
   }

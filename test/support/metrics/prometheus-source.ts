@@ -32,6 +32,7 @@ export class ScrapedMember {
         connections: 0,
       },
       lbComponent: { status: undefined },
+      remoteControl: { refusals: { lb: 0, state: 0, keys: 0, events: 0, queries: 0 } },
       http: undefined,
       dns: { stats: undefined },
       ...overrides,

@@ -149,6 +149,10 @@ export const gossipMetricFamilies: MetricFamilies = {
       overflow: counters.overflows,
     }),
   },
+  "gossipd_remote_control_refused_total{kind}": {
+    help: "Total number of commands, user events and queries from other members that were refused because of -remote-control, by kind.",
+    read: ({ remoteControl }) => remoteControl.refusals,
+  },
   "gossipd_query_answers_received_total{answer}": {
     help: "Total number of acks and responses received for this node's queries, excluding duplicates. The `answer` label is ack or response.",
     read: ({ serf: { counters } }) => ({

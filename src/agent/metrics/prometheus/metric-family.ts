@@ -1,3 +1,4 @@
+import type { RemoteControlKind } from "../../../base/cluster/remote-control.js";
 import type { Instant } from "../../../base/units.js";
 import type { EventHub } from "../../../handlers/dispatch/event-hub.js";
 import type { HttpServer } from "../../../http/server.js";
@@ -90,6 +91,7 @@ export interface MetricSource {
   readonly handlerStates: () => readonly HandlerStatus[];
   readonly rpc: { readonly counters: Readonly<RpcCounters>; readonly connections: number };
   readonly lbComponent: { readonly status: LbStatus | undefined };
+  readonly remoteControl: { readonly refusals: Readonly<Record<RemoteControlKind, number>> };
   readonly loop: { delays(): EventLoopDelays };
   readonly http: Pick<HttpServer, "stats"> | undefined;
   readonly dns: { readonly stats: DnsStats | undefined };

@@ -99,6 +99,7 @@ test("marks the expected set of settings as reloadable", () => {
     "leaveOnTerminate",
     "loadBalancer",
     "logLevel",
+    "remoteControl",
     "role",
     "skipLeaveOnInterrupt",
     "tags",
