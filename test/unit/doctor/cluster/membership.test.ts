@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 import type { KeyReport } from "../../../../src/base/cluster/key-report.js";
 import { encryptionNotEnforcedMessage } from "../../../../src/base/cluster/key-report.js";
 import type { MemberStatus } from "../../../../src/base/cluster/member.js";
+import { formatRefusal } from "../../../../src/base/cluster/remote-control.js";
 import {
   type ClusterCheckContext,
   checkCluster,
@@ -270,6 +271,25 @@ test("reports how many keys are missing on some members without printing the key
   expect(formatProblems(findings)).toContain("1 of 2 keys is not installed on all 2 members");
   expect(JSON.stringify(findings)).not.toContain(key);
 });
+
+test.for([
+  { installed: 2, numErrors: 1, expected: "ok: consistent across 2 members (1 more not checked" },
+  { installed: 1, numErrors: 1, expected: "is not installed on all 2 members (1 more not checked" },
+  { installed: 2, numErrors: 2, expected: "warn: some members did not report their keys" },
+])(
+  "leaves a member that refuses key commands out of the key check: $expected",
+  async ({ expected, installed, numErrors }) => {
+    const keys = {
+      keys: new Map([["a", installed]]),
+      messages: new Map([["lb", formatRefusal("lb", "keys")]]),
+      numNodes: 3,
+      numResponses: 3,
+      numErrors,
+      error: `${numErrors}/3 nodes reported failure`,
+    };
+    expect(summarizeFindings(await runCheck({ encrypted: true, keys })).join()).toContain(expected);
+  },
+);
 
 test.for([
   { name: "self", setup: { bound: "127.0.0.1:7946", encryptionTransition: true } },
