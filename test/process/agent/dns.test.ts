@@ -1,7 +1,7 @@
 import { expect } from "vitest";
 import type { Resolution } from "../../../src/observe/resolution.js";
 import { RpcClient } from "../../../src/rpc/client.js";
-import { agentTest } from "../../support/agent/agent-fixture.js";
+import { agentTest, joinLocalAgents } from "../../support/agent/agent-fixture.js";
 import type { Agent } from "../../support/agent/agents.js";
 import { createResolver, queryUdp } from "../../support/dns/client.js";
 import { eventually } from "../../support/harness/waiting.js";
@@ -17,7 +17,8 @@ function getDnsAddress({ output }: Agent): string {
 test("updates a role's DNS records as members join, drain and fail", async ({ start }) => {
   const tags = ["-tag=role=web", "-profile=local"];
   const web1 = await start([...tags, "-tag=port=8080", "-dns-addr=127.0.0.1:0"], { name: "web1" });
-  const web2 = await start([...tags, `-join=${web1.gossip}`], { name: "web2" });
+  const web2 = await start(tags, { name: "web2" });
+  await joinLocalAgents(web2, web1);
   const resolver = createResolver(getDnsAddress(web1));
   const addresses = async (): Promise<string> =>
     (await resolver.resolve4("web.gossipd").catch(() => [])).sort().join(" ");

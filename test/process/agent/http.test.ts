@@ -1,7 +1,7 @@
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { agentTest, runAgentToExit } from "../../support/agent/agent-fixture.js";
+import { agentTest, joinLocalAgents, runAgentToExit } from "../../support/agent/agent-fixture.js";
 import type { Agent } from "../../support/agent/agents.js";
 import { eventually } from "../../support/harness/waiting.js";
 import { httpUrl, openEventStream, startHttpAgent } from "../../support/http/http-client.js";
@@ -29,7 +29,7 @@ test("responds to every documented GET route with a body that matches the route'
     ]),
     await start(["-tag=role=web", "-profile=local"], { name: "b" }),
   ];
-  await b.cli(["join", a.gossip]);
+  await joinLocalAgents(b, a);
   const reads = Object.keys(paths).filter((path) => paths[path]?.get && path !== "/v1/events");
   await eventually("a run failed", async () =>
     JSON.stringify(await getJson(a, "/v1/handlers/log")).includes('"failed"'),
@@ -53,7 +53,7 @@ test("streams events live and resumes after a reconnect", async ({ start }) => {
   const a = await startHttpAgent(start);
   const events = await openEventStream(a);
   const b = await start(["-profile=local"], { name: "b" });
-  await b.cli(["join", a.gossip]);
+  await joinLocalAgents(b, a);
   // On a fast machine, the joins of a and b may be coalesced into one event.
   const members = expect.arrayContaining([expect.objectContaining({ name: "b" })]);
   await events.waitFor("member", { event: "member-join", members });

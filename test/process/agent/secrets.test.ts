@@ -1,7 +1,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { agentTest } from "../../support/agent/agent-fixture.js";
+import { agentTest, joinLocalAgents } from "../../support/agent/agent-fixture.js";
 import { runCli } from "../../support/agent/agents.js";
 import { freshIp } from "../../support/harness/loopback.js";
 import { eventually } from "../../support/harness/waiting.js";
@@ -50,7 +50,7 @@ agentTest(
       name: "b",
       env: { GOSSIPD_ENCRYPT_KEY: secrets.encryptKey },
     });
-    await peer.cli(["join", agent.gossip]);
+    await joinLocalAgents(peer, agent);
     const url = httpUrl(agent);
     const events = await openEventStream(agent);
     const outputs: string[] = [];

@@ -1,7 +1,7 @@
 import { expect } from "vitest";
 import type { EventHistoryEntry } from "../../../src/observe/event-history.js";
 import { RpcClient } from "../../../src/rpc/client.js";
-import { agentTest } from "../../support/agent/agent-fixture.js";
+import { agentTest, joinLocalAgents } from "../../support/agent/agent-fixture.js";
 import type { Agent } from "../../support/agent/agents.js";
 import { gossipPort } from "../../support/harness/agent-process.js";
 import { eventually, pause } from "../../support/harness/waiting.js";
@@ -43,9 +43,11 @@ test("when an agent is paused, it records a stall and its peer records a suspici
   start,
 }) => {
   const first = await start(["-profile=local"]);
-  const second = await start(["-profile=local", `-join=${first.ip}`], { name: "b" });
+  const second = await start(["-profile=local"], { name: "b" });
+  await joinLocalAgents(second, first);
   // A third member is needed. With only two, the remaining agent would consider itself isolated.
-  await start(["-profile=local", `-join=${first.ip}`], { name: "c" });
+  const third = await start(["-profile=local"], { name: "c" });
+  await joinLocalAgents(third, first);
   const [clientA, clientB] = await Promise.all([connectClient(first), connectClient(second)]);
   const entries = async (): Promise<readonly EventHistoryEntry[]> =>
     (await clientB.ask("chronicle", { node: "b" })).entries;
@@ -83,7 +85,8 @@ test("an isolated agent reports settled=false and does not list its unreachable 
   start,
 }) => {
   const first = await start(["-profile=local"]);
-  const second = await start(["-profile=local", `-join=${first.ip}`], { name: "b" });
+  const second = await start(["-profile=local"], { name: "b" });
+  await joinLocalAgents(second, first);
   const client = await connectClient(first);
   await eventually("they are settled", async () => {
     const { members, settled } = await client.ask("self", {});

@@ -29,6 +29,11 @@ test.for(scripts)("%s is an executable POSIX sh script", (name) => {
   expect(Math.max(...text.split("\n").map(({ length }) => length))).toBeLessThanOrEqual(110);
 });
 
+test.for(scripts)("%s calls none of the GNU tools that macOS lacks", (name) => {
+  const code = readFileSync(join(handlersDir, name), "utf8").replaceAll(/^\s*#.*/gm, "");
+  expect(code).not.toMatch(/\b(tac|shuf|nproc|flock|timeout \d+|stat -c|date -d|grep -P|sed -i)\b/);
+});
+
 describe.for(["member-join.sh", "member-leave.sh"])("%s", (name) => {
   test("updates the managed block in the HAProxy config, as haproxy.sh does", async () => {
     const sandbox = new Sandbox();

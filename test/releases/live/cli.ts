@@ -56,13 +56,14 @@ export async function exitCodeLines({ run, ip, unusedIp }: RunningAgent): Promis
     return `exit code ${code} of "${`gossipd ${text}`.trim()}"`;
   };
   // These run first so that the others find the agent in a steady state.
-  const first = [
+  const lines = [
     await describeExitCode("wait -timeout=20s -settled"),
     await describeExitCode("wait -timeout=20s -lb-applied"),
   ];
+  // One at a time, because twenty processes can starve the agent until `health` or a query times out.
+  for (const text of commandLines) lines.push(await describeExitCode(text));
   return [
-    ...first,
-    ...(await Promise.all(commandLines.map((text) => describeExitCode(text)))),
+    ...lines,
     `${await describeExitCode("members", "GOSSIPD")} with GOSSIPD_RPC_ADDR and GOSSIPD_RPC_AUTH`,
     `${await describeExitCode("members", "SERF", unusedIp)} without an agent`,
   ];

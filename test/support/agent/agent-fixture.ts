@@ -61,3 +61,14 @@ export async function waitForOutput(agent: Agent, text: string): Promise<void> {
     last: () => agent.output,
   });
 }
+
+/**
+ * Joins two agents of which one has the local profile. That profile gives a join only one second,
+ * which a busy machine can exceed, and an agent whose `-join` fails exits.
+ */
+export async function joinLocalAgents(agent: Agent, peer: Agent): Promise<void> {
+  await eventually("the agents have joined", async () => {
+    const { code } = await agent.cli(["join", peer.gossip]);
+    return code === 0;
+  });
+}

@@ -2,7 +2,7 @@ import { spawn, spawnSync } from "node:child_process";
 import { chmodSync, existsSync, readFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { delimiter, join } from "node:path";
-import { afterEach, describe, expect, onTestFinished, test } from "vitest";
+import { afterEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { LogRouter } from "../../../../src/agent/log/log-router.js";
 import { createSyslogCommandTransport, SyslogWriter } from "../../../../src/agent/log/syslog.js";
 import { eventually } from "../../../support/harness/waiting.js";
@@ -125,37 +125,32 @@ test("starts one logger process per priority when logger is not from util-linux"
   const cron = new SyslogWriter(9, createSyslogCommandTransport("/no/log", "serf[7]"));
   onTestFinished(() => cron.close());
   cron.write("error", "four");
-  await eventually("all are written", () => readIfExists(directory, "serf[7] cron.err") !== "", {
-    interval: 10,
-  });
-  await eventually("all are written", () =>
-    readIfExists(directory, "serf[7] local0.notice").includes("three"),
-  );
-  expect(readIfExists(directory, "serf[7] local0.notice")).toBe("one\nthree\n");
-  expect(readIfExists(directory, "serf[7] local0.warning")).toBe("two\n");
+  // The three processes write in any order.
+  const readLog = (priority: string) => readIfExists(directory, `serf[7] ${priority}`);
+  await expect
+    .poll(() => ["local0.notice", "local0.warning", "cron.err"].map(readLog))
+    .toEqual(["one\nthree\n", "two\n", "four\n"]);
 });
 
 test("restarts a logger process that exits and reports the number of dropped lines", async () => {
   const directory = replaceLogger(
-    '[ "$1" = --version ] && echo util-linux && exit; read -r line; echo "$line" >> out',
+    '[ "$1" = --version ] && echo util-linux && exit; [ -e out ] && exec cat >>out; head -n 1 >out',
   );
+  // The clock stands still, so the restart is not due until the test says so.
+  const now = vi.spyOn(performance, "now").mockReturnValue(0);
+  onTestFinished(() => now.mockRestore());
   const syslog = new SyslogWriter(16, createSyslogCommandTransport("/no/log", "serf[7]"), 300);
   onTestFinished(() => syslog.close());
   syslog.write("info", "one");
-  await eventually("the logger process has exited", () => readIfExists(directory, "out") !== "", {
-    interval: 10,
+  await eventually("the writer has noticed the exit", () => {
+    syslog.write("info", "lost");
+    return syslog.dropped > 0;
   });
-  await eventually(
-    "the logger process has restarted",
-    () => {
-      syslog.write("info", "more");
-      return readIfExists(directory, "out").includes("dropped");
-    },
-    { interval: 40 },
-  );
-  expect(readIfExists(directory, "out")).toMatch(
-    /^<133>one\n(<133>more\n)?<133>agent: dropped syslog messages count=\d+\n$/,
-  );
+  now.mockReturnValue(300);
+  syslog.write("info", "two");
+  await expect
+    .poll(() => readIfExists(directory, "out"))
+    .toBe("<133>one\n<133>agent: dropped syslog messages count=1\n<133>two\n");
 });
 
 test("drops lines instead of blocking when the logger process does not read", () => {
