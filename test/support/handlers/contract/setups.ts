@@ -1,18 +1,45 @@
-/** Generates handler set-ups as Serf's users write them, and models what their scripts do. */
+/** Generates handler configurations as users write them. `site.ts` models what the scripts do. */
 
 import fc from "fast-check";
-import { isSameHost } from "./trace.js";
+import type { Millis } from "../../../../src/base/units.js";
 
 const changes = "member-join,member-leave,member-failed";
 
-/** Handlers that keep no list. Each is configured before or after those that do. */
-const neighbours = {
-  "slow-notifier": `${changes}=slow-notifier`,
-  "hung-notifier": "*=hung-notifier",
-  "failing-notifier": `${changes}=failing-notifier`,
-  "join-notifier": "member-join=failing-join-notifier",
-  state: "state=render",
-};
+/** The ways to maintain the proxy's list. */
+const writers = {
+  /** The README's script, which writes `SERF_POOL_SERVERS`. */
+  "pool-servers": ["member-join,member-leave=update"],
+  "pool-servers-for-all-events": ["*=update"],
+  "state-handler": ["state=update"],
+  /** Writes the output of `gossipd members -status alive`. */
+  "list-members": ["*=update"],
+  /** The join script appends a line, and the leave script deletes by name and by address. */
+  "appending-pair": ["member-join=add", "member-leave,member-failed=remove"],
+  /** The same, but the join script first deletes like the leave script. */
+  "editing-pair": ["member-join=add", "member-leave,member-failed=remove"],
+  /** The editing pair as one script, which treats an update as a join. */
+  "editing-script": ["*=update"],
+} as const;
+
+export const writerScripts: readonly string[] = ["add", "remove", "update"];
+
+/** Handlers for member events that do not touch the proxy. */
+const neighbours = [
+  `${changes}=slow-notifier`,
+  "*=hung-notifier",
+  `${changes}=failing-notifier`,
+  "member-join=failing-join-notifier",
+  "retry:member-update=failing-tag-reporter",
+  "member-update=sluggish-tag-reporter",
+  "state=render",
+];
+
+/** The neighbours that take only some member events, and so form a group with a pair of writers. */
+export const partialNeighbours: readonly string[] = [
+  "failing-join-notifier",
+  "failing-tag-reporter",
+  "sluggish-tag-reporter",
+];
 
 const messageHandlers = [
   "retry:user:notify=failing-webhook",
@@ -24,114 +51,79 @@ const messageHandlers = [
   "query,user:fetch=slow-report",
 ];
 
-export const setups = fc.record({
-  hasPool: fc.boolean(),
-  /** How the list is written. */
-  writer: fc.constantFrom("append", "edit", "dispatch", "regenerate"),
-  /** The reload ends the script, or is a later handler, or everything runs in the background. */
-  reload: fc.constantFrom("inline", "inline", "separate", "background"),
-  takes: fc.constantFrom(10, 10, 1_000, 1_000, 3_000, 3_000, 12_000),
-  /** Which step fails during an outage. */
-  trouble: fc.constantFrom("none", "none", "fails-first", "reload-fails", "fails-last"),
-  retries: fc.constantFrom(false, false, true),
+export interface Setup {
+  readonly hasPool: boolean;
+  /** How many servers are running when the agent starts. */
+  readonly servers: number;
+  readonly writer: keyof typeof writers;
+  /** The duration of a run of the writer. */
+  readonly takes: Millis;
+  /** The reload ends the writer, or is a later handler, or the writer does everything in the background. */
+  readonly reload: "inline" | "separate" | "background";
+  /** What goes wrong during an outage, or if the list has an invalid server. */
+  readonly fault: "none" | "fails-first" | "reload-fails" | "fails-last" | "hangs";
+  /** Whether the writer has the `retry:` prefix. */
+  readonly retries: boolean;
   /** Whether the balancer can see the proxy reload. */
+  readonly isProxyLocal: boolean;
+  /** The handlers that are configured before and after those that manage the proxy. */
+  readonly before: readonly string[];
+  readonly after: readonly string[];
+}
+
+const commonFields = {
+  servers: fc.constantFrom(0, 1, 2, 4),
+  takes: fc.constantFrom(10, 10, 1_000, 1_000, 3_000, 3_000, 12_000),
   isProxyLocal: fc.boolean(),
-  before: fc.shuffledSubarray(Object.keys(neighbours), { maxLength: 1 }),
-  after: fc.shuffledSubarray(Object.keys(neighbours), { maxLength: 1 }),
-  messages: fc.shuffledSubarray(messageHandlers, { maxLength: 4 }),
-});
+};
 
-export function listHandlers({ after, before, messages, reload, retries, writer }): string[] {
-  const writers = ["append", "edit"].includes(writer)
-    ? ["member-join=add", "member-leave,member-failed=remove"]
-    : ["*=update"];
-  const handlers = [
-    ...before.map((name) => neighbours[name]),
-    ...writers.map((handler) => (retries ? `retry:${handler}` : handler)),
-    ...(reload === "separate" ? [`${changes}=reload`] : []),
-    ...after.map((name) => neighbours[name]),
-    ...messages,
-  ];
-  return [...new Set(handlers)];
+/** What the manual recommends: a pool with one script, which writes the whole list. */
+export const wholeListSetups: fc.Arbitrary<Setup> = fc
+  .record({
+    ...commonFields,
+    writer: fc.constantFrom("pool-servers", "pool-servers-for-all-events", "state-handler"),
+    fault: fc.constantFrom("fails-first", "reload-fails", "fails-last", "hangs"),
+  })
+  .map((setup) => ({
+    ...setup,
+    hasPool: true,
+    reload: "inline",
+    retries: false,
+    before: [],
+    after: [],
+  }));
+
+/** Scripts that were written for Serf, beside other handlers. */
+export const serfSetups: fc.Arbitrary<Setup> = fc
+  .record({
+    ...commonFields,
+    hasPool: fc.boolean(),
+    writer: fc.constantFrom("list-members", "editing-script", "editing-pair", "appending-pair"),
+    reload: fc.constantFrom("inline", "inline", "separate", "background"),
+    fault: fc.constantFrom("none", "none", "fails-first", "reload-fails", "fails-last"),
+    retries: fc.constantFrom(false, false, true),
+    before: fc.shuffledSubarray(neighbours, { maxLength: 2 }),
+    after: fc.subarray(neighbours, { maxLength: 1 }),
+    replacer: fc.subarray(["member-failed=replace"]),
+    messages: fc.shuffledSubarray(messageHandlers, { maxLength: 4 }),
+  })
+  .map(({ after, messages, replacer, ...setup }) => ({
+    ...setup,
+    after: [...after, ...replacer, ...messages],
+  }));
+
+/** Returns the values of `-event-handler`. */
+export function listHandlers({ after, before, reload, retries, writer }: Setup): string[] {
+  const writing = writers[writer].map((handler) => (retries ? `retry:${handler}` : handler));
+  const reloading = reload === "separate" ? [`${changes}=reload`] : [];
+  return [...new Set([...before, ...writing, ...reloading, ...after])];
 }
 
-/** A list of servers, the proxy that loads it, and the scripts of one set-up. */
-export class Site {
-  /** The lines of the file, as `NAME ADDRESS`. */
-  list = [];
-  loaded = [];
-  /** The last input of the state handler. */
-  rendered;
-  hasOutage = false;
-  readonly #setup;
-
-  constructor(setup) {
-    this.#setup = setup;
-  }
-
-  /**
-   * Starts a script, and returns a `FakeOutcome`. `members` are the lines on stdin, and `listMembers`
-   * stands for `gossipd members`.
-   */
-  run(script, kind, members, listMembers, schedule) {
-    const { hasOutage } = this;
-    const { isProxyLocal, reload, takes, trouble } = this.#setup;
-    const fails = (step) => hasOutage && trouble === step;
-    const toResult = (isFailed) => (isFailed ? "failed" : "ok");
-    if (script === "reload") {
-      const onExit = (isOk) => isOk && this.#load();
-      return { takes: 10, result: toResult(fails("reload-fails")), onExit };
-    }
-    if (script === "render") {
-      const onExit = (isOk) => isOk && Object.assign(this, { rendered: members });
-      return { takes: 100, result: toResult(fails("fails-first")), onExit };
-    }
-    if (!["add", "remove", "update"].includes(script)) return describeNeighbour(script, hasOutage);
-    const write = this.#selectWrite(kind, members, listMembers);
-    if (write === undefined) return { takes: 10 };
-    const reloads = reload !== "separate" && !fails("reload-fails");
-    const work = () => {
-      this.list = write();
-      if (reloads) this.#load();
-    };
-    if (reload === "background") {
-      if (!fails("fails-first")) schedule(10 + takes, work);
-      return { takes: 10, background: takes };
-    }
-    if (fails("fails-first")) return { takes: 10, result: "failed" };
-    // Like HAProxy, the proxy rejects a list that has a server twice.
-    const isRejected = reload === "inline" && (!reloads || hasDuplicates(write()));
-    return {
-      takes,
-      result: toResult(isRejected || fails("fails-last")),
-      reloads: isProxyLocal && reloads && !isRejected,
-      onExit: work,
-    };
-  }
-
-  #selectWrite(kind, members, listMembers) {
-    const { writer } = this.#setup;
-    const others = () => this.list.filter((line) => !members.some((it) => isSameHost(it, line)));
-    if (writer === "regenerate") return listMembers;
-    if (kind === "member-join")
-      return () => [...(writer === "append" ? this.list : others()), ...members];
-    return kind === "member-leave" || kind === "member-failed" ? others : undefined;
-  }
-
-  #load() {
-    if (!hasDuplicates(this.list)) this.loaded = this.list.toSorted();
-  }
-}
-
-function describeNeighbour(script, hasOutage) {
-  if (script.startsWith("slow-")) return { takes: 3_000 };
-  if (script.startsWith("hung-") && hasOutage) return { takes: 60_000, result: "timed out" };
-  if (script.startsWith("failing-") && hasOutage) return { takes: 200, result: "failed" };
-  if (script.startsWith("background-"))
-    return { takes: 10, background: hasOutage ? 30_000 : 4_000 };
-  return { takes: 10 };
-}
-
-function hasDuplicates(lines) {
-  return new Set(lines.map((line) => line.split(" ")[0])).size < lines.length;
+/** Lists the scripts that take an event, such as `member-join` or `user:deploy`, in configuration order. */
+export function listTakers(setup: Setup, event: string): string[] {
+  const matching = ["*", event, event.split(":")[0]];
+  return listHandlers(setup).flatMap((handler) => {
+    const [filters, script] = handler.replace("retry:", "").split("=");
+    return filters.split(",").some((filter) => matching.includes(filter)) ? [script] : [];
+  });
 }

@@ -1,259 +1,261 @@
-/** Plays a generated history against the production dispatcher and against a model of Serf. */
+/**
+ * Plays a history against the production dispatcher in virtual time. It uses the interface that the
+ * agent and the balancer use, and records only what a script or an operator could observe.
+ */
 
-import fc from "fast-check";
-import { parseAnyHandlerSpec } from "../../../../src/handlers/dispatch/handler-spec.js";
-import { createMember } from "../../members.js";
+import type { Member, MemberEventKind } from "../../../../src/base/cluster/member.js";
+import type { PoolServer } from "../../../../src/base/cluster/pool-handlers.js";
+import type { Instant, Millis } from "../../../../src/base/units.js";
+import type { HandlerEvent } from "../../../../src/handlers/script/handler-input.js";
+import type { QueryEvent, UserEvent } from "../../../../src/serf/events.js";
 import { memberEvent, query, userEvent } from "../handler-events.js";
-import { VirtualHub } from "../virtual-hub.js";
-import { checkRun, checkWaits } from "./rules.js";
-import { SerfModel } from "./serf-model.js";
-import { listHandlers, Site } from "./setups.js";
-import { formatMember, formatServer, Trace } from "./trace.js";
+import { type FakeOutcome, VirtualHub } from "../virtual-hub.js";
+import { Cluster, formatLines, type Server } from "./cluster.js";
+import type { Action, History } from "./histories.js";
+import { listHandlers, type Setup } from "./setups.js";
+import { readWholeList, Site } from "./site.js";
 
-const step = (weight, name, ...args) => ({
-  weight,
-  arbitrary: fc.tuple(fc.constant(name), ...args),
-});
+export interface Run {
+  readonly script: string;
+  readonly event: HandlerEvent;
+  /** The members on stdin. */
+  readonly members: readonly Member[];
+  /** The servers that should have been getting requests when the run started. */
+  readonly rotation: readonly Member[];
+  readonly startedAt: Instant;
+  endedAt?: Instant;
+  isOk?: boolean;
+}
 
-const anyServer = fc.nat(4);
-
-export const histories = fc.array(
-  fc.tuple(
-    fc.oneof(
-      step(8, "start", fc.constantFrom("new", "new", "new", "name", "address", "both")),
-      step(6, "stop", anyServer, fc.constantFrom("leave", "crash", "drain")),
-      step(1, "retag", anyServer),
-      step(2, "toggleOutage"),
-      step(4, "send", fc.constantFrom("notify", "fetch", "switch", "deploy")),
-      step(2, "ask"),
-      step(1, "reload"),
-      step(1, "restart", fc.boolean()),
-    ),
-    fc.constantFrom(1, 1, 53, 407, 701, 1_503, 2_507, 6_001, 40_003),
-  ),
-  { maxLength: 24, size: "max" },
-);
+/** What happened between the start of an agent and its end. */
+export interface AgentLife {
+  /** Whether the agent has the pool's state from its predecessor. */
+  readonly hasState: boolean;
+  /** The file, the proxy and the rotation at the start. */
+  readonly found: Readonly<Record<"file" | "proxy" | "rotation", readonly Member[]>>;
+  /** The names of all servers from before the start, including those out of rotation. */
+  readonly earlierNames: readonly string[];
+  readonly runs: Run[];
+  readonly messages: (UserEvent | QueryEvent)[];
+}
 
 /** Longer than every timeout and backoff. */
-const quietTime = 65_000;
-
-/** How often to wait for that long. An appending script with a duplicate line fails forever. */
-const maxQuietWaits = 8;
+const quietTime: Millis = 65_000;
 
 export class World {
-  readonly setup;
+  readonly setup: Setup;
   readonly site: Site;
-  readonly serf: SerfModel;
-  /** What the current agent has been given and has run. */
-  trace: Trace;
+  readonly cluster = new Cluster();
+  readonly lives: AgentLife[] = [];
   agent: VirtualHub;
-  /** Every server that was started, in order. `rotation` is undefined once it has stopped. */
-  readonly servers = [];
-  /** The traces of all agents. */
-  readonly traces: Trace[] = [];
-  readonly violations: string[] = [];
-  /** Whether an agent has stopped without saving its pending departures. */
-  hasLostState = false;
-  #handlers: string[];
-  #messages = 0;
-  /** The timers of the scripts' background work and of Serf, which outlive an agent. */
-  readonly #timers = new Set();
+  /** Called whenever everything that is due has happened, unless the agent is restarting. */
+  onStep: () => void = () => {};
+  /** The actions and runs, which are formatted only for a failure. */
+  readonly #timeline: (() => string)[] = [];
+  #backgroundJobs = 0;
+  #messageCount = 0;
 
-  constructor(setup) {
+  constructor(setup: Setup) {
     this.setup = setup;
     this.site = new Site(setup);
-    this.serf = new SerfModel(this);
-    this.#handlers = listHandlers(setup);
-    this.#startAgent([], 0);
   }
 
-  async play(history): Promise<void> {
-    for (const [[name, ...args], pause] of history) {
-      await this[name](...args);
+  /** The servers that should get requests. Without a pool, a drain is only a change of tags. */
+  get rotation(): Member[] {
+    const servers = this.setup.hasPool ? this.cluster.ready : this.cluster.running;
+    return servers.map(({ member }) => member);
+  }
+
+  get runs(): Run[] {
+    return this.lives.flatMap(({ runs }) => runs);
+  }
+
+  /** Plays the history, and then ends any outage. */
+  async play(history: History): Promise<void> {
+    this.#startAgent(undefined);
+    for (let count = 0; count < this.setup.servers; count += 1) this.cluster.start(0);
+    this.#joinCluster();
+    await this.agent.advance(30_000);
+    for (const [action, pause] of history) {
+      this.#note(() => Object.values(action).join(" "));
+      await this.#perform(action);
       await this.agent.advance(pause);
     }
-    if (this.site.hasOutage) this.toggleOutage();
-    for (let count = 0; count < maxQuietWaits || !this.serf.isIdle; count += 1)
-      if ((await this.agent.advance(quietTime)).length === 0 && this.serf.isIdle) break;
+    this.#note(() => "end of the history and of any outage");
+    this.site.hasOutage = false;
   }
 
-  /** Starts a server, which may reuse the name or the address of the last one that has stopped. */
-  start(reuse): void {
-    const count = this.servers.length + 1;
-    const isFree = (field, old) => !this.#running.some((it) => it[field] === old[field]);
-    const old = this.servers.findLast(
-      (it) => !it.rotation && isFree("node", it) && isFree("ip", it),
+  /** Waits until no more scripts run, or until `isDone`. There is a limit, because some fail forever. */
+  async settle(limit: Millis, isDone = (): boolean => false): Promise<void> {
+    const deadline = this.agent.now + limit;
+    while (this.agent.now < deadline) {
+      const started = await this.agent.advance(quietTime);
+      if (started.length === 0 || isDone()) return;
+    }
+  }
+
+  formatTimeline(): string {
+    return [listHandlers(this.setup).join(" "), ...this.#timeline.map((format) => format())].join(
+      "\n",
     );
-    const server = {
-      node: old && ["name", "both"].includes(reuse) ? old.node : `web${count}`,
-      ip: old && ["address", "both"].includes(reuse) ? old.ip : `10.0.0.${count}`,
-      port: 80,
-      tags: new Map([["id", `${count}`]]),
-      rotation: "ready",
-    };
-    this.servers.push(server);
-    this.#publish("member-join", server);
   }
 
-  stop(index, how): void {
-    const ready = this.#running.filter(({ rotation }) => rotation === "ready");
-    const server = ready[index % ready.length];
+  #perform(action: Action): Promise<void> | void {
+    const { cluster } = this;
+    const { now } = this.agent;
+    const pick = (servers: readonly Server[]) => servers[action.index % servers.length];
+    switch (action.kind) {
+      case "start":
+        return this.#publish("member-join", [cluster.start(now, action.reuse)]);
+      case "start-invalid":
+        return this.#publish("member-join", [cluster.start(now, "nothing", "invalid")]);
+      case "scale-out":
+        return this.#publish(
+          "member-join",
+          Array.from({ length: action.count }, () => cluster.start(now)),
+        );
+      case "leave":
+        return this.#stop(pick(cluster.running), "left");
+      case "crash":
+        return this.#stop(pick(cluster.running), "failed");
+      case "drain":
+        return this.#setTag(pick(cluster.ready), "state", "draining");
+      case "undrain":
+        return this.#setTag(pick(cluster.drained), "state", "ready");
+      case "retag":
+        return this.#setTag(pick(cluster.running), "version", `${now}`);
+      case "retag-invalid":
+        return this.#setTag(pick(cluster.running), "version", "invalid");
+      case "user-event":
+        return this.#send(userEvent(action.name));
+      case "query":
+        return this.#send(query("load", { deadline: now + 5_000 }));
+      case "reload":
+        return this.#reload();
+      case "restart":
+        return this.#restart(action.keepsState);
+      case "toggle-outage":
+        this.site.hasOutage = !this.site.hasOutage;
+    }
+  }
+
+  #stop(server: Server | undefined, status: "left" | "failed"): void {
     if (server === undefined) return;
-    const leave = () => {
-      server.rotation = undefined;
-      server.status = how === "crash" ? "failed" : "left";
-      this.agent.draining.delete(server.node);
-      this.#publish(how === "crash" ? "member-failed" : "member-leave", server);
-    };
-    if (how !== "drain") return void leave();
-    server.rotation = "drained";
-    this.agent.draining.add(server.node);
-    this.#publish("member-update", server);
-    this.schedule(30_000, leave);
+    server.stoppedAt = this.agent.now;
+    server.member = { ...server.member, status };
+    this.#publish(status === "left" ? "member-leave" : "member-failed", [server]);
   }
 
-  retag(index): void {
-    const server = this.#running[index % this.#running.length];
+  #setTag(server: Server | undefined, tag: string, value: string): void {
     if (server === undefined) return;
-    server.tags = new Map([...server.tags, ["load", `${this.agent.now}`]]);
-    this.#publish("member-update", server);
+    const tags = new Map(server.member.tags).set(tag, value);
+    server.member = { ...server.member, tags };
+    server.isDrained = tags.get("state") === "draining";
+    this.#publish("member-update", [server]);
   }
 
-  toggleOutage(): void {
-    this.site.hasOutage = !this.site.hasOutage;
-    this.serf.site.hasOutage = this.site.hasOutage;
+  #publish(kind: MemberEventKind, servers: readonly Server[]): void {
+    const { agent, cluster } = this;
+    const members = servers.map(({ member }) => member);
+    this.#note(() => `  gossip: ${kind} ${formatLines(members)}`);
+    agent.members = cluster.members;
+    agent.draining.clear();
+    for (const { member } of cluster.drained) agent.draining.add(member.name);
+    agent.hub.onMembersChanged();
+    agent.pool?.setTarget(cluster.target);
+    if (members.length > 0) agent.hub.dispatch(memberEvent(kind, ...members));
   }
 
-  send(name): void {
-    this.#dispatch(userEvent(name, "", ++this.#messages));
-  }
-
-  ask(): void {
-    this.#dispatch({
-      ...query("load", { deadline: this.agent.now + 5_000 }),
-      ltime: ++this.#messages,
-    });
+  #send(event: UserEvent | QueryEvent): void {
+    this.#messageCount += 1;
+    const message = { ...event, ltime: this.#messageCount };
+    this.lives.at(-1).messages.push(message);
+    this.agent.hub.dispatch(message);
   }
 
   /** Adds or removes a handler at the end. The others stay as they are. */
-  reload(): void {
-    const extra = "*=extra";
-    const others = this.#handlers.filter((handler) => handler !== extra);
-    this.#handlers = this.#handlers.includes(extra) ? others : [...others, extra];
-    this.trace.recordReload(this.#specs);
-    this.agent.setHandlers(this.#handlers);
+  #reload(): void {
+    const hasExtra = this.agent.hub.scripts().some(({ script }) => script === "extra");
+    this.agent.setHandlers([...listHandlers(this.setup), ...(hasExtra ? [] : ["*=extra"])]);
   }
 
-  /** Stops the agent once its scripts have ended, and starts another. */
-  async restart(hasStateDirectory): Promise<void> {
-    this.trace.isStopped = true;
-    this.hasLostState ||= !hasStateDirectory || !this.setup.hasPool;
+  /** Stops the agent, and starts another once the scripts have ended. */
+  async #restart(keepsState: boolean): Promise<void> {
+    this.agent.onStep = () => {};
     await this.agent.hub.stop();
-    while (this.trace.running.length > 0) await this.agent.advance(1_000);
-    const saved = hasStateDirectory ? this.agent.pool?.readProgress().servers : undefined;
-    this.#startAgent(saved ?? [], this.agent.now);
-    this.agent.hasRestarted = true;
-    for (const timer of this.#timers) this.#arm(timer);
-    if (!this.setup.hasPool) {
-      for (const server of this.#running) this.#publish("member-join", server);
-      return;
+    const isBusy = () =>
+      this.#backgroundJobs > 0 || this.runs.some(({ endedAt }) => endedAt === undefined);
+    while (isBusy()) await this.agent.advance(1_000);
+    // An agent that has neither state nor servers has no event for which it could run a script.
+    const hasState = keepsState || this.rotation.length === 0;
+    this.#startAgent(hasState ? this.agent.pool?.readProgress().servers : undefined);
+    if (this.setup.hasPool) {
+      // A user event arrives while the pool is starting, which takes longer without its state.
+      this.#send(userEvent("deploy"));
+      await this.agent.advance(hasState ? 1_000 : 12_000);
     }
-    // A user event arrives while the pool is starting.
-    this.send("deploy");
-    await this.agent.advance(hasStateDirectory ? 1_000 : 12_000);
-    this.trace.recordInherited([...(saved ?? []), ...this.#running]);
-    this.trace.restored = new Set(saved?.map(formatServer));
-    this.trace.inheritsNext = this.#running.length === 0;
-    this.#setTarget();
+    this.#joinCluster();
   }
 
-  schedule(delay, run): void {
-    const timer = { at: this.agent.now + delay, run };
-    this.#timers.add(timer);
-    this.#arm(timer);
-  }
-
-  /** Lists the alive members as a script writes them. */
-  listAlive(): string[] {
-    return this.#running.map(formatServer).sort();
-  }
-
-  get #running() {
-    return this.servers.filter(({ rotation }) => rotation !== undefined);
-  }
-
-  get #specs() {
-    return this.#handlers.flatMap(parseAnyHandlerSpec);
-  }
-
-  #arm(timer): void {
-    this.agent.schedule(timer.at - this.agent.now, () => this.#timers.delete(timer) && timer.run());
-  }
-
-  #startAgent(restored, startAt): void {
-    const { hasPool } = this.setup;
-    const agent = new VirtualHub(this.#handlers, {
-      restored: hasPool ? restored : undefined,
-      startAt,
+  #startAgent(saved: readonly PoolServer[] | undefined): void {
+    this.agent = new VirtualHub(listHandlers(this.setup), {
+      restored: this.setup.hasPool ? (saved ?? []) : undefined,
+      startAt: this.agent?.now ?? 0,
     });
-    const trace = new Trace(this.#specs, hasPool, () => agent.now);
-    for (const { node, rotation } of this.#running)
-      if (rotation === "drained") agent.draining.add(node);
-    Object.assign(this, { agent, trace });
-    this.traces.push(trace);
-    agent.members = this.#listMembers();
-    agent.script = (_line, script, event, origin) => this.#run(script, event, origin);
-    agent.onStep = () => this.#report(checkWaits(trace));
-    if (hasPool && this.traces.length === 1) this.#setTarget();
+    this.agent.hasRestarted = this.lives.length > 0;
+    this.agent.members = this.cluster.members;
+    this.agent.script = (_line, script, event) => this.#run(script, event);
+    const found = { file: this.site.file, proxy: this.site.proxy, rotation: this.rotation };
+    const earlierNames = [...(saved ?? []), ...this.cluster.target].map(({ node }) => node);
+    this.lives.push({ hasState: saved !== undefined, found, earlierNames, runs: [], messages: [] });
   }
 
-  #run(script, event, origin) {
-    const { agent, trace } = this;
-    const run = trace.describeRun(script, event, origin, agent.draining);
-    this.#report(checkRun(trace, run));
-    const lines = (event.members ?? []).map(formatMember);
-    const listMembers = () =>
-      (event.rotation && this.agent.pool.readRotation()?.map(formatMember)) ?? this.listAlive();
-    const outcome = this.site.run(script, event.kind, lines, listMembers, (...args) =>
-      this.schedule(...args),
-    );
-    trace.recordStart(run, outcome);
-    const onExit = (isOk) => {
-      outcome.onExit?.(isOk);
-      trace.recordEnd(run, isOk);
+  #joinCluster(): void {
+    this.#publish("member-join", this.cluster.running);
+    this.agent.onStep = () => this.onStep();
+  }
+
+  #run(script: string, event: HandlerEvent): FakeOutcome {
+    const { agent, rotation } = this;
+    const run: Run = {
+      script,
+      event,
+      members: event.members ?? [],
+      rotation,
+      startedAt: agent.now,
+    };
+    this.lives.at(-1).runs.push(run);
+    this.#note(() => `    ${formatRun(run)}`);
+    const outcome = this.site.run(script, event, {
+      listMembers: () =>
+        (event.rotation && agent.pool.readRotation()) ??
+        this.cluster.running.map(({ member }) => member),
+      runInBackground: (duration, onEnd) => {
+        this.#backgroundJobs += 1;
+        agent.schedule(duration, () => {
+          this.#backgroundJobs -= 1;
+          onEnd();
+        });
+      },
+    });
+    const onExit = (isOk: boolean): void => {
+      // A script that the agent terminates does not get to apply anything.
+      if (agent.now === run.startedAt + outcome.takes) outcome.onExit?.(isOk);
+      run.endedAt = agent.now;
+      run.isOk = isOk;
     };
     return { ...outcome, onExit };
   }
 
-  #report(violations: Iterable<string>): void {
-    for (const text of violations) this.violations.push(`${this.agent.now} ms: ${text}`);
-  }
-
-  #listMembers() {
-    const byName = new Map(this.servers.map((server) => [server.node, toMember(server)]));
-    return [...byName.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
-  }
-
-  #publish(kind, server): void {
-    this.agent.members = this.#listMembers();
-    this.agent.hub.onMembersChanged();
-    if (this.setup.hasPool && this.trace.rotation !== undefined) this.#setTarget();
-    if (!this.setup.hasPool && kind !== "member-update") this.trace.recordServers(this.#running);
-    this.#dispatch(memberEvent(kind, toMember(server)));
-  }
-
-  #setTarget(): void {
-    this.trace.recordServers(this.#running.filter(({ rotation }) => rotation === "ready"));
-    this.agent.pool.setTarget(this.#running.map((server) => ({ ...server })));
-  }
-
-  #dispatch(event): void {
-    if (event.members === undefined) this.trace.recordMessage(event);
-    this.serf.enqueue(this.#specs, event, (event.members ?? []).map(formatMember));
-    this.agent.hub.dispatch(event);
+  #note(format: () => string): void {
+    const { now } = this.agent;
+    this.#timeline.push(() => `${String(now).padStart(7)} ${format()}`);
   }
 }
 
-function toMember({ ip, node, status = "alive", tags }) {
-  return createMember(node, { ip, status, tags: Object.fromEntries(tags) });
+function formatRun({ endedAt, event, isOk, members, script }: Run): string {
+  const list = readWholeList(event)?.map(({ name }) => name);
+  const subject = event.kind === "state" ? "" : (event.name ?? formatLines(members));
+  const result = endedAt === undefined ? "running" : `${isOk ? "ok" : "failed"} at ${endedAt}`;
+  return `${script} ${event.kind} ${subject}${list ? ` [${list}]` : ""}: ${result}`;
 }
