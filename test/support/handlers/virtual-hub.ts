@@ -36,6 +36,16 @@ export async function createPool(
   return site;
 }
 
+/** The same, but further scripts run until the test finishes them. */
+export async function createManualPool(
+  handlers: readonly string[],
+  servers: readonly TargetServer[],
+): Promise<VirtualHub> {
+  const site = await createPool(handlers, servers);
+  site.script = () => ({ takes: Number.POSITIVE_INFINITY });
+  return site;
+}
+
 /** How a fake script ends. By default, it succeeds at once. */
 export interface FakeOutcome {
   readonly result?: "ok" | "failed" | "timed out";

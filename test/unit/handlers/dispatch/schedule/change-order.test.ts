@@ -1,0 +1,152 @@
+import { describe, expect, test } from "vitest";
+import { change, userEvent } from "../../../../support/handlers/handler-events.js";
+import {
+  createManualHub,
+  createManualPool,
+  createPool,
+  poolServer,
+  VirtualHub,
+} from "../../../../support/handlers/virtual-hub.js";
+
+const [a, b, c] = [poolServer("a"), poolServer("b"), poolServer("c")];
+
+describe("behind a slow handler", () => {
+  test.for([
+    { kind: "leave", delay: 1_000 },
+    { kind: "join", delay: 10_000 },
+    { kind: "update", delay: 10_000 },
+  ])("a $kind waits $delay ms for a run that is a second old", async ({ delay, kind }) => {
+    const site = createManualHub("slow", `member-${kind}=next`);
+    await site.send(userEvent("deploy"));
+    await site.advance(1_000);
+    expect(await site.send(change(kind, "x"))).toEqual([]);
+    expect(await site.advance(delay - 1)).toEqual([]);
+    expect(await site.advance(1)).toEqual([`next member-${kind} x`]);
+  });
+
+  /** Returns when `next` has handled a change with which `slow` is still busy. */
+  async function overtake(kind) {
+    const site = createManualHub("retry:*=slow", "member-join=add", "member-leave=remove");
+    await site.send(change(kind, "x"));
+    await site.advance(10_000);
+    await site.finish(kind === "join" ? "add" : "remove");
+    return site;
+  }
+
+  test("departures wait again only once it has caught up", async () => {
+    const site = await overtake("leave");
+    await site.send(change("update", "a"));
+    await site.finish("slow");
+    expect(await site.send(change("leave", "y"))).toEqual(["remove member-leave y"]);
+    for (const script of ["remove", "slow", "slow"]) await site.finish(script);
+    expect(await site.send(change("leave", "z"))).toEqual(["slow member-leave z"]);
+  });
+
+  test("a join still waits after a departure has overtaken it", async () => {
+    const site = await overtake("leave");
+    expect(await site.send(change("join", "y"))).toEqual([]);
+  });
+
+  test("nothing waits after a join has overtaken it", async () => {
+    const site = await overtake("join");
+    expect(await site.send(change("leave", "y"))).toEqual(["remove member-leave y"]);
+    await site.finish("remove");
+    expect(await site.send(change("join", "z"))).toEqual(["add member-join z"]);
+  });
+
+  test.for([
+    { result: "failed", runs: ["slow member-leave y"] },
+    { result: "timed out", runs: ["slow member-leave y", "remove member-leave y"] },
+  ])("a departure starts $runs after the slow run has $result", async ({ result, runs }) => {
+    const site = await overtake("leave");
+    // This join waits for the backoff, so it does not count as being behind.
+    await site.send(change("join", "x"));
+    expect(await site.finish("slow", result)).toEqual(["add member-join x"]);
+    await site.finish("add");
+    expect(await site.send(change("leave", "y"))).toEqual(runs);
+  });
+
+  test("a change waits without a limit within its group", async () => {
+    const site = createManualHub("slow", "member-join=add", "member-update=retag");
+    await site.send(change("join", "x"), change("update", "x"));
+    expect(await site.advance(60_000)).toEqual(["add member-join x"]);
+  });
+
+  test("a departure does not wait for the member's join", async () => {
+    const site = createManualHub("member-join=slow", "next");
+    await site.send(change("join", "x"));
+    expect(await site.send(change("leave", "x"))).toEqual(["next member-leave x"]);
+  });
+
+  test("a departure does not wait for a retry, and does not warn", async () => {
+    const site = createManualHub("retry:*=slow", "member-leave=next");
+    await site.send(change("join", "x"));
+    await site.finish("slow", "failed");
+    await site.advance(1_000);
+    expect(await site.send(change("leave", "y"))).toEqual(["next member-leave y"]);
+    expect(site.log.lines.join()).not.toContain("handler is slow");
+  });
+
+  test.for([
+    ["state=first", "second"],
+    ["first", "state=second"],
+  ])("%s and %s neither wait nor repeat for each other", async (handlers) => {
+    const site = await createManualPool(handlers, [a, b]);
+    expect(await site.deliver([a], 0)).toHaveLength(2);
+    await site.finish("second");
+    expect([...(await site.finish("first")), ...(await site.advance(60_000))]).toEqual([]);
+  });
+});
+
+test("a backoff holds up a join at the same address only in its own group", async () => {
+  const site = new VirtualHub(["retry:*=first", "second"]);
+  site.fail(/first member-leave/);
+  await site.send(change("leave", "x1"));
+  expect(await site.send(change("join", "x2"))).toEqual(["second member-join x2"]);
+  site.fail();
+  expect(await site.advance(1_000)).toEqual(["first member-leave x1", "first member-join x2"]);
+});
+
+test("a pool's failed join waits up to 2 s with its undo while a later handler reloads", async () => {
+  const site = await createManualPool(["write", "reload"], [a]);
+  await site.deliver([a, b]);
+  expect(await site.finish("write", "failed")).toEqual(["reload member-join b"]);
+  expect(await site.advance(1_999)).toEqual([]);
+  expect(await site.advance(1)).toEqual(["write member-leave b"]);
+  await site.finish("write");
+  expect(await site.advance(300)).toEqual(["write member-join b"]);
+});
+
+describe("the join that replaces a pool's only server", () => {
+  test("passes a slow handler with the departure, which is repeated once that has added it", async () => {
+    const site = await createPool(["member-join=add", "reload"], [a]);
+    site.script = (_line, script) => ({ takes: script === "add" ? 5_000 : 0 });
+    expect(await site.deliver([b], 4_999)).toEqual([
+      "add member-join b",
+      "reload member-join b",
+      "reload member-leave a",
+    ]);
+    expect(await site.advance(60_000)).toEqual(["reload member-leave a"]);
+  });
+
+  test("does not go first if another server remains", async () => {
+    const site = await createPool(["all"], [a, b]);
+    expect(await site.deliver([b, c])).toEqual(["all member-leave a", "all member-join c"]);
+  });
+
+  test("does not go first if it has the same IP address", async () => {
+    const site = await createPool(["all"], [a]);
+    expect(
+      await site.deliver([
+        { ...a, rotation: "drained" },
+        { ...b, ip: a.ip, port: 81 },
+      ]),
+    ).toEqual(["all member-leave a", "all member-join b"]);
+  });
+
+  test("does not go first again if it fails", async () => {
+    const site = await createPool(["all"], [a]);
+    site.fail(/join/);
+    expect(await site.deliver([b])).toEqual(["all member-join b", "all member-leave a"]);
+  });
+});

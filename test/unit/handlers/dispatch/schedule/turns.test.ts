@@ -1,0 +1,134 @@
+import { describe, expect, test } from "vitest";
+import {
+  change,
+  memberEvent,
+  query,
+  userEvent,
+} from "../../../../support/handlers/handler-events.js";
+import {
+  createManualHub,
+  createPool,
+  poolServer,
+  VirtualHub,
+} from "../../../../support/handlers/virtual-hub.js";
+import { createMember } from "../../../../support/members.js";
+
+const [a, b, c, d] = ["a", "b", "c", "d"].map((name) => poolServer(name));
+
+const retagged = (server) => ({ ...server, tags: new Map([["version", "2"]]) });
+
+describe("without a pool", () => {
+  test("a script gets changes and user events in the order of their arrival", async () => {
+    const site = new VirtualHub(["all"]);
+    expect(
+      await site.send(
+        change("update", "x"),
+        change("join", "y"),
+        userEvent("1"),
+        change("failed", "z"),
+      ),
+    ).toEqual(["all member-update x", "all member-join y", "all user 1", "all member-failed z"]);
+  });
+
+  test("a change waits behind at most one user event", async () => {
+    const site = new VirtualHub(["all"]);
+    expect(await site.send(userEvent("1"), userEvent("2"), change("join", "x"))).toEqual([
+      "all user 1",
+      "all member-join x",
+      "all user 2",
+    ]);
+  });
+
+  test("retries alternate with first attempts, departures first and then the oldest", async () => {
+    const site = createManualHub("retry:*=all");
+    for (const event of [change("join", "x"), change("join", "y"), change("leave", "z")]) {
+      await site.send(event);
+      await site.finish("all", "failed");
+      await site.advance(1);
+    }
+    await site.send(userEvent("1"), userEvent("2"), userEvent("3"));
+    await site.send(change("update", "w"));
+    await site.advance(5_000);
+    site.fail();
+    expect(await site.finish("all")).toEqual([
+      "all member-leave z",
+      "all user 2",
+      "all member-join x",
+      "all member-update w",
+      "all member-join y",
+      "all user 3",
+    ]);
+  });
+
+  test("a repeated departure stays behind a join that came before it", async () => {
+    const site = new VirtualHub(["member-join=add", "reload"]);
+    site.script = (_line, script) => ({ takes: script === "add" ? 5_000 : 0 });
+    const database = createMember("db", { tags: { role: "db" } });
+    site.members = [...change("join", "a").members, database];
+    await site.send(
+      change("join", "a"),
+      memberEvent("member-join", database),
+      change("leave", "x"),
+    );
+    expect(await site.advance(5_000)).toEqual(["reload member-join db", "reload member-leave x"]);
+  });
+
+  test("a handler that gives up does not restart the retries of another group", async () => {
+    const site = new VirtualHub(["retry:user=hook", "retry:member-join=add"]);
+    site.fail(/./);
+    await site.send(userEvent("1"));
+    await site.advance(10_000);
+    const runs = [...(await site.send(change("join", "x"))), ...(await site.advance(3_600_000))];
+    expect(runs.filter((run) => run.startsWith("add"))).toHaveLength(10);
+  });
+});
+
+describe("in a pool", () => {
+  test("the changes of one target run as failure, leave, join and update", async () => {
+    const site = await createPool(["all"], [a, b, c]);
+    expect(await site.deliver([retagged(a), { ...c, rotation: "failed" }, d])).toEqual([
+      "all member-failed c",
+      "all member-leave b",
+      "all member-join d",
+      "all member-update a",
+    ]);
+  });
+
+  test("a join is passed by one departure, but not by the next", async () => {
+    const site = await createPool(["all"], [a, b, c]);
+    expect(await site.deliver([a, b, d], 0)).toEqual(["all member-leave c"]);
+    expect(await site.deliver([a, d])).toEqual(["all member-join d", "all member-leave b"]);
+  });
+
+  test.for([
+    { target: [a], runs: ["all member-leave b", "all user 1"] },
+    { target: [a, b, c], runs: ["all user 1", "all member-join c"] },
+  ])("only a departure passes an older user event: $runs", async ({ runs, target }) => {
+    const site = await createPool(["all"], [a, b]);
+    site.hub.dispatch(userEvent("1"));
+    expect(await site.deliver(target)).toEqual(runs);
+  });
+
+  test.for([
+    { run: "a leave", start: (site) => site.deliver([a], 0), rotation: [a] },
+    {
+      run: "an update",
+      start: (site) => site.deliver([a, retagged(b)], 0),
+      rotation: [a, retagged(b)],
+    },
+    { run: "a user event", start: (site) => site.send(userEvent("1")), rotation: [a, b] },
+  ])("a change waits 300 ms after $run", async ({ rotation, start }) => {
+    const site = await createPool(["all"], [a, b]);
+    await start(site);
+    expect(await site.deliver([...rotation, c], 299)).toEqual([]);
+    expect(await site.advance(1)).toEqual(["all member-join c"]);
+  });
+
+  test("a query runs during that pause, but does not end it for an older change", async () => {
+    const site = await createPool(["all"], [a]);
+    await site.deliver([a, b], 0);
+    expect(await site.send(query("1"))).toEqual(["all query 1"]);
+    await site.deliver([a], 0);
+    expect(await site.send(query("2"))).toEqual([]);
+  });
+});
