@@ -323,7 +323,9 @@ test("cancels a prune if the member refutes the leave, and allows a later one", 
 test("schedules only one timer for repeated prune requests", () => {
   const fixture = new Fixture();
   fixture.setupMember("alive");
+  const timersBefore = fixture.timers.length;
   for (let ltime = 9; ltime < 100; ltime += 1) fixture.leaveIntent(1, "x", ltime, { prune: true });
+  expect(fixture.timers.length).toBe(timersBefore + 1);
   fixture.timers.runDue(6_001);
   expect(fixture.timers.deadline()).toBeUndefined();
   expect(fixture.events).toEqual(["member-leave x", "member-reap x"]);
