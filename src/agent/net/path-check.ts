@@ -15,6 +15,12 @@ import type { LocalAddresses } from "./address-diagnosis.js";
  */
 const streakThreshold = 2;
 
+/**
+ * The threshold while no other alive member has acked either. Three probes of one member span a whole
+ * probe round, so by then the others have had their chance.
+ */
+const fullRoundThreshold = 3;
+
 /** Maximum number of members whose unacked probes are tracked at a time. */
 const maxTrackedMembers = 64;
 
@@ -32,7 +38,7 @@ export interface PathProber {
 
 interface PathContext {
   readonly log: StructuredLogger;
-  readonly serf: Pick<Serf, "member">;
+  readonly serf: Pick<Serf, "local" | "member" | "members">;
   readonly history: Pick<EventHistory, "subscribe" | "getLastRttSample">;
 }
 
@@ -75,8 +81,9 @@ export function createPathProber(
  * address, and a firewall that blocks UDP in one or both directions.
  *
  * Pings carry the advertised address as the reply address, so a problem with ours shows up as probes
- * that succeed only over TCP. A problem with the peer's shows up as a member that has never acked.
- * Only then is the path probed, so a healthy agent sends no extra traffic.
+ * that succeed only over TCP, whichever member they target. A problem with the peer's shows up as a
+ * member that has never acked. Only then is the path probed, so a healthy agent sends no extra
+ * traffic.
  */
 export function createAdvertiseAddressCheck(
   { history, log, serf }: PathContext,
@@ -103,29 +110,48 @@ export function createAdvertiseAddressCheck(
     if (event.heard === true) streak.receivedUdp = true;
     // Lost probes are normal for a member that has crashed, so they count only if it keeps refuting.
     if (streak.count < streakThreshold || (isLost && !streak.hasRefuted)) return;
+    const others = listOtherAlivePeers(event.node);
+    const othersRespond = others.some((name) => hasAckedSince(name, streak.since));
+    if (others.length > 0 && !othersRespond && streak.count < fullRoundThreshold) return;
     streaks.delete(event.node);
     diagnosisCount += 1;
     if (diagnosisCount >= maxDiagnoses) stop();
-    void diagnose(event.node, streak);
+    void diagnose(event.node, streak, othersRespond);
+  }
+
+  function listOtherAlivePeers(except: string): string[] {
+    return serf
+      .members()
+      .filter(
+        ({ name, status }) => status === "alive" && name !== except && name !== serf.local.name,
+      )
+      .map(({ name }) => name);
+  }
+
+  function hasAckedSince(node: string, since: WallTime): boolean {
+    return (history.getLastRttSample(node)?.at ?? 0) >= since;
   }
 
   function getOrCreateStreak(node: string, at: WallTime): ProbeStreak {
     const existing = streaks.get(node);
-    const lastAckAt = history.getLastRttSample(node)?.at ?? 0;
-    if (existing !== undefined && existing.since > lastAckAt) return existing;
+    if (existing !== undefined && !hasAckedSince(node, existing.since)) return existing;
     const streak = { since: at, count: 0, receivedUdp: false, hasRefuted: false };
     if (streaks.size >= maxTrackedMembers) streaks.clear();
     streaks.set(node, streak);
     return streak;
   }
 
-  async function diagnose(member: string, streak: ProbeStreak): Promise<void> {
+  async function diagnose(
+    member: string,
+    streak: ProbeStreak,
+    othersRespond: boolean,
+  ): Promise<void> {
     const address = serf.member(member)?.address;
     if (address === undefined) return;
     isDiagnosing = true;
     try {
       const path = await prober.probePeer(address);
-      const warning = diagnoseNetworkPath({ ...path, ...streak, member });
+      const warning = diagnoseNetworkPath({ ...path, ...streak, member, othersRespond });
       if (warning === undefined) return;
       stop();
       log.warn(warning.fields, warning.message);
@@ -146,11 +172,13 @@ export interface NetworkPathDiagnostics
   extends Required<PathDiagnosis>,
     Pick<ProbeStreak, "receivedUdp" | "hasRefuted"> {
   readonly member: string;
+  /** Whether another member has acked over UDP meanwhile, and so reaches the advertised address. */
+  readonly othersRespond: boolean;
 }
 
 /** Returns the likely cause and its fix, or undefined if the findings show no problem. */
 export function diagnoseNetworkPath(findings: NetworkPathDiagnostics): PathWarning | undefined {
-  const { hasRefuted, local, member, reach, receivedUdp } = findings;
+  const { hasRefuted, local, member, othersRespond, reach, receivedUdp } = findings;
   const { advertised, seenAs, verdict } = local;
   const peerFields = { member, address: reach.address };
   if (verdict === "self") return { fields: peerFields, message: selfProbeMessage };
@@ -159,13 +187,15 @@ export function diagnoseNetworkPath(findings: NetworkPathDiagnostics): PathWarni
     return isMisaddressed ? { fields: peerFields, message: peerUnreachableMessage } : undefined;
   }
   const addressMessage = addressMessages[verdict];
-  if (addressMessage !== undefined)
-    return { fields: { member, advertised, seenAs: seenAs ?? "" }, message: addressMessage };
+  if (addressMessage !== undefined) {
+    const fields = { member, advertised, seenAs: seenAs ?? "" };
+    return { fields, message: othersRespond ? peerRouteMessage : addressMessage };
+  }
   if (reach.udp === "answers") {
-    // UDP replies reach the probe's ephemeral port, so the problem is specific to the advertised
-    // address.
-    return receivedUdp
-      ? undefined
+    // UDP replies reach the probe's ephemeral port, so the problem is specific to our gossip port.
+    if (receivedUdp) return undefined;
+    return othersRespond
+      ? { fields: peerFields, message: peerUdpMessage }
       : { fields: { member, advertised }, message: inboundBlockedMessage };
   }
   const port = advertised.slice(advertised.lastIndexOf(":") + 1);
@@ -186,6 +216,10 @@ const selfProbeMessage =
   "another member advertises an address that leads to this agent, so this agent probes itself; set -advertise on each member to its host's address and published port";
 const peerUnreachableMessage =
   "a member is running but has never responded at its advertised address; set -advertise on that member to an address that this agent can reach, and allow TCP and UDP traffic to it";
+const peerUdpMessage =
+  "a member does not respond over UDP, although other members do; check the firewall rules and NAT (conntrack) entries between that member's gossip port and this agent's";
+const peerRouteMessage =
+  "a member does not respond over UDP, although other members do, and it sees this agent at a different address (NAT or another network); check that it can reach this agent's advertised address";
 const inboundBlockedMessage =
   "inbound UDP to the advertised address is blocked, but other ports on this host can receive UDP replies; set -advertise to an address and port that other members can reach, and forward and allow UDP traffic to the gossip port";
 const outboundBlockedMessage =

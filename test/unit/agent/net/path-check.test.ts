@@ -24,7 +24,7 @@ function path(tcp: PingOutcome, udp: PingOutcome, verdict: AddressDiagnosis["ver
 }
 
 function findings(probed: Path, receivedUdp = false): NetworkPathDiagnostics {
-  return { ...probed, member: "b", receivedUdp, hasRefuted: false };
+  return { ...probed, member: "b", receivedUdp, hasRefuted: false, othersRespond: false };
 }
 
 describe("diagnoseNetworkPath", () => {
@@ -68,7 +68,7 @@ describe("diagnoseNetworkPath", () => {
 });
 
 /** Creates a path check that records its probes and warnings. */
-function setUpPathCheck(probed: Path) {
+function setUpPathCheck(probed: Path, peers: readonly string[] = []) {
   let now = 0;
   const chronicle = new EventHistory(() => ++now);
   const warnings: { fields: LogFields; message: string }[] = [];
@@ -83,8 +83,9 @@ function setUpPathCheck(probed: Path) {
   };
   const { serf } = new SerfCluster().add("a");
   const member = (name: string) => (name === "gone" ? undefined : serf.local);
+  const members = () => [serf.local, ...peers.map((name) => ({ ...serf.local, name }))];
   createAdvertiseAddressCheck(
-    { history: chronicle, log, serf: { member } },
+    { history: chronicle, log, serf: { local: serf.local, member, members } },
     {
       probePeer: async () => {
         probes.push(now);
@@ -190,4 +191,28 @@ test("does not blame the address of a flapping member that has acked before", as
     chronicle.observe(refutation);
   }
   expect(probes).toEqual([]);
+});
+
+test.for(["correct", "nat", "other-network", "foreign"] as const)(
+  "names the peer instead of advising -advertise if another member acks (verdict=%s)",
+  async (verdict) => {
+    const probed = path("answers", "answers", verdict);
+    const { chronicle, recordProbe, warnings } = setUpPathCheck(probed, ["b", "c"]);
+    // The last probe of one round and the first of the next can have the same target.
+    await recordProbe("b");
+    await recordProbe("b");
+    chronicle.observe({ kind: "acked", node: "c", rtt: 1 });
+    await recordProbe("b");
+    expect(warnings).toMatchObject([
+      { fields: { member: "b" }, message: expect.stringMatching(/^a member does not respond/) },
+    ]);
+  },
+);
+
+test("reports its own blocked UDP once no member has acked for a whole probe round", async () => {
+  const probed = path("answers", "answers", "correct");
+  const { chronicle, recordProbe, warnings } = setUpPathCheck(probed, ["b", "c"]);
+  chronicle.observe({ kind: "acked", node: "c", rtt: 1 });
+  for (const name of ["b", "c", "b", "c", "b"]) await recordProbe(name);
+  expect(warnings).toMatchObject([{ message: expect.stringMatching(/^inbound UDP/) }]);
 });
