@@ -9,12 +9,13 @@ import type { Member } from "../../base/cluster/member.js";
 import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import type { Transitions } from "../../base/transitions.js";
-import { type Bytes, type Millis, seconds } from "../../base/units.js";
+import type { Bytes, Millis } from "../../base/units.js";
 import type { EventHistory } from "../../observe/event-history.js";
 import type { Serf } from "../../serf/serf.js";
 import { scheduleTimeout } from "../../system/timers.js";
-import { chooseAdvertiseIp, getInterfaceBindIp } from "./interfaces.js";
-import { findSourceAddress, type RouteFinder, systemRouteFinder } from "./source-address.js";
+import { AddressSelector } from "./address-selector.js";
+import { getInterfaceBindIp } from "./interfaces.js";
+import { type RouteFinder, systemRouteFinder } from "./source-address.js";
 
 /**
  * Time without an ack after which the host's address is checked. It is short enough to notice a
@@ -29,9 +30,6 @@ const pollInterval: Millis = 1_600;
  * waits longer.
  */
 const pollsBetweenFullChecks = { connected: 10, alone: 60 };
-
-/** Timeout for resolving seed names. */
-const lookupTimeout: Millis = seconds(1);
 
 /**
  * What the monitor is doing.
@@ -94,8 +92,8 @@ export interface AddressMonitorDeps {
 
 /**
  * Tracks the agent's bind and advertise addresses when the host's address changes, for example
- * through DHCP or a container network change. An automatically chosen address follows the host. An
- * explicitly configured address is kept, and its loss is logged.
+ * through DHCP or a container network change. An automatically chosen address follows the host (see
+ * {@link AddressSelector}). An explicitly configured address is kept, and its loss is logged.
  *
  * Listing the interfaces takes milliseconds on a container host, so it is the last of three steps.
  * Acks show that the address works. Without them, the monitor polls the source addresses of two
@@ -103,6 +101,7 @@ export interface AddressMonitorDeps {
  */
 export class AddressMonitor {
   readonly #deps: Required<AddressMonitorDeps>;
+  readonly #selector: AddressSelector;
   #phase: Phase = "stopped";
   #addressState: AddressState = "external";
   #bound: Address;
@@ -115,6 +114,7 @@ export class AddressMonitor {
 
   constructor(deps: AddressMonitorDeps) {
     this.#deps = { routes: systemRouteFinder, schedule: scheduleTimeout, ...deps };
+    this.#selector = new AddressSelector(this.#deps.routes, deps.seeds);
     this.#bound = deps.bound;
   }
 
@@ -139,6 +139,7 @@ export class AddressMonitor {
   /** Starts polling the host's addresses. */
   start(): void {
     if (this.#hostHasIp(this.advertised.ip)) this.#dispatch("find");
+    this.#selector.start();
     this.#dispatch("start");
     this.#schedulePoll();
   }
@@ -154,6 +155,8 @@ export class AddressMonitor {
    */
   onAck(): void {
     if (this.#phase !== "waiting" || this.#addressState === "lost") return;
+    // Only a poll can notice that a lost or former address is back.
+    if (this.#selector.isAddressLost || this.#selector.hasFormerAddress) return;
     const { routes, serf } = this.#deps;
     if (serf.health(routes.now()).awareness === 0) this.#schedulePoll();
   }
@@ -196,10 +199,10 @@ export class AddressMonitor {
     this.#pollsSinceFullCheck += 1;
     const isDue = this.#pollsSinceFullCheck >= pollsBetweenFullChecks[situation];
     if (isDue) this.#pollsSinceFullCheck = 0;
-    else if (sources === this.#checkedSources) return;
+    else if (sources === this.#checkedSources && !this.#selector.isAddressLost) return;
     this.#checkedSources = undefined;
     if (plan.boundInterface !== undefined) await this.#followInterface(plan.boundInterface);
-    else if (plan.autoSelectsAddress) await this.#followHost(isDue);
+    else if (plan.autoSelectsAddress) await this.#followHost(isDue, ips);
     else await this.#reportLostAddress();
     this.#checkedSources = sources;
   }
@@ -214,13 +217,15 @@ export class AddressMonitor {
     if (plan.autoSelectsAddress) this.#advertise(bound.ip);
   }
 
-  async #followHost(mayReselect: boolean): Promise<void> {
-    const { ip } = this.advertised;
-    const shouldReselect = mayReselect && this.#peers().every(({ status }) => status !== "alive");
-    if (!shouldReselect && this.#hostHasIp(ip)) return;
-    const chosen = await this.#chooseAddress();
+  async #followHost(mayReselect: boolean, sources: readonly (Bytes | undefined)[]): Promise<void> {
+    const chosen = await this.#selector.select({
+      advertised: this.advertised.ip,
+      peers: this.#peers(),
+      routeSources: sources.filter((ip) => ip !== undefined),
+      mayReselect,
+    });
     // Automatically chosen addresses use the 16-byte form. See `resolveAdvertisedAddress`.
-    if (chosen !== undefined && !isSameIp(chosen, ip)) this.#advertise(toIpv4MappedIp(chosen));
+    if (chosen !== undefined) this.#advertise(toIpv4MappedIp(chosen));
   }
 
   async #reportLostAddress(): Promise<void> {
@@ -228,7 +233,7 @@ export class AddressMonitor {
     const { ip, port } = this.advertised;
     if (this.#hostHasIp(ip)) return this.#dispatch("find");
     if (this.#addressState !== "local") return;
-    const replacement = await this.#chooseAddress();
+    const replacement = await this.#selector.findCandidate(this.#peers());
     // An address on a link that is down is not listed, but the route to the peers may still use it.
     if (replacement === undefined || isSameIp(replacement, ip)) return;
     this.#dispatch("lose");
@@ -247,20 +252,6 @@ export class AddressMonitor {
       held: advertisedText,
       seen: successorText,
     });
-  }
-
-  /**
-   * Chooses the source address of the route to the peers or seeds. If there are neither, chooses
-   * any routable address.
-   */
-  async #chooseAddress(): Promise<Bytes | undefined> {
-    const { routes, seeds } = this.#deps;
-    const peerAddresses = this.#peers().map(({ address }) => address);
-    if (peerAddresses.length === 0 && seeds.length === 0)
-      return chooseAdvertiseIp(routes.hostAddresses());
-    const targets =
-      peerAddresses.length > 0 ? peerAddresses : await routes.resolveSeeds(seeds, lookupTimeout);
-    return await findSourceAddress(targets, routes);
   }
 
   #advertise(ip: Bytes): void {

@@ -79,6 +79,21 @@ export async function findSourceAddress(
   return first.source;
 }
 
+/** Returns true if any of `targets` accepts a connection over a route whose source is `source`. */
+export async function isReachableFrom(
+  source: Bytes,
+  targets: readonly Address[],
+  finder: RouteFinder,
+): Promise<boolean> {
+  const attempts = targets.map(async (to) => {
+    if (!(await finder.canConnect(to, connectTimeout))) return false;
+    // The route is looked up afterwards, because another link may have come up in the meantime.
+    const used = await finder.getSourceAddress(to);
+    return used !== undefined && isSameIp(used, source);
+  });
+  return (await Promise.all(attempts)).includes(true);
+}
+
 /**
  * Whether the host has several addresses of one family. A single IPv4 and IPv6 pair usually belongs
  * to one network, so startup is not delayed to choose between them.

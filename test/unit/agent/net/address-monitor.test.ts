@@ -1,4 +1,4 @@
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import {
   AddressMonitor,
   type AddressMonitorDeps,
@@ -16,6 +16,10 @@ interface Host {
   readonly addresses: readonly string[];
   /** Overrides the source address of all routes. */
   readonly source?: string;
+  /** The source addresses of the routes to specific destinations. */
+  readonly routes?: Readonly<Record<string, string>>;
+  /** The destinations that accept connections. */
+  readonly reachable?: readonly string[];
   readonly peers?: Readonly<Record<string, Member["status"]>>;
   readonly seeds?: readonly string[];
   readonly plan?: Partial<AddressMonitorDeps["plan"]>;
@@ -32,6 +36,7 @@ class Harness {
   awareness = 0;
   listings = 0;
   timersStarted = 0;
+  #now = 0;
   #self: Member;
   #run: () => void = () => {};
 
@@ -68,20 +73,26 @@ class Harness {
         },
       },
       routes: {
-        now: () => 0,
+        now: () => this.#now,
         wait: async () => {},
         hostAddresses: () => {
           this.listings += 1;
           return this.host.addresses.map(parseTestIp);
         },
         resolveSeeds: async (seeds) => seeds.map(address),
-        getSourceAddress: async () =>
-          [this.host.source ?? this.host.addresses[0] ?? []].flat().map(parseTestIp)[0],
-        canConnect: async () => false,
+        getSourceAddress: async (to) => {
+          const { addresses, routes, source } = this.host;
+          const ip = routes?.[formatAddress(to)] ?? source ?? addresses[0];
+          return ip === undefined ? undefined : parseTestIp(ip);
+        },
+        canConnect: async (to) => this.host.reachable?.includes(formatAddress(to)) === true,
       },
-      schedule: (_delay, run) => {
+      schedule: (delay, run) => {
         this.timersStarted += 1;
-        this.#run = run;
+        this.#run = () => {
+          this.#now += delay;
+          run();
+        };
         return () => {
           this.#run = () => {};
         };
@@ -251,4 +262,103 @@ test("notices the loss of a secondary address, which no route uses as its source
   harness.host = { ...host, addresses: ["10.0.0.2"] };
   await harness.poll(10);
   expect(harness.lost).toEqual(["10.0.0.1:7946 10.0.0.2:7946"]);
+});
+
+describe("a host with a private network and an uplink", () => {
+  const peer = "10.0.0.5:7946";
+  const uplink = "203.0.113.2";
+  const linkUp: Host = { addresses: ["10.0.0.1", uplink], peers: { [peer]: "alive" } };
+  const linkDown: Host = { ...linkUp, addresses: [uplink] };
+
+  test.for<[string, Host]>([
+    ["address", linkDown],
+    ["route", { ...linkUp, source: uplink }],
+  ])(
+    "keeps its address while the private %s is gone and no peer is reachable",
+    async ([, host]) => {
+      const harness = new Harness(linkUp);
+      harness.host = { ...host, peers: { [peer]: "failed" } };
+      await harness.poll(75);
+      expect(harness.advertised).toEqual([]);
+    },
+  );
+
+  test("keeps its address during short outages, even if the uplink leads to the peers", async () => {
+    const harness = new Harness(linkUp);
+    for (let outage = 0; outage < 3; outage += 1) {
+      harness.host = { ...linkDown, reachable: [peer] };
+      await harness.poll(4);
+      harness.host = linkUp;
+      await harness.poll();
+    }
+    expect(harness.advertised).toEqual([]);
+  });
+
+  test("moves to an uplink that leads to the peers, and returns although acks arrive", async () => {
+    const harness = new Harness(linkUp);
+    harness.host = { ...linkDown, reachable: [peer] };
+    await harness.poll(5);
+    harness.timersStarted = 0;
+    harness.monitor.onAck();
+    expect(harness.timersStarted).toBe(0);
+    harness.host = linkUp;
+    await harness.poll();
+    expect(harness.advertised).toEqual([`${uplink}:7946`, "10.0.0.1:7946"]);
+  });
+
+  test.for([
+    ["another host", "203.0.113.9:7946", [`${uplink}:7946`]],
+    ["this host", `${uplink}:7946`, []],
+  ] as const)(
+    "follows only a seed on another host to the uplink (seed: %s)",
+    async ([, seed, moves]) => {
+      const harness = new Harness({ ...linkUp, seeds: [seed] });
+      harness.host = { ...linkDown, reachable: [seed] };
+      await harness.poll(5);
+      expect(harness.advertised).toEqual(moves);
+    },
+  );
+
+  test("follows a new private address at once", async () => {
+    const harness = new Harness(linkUp);
+    harness.host = linkDown;
+    await harness.poll();
+    harness.host = { ...linkUp, addresses: ["10.0.0.9", uplink] };
+    await harness.poll();
+    expect(harness.advertised).toEqual(["10.0.0.9:7946"]);
+  });
+
+  test("returns from an uplink that appeared after the start, and then stays", async () => {
+    const harness = new Harness({ ...linkUp, addresses: ["10.0.0.1"] });
+    for (const host of [linkDown, linkUp, linkDown, linkUp]) {
+      harness.host = host;
+      await harness.poll();
+    }
+    expect(harness.advertised).toEqual([`${uplink}:7946`, "10.0.0.1:7946"]);
+  });
+
+  test("does not return to a former address that the route to the peers does not use", async () => {
+    const harness = new Harness(linkUp);
+    harness.host = { ...linkUp, addresses: ["10.0.0.9"] };
+    await harness.poll();
+    harness.host = { ...linkUp, addresses: ["10.0.0.9", "10.0.0.1"] };
+    await harness.poll(30);
+    expect(harness.advertised).toEqual(["10.0.0.9:7946"]);
+  });
+
+  test("does not oscillate while peers on both networks are reachable in turn", async () => {
+    const outsider = "203.0.113.5:7946";
+    const both = {
+      peers: { [peer]: "alive", [outsider]: "alive" },
+      routes: { [outsider]: uplink },
+    } as const;
+    const harness = new Harness({ ...linkUp, ...both });
+    harness.host = { ...linkDown, ...both, reachable: [outsider] };
+    await harness.poll(5);
+    for (const reachable of [peer, outsider, peer, outsider]) {
+      harness.host = { ...linkUp, ...both, reachable: [reachable] };
+      await harness.poll(20);
+    }
+    expect(harness.advertised).toEqual([`${uplink}:7946`, "10.0.0.1:7946"]);
+  });
 });

@@ -1,0 +1,143 @@
+import { type Address, isSameIp } from "../../base/cluster/address.js";
+import type { Member } from "../../base/cluster/member.js";
+import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
+import { chooseAdvertiseIp } from "./interfaces.js";
+import { findSourceAddress, isReachableFrom, type RouteFinder } from "./source-address.js";
+
+/** Timeout for resolving seed names. */
+const lookupTimeout: Millis = seconds(1);
+
+/**
+ * How long a lost address may take to come back before another network is used. A move runs the
+ * peers' handlers, which an outage does only if it outlasts a probe and the suspicion timeout.
+ */
+const outageGracePeriod: Millis = seconds(5);
+
+/** Maximum number of former addresses. The oldest are kept. */
+const maxFormerIps = 8;
+
+/** Maximum number of peers, and of seeds, that are contacted to test another network. */
+const maxContacts = 3;
+
+/** The inputs to one selection. */
+export interface AddressSituation {
+  readonly advertised: Bytes;
+  /** The other members that have not left. */
+  readonly peers: readonly Member[];
+  /** The source addresses of the routes that were just polled. */
+  readonly routeSources: readonly Bytes[];
+  /** Whether an address that the host still has may be replaced if no peer is alive. */
+  readonly mayReselect: boolean;
+}
+
+/**
+ * Decides when an automatically chosen advertise address changes. This is an extension of Serf.
+ *
+ * Problem. Serf keeps its first address, so a host whose address changes stays failed. But a link
+ * that goes down for a moment looks like such a change, because the route to the peers falls back to
+ * the default route of another interface.
+ *
+ * Mechanism. A lost address is replaced at once only by one that the host has newly received. An
+ * address that the host already had is used after a grace period, and only if the cluster is
+ * reachable from it. A former address is advertised again when the route to the peers uses it. The
+ * addresses that replaced it are then forgotten, so the agent cannot oscillate between two networks.
+ *
+ * How it can go wrong. An uplink that was configured after the agent started counts as new during
+ * the first outage, so the agent moves to it and back.
+ *
+ * A specific address in `-bind` or `-advertise` disables the extension.
+ */
+export class AddressSelector {
+  readonly #routes: RouteFinder;
+  readonly #seeds: readonly string[];
+  /** The host's addresses when the advertised one was chosen. */
+  #knownIps: readonly Bytes[] = [];
+  /** The addresses that the agent had to give up, oldest first. Bounded by {@link maxFormerIps}. */
+  #formerIps: readonly Bytes[] = [];
+  /** When the host was first seen without the advertised address. */
+  #lostAt: Instant | undefined;
+
+  constructor(routes: RouteFinder, seeds: readonly string[]) {
+    this.#routes = routes;
+    this.#seeds = seeds;
+  }
+
+  /** Whether the advertised address is lost, so the result can change even if no route does. */
+  get isAddressLost(): boolean {
+    return this.#lostAt !== undefined;
+  }
+
+  /** Whether there is a former address to return to. */
+  get hasFormerAddress(): boolean {
+    return this.#formerIps.length > 0;
+  }
+
+  start(): void {
+    this.#knownIps = this.#routes.hostAddresses();
+  }
+
+  /** Returns the address that the caller must advertise, or undefined to keep the current one. */
+  async select(situation: AddressSituation): Promise<Bytes | undefined> {
+    const { advertised, mayReselect, peers, routeSources } = situation;
+    const hostIps = this.#routes.hostAddresses();
+    if (includesIp(hostIps, advertised)) this.#lostAt = undefined;
+    else this.#lostAt ??= this.#routes.now();
+    const mayReplace = this.isAddressLost || (mayReselect && !peers.some(isAlive));
+    // A returning link can have its routes a moment before its addresses are listed.
+    const mayReturn = [...hostIps, ...routeSources].some((ip) => includesIp(this.#formerIps, ip));
+    if (!mayReplace && !mayReturn) return undefined;
+
+    const candidate = await this.findCandidate(peers);
+    if (candidate === undefined || isSameIp(candidate, advertised)) return undefined;
+    const formerIndex = this.#formerIps.findIndex((ip) => isSameIp(ip, candidate));
+    if (formerIndex >= 0) this.#formerIps = this.#formerIps.slice(0, formerIndex);
+    else if (!mayReplace || !(await this.#isReplacement(candidate, peers))) return undefined;
+    else if (this.isAddressLost || peers.length > 0) {
+      // In the remaining case, the address was only a guess from before the seeds had a route.
+      this.#formerIps = [...this.#formerIps, advertised].slice(0, maxFormerIps);
+    }
+    this.#knownIps = hostIps;
+    this.#lostAt = undefined;
+    return candidate;
+  }
+
+  /**
+   * Returns the source address of the route to the peers or seeds. If there are neither, returns
+   * any routable address.
+   */
+  async findCandidate(peers: readonly Member[]): Promise<Bytes | undefined> {
+    if (peers.length === 0 && this.#seeds.length === 0)
+      return chooseAdvertiseIp(this.#routes.hostAddresses());
+    const targets =
+      peers.length > 0 ? peers.map(({ address }) => address) : await this.#resolveSeeds();
+    return await findSourceAddress(targets, this.#routes);
+  }
+
+  /** Returns false if `candidate` may be only the fallback route during an outage. */
+  async #isReplacement(candidate: Bytes, peers: readonly Member[]): Promise<boolean> {
+    // Without peers, a move causes no event.
+    if (peers.length === 0 || !includesIp(this.#knownIps, candidate)) return true;
+    if (this.#lostAt !== undefined && this.#routes.now() < this.#lostAt + outageGracePeriod)
+      return false;
+    const aliveFirst = [...peers.filter(isAlive), ...peers.filter((peer) => !isAlive(peer))];
+    // The seeds' names lead to the cluster even if all of its members have moved.
+    const seeds = (await this.#resolveSeeds()).filter(({ ip }) => !includesIp(this.#knownIps, ip));
+    const contacts = [
+      ...aliveFirst.slice(0, maxContacts).map(({ address }) => address),
+      ...seeds.slice(0, maxContacts),
+    ];
+    return await isReachableFrom(candidate, contacts, this.#routes);
+  }
+
+  #resolveSeeds(): Promise<readonly Address[]> {
+    return this.#routes.resolveSeeds(this.#seeds, lookupTimeout);
+  }
+}
+
+function includesIp(ips: readonly Bytes[], wanted: Bytes): boolean {
+  return ips.some((ip) => isSameIp(ip, wanted));
+}
+
+function isAlive({ status }: Member): boolean {
+  return status === "alive";
+}
