@@ -8,7 +8,12 @@ import type { MembershipUpdateSource } from "./host.js";
 import { isDeadOrLeft, type ReadonlyMemberRecord, type SwimMember } from "./members/member.js";
 import type { OutgoingPushPull } from "./members/push-pull-codec.js";
 import { scalePushPullInterval } from "./scaling.js";
-import { createSuspectMessage, handleDeadMessage, handleSuspectMessage } from "./suspect-dead.js";
+import {
+  createSuspectMessage,
+  handleDeadMessage,
+  handleSuspectMessage,
+  isIsolated,
+} from "./suspect-dead.js";
 import type { StreamOutcome, StreamReplyCallback } from "./transport/stream-manager.js";
 
 /*
@@ -84,7 +89,9 @@ export function startPushPull(
   };
   const deadline = now + config.timing.streamTimeout;
   const isPeer = (member: SwimMember): boolean => isSameAddress(member.address, to);
-  streams.dial(to, localState(ctx, now, join, isPeer), deadline, (time, outcome) => {
+  // A join always carries the whole list, because the peer may have restarted and know no members.
+  const isStale = !join && isListStale(ctx, now);
+  streams.dial(to, localState(ctx, now, join, isPeer, isStale), deadline, (time, outcome) => {
     const failure = handleResponse(time, outcome);
     if (failure !== undefined) counters.pushPullsFailed += 1;
     if (!join) meter.sample("memberlist.pushPullNode", time - now);
@@ -121,7 +128,7 @@ export function handlePushPull(
     request.members.length <= 1 || isSameAddress(address, { ip: from.ip, port: address.port });
   // Reply before merging, so that a joining node is not sent its own entry as if we already knew
   // it.
-  reply(localState(ctx, now, request.join, isPeer));
+  reply(localState(ctx, now, request.join, isPeer, isListStale(ctx, now)));
   const failure = mergeState(ctx, now, from, request, false);
   if (failure === undefined) return;
   counters.pushPullsFailed += 1;
@@ -196,24 +203,36 @@ function mergeMember(
  * Members that are suspect or dead only because we were isolated are left out: the peer would suspect them
  * and gossip that (see isolation.ts). Reporting them as alive could resurrect one that really died. The
  * peer's own entry is always included, so that the peer can refute it.
+ *
+ * If the list `isStale`, the other alive members are left out too. They may have died during the
+ * isolation, and a peer that runs Serf or has started since would add them without a check.
  */
 function localState(
   ctx: SwimContext,
   now: Instant,
   join: boolean,
   isPeer: (member: SwimMember) => boolean,
+  isStale: boolean,
 ): OutgoingPushPull {
   const { delegate, isolation, local, members, self } = ctx;
   const isHidden = now < self.hiddenUntil;
-  const isShown = (member: ReadonlyMemberRecord): boolean =>
-    member === local ? !isHidden : !isolation.isPrivate(member) || isPeer(member);
+  const isShown = (member: ReadonlyMemberRecord): boolean => {
+    if (member === local) return !isHidden;
+    const isUnconfirmed = isolation.isPrivate(member) || (isStale && member.state === "alive");
+    return !isUnconfirmed || isPeer(member);
+  };
   return {
     kind: "push-pull",
     join,
     members: members.all(),
-    include: isHidden || isolation.hasPrivateState ? isShown : undefined,
+    include: isHidden || isStale || isolation.hasPrivateState ? isShown : undefined,
     userState: delegate.localState(),
   };
+}
+
+/** Returns true during an isolation or a pause, and until the recovery has fetched what we missed. */
+function isListStale(ctx: SwimContext, now: Instant): boolean {
+  return isIsolated(ctx, now) || now < ctx.isolation.staleUntil;
 }
 
 function toNodeVersions({ node, state, versions }: PushNodeState): NodeProtocolVersions {

@@ -228,7 +228,7 @@ function repeatVerdict(ctx: SwimContext, now: Instant, name: string): void {
  * Returns true if the isolation check is enabled and nothing has been received for the given number
  * of probe intervals.
  */
-function isIsolated(
+export function isIsolated(
   { config, isolation }: SwimContext,
   now: Instant,
   intervals = isolationThresholdIntervals,

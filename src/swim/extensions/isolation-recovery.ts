@@ -45,6 +45,7 @@ export class IsolationRecovery {
     // isolation.
     for (const { suspicion } of members.all()) suspicion?.postponeOnce(now + silence);
     for (const verdict of this.#getVerdicts()) verdict.attempts = 0;
+    isolation.staleUntil = now + maxAttempts * config.timing.probeInterval;
     this.#generation += 1;
     const generation = this.#generation;
     // Defer the first round until the packet that ended the isolation has been handled.

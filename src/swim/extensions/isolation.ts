@@ -22,6 +22,8 @@ import type { MemberRecord, ReadonlyMemberRecord } from "../members/member.js";
  *   deadline (prober.ts).
  * - After a long isolation we fetch the refutations that we missed, and give each privately dead
  *   member a chance to refute (isolation-recovery.ts).
+ * - Until then our list may show members as alive that have died, so push/pulls leave the alive
+ *   members out, unless the peer may know no members yet (push-pull.ts).
  *
  * How it can go wrong. A message from any other member counts as contact (peer-contact.ts), so the
  * check does not cover a partition with several members on each side. A quiet moment in a small
@@ -54,6 +56,8 @@ export interface UnconfirmedFailure {
  * then.
  */
 export class IsolationTracker {
+  /** Until this time, the member list may still lack the changes from the last isolation. */
+  staleUntil: Instant = Number.NEGATIVE_INFINITY;
   #lastContact: Instant = Number.NEGATIVE_INFINITY;
   /** Names of the members that became suspect since the last contact, without duplicates. */
   #suspects: string[] = [];
