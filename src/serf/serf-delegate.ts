@@ -94,6 +94,10 @@ export class SerfDelegate implements SwimDelegate {
     return timed.sort((a, b) => a.ltime - b.ltime).map(({ message }) => message);
   }
 
+  hasDeparted(name: string): boolean {
+    return this.membership.failed.has(name) || this.membership.left.has(name);
+  }
+
   localState(): Bytes {
     return encodeLocalState(this.#ctx);
   }

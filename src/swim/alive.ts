@@ -34,7 +34,7 @@ type AliveVerdict = "ignore" | "add" | "accept" | "verify" | "conflict" | "refut
 interface AliveContext extends MembershipUpdateContext {
   /**
    * Whether the member has been dead or left for longer than `gossipToTheDeadTime`. memberlist
-   * would have reaped it by then, so any alive message for it counts as new.
+   * would have reaped it by then, so an alive message of any incarnation may announce a restart.
    */
   readonly expired: boolean;
 }
@@ -105,8 +105,14 @@ function evaluateLocalAliveMessage(alive: AliveMessage, member: SwimMember): Ali
   return same ? "ignore" : "refute";
 }
 
-function dispatchAlive(ctx: SwimContext, now: Instant, alive: AliveMessage): void {
-  const { config, host, addressVerifier, members, self } = ctx;
+/** `hasResponded` is true if the member has just acked a ping at the address in the message. */
+function dispatchAlive(
+  ctx: SwimContext,
+  now: Instant,
+  alive: AliveMessage,
+  hasResponded = false,
+): void {
+  const { config, host, addressVerifier, members, rejoinVerifier, self } = ctx;
   self.adoptIpEncoding(alive, "gossip");
   const member = members.get(alive.node);
   const expired =
@@ -114,7 +120,13 @@ function dispatchAlive(ctx: SwimContext, now: Instant, alive: AliveMessage): voi
     isDeadOrLeft(member) &&
     now - member.changedAt > config.timing.gossipToTheDeadTime;
   const local = alive.node === ctx.local.name;
-  switch (evaluateAliveMessage(alive, { member, local, leaving: self.leaving, expired })) {
+  const verdict = evaluateAliveMessage(alive, { member, local, leaving: self.leaving, expired });
+  const isApplicable = verdict === "add" || verdict === "accept";
+  if (isApplicable && !hasResponded && needsRejoinVerification(ctx, alive, { member, expired })) {
+    rejoinVerifier.verify(now, alive, (time, latest) => dispatchAlive(ctx, time, latest, true));
+    return;
+  }
+  switch (verdict) {
     case "ignore":
       return;
     case "add":
@@ -142,6 +154,18 @@ function dispatchAlive(ctx: SwimContext, now: Instant, alive: AliveMessage): voi
       self.refute(alive.incarnation);
       return;
   }
+}
+
+/** Returns true if the message is about a member that departed long ago, and may predate that. */
+function needsRejoinVerification(
+  { config, delegate }: SwimContext,
+  alive: AliveMessage,
+  { expired, member }: Pick<AliveContext, "expired" | "member">,
+): boolean {
+  if (config.verifyRejoins === false) return false;
+  // The incarnation of a reaped member is no longer known.
+  if (member === undefined) return delegate.hasDeparted?.(alive.node) === true;
+  return expired && alive.incarnation <= member.incarnation;
 }
 
 function rejectAlive(ctx: SwimContext, alive: AliveMessage, reason: string): void {

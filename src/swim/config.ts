@@ -130,6 +130,11 @@ export interface SwimConfig {
    */
   readonly verifyAddressChanges?: boolean;
   /**
+   * Whether a departed member must respond before a possibly stale alive message revives it. See
+   * {@link RejoinVerifier}. Defaults to true.
+   */
+  readonly verifyRejoins?: boolean;
+  /**
    * Whether to declare a member dead when it closes a held connection and then stays silent. See
    * {@link CrashDetector}. memberlist has no equivalent. Defaults to false.
    */

@@ -4,6 +4,7 @@ import type { SwimConfig } from "./config.js";
 import { AddressChangeVerifier } from "./extensions/address-change/address-change-verifier.js";
 import { NodeIdentityProbe } from "./extensions/address-change/name-probe.js";
 import { JoinStormSync } from "./extensions/join-storm-sync.js";
+import { RejoinVerifier } from "./extensions/rejoin-verifier.js";
 import type { SwimDelegate, SwimHost } from "./host.js";
 import { LocalStateBroadcaster } from "./local-state-broadcaster.js";
 import { PacketSender } from "./transport/packet-sender.js";
@@ -21,6 +22,8 @@ export interface SwimContext extends SwimBaseContext {
   readonly self: LocalStateBroadcaster;
   /** Verifies a member's new address before it is accepted. */
   readonly addressVerifier: AddressChangeVerifier;
+  /** Verifies that a departed member is running before it rejoins. */
+  readonly rejoinVerifier: RejoinVerifier;
   /** Runs extra push/pulls after a join storm. Undefined if that extension is disabled. */
   readonly joinStormSync: JoinStormSync | undefined;
 }
@@ -47,6 +50,7 @@ export function createSwimContext(
     nameProbe,
     self: new LocalStateBroadcaster(ctx),
     addressVerifier: new AddressChangeVerifier(ctx, nameProbe),
+    rejoinVerifier: new RejoinVerifier(ctx, nameProbe),
     joinStormSync: ctx.gossipExtensions.joinStormSync
       ? new JoinStormSync(ctx, pushPullWithRandomPeer)
       : undefined,

@@ -130,6 +130,8 @@ export interface SwimDelegate {
   ): readonly Message[];
   /** Called after a member's departure was reported, if it has crashed or this node is isolated. */
   handleLostContact?(now: Instant, member: SwimMember, isLocalVerdict: boolean): void;
+  /** Returns true if the delegate lists the member as failed or left, even after SWIM has reaped it. */
+  hasDeparted?(name: string): boolean;
   /** Returns the user state to send in a push/pull. */
   localState(): Bytes;
   /**

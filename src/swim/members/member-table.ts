@@ -126,8 +126,8 @@ export class MemberTable {
    * short-lived members inflate the cluster size that scales timeouts and retransmits. Newer
    * versions reap both. If a node then rejoins through a peer that has reaped it, it never learns
    * that other members still consider it dead, and those members ignore its alive message at
-   * incarnation 1. To avoid this, we accept any incarnation after `gossipToTheDeadTime` ({@link
-   * evaluateAliveMessage}) but keep the record in push/pulls for much longer.
+   * incarnation 1. To avoid this, we accept any incarnation after `gossipToTheDeadTime` if the
+   * member responds (see alive.ts), but keep the record in push/pulls for much longer.
    */
   reap(now: Instant, local: SwimMember, gossipToTheDeadTime: Millis): string[] {
     const cutoff = now - retentionMult * gossipToTheDeadTime;

@@ -8,6 +8,7 @@ import type { ClusterNode, NodeOptions } from "./serf-cluster.js";
  */
 export const serfLikeOptions: NodeOptions = {
   verifyAddressChanges: false,
+  verifyRejoins: false,
   refusals: false,
   coalescePeriod: 0,
 };

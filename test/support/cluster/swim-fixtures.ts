@@ -76,6 +76,13 @@ export function takeMessages<Kind extends PacketMessage["kind"]>(node: SwimHarne
     );
 }
 
+/** Acks the pings that were sent since the last call, or those to `address`. Returns their number. */
+export function ackPings(node: SwimHarness, address?: string): number {
+  const pings = takeMessages(node, "ping").filter(({ to }) => to === (address ?? to));
+  for (const { seq, to } of pings) node.receive(to, { kind: "ack", seq, payload: undefined });
+  return pings.length;
+}
+
 /** Returns the connections that were opened since the last call. */
 export function takeDials(node: SwimHarness): { to: string; stream: StreamId }[] {
   return node

@@ -11,7 +11,7 @@ import type {
   PacketMessage,
   SuspectMessage,
 } from "../../../src/wire/swim-messages.js";
-import { deliver, readLog, startQuietNode } from "../../support/cluster/swim-fixtures.js";
+import { ackPings, deliver, readLog, startQuietNode } from "../../support/cluster/swim-fixtures.js";
 import {
   makeAliveMessage,
   noBytes,
@@ -119,7 +119,7 @@ describe("alive messages", () => {
     { gone: 30_000, view: { m2: "left 8", m3: "dead 8" } },
     { gone: 30_001, view: { m2: "alive 1", m3: "alive 1" } },
   ])(
-    "accepts a lower incarnation for a dead or left member only after 30 s (elapsed: $gone ms, expected: $view)",
+    "accepts a lower incarnation for a dead or left member that responds, only after 30 s (elapsed: $gone ms, expected: $view)",
     ({ gone, view }) => {
       const bench = SwimHarness.started();
       for (const name of ["m2", "m3"]) {
@@ -127,6 +127,7 @@ describe("alive messages", () => {
       }
       bench.run(gone);
       bench.receive(from, makeAliveMessage("m2"), makeAliveMessage("m3"));
+      ackPings(bench);
       expect(bench.view()).toMatchObject(view);
     },
   );
@@ -429,14 +430,17 @@ test("reports a suspicion and its refutation to the host, but no other update", 
   expect(readLog(node)).toEqual([]);
 });
 
-test("revives a member from its last alive message only once it has been dead for 30 s", () => {
+test("probes a member for its last alive message only once it has been dead for 30 s", () => {
   const { ctx } = new ProbelessNode(0);
   const alive = makeAliveMessage("m2");
   handleAlive(ctx, 0, alive);
   handleDeadMessage(ctx, 0, dead("m2", "m3"));
   const states = [seconds(30), seconds(30) + 1].map((now) => {
     handleAlive(ctx, now, alive);
-    return ctx.members.get("m2")?.state;
+    return { state: ctx.members.get("m2")?.state, probes: ctx.nameProbe.size };
   });
-  expect(states).toEqual(["dead", "alive"]);
+  expect(states).toEqual([
+    { state: "dead", probes: 0 },
+    { state: "dead", probes: 1 },
+  ]);
 });

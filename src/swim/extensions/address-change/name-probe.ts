@@ -1,14 +1,11 @@
 import { type Address, isSameAddress } from "../../../base/cluster/address.js";
-import type { Instant } from "../../../base/units.js";
+import type { Instant, Millis } from "../../../base/units.js";
 import type { PingMessage } from "../../../wire/swim-messages.js";
 import { pickRandomAlivePeers, type SwimBaseContext } from "../../base-context.js";
 import type { PacketSender } from "../../transport/packet-sender.js";
 import type { StreamManager } from "../../transport/stream-manager.js";
 
-/**
- * Called exactly once: with true on the first ack, or with false if none arrives within one gossip
- * interval.
- */
+/** Called exactly once: with true on the first ack, or with false if none arrives in time. */
 export type NameProbeCallback = (now: Instant, answered: boolean) => void;
 
 type NameProbeDeps = SwimBaseContext & {
@@ -28,7 +25,8 @@ export class NodeIdentityProbe {
   readonly #ctx: NameProbeDeps;
   /**
    * Completion callbacks of the probes in flight, keyed by sequence number. There are at most two
-   * per address verification, plus a few for conflicts over the local name.
+   * per address verification, one per rejoin verification, and a few for conflicts over the
+   * local name.
    */
   readonly #pending = new Map<number, NameProbeCallback>();
 
@@ -42,9 +40,15 @@ export class NodeIdentityProbe {
   }
 
   /** Checks whether `name` responds at `address`. A response from the local node does not count. */
-  probe(now: Instant, name: string, address: Address, done: NameProbeCallback): void {
+  probe(
+    now: Instant,
+    name: string,
+    address: Address,
+    done: NameProbeCallback,
+    timeout: Millis = this.#ctx.config.timing.gossipInterval,
+  ): void {
     const { acks, config, host, sender, streams } = this.#ctx;
-    const { gossipInterval: timeout, indirectChecks } = config.timing;
+    const { indirectChecks } = config.timing;
     const finish: NameProbeCallback = (time, answered) => {
       if (!this.#pending.delete(seq)) return;
       acks.unregister(seq);
