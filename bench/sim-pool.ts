@@ -11,14 +11,18 @@ const queueDepth = 4;
  */
 export async function simulateMany(options: {
   readonly jobs: number;
+  /** Whether the seeds generate plans that compare runs with and without the extensions. */
+  readonly compare: boolean;
   /** Returns the next seed, or undefined to stop. */
   readonly next: () => number | undefined;
   readonly done: (result: SeedResult) => void;
 }): Promise<void> {
-  const { done, jobs, next } = options;
+  const { compare, done, jobs, next } = options;
   await Promise.all(
     Array.from({ length: jobs }, async () => {
-      const worker = new Worker(new URL("./sim-worker.js", import.meta.url));
+      const worker = new Worker(new URL("./sim-worker.js", import.meta.url), {
+        workerData: { compare },
+      });
       let inFlight = 0;
       const feed = (): void => {
         while (inFlight < queueDepth) {

@@ -1,7 +1,8 @@
-import { parentPort } from "node:worker_threads";
+import { parentPort, workerData } from "node:worker_threads";
+import { runPlan } from "../test/support/trial/comparison.js";
+import { generateOutagePlan } from "../test/support/trial/outage-plan.js";
 import { generatePlan } from "../test/support/trial/plan.js";
 import { formatFailureReport } from "../test/support/trial/report.js";
-import { runTrial } from "../test/support/trial/trial.js";
 
 /** The result of simulating one seed. */
 export interface SeedResult {
@@ -16,8 +17,9 @@ export interface SeedResult {
 }
 
 parentPort?.on("message", (seed: number) => {
-  const plan = generatePlan(seed);
-  const { digest, failure } = runTrial(plan);
+  const { compare } = workerData as { readonly compare: boolean };
+  const plan = compare ? generateOutagePlan(seed) : generatePlan(seed);
+  const { digest, failure } = runPlan(plan);
   const result: SeedResult = {
     seed,
     digest,

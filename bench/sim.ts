@@ -2,9 +2,15 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { performance } from "node:perf_hooks";
 import { parseArgs } from "node:util";
+import { runPlan } from "../test/support/trial/comparison.js";
+import { generateOutagePlan } from "../test/support/trial/outage-plan.js";
 import { generatePlan, type TrialPlan } from "../test/support/trial/plan.js";
-import { formatFailureReport, formatPlan, withSteps } from "../test/support/trial/report.js";
-import { runTrial } from "../test/support/trial/trial.js";
+import {
+  formatFailureReport,
+  formatPlan,
+  formatSeedArguments,
+  withSteps,
+} from "../test/support/trial/report.js";
 import { simulateMany } from "./sim-pool.js";
 import { ReorderBuffer } from "./sim-reorder-buffer.js";
 
@@ -15,6 +21,8 @@ const usage = `Usage:
       Run one seed, optionally with only some of its steps, and save its plan to FILE.
   npm run sim -- --plan FILE [--steps 1,4|none]
       Replay a saved plan.
+
+With --compare, a seed generates outages, which must end no worse with the extensions than without.
 `;
 
 /** Interval between progress reports, which is shorter on a terminal. */
@@ -32,6 +40,7 @@ interface Arguments {
   readonly minutes: number;
   readonly jobs: number;
   readonly digests: boolean;
+  readonly compare: boolean;
   /** The single plan to run, and the command-line arguments that select it. */
   readonly plan: { readonly fullPlan: TrialPlan; readonly selector: string } | undefined;
   readonly steps: readonly number[] | undefined;
@@ -47,13 +56,14 @@ function readArguments(): Arguments {
         minutes: { type: "string" },
         jobs: { type: "string", default: String(availableParallelism()) },
         digests: { type: "boolean", default: false },
+        compare: { type: "boolean", default: false },
         seed: { type: "string" },
         plan: { type: "string" },
         steps: { type: "string" },
         save: { type: "string" },
       },
     });
-    const { digests, minutes, plan, save, seed, seeds, steps } = values;
+    const { compare, digests, minutes, plan, save, seed, seeds, steps } = values;
     const unlimited = Number.POSITIVE_INFINITY;
     return {
       first: parseNumber(values.first, 0),
@@ -62,7 +72,8 @@ function readArguments(): Arguments {
       minutes: minutes === undefined ? unlimited : parseNumber(minutes, 0),
       jobs: parseNumber(values.jobs, 1),
       digests,
-      plan: readPlan(seed, plan),
+      compare,
+      plan: readPlan(seed, plan, compare),
       steps: steps === "none" ? [] : steps?.split(",").map((text) => parseNumber(text, 0)),
       save,
     };
@@ -72,7 +83,11 @@ function readArguments(): Arguments {
   }
 }
 
-function readPlan(seed: string | undefined, file: string | undefined): Arguments["plan"] {
+function readPlan(
+  seed: string | undefined,
+  file: string | undefined,
+  compare: boolean,
+): Arguments["plan"] {
   if (file !== undefined) {
     return {
       fullPlan: JSON.parse(readFileSync(file, "utf8")) as TrialPlan,
@@ -80,7 +95,8 @@ function readPlan(seed: string | undefined, file: string | undefined): Arguments
     };
   }
   if (seed === undefined) return undefined;
-  return { fullPlan: generatePlan(parseNumber(seed, 0)), selector: `--seed ${seed}` };
+  const fullPlan = (compare ? generateOutagePlan : generatePlan)(parseNumber(seed, 0));
+  return { fullPlan, selector: formatSeedArguments(fullPlan) };
 }
 
 function parseNumber(text: string, min: number): number {
@@ -96,7 +112,7 @@ async function run(): Promise<boolean> {
   const { selector, fullPlan } = plan;
   const chosen = withSteps(fullPlan, steps);
   if (save !== undefined) writeFileSync(save, formatPlan(chosen));
-  const { digest, failure, healedAfter, lines } = runTrial(chosen);
+  const { digest, failure, healedAfter, lines } = runPlan(chosen);
   if (failure !== undefined && steps === undefined) {
     process.stdout.write(`${formatFailureReport(fullPlan, failure, selector)}\n`);
     return false;
@@ -109,7 +125,7 @@ async function run(): Promise<boolean> {
 }
 
 async function runMany(): Promise<boolean> {
-  const { digests, first, jobs, minutes, seeds } = args;
+  const { compare, digests, first, jobs, minutes, seeds } = args;
   const startedAt = performance.now();
   const deadline = startedAt + minutes * 60_000;
   const failed: number[] = [];
@@ -130,6 +146,7 @@ async function runMany(): Promise<boolean> {
   }, progressInterval);
   await simulateMany({
     jobs,
+    compare,
     next: () => {
       if (nextSeed >= first + seeds || performance.now() >= deadline) return undefined;
       return failed.length < maxFailures ? nextSeed++ : undefined;

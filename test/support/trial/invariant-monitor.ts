@@ -18,6 +18,7 @@ import {
   sequenceCheck,
   Violation,
 } from "./checkers.js";
+import type { RevivalLog } from "./revival-log.js";
 
 /**
  * Larger clusters are checked only on a sample of steps, because each check is linear in the
@@ -62,6 +63,8 @@ export class InvariantMonitor implements SimulationObserver {
   readonly faults = new FaultTracker();
   /** The checks of every process that has ever run. */
   readonly processChecks = new Map<SimProcess, ReturnType<typeof createProcessChecks>>();
+  /** Set for the runs whose revivals are of interest. */
+  revivalLog: RevivalLog | undefined;
   #steps = 0;
   /**
    * Number of times that a healthy member declared another healthy member failed. This can happen
@@ -85,6 +88,7 @@ export class InvariantMonitor implements SimulationObserver {
     const checks = this.processChecks.get(process);
     if (checks === undefined) return;
     checks.lastAt = now;
+    this.revivalLog?.onStep(process);
     if (nodes.length > maxFullyCheckedSize && this.#steps % nodes.length !== 0) return;
     checks.checkIncarnations(process.now);
     checks.checkClocks();

@@ -7,6 +7,8 @@ import type { Fault, TrialStep } from "./faults.js";
 /** Everything that determines a simulation run. Plans are saved as JSON fixtures. */
 export interface TrialPlan {
   readonly seed: number;
+  /** Whether the outcome is also compared with runs that have the extensions disabled. */
+  readonly comparesExtensions?: boolean;
   readonly profile: "lan" | "wan" | "local";
   readonly encrypted: boolean;
   readonly conditions: NetworkConditions;
@@ -27,6 +29,8 @@ interface NodePlan {
   readonly rejoins: boolean;
   /** If false, the operator does not join the node when its snapshot already lists peers. */
   readonly introduced: boolean;
+  /** If true, the operator joins the node only on its first start. */
+  readonly seedless?: boolean;
   /** Clock speed relative to virtual time; 1 means no drift. */
   readonly rate: number;
   /** Clock reading at the start of the simulation. */
@@ -132,7 +136,7 @@ function drawSettings(random: RandomSource) {
 }
 
 /** Generates a node whose clock rate deviates by at most `drift`. */
-function drawNode(random: RandomSource, drift: number): NodePlan {
+export function drawNode(random: RandomSource, drift: number): NodePlan {
   return {
     startAt: randomIntBelow(random, 2_000),
     snapshot: randomBool(random, 0.5),
@@ -149,7 +153,7 @@ function isAction(kind: Kind): boolean {
 
 const restartModes = ["never", "same", "same", "elsewhere"] as const;
 
-function drawFault(random: RandomSource, kind: Kind, index: number, size: number): Fault {
+export function drawFault(random: RandomSource, kind: Kind, index: number, size: number): Fault {
   const node = randomIntBelow(random, size);
   switch (kind) {
     case "event": {
@@ -231,7 +235,7 @@ function drawLinks(random: RandomSource, size: number): AffectedLinks {
 }
 
 /** Randomly splits the nodes into a non-empty subset and the rest. */
-function splitNodes(random: RandomSource, size: number): [number[], number[]] {
+export function splitNodes(random: RandomSource, size: number): [number[], number[]] {
   const probability = random.next();
   const subset: number[] = [];
   const others: number[] = [];
@@ -253,7 +257,7 @@ function drawConditions(random: RandomSource): NetworkConditions {
   };
 }
 
-function randomBool(random: RandomSource, probability: number): boolean {
+export function randomBool(random: RandomSource, probability: number): boolean {
   return random.next() < probability;
 }
 

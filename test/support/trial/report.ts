@@ -1,6 +1,7 @@
+import { runPlan } from "./comparison.js";
 import { describeStep } from "./faults.js";
 import type { TrialPlan } from "./plan.js";
-import { runTrial, type TrialOutcome } from "./trial.js";
+import type { TrialOutcome } from "./trial.js";
 
 /** Number of trailing trace lines shown with a failure. */
 const shownLines = 40;
@@ -18,13 +19,13 @@ export function withSteps(plan: TrialPlan, indices: readonly number[] | undefine
 export function formatFailureReport(
   plan: TrialPlan,
   failure: NonNullable<TrialOutcome["failure"]>,
-  planArg = `--seed ${plan.seed}`,
+  planArg = formatSeedArguments(plan),
 ): string {
   const stillFails = (indices: readonly number[]) =>
-    runTrial(withSteps(plan, indices)).failure?.rule === failure.rule;
+    runPlan(withSteps(plan, indices)).failure?.rule === failure.rule;
   const indices = minimise([...plan.steps.keys()], stillFails);
   const minimal = withSteps(plan, indices);
-  const outcome = runTrial(minimal);
+  const outcome = runPlan(minimal);
   const { conditions, encrypted, nodes, profile, settings } = plan;
   const parameters = Object.entries({ ...conditions, ...settings }).map(
     ([name, value]) => `${name} ${value}`,
@@ -38,6 +39,11 @@ export function formatFailureReport(
     ...outcome.lines.slice(-shownLines).map((line) => `    ${line}`),
     `  again: npm run sim -- ${planArg} --steps ${indices.join(",") || "none"}`,
   ].join("\n");
+}
+
+/** Returns the arguments of `npm run sim` that generate `plan`. */
+export function formatSeedArguments({ comparesExtensions, seed }: TrialPlan): string {
+  return comparesExtensions === true ? `--compare --seed ${seed}` : `--seed ${seed}`;
 }
 
 /** Formats a plan as JSON with one line per node and step. */

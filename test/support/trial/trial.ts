@@ -26,6 +26,7 @@ import { InvariantMonitor } from "./invariant-monitor.js";
 import { KeyRotator } from "./key-rotation.js";
 import { Operator } from "./operator.js";
 import type { TrialPlan } from "./plan.js";
+import { type Revival, RevivalLog } from "./revival-log.js";
 import { Trace } from "./trace.js";
 
 /** The result of one simulation run. */
@@ -36,6 +37,10 @@ export interface TrialOutcome {
   readonly failure: { readonly rule: string; readonly message: string } | undefined;
   /** Time from the end of the fault phase until the cluster converged. */
   readonly healedAfter: Millis;
+  /** Whether the cluster split into parts that only an operator could join. */
+  readonly neededOperator: boolean;
+  /** Recorded only for a plan with `comparesExtensions`. */
+  readonly revivals: readonly Revival[];
   /** The last lines of the trace, for failure reports. */
   readonly lines: readonly string[];
   /** Counters summed over all processes of all nodes. */
@@ -73,6 +78,7 @@ class Trial {
   readonly #monitor: InvariantMonitor;
   readonly #operator: Operator;
   readonly #keys: KeyRotator | undefined;
+  #neededOperator = false;
 
   constructor(plan: TrialPlan, createSerf: NodeStartOptions["createSerf"]) {
     this.#plan = plan;
@@ -88,6 +94,7 @@ class Trial {
     // record.
     const messages = 20 * (steps.length + plan.nodes.length) + countMessages(steps);
     this.#monitor = new InvariantMonitor(world, timing, { names: plan.nodes.length, messages });
+    if (plan.comparesExtensions === true) this.#monitor.revivalLog = new RevivalLog(world);
     world.observer = this.#monitor;
   }
 
@@ -106,7 +113,16 @@ class Trial {
     const { digest, lines } = this.#trace;
     const { falseAlarms } = this.#monitor;
     const counts = { ...sumCounters(this.#monitor.processChecks.keys()), falseAlarms };
-    return { digest, failure, healedAfter, lines, counts };
+    const revivals = this.#monitor.revivalLog?.revivals ?? [];
+    return {
+      digest,
+      failure,
+      healedAfter,
+      neededOperator: this.#neededOperator,
+      revivals,
+      lines,
+      counts,
+    };
   }
 
   #schedule(): void {
@@ -193,6 +209,7 @@ class Trial {
       config: { keyring: this.#keys?.createKeyring(node.index) },
       saveKeyring: (keys) => this.#keys?.save(node.index, keys),
     });
+    if (plan.seedless === true && node.startCount > 1) return;
     this.#operator.onProcessStart(process, introduced);
   }
 
@@ -220,7 +237,8 @@ class Trial {
     const begin = world.now;
     const timeout = this.#plan.profile === "wan" ? wanConvergenceTimeout : convergenceTimeout;
     const names = this.#operator.staying().map(({ name }) => name);
-    let introduceAt = begin;
+    // A comparison first lets the joins in progress finish, to see whether the operator is needed.
+    let introduceAt = this.#plan.comparesExtensions === true ? begin + introduceInterval : begin;
     let since: Instant | undefined;
     for (;;) {
       const divergence = this.#findDivergence(names);
@@ -245,6 +263,7 @@ class Trial {
       this.#world.now - startedAt < reconnectTimeout;
     const components = findComponents(this.#operator.staying(), remembers);
     const [first, ...rest] = components.map(([process]) => process);
+    if (rest.length > 0) this.#neededOperator = true;
     for (const process of rest) {
       if (first !== undefined && process !== undefined) this.#operator.introduce(process, first);
     }
