@@ -125,7 +125,9 @@ export class PoolSource implements PoolHandlers, Source {
 
   setTarget(servers: readonly TargetServer[]): void {
     const { hasRestarted, members } = this.#ctx;
-    this.#queue(this.rotation.advance(servers, members() ?? [], hasRestarted()));
+    const changes = this.rotation.advance(servers, members() ?? [], hasRestarted());
+    this.#queue(changes);
+    if (hasRestarted()) this.#commitEarlyJoins(changes);
     this.#reviewKeptServers();
   }
 
@@ -228,6 +230,18 @@ export class PoolSource implements PoolHandlers, Source {
 
   #commitPending(): void {
     for (const delivery of this.#listPending()) delivery.commit();
+  }
+
+  /**
+   * Until a script has succeeded after a restart, its proxy may have any server. If a join and a
+   * departure cancelled each other, that server's drain would be confirmed without a run.
+   */
+  #commitEarlyJoins(changes: readonly Change[]): void {
+    const deliveries = changes.flatMap(({ key }) => this.#ctx.backlog.changes.listForMember(key));
+    for (const delivery of deliveries) {
+      if (delivery.type === "join" && !this.#lists.hasSucceeded(delivery.handler))
+        delivery.commit();
+    }
   }
 
   #queue(changes: readonly Change[], isRecipient = (_: Handler): boolean => true): void {

@@ -77,6 +77,10 @@ export class ServerLists {
     this.#records.set(scriptId, { accepted, inherited: new Set() });
   }
 
+  hasSucceeded({ scriptId }: Handler): boolean {
+    return this.#records.get(scriptId)?.accepted !== undefined;
+  }
+
   /** Remembers inherited servers, which the proxy keeps even if they leave while the script fails. */
   recordInherited({ scriptId }: Handler, changes: readonly Change[]): void {
     const record = this.#records.get(scriptId) ?? { inherited: new Set() };

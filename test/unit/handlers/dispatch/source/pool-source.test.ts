@@ -190,6 +190,22 @@ describe("member handlers", () => {
     expect(runs).toEqual(["add member-join b", "remove member-leave a"]);
   });
 
+  test.for([
+    { hasRestarted: true, at: 0, runs: ["all member-leave b"] },
+    { hasRestarted: true, at: 1_000, runs: [] },
+    { hasRestarted: false, at: 0, runs: [] },
+  ])(
+    "get $runs if a server comes and goes $at ms into a first run of 1 s (restart: $hasRestarted)",
+    async ({ at, hasRestarted, runs }) => {
+      const site = new VirtualHub(["all"], { restored: [] });
+      site.hasRestarted = hasRestarted;
+      site.script = () => ({ takes: 1_000 });
+      await site.deliver([a], at);
+      await site.deliver([a, b], 0);
+      expect(await site.deliver([a, ...as("drained", b)], 9_000)).toEqual(runs);
+    },
+  );
+
   test("that a reload adds get the join of a server whose departure was pending", async () => {
     const site = await createPool(addAndRemove, [a, b]);
     site.isPaused = true;
