@@ -1,7 +1,7 @@
 import type { Member } from "../../base/cluster/member.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { HandlerEvent } from "../script/handler-input.js";
-import type { Batch, ChangeBatch, ChangeDelivery, Delivery, Retry } from "./delivery.js";
+import type { Batch, ChangeBatch, ChangeDelivery, Delivery, RetryBatch } from "./delivery.js";
 import type { Handler } from "./handler.js";
 import type { HandlerSet } from "./handler-set.js";
 import type { Backlog } from "./queue/backlog.js";
@@ -23,7 +23,7 @@ export interface ActiveRun {
   readonly batch: Batch;
   readonly startedAt: Instant;
   /** Undefined for a first attempt. */
-  readonly retry: Retry | undefined;
+  readonly retry: RetryBatch | undefined;
   readonly controller: AbortController;
 }
 
@@ -33,8 +33,8 @@ export interface Source {
   getHoldEnd?(delivery: Delivery): Instant;
   getMaxRetryDelay?(delivery: ChangeDelivery): Millis;
   /**
-   * Returns the part of a batch to run now. It returns `reordered` if it has expedited other
-   * deliveries instead, so that the scheduler has to select again.
+   * Returns the part of a batch to run now. A source can instead change the backlog, by expediting
+   * joins or queueing an undo. It then returns `reordered`, and the scheduler selects again.
    */
   reviseBatch(batch: ChangeBatch): ChangeBatch | "reordered";
   /** Returns the script's input, or undefined if the run has become unnecessary. */

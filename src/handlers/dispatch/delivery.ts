@@ -36,8 +36,11 @@ export interface Arrival {
   readonly cause: Cause;
 }
 
-/** The plan for another attempt. The deliveries that share this object are retried as one batch. */
-export interface Retry {
+/**
+ * The plan for another attempt. The deliveries that share this object are retried as one batch, which
+ * `formRetryBatch` creates.
+ */
+export interface RetryBatch {
   readonly failedRun: CompletedRun;
   readonly failedAt: Instant;
   /** 0 means that the retry is due at once, and 1 after a second. Each further level doubles that. */
@@ -48,7 +51,7 @@ export interface Retry {
 
 type State =
   | { readonly name: "queued" | "running" | "ended" | "finished" }
-  | { readonly name: "failed"; readonly retry: Retry };
+  | { readonly name: "failed"; readonly retry: RetryBatch };
 
 /**
  * How a change relates to the later changes of its member. It only moves down this list.
@@ -56,10 +59,10 @@ type State =
  * - `revocable`: no script can have seen its effect, so the opposite change cancels it. Only a
  *   pool's joins and departures start like this.
  * - `committed`: a script may have seen its effect, so the opposite change must be delivered too.
- * - `obsolete`: a later change has reversed or replaced it. An obsolete join or update only finishes
- *   its current run. An obsolete departure is still delivered before the join, but never repeated.
+ * - `superseded`: a later change has reversed or replaced it. A superseded join or update only finishes
+ *   its current run. A superseded departure is still delivered before the join, but never repeated.
  */
-export type Standing = "revocable" | "committed" | "obsolete";
+export type Standing = "revocable" | "committed" | "superseded";
 
 /**
  * Why a handler gets a change. Only a departure has a purpose other than `apply`.
@@ -69,6 +72,14 @@ export type Standing = "revocable" | "committed" | "obsolete";
  * - `undo`: the server is in rotation, but its failed join must be cleaned up (`undo-joins.ts`).
  */
 export type Purpose = "apply" | "repeat" | "undo";
+
+/**
+ * Why a delivery is expedited.
+ *
+ * - `replacement`: it adds a server before the proxy loses its last one (`expedite-joins.ts`).
+ * - `undo`: it is an undo, or a join that restores the server after one (`undo-joins.ts`).
+ */
+export type Urgency = "replacement" | "undo";
 
 /** How a new delivery differs from that of an ordinary change. */
 export interface ChangeOptions {
@@ -120,7 +131,7 @@ abstract class BaseDelivery implements Arrival {
   }
 
   /** Defined exactly in the state `failed`. */
-  get retry(): Retry | undefined {
+  get retry(): RetryBatch | undefined {
     return this.#state.name === "failed" ? this.#state.retry : undefined;
   }
 
@@ -165,7 +176,7 @@ abstract class BaseDelivery implements Arrival {
   }
 
   /** Also moves a delivery that has already failed into another batch, or to another time. */
-  scheduleRetry(retry: Retry): void {
+  scheduleRetry(retry: RetryBatch): void {
     this.#state = { name: "failed", retry };
     this.#lastFailure = retry.failedRun.failure;
   }
@@ -201,7 +212,7 @@ export class ChangeDelivery extends BaseDelivery {
   #round: number;
   #change: Change;
   #standing: Standing;
-  #isExpedited = false;
+  #urgency: Urgency | undefined;
   #hasFailedAlone = false;
   #failedTrials = 0;
   #followers: readonly ChangeDelivery[] = [];
@@ -239,7 +250,11 @@ export class ChangeDelivery extends BaseDelivery {
 
   /** Whether it goes first in its group, and does not wait for other groups. */
   get isExpedited(): boolean {
-    return this.#isExpedited;
+    return this.#urgency !== undefined;
+  }
+
+  get urgency(): Urgency | undefined {
+    return this.#urgency;
   }
 
   /** Whether a pool's run that had no other change has failed. */
@@ -264,11 +279,11 @@ export class ChangeDelivery extends BaseDelivery {
 
   override end(): void {
     super.end();
-    this.#isExpedited = false;
+    this.#urgency = undefined;
   }
 
   /** `retry` is what the failed run carried out, unless it was a first attempt. */
-  recordFailureAlone(retry: Retry | undefined): void {
+  recordFailureAlone(retry: RetryBatch | undefined): void {
     this.#hasFailedAlone = true;
     if (retry?.outageStep === "trial") this.#failedTrials += 1;
   }
@@ -277,19 +292,19 @@ export class ChangeDelivery extends BaseDelivery {
     if (this.#standing === "revocable") this.#standing = "committed";
   }
 
-  markObsolete(): void {
-    this.#standing = "obsolete";
+  markSuperseded(): void {
+    this.#standing = "superseded";
   }
 
   /** Applies to the next attempt only. */
-  expedite(): void {
-    this.#isExpedited = true;
+  expedite(urgency: Urgency): void {
+    this.#urgency = urgency;
   }
 
   /** Moves a join that did not fit into a batch to a later round. */
   deferTo(round: number): void {
     this.#round = round;
-    this.#isExpedited = false;
+    this.#urgency = undefined;
   }
 
   addFollower(follower: ChangeDelivery): void {

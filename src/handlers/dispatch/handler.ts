@@ -19,7 +19,13 @@ export interface Handler {
   readonly hasRetryPrefix: boolean;
   /** The position in the configuration. An "earlier" handler is one with a lower index. */
   readonly index: number;
-  /** The name of a lock. The handlers of one group run one at a time. */
+  /**
+   * The name of a lock. The handlers of one group run one at a time, and never overtake each other.
+   *
+   * All scripts that take member events but lack joins, leaves or failures share one group. So
+   * `member-failed=./alert.sh` waits for a run of `member-join=./add.sh`, however long that takes.
+   * Any other script is a group of its own.
+   */
   readonly group: string;
   /** Whether a reload has removed it. Its script may still be running. */
   readonly isRemoved: boolean;

@@ -24,12 +24,18 @@ interface Addition {
  * The changes of one member are merged within each group, so that its scripts end up with the same
  * list as if they had processed every event, and never see two joins without a departure in between:
  *
- * - A departure replaces pending joins and updates, and a departure of its own kind. It carries the
- *   address and tags that the handler last saw. The other kinds are kept, because a handler may take
- *   only one of them.
- * - A join replaces the script's pending join or update, and stays behind pending departures.
- * - An update is folded into the script's pending join, or else replaces a pending update.
- * - In a pool, a join and a departure cancel each other if no script can have seen the first one.
+ *     pending                new         result
+ *     join                   departure   the departure
+ *     update                 departure   the departure, with the tags from before the update
+ *     departure              departure   one departure of each kind, as a handler may take only one
+ *     departure              join        both, in this order
+ *     join or update         join        the new join
+ *     join                   update      the join, with the new tags
+ *     update                 update      one update, in the place of the older one
+ *     revocable join         departure   nothing, or a repeat if an earlier group gets the departure
+ *     revocable departure    join        nothing, or an update if the tags have changed
+ *
+ * A running delivery is never removed. Only a pool has revocable changes (see `Standing`).
  */
 export class ChangeMerger {
   /** The number of deliveries that were merged into a newer change of the same member. */
@@ -91,6 +97,7 @@ export class ChangeMerger {
 
     const skippedUpdate = replaced.find((delivery) => delivery.change.before !== undefined);
     const departure = { ...change, member: skippedUpdate?.change.before ?? change.member };
+    // A later join can cancel this departure only if the scripts are known to have the server.
     const isRevocable = isPool && pending.every(({ type }) => type === "update");
     for (const handler of takers) {
       const duplicate = pending.find(
@@ -113,11 +120,12 @@ export class ChangeMerger {
   /** Merges two departures. The result has the older one's member, which is what the script knows. */
   #renewDeparture(older: ChangeDelivery, { arrival, change }: Addition): void {
     // Another member may still have the address that the older departure carries.
-    const staysObsolete = older.standing === "obsolete" && older.change.address !== change.address;
+    const staysSuperseded =
+      older.standing === "superseded" && older.change.address !== change.address;
     this.#supersede([older]);
     this.#queue.insert(older.handler, older.change, arrival, {
       firstEventId: older.firstEventId,
-      standing: staysObsolete ? "obsolete" : "committed",
+      standing: staysSuperseded ? "superseded" : "committed",
     });
   }
 
@@ -134,7 +142,7 @@ export class ChangeMerger {
     }
 
     // Repeating one of these departures would remove the new member.
-    for (const departure of conflicts) departure.markObsolete();
+    for (const departure of conflicts) departure.markSuperseded();
     this.#supersede(conflicts.filter(({ purpose }) => purpose === "repeat"));
 
     const scripts = takers.map(({ script }) => script);
@@ -164,7 +172,7 @@ export class ChangeMerger {
 
   #addUpdate({ arrival, change, pending, takers }: Addition): void {
     const joins = pending.filter(
-      ({ standing, type }) => type === "join" && standing !== "obsolete",
+      ({ standing, type }) => type === "join" && standing !== "superseded",
     );
     for (const join of joins) join.absorbUpdate(change.member);
 
@@ -209,9 +217,9 @@ export class ChangeMerger {
     return this.#queue.listForMember(change.key).some(isSameChange);
   }
 
-  /** Marks deliveries as obsolete, and removes and returns those that are not running. */
+  /** Marks deliveries as superseded, and removes and returns those that are not running. */
   #supersede(deliveries: readonly ChangeDelivery[]): readonly ChangeDelivery[] {
-    for (const delivery of deliveries) delivery.markObsolete();
+    for (const delivery of deliveries) delivery.markSuperseded();
     const waiting = deliveries.filter(({ state }) => state !== "running");
     for (const delivery of waiting) this.#queue.remove(delivery);
     this.merged += waiting.length;

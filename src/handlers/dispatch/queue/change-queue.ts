@@ -72,10 +72,10 @@ export class ChangeQueue {
   }
 
   /**
-   * Must be called for every run of a pool's script. The run gets the whole rotation, so it sees the
-   * effect of all pending changes.
+   * Must be called for every run of a pool's script. The run can read the rotation, so it may see the
+   * effect of any pending change.
    */
-  startRound(group: string): void {
+  commitAndStartRound(group: string): void {
     this.#rounds.set(group, this.getRound(group) + 1);
     for (const delivery of this.listForGroup(group)) delivery.commit();
   }

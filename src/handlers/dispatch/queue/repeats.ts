@@ -43,11 +43,11 @@ export function cancelUpdateRepeats(queue: ChangeQueue, group: string, key: stri
 /** Gives the followers of a finished delivery their change again. */
 export function queueRepeats(queue: ChangeQueue, finished: ChangeDelivery, now: Instant): void {
   // The change that has replaced this one runs the later handlers anyway.
-  if (finished.standing === "obsolete") return;
+  if (finished.standing === "superseded") return;
   for (const follower of finished.followers) {
     // The follower of a join is another member's departure. Any other has the same member.
     const original = finished.type === "join" ? follower : finished;
-    if (original.standing === "obsolete" || follower.handler.isRemoved) continue;
+    if (original.standing === "superseded" || follower.handler.isRemoved) continue;
     if (willRunAgain(queue, follower)) continue;
 
     // With an older ID, the repeat would not wait for the handlers between the two.

@@ -215,10 +215,10 @@ export class ChangeOrder {
   }
 }
 
-/** Whether a delivery is a pool's failed join. One that is expedited has had its undo. */
+/** Whether a delivery is a pool's failed join whose undo has not been queued yet. */
 export function mayStartWithUndo(delivery: ChangeDelivery): boolean {
-  const { isExpedited, state, type } = delivery;
-  return isPoolChange(delivery) && type === "join" && state === "failed" && !isExpedited;
+  const { state, type, urgency } = delivery;
+  return isPoolChange(delivery) && type === "join" && state === "failed" && urgency !== "undo";
 }
 
 /** Whether Serf would deliver `a` before `b`. */

@@ -5,10 +5,10 @@ import {
   type ChangeDelivery,
   isChangeBatch,
   isPoolChange,
-  type Retry,
+  type RetryBatch,
 } from "../delivery.js";
 import type { Handler } from "../handler.js";
-import { getRetryTime, logRetry, scheduleBatch } from "./retries.js";
+import { formRetryBatch, getRetryTime, logRetry } from "./retries.js";
 
 /**
  * How many of a handler's runs may fail in a row before that counts as an outage. The first limit is
@@ -22,14 +22,26 @@ const toleratedFailures = { initially: 7, afterSuccessfulRetry: 64 } as const;
  * One member may be what makes a script fail, and must not hold back the others. A failed batch is
  * therefore bisected at once. The changes that fail alone are backed off, and retried as one batch.
  *
+ * When a retry starts, `undoJoins` may put a leave before it and split it further, and `ServerLists`
+ * decides what its list leaves out. Here, X and Y join A, and the only script rejects any list with X:
+ *
+ *     time   event   stdin   list
+ *     0 s    join    X Y     A X Y   fails, and is bisected
+ *     0 s    leave   X       A X Y   the undo, whose failure is ignored
+ *     0 s    join    X       A X     fails alone, and is backed off
+ *     0 s    leave   Y       A X Y   the undo
+ *     0 s    join    Y       A Y     succeeds
+ *     1 s    leave   X       A X Y   the undo before the next attempt for X
+ *
  * If nothing succeeds, the script itself is probably broken, and bisecting would run it twice for
  * every server. In such an outage, all of the handler's failed changes are backed off, and each
- * backoff is followed by two steps:
+ * backoff is followed by two retries, which may each have an undo:
  *
  * 1. `trial`: one change alone, a different one each time, in case the members are the cause after all.
  * 2. `all`: all changes together.
  *
- * The outage ends when either succeeds.
+ * The outage ends when either succeeds. It is tracked for each handler, that is for each filter,
+ * because a script can be broken for joins and still work for departures.
  */
 export class PoolRetries {
   readonly #ctx: DispatchContext;
@@ -47,7 +59,7 @@ export class PoolRetries {
   }
 
   /** `failed` is the part of the run's batch that is still needed. `retry` is due at once. */
-  recordFailure(run: ActiveRun, failed: ChangeBatch, retry: Retry): void {
+  recordFailure(run: ActiveRun, failed: ChangeBatch, retry: RetryBatch): void {
     const [head] = failed;
     const wasAlone = run.batch.length === 1;
     if (wasAlone) head.recordFailureAlone(run.retry);
@@ -73,11 +85,11 @@ export class PoolRetries {
       if (retry === undefined || !isBackedOff || !isBlockingJoin(departure)) continue;
       const { failedAt, failedRun } = retry;
       if (hasFailedAlone) this.#dropForJoin(departure, retry);
-      else departure.scheduleRetry({ failedAt, failedRun, backoffLevel: 0 });
+      else formRetryBatch([departure], { failedAt, failedRun, backoffLevel: 0 });
     }
   }
 
-  #dropForJoin(departure: ChangeDelivery, { failedRun }: Retry): void {
+  #dropForJoin(departure: ChangeDelivery, { failedRun }: RetryBatch): void {
     const { backlog, log } = this.#ctx;
     const fields = { script: departure.handler.script, run: failedRun.id };
     log.warn(fields, "a join supersedes a departure that the handler has failed to apply");
@@ -85,20 +97,20 @@ export class PoolRetries {
   }
 
   /** The handler's other changes in backoff join the new retry, so that one run can apply them all. */
-  #backOffAlone(delivery: ChangeDelivery, retry: Retry): void {
+  #backOffAlone(delivery: ChangeDelivery, retry: RetryBatch): void {
     const waiting = this.#listFailed(delivery.handler).filter(
       (other) => getRetryTime(this.#ctx, other) > retry.failedAt,
     );
     delivery.increaseBackoff();
-    scheduleBatch([delivery, ...waiting], { ...retry, backoffLevel: delivery.backoffs });
+    formRetryBatch([delivery, ...waiting], { ...retry, backoffLevel: delivery.backoffs });
     logRetry(this.#ctx, delivery, retry);
   }
 
-  #continueOutage(run: ActiveRun, failed: ChangeBatch, retry: Retry): void {
+  #continueOutage(run: ActiveRun, failed: ChangeBatch, retry: RetryBatch): void {
     const others = this.#listFailed(failed[0].handler);
     const planned = others.find((other) => other.retry?.outageStep === "all")?.retry;
     if (run.retry?.outageStep === "trial" && planned !== undefined) {
-      scheduleBatch(failed, planned);
+      for (const delivery of failed) delivery.scheduleRetry(planned);
       return;
     }
 
@@ -115,8 +127,8 @@ export class PoolRetries {
 
     const delayed = { ...retry, backoffLevel, failedAt };
     const trial = all.reduce(selectTrial);
-    scheduleBatch(all, { ...delayed, outageStep: "all" });
-    trial.scheduleRetry({ ...delayed, outageStep: "trial" });
+    formRetryBatch(all, { ...delayed, outageStep: "all" });
+    formRetryBatch([trial], { ...delayed, outageStep: "trial" });
     logRetry(this.#ctx, trial, retry);
   }
 
@@ -135,21 +147,23 @@ export function appliesPoolChanges(batch: Batch): batch is ChangeBatch {
   return isChangeBatch(batch) && isPoolChange(batch[0]) && batch[0].purpose === "apply";
 }
 
-/** A departure becomes obsolete when a join with its name or address arrives. */
+/** A departure becomes superseded when a join with its name or address arrives. */
 function isBlockingJoin(delivery: ChangeDelivery): boolean {
   return (
-    isPoolChange(delivery) && delivery.type === "departure" && delivery.standing === "obsolete"
+    isPoolChange(delivery) && delivery.type === "departure" && delivery.standing === "superseded"
   );
 }
 
-function bisect(batch: ChangeBatch, retry: Retry): void {
+function bisect(batch: ChangeBatch, retry: RetryBatch): void {
   const middle = Math.ceil(batch.length / 2);
-  // Each half needs an object of its own to be a batch of its own.
-  scheduleBatch(batch.slice(0, middle), { ...retry });
-  scheduleBatch(batch.slice(middle), { ...retry });
+  formRetryBatch(batch.slice(0, middle), retry);
+  formRetryBatch(batch.slice(middle), retry);
 }
 
-/** The changes take turns. Among equals, the newest is the least likely to have caused the outage. */
+/**
+ * The changes take turns. Among equals, the newest is the least likely to have caused the outage. Of
+ * two that arrived together, `a` is selected.
+ */
 function selectTrial(a: ChangeDelivery, b: ChangeDelivery): ChangeDelivery {
   if (a.failedTrials !== b.failedTrials) return a.failedTrials < b.failedTrials ? a : b;
   return b.eventId > a.eventId ? b : a;

@@ -12,7 +12,7 @@ import {
   isChange,
   isMessage,
   isPoolChange,
-  type Retry,
+  type RetryBatch,
 } from "../delivery.js";
 import { isStateHandler } from "../handler.js";
 import type { CompletedRun } from "../script-runner.js";
@@ -46,10 +46,10 @@ export function getRetryTime(ctx: DispatchContext, delivery: Delivery): Instant 
 }
 
 /** Backs off a failed batch as a whole, or gives it up if it is out of attempts. */
-export function retryOrGiveUp(ctx: DispatchContext, batch: Batch, retry: Retry): void {
+export function retryOrGiveUp(ctx: DispatchContext, batch: Batch, retry: RetryBatch): void {
   const [head] = batch;
   for (const delivery of batch) delivery.increaseBackoff();
-  scheduleBatch(batch, { ...retry, backoffLevel: head.backoffs });
+  formRetryBatch(batch, { ...retry, backoffLevel: head.backoffs });
   if (isOutOfAttempts(ctx, head)) giveUp(ctx, batch, retry.failedRun);
   else logRetry(ctx, head, retry);
 }
@@ -69,7 +69,7 @@ export function dropCancelledRetries({ backlog, log }: DispatchContext): void {
 export function retryNow(deliveries: readonly Delivery[]): void {
   for (const delivery of deliveries) delivery.resetBackoff();
   for (const [retry, batch] of groupBy(deliveries, (delivery) => delivery.retry)) {
-    if (retry !== undefined) scheduleBatch(batch, { ...retry, backoffLevel: 0 });
+    if (retry !== undefined) formRetryBatch(batch, { ...retry, backoffLevel: 0 });
   }
 }
 
@@ -93,11 +93,13 @@ export function finishUnretried(
   return retried;
 }
 
-export function scheduleBatch(batch: readonly Delivery[], retry: Retry): void {
+/** Schedules deliveries to be retried together, and apart from all others. */
+export function formRetryBatch(batch: readonly Delivery[], plan: RetryBatch): void {
+  const retry = { ...plan };
   for (const delivery of batch) delivery.scheduleRetry(retry);
 }
 
-export function logRetry(ctx: DispatchContext, delivery: Delivery, { failedAt }: Retry): void {
+export function logRetry(ctx: DispatchContext, delivery: Delivery, { failedAt }: RetryBatch): void {
   const { script, stateSpec } = delivery.handler;
   const delay = Math.max(0, getRetryTime(ctx, delivery) - failedAt);
   const fields = { script, retryIn: formatDuration(delay) };
@@ -113,7 +115,7 @@ function getMaxRetryDelay(ctx: DispatchContext, delivery: Delivery): Millis {
 
 function wasReplacedDuringRun({ purpose, standing, type }: ChangeDelivery): boolean {
   const isNeededBeforeJoin = type === "departure" && purpose === "apply";
-  return standing === "obsolete" && !isNeededBeforeJoin;
+  return standing === "superseded" && !isNeededBeforeJoin;
 }
 
 function isRepeat(delivery: Delivery): boolean {

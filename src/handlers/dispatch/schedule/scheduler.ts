@@ -21,7 +21,7 @@ import {
   isNonEmpty,
   isPoolChange,
   type RerunDelivery,
-  type Retry,
+  type RetryBatch,
 } from "../delivery.js";
 import type { HandlerGroup } from "../handler.js";
 import type { CompletedRun, Runner } from "../script-runner.js";
@@ -216,7 +216,7 @@ export class Scheduler {
     const { handler, retry } = head;
     if (isChangeBatch(batch)) this.#changeOrder.recordStart(batch);
     else if (isMessage(head)) this.#messageOrder.recordStart(head);
-    if (handler.followsPool) backlog.changes.startRound(handler.group);
+    if (handler.followsPool) backlog.changes.commitAndStartRound(handler.group);
 
     const active = { handler, batch, startedAt: now(), retry, controller: new AbortController() };
     runs.add(active);
@@ -239,7 +239,7 @@ export class Scheduler {
     const failed = finishUnretried(this.#ctx, active.batch, failedRun);
     if (!isNonEmpty(failed)) return;
 
-    const retry: Retry = { failedRun, failedAt: this.#ctx.now(), backoffLevel: 0 };
+    const retry: RetryBatch = { failedRun, failedAt: this.#ctx.now(), backoffLevel: 0 };
     if (appliesPoolChanges(failed)) this.#poolRetries.recordFailure(active, failed, retry);
     else retryOrGiveUp(this.#ctx, failed, retry);
   }

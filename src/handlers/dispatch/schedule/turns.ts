@@ -54,16 +54,22 @@ export function selectTurn(
   const head = selectHead(candidates, last);
   if (head === undefined || oldest === undefined) return undefined;
 
-  const wasRetry = head.state === "failed";
-  // A retry uses up neither the turn of the changes nor that of the messages.
-  const isChangeNext = wasRetry ? last.hasSkippedChange : head !== candidates.newChange;
-  const hasSkippedChange = candidates.newChange !== undefined && isChangeNext;
+  // The batch takes every ready change of its kind along, even past older changes of other kinds.
+  // `ChangeOrder` has held back those for which that would be wrong.
   const others = ready.filter((other) => other !== head && canShareRun(head, other));
-  return {
-    batch: [head, ...others],
-    oldestEventId: oldest.eventId,
-    history: { wasRetry, hasSkippedChange },
-  };
+  const history = advanceHistory(last, head, candidates);
+  return { batch: [head, ...others], oldestEventId: oldest.eventId, history };
+}
+
+function advanceHistory(last: TurnHistory, head: Delivery, { newChange }: Candidates): TurnHistory {
+  const wasRetry = head.state === "failed";
+  const leavesChangeWaiting = newChange !== undefined && newChange !== head;
+  if (!leavesChangeWaiting) return { wasRetry, hasSkippedChange: false };
+
+  // A retry uses up neither the turn of the changes nor that of the messages.
+  if (wasRetry) return { wasRetry, hasSkippedChange: last.hasSkippedChange };
+
+  return { wasRetry, hasSkippedChange: true };
 }
 
 function findCandidates(ready: readonly Delivery[]): Candidates {

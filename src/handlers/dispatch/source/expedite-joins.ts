@@ -45,13 +45,13 @@ export function expediteJoins(
   departure: ChangeDelivery,
   replacements: readonly ChangeDelivery[],
 ): boolean {
-  // An obsolete departure cannot be repeated in place of the joins, so a reload script could miss
+  // A superseded departure cannot be repeated in place of the joins, so a reload script could miss
   // them. It takes only the oldest along, which an earlier handler adds first.
   const isAllowed = ({ eventId }: ChangeDelivery): boolean =>
-    departure.standing !== "obsolete" || eventId === replacements[0]?.eventId;
+    departure.standing !== "superseded" || eventId === replacements[0]?.eventId;
   const joins = replacements.filter((join) => !join.isExpedited && isAllowed(join));
   for (const join of joins) {
-    join.expedite();
+    join.expedite("replacement");
     followInPlaceOfJoin(ctx.backlog.changes, departure, join);
   }
   return joins.length > 0;

@@ -110,7 +110,7 @@ export class PoolSource implements PoolHandlers, Source {
 
     const departures = pending.filter(
       ({ purpose, standing, type }) =>
-        type === "departure" && purpose === "apply" && standing !== "obsolete",
+        type === "departure" && purpose === "apply" && standing !== "superseded",
     );
     const byServer = groupBy(departures, ({ key }) => key);
     const distinctDepartures = Array.from(byServer.values(), ([first]) => first.change);
@@ -302,7 +302,7 @@ export class PoolSource implements PoolHandlers, Source {
   /** If the script reloads the proxy for an earlier handler, these servers still get requests. */
   #recordFailedRepeats(batch: Batch): void {
     for (const { change, key, purpose, standing, state } of batch.filter(isChange)) {
-      const isGivenUp = purpose === "repeat" && state === "finished" && standing !== "obsolete";
+      const isGivenUp = purpose === "repeat" && state === "finished" && standing !== "superseded";
       if (isGivenUp) this.#failedRepeats.set(key, getServer(change));
     }
   }

@@ -2,14 +2,20 @@
 // a line, and its retry would append another. A pool therefore runs the leave script before the
 // retry, even if that is the same script. The join is retried whether or not this undo succeeds.
 //
-// A script can also fail after it has added its servers, so an undo can take away capacity.
+// A script can also fail after it has added its servers, so an undo can take away capacity. Only
+// its stdin reports a departure: its list is the whole rotation, so that a script that writes the
+// list loses no server.
 
 import type { DispatchContext } from "../context.js";
-import type { Arrival, ChangeBatch, ChangeDelivery, Retry } from "../delivery.js";
+import type { Arrival, ChangeBatch, ChangeDelivery } from "../delivery.js";
+import { formRetryBatch } from "../schedule/retries.js";
 import { PendingJoins } from "./pending-joins.js";
 import { getServer, type Rotation, toChange } from "./rotation.js";
 
-/** Queues the undo of failed joins. Returns false if they are to be retried without one. */
+/**
+ * Queues the undo of some or all of a batch of failed joins, and splits those off into a batch of
+ * their own. Returns false, and changes nothing, if the batch is to be retried without an undo.
+ */
 export function undoJoins(ctx: DispatchContext, batch: ChangeBatch, rotation: Rotation): boolean {
   const [{ handler, retry }] = batch;
   // A script for failures alone is no substitute, because it may raise an alarm or replace the host.
@@ -39,10 +45,10 @@ export function undoJoins(ctx: DispatchContext, batch: ChangeBatch, rotation: Ro
 
   // No more servers are taken out at once than are sure to remain. They become a batch of their own
   // that directly follows the undo. The rest stays due, and gets a later turn.
-  const afterUndo: Retry = { ...retry, backoffLevel: 0 };
-  for (const join of batch.slice(0, Math.max(1, addedCount))) {
-    join.scheduleRetry(afterUndo);
-    join.expedite();
+  const undone = batch.slice(0, Math.max(1, addedCount));
+  formRetryBatch(undone, { ...retry, backoffLevel: 0 });
+  for (const join of undone) {
+    join.expedite("undo");
     if (isSafeToUndo(join)) queueUndo(ctx, join, joins);
   }
   return true;
@@ -58,13 +64,13 @@ function queueUndo(
   const arrival: Arrival = { eventId: join.eventId, queuedAt: join.queuedAt, cause: "retry" };
   const departure = toChange("member-leave", getServer(join.change));
   for (const handler of handlers.listTakers(join.handler.group, departure.kind)) {
-    backlog.changes.insert(handler, departure, arrival, { purpose: "undo" }).expedite();
+    backlog.changes.insert(handler, departure, arrival, { purpose: "undo" }).expedite("undo");
   }
 
   // The leave script also undoes the join scripts that have succeeded, so they run again too.
   const unfinished = joins.listForServer(join.key).map(({ handler }) => handler);
   for (const handler of joins.handlers) {
     if (!unfinished.includes(handler))
-      backlog.changes.insert(handler, join.change, arrival).expedite();
+      backlog.changes.insert(handler, join.change, arrival).expedite("undo");
   }
 }

@@ -38,6 +38,27 @@ describe.for([
   });
 });
 
+test("isolates a rejected server with an undo and a shorter list for each half", async () => {
+  const site = await createPool(["update"], [poolServer("a")]);
+  const runs = [];
+  site.script = (line, _script, { pool }) => {
+    const list = pool.map(({ name }) => name).join("");
+    runs.push(`${line.replace("update member-", "")}: ${list}`);
+    return { result: list.includes("x") ? "failed" : "ok" };
+  };
+  await site.deliver(
+    [..."axy"].map((name) => poolServer(name)),
+    0,
+  );
+  expect(runs).toEqual([
+    "join x y: axy",
+    "leave x: axy",
+    "join x: ax",
+    "leave y: axy",
+    "join y: ay",
+  ]);
+});
+
 test("adds the other servers even if every third one makes the script fail", async () => {
   const site = await createPool(["member-join=add"]);
   const servers = poolServers(64);
