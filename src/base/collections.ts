@@ -69,7 +69,7 @@ export function setLruEntry<Key, Value>(
  * Memoizes `compute` by object identity. Results are held in a WeakMap, so they live only as long
  * as their key.
  */
-export function weakMemoize<Key extends object, Value extends object>(
+export function weakMemoize<Key extends object, Value extends object | string>(
   compute: (key: Key) => Value,
 ) {
   const cache = new WeakMap<Key, Value>();

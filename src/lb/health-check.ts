@@ -55,14 +55,16 @@ const localProxyHeaders = {
  *
  * A TCP check passes if the connection succeeds. An HTTP check passes on any status below 500,
  * including "not found" and "unauthorized", and also if the service responds in another protocol.
+ * `onConnect` is called whenever a TCP check would have passed.
  */
 export async function runHealthCheck(
   target: HealthCheckTarget,
   transport: HealthCheckTransport = plainTcpTransport,
+  onConnect?: () => void,
 ): Promise<string | undefined> {
   const { probe, failOnlyIfRefused = false } = target;
   for (let attempt = 1; ; attempt += 1) {
-    const outcome = await attemptCheck(target, transport);
+    const outcome = await attemptCheck(target, transport, onConnect);
     if (typeof outcome === "object") return outcome.fingerprint.slice(0, maxFingerprintLength);
     if (failOnlyIfRefused && outcome === "silent") return "";
     if (outcome === "refused" || attempt >= probe.tries) return undefined;
@@ -73,12 +75,14 @@ export async function runHealthCheck(
 async function attemptCheck(
   { ip, port, probe }: HealthCheckTarget,
   transport: HealthCheckTransport,
+  onConnect: (() => void) | undefined,
 ): Promise<AttemptResult> {
   // An operator who configures a path other than the default knows that the service speaks HTTP.
   const path = transport.protocol !== undefined && probe.path === "/" ? undefined : probe.path;
   // Import before the timeout starts, because loading the module is slow.
   const http = path === undefined ? undefined : await import("node:http");
   const exchange = async (socket: Socket): Promise<AttemptResult> => {
+    onConnect?.();
     if (http === undefined) return { fingerprint: "" };
     const connection = wrapSocket(await handshake(socket, transport));
     const headers = { host: "localhost", connection: "close" };

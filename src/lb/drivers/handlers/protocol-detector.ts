@@ -1,7 +1,12 @@
-import { connectOnlyTransport, runHealthCheck } from "../../health-check.js";
+import { weakMemoize } from "../../../base/collections.js";
+import { connectOnlyTransport, plainTcpTransport, runHealthCheck } from "../../health-check.js";
 import type { DesiredServer } from "../../model/desired-state.js";
 import { getAddressKey } from "../../model/live-state.js";
 import type { HealthCheckTarget } from "../../policy/decision.js";
+
+type Server = Pick<DesiredServer, "ip" | "port">;
+
+const getServerAddress = weakMemoize<Server, string>(getAddressKey);
 
 /**
  * Health-checks servers whose protocol is not configured anywhere.
@@ -19,18 +24,19 @@ export class ProtocolDetector {
     if (target.probe.path === undefined) return await runHealthCheck(target);
     const address = getAddressKey(target);
     const known = this.#respondsToHttp.get(address);
-    const [http, tcp] = await Promise.all([
-      known === false ? undefined : runHealthCheck(target),
-      known === true ? undefined : runHealthCheck(target, connectOnlyTransport),
-    ]);
-    const fingerprint = http ?? tcp;
+    if (known === false) return await runHealthCheck(target, connectOnlyTransport);
+    let hasConnected = false;
+    const http = await runHealthCheck(target, plainTcpTransport, () => {
+      hasConnected = true;
+    });
+    const fingerprint = http ?? (known === undefined && hasConnected ? "" : undefined);
     if (fingerprint !== undefined) this.#respondsToHttp.set(address, http !== undefined);
     return fingerprint;
   }
 
   /** Forgets all other addresses, because a different service may start there. */
-  retain(servers: readonly Pick<DesiredServer, "ip" | "port">[]): void {
-    const kept = new Set(servers.map(getAddressKey));
+  retain(servers: readonly Server[]): void {
+    const kept = new Set(servers.map(getServerAddress));
     for (const address of this.#respondsToHttp.keys())
       if (!kept.has(address)) this.#respondsToHttp.delete(address);
   }

@@ -3,6 +3,7 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { ProtocolDetector } from "../../../../../src/lb/drivers/handlers/protocol-detector.js";
+import { freshIp } from "../../../../support/harness/loopback.js";
 
 test("requires HTTP only from a server that has responded to it before", async () => {
   let speaksHttp = true;
@@ -11,6 +12,8 @@ test("requires HTTP only from a server that has responded to it before", async (
   onTestFinished(() => void server.close());
   const { port } = server.address() as AddressInfo;
   const target = { ip: "127.0.0.1", port, probe: { path: "/", timeout: 60_000, tries: 1 } };
+  let connections = 0;
+  server.on("connection", () => { connections += 1; });
   const detector = new ProtocolDetector();
   expect(await detector.check(target)).toBe("200");
   speaksHttp = false;
@@ -18,4 +21,6 @@ test("requires HTTP only from a server that has responded to it before", async (
   expect(await detector.check(target)).toBeUndefined();
   detector.retain([]);
   expect(await detector.check(target)).toBe("");
+  expect(connections).toBe(3);
+  expect(await detector.check({ ...target, ip: freshIp() })).toBeUndefined();
 });
