@@ -82,7 +82,9 @@ export class LbComponent {
   onMembersChanged(): void {
     if (this.#host === undefined || this.#isDirty) return;
     this.#isDirty = true;
-    setImmediate(() => this.#pushMembers());
+    // The sockets are polled between the two callbacks. Otherwise a ping would have to wait both for
+    // the merge of a large push/pull and for the decision that follows it.
+    setImmediate(() => setImmediate(() => this.#pushMembers()));
   }
 
   /**
