@@ -215,8 +215,9 @@ function executeCommand(balancer: QueryTarget, text: string, now: Instant): stri
   try {
     const command = parseLbCommand(text, now);
     const { balancer: name } = command;
-    const isLocal = balancer.status().balancers.some((status) => status.name === name);
-    if (name !== undefined && !isLocal) return undefined;
+    const isLocal =
+      name === undefined || balancer.status().balancers.some((status) => status.name === name);
+    if (!isLocal) return undefined;
     return balancer.execute(command);
   } catch (error) {
     return `${lbCommandErrorPrefix}${asOperatorErrorOrRethrow(error).message}`;

@@ -226,6 +226,8 @@ export function indexPoolServers(
   return indexServers(servers);
 }
 
+const getDesiredServerKey = weakMemoize<DesiredServer, string>(getServerKey);
+
 const indexServers = weakMemoize((servers: readonly DesiredServer[]) =>
-  indexBy(servers, getServerKey),
+  indexBy(servers, getDesiredServerKey),
 );

@@ -1,4 +1,4 @@
-import { groupBy, indexBy } from "../../base/collections.js";
+import { groupBy, indexBy, weakMemoize } from "../../base/collections.js";
 import { compareStrings } from "../../base/text/compare-strings.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { LbMember, MembershipView } from "../model/membership-view.js";
@@ -89,6 +89,8 @@ export class AddressOwnerTracker {
   }
 }
 
-function gossipAddress({ ip, gossipPort }: LbMember): string | undefined {
-  return gossipPort === undefined ? undefined : `${ip} ${gossipPort}`;
+function gossipAddress(member: LbMember): string | undefined {
+  return member.gossipPort === undefined ? undefined : formatGossipAddress(member);
 }
+
+const formatGossipAddress = weakMemoize(({ ip, gossipPort }: LbMember) => `${ip} ${gossipPort}`);

@@ -311,8 +311,8 @@ export class BalancerPolicy {
  */
 function dedupeByAddress(servers: Iterable<DesiredServer>): readonly DesiredServer[] {
   const sorted = [...servers].sort(compareServers);
+  if (new Set(sorted.map(({ ip }) => ip)).size === sorted.length) return sorted;
   const byAddress = groupBy(sorted, getAddressKey);
-  if (byAddress.size === sorted.length) return sorted;
   const best = Array.from(byAddress.values(), (group) => group.reduce(pickLeastRestricted));
   return best.sort(compareServers);
 }
@@ -321,10 +321,11 @@ function isAliveAndReady({ admission, cause }: DesiredServer): boolean {
   return admission === "ready" && (cause === "alive" || cause === "suspected");
 }
 
-/** Memoized, because a member's tags are shared by its servers in all pools. */
-const listTags = weakMemoize((tags: ReadonlyMap<string, string>) =>
-  Array.from(tags, (pair) => pair.join("=")).sort(),
-);
+const formatVersionLine = weakMemoize((server: DesiredServer): string => {
+  const { node, ip, port, weight, admission, cause, tags } = server;
+  const pairs = Array.from(tags, (pair) => pair.join("=")).sort();
+  return [node, ip, port, weight, admission, cause, `${pairs.join(" ")}\n`].join(" ");
+});
 
 /**
  * Hashes the pools and routes, independent of tag order. It joins the values with spaces and
@@ -337,8 +338,7 @@ function computeVersion(
   let text = "";
   for (const { name, servers } of pools) {
     text += `${JSON.stringify(name)}\n`;
-    for (const { node, ip, port, weight, admission, cause, tags } of servers)
-      text += `${node} ${ip} ${port} ${weight} ${admission} ${cause} ${listTags(tags).join(" ")}\n`;
+    text += servers.map(formatVersionLine).join("");
   }
   for (const { name, hosts } of services) text += `${name} ${hosts.join(" ")}\n`;
   return computeShortHash(text);

@@ -82,6 +82,12 @@ export interface PoolPolicy {
   serialize(now: Instant): unknown;
 }
 
+/**
+ * The last desired server of each endpoint. An unchanged server keeps its identity from one decision to
+ * the next, so that whatever is derived from it can be memoized.
+ */
+const latestServers = new WeakMap<ServiceEndpoint, DesiredServer>();
+
 /** Adds a server to the pool's desired state. */
 export function addDesiredServer(
   ctx: PoolContext,
@@ -90,7 +96,12 @@ export function addDesiredServer(
   cause: AdminStateCause,
 ): void {
   const { key, node, ip, port, weight, tags } = endpoint;
-  ctx.servers.set(key, { node, ip, port, weight, tags, admission, cause });
+  let server = latestServers.get(endpoint);
+  if (server?.admission !== admission || server.cause !== cause) {
+    server = { node, ip, port, weight, tags, admission, cause };
+    latestServers.set(endpoint, server);
+  }
+  ctx.servers.set(key, server);
 }
 
 /**

@@ -127,8 +127,8 @@ export class PoolEntryTable {
     const vacated = this.all().filter(({ endpoint }) => !ctx.candidates.byKey.has(endpoint.key));
     for (const entry of this.#byKey.values()) this.#updateEntry(entry, ctx, departing);
     this.#isFirstUpdate = false;
-    for (const [key, candidate] of ctx.candidates.byKey) {
-      if (!this.#byKey.has(key)) this.#addEntry(candidate, ctx, vacated);
+    for (const candidate of ctx.candidates.byKey.values()) {
+      if (!this.#byKey.has(candidate.key)) this.#addEntry(candidate, ctx, vacated);
     }
     this.#pruneReleased(ctx);
     return departing;
@@ -204,11 +204,11 @@ export class PoolEntryTable {
 
   #pruneReleased(ctx: PoolContext): void {
     const retention = Math.max(correlatedFailureWindow, getServerRemovalDelay(ctx.pool));
-    for (const [key, { state }] of this.#byKey) {
+    for (const { endpoint, state } of this.#byKey.values()) {
       if (!isOut(state) || ctx.now < state.releasedAt + retention) continue;
       // Keep the entry while the member is still a candidate. Otherwise the next decision would
       // recreate it and list the server as `out` again.
-      if (!ctx.candidates.byKey.has(key)) this.#byKey.delete(key);
+      if (!ctx.candidates.byKey.has(endpoint.key)) this.#byKey.delete(endpoint.key);
     }
   }
 }
@@ -252,7 +252,7 @@ export function serializePoolEntry({ endpoint, initialCheck, state }: PoolEntry,
   const { hasPassed: admitted, fingerprint: mark } = initialCheck;
   const saved = { admitted, mark, ...serializeEndpoint(endpoint) };
   if (!isUp(state)) return { ...saved, loss: serializeDownState(state, now) };
-  return state.name === "alive" ? saved : { ...saved, state: state.name };
+  return state.name === "alive" ? saved : { state: state.name, ...saved };
 }
 
 /** Restores an entry that was serialised at `savedAt`. Returns undefined if it is invalid. */

@@ -1,5 +1,5 @@
 import { normalizeIp } from "../../base/cluster/address.js";
-import { groupBy, indexBy, weakMemoize } from "../../base/collections.js";
+import { groupBy, indexBy } from "../../base/collections.js";
 import { servicePoolPrefix } from "../config/service-pools.js";
 import type { DesiredPool, DesiredServer, DesiredState } from "../model/desired-state.js";
 import { getAddressKey, type LiveServer } from "../model/live-state.js";
@@ -27,7 +27,12 @@ export function listRemovals(state: DesiredState, servers: readonly LiveServer[]
     const isService = state.services !== undefined && name.startsWith(servicePoolPrefix);
     if (!pools.has(name) && !isService) return [];
     const pool = pools.get(name) ?? { name, servers: [] };
-    const byAddress = indexByAddress(pool.servers);
+    // Usually only a few servers are draining, so the rest of a large pool is not indexed.
+    const ips = new Set(active.map(({ ip }) => ip));
+    const byAddress = indexBy(
+      pool.servers.filter(({ ip }) => ips.has(ip)),
+      getAddressKey,
+    );
     return active.flatMap((live) => {
       const desired = byAddress.get(getAddressKey(live));
       const isWanted = desired ? desired.admission === "ready" : mayBeStaticServer(live, pool);
@@ -35,12 +40,6 @@ export function listRemovals(state: DesiredState, servers: readonly LiveServer[]
     });
   });
 }
-
-/** Memoized, because a drain is checked several times per second against the same desired state. */
-const indexByAddress = weakMemoize(
-  (servers: readonly DesiredServer[]): ReadonlyMap<string, DesiredServer> =>
-    indexBy(servers, getAddressKey),
-);
 
 /** A static line that has a host name instead of an IP address can match any live address. */
 function mayBeStaticServer(live: LiveServer, { staticServers = [] }: DesiredPool): boolean {

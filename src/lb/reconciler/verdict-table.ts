@@ -144,10 +144,12 @@ export class VerdictTable {
     // A handler pool is its balancer's only pool.
     const [settings] = this.#config.pools;
     const { node, ip, port } = identity;
-    const status: ServerStatus = {
+    const isPortUnknown = settings && desired && !hasServicePort(settings, desired.tags);
+    return {
       node,
       ip,
       port,
+      ...(isPortUnknown && { isPortUnknown }),
       weight,
       desired: desired ? { admission: desired.admission, cause: desired.cause } : null,
       // The file of a handler pool is unknown, so what the scripts have applied stands for it.
@@ -160,8 +162,6 @@ export class VerdictTable {
       verdict: judgement.verdict,
       reason: judgement.reason,
     };
-    const isPortUnknown = settings && desired && !hasServicePort(settings, desired.tags);
-    return isPortUnknown ? { ...status, isPortUnknown } : status;
   }
 }
 

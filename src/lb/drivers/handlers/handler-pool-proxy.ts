@@ -7,8 +7,9 @@ import {
   type PoolRunResult,
   type PoolServer,
   type Rotation,
+  type TargetServer,
 } from "../../../base/cluster/pool-handlers.js";
-import { groupBy } from "../../../base/collections.js";
+import { groupBy, weakMemoize } from "../../../base/collections.js";
 import * as json from "../../../base/json/json-schema.js";
 import type { Instant } from "../../../base/units.js";
 import { countOmittedLines, readLargeListLimit } from "../../../system/list-variable.js";
@@ -173,10 +174,7 @@ export class HandlerPoolProxy {
 
   setTarget(desired: DesiredState): void {
     this.#target = indexPoolServers(desired, this.#pool.name);
-    const servers = Array.from(this.#target.values(), (server) => {
-      const { node, ip, port, tags } = server;
-      return { node, ip, port, tags, rotation: toRotation(server) };
-    });
+    const servers = [...this.#target.values()].map(toTargetServer);
     const isInRotation = (key: string): boolean => this.#target?.get(key)?.admission === "ready";
     for (const key of this.#departures.keys()) if (isInRotation(key)) this.#departures.delete(key);
     this.#backgroundDrains.prune(isInRotation);
@@ -190,7 +188,7 @@ export class HandlerPoolProxy {
   /** Returns how many of the target's servers do not fit in `SERF_POOL_SERVERS`. */
   countOmittedServers(): number {
     const ready = [...(this.#target?.values() ?? [])].filter((it) => it.admission === "ready");
-    return countOmittedLines(ready.map(formatPoolServer), readLargeListLimit());
+    return countOmittedLines(ready.map(formatDesiredServer), readLargeListLimit());
   }
 
   retryNow(): void {
@@ -348,6 +346,13 @@ export class HandlerPoolProxy {
     this.#store.write(serversKey, servers);
   }
 }
+
+const toTargetServer = weakMemoize((server: DesiredServer): TargetServer => {
+  const { node, ip, port, tags } = server;
+  return { node, ip, port, tags, rotation: toRotation(server) };
+});
+
+const formatDesiredServer = weakMemoize<DesiredServer, string>(formatPoolServer);
 
 function toRotation({ admission, cause }: DesiredServer): Rotation {
   if (admission === "ready") return cause === "held" ? "held" : "ready";

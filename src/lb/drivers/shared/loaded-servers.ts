@@ -32,7 +32,7 @@ export function toLiveServers(
   isIncluded = receivesTraffic,
 ): readonly LiveServer[] {
   return (desired?.pools ?? []).flatMap(({ name: pool, servers }) =>
-    servers.filter(isIncluded).flatMap((server) => toLiveServer({ ...server, pool }) ?? []),
+    servers.filter(isIncluded).flatMap((server) => toLiveServer({ pool, ...server }) ?? []),
   );
 }
 
