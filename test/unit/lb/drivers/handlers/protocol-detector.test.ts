@@ -13,7 +13,9 @@ test("requires HTTP only from a server that has responded to it before", async (
   const { port } = server.address() as AddressInfo;
   const target = { ip: "127.0.0.1", port, probe: { path: "/", timeout: 60_000, tries: 1 } };
   let connections = 0;
-  server.on("connection", () => { connections += 1; });
+  server.on("connection", () => {
+    connections += 1;
+  });
   const detector = new ProtocolDetector();
   expect(await detector.check(target)).toBe("200");
   speaksHttp = false;
