@@ -1,5 +1,9 @@
 import { join } from "node:path";
-import { isDrainingOrInMaintenance, listBalancerNames } from "../base/cluster/member.js";
+import {
+  balancerTagName,
+  isDrainingOrInMaintenance,
+  listBalancerNames,
+} from "../base/cluster/member.js";
 import {
   catchOperatorError,
   getErrorMessage,
@@ -351,7 +355,7 @@ async function openBalancerResources(
  */
 function listReloadOrder({ members, self }: MembershipView, { balancers }: LbConfig): string[] {
   const known = members
-    .filter(({ status }) => status === "alive")
+    .filter(({ status, tags }) => status === "alive" && tags.has(balancerTagName))
     .flatMap(({ name, tags }) => listBalancerNames(tags).map((balancer) => `${name}\n${balancer}`));
   return [...new Set([...known, ...balancers.map(({ name }) => `${self}\n${name}`)])].sort();
 }

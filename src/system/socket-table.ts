@@ -44,12 +44,13 @@ export function parseSocketTable(
   text: string,
   states: readonly number[],
 ): readonly SocketTableRow[] {
-  // Most rows of a proxy's table are in TIME_WAIT. The pattern skips them without allocating.
+  // Most rows of a proxy's table are in TIME_WAIT. The pattern skips them without allocating, and
+  // looks back at the addresses only after it has found a wanted state.
   const address = "([0-9A-F]{8}|[0-9A-F]{32}):(\\w+)";
   const state = states.map((it) => it.toString(16).toUpperCase().padStart(2, "0")).join("|");
-  const row = `: ${address} ${address} (${state}) (\\w+):\\w+ \\S+ \\w+ +(\\d+) +\\S+ +(\\d+)`;
+  const row = ` (${state}) (?<=: ${address} ${address} .. )(\\w+):\\w+ \\S+ \\w+ +(\\d+) +\\S+ +(\\d+)`;
   return Array.from(text.matchAll(new RegExp(row, "g")), (match) => {
-    const [, localIp, localPort, remoteIp, remotePort, stateHex, unsentHex, uid, inode = ""] =
+    const [, stateHex, localIp, localPort, remoteIp, remotePort, unsentHex, uid, inode = ""] =
       match;
     return {
       local: parseSocketAddress(localIp, localPort),

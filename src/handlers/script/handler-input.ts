@@ -1,6 +1,7 @@
 import { formatAddress, formatIp } from "../../base/cluster/address.js";
 import { formatPoolServer, joinColumns } from "../../base/cluster/handler-columns.js";
 import type { Member } from "../../base/cluster/member.js";
+import { weakMemoize } from "../../base/collections.js";
 import { sortEntriesByKey } from "../../base/text/compare-strings.js";
 import type { Bytes } from "../../base/units.js";
 import type { SerfEvent } from "../../serf/events.js";
@@ -150,10 +151,13 @@ function buildPortVariables(members: readonly Member[]): Record<string, string> 
   return buildListVariables("SERF_MEMBER_PORTS", lines, baseListBytes);
 }
 
+/** Memoized, because every run lists the whole pool, whose unchanged members keep their identity. */
+const formatPoolMember = weakMemoize(({ address, name: node, tags }: Member): string =>
+  formatPoolServer({ node, ip: formatIp(address.ip), tags }),
+);
+
 function buildPoolVariables(pool: readonly Member[]): Record<string, string> {
-  const lines = pool.map(({ address, name: node, tags }) =>
-    formatPoolServer({ node, ip: formatIp(address.ip), tags }),
-  );
+  const lines = pool.map(formatPoolMember);
   return buildListVariables("SERF_POOL_SERVERS", lines, readLargeListLimit());
 }
 

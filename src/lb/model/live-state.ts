@@ -148,12 +148,14 @@ export function getPoolAddressKey(server: Pick<LiveServer, "pool" | "ip" | "port
 /** Whether two lists are equal, apart from the fields that change with time alone. */
 export function isSameServerList(a: readonly LiveServer[], b: readonly LiveServer[]): boolean {
   return (
-    a === b || (a.length === b.length && a.every((server, index) => isSameServer(server, b[index])))
+    a === b ||
+    (a.length === b.length &&
+      a.every((server, index) => server === b[index] || isSameServer(server, b[index])))
   );
 }
 
 function isSameServer(a: LiveServer, b: LiveServer | undefined): boolean {
-  return a === b || comparedFields.every((key) => a[key] === b?.[key]);
+  return comparedFields.every((key) => a[key] === b?.[key]);
 }
 
 /** The type makes sure that a new field is not forgotten, which would leave a verdict outdated. */

@@ -65,9 +65,9 @@ function addFailedServer(ctx: PoolContext, { endpoint, state }: PoolEntry): void
  * rotation.
  */
 function addDrainingServers(ctx: PoolContext): void {
-  for (const [key, candidate] of ctx.candidates.byKey) {
+  for (const candidate of ctx.candidates.byKey.values()) {
     const requested = ctx.overrides.resolve(candidate);
-    if (ctx.servers.has(key) || requested === "ready" || requested === "failed") continue;
+    if (requested === "ready" || requested === "failed" || ctx.servers.has(candidate.key)) continue;
     const override = ctx.overrides.getRemoval(candidate);
     if (override === undefined) addDesiredServer(ctx, candidate, "drain", requested);
     else addDesiredServer(ctx, candidate, override, "overridden");

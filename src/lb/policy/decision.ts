@@ -1,3 +1,4 @@
+import { weakMemoize } from "../../base/collections.js";
 import type { Instant } from "../../base/units.js";
 import type { HealthCheckConfig } from "../config/config.js";
 import type { AdminState, DesiredState } from "../model/desired-state.js";
@@ -51,15 +52,10 @@ export interface HealthCheckResults {
  * Returns the key that deduplicates health checks. It includes the pool, because the pool determines
  * the transport.
  */
-export function getHealthCheckKey({
-  pool,
-  ip,
-  port,
-  probe,
-  failOnlyIfRefused,
-}: HealthCheckTarget): string {
-  return `${pool} ${ip} ${port} ${probe.timeout} ${probe.tries} ${failOnlyIfRefused} ${probe.path}`;
-}
+export const getHealthCheckKey = weakMemoize(
+  ({ pool, ip, port, probe, failOnlyIfRefused }: HealthCheckTarget): string =>
+    [pool, ip, port, probe.timeout, probe.tries, failOnlyIfRefused, probe.path].join(" "),
+);
 
 /** An operator command that the policy handles. */
 export type PolicyCommand =

@@ -128,7 +128,8 @@ export class BalancerPolicy {
       const poolConfig = canCheck ? config : { ...config, probe: undefined };
       const restored = written.get(name);
       const ctx: PoolContext = {
-        ...view.health,
+        isolated: view.health.isolated,
+        awareness: view.health.awareness,
         reconnectedAt: this.#reconnectedAt,
         pool: poolConfig,
         guard: this.#config.guard,

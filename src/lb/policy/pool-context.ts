@@ -125,6 +125,9 @@ export function isBefore({ deadlines, now }: PoolContext, deadline: Instant): bo
   return now < deadline;
 }
 
+/** The last target of each endpoint. A decision looks it up several times, and its key is memoized. */
+const latestTargets = new WeakMap<ServiceEndpoint, HealthCheckTarget>();
+
 /**
  * Returns the health check target for an endpoint, or undefined if it is not checked.
  */
@@ -133,7 +136,13 @@ export function getHealthCheckTarget(
   endpoint: ServiceEndpoint,
 ): HealthCheckTarget | undefined {
   const probe = getHealthCheck(pool, endpoint);
-  return probe && { pool: pool.name, ip: endpoint.ip, port: endpoint.port, probe };
+  if (probe === undefined) return undefined;
+  let target = latestTargets.get(endpoint);
+  if (target?.probe !== probe || target.pool !== pool.name) {
+    target = { pool: pool.name, ip: endpoint.ip, port: endpoint.port, probe };
+    latestTargets.set(endpoint, target);
+  }
+  return target;
 }
 
 /**

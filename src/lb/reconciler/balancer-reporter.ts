@@ -304,7 +304,7 @@ export class BalancerReporter {
 
 function isSameRouting(a: readonly LiveServer[] = [], b: readonly LiveServer[] = []): boolean {
   const isSame = (server: LiveServer, index: number): boolean =>
-    routingFields.every((field) => server[field] === b[index]?.[field]);
+    server === b[index] || routingFields.every((field) => server[field] === b[index]?.[field]);
   return a.length === b.length && a.every(isSame);
 }
 

@@ -1,6 +1,6 @@
 import { getServerKey } from "../../base/cluster/pool-handlers.js";
 import { groupBy, indexBy } from "../../base/collections.js";
-import { type DesiredServer, type DesiredState, indexPoolServers } from "../model/desired-state.js";
+import type { DesiredPool, DesiredServer, DesiredState } from "../model/desired-state.js";
 import type { LiveServer } from "../model/live-state.js";
 import { isActive } from "../model/verdict.js";
 import type { ServerIdentity } from "./drain-tracker.js";
@@ -21,14 +21,21 @@ interface ServerState {
   readonly since: string;
 }
 
+interface PoolRecord {
+  readonly desired: DesiredPool | undefined;
+  readonly slots: readonly LiveServer[];
+  /** By server key. */
+  readonly servers: Map<string, ServerState>;
+}
+
 /**
  * Records when each server's desired or live state last changed. This is the only part of a server's
  * status that cannot be computed when a client asks for it.
  */
 export class ServerChangeTimes {
   #recorded: BalancerState | undefined;
-  /** By pool and server key. It holds the servers of the last recorded state. */
-  readonly #pools = new Map<string, Map<string, ServerState>>();
+  /** The pools of the last recorded state, by name. */
+  readonly #pools = new Map<string, PoolRecord>();
 
   /** Dates the differences from the previous state to the wall-clock time `at`. */
   record(at: string, state: BalancerState): void {
@@ -38,38 +45,65 @@ export class ServerChangeTimes {
     if (isKnown !== before?.isKnown) this.#pools.clear();
     else if (desired === before.desired && reported === before.reported) return;
     const live = groupBy(reported ?? [], ({ pool }) => pool);
-    const names = [...this.#pools.keys(), ...live.keys(), ...desired.pools.map(({ name }) => name)];
-    for (const name of new Set(names)) this.#recordPool(at, name, desired, live.get(name) ?? []);
+    const pools = indexBy(desired.pools, ({ name }) => name);
+    for (const name of new Set([...this.#pools.keys(), ...live.keys(), ...pools.keys()]))
+      this.#recordPool(at, name, pools.get(name), live.get(name) ?? []);
   }
 
   /** Returns undefined if the last recorded state does not have the server. */
   get(server: ServerIdentity): string | undefined {
-    return this.#pools.get(server.pool)?.get(getServerKey(server))?.since;
+    return this.#pools.get(server.pool)?.servers.get(getServerKey(server))?.since;
   }
 
-  #recordPool(at: string, name: string, state: DesiredState, slots: readonly LiveServer[]): void {
-    const servers = this.#pools.get(name) ?? new Map<string, ServerState>();
-    const desiredByKey = indexPoolServers(state, name);
-    const liveByKey = indexBy(slots, getServerKey);
-    const isPoolUnverified = state.pools.some((pool) => pool.name === name && pool.isUnverified);
-    const update = (key: string): void => {
+  #recordPool(
+    at: string,
+    name: string,
+    pool: DesiredPool | undefined,
+    slots: readonly LiveServer[],
+  ): void {
+    const before = this.#pools.get(name);
+    const servers = before?.servers ?? new Map<string, ServerState>();
+    const wanted = pool?.servers ?? [];
+    const replaced = [
+      ...listReplaced(before?.desired?.servers ?? [], wanted),
+      ...listReplaced(before?.slots ?? [], slots),
+      ...(pool?.isUnverified === before?.desired?.isUnverified ? [] : wanted),
+    ];
+    const nodes = new Set(replaced.map(({ node }) => node));
+    const desiredByKey = indexBy(
+      wanted.filter(({ node }) => nodes.has(node)),
+      getServerKey,
+    );
+    const liveByKey = indexBy(
+      slots.filter(({ node }) => nodes.has(node)),
+      getServerKey,
+    );
+    for (const key of replaced.map(getServerKey)) {
       const desired = desiredByKey.get(key);
       const live = liveByKey.get(key);
-      const isUnverified = isPoolUnverified && desired?.admission === "ready";
+      const isUnverified = pool?.isUnverified === true && desired?.admission === "ready";
       const known = servers.get(key);
       const isUnchanged =
         known?.isUnverified === isUnverified &&
         isSameDesiredState(known.desired, desired) &&
         isSameLiveState(known.live, live);
-      if (!isUnchanged) servers.set(key, { desired, live, isUnverified, since: at });
-    };
-    for (const key of desiredByKey.keys()) update(key);
-    for (const key of liveByKey.keys()) if (!desiredByKey.has(key)) update(key);
-    for (const key of servers.keys())
-      if (!desiredByKey.has(key) && !liveByKey.has(key)) servers.delete(key);
-    if (servers.size > 0) this.#pools.set(name, servers);
+      if (desired === undefined && live === undefined) servers.delete(key);
+      else if (!isUnchanged) servers.set(key, { desired, live, isUnverified, since: at });
+    }
+    if (servers.size > 0) this.#pools.set(name, { desired: pool, slots, servers });
     else this.#pools.delete(name);
   }
+}
+
+/** Returns the objects that are in only one of two lists. Servers are immutable, so no other has changed. */
+function listReplaced<Server>(
+  before: readonly Server[],
+  after: readonly Server[],
+): readonly Server[] {
+  if (before === after) return [];
+  const removed = new Set(before);
+  const added = after.filter((server) => !removed.delete(server));
+  return [...removed, ...added];
 }
 
 function isSameDesiredState(a: DesiredServer | undefined, b: DesiredServer | undefined): boolean {
