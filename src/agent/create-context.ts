@@ -11,7 +11,7 @@ import type { PoolMemberView, RpcApi } from "../rpc/api.js";
 import type { SerfEvent } from "../serf/events.js";
 import { Serf } from "../serf/serf.js";
 import type { JoinResult } from "../swim/join.js";
-import { scheduleTimeout } from "../system/timers.js";
+import { scheduleAfterPoll, scheduleTimeout } from "../system/timers.js";
 import type { PoolMemberViewDeps } from "./api/pool-member-view.js";
 import { DnsComponent } from "./components/dns-component.js";
 import { IdleGcScheduler, v8GcHooks } from "./components/idle-gc.js";
@@ -121,6 +121,8 @@ export function createAgentContext(
   const dns = new DnsComponent({ ...view, log: logs.forComponent("agent.dns"), plan: plan.dns });
   const lbComponent = new LbComponent({
     ...view,
+    // Each step of a large pool is slow, and peers suspect an agent that does not answer pings.
+    schedule: scheduleAfterPoll,
     log: logs.forComponent("agent.lb"),
     tags,
     watcher: {

@@ -6,6 +6,21 @@ export function scheduleTimeout(delay: Millis, callback: () => void): () => void
   return () => clearTimeout(timer);
 }
 
+/**
+ * Like {@link scheduleTimeout}, but polls the sockets first. Node.js runs overdue timers back to back, so
+ * a packet would otherwise wait for a whole chain of slow callbacks.
+ */
+export function scheduleAfterPoll(delay: Millis, callback: () => void): () => void {
+  let immediate: NodeJS.Immediate | undefined;
+  const cancelTimeout = scheduleTimeout(delay, () => {
+    immediate = setImmediate(callback);
+  });
+  return () => {
+    cancelTimeout();
+    clearImmediate(immediate);
+  };
+}
+
 /** The signature of {@link scheduleTimeout}, so that tests can inject a fake clock. */
 export type TimeoutScheduler = typeof scheduleTimeout;
 

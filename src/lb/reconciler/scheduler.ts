@@ -22,6 +22,8 @@ export class Scheduler implements TimerScheduler {
   /** Pending `waitUntil` calls, at most one per external caller. */
   readonly #waiters = new Set<{ isDone(): boolean; resolve(): void }>();
   #cancelTimer: () => void = () => {};
+  /** The deadline of the host timer, while one is set. */
+  #armedFor: Instant | undefined;
 
   constructor(host: SchedulerHost) {
     this.#host = host;
@@ -55,11 +57,15 @@ export class Scheduler implements TimerScheduler {
       this.#waiters.delete(waiter);
       waiter.resolve();
     }
-    this.#cancelTimer();
     if (this.isStopped) return;
     const now = this.#host.now();
     const due = this.#jobs.map((job) => job.due(now));
-    const delay = Math.min(...due, this.#timers.deadline() ?? noDeadline) - now;
+    const deadline = Math.min(...due, this.#timers.deadline() ?? noDeadline);
+    // An overdue timer is kept, because a steady stream of inputs could otherwise postpone it forever.
+    if (this.#armedFor !== undefined && this.#armedFor < now && deadline <= now) return;
+    this.#cancelTimer();
+    this.#armedFor = Math.max(now, deadline);
+    const delay = deadline - now;
     this.#cancelTimer = this.#host.after(Math.min(Math.max(0, delay), maxTimerDelay), () =>
       this.#onTimer(),
     );
@@ -71,6 +77,7 @@ export class Scheduler implements TimerScheduler {
   }
 
   #onTimer(): void {
+    this.#armedFor = undefined;
     if (this.isStopped) return;
     const now = this.#host.now();
     this.#timers.runDue(now);

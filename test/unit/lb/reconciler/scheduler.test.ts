@@ -54,3 +54,16 @@ describe("waitUntil", () => {
     },
   );
 });
+
+test("does not restart an overdue timer for each input", () => {
+  let now = 0;
+  const delays: number[] = [];
+  const after = (delay: number) => {
+    delays.push(delay);
+    return () => {};
+  };
+  const scheduler = new Scheduler({ now: () => now, after });
+  scheduler.at(10, () => {});
+  for (now = 11; now < 15; now += 1) scheduler.reschedule();
+  expect(delays).toEqual([10]);
+});
