@@ -39,8 +39,8 @@ export interface AgentLife {
   readonly messages: (UserEvent | QueryEvent)[];
 }
 
-/** Longer than every timeout and backoff. */
-const quietTime: Millis = 65_000;
+/** Longer than a run that times out together with the longest backoff after it. */
+const quietTime: Millis = 125_000;
 
 export class World {
   readonly setup: Setup;
