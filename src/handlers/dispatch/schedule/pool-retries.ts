@@ -70,8 +70,13 @@ export class PoolRetries {
 
     const failuresLeft = (this.#failuresLeft.get(head.handler) ?? toleratedFailures.initially) - 1;
     this.#failuresLeft.set(head.handler, failuresLeft);
-    if (failuresLeft < 0) this.#continueOutage(run, failed, retry);
-    else if (wasAlone) this.#backOffAlone(head, retry);
+    if (failuresLeft < 0) {
+      this.#continueOutage(run, failed, retry);
+      return;
+    }
+
+    if (run.retry?.outageStep === "all") this.#resumeSearch(head.handler, retry);
+    if (wasAlone) this.#backOffAlone(head, retry);
     else bisect(failed, retry);
   }
 
@@ -130,6 +135,15 @@ export class PoolRetries {
     formRetryBatch(all, { ...delayed, outageStep: "all" });
     formRetryBatch([trial], { ...delayed, outageStep: "trial" });
     logRetry(this.#ctx, trial, retry);
+  }
+
+  /**
+   * Called when the step `all` fails although the outage has ended, so a member is the cause. The
+   * changes that did not fit into that run become an ordinary retry, whose list can leave it out.
+   */
+  #resumeSearch(handler: Handler, retry: RetryBatch): void {
+    const rest = this.#listFailed(handler).filter((other) => other.retry?.outageStep === "all");
+    formRetryBatch(rest, retry);
   }
 
   #listFailed(handler: Handler): readonly ChangeDelivery[] {

@@ -68,6 +68,21 @@ test("adds the other servers even if every third one makes the script fail", asy
   expect(listUnadded(site)).toEqual(rejected);
 });
 
+test("stops trying the whole list once a trial has shown that one server is the cause", async () => {
+  const site = await createPool(["update"]);
+  site.fail(/./);
+  await site.deliver(poolServers(60), 10_000);
+  let failedJoins = 0;
+  site.script = (line, _script, { pool }) => {
+    if (!pool.some(({ name }) => name === "web30")) return {};
+    if (line.includes("member-join") && !line.includes("web30")) failedJoins += 1;
+    return { result: "failed" };
+  };
+  await site.advance(120_000);
+  expect(listUnadded(site)).toEqual(["web30"]);
+  expect(failedJoins).toBeLessThan(10);
+});
+
 test("does not give a repaired script more joins than it has handled in time", async () => {
   const servers = poolServers(1_000);
   const site = new VirtualHub(["add"], { restored: servers });
