@@ -4,9 +4,9 @@ import { OperatorError, withErrorPrefixAsync } from "../../base/errors.js";
 import { formatDuration } from "../../base/time/duration.js";
 import { type Millis, seconds } from "../../base/units.js";
 import {
+  announceDrainDeadline,
   type BalancerDrainAckDeps,
   type DrainWait,
-  sendDrainDeadline,
   waitForBalancerDrainAcks,
 } from "../../lb/cluster/balancer-acks.js";
 import type { RpcClient } from "../../rpc/client.js";
@@ -164,18 +164,14 @@ async function waitForBalancers(
 
 /** Sends the drain deadline to the balancers when the command does not wait for the drain. */
 async function announceDeadline(
-  { node, timeout }: DrainWait,
+  wait: DrainWait,
   agent: RpcClient,
   terminal: Terminal,
 ): Promise<void> {
-  const cluster = createBalancerCluster(agent);
-  const members = (await cluster.balancers()).map(({ name }) => name);
-  if (members.length === 0) return;
-  const accepted = await sendDrainDeadline(node, cluster.now() + timeout, members, cluster);
-  const others = members.filter((name) => !accepted.includes(name)).join(", ");
-  if (others === "") return;
+  const uninformed = await announceDrainDeadline(wait, createBalancerCluster(agent));
+  if (uninformed.length === 0) return;
   terminal.err(
-    `Warning: the load balancers on ${escapeControlCharacters(others)} did not accept the timeout and will use their own drain limit.\n`,
+    `Warning: the load balancers on ${escapeControlCharacters(uninformed.join(", "))} did not accept the timeout and will use their own drain limit.\n`,
   );
 }
 

@@ -1,4 +1,5 @@
 import { balancerTagName, listBalancerNames } from "../../base/cluster/member.js";
+import { formatRefusal } from "../../base/cluster/remote-control.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { LbMember } from "../model/membership-view.js";
 import { isInService } from "../model/verdict.js";
@@ -78,6 +79,9 @@ const maxQueryInterval: Millis = seconds(1);
 /** Maximum time to wait for the responses to one query. */
 const queryTimeout: Millis = seconds(1);
 
+/** How long a refused deadline is repeated, so that the node's state tag can reach the balancer. */
+const tagGossipTimeout: Millis = seconds(3);
+
 /**
  * Time after which a node that returns to rotation stops waiting for a balancer that reports "out"
  * while others serve it. The node is then in none of that balancer's pools. This does not apply if
@@ -140,7 +144,12 @@ export async function waitForBalancerDrainAcks(
       ({ hasDeadline, member }) => hasDeadline === false || (hasDeadline && !informed.has(member)),
     );
     if (target === "out" && uninformed.length > 0) {
-      const accepted = await sendDrainDeadline(node, deadline, listMembers(uninformed), cluster);
+      const { accepted } = await sendDrainDeadline(
+        node,
+        deadline,
+        listMembers(uninformed),
+        cluster,
+      );
       for (const member of accepted) informed.add(member);
     }
     const nextAt =
@@ -153,27 +162,52 @@ export async function waitForBalancerDrainAcks(
 }
 
 /**
+ * Sends the deadline of a drain that nobody waits for. Returns the members that did not accept it.
+ *
+ * A balancer that restricts `-remote-control` refuses the deadline until it sees that the node is
+ * draining. The query can overtake the node's tag, so a refused deadline is sent again.
+ */
+export async function announceDrainDeadline(
+  { node, timeout }: Pick<DrainWait, "node" | "timeout">,
+  cluster: BalancerDrainAckDeps,
+): Promise<readonly string[]> {
+  let uninformed = (await cluster.balancers()).map(({ name }) => name);
+  const deadline = cluster.now() + timeout;
+  const retryUntil = cluster.now() + tagGossipTimeout;
+  while (uninformed.length > 0) {
+    const { accepted, isRefused } = await sendDrainDeadline(node, deadline, uninformed, cluster);
+    uninformed = uninformed.filter((member) => !accepted.includes(member));
+    if (!isRefused || cluster.now() >= retryUntil) break;
+    await cluster.sleep(minQueryInterval);
+  }
+  return uninformed;
+}
+
+/**
  * Tells the balancers when to close the connections of a draining node. Returns the members that
- * accepted the deadline.
+ * accepted the deadline, and whether any refused it because of `-remote-control`.
  *
  * The deadline has its own query, because earlier releases and handler scripts treat the whole
  * payload of `lb-drained` as the node name.
  */
-export async function sendDrainDeadline(
+async function sendDrainDeadline(
   node: string,
   deadline: Instant,
   awaited: readonly string[],
   cluster: BalancerDrainAckDeps,
-): Promise<readonly string[]> {
+): Promise<{ readonly accepted: readonly string[]; readonly isRefused: boolean }> {
   const timeLeft = Math.max(0, Math.round(deadline - cluster.now()));
   const command: WireLbCommand = { kind: "drain", node, for: `${timeLeft}ms` };
   const query = createDrainQuery("lb-order", JSON.stringify(command), awaited, queryTimeout);
   const accepted: string[] = [];
+  let isRefused = false;
   await cluster.query(query, ({ from, payload }) => {
-    if (payload && !new TextDecoder().decode(payload).startsWith(lbCommandErrorPrefix))
-      accepted.push(from);
+    if (payload === undefined) return;
+    const text = new TextDecoder().decode(payload);
+    if (!text.startsWith(lbCommandErrorPrefix)) accepted.push(from);
+    else if (text.includes(formatRefusal(from, "lb"))) isRefused = true;
   });
-  return accepted;
+  return { accepted, isRefused };
 }
 
 /**

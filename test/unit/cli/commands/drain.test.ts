@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import { formatRefusal } from "../../../../src/base/cluster/remote-control.js";
 import type { RpcQueryRecord } from "../../../../src/rpc/api.js";
 import {
   failureResult,
@@ -231,6 +232,15 @@ test.for([
     ]);
   },
 );
+
+test("drain -no-wait repeats a timeout that reached the balancer before the state tag", async () => {
+  const fakeAgent = await startFakeCluster();
+  const responses = [`error: ${formatRefusal("lb1", "lb")}\n`, "edge: drain deadline set"];
+  respondTo(fakeAgent, "lb-order", () => [responseFrom("lb1", responses.shift() ?? ""), done]);
+  const result = await runCliCommand(fakeAgent, "drain", "-no-wait", "-timeout=60s");
+  expect(result).toMatchObject({ code: 0, stderr: "" });
+  expect(responses).toEqual([]);
+});
 
 test.for([
   { replies: [responseFrom("web1", "false\n"), done], warning: "web1 cannot save its state" },

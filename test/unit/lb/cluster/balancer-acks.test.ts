@@ -1,6 +1,8 @@
 import { describe, expect, test } from "vitest";
+import { formatRefusal } from "../../../../src/base/cluster/remote-control.js";
 import type { Instant } from "../../../../src/base/units.js";
 import {
+  announceDrainDeadline,
   type BalancerDrainAck,
   type BalancerDrainAckDeps,
   type DrainTargetState,
@@ -240,4 +242,23 @@ describe("waitForBalancerDrainAcks: returning to rotation", () => {
     });
     expect(answers).toEqual(["edge@lb1:out"]);
   });
+});
+
+test("announceDrainDeadline repeats the same deadline for 3 s, then names the member that refuses it", async () => {
+  let now: Instant = 0;
+  const timesLeft: string[] = [];
+  const cluster: BalancerDrainAckDeps = {
+    now: () => now,
+    sleep: async (delay) => {
+      now += delay;
+    },
+    balancers: () => ["lb1", "lb2"].map((name) => ({ name, tags: new Map() })),
+    query: async ({ payload }, onResponse) => {
+      timesLeft.push(JSON.parse(payload).for);
+      onResponse({ from: "lb1", payload: Buffer.from("edge: drain deadline set") });
+      onResponse({ from: "lb2", payload: Buffer.from(`error: ${formatRefusal("lb2", "lb")}\n`) });
+    },
+  };
+  expect(await announceDrainDeadline({ node: "web1", timeout: 60_000 }, cluster)).toEqual(["lb2"]);
+  expect([timesLeft[0], timesLeft.at(-1)]).toEqual(["60000ms", "57000ms"]);
 });
