@@ -47,6 +47,8 @@ export class PoolRetries {
   readonly #ctx: DispatchContext;
   /** What is left of {@link toleratedFailures}. A negative number means an outage. */
   readonly #failuresLeft = new WeakMap<Handler, number>();
+  /** Whether each handler's last failed trial was a departure. */
+  readonly #triedDeparture = new WeakMap<Handler, boolean>();
 
   constructor(ctx: DispatchContext) {
     this.#ctx = ctx;
@@ -115,6 +117,7 @@ export class PoolRetries {
     const others = this.#listFailed(failed[0].handler);
     const planned = others.find((other) => other.retry?.outageStep === "all")?.retry;
     if (run.retry?.outageStep === "trial" && planned !== undefined) {
+      this.#triedDeparture.set(failed[0].handler, failed[0].type === "departure");
       for (const delivery of failed) delivery.scheduleRetry(planned);
       return;
     }
@@ -131,7 +134,8 @@ export class PoolRetries {
     const failedAt = wasFirstAttempt && planned !== undefined ? planned.failedAt : retry.failedAt;
 
     const delayed = { ...retry, backoffLevel, failedAt };
-    const trial = all.reduce(selectTrial);
+    const candidates = wasFirstAttempt ? all : this.#listNextInTurn(all);
+    const trial = candidates.reduce(selectTrial);
     formRetryBatch(all, { ...delayed, outageStep: "all" });
     formRetryBatch([trial], { ...delayed, outageStep: "trial" });
     logRetry(this.#ctx, trial, retry);
@@ -144,6 +148,17 @@ export class PoolRetries {
   #resumeSearch(handler: Handler, retry: RetryBatch): void {
     const rest = this.#listFailed(handler).filter((other) => other.retry?.outageStep === "all");
     formRetryBatch(rest, retry);
+  }
+
+  /**
+   * Departures and other changes alternate as the trial. If a script keeps failing for one sort, a
+   * change of the other would otherwise wait for one backoff for each of those.
+   */
+  #listNextInTurn(failed: readonly ChangeDelivery[]): readonly ChangeDelivery[] {
+    const otherSort = failed.filter(
+      ({ handler, type }) => (type === "departure") !== this.#triedDeparture.get(handler),
+    );
+    return otherSort.length > 0 ? otherSort : failed;
   }
 
   #listFailed(handler: Handler): readonly ChangeDelivery[] {

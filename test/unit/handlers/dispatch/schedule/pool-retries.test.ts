@@ -125,3 +125,16 @@ test("bisects at once again after an outage has ended", async () => {
   await site.deliver(poolServers(3), 0);
   expect(listUnadded(site)).toEqual(["web1"]);
 });
+
+test("retries a departure that failed briefly while a state handler rejects many servers", async () => {
+  const servers = poolServers(30);
+  const site = await createPool(["state=update"], servers.slice(0, 20));
+  const rejected = /web2\d/;
+  site.fail(rejected);
+  await site.deliver(servers, 20_000);
+  site.fail(/./);
+  await site.deliver(servers.slice(1), 2_000);
+  site.fail(rejected);
+  await site.advance(10_000);
+  expect(site.pool.readProgress().servers.map(({ node }) => node)).not.toContain("web0");
+});
