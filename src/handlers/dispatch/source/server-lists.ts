@@ -145,7 +145,6 @@ export class ServerLists {
   }
 
   #mayBeInProxy(handler: Handler, join: ChangeDelivery): boolean {
-    if (join.change.inheritance !== undefined) return true;
     // The two handlers have different scripts if a leave script shares its list with a join script.
     return this.#hasServer(handler, join.key) || this.#hasServer(join.handler, join.key);
   }
