@@ -20,6 +20,10 @@ export function poolServer(node: string, overrides: Partial<TargetServer> = {}):
   return { node, ip, port: 80, tags: new Map(), rotation: "ready", ...overrides };
 }
 
+export function atVersion(version: number, server: TargetServer): TargetServer {
+  return { ...server, tags: new Map([["version", `${version}`]]) };
+}
+
 export function poolServers(count: number): TargetServer[] {
   return Array.from({ length: count }, (_, index) =>
     poolServer(`web${index}`, { ip: `10.1.${index >> 8}.${index & 255}` }),
@@ -64,6 +68,7 @@ interface VirtualHubOptions {
   /** Enables the handler pool, with the servers from before a restart. Its selector is `role!=db`. */
   readonly restored?: readonly TargetServer[];
   readonly startAt?: number;
+  readonly journal?: HandlerJournal;
   /** What the dispatcher is told. A fake script times out only if its outcome says so. */
   readonly handlerTimeout?: number;
 }
@@ -72,6 +77,9 @@ interface VirtualHubOptions {
 export class VirtualHub {
   readonly hub: EventHub;
   readonly log = createRecordingLog();
+  readonly infoLog = createRecordingLog();
+  /** What the pool has told the balancer. */
+  readonly reports: string[] = [];
   members = ["a", "b", "c"].map((name) => createMember(name));
   hasRestarted = false;
   isPaused = false;
@@ -83,22 +91,20 @@ export class VirtualHub {
   /** Called whenever everything that is due at the current time has happened. */
   onStep: () => void = () => {};
   readonly #timers = new TimerQueue();
-  readonly #journal = new HandlerJournal({
-    log: this.log,
-    now: () => this.now,
-    wallClock: () => 0,
-  });
+  readonly #journal: HandlerJournal;
   readonly #running = new Map<string, (result: FakeOutcome["result"]) => void>();
   readonly #lines: string[] = [];
   #lastObserver = { hasReloaded: false };
 
   constructor(
     handlers: readonly string[],
-    { handlerTimeout = 60_000, restored, startAt = 0 }: VirtualHubOptions = {},
+    { handlerTimeout = 60_000, journal, restored, startAt = 0 }: VirtualHubOptions = {},
   ) {
     this.now = startAt;
+    this.#journal =
+      journal ?? new HandlerJournal({ log: this.log, now: () => this.now, wallClock: () => 0 });
     this.hub = new EventHub({
-      log: { ...this.log, info() {} },
+      log: { ...this.log, info: this.infoLog.info },
       journal: this.#journal,
       now: () => this.now,
       self: () => createMember("self"),
@@ -110,17 +116,26 @@ export class VirtualHub {
       runner: { run: (...args) => this.#run(...args), stop: async () => {} },
     });
     this.setHandlers(handlers);
-    this.pool?.attach({
+    if (restored !== undefined) this.attach(restored);
+  }
+
+  /** Connects the balancer, as at start-up and after a reload of its configuration. */
+  attach(restored: readonly TargetServer[]): void {
+    this.pool.attach({
       restored,
       selects: (tags) => tags.get("role") !== "db" && !tags.has("other"),
       excludes: (tags) => tags.get("role") === "db",
       isPaused: () => this.isPaused,
       isDraining: (node) => this.draining.has(node),
-      onChange() {},
-      onRunStart: () => {
+      onChange: () => this.reports.push("change"),
+      onRunStart: (departures) => {
+        this.reports.push(`start [${departures.map(({ node }) => node)}]`);
         const observer = { hasReloaded: false };
         this.#lastObserver = observer;
-        return { hasReloaded: () => observer.hasReloaded, onEnd() {} };
+        return {
+          hasReloaded: () => observer.hasReloaded,
+          onEnd: (run) => this.reports.push(run?.summary ?? "end"),
+        };
       },
     });
   }
@@ -136,6 +151,18 @@ export class VirtualHub {
   /** Makes the runs whose line matches `pattern` fail. */
   fail(pattern?: RegExp): void {
     this.script = (line) => (pattern?.test(line) ? { result: "failed" } : undefined);
+  }
+
+  /** The same, but also returns a list to which each run is added with its `SERF_POOL_SERVERS`. */
+  recordLists(pattern?: RegExp): string[] {
+    const runs: string[] = [];
+    this.script = (line, _script, { pool }) => {
+      const servers = pool?.map(({ name, tags }) => name + (tags.get("version") ?? ""));
+      const run = `${line}: ${servers?.join(" ") ?? "unset"}`;
+      runs.push(run);
+      return { result: pattern?.test(run) ? "failed" : "ok" };
+    };
+    return runs;
   }
 
   /** Sets the target and returns the runs that start within `time`, by default before any retry. */

@@ -27,7 +27,7 @@ export function readWholeList(event: HandlerEvent): readonly Member[] | undefine
   return event.kind === "state" ? event.members : event.pool;
 }
 
-export function hasDuplicates(list: readonly Member[]): boolean {
+function hasDuplicates(list: readonly Member[]): boolean {
   return new Set(list.map(({ name }) => name)).size < list.length;
 }
 

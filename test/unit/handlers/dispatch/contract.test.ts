@@ -24,6 +24,38 @@ function getHistoryCount(defaultCount: number): number {
   return Number(process.env.HISTORIES ?? defaultCount);
 }
 
+const editingScript = {
+  hasPool: false,
+  servers: 2,
+  writer: "editing-script",
+  takes: 10,
+  reload: "inline",
+  fault: "none",
+  before: [],
+  after: [],
+};
+
+// A run of the default size can miss the next two situations.
+
+const departureDuringSlowUpdate = [
+  { ...editingScript, before: ["member-update=sluggish-tag-reporter"] },
+  [
+    [{ kind: "retag", index: 0 }, 12_000],
+    [{ kind: "leave", index: 0 }, 1],
+  ],
+];
+
+const drainAfterLostDeparture = [
+  { ...editingScript, hasPool: true, writer: "pool-servers" },
+  [
+    { kind: "start", reuse: "nothing" },
+    { kind: "crash", index: 0 },
+    { kind: "restart", keepsState: false },
+    { kind: "start", reuse: "both" },
+    { kind: "drain", index: 2 },
+  ].map((action) => [action, 1]),
+];
+
 function expectNoViolation(world: World, [first]: readonly string[]): void {
   if (first !== undefined) throw new Error(`${first}\n\n${world.formatTimeline()}`);
 }
@@ -46,7 +78,7 @@ test("a pool's whole-list script keeps its servers through every failure, and en
       violations.push(...check(world));
     expectNoViolation(world, violations);
   });
-  await fc.assert(property, { numRuns: getHistoryCount(100) });
+  await fc.assert(property, { numRuns: getHistoryCount(100), examples: [drainAfterLostDeparture] });
 });
 
 test("scripts for Serf get their events in order, and end with the right list unless a limitation applies", {
@@ -65,7 +97,7 @@ test("scripts for Serf get their events in order, and end with the right list un
     if (limitation === undefined) expectNoViolation(world, violations);
     else excused.push({ quote: limitation.quote, isWrong: violations.length > 0 });
   });
-  await fc.assert(property, { numRuns });
+  await fc.assert(property, { numRuns, examples: [departureDuringSlowUpdate] });
 
   const formatShare = ({ length }: typeof excused) => `${((100 * length) / numRuns).toFixed(1)} %`;
   const summarize = (subset: typeof excused) =>

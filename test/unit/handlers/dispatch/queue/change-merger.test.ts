@@ -1,13 +1,16 @@
 import { describe, expect, test } from "vitest";
+import { change, memberEvent, userEvent } from "../../../../support/handlers/handler-events.js";
 import {
+  atVersion,
+  createManualHub,
   createManualPool,
   createPool,
   poolServer,
+  VirtualHub,
 } from "../../../../support/handlers/virtual-hub.js";
+import { createMember } from "../../../../support/members.js";
 
 const [a, b, c] = [poolServer("a"), poolServer("b"), poolServer("c")];
-
-const at = (version, server) => ({ ...server, tags: new Map([["version", `${version}`]]) });
 
 /** Passes on several targets before any script can start. */
 function deliverAll(site, ...targets) {
@@ -52,7 +55,7 @@ describe("a pool's change and its reversal", () => {
 
   test("leave an update if the server returns with other tags", async () => {
     const site = await createPool(["all"], [a, b]);
-    expect(await deliverAll(site, [a, at(2, b)], [a], [a, at(2, b)])).toEqual([
+    expect(await deliverAll(site, [a, atVersion(2, b)], [a], [a, atVersion(2, b)])).toEqual([
       "all member-update b",
     ]);
   });
@@ -72,9 +75,9 @@ describe("a pool's change and its reversal", () => {
 
 describe("a departure has the tags that the script last saw", () => {
   test("if it replaces several updates", async () => {
-    const site = await createPool(["all"], [at(1, a)]);
+    const site = await createPool(["all"], [atVersion(1, a)]);
     const inputs = recordVersions(site);
-    await deliverAll(site, [at(2, a)], [at(3, a)], []);
+    await deliverAll(site, [atVersion(2, a)], [atVersion(3, a)], []);
     expect(inputs).toEqual(["member-leave 1"]);
   });
 
@@ -82,12 +85,221 @@ describe("a departure has the tags that the script last saw", () => {
     { result: "ok", version: 2 },
     { result: "failed", version: 1 },
   ])("if it arrives during an update that ends as $result", async ({ result, version }) => {
-    const site = await createManualPool(["all"], [at(1, a)]);
-    await site.deliver([at(2, a)]);
+    const site = await createManualPool(["all"], [atVersion(1, a)]);
+    await site.deliver([atVersion(2, a)]);
     await site.deliver([]);
     const inputs = recordVersions(site);
     await site.finish("all", result);
     await site.advance(5_000);
     expect(inputs).toEqual([`member-leave ${version}`]);
   });
+});
+
+test("a failed update passes what its script last saw on through the next update", async () => {
+  const site = await createManualPool(["all"], [atVersion(1, a)]);
+  await site.deliver([atVersion(2, a)]);
+  await site.deliver([atVersion(3, a)]);
+  site.isPaused = true;
+  await site.finish("all", "failed");
+  site.isPaused = false;
+  const inputs = recordVersions(site);
+  await site.deliver([]);
+  expect(inputs).toEqual(["member-leave 1"]);
+});
+
+test("a pool's join script does not get a server that has left, even without a leave script", async () => {
+  const site = await createPool(["member-join=add"], [a]);
+  expect(await deliverAll(site, [a, b], [a])).toEqual([]);
+});
+
+test("a server that returns gets its join again if the departure has replaced a failed one", async () => {
+  const site = await createPool(["all"], [a]);
+  site.fail(/join/);
+  await site.deliver([a, b], 0);
+  site.fail();
+  expect(await deliverAll(site, [a], [a, b])).toEqual(["all member-leave b", "all member-join b"]);
+});
+
+test.for([
+  { history: "leaves and returns", targets: [[], [a]], runs: ["all member-join a"] },
+  { history: "is seen and leaves", targets: [[a], []], runs: ["all member-leave a"] },
+  { history: "leaves, returns and leaves", targets: [[], [a], []], runs: ["all member-leave a"] },
+])("a server from before a restart that $history causes $runs", async ({ runs, targets }) => {
+  expect(await deliverAll(new VirtualHub(["all"], { restored: [a] }), ...targets)).toEqual(runs);
+});
+
+describe("without a pool", () => {
+  test.for([
+    { kinds: ["join", "update"], run: "all member-join x" },
+    { kinds: ["join", "join"], run: "all member-join x" },
+    { kinds: ["update", "join"], run: "all member-join x" },
+    { kinds: ["leave", "leave"], run: "all member-leave x" },
+  ])("$kinds are merged into one run", async ({ kinds, run }) => {
+    const site = new VirtualHub(["all"]);
+    expect(await site.send(...kinds.map((kind) => change(kind, "x")))).toEqual([run]);
+    expect(site.hub.counters).toEqual({ merged: 1, dropped: 0 });
+  });
+
+  test.for([
+    ["join", "update"],
+    ["update", "join"],
+  ])("a %s and a later %s are not merged across scripts", async (kinds) => {
+    const site = new VirtualHub(["member-join=join", "member-update=update"]);
+    expect(await site.send(...kinds.map((kind) => change(kind, "x")))).toEqual(
+      kinds.map((kind) => `${kind} member-${kind} x`),
+    );
+  });
+
+  test("each script of a group keeps its own merged departure", async () => {
+    const site = new VirtualHub(["member-leave=first", "member-leave=second"]);
+    expect(await site.send(change("leave", "x"), change("leave", "x"))).toEqual([
+      "first member-leave x",
+      "second member-leave x",
+    ]);
+  });
+
+  test("an update is not folded into a running join, nor into a join behind another handler's update", async () => {
+    const site = createManualHub("write", "reload");
+    await site.send(change("join", "x"));
+    await site.send(change("update", "x"));
+    site.fail();
+    expect(await site.finish("write")).toEqual([
+      "reload member-join x",
+      "write member-update x",
+      "reload member-update x",
+    ]);
+  });
+
+  test("a departure that arrives during an earlier one has its own tags", async () => {
+    const site = createManualHub("all");
+    const leave = (version) =>
+      memberEvent("member-leave", createMember("x", { tags: { version } }));
+    await site.send(leave("1"));
+    await site.send(leave("2"));
+    const inputs = recordVersions(site);
+    await site.finish("all");
+    expect(inputs).toEqual(["member-leave 2"]);
+  });
+});
+
+describe("a departure that has overtaken a slow handler", () => {
+  async function overtake(result = "ok") {
+    const site = createManualHub("slow", "retry:*=reload");
+    await site.send(change("leave", "x1"));
+    await site.advance(2_000);
+    await site.finish("reload", result);
+    site.fail();
+    return site;
+  }
+
+  async function listLaterReloads(site) {
+    const runs = [...(await site.finish("slow")), ...(await site.advance(60_000))];
+    return runs.filter((run) => run.startsWith("reload"));
+  }
+
+  test.for(["x1", "x2"])("is not repeated after %s has joined at its address", async (name) => {
+    const site = await overtake();
+    await site.send(change("join", name));
+    expect(await listLaterReloads(site)).toEqual([`reload member-join ${name}`]);
+  });
+
+  test("is not repeated in addition to its retry", async () => {
+    expect(await listLaterReloads(await overtake("failed"))).toEqual(["reload member-leave x1"]);
+  });
+
+  test("is repeated although the member has been reaped", async () => {
+    const site = await overtake();
+    site.fail(/reload member-reap/);
+    await site.send(change("reap", "x1"));
+    site.fail();
+    expect(await listLaterReloads(site)).toContain("reload member-leave x1");
+  });
+
+  test("is repeated if it is still running when that handler finishes", async () => {
+    const site = createManualHub("slow", "reload");
+    await site.send(change("leave", "x"));
+    await site.advance(2_000);
+    await site.finish("slow");
+    expect(await site.finish("reload")).toEqual(["reload member-leave x"]);
+  });
+
+  test("leaves nothing pending for a handler that a reload has removed", async () => {
+    const site = await createManualPool(["slow", "reload"], [a, b]);
+    await site.deliver([a], 2_000);
+    await site.finish("reload");
+    site.setHandlers(["slow"]);
+    await site.finish("slow");
+    expect(site.pool.readProgress().isApplied).toBe(true);
+  });
+});
+
+test("an update does not change the tags of a departure that is queued before it", async () => {
+  const site = new VirtualHub(["all"]);
+  const inputs = recordVersions(site);
+  const events = ["leave", "join", "update"].map((kind, index) =>
+    memberEvent(`member-${kind}`, createMember("x", { tags: { version: `${index}` } })),
+  );
+  await site.send(...events);
+  expect(inputs).toEqual(["member-leave 0", "member-join 2"]);
+});
+
+test("a failed update does not give its old tags to a later join", async () => {
+  const site = await createManualPool(["all"], [atVersion(1, a)]);
+  for (const target of [[atVersion(2, a)], []]) await site.deliver(target);
+  site.pool.readRotation();
+  await site.deliver([atVersion(3, a)]);
+  const inputs = recordVersions(site);
+  await site.finish("all", "failed");
+  await site.advance(5_000);
+  expect(inputs).toEqual(["member-leave 1", "member-join 3"]);
+});
+
+test("a failed join leaves the departure that has replaced it unchanged", async () => {
+  const site = createManualHub("all");
+  await site.send(change("join", "x"));
+  await site.send(change("leave", "x"));
+  expect(await site.finish("all", "failed")).toEqual(["all member-leave x"]);
+});
+
+test("a pool's departure is retried if the server has returned and left again", async () => {
+  const site = await createPool(["all"], [a, b]);
+  site.fail(/./);
+  await site.deliver([a], 0);
+  await deliverAll(site, [a, b], [a]);
+  site.fail();
+  expect(await site.advance(60_000)).toEqual(["all member-leave b"]);
+});
+
+test("a later handler may fail for good to remove a server that it was never given", async () => {
+  const site = await createManualPool(["write", "reload"], [a]);
+  await site.deliver([a, b]);
+  await site.deliver([a], 0);
+  site.fail(/reload/);
+  await site.finish("write");
+  await site.advance(60_000);
+  expect(site.pool.readProgress().isApplied).toBe(true);
+});
+
+test("an earlier state handler does not keep a join and a departure from cancelling", async () => {
+  const site = await createManualPool(["state=render", "all"], [a]);
+  await site.send(userEvent("1"));
+  await site.deliver([a, b]);
+  await site.deliver([a]);
+  await site.finish("all");
+  expect(await site.advance(5_000)).toEqual([]);
+});
+
+test("a departure is not repeated in place of a join once its server is back", async () => {
+  const site = await createPool(["member-join=add", "reload"], [a]);
+  site.script = (_line, script) => ({ takes: script === "add" ? 5_000 : 0 });
+  await site.deliver([b]);
+  expect(await site.deliver([a, b], 60_000)).toEqual(["add member-join a", "reload member-join a"]);
+});
+
+test("a departure is repeated for every handler that has overtaken a slow one", async () => {
+  const site = new VirtualHub(["slow", "first", "second"]);
+  site.script = (_line, script) => ({ takes: script === "slow" ? 5_000 : 0 });
+  await site.send(change("leave", "x"));
+  await site.advance(4_999);
+  expect(await site.advance(1)).toEqual(["first member-leave x", "second member-leave x"]);
 });

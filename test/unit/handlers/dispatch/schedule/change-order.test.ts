@@ -150,3 +150,120 @@ describe("the join that replaces a pool's only server", () => {
     expect(await site.deliver([b])).toEqual(["all member-join b", "all member-leave a"]);
   });
 });
+
+test("a join waits for the oldest of several departures, unless it is a pool's", async () => {
+  const site = createManualHub("member-leave=slow", "next");
+  expect(await site.send(change("leave", "x"), change("join", "y"), change("leave", "z"))).toEqual([
+    "slow member-leave x z",
+  ]);
+
+  const pool = await createManualPool(["member-leave=slow", "next"], [a, b]);
+  await pool.deliver([a], 0);
+  expect(await pool.deliver([a, c], 0)).toEqual(["next member-join c"]);
+});
+
+test("a change does not wait for a later handler's older change of the member", async () => {
+  const site = createManualHub("first", "second");
+  await site.send(change("join", "x"), userEvent("1"));
+  await site.finish("first");
+  await site.finish("first");
+  expect(await site.send(change("update", "x"))).toEqual(["first member-update x"]);
+});
+
+test("within a group, an update waits for the join of a later handler", async () => {
+  const site = createManualHub(
+    "member-update=retag",
+    "member-join,member-leave,member-failed=slow",
+    "member-join=add",
+  );
+  expect(await site.send(change("join", "x"), change("update", "x"))).toEqual([
+    "slow member-join x",
+  ]);
+});
+
+test("without a pool, the retry of a join does not wait for a later handler", async () => {
+  const site = createManualHub("retry:*=first", "second");
+  await site.send(change("join", "x"));
+  await site.finish("first", "failed");
+  expect(await site.advance(1_000)).toEqual(["first member-join x"]);
+});
+
+test.for([
+  { retry: "a departure", later: "second", target: [a], server: "b" },
+  { retry: "a join", later: "state=second", target: [a, b, c], server: "c" },
+])("a pool's retry of $retry does not wait for $later", async ({ later, server, target }) => {
+  const site = await createManualPool(["first", later], [a, b]);
+  await site.deliver(target);
+  await site.finish("first", "failed");
+  expect(await site.advance(1_000)).toEqual([`first member-leave ${server}`]);
+});
+
+test("a slow handler has caught up although a later one is still running", async () => {
+  const site = createManualHub(
+    "member-leave,user=slow",
+    "member-join,member-leave,member-failed=next",
+  );
+  await site.send(change("leave", "x"));
+  await site.advance(2_000);
+  await site.finish("slow");
+  await site.finish("next");
+  await site.send(change("leave", "y"));
+  expect(await site.finish("next")).toEqual([]);
+});
+
+describe("the departure of the last server", () => {
+  const d = poolServer("d");
+
+  test.for([
+    { reuse: "no address", reused: [], joins: "b c" },
+    { reuse: "its address", reused: [{ ...d, ip: a.ip }], joins: "b" },
+  ])(
+    "takes the joins of $joins past a slow handler if another reuses $reuse",
+    async ({ joins, reused }) => {
+      const site = await createManualPool(["member-join=slow", "next"], [a]);
+      await site.deliver([a, b], 0);
+      await site.deliver([a, b, c], 0);
+      expect(await site.deliver([b, c, ...reused], 0)).toEqual([`next member-join ${joins}`]);
+    },
+  );
+
+  test("does not wait for a second join script once the first has added a server", async () => {
+    const site = await createManualPool(
+      ["member-join=add", "member-leave=remove", "slow", "member-join=notify"],
+      [a],
+    );
+    await site.deliver([a, b]);
+    await site.finish("add");
+    expect(await site.deliver([b])).toEqual(["remove member-leave a"]);
+  });
+});
+
+test("a group's second script waits for the first, even if that is busy as a state handler", async () => {
+  const site = createManualHub("state=first", "member-leave=first", "member-leave=second");
+  await site.advance(1_000);
+  expect([...(await site.send(change("leave", "x"))), ...(await site.advance(60_000))]).toEqual([]);
+});
+
+test("a slow handler has not caught up while it is still busy with a user event", async () => {
+  const site = createManualHub("slow", "member-leave=next");
+  await site.send(change("leave", "x"));
+  await site.advance(2_000);
+  await site.finish("next");
+  await site.send(userEvent("1"), change("leave", "y"));
+  await site.finish("next");
+  expect(await site.finish("slow")).toEqual(["slow user 1"]);
+  expect(await site.send(change("leave", "z"))).toEqual(["next member-leave z"]);
+});
+
+test("a retry does not wait for a handler that its first attempt has passed", async () => {
+  const site = await createManualPool(["member-join=slow", "next"], [a]);
+  await site.deliver([b], 0);
+  site.fail();
+  await site.finish("next", "failed");
+  expect(await site.advance(2_000)).toContain("next member-join b");
+});
+
+test("a state handler gets a departure and a join at the same address in one run", async () => {
+  const site = await createPool(["state=render"], [a]);
+  expect(await site.deliver([{ ...b, ip: a.ip }])).toEqual(["render state b"]);
+});

@@ -101,3 +101,20 @@ describe("a query", () => {
     expect(await site.finish("first", "failed")).toEqual(["second query q"]);
   });
 });
+
+test("a user event waits for an older one that its script does not take, behind one that it has had", async () => {
+  const site = createManualHub("user=log", "user:1,user:3=quick", "user:1,user:2=slow");
+  await site.send(userEvent("1"), userEvent("2"), userEvent("3"));
+  for (const script of ["log", "quick", "log"]) await site.finish(script);
+  expect(await site.finish("log")).toEqual([]);
+});
+
+test("the end of one script's wait for background work does not end another's, and warns once", async () => {
+  const site = new VirtualHub(["user:1,query:1=first", "user:2,query:2=second"]);
+  site.script = (line) => ({ background: line.includes("query") ? 60_000 : undefined });
+  await site.send(query("1"));
+  await site.advance(5_000);
+  await site.send(query("2"), userEvent("1"), userEvent("1"), userEvent("2"));
+  expect(await site.advance(5_000)).toEqual(["first user 1", "first user 1"]);
+  expect(site.log.lines).toHaveLength(1);
+});

@@ -6,6 +6,7 @@ import {
   userEvent,
 } from "../../../../support/handlers/handler-events.js";
 import {
+  atVersion,
   createManualHub,
   createPool,
   poolServer,
@@ -14,8 +15,6 @@ import {
 import { createMember } from "../../../../support/members.js";
 
 const [a, b, c, d] = ["a", "b", "c", "d"].map((name) => poolServer(name));
-
-const retagged = (server) => ({ ...server, tags: new Map([["version", "2"]]) });
 
 describe("without a pool", () => {
   test("a script gets changes and user events in the order of their arrival", async () => {
@@ -86,7 +85,7 @@ describe("without a pool", () => {
 describe("in a pool", () => {
   test("the changes of one target run as failure, leave, join and update", async () => {
     const site = await createPool(["all"], [a, b, c]);
-    expect(await site.deliver([retagged(a), { ...c, rotation: "failed" }, d])).toEqual([
+    expect(await site.deliver([atVersion(2, a), { ...c, rotation: "failed" }, d])).toEqual([
       "all member-failed c",
       "all member-leave b",
       "all member-join d",
@@ -113,8 +112,8 @@ describe("in a pool", () => {
     { run: "a leave", start: (site) => site.deliver([a], 0), rotation: [a] },
     {
       run: "an update",
-      start: (site) => site.deliver([a, retagged(b)], 0),
-      rotation: [a, retagged(b)],
+      start: (site) => site.deliver([a, atVersion(2, b)], 0),
+      rotation: [a, atVersion(2, b)],
     },
     { run: "a user event", start: (site) => site.send(userEvent("1")), rotation: [a, b] },
   ])("a change waits 300 ms after $run", async ({ rotation, start }) => {
@@ -131,4 +130,36 @@ describe("in a pool", () => {
     await site.deliver([a], 0);
     expect(await site.send(query("2"))).toEqual([]);
   });
+});
+
+test("the retry that has waited longest goes first, even if its event is newer", async () => {
+  const site = new VirtualHub(["retry:*=all"]);
+  site.script = (line) => (line.includes("user") ? { takes: 5_000 } : { result: "failed" });
+  await site.send(change("join", "x"));
+  await site.advance(500);
+  await site.send(change("join", "y"));
+  await site.advance(500);
+  await site.send(userEvent("1"));
+  expect(await site.advance(5_000)).toEqual(["all member-join y", "all member-join x"]);
+});
+
+test("nothing starts if the agent stops right after a pool's change", async () => {
+  const site = await createPool(["all"]);
+  site.pool.setTarget([a]);
+  await site.hub.stop();
+  expect(await site.advance(0)).toEqual([]);
+});
+
+test("a command does not overlap itself as a state and an event handler, whatever its spacing", async () => {
+  const site = createManualHub("state= both", "member-join=both ", "member-leave=remove");
+  await site.advance(1_000);
+  expect(await site.send(change("join", "x"))).toEqual([]);
+});
+
+test("scripts that each take joins, leaves and failures do not form a group", async () => {
+  const site = createManualHub(
+    ...["first", "second"].map((script) => `member-join,member-leave,member-failed=${script}`),
+  );
+  await site.send(change("join", "x"), change("leave", "y"));
+  expect(await site.finish("first")).toEqual(["second member-join x", "first member-leave y"]);
 });

@@ -1,0 +1,190 @@
+import { join } from "node:path";
+import { describe, expect, onTestFinished, test } from "vitest";
+import { change, memberEvent, userEvent } from "../../../support/handlers/handler-events.js";
+import {
+  createManualHub,
+  createManualPool,
+  createPool,
+  poolServer,
+  VirtualHub,
+} from "../../../support/handlers/virtual-hub.js";
+import { tempDir } from "../../../support/temp-dir.js";
+import { createTestJournal } from "../journal/journal-fixture.js";
+
+/* What happens to pending work at a rerun, a reload and a shutdown, and how it is reported. */
+
+const [a, b, c] = [poolServer("a"), poolServer("b"), poolServer("c")];
+
+describe("the queue status", () => {
+  test("counts the waiting and failed changes of one script in a pool, and gives its next retry", async () => {
+    const site = await createManualPool(["all", "user=other"], [a]);
+    const failedAt = site.now;
+    await site.deliver([], 0);
+    await site.finish("all", "failed");
+    await site.deliver([b], 0);
+    await site.send(userEvent("1"));
+    expect(site.hub.getQueueStatus({ script: "all", kind: "event" })).toEqual({
+      waiting: 2,
+      backoff: { attempt: 2, until: failedAt + 1_000 },
+      followsPool: true,
+    });
+  });
+
+  test("gives the earliest of several retries", async () => {
+    const site = new VirtualHub(["retry:*=all"]);
+    site.fail(/./);
+    await site.send(userEvent("1"));
+    await site.advance(500);
+    await site.send(change("join", "x"));
+    expect(site.hub.getQueueStatus({ script: "all", kind: "event" }).backoff.until).toBe(1_000);
+  });
+
+  test("counts a state handler's changes as one run, apart from the same script's events", async () => {
+    const site = await createManualPool(["state=both", "user=both"], [a]);
+    const countWaiting = (kind) => site.hub.getQueueStatus({ script: "both", kind }).waiting;
+    await site.send(userEvent("1"));
+    expect(countWaiting("state")).toBe(0);
+    await site.deliver([a, b, c]);
+    expect([countWaiting("state"), countWaiting("event")]).toEqual([1, 0]);
+  });
+});
+
+describe("a rerun", () => {
+  test("runs once, even if the script has the filter twice", async () => {
+    const site = new VirtualHub(["user=twice", "user=twice"]);
+    void site.hub.rerun("twice", 0, userEvent("1"));
+    expect(await site.advance(0)).toEqual(["twice user 1"]);
+  });
+
+  test("that is running returns its ID although a reload removes the handler", async () => {
+    const site = createManualHub("user=old");
+    const rerun = site.hub.rerun("old", 0, userEvent("1"));
+    await site.advance(0);
+    site.setHandlers([]);
+    await site.finish("old");
+    expect(await rerun).toBe(1);
+  });
+
+  test("is rejected after the agent has stopped", async () => {
+    const site = new VirtualHub(["all"]);
+    await site.hub.stop();
+    await expect(site.hub.rerun("all", 0, userEvent("1"))).rejects.toThrow("try again later");
+  });
+});
+
+describe("a reload", () => {
+  test("logs how many queued events it drops, if any", async () => {
+    const site = createManualHub("user=old");
+    await site.send(userEvent("1"), userEvent("2"), userEvent("3"));
+    site.setHandlers(["user=old"]);
+    site.setHandlers([]);
+    expect(site.infoLog.lines.filter((line) => line.includes("dropped"))).toEqual([
+      'INFO dropped queued events for removed handlers {"waiting":2}',
+    ]);
+  });
+
+  test("that edits a running command makes the new one and the later handlers wait for it", async () => {
+    const site = createManualHub("old", "user=next");
+    await site.send(userEvent("1"), change("join", "x"));
+    site.setHandlers(["new", "user=next", "state:role=db=render"]);
+    expect(await site.advance(0)).toEqual([]);
+    expect(await site.finish("old")).toEqual(["next user 1", "new member-join x"]);
+  });
+
+  test("that removes a running join script keeps its leave script waiting for it", async () => {
+    const site = createManualHub("member-join=add", "member-leave=remove");
+    await site.send(change("join", "x"), change("leave", "y"));
+    site.setHandlers(["member-leave=remove"]);
+    expect(await site.advance(0)).toEqual([]);
+  });
+
+  test("gives an event handler nothing from the state handler that it replaces", async () => {
+    const site = createManualHub("state=same", "user=same");
+    await site.send(userEvent("1"));
+    await site.advance(1_000);
+    site.setHandlers(["same"]);
+    expect(await site.finish("same")).toEqual([]);
+  });
+
+  test("starts a pool's backoff again at one second", async () => {
+    const site = await createPool(["all"], [a, b]);
+    site.fail(/./);
+    await site.deliver([a], 4_000);
+    site.setHandlers(["all"]);
+    expect(await site.advance(999)).toEqual(["all member-leave b"]);
+    expect(await site.advance(1)).toEqual(["all member-leave b"]);
+  });
+});
+
+describe("a shutdown", () => {
+  test("counts the queued events as dropped, but not a run or a state handler's list", async () => {
+    const site = createManualHub("same", "state=same");
+    await site.send(userEvent("1"), userEvent("2"), change("join", "x"));
+    await site.advance(1_000);
+    await site.hub.stop();
+    expect(site.log.lines).toEqual([
+      'WARN dropped queued handler events during shutdown {"waiting":2}',
+    ]);
+  });
+
+  test("keeps a pool's pending departure for the next agent", async () => {
+    const site = await createPool(["all"], [a]);
+    site.pool.setTarget([]);
+    await site.hub.stop();
+    expect(site.pool.readProgress().servers).toMatchObject([{ node: "a" }]);
+  });
+
+  test("queues nothing more", async () => {
+    const site = new VirtualHub(["same", "state=same"]);
+    await site.hub.stop();
+    site.hub.onMembersChanged();
+    await site.send(userEvent("1"));
+    await site.advance(1_000);
+    for (const kind of ["event", "state"])
+      expect(site.hub.getQueueStatus({ script: "same", kind }).waiting).toBe(0);
+  });
+});
+
+describe("a departure that a crash has interrupted", () => {
+  function restart(options = {}) {
+    const path = join(tempDir(), "journal");
+    const previous = createTestJournal({ path });
+    const [member] = change("leave", "x1").members;
+    previous.begin("all", memberEvent("member-leave", { ...member, status: "left" }), true);
+    previous.journal.close();
+    const { journal } = createTestJournal({ path });
+    onTestFinished(() => journal.close());
+    return new VirtualHub(["retry:member-join,member-leave=all", "user=all"], {
+      ...options,
+      journal,
+    });
+  }
+
+  test("is replayed before the queued events, such as a join at its address", async () => {
+    const site = restart();
+    site.hub.dispatch(userEvent("1"));
+    site.hub.dispatch(change("join", "x2"));
+    site.hub.onMembersChanged();
+    expect(await site.advance(0)).toEqual([
+      "all member-leave x1",
+      "all user 1",
+      "all member-join x2",
+    ]);
+  });
+
+  test("is replayed only once the member list is known", async () => {
+    const site = restart();
+    site.members = undefined;
+    site.hub.onMembersChanged();
+    expect(await site.advance(0)).toEqual([]);
+    site.members = [];
+    site.hub.onMembersChanged();
+    expect(await site.advance(0)).toEqual(["all member-leave x1"]);
+  });
+
+  test("is left to a pool's own state", async () => {
+    const site = restart({ restored: [] });
+    site.hub.onMembersChanged();
+    expect(await site.deliver([])).toEqual([]);
+  });
+});

@@ -1,0 +1,54 @@
+import { describe, expect, test } from "vitest";
+import { change, userEvent } from "../../../../support/handlers/handler-events.js";
+import { createManualHub, VirtualHub } from "../../../../support/handlers/virtual-hub.js";
+import { createMember } from "../../../../support/members.js";
+
+describe("a state handler", () => {
+  async function setMembers(site, ...names) {
+    site.members = names.map((name) => createMember(name));
+    site.hub.onMembersChanged();
+    return await site.advance(1_000);
+  }
+
+  async function createRendered(...handlers) {
+    const site = createManualHub("state=render", ...handlers);
+    await setMembers(site, "a");
+    await site.finish("render");
+    return site;
+  }
+
+  test("runs again if a change of a name is reverted during its run", async () => {
+    const site = await createRendered();
+    expect(await setMembers(site, "b")).toEqual(["render state b"]);
+    await setMembers(site, "a");
+    expect(await site.finish("render")).toEqual(["render state a"]);
+  });
+
+  test("does not run if the change is reverted while it waits", async () => {
+    const site = await createRendered("user=render");
+    await site.send(userEvent("1"));
+    await setMembers(site, "b");
+    await setMembers(site, "a");
+    expect(await site.finish("render")).toEqual([]);
+  });
+
+  test("runs after the debounce for a failure that is only reported as an event", async () => {
+    const site = await createRendered();
+    site.members = [];
+    expect(await site.send(change("failed", "a"))).toEqual([]);
+    expect(await site.advance(50)).toEqual(["render state"]);
+  });
+});
+
+test("the last member's departure takes an older join past a slow handler, but not a newer one", async () => {
+  const site = new VirtualHub(["member-join=slow", "next"]);
+  site.script = (_line, script) => ({ takes: script === "slow" ? 5_000 : 0 });
+  site.members = change("join", "a", "b").members;
+  const runs = await site.send(
+    change("join", "a"),
+    change("leave", "x"),
+    change("join", "b"),
+    change("leave", "y"),
+  );
+  expect(runs.slice(0, 2)).toEqual(["slow member-join a b", "next member-join a"]);
+});
