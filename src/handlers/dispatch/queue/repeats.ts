@@ -42,11 +42,13 @@ export function cancelUpdateRepeats(queue: ChangeQueue, group: string, key: stri
 
 /** Gives the followers of a finished delivery their change again. */
 export function queueRepeats(queue: ChangeQueue, finished: ChangeDelivery, now: Instant): void {
-  // The change that has replaced this one runs the later handlers anyway.
-  if (finished.standing === "superseded") return;
+  // The change that has replaced a join or an update runs the later handlers anyway.
+  const isSuperseded = finished.standing === "superseded";
+  if (isSuperseded && finished.type !== "departure") return;
   for (const follower of finished.followers) {
-    // The follower of a join is another member's departure. Any other has the same member.
-    const original = finished.type === "join" ? follower : finished;
+    // The follower of a join is another member's departure. That of a superseded departure can be
+    // a later one of the same member, at an address that nobody has taken over.
+    const original = finished.type === "join" || isSuperseded ? follower : finished;
     if (original.standing === "superseded" || follower.handler.isRemoved) continue;
     if (willRunAgain(queue, follower)) continue;
 

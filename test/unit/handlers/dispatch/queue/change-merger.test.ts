@@ -303,3 +303,17 @@ test("a departure is repeated for every handler that has overtaken a slow one", 
   await site.advance(4_999);
   expect(await site.advance(1)).toEqual(["first member-leave x", "second member-leave x"]);
 });
+
+test("a departure from a new address is repeated after the retry of that from the old one", async () => {
+  const site = new VirtualHub(["retry:*=write", "reload"]);
+  const moved = createMember("x", { ip: "10.0.1.1" });
+  site.fail(/write/);
+  await site.send(change("leave", "x"));
+  await site.send(memberEvent("member-join", moved));
+  await site.send(memberEvent("member-leave", moved));
+  const runs = [];
+  site.script = (_line, script, { members }) =>
+    void runs.push(`${script} ${members[0].address.ip.join(".")}`);
+  await site.advance(60_000);
+  expect(runs).toEqual(["write 10.0.0.120", "reload 10.0.1.1"]);
+});
