@@ -171,7 +171,7 @@ const agentSettings = {
     lowerCase: true,
     reloadable: true,
   }).help(
-    "What other members may do to this agent: all (default), none, or a comma-separated list of lb (send commands to its load balancers), state (drain it, put it into maintenance or make it ready), keys (list or change its keys), events and queries (deliver user events or queries to it). Requests through the agent's own RPC and HTTP interfaces are always accepted. Not available in Serf.",
+    "What other members may do to this agent: all (default), none, or a list such as lb,keys. The kinds are lb (send commands to its load balancers), state (drain it, put it into maintenance or make it ready), keys (list or change its keys), events and queries (deliver user events or queries to it). Requests through the agent's own RPC and HTTP interfaces are always accepted. Not available in Serf.",
   ),
   eventHandlers: list({
     flag: "event-handler [FILTER=]SCRIPT",
