@@ -1,7 +1,7 @@
 import { parseArgs } from "node:util";
 import { type Millis, minutes, seconds } from "../../src/base/units.js";
 import { exitOnSignals } from "../../test/support/harness/managed-process.js";
-import { pause, timeUntil } from "../../test/support/harness/waiting.js";
+import { pause, pollUntil, timeUntil } from "../../test/support/harness/waiting.js";
 import { AckTimer } from "../peers/ack-timer.js";
 import { allocateAddresses, FakeMembers } from "../peers/fake-members.js";
 import { parseInteger } from "../peers/options.js";
@@ -35,8 +35,8 @@ const leaveInterval: Millis = seconds(2);
 /** Time for a new agent to end its warm-up. */
 const warmUpTime: Millis = seconds(5);
 
-/** Time for the first health checks to end, which can be after the servers have been added. */
-const settleTime: Millis = seconds(10);
+/** An agent counts as idle once it has used less than this much CPU time in such a period. */
+const idle = { cpu: 300, period: seconds(5) } as const;
 
 export async function benchPoolGrowth(args: readonly string[]): Promise<void> {
   const options = {
@@ -85,7 +85,8 @@ async function measure(
     const cpuAtStart = readCpu();
     await members.pushTo(ip);
     await timeUntilCount(subject, (count) => count === size);
-    await pause(settleTime);
+    // The first health checks of an empty pool continue after its servers have been added.
+    await waitUntilIdle(readCpu);
     const cpuWhenAdded = readCpu();
     const leaveTime = await timeLeaves(subject, members);
     const cpuPerLeave = (readCpu() - cpuWhenAdded) / departures;
@@ -104,6 +105,15 @@ async function measure(
     ackTimer.close();
     members.close();
   }
+}
+
+/** Gives up after a minute, because a slow machine may never meet the threshold. */
+async function waitUntilIdle(readCpu: () => Millis): Promise<void> {
+  await pollUntil(async () => {
+    const before = readCpu();
+    await pause(idle.period);
+    return readCpu() - before < idle.cpu;
+  }, minutes(1));
 }
 
 /** Makes servers leave one at a time, and returns the median time until one is removed. */
