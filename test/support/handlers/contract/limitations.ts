@@ -79,8 +79,10 @@ function hasSupersededDeparture({ runs, setup }: World): boolean {
   if (!setup.hasPool || setup.fault !== "fails-first" || setup.writer === "list-members")
     return false;
   const edits = runs.filter(isWriter);
-  const deletesLines = ({ event, isOk }: Run) => isOk && (isDeparture(event) || setup.writer !== "appending-pair");
-  const hasReturned = (member: Member, { event, members }: Run): boolean => !isDeparture(event) || !members.map(formatLine).includes(formatLine(member));
+  const deletesLines = ({ event, isOk }: Run) =>
+    isOk && (isDeparture(event) || setup.writer !== "appending-pair");
+  const hasReturned = (member: Member, { event, members }: Run): boolean =>
+    !isDeparture(event) || !members.map(formatLine).includes(formatLine(member));
   return edits.some((run) => {
     const isSuperseded = (member: Member): boolean => {
       const later = listLaterRuns(edits, run, member);

@@ -60,8 +60,10 @@ export function* checkInvalidServerIsIsolated({
     ({ event, isOk, script }) => isOk && script === "update" && event.pool,
   );
   const [newServer] = subtract(invalid, lastSuccess?.event.pool ?? []);
+  const { firstSeen, saved } = lives.at(-1);
+  const inherited = lives.length > 1 ? [...saved, ...firstSeen] : [];
   // An established server is never left out, so it does block the list.
-  if (newServer === undefined || lives.at(-1).earlierNames.includes(invalid[0].name)) return;
+  if (newServer === undefined || inherited.some(({ node }) => node === invalid[0].name)) return;
   for (const line of [...subtract(rotation, site.proxy), ...subtract(site.proxy, rotation)])
     if (line !== newServer) yield `${newServer} holds back the change of ${line}`;
 }

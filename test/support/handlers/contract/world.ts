@@ -33,8 +33,10 @@ export interface AgentLife {
   readonly hasState: boolean;
   /** The file, the proxy and the rotation at the start. */
   readonly found: Readonly<Record<"file" | "proxy" | "rotation", readonly Member[]>>;
-  /** The names of all servers from before the start, including those out of rotation. */
-  readonly earlierNames: readonly string[];
+  /** The servers that the predecessor has saved. */
+  readonly saved: readonly PoolServer[];
+  /** The first servers that the agent has seen, which it cannot tell from those before a restart. */
+  firstSeen: readonly PoolServer[];
   readonly runs: Run[];
   readonly messages: (UserEvent | QueryEvent)[];
 }
@@ -158,6 +160,8 @@ export class World {
     const { agent, cluster } = this;
     const members = servers.map(({ member }) => member);
     this.#note(() => `  gossip: ${kind} ${formatLines(members)}`);
+    const life = this.lives.at(-1);
+    if (life.firstSeen.length === 0) life.firstSeen = cluster.target;
     agent.members = cluster.members;
     agent.draining.clear();
     for (const { member } of cluster.drained) agent.draining.add(member.name);
@@ -206,8 +210,8 @@ export class World {
     this.agent.members = this.cluster.members;
     this.agent.script = (_line, script, event) => this.#run(script, event);
     const found = { file: this.site.file, proxy: this.site.proxy, rotation: this.rotation };
-    const earlierNames = [...(saved ?? []), ...this.cluster.target].map(({ node }) => node);
-    this.lives.push({ hasState: saved !== undefined, found, earlierNames, runs: [], messages: [] });
+    const hasState = saved !== undefined;
+    this.lives.push({ hasState, found, saved: saved ?? [], firstSeen: [], runs: [], messages: [] });
   }
 
   #joinCluster(): void {
