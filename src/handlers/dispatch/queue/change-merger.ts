@@ -82,6 +82,17 @@ export class ChangeMerger {
     }
   }
 
+  /**
+   * Called when a pool's join starts. It has absorbed the script's pending update, if any, whose old
+   * tags may be what made an earlier attempt fail. No retry's list may fall back to those.
+   */
+  rebaseUpdates({ change, handler, key }: ChangeDelivery): void {
+    for (const later of this.#listPending(handler.group, key)) {
+      if (later.type === "update" && later.handler.script === handler.script)
+        later.rebase(change.member);
+    }
+  }
+
   #addDeparture(addition: Addition): void {
     const { arrival, change, isPool, pending, takers } = addition;
     // As in Serf, a group that does not take the departure still gets the join. A pool must not add

@@ -1,5 +1,10 @@
 import { expect, test } from "vitest";
-import { atVersion, createPool, poolServer } from "../../../../support/handlers/virtual-hub.js";
+import {
+  atVersion,
+  createManualPool,
+  createPool,
+  poolServer,
+} from "../../../../support/handlers/virtual-hub.js";
 
 /* Which failures affect the list of a retry when there are several scripts or kinds of change. */
 
@@ -61,4 +66,17 @@ test("a retry has the servers whose join has yet to be tried", async () => {
   site.pool.retryNow();
   await site.deliver([a, x], 0);
   expect(runs.slice(1)).toEqual(["all member-leave b: a x", "all member-join x: a x"]);
+});
+
+test("a retry does not fall back to tags with which the server's join had failed", async () => {
+  const site = await createManualPool(["all"], [a, b]);
+  await site.deliver([a, b, atVersion(1, x)]);
+  await site.deliver([a, b, atVersion(2, x)]);
+  const runs = site.recordLists(/update|leave b/);
+  await site.finish("all", "failed");
+  await site.advance(5_000);
+  await site.deliver([a, atVersion(2, x)], 1_000);
+  expect(runs.filter((run) => run.includes("leave b"))).toEqual(
+    Array(2).fill("all member-leave b: a x2"),
+  );
 });
