@@ -146,11 +146,13 @@ test("restarts a logger process that exits and reports the number of dropped lin
     syslog.write("info", "lost");
     return syslog.dropped > 0;
   });
+  // A write between the exit and its detection fails with EPIPE, and counts too.
+  const { dropped } = syslog;
   now.mockReturnValue(300);
   syslog.write("info", "two");
   await expect
     .poll(() => readIfExists(directory, "out"))
-    .toBe("<133>one\n<133>agent: dropped syslog messages count=1\n<133>two\n");
+    .toBe(`<133>one\n<133>agent: dropped syslog messages count=${dropped}\n<133>two\n`);
 });
 
 test("drops lines instead of blocking when the logger process does not read", () => {
