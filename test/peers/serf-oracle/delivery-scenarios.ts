@@ -234,6 +234,27 @@ export const deliveryScenarios: readonly Scenario[] = [
     serf: "join b",
   },
   {
+    title: "a member that failed long ago restarts with its first incarnation, and rejoins",
+    hosts: 3,
+    isSlow: true,
+    extensions: ["Rejoin verification"],
+    async run(lab) {
+      await lab.start("a");
+      for (const name of "bc") await lab.join(name);
+      await lab.waitForEvents("b", "join c");
+      await lab.agent("c").kill();
+      await lab.waitForEvents("b", "failed c");
+      // memberlist forgets the incarnation of a member that has been dead for 30 s.
+      await pause(35_000);
+      lab.write("b.events");
+      await lab.join("c");
+      await lab.waitForEvents("b", "join c");
+      await settle(lab, "b");
+      return lab.events("b", / c$/);
+    },
+    serf: ["join c"],
+  },
+  {
     title: "a server that is paused for a second, with its TCP packets dropped, does not fail",
     hosts: 3,
     isSlow: true,
