@@ -2,6 +2,7 @@ import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { change, memberEvent, userEvent } from "../../../support/handlers/handler-events.js";
 import {
+  atVersion,
   createManualHub,
   createManualPool,
   createPool,
@@ -113,6 +114,51 @@ describe("a reload", () => {
     site.setHandlers(["all"]);
     expect(await site.advance(999)).toEqual(["all member-leave b"]);
     expect(await site.advance(1)).toEqual(["all member-leave b"]);
+  });
+
+  test("keeps the pending departure of a pool's state handler", async () => {
+    const site = await createPool(["state=render"], [a, b]);
+    site.pool.setTarget([a]);
+    site.setHandlers(["state=render"]);
+    expect(await site.advance(0)).toEqual(["render state a"]);
+  });
+
+  test("gives a state handler nothing from the event handler that it replaces", async () => {
+    const site = new VirtualHub(["same"]);
+    site.hub.dispatch(change("join", "x"));
+    site.setHandlers(["state=same"]);
+    expect(await site.advance(0)).toEqual([]);
+  });
+
+  test("that adds a join script keeps the pending join of the group's other script", async () => {
+    const site = await createPool(["member-join=add"]);
+    site.pool.setTarget([a]);
+    site.setHandlers(["member-join=add", "member-join=new"]);
+    expect(await site.advance(1_000)).toEqual(["add member-join a", "new member-join a"]);
+  });
+
+  test("does not give a new script another's pending update", async () => {
+    const site = await createPool(["old"], [a]);
+    site.pool.setTarget([atVersion(2, a)]);
+    site.setHandlers(["old", "member-update=new"]);
+    expect(await site.advance(1_000)).toEqual(["old member-update a"]);
+  });
+
+  test("that adds no script still lets a returning server cancel its departure", async () => {
+    const site = await createPool(["all"], [a]);
+    site.pool.setTarget([]);
+    site.setHandlers(["all"]);
+    expect(await site.deliver([a])).toEqual([]);
+  });
+
+  test("that moves a script out of a group leaves none of its joins pending there", async () => {
+    const handlers = ["member-join=add", "member-leave=remove"];
+    const site = await createPool([...handlers, "member-join=log"], [a]);
+    site.pool.setTarget([a, b]);
+    site.setHandlers([...handlers, "log"]);
+    await site.advance(1_000);
+    // If b still counted as joining, c would go first to replace the last server.
+    expect((await site.deliver([b, c]))[0]).toBe("remove member-leave a");
   });
 });
 

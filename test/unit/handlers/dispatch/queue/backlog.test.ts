@@ -98,6 +98,21 @@ describe("limits", () => {
       ),
     );
   });
+
+  test("applies the payload limit to each script separately", async () => {
+    const site = new VirtualHub(["user:1=first", "user:2=second"]);
+    const large = { ...userEvent("1"), payload: new Uint8Array(8 * 1_048_576) };
+    expect(await site.send(large, userEvent("2", "x"))).toEqual(["first user 1", "second user 2"]);
+  });
+
+  test("names only the scripts that have lost events since the last warning", async () => {
+    const site = new VirtualHub(["user:1=first", "user:2=second"]);
+    for (const name of ["1", "2"]) {
+      const large = { ...userEvent(name), payload: new Uint8Array(5_000_000) };
+      await site.send(large, large);
+    }
+    expect(site.log.lines.at(-1)).toContain('"scripts":["second"]');
+  });
 });
 
 describe("a reload", () => {

@@ -317,3 +317,67 @@ test("a departure from a new address is repeated after the retry of that from th
   await site.advance(60_000);
   expect(runs).toEqual(["write 10.0.0.120", "reload 10.0.1.1"]);
 });
+
+test("a failed update does not give its address to a departure from a new one", async () => {
+  const site = createManualHub("all");
+  const [old, moved] = ["10.0.0.1", "10.0.0.2"].map((ip) => createMember("x", { ip }));
+  await site.send({ ...memberEvent("member-update", old), before: new Map([["x", old]]) });
+  await site.send(
+    memberEvent("member-leave", old),
+    memberEvent("member-join", moved),
+    memberEvent("member-failed", moved),
+  );
+  const addresses = [];
+  site.script = (_line, _script, { members }) => void addresses.push(members[0].address);
+  await site.finish("all", "failed");
+  expect(addresses).toEqual([old.address, moved.address]);
+});
+
+test("a join at the address of a pending departure is not cancelled by its own departure", async () => {
+  const site = await createPool(["member-join=add", "member-leave=remove"], [a, b]);
+  expect(await deliverAll(site, [a, { ...c, ip: b.ip }], [a])).toEqual(["remove member-leave b c"]);
+});
+
+test("an update that is waiting behind a failed join gets the newest tags too", async () => {
+  const site = await createManualPool(["member-join,member-update=all"], []);
+  for (const version of [1, 2]) await site.deliver([atVersion(version, a)]);
+  await site.finish("all", "failed");
+  const inputs = recordVersions(site);
+  await deliverAll(site, [atVersion(3, a)]);
+  expect(inputs).toEqual(["member-join 3", "member-update 3"]);
+});
+
+test("a departure that replaces an update has the old tags in every group", async () => {
+  const site = await createPool(["first", "second"], [atVersion(1, a)]);
+  const inputs = recordVersions(site);
+  await deliverAll(site, [atVersion(2, a)], []);
+  expect(inputs).toEqual(["member-leave 1", "member-leave 1"]);
+});
+
+test("a server that returns at once with other tags is an update for every group", async () => {
+  const site = await createPool(["first", "second"], [a]);
+  expect(await deliverAll(site, [], [atVersion(2, a)])).toEqual([
+    "first member-update a",
+    "second member-update a",
+  ]);
+});
+
+test("a returning server cancels its departure although a later handler is still adding it", async () => {
+  const site = await createManualPool(["all", "member-join=slow"], []);
+  await site.deliver([a]);
+  await site.finish("all");
+  expect(await deliverAll(site, [], [a])).toEqual([]);
+});
+
+test("a returning server cancels its departure although the leave script has not run since a restart", async () => {
+  const site = await createPool(["member-join=add", "member-leave=remove"], [a]);
+  site.hasRestarted = true;
+  expect(await deliverAll(site, [], [a])).toEqual([]);
+});
+
+test("a saved server that is drained after a restart leaves with its saved tags", async () => {
+  const site = new VirtualHub(["all"], { restored: [atVersion(1, a)] });
+  const inputs = recordVersions(site);
+  await site.deliver([{ ...atVersion(2, a), rotation: "drained" }]);
+  expect(inputs).toEqual(["member-leave 1"]);
+});

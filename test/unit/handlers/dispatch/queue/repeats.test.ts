@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
-import { change } from "../../../../support/handlers/handler-events.js";
+import { change, memberEvent } from "../../../../support/handlers/handler-events.js";
 import { createPool, poolServer, VirtualHub } from "../../../../support/handlers/virtual-hub.js";
+import { createMember } from "../../../../support/members.js";
 
 function createWithSlowHandler(...handlers) {
   const site = new VirtualHub(handlers);
@@ -83,4 +84,40 @@ describe("a pool's repeat that fails", () => {
       "reload member-join a",
     ]);
   });
+
+  test("is neither retried nor reported if the server returns during the run", async () => {
+    const site = await failRepeat();
+    site.script = (line) => (line === repeat ? { result: "failed", takes: 500 } : {});
+    expect(await site.advance(1_000)).toEqual([repeat]);
+    expect(await site.deliver([a, b], 500)).toEqual([
+      "write member-join a",
+      "reload member-join a",
+    ]);
+    expect(site.pool.readProgress()).toMatchObject({ isApplied: true, failedRepeats: [] });
+  });
+
+  test("is not postponed by the failure of another departure", async () => {
+    const site = await failRepeat();
+    expect(await site.deliver([], 999)).toContain("reload member-leave b");
+    expect(await site.advance(1)).toEqual([repeat]);
+  });
+});
+
+test("a merged departure is not repeated if another member has taken its address", async () => {
+  const site = createWithSlowHandler("member-leave=slow", "reload");
+  const moved = createMember("x1", { ip: "10.0.1.1" });
+  await site.send(
+    change("leave", "x1"),
+    change("join", "x2"),
+    memberEvent("member-join", moved),
+    memberEvent("member-leave", moved),
+  );
+  expect(await site.advance(60_000)).toEqual(["reload member-leave x1", "reload member-join x2"]);
+});
+
+test("a departure is not repeated in place of a join whose server has left too", async () => {
+  const site = await createPool(["member-join=add", "reload"], [poolServer("a")]);
+  site.script = (_line, script) => ({ takes: script === "add" ? 5_000 : 0 });
+  await site.deliver([poolServer("b")]);
+  expect(await site.deliver([], 60_000)).toEqual(["reload member-leave b"]);
 });

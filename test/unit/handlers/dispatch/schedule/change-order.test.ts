@@ -5,6 +5,7 @@ import {
   createManualPool,
   createPool,
   poolServer,
+  poolServers,
   VirtualHub,
 } from "../../../../support/handlers/virtual-hub.js";
 
@@ -266,4 +267,58 @@ test("a retry does not wait for a handler that its first attempt has passed", as
 test("a state handler gets a departure and a join at the same address in one run", async () => {
   const site = await createPool(["state=render"], [a]);
   expect(await site.deliver([{ ...b, ip: a.ip }])).toEqual(["render state b"]);
+});
+
+test("the last server's departure waits for only one batch of its replacements", async () => {
+  const site = await createPool(["member-join=add", "member-leave=remove"], [a]);
+  const runs = await site.deliver(poolServers(100));
+  expect(runs.map((run) => run.split(" ")[0])).toEqual(["add", "remove", "add"]);
+});
+
+test("the last server's departure does not wait while its replacements are bisected", async () => {
+  const site = await createPool(["all"], [a]);
+  site.fail(/join/);
+  expect(await site.deliver([b, c], 0)).toEqual(["all member-join b c", "all member-leave a"]);
+});
+
+test("the last server's departure does not wait for a join script that is busy as a state handler", async () => {
+  const site = await createManualPool(["state=add", "member-join=add", "member-leave=remove"], [a]);
+  expect(await site.deliver([b])).toEqual(["add state b", "remove member-leave a"]);
+});
+
+test("the last server's replacement still goes first after a reload has added a join script", async () => {
+  const handlers = ["member-join=add", "member-leave=remove"];
+  const site = await createPool(handlers, [a]);
+  site.pool.setTarget([b]);
+  site.setHandlers([...handlers, "member-join=notify"]);
+  expect(await site.advance(0)).toEqual(["add member-join b"]);
+});
+
+test("the last server's replacement passes a handler that is pausing after a run", async () => {
+  const site = await createPool(
+    ["member-join,user=add", "member-join,member-leave,member-failed=next"],
+    [a],
+  );
+  await site.send(userEvent("1"));
+  expect(await site.deliver([b], 0)).toEqual(["next member-join b"]);
+});
+
+test("a pool's failed join does not wait for a new join of its own handler", async () => {
+  const site = await createPool(["member-join=add"]);
+  site.fail(/./);
+  await site.deliver([a], 0);
+  site.fail();
+  site.pool.retryNow();
+  expect(await site.deliver([a, b])).toEqual(["add member-join a", "add member-join b"]);
+});
+
+test("an update does not wait for a handler whose join is stuck behind a backoff", async () => {
+  const site = new VirtualHub(["member-update=first", "retry:*=stuck", "last"]);
+  site.fail(/stuck/);
+  await site.send(change("leave", "x1"));
+  await site.send(change("join", "x2"));
+  expect(await site.send(change("update", "x2"))).toEqual([
+    "first member-update x2",
+    "last member-update x2",
+  ]);
 });

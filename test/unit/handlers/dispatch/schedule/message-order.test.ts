@@ -118,3 +118,8 @@ test("the end of one script's wait for background work does not end another's, a
   expect(await site.advance(5_000)).toEqual(["first user 1", "first user 1"]);
   expect(site.log.lines).toHaveLength(1);
 });
+
+test("a user event that no handler takes does not hold up the next", async () => {
+  const site = new VirtualHub(["user:2=deploy"]);
+  expect(await site.send(userEvent("1"), userEvent("2"))).toEqual(["deploy user 2"]);
+});

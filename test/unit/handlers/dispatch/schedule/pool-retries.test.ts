@@ -6,6 +6,8 @@ import {
   VirtualHub,
 } from "../../../../support/handlers/virtual-hub.js";
 
+const [a, b] = [poolServer("a"), poolServer("b")];
+
 const listUnadded = (site) =>
   site.pool
     .readProgress()
@@ -137,4 +139,63 @@ test("retries a departure that failed briefly while a state handler rejects many
   site.fail(rejected);
   await site.advance(10_000);
   expect(site.pool.readProgress().servers.map(({ node }) => node)).not.toContain("web0");
+});
+
+test("does not search for longer because a first attempt has succeeded", async () => {
+  const site = await createPool(["member-join=add"]);
+  site.fail(/web/);
+  await site.deliver(poolServers(1), 0);
+  expect(await site.deliver([a, ...poolServers(1)], 300)).toEqual(["add member-join a"]);
+  // The first run has used up one of the eight failures that start an outage.
+  expect(await site.deliver([a, ...poolServers(64)], 0)).toHaveLength(7);
+});
+
+test("does not count a batch as an attempt alone for its first departure", async () => {
+  const servers = poolServers(32);
+  const site = await createPool(["member-join=add", "member-leave=remove"], [a, ...servers]);
+  site.fail(/remove/);
+  expect((await site.deliver([a], 500)).at(-1)).toBe("remove member-leave web2 web3");
+  expect(await site.deliver([a, servers[2]], 0)).toEqual([
+    "remove member-leave web2",
+    "add member-join web2",
+  ]);
+});
+
+test("retries all departures of a batch although a join is waiting for the first", async () => {
+  const site = await createPool(["all"], [a, b]);
+  site.fail(/a b/);
+  expect(await site.deliver([{ ...a, ip: "10.0.1.1" }])).toEqual([
+    "all member-leave a b",
+    "all member-leave a",
+    "all member-join a",
+    "all member-leave b",
+  ]);
+});
+
+test("retries a departure before the server's join if an operator has ended its backoff", async () => {
+  const site = await createPool(["all"], [a]);
+  site.fail(/./);
+  await site.deliver([], 0);
+  site.fail();
+  site.pool.retryNow();
+  expect(await site.deliver([a])).toEqual(["all member-leave a", "all member-join a"]);
+});
+
+test("alternates the trials of an outage between a departure and the joins", async () => {
+  const site = await createPool(["state=render"], [a]);
+  site.fail(/./);
+  await site.deliver(poolServers(16), 0);
+  const trials = [];
+  for (const backoff of [1_000, 2_000, 4_000, 8_000]) {
+    site.reports.length = 0;
+    await site.advance(backoff);
+    trials.push(site.reports[0]);
+  }
+  expect(trials).toEqual(["start []", "start [a]", "start []", "start [a]"]);
+});
+
+test("backs off a change that has failed alone instead of retrying it at once", async () => {
+  const site = await createPool(["member-join=add"]);
+  site.fail(/./);
+  expect(await site.deliver([a])).toEqual(["add member-join a"]);
 });

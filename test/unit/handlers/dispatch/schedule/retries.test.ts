@@ -186,3 +186,42 @@ describe("in a pool", () => {
     expect(await countJoins(userEvent("1"))).toBe(await countJoins());
   });
 });
+
+test("does not record a queued event as a retry when the one before it is given up", async () => {
+  const site = new VirtualHub(["retry:user=hook"]);
+  const causes = [];
+  site.script = (_line, _script, { name }, { cause }) => {
+    if (name === "1") return { result: "failed" };
+    causes.push(cause);
+    return {};
+  };
+  await site.send(userEvent("1"), userEvent("2"));
+  await site.advance(243_000);
+  expect(causes).toEqual(["event"]);
+});
+
+test("retries a user event of a pool's script on the ordinary schedule", async () => {
+  const site = await createPool(["retry:*=all"], [a]);
+  site.fail(/./);
+  await site.send(userEvent("1"));
+  expect(await site.advance(242_999)).toHaveLength(8);
+  expect(await site.advance(600_000)).toEqual(["all user 1"]);
+});
+
+test("a drain does not shorten the backoff of the member's join", async () => {
+  const site = await createPool(["member-join=add"]);
+  site.draining.add("a");
+  site.fail(/./);
+  await site.deliver([a], 7_000);
+  expect(site.pool.readProgress().retryAt).toBe(site.now + 8_000);
+});
+
+test("does not terminate a retry for the join that its own undo has queued", async () => {
+  const site = await createPool(
+    ["member-join=add", "member-join=reload", "member-leave=remove"],
+    [a],
+  );
+  site.script = (_line, script) => (script === "add" ? { result: "timed out", takes: 60_000 } : {});
+  await site.deliver([a, b], 60_000);
+  expect(await site.advance(30_000)).toEqual(["remove member-leave b", "add member-join b"]);
+});

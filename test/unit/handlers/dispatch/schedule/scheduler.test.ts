@@ -248,3 +248,20 @@ test("cancels a queued rerun when a reload removes its handler", async () => {
   site.setHandlers(["member-join=a"]);
   expect([await id, await site.finish("a")]).toEqual([undefined, []]);
 });
+
+test("has one timer during a backoff, and none when it is idle or stopped", async () => {
+  const site = createManualHub("retry:*=all");
+  const timers = new Set();
+  site.schedule = (_delay, run) => {
+    timers.add(run);
+    return () => timers.delete(run);
+  };
+  await site.advance(0);
+  expect(timers.size).toBe(0);
+  await site.send(userEvent("1"));
+  await site.finish("all", "failed");
+  await site.send(userEvent("2"));
+  expect(timers.size).toBe(1);
+  await site.hub.stop();
+  expect(timers.size).toBe(0);
+});

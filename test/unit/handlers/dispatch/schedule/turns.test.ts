@@ -10,6 +10,7 @@ import {
   createManualHub,
   createPool,
   poolServer,
+  poolServers,
   VirtualHub,
 } from "../../../../support/handlers/virtual-hub.js";
 import { createMember } from "../../../../support/members.js";
@@ -162,4 +163,18 @@ test("scripts that each take joins, leaves and failures do not form a group", as
   );
   await site.send(change("join", "x"), change("leave", "y"));
   expect(await site.finish("first")).toEqual(["second member-join x", "first member-leave y"]);
+});
+
+test("a group's scripts get changes in the order of arrival, not of configuration", async () => {
+  const site = new VirtualHub(["member-update=retag", "member-join=add"]);
+  expect(await site.send(change("join", "x"), change("update", "y"))).toEqual([
+    "add member-join x",
+    "retag member-update y",
+  ]);
+});
+
+test("a pool's update waits for only one batch of the joins that arrived with it", async () => {
+  const site = await createPool(["member-join=add", "member-update=retag"], [a]);
+  const runs = await site.deliver([...poolServers(100), atVersion(2, a)]);
+  expect(runs.map((run) => run.split(" ")[0])).toEqual(["add", "retag", "add"]);
 });

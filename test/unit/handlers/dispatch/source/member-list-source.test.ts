@@ -38,6 +38,14 @@ describe("a state handler", () => {
     expect(await site.send(change("failed", "a"))).toEqual([]);
     expect(await site.advance(50)).toEqual(["render state"]);
   });
+
+  test("debounces a burst of changes whatever time the clock starts at", async () => {
+    const site = new VirtualHub(["state=render"], { startAt: 60_000 });
+    await site.advance(40);
+    site.hub.onMembersChanged();
+    expect(await site.advance(49)).toEqual([]);
+    expect(await site.advance(1)).toEqual(["render state a b c"]);
+  });
 });
 
 test("the last member's departure takes an older join past a slow handler, but not a newer one", async () => {
@@ -51,4 +59,6 @@ test("the last member's departure takes an older join past a slow handler, but n
     change("leave", "y"),
   );
   expect(runs.slice(0, 2)).toEqual(["slow member-join a b", "next member-join a"]);
+  // The second departure is newer than that join, and takes it along.
+  expect(runs).toContain("next member-join b");
 });

@@ -260,6 +260,23 @@ describe("member handlers", () => {
       site.pool.onMemberEvent([createMember(name, { tags: { role: "db" } })]);
     expect(site.log.lines).toEqual([expect.stringMatching(/^WARN event handlers get no.*"db1"/)]);
   });
+
+  test("repeat a departure if the member has gone during the run that saw it as alive", async () => {
+    const site = await createPool(["render"], [a, b]);
+    site.script = () => ({ takes: 1_000, rawMembersRead: Promise.resolve() });
+    await site.deliver([...as("drained", a), b], 0);
+    site.members = [createMember("a", { status: "left" }), createMember("b")];
+    site.pool.onMemberEvent([]);
+    expect(await site.advance(5_000)).toEqual(["render member-leave a"]);
+  });
+
+  test("hold up no drain with a running join if none of them takes departures", async () => {
+    const site = await createPool(["member-join=add"]);
+    site.script = () => ({ takes: 5_000 });
+    await site.deliver([a]);
+    await site.deliver(as("drained", a));
+    expect(site.pool.readProgress().servers).toEqual([]);
+  });
 });
 
 describe("a join after a failed departure", () => {
@@ -437,5 +454,12 @@ describe("state handlers", () => {
     expect(site.log.lines).toEqual([
       expect.stringMatching(/^WARN state handler gets none of its members.*"member":"d"/),
     ]);
+  });
+
+  test("are not reported if they have no filter or follow the member list", async () => {
+    const site = await createPool(["state=all", "state:role=db=databases"]);
+    site.members = [createMember("d", { tags: { role: "db" } })];
+    site.pool.onMemberEvent([]);
+    expect(site.log.lines).toEqual([]);
   });
 });

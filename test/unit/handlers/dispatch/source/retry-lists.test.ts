@@ -80,3 +80,16 @@ test("a retry does not fall back to tags with which the server's join had failed
     Array(2).fill("all member-leave b: a x2"),
   );
 });
+
+test("a state handler's retry omits a rejected server that has only now entered its filter", async () => {
+  const site = await createPool(["state:version=1=render"], [atVersion(1, a), atVersion(1, b), x]);
+  site.fail(/ x/);
+  expect(await site.deliver([atVersion(1, a), atVersion(1, x)])).toContain("render state a");
+});
+
+test("the retry of all departures in an outage omits a rejected server", async () => {
+  const site = await createPool([add, remove], [a, b, c]);
+  const runs = site.recordLists(/./);
+  await site.deliver([a, x], 120_000);
+  expect(runs.findLast((run) => run.includes("leave b c"))).toBe("remove member-leave b c: a");
+});

@@ -172,4 +172,23 @@ describe("a state handler with a filter", () => {
     await site.send(change("join", "x"));
     expect(site.log.lines).toEqual([]);
   });
+
+  test("does not report a change of another tag as a departure", async () => {
+    const site = await createManualPool(["state:version=1=render"], [atVersion(1, a)]);
+    await site.deliver([{ ...a, tags: new Map(Object.entries({ version: "1", load: "2" })) }]);
+    expect(site.reports.at(-1)).toBe("start []");
+  });
+
+  test("does not run if a server stops matching and matches again at once", async () => {
+    const site = await createPool(["state:version=1=render"], [atVersion(1, a)]);
+    site.pool.setTarget([atVersion(2, a)]);
+    expect(await site.deliver([atVersion(1, a)])).toEqual([]);
+  });
+
+  test("causes no warning while the member list is unknown", async () => {
+    const site = await createPool(["state:version=1=render"]);
+    site.members = undefined;
+    await site.send(change("join", "x"));
+    expect(site.log.lines).toEqual([]);
+  });
 });

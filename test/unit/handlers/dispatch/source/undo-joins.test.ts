@@ -92,3 +92,23 @@ test("does not mix an undo with a real departure, whose failure is retried", asy
     "remove member-leave b",
   ]);
 });
+
+test("does not repeat an undo that has overtaken the undo of an earlier handler", async () => {
+  const site = await createPool(["slow", "next"], [a]);
+  site.fail(/join/);
+  await site.deliver([a, b]);
+  site.script = (_line, script) => ({ takes: script === "slow" ? 5_000 : 0 });
+  expect(await site.advance(60_000)).toEqual([
+    "slow member-leave b",
+    "next member-leave b",
+    "next member-join b",
+    "slow member-join b",
+  ]);
+});
+
+test("does not undo a server from before a restart whose return has cancelled its departure", async () => {
+  const site = new VirtualHub([add, remove], { restored: [a] });
+  site.fail(/add/);
+  site.pool.setTarget([]);
+  expect(await site.deliver([a], 1_000)).toEqual(["add member-join a", "add member-join a"]);
+});
