@@ -1,11 +1,12 @@
 import { once } from "node:events";
 import type { IncomingMessage } from "node:http";
 import type { Socket } from "node:net";
-import { Duplex } from "node:stream";
+import { setImmediate as nextLoopIteration } from "node:timers/promises";
 import { getErrnoCode } from "../base/system-errors.js";
 import type { Millis } from "../base/units.js";
 import { probeSocket } from "../system/probe.js";
 import type { HealthCheckTarget } from "./policy/decision.js";
+import { SocketWrapper } from "./socket-wrapper.js";
 
 /** Delay between attempts of one health check. */
 const retryDelay: Millis = 50;
@@ -84,21 +85,27 @@ async function attemptCheck(
   const exchange = async (socket: Socket): Promise<AttemptResult> => {
     onConnect?.();
     if (http === undefined) return { fingerprint: "" };
-    const connection = wrapSocket(await handshake(socket, transport));
+    const connection = new SocketWrapper(await handshake(socket, transport));
+    connection.on("error", ignoreLateError);
     const headers = { host: "localhost", connection: "close" };
     const request = http.request({ path, headers, createConnection: () => connection });
     const [response] = await once(request.on("error", ignoreLateError).end(), "response");
     return classifyResponse(response);
   };
+  await waitForTurn();
   return probeSocket({ host: ip, port }, probe.timeout, exchange).catch(classifyError);
 }
 
+/** Resolves when the newest waiting attempt may start. The callers limit how many can wait. */
+let lastTurn: Promise<void> = Promise.resolve();
+
 /**
- * Hides a socket behind a plain stream. The HTTP client of current Node.js releases refuses a socket
- * that has unread data, which would fail a service that greets first, such as MySQL or SMTP.
+ * Lets one attempt start per iteration of the event loop. Attempts that start together would spend
+ * their timeouts waiting for each other's CPU time, which fails the healthy servers of a large pool.
  */
-function wrapSocket(socket: Socket): Duplex {
-  return Duplex.from({ readable: socket, writable: socket }).on("error", ignoreLateError);
+function waitForTurn(): Promise<void> {
+  lastTurn = lastTurn.then(() => nextLoopIteration());
+  return lastTurn;
 }
 
 /** Swallows errors that arrive after the result is known, so that they do not crash the process. */

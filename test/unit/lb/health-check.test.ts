@@ -1,3 +1,4 @@
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { type AddressInfo, createServer as createTcpServer, type Socket } from "node:net";
@@ -277,6 +278,24 @@ describe("runHealthCheck", () => {
     });
     const { port } = server.address() as AddressInfo;
     expect(await runHealthCheck(realTarget(port, "/"))).toBe(passes ? "" : undefined);
+  });
+
+  test("starts concurrent checks in separate iterations of the event loop", async () => {
+    const service = realTarget(await startService(200));
+    let iteration = 0;
+    let counter = setImmediate(function count() {
+      iteration += 1;
+      counter = setImmediate(count);
+    });
+    const startedIn = new Set<number>();
+    const onSocket = () => startedIn.add(iteration);
+    subscribe("net.client.socket", onSocket);
+    onTestFinished(() => {
+      clearImmediate(counter);
+      unsubscribe("net.client.socket", onSocket);
+    });
+    await Promise.all(Array.from({ length: 10 }, () => runHealthCheck(service)));
+    expect(startedIn.size).toBe(10);
   });
 
   test("fails when nothing listens on the port", async () => {
