@@ -109,7 +109,12 @@ test.for([
     // A rejected member does not fail the check while another one is serving.
     await start([`-join=${lb.ip}`, "-tag=role=web", "-tag=port=x"], { name: "web2" });
     await waitForOutput(lb, "member rejected from pool");
-    expect(await run(lb, "doctor")).toMatchObject({
+    // doctor asks web2 to connect back, which can time out while web2 is starting on a busy machine.
+    const report = await eventually("web2 reaches the balancer", async () => {
+      const result = await run(lb, "doctor");
+      return !result.stdout.includes("is unreachable") && result;
+    });
+    expect(report).toMatchObject({
       code: 0,
       stdout: expect.stringContaining("web2 was rejected"),
     });

@@ -99,9 +99,11 @@ test("cancels a handler's pending retry when a reload replaces the handler, and 
   const agent = await start([`-config-file=${config}`]);
   await agent.cli(["event", "go"]);
   await waitForOutput(agent, "handler failed; retrying");
-  const before = await agent.cli(["handlers"]);
+  const before = await eventually("the handler is between two attempts", async () => {
+    const result = await agent.cli(["handlers"]);
+    return /retrying in \S+ \(attempt \d+\)/.test(result.stdout) && result;
+  });
   expect(before.code).toBe(1);
-  expect(before.stdout).toMatch(/retrying in \S+ \(attempt \d+\)/);
   handlers("user:go=true");
   agent.signal("SIGHUP");
   await waitForOutput(agent, "event handler added");
