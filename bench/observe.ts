@@ -3,7 +3,7 @@ import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { AgentProcess } from "../test/support/harness/agent-process.js";
+import { AgentProcess, gossipdBin } from "../test/support/harness/agent-process.js";
 import { freshIp } from "../test/support/harness/loopback.js";
 import { exitOnSignals, type ManagedProcess } from "../test/support/harness/managed-process.js";
 import { pause } from "../test/support/harness/waiting.js";
@@ -15,7 +15,6 @@ export const observeUsage = `  observe [--rounds 5] [--idle SECONDS] [--baseline
       Measure the memory that the HTTP API adds. PROGRAM is another gossipd.js to compare with.
 `;
 
-const program = join(import.meta.dirname, "../../bin/gossipd.js");
 const httpPort = 7_380;
 
 /**
@@ -49,7 +48,7 @@ export async function benchObserve(args: readonly string[]): Promise<void> {
   for (let round = 0; round < Number(values.rounds); round += 1) {
     const agents = candidates.map((candidate) => {
       const ip = freshIp();
-      const bin = candidate === "baseline" ? (values.baseline ?? program) : program;
+      const bin = candidate === "baseline" ? (values.baseline ?? gossipdBin) : gossipdBin;
       return { candidate, ip, child: startAgent(bin, candidate, ip, directory) };
     });
     await pause(5_000);
