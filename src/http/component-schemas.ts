@@ -57,6 +57,9 @@ export const lbCommandSchema = json.component(
     node: optionalText.describe(
       "For the `drain`, `forgive`, `override` and `prefer` commands, the name of the target member.",
     ),
+    stopping: json.boolean.optional.describe(
+      "For the `drain` command, whether the member is shutting down.",
+    ),
     admission: json
       .oneOf(...adminStates, "none")
       .optional.describe(

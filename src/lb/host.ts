@@ -26,12 +26,19 @@ export interface LoadBalancerDeps {
   readonly poolHandlers?: PoolHandlers | undefined;
 }
 
+/** Sets the time at which the connections of a draining node are closed. */
+export interface DrainRequest {
+  readonly node: string;
+  readonly deadline: Instant;
+  /** Whether the node is shutting down, so that the drain uses up its application's time to stop. */
+  readonly stopping?: boolean | undefined;
+}
+
 /** An operator command for one balancer. */
 export type BalancerCommand =
   | PolicyCommand
   | { readonly kind: "pause" | "resume" | "apply" }
-  /** Sets the time at which the connections of a draining node are closed. */
-  | { readonly kind: "drain"; readonly node: string; readonly deadline: Instant };
+  | ({ readonly kind: "drain" } & DrainRequest);
 
 /** Selects the node that should hold the virtual IP. An undefined `node` clears the preference. */
 type PreferCommand = { readonly kind: "prefer"; readonly node: string | undefined };

@@ -162,7 +162,7 @@ export class DrainCoordinator {
     };
     const node = this.#context.serf.local.name;
     return await waitForBalancerDrainAcks(
-      { node, target: "out", timeout, closeTimeout },
+      { node, target: "out", timeout, closeTimeout, stopping: true },
       {
         now: monotonicNow,
         sleep: (delay) =>

@@ -1,6 +1,7 @@
 import { balancerTagName, listBalancerNames } from "../../base/cluster/member.js";
 import { formatRefusal } from "../../base/cluster/remote-control.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
+import type { DrainRequest } from "../host.js";
 import type { LbMember } from "../model/membership-view.js";
 import { isInService } from "../model/verdict.js";
 import type { DrainResponse } from "../report/status.js";
@@ -30,8 +31,7 @@ export interface BalancerDrainAck extends Omit<DrainResponse, "node" | "state" |
 }
 
 /** What to wait for, and for how long. */
-export interface DrainWait {
-  readonly node: string;
+export interface DrainWait extends Omit<DrainRequest, "deadline"> {
   readonly target: DrainTargetState;
   /**
    * Time until the deadline, at which the balancers close a draining node's remaining connections.
@@ -96,7 +96,7 @@ const gracePeriod: Millis = seconds(2);
  * Balancers that fail or leave during the wait are dropped, and balancers that join are included.
  */
 export async function waitForBalancerDrainAcks(
-  { node, target, timeout, closeTimeout }: DrainWait,
+  { node, target, timeout, closeTimeout, stopping }: DrainWait,
   cluster: BalancerDrainAckDeps,
   onChange: (state: readonly BalancerDrainAck[]) => void = () => {},
 ): Promise<readonly BalancerDrainAck[]> {
@@ -145,8 +145,7 @@ export async function waitForBalancerDrainAcks(
     );
     if (target === "out" && uninformed.length > 0) {
       const { accepted } = await sendDrainDeadline(
-        node,
-        deadline,
+        { node, deadline, stopping },
         listMembers(uninformed),
         cluster,
       );
@@ -175,7 +174,11 @@ export async function announceDrainDeadline(
   const deadline = cluster.now() + timeout;
   const retryUntil = cluster.now() + tagGossipTimeout;
   while (uninformed.length > 0) {
-    const { accepted, isRefused } = await sendDrainDeadline(node, deadline, uninformed, cluster);
+    const { accepted, isRefused } = await sendDrainDeadline(
+      { node, deadline },
+      uninformed,
+      cluster,
+    );
     uninformed = uninformed.filter((member) => !accepted.includes(member));
     if (!isRefused || cluster.now() >= retryUntil) break;
     await cluster.sleep(minQueryInterval);
@@ -191,13 +194,12 @@ export async function announceDrainDeadline(
  * payload of `lb-drained` as the node name.
  */
 async function sendDrainDeadline(
-  node: string,
-  deadline: Instant,
+  { node, deadline, stopping }: DrainRequest,
   awaited: readonly string[],
   cluster: BalancerDrainAckDeps,
 ): Promise<{ readonly accepted: readonly string[]; readonly isRefused: boolean }> {
   const timeLeft = Math.max(0, Math.round(deadline - cluster.now()));
-  const command: WireLbCommand = { kind: "drain", node, for: `${timeLeft}ms` };
+  const command: WireLbCommand = { kind: "drain", node, for: `${timeLeft}ms`, stopping };
   const query = createDrainQuery("lb-order", JSON.stringify(command), awaited, queryTimeout);
   const accepted: string[] = [];
   let isRefused = false;

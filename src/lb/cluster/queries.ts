@@ -230,7 +230,7 @@ function executeCommand(balancer: QueryTarget, text: string, now: Instant): stri
  */
 export type WireLbCommand = (
   | Exclude<LbCommand, { kind: "drain" }>
-  | { readonly kind: "drain"; readonly node: string; readonly balancer?: string | undefined }
+  | Omit<Extract<LbCommand, { kind: "drain" }>, "deadline">
 ) & { readonly until?: never; readonly for?: string };
 
 const nameField = json.nonEmptyString;
@@ -263,7 +263,13 @@ export function parseLbCommand(text: string, now: Instant): LbCommand {
     case "accept":
       return { kind, ...read({ balancer, pool: nameField.optional }) };
     case "drain": {
-      const { for: timeLeft, ...target } = read({ balancer, node: nameField, for: durationField });
+      const fields = {
+        balancer,
+        node: nameField,
+        for: durationField,
+        stopping: json.boolean.optional,
+      };
+      const { for: timeLeft, ...target } = read(fields);
       return { kind, ...target, deadline: now + Math.max(0, timeLeft) };
     }
     case "forgive":

@@ -172,7 +172,7 @@ export class Balancer {
         this.#loop.requestReconcile(operatorCause);
         return `${name}: sync ${this.#loop.isPaused ? "will start when the balancer is resumed" : "started"}`;
       case "drain":
-        this.#loop.setDrainDeadline(command.node, command.deadline);
+        this.#loop.setDrainDeadline(command);
         if (this.#loop.reconciler instanceof PoolReconciler) this.#loop.reconciler.onDrainRequest();
         return `${name}: drain deadline set`;
       default: {

@@ -1,6 +1,7 @@
 import { setLruEntry } from "../../base/collections.js";
 import type { Instant } from "../../base/units.js";
 import { getDrainLimit, type PoolConfig } from "../config/config.js";
+import type { DrainRequest } from "../host.js";
 import { type DesiredState, receivesTraffic } from "../model/desired-state.js";
 import type { ProxyObservation } from "../model/live-state.js";
 
@@ -19,20 +20,25 @@ const reloadWaitShare = 0.1;
 /** Stores the deadline that was requested for each node's drain, and the result of enforcing it. */
 export class DrainDeadlines {
   /** The requests by node. A server whose owner is unknown has none. */
-  readonly #requests = new Map<string | undefined, { removeBy: Instant; deadline: Instant }>();
+  readonly #requests = new Map<string | undefined, DrainRequest & { removeBy: Instant }>();
   /** Number of connections that were closed since each node was last in rotation. */
   readonly #closed = new Map<string, number>();
   /** Why an old worker may still send requests to each node whose drain has ended. */
   readonly #warnings = new Map<string, string>();
 
   /** Sets the deadline of a node's drain. The latest request replaces any earlier one. */
-  request(now: Instant, node: string, deadline: Instant): void {
-    const removeBy = now + (deadline - now) * reloadWaitShare;
-    setLruEntry(this.#requests, node, { removeBy, deadline }, maxDrains);
+  request(now: Instant, request: DrainRequest): void {
+    const removeBy = now + (request.deadline - now) * reloadWaitShare;
+    setLruEntry(this.#requests, request.node, { ...request, removeBy }, maxDrains);
   }
 
   hasDeadline(node: string): boolean {
     return this.#requests.has(node);
+  }
+
+  /** Whether a node's drain is part of its shutdown. */
+  isStopping(node: string): boolean {
+    return this.#requests.get(node)?.stopping === true;
   }
 
   /** Whether a node's drain has been requested, and its deadline has not passed. */

@@ -47,6 +47,7 @@ export class PoolReconciler {
     this.#proxy.attach({
       isPaused: () => loop.isPaused,
       isDraining: (node) => this.#ctx.deadlines.isAwaited(this.#ctx.host.now(), node),
+      isStopping: (node) => this.#ctx.deadlines.isStopping(node),
       onProgress: (run) => {
         this.#recordProgress(run);
         loop.requestReconcile();

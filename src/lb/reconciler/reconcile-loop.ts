@@ -1,6 +1,6 @@
 import type { Instant, Millis } from "../../base/units.js";
 import type { LbConfig } from "../config/config.js";
-import type { LoadBalancerDeps } from "../host.js";
+import type { DrainRequest, LoadBalancerDeps } from "../host.js";
 import {
   type DesiredState,
   hasStricterAdminState,
@@ -134,9 +134,9 @@ export class ReconcileLoop {
   }
 
   /** Sets the deadline of a node's drain, and reconsiders a reload that is being delayed. */
-  setDrainDeadline(node: string, deadline: Instant): void {
+  setDrainDeadline(request: DrainRequest): void {
     const now = this.#shared.host.now();
-    this.#ctx.deadlines.request(now, node, deadline);
+    this.#ctx.deadlines.request(now, request);
     if (this.result?.kind === "waiting") this.#recheckAt = now;
     this.#scheduler.reschedule();
   }

@@ -1,3 +1,4 @@
+import { existsSync } from "node:fs";
 import { describe, expect, onTestFailed, onTestFinished, test } from "vitest";
 import { randomIntBelow, SeededRandom } from "../../../src/base/random.js";
 import { runProgram } from "../../../src/lb/drivers/shared/run-program.js";
@@ -39,10 +40,10 @@ class Site {
     });
   }
 
-  async startBalancer(): Promise<void> {
+  async startBalancer(program: readonly string[] = agentCommands.gossipd): Promise<void> {
     await this.proxy.waitUntilStarted();
     const { directory, handlerFlags } = this.proxy;
-    this.balancer = await new AgentProcess([...agentCommands.gossipd, "agent"], {
+    this.balancer = await new AgentProcess([...program, "agent"], {
       name: "lb",
       ip: this.#ip(1),
       join: this.servers.map(({ agent }) => agent.gossip),
@@ -240,6 +241,47 @@ describe.skipIf(missingPrograms("haproxy", "nginx", "serf", "socat").length > 0)
         }
       },
     );
+
+    test("after a reload, a drain waits for background work, but a shutdown does not", async () => {
+      const site = new Site("haproxy");
+      await site.startBalancer();
+      const [drained, stopped] = [site.add(), site.add(), site.add()];
+      await site.settle();
+      const marker = `${site.proxy.directory}/finished`;
+      site.proxy.setNotifier(`(sleep 8; touch ${marker}) &`);
+      await runCommand(agentCommands.gossipd, drained, "drain", "-timeout=60s");
+      expect(existsSync(marker)).toBe(true);
+
+      // The work would end before the deadline of the drain.
+      site.proxy.setNotifier(
+        `(timeout 40 sh -c 'while [ -s notify ]; do sleep 0.1; done'; rm -f ${marker}) &`,
+      );
+      await site.retire(stopped);
+      expect(existsSync(marker)).toBe(true);
+    });
+
+    test("an upgrade from the last release and a rollback lose no request", async () => {
+      const previous = [process.execPath, buildRelease(releases.at(-1))];
+      const site = new Site("haproxy");
+      await site.startBalancer(previous);
+      site.add({ program: previous });
+      site.add({ program: previous });
+      await site.settle();
+      for (const [title, program] of Object.entries({
+        upgrade: agentCommands.gossipd,
+        rollback: previous,
+      })) {
+        await site.expectNoLoss(title, async () => {
+          for (const old of [...site.servers]) {
+            await site.retire(old);
+            site.servers.shift();
+            await site.waitUntilServing(site.add({ ip: old.agent.ip, program }));
+          }
+          await site.balancer.stop(60_000, "SIGINT");
+          await site.startBalancer(program);
+        });
+      }
+    });
 
     test.for(releases)("a member that runs %s waits for the scripts", async (release) => {
       const program = [process.execPath, buildRelease(release)];

@@ -77,6 +77,8 @@ export interface PoolListener {
   isPaused(): boolean;
   /** Whether a command is waiting for a member's drain. */
   isDraining(node: string): boolean;
+  /** Whether a member's drain is part of its shutdown. */
+  isStopping(node: string): boolean;
   /** Called when the progress may have changed, with the run that has just ended, if any. */
   onProgress(run?: PoolRunResult): void;
 }
@@ -101,7 +103,7 @@ export class HandlerPoolProxy {
   #saved: PoolProgress | undefined;
   /** By key, the servers that the handlers have been given and have not finished removing. */
   #listed: ReadonlyMap<string, MonitoredServer> = new Map();
-  #isDraining: PoolListener["isDraining"] = () => false;
+  #listener: PoolListener | undefined;
   /** By key. Bounded by the number of listed servers. */
   readonly #departures = new Map<string, Departure>();
 
@@ -136,9 +138,10 @@ export class HandlerPoolProxy {
     ];
   }
 
-  attach({ isDraining, isPaused, onProgress }: PoolListener): void {
+  attach(listener: PoolListener): void {
+    const { isDraining, isPaused, onProgress } = listener;
     const { select } = this.#pool;
-    this.#isDraining = isDraining;
+    this.#listener = listener;
     const report = (start?: ChangeStart, run?: PoolRunResult): void => {
       this.#refresh(start);
       onProgress(run);
@@ -230,7 +233,10 @@ export class HandlerPoolProxy {
   /** Whether a command may be waiting for a server's drain, or be about to. */
   #mayBeAwaited(server: LiveServer): boolean {
     const isStillMember = this.#target?.has(getServerKey(server)) === true;
-    return isStillMember || (server.node !== undefined && this.#isDraining(server.node));
+    return (
+      isStillMember ||
+      (server.node !== undefined && this.#listener?.isDraining(server.node) === true)
+    );
   }
 
   #recordRunStart(departures: readonly PoolServer[]): ChangeStart {
@@ -248,13 +254,17 @@ export class HandlerPoolProxy {
   }
 
   /**
-   * Stops waiting for background work after `linger` if the proxy has reloaded by then. The work is
-   * then probably a notifier, and waiting for it would use up the application's time to stop.
+   * Ends a shutdown's wait for background work after `linger` if the proxy has reloaded by then. The
+   * work is then probably a notifier, and waiting for it would use up the application's time to stop.
+   * Any other drain keeps waiting, because the work may be updating a second proxy.
    */
   async #releaseReloadedDrains(): Promise<void> {
     // Another balancer reloads its own proxy for the same drain, which says nothing about the work.
     if (this.#proxy.hasOtherBalancers) return;
-    const awaited = new Set(this.#backgroundDrains.awaited.map(getServerKey));
+    const stopping = this.#backgroundDrains.awaited.filter(({ node }) =>
+      this.#listener?.isStopping(node),
+    );
+    const awaited = new Set(stopping.map(getServerKey));
     const lingerStart = this.#now() - this.#proxy.linger;
     const isDue = ([key, { endedAt }]: readonly [string, Departure]): boolean =>
       awaited.has(key) && endedAt !== undefined && endedAt <= lingerStart;

@@ -9,7 +9,7 @@ import { createMemoryStore } from "../../../../support/lb/samples.js";
 import { seeds } from "../../../../support/seeds.js";
 
 /** Lets a leave script remove the only server and exit with work left in the background. */
-function removeInBackground(proxyOverrides = {}) {
+function removeInBackground({ isStopping = true, ...proxyOverrides } = {}) {
   // Other tests start and reload proxies on the same machine.
   const evidence = { kind: "none" };
   const search = vi
@@ -32,7 +32,12 @@ function removeInBackground(proxyOverrides = {}) {
   const now = () => clock.now;
   const proxyConfig = { ...config.proxy, ...proxyOverrides };
   const proxy = new HandlerPoolProxy(config, proxyConfig, handlers, { now, stateStore });
-  proxy.attach({ isPaused: () => false, isDraining: () => true, onProgress() {} });
+  proxy.attach({
+    isPaused: () => false,
+    isDraining: () => true,
+    isStopping: () => isStopping,
+    onProgress() {},
+  });
   proxy.setTarget({ pools: [{ name: config.pools[0].name, servers: [] }] });
   const work = createDeferred();
   const observer = controller.onRunStart([server]);
@@ -62,7 +67,7 @@ test("ends that drain at its deadline with a warning", async () => {
   expect([await observeLater(), proxy.listWarnings()]).toEqual([[], [["web1", warning]]]);
 });
 
-test("ends that drain after linger with a warning if the proxy has reloaded", async () => {
+test("ends a shutdown's drain after linger with a warning if the proxy has reloaded", async () => {
   const { evidence, observeLater, proxy } = removeInBackground();
   evidence.kind = "reloaded";
   expect(await observeLater(2_999)).toHaveLength(1);
@@ -70,6 +75,13 @@ test("ends that drain after linger with a warning if the proxy has reloaded", as
   await observeLater(1);
   expect(proxy.listWarnings()).toEqual([["web1", expect.stringContaining("is still running")]]);
   await expect.poll(() => observeLater(0)).toEqual([]);
+});
+
+test("keeps waiting for background work after a reload if the member is not shutting down", async () => {
+  const { evidence, observeLater, proxy } = removeInBackground({ isStopping: false });
+  evidence.kind = "reloaded";
+  expect(await observeLater()).toHaveLength(1);
+  expect(proxy.listWarnings()).toEqual([]);
 });
 
 test("counts linger from the end of the departure's last script", async () => {
