@@ -83,13 +83,14 @@ export class ChangeMerger {
   }
 
   /**
-   * Called when a pool's join starts. It has absorbed the script's pending update, if any, whose old
-   * tags may be what made an earlier attempt fail. No retry's list may fall back to those.
+   * Called when a join starts. It has absorbed the pending updates, so neither a departure nor a
+   * retry's list may fall back to their old tags. The group's first join script is taken to edit the
+   * proxy, so what it has seen counts for the other scripts too.
    */
-  rebaseUpdates({ change, handler, key }: ChangeDelivery): void {
+  rebaseUpdates({ change, handler, key }: ChangeDelivery, isFirstJoinScript: boolean): void {
     for (const later of this.#listPending(handler.group, key)) {
-      if (later.type === "update" && later.handler.script === handler.script)
-        later.rebase(change.member);
+      if (later.type !== "update") continue;
+      if (isFirstJoinScript || later.handler.script === handler.script) later.rebase(change.member);
     }
   }
 

@@ -211,7 +211,7 @@ export class Scheduler {
 
   /** Takes the group's lock. */
   #recordStart(batch: Batch): ActiveRun {
-    const { backlog, now, runs } = this.#ctx;
+    const { backlog, handlers, now, runs } = this.#ctx;
     const [head] = batch;
     const { handler, retry } = head;
     if (isChangeBatch(batch)) this.#changeOrder.recordStart(batch);
@@ -220,7 +220,12 @@ export class Scheduler {
 
     const active = { handler, batch, startedAt: now(), retry, controller: new AbortController() };
     runs.add(active);
-    for (const delivery of batch) delivery.start();
+    const [firstJoinHandler] = handlers.listTakers(handler.group, "member-join");
+    for (const delivery of batch) {
+      delivery.start();
+      if (delivery.type === "join")
+        backlog.merger.rebaseUpdates(delivery, handler === firstJoinHandler);
+    }
     return active;
   }
 

@@ -211,9 +211,6 @@ export class PoolSource implements PoolHandlers, Source {
       ? { kind: "state", members: list.members, json: stateSpec.json }
       : original;
     if (event === undefined) return undefined;
-    for (const delivery of batch) {
-      if (delivery.type === "join") this.#ctx.backlog.merger.rebaseUpdates(delivery);
-    }
     const reportEnd = this.#observeRun(batch, event, this.#controller);
     const onEnd = (run: CompletedRun): void => {
       if (run.isOk) this.#lists.recordSuccess(handler, list);

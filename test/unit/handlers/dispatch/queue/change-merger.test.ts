@@ -347,6 +347,19 @@ test("an update that is waiting behind a failed join gets the newest tags too", 
   expect(inputs).toEqual(["member-join 3", "member-update 3"]);
 });
 
+test("a departure has the tags of the join if a separate update script is skipped", async () => {
+  const site = createManualHub("member-join=add", "member-update=retag", "member-leave=remove");
+  const [v1, v2] = ["1", "2"].map((version) => createMember("a", { tags: { version } }));
+  await site.send(change("join", "x"));
+  await site.send(memberEvent("member-join", v1));
+  await site.send({ ...memberEvent("member-update", v2), before: new Map([["a", v1]]) });
+  expect(await site.finish("add")).toEqual(["add member-join a"]);
+  await site.send(memberEvent("member-leave", v2));
+  const inputs = recordVersions(site);
+  await site.finish("add");
+  expect(inputs).toEqual(["member-leave 2"]);
+});
+
 test("a departure that replaces an update has the old tags in every group", async () => {
   const site = await createPool(["first", "second"], [atVersion(1, a)]);
   const inputs = recordVersions(site);
