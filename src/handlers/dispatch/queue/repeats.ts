@@ -3,19 +3,25 @@
 // recorded as a follower of the writer's, and is repeated when the writer has finished.
 //
 // Departures and updates are repeated. A join never is, because a script may append a line for it.
-// A script that reloads a proxy takes joins too. Any other script, such as one that launches a
-// replacement for a failed member, gets no repeats.
+// A script that cannot be the reload, such as one that launches a replacement for a failed member,
+// gets no repeats.
 
 import type { Instant } from "../../../base/units.js";
 import type { Arrival, ChangeDelivery } from "../delivery.js";
-import { isStateHandler } from "../handler.js";
+import { type Handler, isStateHandler } from "../handler.js";
 import type { ChangeQueue } from "./change-queue.js";
 
 /** Makes a delivery that is starting follow the earlier handlers that have not finished its change. */
-export function followEarlierHandlers(queue: ChangeQueue, starting: ChangeDelivery): void {
-  if (!starting.handler.scriptTakesJoins) return;
+export function followEarlierHandlers(
+  queue: ChangeQueue,
+  handlers: readonly Handler[],
+  starting: ChangeDelivery,
+): void {
   if (starting.type === "join" || starting.purpose === "undo") return;
-  for (const overtaken of listOvertaken(queue, starting)) overtaken.addFollower(starting);
+  for (const overtaken of listOvertaken(queue, starting)) {
+    if (mayReloadFor(overtaken.handler, starting.handler, handlers))
+      overtaken.addFollower(starting);
+  }
 }
 
 /**
@@ -24,12 +30,14 @@ export function followEarlierHandlers(queue: ChangeQueue, starting: ChangeDelive
  */
 export function followInPlaceOfJoin(
   queue: ChangeQueue,
+  handlers: readonly Handler[],
   departure: ChangeDelivery,
   join: ChangeDelivery,
 ): void {
-  if (!departure.handler.scriptTakesJoins) return;
   for (const overtaken of listOvertaken(queue, join)) {
-    if (overtaken.handler.group !== join.handler.group) overtaken.addFollower(departure);
+    if (overtaken.handler.group === join.handler.group) continue;
+    if (mayReloadFor(overtaken.handler, departure.handler, handlers))
+      overtaken.addFollower(departure);
   }
 }
 
@@ -60,6 +68,24 @@ export function queueRepeats(queue: ChangeQueue, finished: ChangeDelivery, now: 
       purpose: follower.type === "departure" ? "repeat" : "apply",
     });
   }
+}
+
+/**
+ * A proxy needs a reload after joins as well as after leaves. Either one script takes both, or the
+ * writer is followed by a pair, as in `member-join=./reload up` and `member-leave=./reload down`.
+ */
+function mayReloadFor(writer: Handler, later: Handler, handlers: readonly Handler[]): boolean {
+  if (later.scriptTakesJoins) return true;
+  const followers = handlers.filter(
+    ({ group, index }) => group === later.group && index > writer.index,
+  );
+  const takesLeaves = followers.some(
+    (handler) => handler.script === later.script && handler.takes({ kind: "member-leave" }),
+  );
+  return (
+    takesLeaves &&
+    followers.some(({ scriptTakesJoins, script }) => scriptTakesJoins && script !== writer.script)
+  );
 }
 
 /** Lists the unfinished deliveries of the same change to earlier event handlers. */

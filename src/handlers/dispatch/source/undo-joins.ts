@@ -58,7 +58,6 @@ export function undoJoins(ctx: DispatchContext, batch: ChangeBatch, rotation: Ro
 function queueUndo(
   { backlog, handlers }: DispatchContext,
   join: ChangeDelivery,
-
   joins: PendingJoins,
 ): void {
   const arrival: Arrival = { eventId: join.eventId, queuedAt: join.queuedAt, cause: "retry" };

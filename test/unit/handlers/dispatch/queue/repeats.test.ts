@@ -23,14 +23,27 @@ test.for([
   },
 );
 
-test("a leave script is not repeated in place of the join that it has taken along", async () => {
-  const site = createWithSlowHandler("slow", "member-join=add", "member-leave=remove");
+test.for([
+  { handlers: ["slow", "member-join=up", "member-leave,member-failed=down"], count: 2 },
+  { handlers: ["slow", "member-leave,member-failed=down", "member-join=up"], count: 2 },
+  { handlers: ["member-join=up", "slow", "member-leave,member-failed=down"], count: 1 },
+  { handlers: ["slow", "log", "member-leave,member-failed=down"], count: 1 },
+  { handlers: ["slow", "member-join,member-leave=up", "member-failed=down"], count: 1 },
+])("down gets a failure $count times with $handlers", async ({ count, handlers }) => {
+  const site = createWithSlowHandler(...handlers);
+  await site.send(change("failed", "x"));
+  const runs = await site.advance(60_000);
+  expect(runs.filter((run) => run === "down member-failed x")).toHaveLength(count);
+});
+
+test("a script for failures is not repeated in place of the join that it has taken along", async () => {
+  const site = createWithSlowHandler("slow", "member-join=add", "member-failed=remove");
   site.members = change("join", "a").members;
-  await site.send(change("join", "a"), change("leave", "x"));
+  await site.send(change("join", "a"), change("failed", "x"));
   expect(await site.advance(60_000)).toEqual([
     "add member-join a",
-    "remove member-leave x",
-    "slow member-leave x",
+    "remove member-failed x",
+    "slow member-failed x",
   ]);
 });
 

@@ -37,9 +37,10 @@ describe("behind a slow handler", () => {
   test("departures wait again only once it has caught up", async () => {
     const site = await overtake("leave");
     await site.send(change("update", "a"));
-    await site.finish("slow");
+    // Each departure that has overtaken is also repeated.
+    for (const script of ["slow", "remove"]) await site.finish(script);
     expect(await site.send(change("leave", "y"))).toEqual(["remove member-leave y"]);
-    for (const script of ["remove", "slow", "slow"]) await site.finish(script);
+    for (const script of ["remove", "slow", "slow", "remove"]) await site.finish(script);
     expect(await site.send(change("leave", "z"))).toEqual(["slow member-leave z"]);
   });
 
