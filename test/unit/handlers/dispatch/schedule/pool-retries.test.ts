@@ -92,7 +92,7 @@ test("does not give a repaired script more joins than it has handled in time", a
   await site.deliver(servers, 30_000);
   site.script = (_line, _script, { members }) => ({ takes: members.length * 100 });
   const runs = await site.advance(120_000);
-  expect(Math.max(...runs.map((run) => run.match(/web/g).length))).toBe(128);
+  expect(Math.max(...runs.map((run) => run.match(/web/g).length))).toBe(64);
   expect(listUnadded(site)).toEqual([]);
 });
 

@@ -34,6 +34,21 @@ test.for([
   expect(sizer.getLimit({ handler, state })).toBe(limit);
 });
 
+test.for([
+  { takes: 100, isOk: true, limit: 64 },
+  { takes: 100, isOk: false, limit: 128 },
+  { takes: 3_000, isOk: true, limit: 128 },
+])(
+  "allows $limit joins if 64 took 6 s, and one took $takes ms (success: $isOk)",
+  ({ isOk, limit, takes }) => {
+    const sizer = new JoinBatchSizer(60_000);
+    const join = { handler, type: "join", state: "queued" };
+    sizer.recordRun([join], takes, isOk);
+    sizer.recordRun(Array(64).fill(join), 6_000, true);
+    expect(sizer.getLimit(join)).toBe(limit);
+  },
+);
+
 test("a departure goes before the joins that did not fit into the running batch", async () => {
   const site = await createManualPool(["all"], [poolServer("a")]);
   await site.deliver([poolServer("a"), ...poolServers(65)]);
