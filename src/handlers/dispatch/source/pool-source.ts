@@ -127,7 +127,8 @@ export class PoolSource implements PoolHandlers, Source {
     const { hasRestarted, members } = this.#ctx;
     const changes = this.rotation.advance(servers, members() ?? [], hasRestarted());
     this.#queue(changes);
-    if (hasRestarted()) this.#commitEarlyJoins(changes);
+    const hasSavedServers = (this.#controller?.restored.length ?? 0) > 0;
+    if (hasRestarted() && !hasSavedServers) this.#commitEarlyJoins(changes);
     this.#reviewKeptServers();
   }
 
@@ -233,8 +234,8 @@ export class PoolSource implements PoolHandlers, Source {
   }
 
   /**
-   * Until a script has succeeded after a restart, its proxy may have any server. If a join and a
-   * departure cancelled each other, that server's drain would be confirmed without a run.
+   * Until a script has succeeded after a restart without saved servers, its proxy may have any
+   * server. If a join and a departure cancelled each other, the drain would be confirmed without a run.
    */
   #commitEarlyJoins(changes: readonly Change[]): void {
     const deliveries = changes.flatMap(({ key }) => this.#ctx.backlog.changes.listForMember(key));

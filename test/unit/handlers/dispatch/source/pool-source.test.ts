@@ -206,6 +206,15 @@ describe("member handlers", () => {
     },
   );
 
+  test("get nothing if a server that was not saved comes and goes during the first run", async () => {
+    const site = new VirtualHub(["all"], { restored: [a] });
+    site.hasRestarted = true;
+    site.script = () => ({ takes: 1_000 });
+    await site.deliver([a], 0);
+    await site.deliver([a, b], 0);
+    expect(await site.deliver([a, ...as("drained", b)], 9_000)).toEqual([]);
+  });
+
   test("that a reload adds get the join of a server whose departure was pending", async () => {
     const site = await createPool(addAndRemove, [a, b]);
     site.isPaused = true;
