@@ -60,7 +60,8 @@ interface VerificationResult {
  * Mechanism. We probe the name at both addresses. If the old address responds, nothing changes, and
  * if both respond, it is a name conflict. If the old address does not respond, a newer incarnation
  * is accepted. An older one is accepted if the new address responds, because a restarted Serf agent
- * begins again at incarnation 1.
+ * begins again at incarnation 1. A newer incarnation is also accepted if the new address acks both
+ * pings, because there is then only one node.
  *
  * How it can go wrong. A live node that is unreachable for the duration of the probe can lose its
  * name to a duplicate.
@@ -136,9 +137,15 @@ export class AddressChangeVerifier {
     this.#pending.set(name, first);
     const addresses = { current: formatAddress(oldAddress), claimed: formatAddress(newAddress) };
     host.log.debug({ member: name, ...addresses }, "verifying member address change");
-    probeNameAtAddresses(this.#nameProbe, now, name, [oldAddress, newAddress], (time, results) => {
-      const [oldResponded = false, newResponded] = results;
+    const probed = [oldAddress, newAddress];
+    probeNameAtAddresses(this.#nameProbe, now, name, probed, (time, results, [oldAckSource]) => {
+      const [oldAcked = false, newResponded] = results;
       const alive = this.#pending.get(name) ?? first;
+      // A node that listens on all of its host's addresses still gets the ping at the old one.
+      const isSameNode = oldAckSource !== undefined && isSameAddress(oldAckSource, alive);
+      const hasMovedWithinHost =
+        isSameNode && newResponded && alive.incarnation > member.incarnation;
+      const oldResponded = oldAcked && !hasMovedWithinHost;
       this.#pending.delete(name);
       this.#cacheResult(time, member, oldAddress, oldResponded);
       const isUnchanged = members.get(name) === member && isSameAddress(member.address, oldAddress);

@@ -5,8 +5,11 @@ import { pickRandomAlivePeers, type SwimBaseContext } from "../../base-context.j
 import type { PacketSender } from "../../transport/packet-sender.js";
 import type { StreamManager } from "../../transport/stream-manager.js";
 
-/** Called exactly once: with true on the first ack, or with false if none arrives in time. */
-export type NameProbeCallback = (now: Instant, answered: boolean) => void;
+/**
+ * Called exactly once: with true on the first ack, or with false if none arrives in time. `source`
+ * is the source address of an ack that came over UDP.
+ */
+export type NameProbeCallback = (now: Instant, answered: boolean, source?: Address) => void;
 
 type NameProbeDeps = SwimBaseContext & {
   readonly sender: PacketSender;
@@ -49,12 +52,12 @@ export class NodeIdentityProbe {
   ): void {
     const { acks, config, host, sender, streams } = this.#ctx;
     const { indirectChecks } = config.timing;
-    const finish: NameProbeCallback = (time, answered) => {
+    const finish: NameProbeCallback = (time, answered, source) => {
       if (!this.#pending.delete(seq)) return;
       acks.unregister(seq);
-      done(time, answered);
+      done(time, answered, source);
     };
-    const seq = acks.register({ handleAck: (time) => finish(time, true) });
+    const seq = acks.register({ handleAck: (time, _payload, from) => finish(time, true, from) });
     this.#pending.set(seq, finish);
     const ping = sender.ping(seq, name);
     // Do not piggyback broadcasts, because the process at that address may belong to another
@@ -94,15 +97,21 @@ export function probeNameAtAddresses(
   now: Instant,
   name: string,
   addresses: readonly Address[],
-  done: (now: Instant, answered: readonly boolean[]) => void,
+  done: (
+    now: Instant,
+    answered: readonly boolean[],
+    sources: readonly (Address | undefined)[],
+  ) => void,
 ): void {
   const results = addresses.map(() => false);
+  const sources: (Address | undefined)[] = [];
   let remaining = addresses.length;
   for (const [index, address] of addresses.entries()) {
-    nameProbe.probe(now, name, address, (time, answered) => {
+    nameProbe.probe(now, name, address, (time, answered, source) => {
       results[index] = answered;
+      sources[index] = source;
       remaining -= 1;
-      if (remaining === 0) done(time, results);
+      if (remaining === 0) done(time, results, sources);
     });
   }
 }

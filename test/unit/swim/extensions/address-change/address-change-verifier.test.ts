@@ -95,6 +95,23 @@ describe("an alive message with a new address", () => {
     },
   );
 
+  test.for([
+    { incarnation: 6, acked: [oldAddress, newAddress], octet: 9 },
+    { incarnation: 5, acked: [oldAddress, newAddress], octet: 2 },
+    { incarnation: 6, acked: [oldAddress], octet: 2 },
+  ])(
+    "ends at 10.0.0.$octet if the new address acks the pings to $acked at incarnation $incarnation",
+    ({ acked, incarnation, octet }) => {
+      const bench = setup();
+      bench.receive(from, movedAlive(incarnation));
+      const packets = bench.takePackets();
+      for (const seq of acked.flatMap((address) => pingsTo(packets, address)))
+        bench.receive(newAddress, { kind: "ack", seq, payload: undefined });
+      bench.run(verifyTimeout);
+      expect(lastOctet(bench)).toBe(octet);
+    },
+  );
+
   test("pings the old and new addresses with the member's name over UDP and TCP, without piggybacking", () => {
     const bench = setup();
     bench.receive(from, movedAlive(6));
