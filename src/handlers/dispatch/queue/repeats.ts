@@ -9,19 +9,18 @@
 import type { Instant } from "../../../base/units.js";
 import type { Arrival, ChangeDelivery } from "../delivery.js";
 import { type Handler, isStateHandler } from "../handler.js";
+import type { HandlerSet } from "../handler-set.js";
 import type { ChangeQueue } from "./change-queue.js";
 
 /** Makes a delivery that is starting follow the earlier handlers that have not finished its change. */
 export function followEarlierHandlers(
   queue: ChangeQueue,
-  handlers: readonly Handler[],
+  handlers: HandlerSet,
   starting: ChangeDelivery,
 ): void {
   if (starting.type === "join" || starting.purpose === "undo") return;
-  for (const overtaken of listOvertaken(queue, starting)) {
-    if (mayReloadFor(overtaken.handler, starting.handler, handlers))
-      overtaken.addFollower(starting);
-  }
+  if (!mayReloadProxy(starting.handler, handlers)) return;
+  for (const overtaken of listOvertaken(queue, starting)) overtaken.addFollower(starting);
 }
 
 /**
@@ -30,14 +29,13 @@ export function followEarlierHandlers(
  */
 export function followInPlaceOfJoin(
   queue: ChangeQueue,
-  handlers: readonly Handler[],
+  handlers: HandlerSet,
   departure: ChangeDelivery,
   join: ChangeDelivery,
 ): void {
+  if (!mayReloadProxy(departure.handler, handlers)) return;
   for (const overtaken of listOvertaken(queue, join)) {
-    if (overtaken.handler.group === join.handler.group) continue;
-    if (mayReloadFor(overtaken.handler, departure.handler, handlers))
-      overtaken.addFollower(departure);
+    if (overtaken.handler.group !== join.handler.group) overtaken.addFollower(departure);
   }
 }
 
@@ -71,21 +69,18 @@ export function queueRepeats(queue: ChangeQueue, finished: ChangeDelivery, now: 
 }
 
 /**
- * A proxy needs a reload after joins as well as after leaves. Either one script takes both, or the
- * writer is followed by a pair, as in `member-join=./reload up` and `member-leave=./reload down`.
+ * A proxy needs a reload after joins as well as after leaves. Either one script takes both, or a
+ * pair does, as in `member-join=./reload up` and `member-leave=./reload down`.
  */
-function mayReloadFor(writer: Handler, later: Handler, handlers: readonly Handler[]): boolean {
-  if (later.scriptTakesJoins) return true;
-  const followers = handlers.filter(
-    ({ group, index }) => group === later.group && index > writer.index,
-  );
-  const takesLeaves = followers.some(
-    (handler) => handler.script === later.script && handler.takes({ kind: "member-leave" }),
-  );
-  return (
-    takesLeaves &&
-    followers.some(({ scriptTakesJoins, script }) => scriptTakesJoins && script !== writer.script)
-  );
+function mayReloadProxy(
+  { group, script, scriptTakesJoins }: Handler,
+  handlers: HandlerSet,
+): boolean {
+  if (scriptTakesJoins) return true;
+  const takesLeaves = handlers
+    .listTakers(group, "member-leave")
+    .some((taker) => taker.script === script);
+  return takesLeaves && handlers.listTakers(group, "member-join").length > 0;
 }
 
 /** Lists the unfinished deliveries of the same change to earlier event handlers. */

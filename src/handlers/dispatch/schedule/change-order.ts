@@ -81,7 +81,7 @@ export class ChangeOrder {
     for (const delivery of batch) {
       for (const { handler } of this.#listPredecessors(delivery))
         this.#recordIfSlow(delivery, handler);
-      followEarlierHandlers(this.#ctx.backlog.changes, this.#ctx.handlers.list, delivery);
+      followEarlierHandlers(this.#ctx.backlog.changes, this.#ctx.handlers, delivery);
     }
   }
 

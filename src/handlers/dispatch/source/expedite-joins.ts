@@ -52,7 +52,7 @@ export function expediteJoins(
   const joins = replacements.filter((join) => !join.isExpedited && isAllowed(join));
   for (const join of joins) {
     join.expedite("replacement");
-    followInPlaceOfJoin(ctx.backlog.changes, ctx.handlers.list, departure, join);
+    followInPlaceOfJoin(ctx.backlog.changes, ctx.handlers, departure, join);
   }
   return joins.length > 0;
 }

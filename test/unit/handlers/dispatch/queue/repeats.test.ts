@@ -26,7 +26,7 @@ test.for([
 test.for([
   { handlers: ["slow", "member-join=up", "member-leave,member-failed=down"], count: 2 },
   { handlers: ["slow", "member-leave,member-failed=down", "member-join=up"], count: 2 },
-  { handlers: ["member-join=up", "slow", "member-leave,member-failed=down"], count: 1 },
+  { handlers: ["member-join=up", "slow", "member-leave,member-failed=down"], count: 2 },
   { handlers: ["slow", "log", "member-leave,member-failed=down"], count: 1 },
   { handlers: ["slow", "member-join,member-leave=up", "member-failed=down"], count: 1 },
 ])("down gets a failure $count times with $handlers", async ({ count, handlers }) => {
