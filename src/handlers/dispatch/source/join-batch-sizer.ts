@@ -23,8 +23,8 @@ const growthThreshold = { duration: seconds(10), timeoutShare: 1 / 4 } as const;
  */
 export class JoinBatchSizer {
   readonly #estimates = new WeakMap<Handler, Estimate>();
-  /** The duration of each handler's last small batch that succeeded, which bounds its fixed cost. */
-  readonly #fixedCosts = new WeakMap<Handler, Millis>();
+  /** Each handler's smallest batch that succeeded. Its duration bounds the script's fixed cost. */
+  readonly #smallestRuns = new WeakMap<Handler, { size: number; duration: Millis }>();
   readonly #doublesBelow: Millis;
 
   /** A timeout of 0 means that there is none. */
@@ -46,16 +46,18 @@ export class JoinBatchSizer {
   recordRun(batch: Batch, duration: Millis, isOk: boolean): void {
     const [{ handler, type }] = batch;
     if (type !== "join") return;
+    const smallest = this.#smallestRuns.get(handler);
     // A small batch says little about the time per server.
     if (batch.length < minBatchSize) {
-      if (isOk) this.#fixedCosts.set(handler, duration);
+      const isSmallest = smallest === undefined || batch.length <= smallest.size;
+      if (isOk && isSmallest) this.#smallestRuns.set(handler, { size: batch.length, duration });
       return;
     }
 
     const proportional = Math.floor((batch.length * targetDuration) / (duration + 1));
     // Many scripts spend their time on the reload, however many servers they get. One that spends it
     // on the servers gains little from a larger batch, which could outlast a server's drain.
-    const growsWithSize = duration > 2 * (this.#fixedCosts.get(handler) ?? duration);
+    const growsWithSize = smallest !== undefined && duration > 2 * smallest.duration;
     const atLeast =
       duration < this.#doublesBelow && !growsWithSize ? 2 * batch.length : minBatchSize;
     this.#estimates.set(handler, { limit: Math.max(atLeast, proportional), isFromSuccess: isOk });

@@ -44,6 +44,7 @@ test.for([
     const sizer = new JoinBatchSizer(60_000);
     const join = { handler, type: "join", state: "queued" };
     sizer.recordRun([join], takes, isOk);
+    sizer.recordRun(Array(60).fill(join), 5_800, true);
     sizer.recordRun(Array(64).fill(join), 6_000, true);
     expect(sizer.getLimit(join)).toBe(limit);
   },
