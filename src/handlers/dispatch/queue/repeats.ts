@@ -6,6 +6,7 @@
 // A script that cannot be the reload, such as one that launches a replacement for a failed member,
 // gets no repeats.
 
+import { getProgramName } from "../../../base/text/shell-words.js";
 import type { Instant } from "../../../base/units.js";
 import type { Arrival, ChangeDelivery } from "../delivery.js";
 import { type Handler, isStateHandler } from "../handler.js";
@@ -69,18 +70,31 @@ export function queueRepeats(queue: ChangeQueue, finished: ChangeDelivery, now: 
 }
 
 /**
- * A proxy needs a reload after joins as well as after leaves. Either one script takes both, or a
- * pair does, as in `member-join=./reload up` and `member-leave=./reload down`.
+ * A proxy needs a reload after joins as well as after departures. Either one script takes both, or a
+ * pair does, as in `member-join=./reload up` and `member-leave=./reload down`, or each event has a
+ * command of its own.
  */
-function mayReloadProxy(
-  { group, script, scriptTakesJoins }: Handler,
-  handlers: HandlerSet,
-): boolean {
+function mayReloadProxy(handler: Handler, handlers: HandlerSet): boolean {
+  const { group, script, scriptTakesJoins } = handler;
   if (scriptTakesJoins) return true;
   const takesLeaves = handlers
     .listTakers(group, "member-leave")
     .some((taker) => taker.script === script);
-  return takesLeaves && handlers.listTakers(group, "member-join").length > 0;
+  if (takesLeaves) return handlers.listTakers(group, "member-join").length > 0;
+  return isOneCommandPerEvent(handler, handlers);
+}
+
+/**
+ * Whether a script is one of three commands that run the same program for joins, leaves and failures,
+ * as in `member-failed=./reload failed`. Another program is more likely to be an alert.
+ */
+function isOneCommandPerEvent({ group, script }: Handler, handlers: HandlerSet): boolean {
+  const program = getProgramName(script);
+  const commands = (["member-join", "member-leave", "member-failed"] as const).map((kind) =>
+    handlers.listTakers(group, kind).find((taker) => getProgramName(taker.script) === program),
+  );
+  const scripts = new Set(commands.flatMap((command) => command?.script ?? []));
+  return scripts.size === commands.length && scripts.has(script);
 }
 
 /** Lists the unfinished deliveries of the same change to earlier event handlers. */

@@ -36,6 +36,19 @@ test.for([
   expect(runs.filter((run) => run === "down member-failed x")).toHaveLength(count);
 });
 
+test.for([
+  { others: ["member-join=lb up", "member-leave=lb down"], count: 2 },
+  { others: ["member-join=add", "member-leave=remove"], count: 1 },
+  { others: ["member-join=lb up"], count: 1 },
+  { others: ["member-join,member-leave=lb update"], count: 1 },
+  { others: ["member-join=lb up", "member-leave,member-failed=lb down"], count: 1 },
+])("a command for failures alone runs $count times beside $others", async ({ count, others }) => {
+  const site = createWithSlowHandler("slow", ...others, "member-failed=lb failed");
+  await site.send(change("failed", "x"));
+  const runs = await site.advance(60_000);
+  expect(runs.filter((run) => run === "lb failed member-failed x")).toHaveLength(count);
+});
+
 test("a script for failures is not repeated in place of the join that it has taken along", async () => {
   const site = createWithSlowHandler("slow", "member-join=add", "member-failed=remove");
   site.members = change("join", "a").members;
