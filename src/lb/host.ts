@@ -30,7 +30,7 @@ export interface LoadBalancerDeps {
 export interface DrainRequest {
   readonly node: string;
   readonly deadline: Instant;
-  /** Whether the node is shutting down, so that the drain uses up its application's time to stop. */
+  /** Whether the node is stopping an application, and the drain uses up that application's time. */
   readonly stopping?: boolean | undefined;
 }
 

@@ -160,9 +160,12 @@ export class DrainCoordinator {
       this.#cancelWait = running.stop;
       return running;
     };
-    const node = this.#context.serf.local.name;
+    const { app, liveSettings, serf } = this.#context;
+    // Without `stop_timeout`, the application gets only the time that the drain leaves. Any other
+    // shutdown loses nothing by waiting for a script's background work, which may update a proxy.
+    const stopping = app !== undefined && liveSettings.settings.stopTimeout <= 0;
     return await waitForBalancerDrainAcks(
-      { node, target: "out", timeout, closeTimeout, stopping: true },
+      { node: serf.local.name, target: "out", timeout, closeTimeout, stopping },
       {
         now: monotonicNow,
         sleep: (delay) =>

@@ -36,7 +36,7 @@ export class DrainDeadlines {
     return this.#requests.has(node);
   }
 
-  /** Whether a node's drain is part of its shutdown. */
+  /** Whether a node's drain uses up its application's time to stop. */
   isStopping(node: string): boolean {
     return this.#requests.get(node)?.stopping === true;
   }

@@ -1,4 +1,4 @@
-import { existsSync } from "node:fs";
+import { existsSync, rmSync } from "node:fs";
 import { describe, expect, onTestFailed, onTestFinished, test } from "vitest";
 import { randomIntBelow, SeededRandom } from "../../../src/base/random.js";
 import { runProgram } from "../../../src/lb/drivers/shared/run-program.js";
@@ -242,14 +242,19 @@ describe.skipIf(missingPrograms("haproxy", "nginx", "serf", "socat").length > 0)
       },
     );
 
-    test("after a reload, a drain waits for background work, but a shutdown does not", async () => {
+    test("after a reload, background work is awaited unless that takes the application's time to stop", async () => {
       const site = new Site("haproxy");
       await site.startBalancer();
+      const patient = site.add({ args: ["-drain-timeout=60s", "-stop-timeout=5s"] });
       const [drained, stopped] = [site.add(), site.add(), site.add()];
       await site.settle();
       const marker = `${site.proxy.directory}/finished`;
       site.proxy.setNotifier(`(sleep 8; touch ${marker}) &`);
       await runCommand(agentCommands.gossipd, drained, "drain", "-timeout=60s");
+      expect(existsSync(marker)).toBe(true);
+
+      rmSync(marker);
+      await site.retire(patient);
       expect(existsSync(marker)).toBe(true);
 
       // The work would end before the deadline of the drain.

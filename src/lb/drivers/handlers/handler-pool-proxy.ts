@@ -77,7 +77,7 @@ export interface PoolListener {
   isPaused(): boolean;
   /** Whether a command is waiting for a member's drain. */
   isDraining(node: string): boolean;
-  /** Whether a member's drain is part of its shutdown. */
+  /** Whether a member's drain uses up its application's time to stop. */
   isStopping(node: string): boolean;
   /** Called when the progress may have changed, with the run that has just ended, if any. */
   onProgress(run?: PoolRunResult): void;
@@ -254,9 +254,9 @@ export class HandlerPoolProxy {
   }
 
   /**
-   * Ends a shutdown's wait for background work after `linger` if the proxy has reloaded by then. The
-   * work is then probably a notifier, and waiting for it would use up the application's time to stop.
-   * Any other drain keeps waiting, because the work may be updating a second proxy.
+   * Ends the wait for background work after `linger` if it uses up an application's time to stop, and
+   * the proxy has reloaded by then. The work is then probably a notifier. Any other drain keeps
+   * waiting, because the work may be updating a second proxy.
    */
   async #releaseReloadedDrains(): Promise<void> {
     // Another balancer reloads its own proxy for the same drain, which says nothing about the work.
