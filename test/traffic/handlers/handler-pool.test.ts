@@ -88,10 +88,16 @@ class Site {
     const names = this.servers.map(({ agent }) => agent.name).sort();
     await expect.poll(() => this.#listPool(), { interval: 500 }).toEqual(names);
     expect(this.proxy.listServers()).toEqual(names);
-    await eventually("all servers respond and no request fails", async () => {
+    await eventually("one worker reaches all servers and no request fails", async () => {
+      // A browser on an old worker can still fail for an earlier reason, such as the initial empty
+      // list. The agent's count of old workers can miss one, because the scripts reload in the background.
+      const workers = await this.proxy.listWorkers();
       const [since, lost] = [performance.now(), this.#load.lost];
       await this.#load.waitForRequests(30);
-      return this.#load.lost === lost && `${this.#load.servedBy(since)}` === `${names}`;
+      const hasOneWorker =
+        workers.length === 1 && `${await this.proxy.listWorkers()}` === `${workers}`;
+      const reachesAll = `${this.#load.servedBy(since)}` === `${names}`;
+      return hasOneWorker && reachesAll && this.#load.lost === lost;
     });
   }
 
@@ -105,7 +111,6 @@ class Site {
   async #listPool(): Promise<string[] | undefined> {
     const args = ["lb", "status", "-format=json", `-rpc-addr=${this.balancer.rpc}`];
     const [status] = (JSON.parse((await runCli("gossipd", args)).stdout) as LbStatus).balancers;
-    // A browser on an old worker can still fail for an earlier reason, such as the initial empty list.
     if (status?.condition !== "in step" || status.lingering > 0) return undefined;
     return status.pools[0]?.servers.flatMap(({ node, verdict }) => (verdict === "out" ? [] : node));
   }
