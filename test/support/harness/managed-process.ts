@@ -1,4 +1,5 @@
 import { type ChildProcess, spawn } from "node:child_process";
+import { readFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { createInterface } from "node:readline";
 import { OperatorError } from "../../../src/base/errors.js";
@@ -105,6 +106,11 @@ export class ManagedProcess {
   /** The process ID, or NaN if spawning failed. */
   get pid(): number {
     return this.#process.pid ?? Number.NaN;
+  }
+
+  /** The PIDs of the process's children. Requires Linux. */
+  get childPids(): string[] {
+    return readFileSync(`/proc/${this.pid}/task/${this.pid}/children`, "utf8").match(/\d+/g) ?? [];
   }
 
   /**

@@ -1,4 +1,4 @@
-import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { mkdirSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { onTestFinished } from "vitest";
 import { ManagedProcess } from "../../support/harness/managed-process.js";
@@ -32,8 +32,7 @@ export class ProxyProcess {
   }
 
   get workers(): string[] {
-    const { pid } = this.master;
-    return readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8").match(/\d+/g) ?? [];
+    return this.master.childPids;
   }
 
   /** Sends the reload signal and waits until only new workers are left. */

@@ -91,11 +91,10 @@ class Site {
     await eventually("one worker reaches all servers and no request fails", async () => {
       // A browser on an old worker can still fail for an earlier reason, such as the initial empty
       // list. The agent's count of old workers can miss one, because the scripts reload in the background.
-      const workers = await this.proxy.listWorkers();
+      const workers = this.proxy.listWorkers();
       const [since, lost] = [performance.now(), this.#load.lost];
       await this.#load.waitForRequests(30);
-      const hasOneWorker =
-        workers.length === 1 && `${await this.proxy.listWorkers()}` === `${workers}`;
+      const hasOneWorker = workers.length === 1 && `${this.proxy.listWorkers()}` === `${workers}`;
       const reachesAll = `${this.#load.servedBy(since)}` === `${names}`;
       return hasOneWorker && reachesAll && this.#load.lost === lost;
     });

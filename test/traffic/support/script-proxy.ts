@@ -1,6 +1,5 @@
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { listChildProcesses } from "../../../src/system/processes.js";
 import { agentCommands, packageRoot } from "../../support/harness/agent-process.js";
 import { ManagedProcess } from "../../support/harness/managed-process.js";
 import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
@@ -152,8 +151,8 @@ flock lock '${packageRoot}/handlers/${kind}.sh' reload >/dev/null 2>&1 &
   }
 
   /** Returns the PIDs of the proxy's workers, including the old ones. */
-  async listWorkers(): Promise<number[]> {
-    return (await listChildProcesses(this.#process.pid)).map(({ pid }) => pid);
+  listWorkers(): string[] {
+    return this.#process.childPids;
   }
 
   /** Returns the Unix times in milliseconds at which a script handled `event` for a member. */
