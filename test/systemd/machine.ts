@@ -2,6 +2,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
 import { readDocPage, root } from "../support/docs/doc-pages.js";
+import { readChildPids } from "../support/harness/child-pids.js";
 import { ManagedProcess } from "../support/harness/managed-process.js";
 import { eventually } from "../support/harness/waiting.js";
 
@@ -105,8 +106,9 @@ export class Machine {
 function findInit(pid: number): number | undefined {
   try {
     if (readFileSync(`/proc/${pid}/comm`, "utf8") === "systemd\n") return pid;
-    const children = readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8").match(/\d+/g);
-    return children?.map((child) => findInit(Number(child))).find((init) => init !== undefined);
+    return readChildPids(pid)
+      .map((child) => findInit(Number(child)))
+      .find((init) => init !== undefined);
   } catch {
     // The boot script's short-lived children exit while they are being inspected.
     return undefined;

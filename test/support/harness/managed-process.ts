@@ -1,10 +1,10 @@
 import { type ChildProcess, spawn } from "node:child_process";
-import { readFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { createInterface } from "node:readline";
 import { OperatorError } from "../../../src/base/errors.js";
 import type { Millis } from "../../../src/base/units.js";
 import { type Environment, signalGroup } from "../../../src/system/process-group.js";
+import { readChildPids } from "./child-pids.js";
 import { defaultWaitTimeout, pollUntil, withDeadline } from "./waiting.js";
 
 /** Maximum captured output in characters. Beyond it, the older half is dropped. */
@@ -110,7 +110,7 @@ export class ManagedProcess {
 
   /** The PIDs of the process's children. Requires Linux. */
   get childPids(): string[] {
-    return readFileSync(`/proc/${this.pid}/task/${this.pid}/children`, "utf8").match(/\d+/g) ?? [];
+    return readChildPids(this.pid);
   }
 
   /**
