@@ -17,11 +17,11 @@ import {
 import { BalancerReporter } from "./balancer-reporter.js";
 import { type Coroutine, startCoroutine } from "./coroutine.js";
 import { DrainDeadlines } from "./drain-deadlines.js";
+import { FileReconciler } from "./file-reconciler.js";
 import { HealthChecker } from "./health-checker.js";
 import { PoolReconciler } from "./pool-reconciler.js";
 import { ReconcileLoop, type SharedBalancerDeps } from "./reconcile-loop.js";
 import type { BalancerContext, ReconcilerContext } from "./reconcile-run.js";
-import { Reconciler } from "./reconciler.js";
 import { ReconcilerState } from "./reconciler-state.js";
 import { ReloadThrottle } from "./reload-throttle.js";
 import { noDeadline, Scheduler } from "./scheduler.js";
@@ -118,7 +118,7 @@ export class Balancer {
     this.#scheduler.add({ due: () => this.#saveAt, run: () => this.#savePolicyState() });
     const reconciler =
       "plan" in proxy
-        ? new Reconciler(Object.assign(this.#ctx, { proxy }))
+        ? new FileReconciler(Object.assign(this.#ctx, { proxy }))
         : new PoolReconciler(this.#ctx, proxy);
     this.#loop = new ReconcileLoop(
       this.#ctx,
@@ -274,7 +274,7 @@ export class Balancer {
   }
 
   /** The reconciler for previews and one-shot runs, which never include the handler pool. */
-  get #fileReconciler(): Reconciler {
+  get #fileReconciler(): FileReconciler {
     const { reconciler } = this.#loop;
     if (reconciler.file === undefined) throw new InvariantError("the handler pool has no file");
     return reconciler;

@@ -9,6 +9,7 @@ import {
 import type { AuditLog } from "../report/audit-log.js";
 import type { NextBalancerAction } from "../report/status.js";
 import { type Coroutine, startCoroutine, type TaskExecutor } from "./coroutine.js";
+import type { FileReconciler } from "./file-reconciler.js";
 import type { PoolReconciler } from "./pool-reconciler.js";
 import {
   type BalancerContext,
@@ -18,7 +19,6 @@ import {
   type ReconcileResult,
   roundMillis,
 } from "./reconcile-run.js";
-import type { Reconciler } from "./reconciler.js";
 import { noDeadline, type Scheduler } from "./scheduler.js";
 
 /** Lower bound on the recheck delay that a driver can request. */
@@ -57,7 +57,7 @@ type RunListener = (run: ReconcileRecorder, result: ReconcileResult, duration: M
  * checks between them.
  */
 export class ReconcileLoop {
-  readonly reconciler: Reconciler | PoolReconciler;
+  readonly reconciler: FileReconciler | PoolReconciler;
   readonly running = new Set<JobKind>();
   /** The result of the last reconciliation. */
   result: ReconcileResult | undefined;
@@ -77,7 +77,7 @@ export class ReconcileLoop {
 
   constructor(
     ctx: BalancerContext,
-    reconciler: Reconciler | PoolReconciler,
+    reconciler: FileReconciler | PoolReconciler,
     shared: SharedBalancerDeps,
     scheduler: Scheduler,
     onRunEnd: RunListener,

@@ -4,12 +4,12 @@ import { createBalancerTaskExecutor, createReloadQueue } from "../../../../src/l
 import type { DesiredState } from "../../../../src/lb/model/desired-state.js";
 import { type Coroutine, startCoroutine } from "../../../../src/lb/reconciler/coroutine.js";
 import { DrainDeadlines } from "../../../../src/lb/reconciler/drain-deadlines.js";
+import { FileReconciler } from "../../../../src/lb/reconciler/file-reconciler.js";
 import {
   ReconcileRecorder,
   type ReconcileResult,
   type ReconcilerContext,
 } from "../../../../src/lb/reconciler/reconcile-run.js";
-import { Reconciler } from "../../../../src/lb/reconciler/reconciler.js";
 import { ReconcilerState } from "../../../../src/lb/reconciler/reconciler-state.js";
 import { ReloadThrottle } from "../../../../src/lb/reconciler/reload-throttle.js";
 import { createBalancerCounters } from "../../../../src/lb/report/status.js";
@@ -26,7 +26,7 @@ class ReconcilerHarness {
   readonly proxy: FakeProxy;
   readonly file: MemoryFile;
   readonly counters = createBalancerCounters();
-  readonly #reconciler: Reconciler;
+  readonly #reconciler: FileReconciler;
   readonly #run: <T>(coroutine: Coroutine<T>) => Promise<T>;
   readonly #ctx: ReconcilerContext;
 
@@ -46,7 +46,7 @@ class ReconcilerHarness {
       stateStore: { read: (key) => stored.get(key), write: (key, value) => stored.set(key, value) },
       desired: sampleDesiredState({ web1: "ready" }),
     };
-    this.#reconciler = new Reconciler(this.#ctx);
+    this.#reconciler = new FileReconciler(this.#ctx);
     const host = {
       log: this.host.log,
       now: () => this.host.now(),
@@ -110,7 +110,7 @@ async function createSyncedHarness(
 
 const twoServers = sampleDesiredState({ web1: "ready", web2: "ready" });
 
-describe("Reconciler", () => {
+describe("FileReconciler", () => {
   test("writes the file, then updates the proxy, then verifies the result", async () => {
     const harness = await createSyncedHarness();
     harness.proxy.calls.length = 0;
@@ -206,7 +206,7 @@ describe("Reconciler", () => {
   });
 });
 
-describe("Reconciler: changes during a reconciliation", () => {
+describe("FileReconciler: changes during a reconciliation", () => {
   test("does not verify a version that changed and was reverted since the reconciliation started", async () => {
     const harness = await createSyncedHarness();
     harness.proxy.delays.set("render", 100);
@@ -243,7 +243,7 @@ describe("Reconciler: changes during a reconciliation", () => {
   );
 });
 
-describe("Reconciler: failure recovery", () => {
+describe("FileReconciler: failure recovery", () => {
   test.for([
     { step: "render", reason: "template: unknown filter" },
     { step: "check", reason: "checker: line 7 is wrong" },
@@ -347,7 +347,7 @@ describe("Reconciler: failure recovery", () => {
   });
 });
 
-describe("Reconciler: failed reloads", () => {
+describe("FileReconciler: failed reloads", () => {
   const unloadable = sampleDesiredState({ trap2: "ready", web1: "ready" });
   const reason = "the new process failed: server web trap2 10.0.0.2 80 100 ready";
   const countReloads = ({ proxy }: ReconcilerHarness): number =>
@@ -460,7 +460,7 @@ describe("Reconciler: failed reloads", () => {
   });
 });
 
-describe("Reconciler: dead server eviction", () => {
+describe("FileReconciler: dead server eviction", () => {
   const dead = sampleDesiredState({ web1: "ready", web2: "out" });
 
   test.for(["check", "render"] as const)(
@@ -517,7 +517,7 @@ describe("Reconciler: dead server eviction", () => {
   });
 });
 
-describe("Reconciler: drift", () => {
+describe("FileReconciler: drift", () => {
   test("detects a changed server state, counts it once and repairs it", async () => {
     const harness = await createSyncedHarness();
     harness.proxy.server("web1").state = "drain";

@@ -32,7 +32,7 @@ const reloadPollInterval: Millis = 100;
  * Reconciles one proxy with the desired state as a transaction: it writes the file, updates the
  * proxy, verifies the result and rolls back on failure.
  */
-export class Reconciler {
+export class FileReconciler {
   readonly file: ManagedConfigFile;
   readonly observer: ProxyObserver;
   readonly #ctx: ReconcilerContext;
