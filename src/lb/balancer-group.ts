@@ -28,6 +28,8 @@ import { runHealthCheck } from "./health-check.js";
 import type { LbCommand, LoadBalancerDeps, ReconcilePreview } from "./host.js";
 import type { MembershipView } from "./model/membership-view.js";
 import { Balancer, type BalancerResources } from "./reconciler/balancer.js";
+import { FileReconciler } from "./reconciler/file-reconciler.js";
+import { PoolReconciler } from "./reconciler/pool-reconciler.js";
 import { roundMillis } from "./reconciler/reconcile-run.js";
 import { AuditLog } from "./report/audit-log.js";
 import { summarizeOneShot } from "./report/one-shot-status.js";
@@ -321,7 +323,11 @@ async function openBalancerResources(
       () => import("./drivers/handlers/handler-pool-proxy.js"),
     );
     const proxy = new HandlerPoolProxy(config, config.proxy, host.poolHandlers, deps);
-    return { proxy, stateStore, execute: createHandlerPoolExecutor(config, proxy, host) };
+    return {
+      createReconciler: (ctx) => new PoolReconciler(ctx, proxy),
+      stateStore,
+      execute: createHandlerPoolExecutor(config, proxy, host),
+    };
   }
   const proxy = await openProxyDriver(config, deps);
   const store = reloads && (await ConfigStore.open({ file, directory, backups, log: host.log }));
@@ -339,9 +345,10 @@ async function openBalancerResources(
   );
   const writeAccess = reloads && store && { store, reloads };
   return {
-    proxy,
+    // The context is extended in place, because the balancer replaces its desired state.
+    createReconciler: (ctx) =>
+      new FileReconciler(Object.assign(ctx, { proxy }), { text, template }),
     stateStore,
-    initial: { text, template },
     execute: createBalancerTaskExecutor(config, proxy, writeAccess, host),
   };
 }

@@ -141,7 +141,7 @@ export class BalancerReporter {
   #logNewWarnings(): void {
     const { config, host } = this.#ctx;
     const { name: balancer } = config;
-    const { holds, refused, services } = this.#effectiveDesired;
+    const { holds, refused, services } = this.#loop.reconciler.effectiveDesired;
     const current = new Set<string>();
     const warnOnce = (key: string, fields: object, message: string): void => {
       if (!this.#loggedWarnings.has(key)) host.log.warn({ balancer, ...fields }, message);
@@ -182,8 +182,7 @@ export class BalancerReporter {
   status(view: MembershipView | undefined, isDecided: boolean): BalancerStatus {
     const { config, counters, desired, host, state } = this.#ctx;
     const { isPaused, reconciler, result, running } = this.#loop;
-    const { file, observer } = reconciler;
-    const omittedServers = "omittedServers" in reconciler ? reconciler.omittedServers : 0;
+    const { observer, omittedServers, writtenVersion } = reconciler;
     const { observed } = observer;
     const applied = state.getApplied(desired);
     const proxyError = observed?.error;
@@ -192,7 +191,7 @@ export class BalancerReporter {
     const { pools, unserved } = this.#getTable(view).judgeAll(this.#changeTimes);
     const next = this.#loop.describeNextAction(host.now());
     const problems = unserved.filter(({ remedy }) => remedy !== undefined);
-    const { holds, refused } = this.#effectiveDesired;
+    const { holds, refused } = reconciler.effectiveDesired;
     const isFullyServed = problems.length + holds.length + refused.length === 0;
     const isApplied = config.dryRun || (state.isApplied(desired) && isDecided);
     let condition = this.#condition;
@@ -213,7 +212,7 @@ export class BalancerReporter {
       version: desired.frozen ? null : desired.version,
       applied: applied ?? null,
       appliedAt: this.#appliedAt ?? null,
-      written: (file === undefined ? applied : file.version) ?? null,
+      written: writtenVersion ?? null,
       last: this.#last ?? null,
       next: { ...next, at: this.#toWallClock(next.at) },
       waits: [
@@ -236,19 +235,14 @@ export class BalancerReporter {
     };
   }
 
-  /** The desired state combined with the file's static servers, without the rejected changes. */
-  get #effectiveDesired(): DesiredState {
-    return this.#loop.reconciler.file?.effectiveDesired() ?? this.#ctx.desired;
-  }
-
   #getTable(view: MembershipView | undefined): VerdictTable {
-    const { file, observer } = this.#loop.reconciler;
+    const { effectiveDesired, fileText, observer } = this.#loop.reconciler;
     const inputs: VerdictInputs = {
       view,
       decidedView: this.#decidedView,
       desired: this.#ctx.desired,
-      effective: this.#effectiveDesired,
-      text: file?.text,
+      effective: effectiveDesired,
+      text: fileText,
       reported: observer.observed?.servers,
       proxy: observer.drainTracker.snapshot(),
       isApplied: this.#ctx.state.isApplied(this.#ctx.desired),

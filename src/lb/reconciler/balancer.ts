@@ -1,11 +1,9 @@
-import { catchOperatorError, InvariantError } from "../../base/errors.js";
+import { catchOperatorError } from "../../base/errors.js";
 import { isObject } from "../../base/json/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { BalancerConfig } from "../config/config.js";
-import type { HandlerPoolProxy } from "../drivers/handlers/handler-pool-proxy.js";
 import type { BalancerCommand, ReconcilePreview } from "../host.js";
 import type { DesiredState } from "../model/desired-state.js";
-import { type FileRouting, type FileServer, getPoolAddressKey } from "../model/live-state.js";
 import type { MembershipView } from "../model/membership-view.js";
 import { BalancerPolicy } from "../policy/policy.js";
 import type { WarmUpConfig } from "../policy/warm-up.js";
@@ -17,11 +15,10 @@ import {
 import { BalancerReporter } from "./balancer-reporter.js";
 import { type Coroutine, startCoroutine } from "./coroutine.js";
 import { DrainDeadlines } from "./drain-deadlines.js";
-import { FileReconciler } from "./file-reconciler.js";
 import { HealthChecker } from "./health-checker.js";
-import { PoolReconciler } from "./pool-reconciler.js";
 import { ReconcileLoop, type SharedBalancerDeps } from "./reconcile-loop.js";
-import type { BalancerContext, ReconcilerContext } from "./reconcile-run.js";
+import type { BalancerContext } from "./reconcile-run.js";
+import type { Reconciler } from "./reconciler.js";
 import { ReconcilerState } from "./reconciler-state.js";
 import { ReloadThrottle } from "./reload-throttle.js";
 import { noDeadline, Scheduler } from "./scheduler.js";
@@ -63,9 +60,7 @@ const initialDesiredState: DesiredState = {
 
 /** The resources that belong to a single balancer. */
 export interface BalancerResources extends Pick<BalancerContext, "stateStore" | "execute"> {
-  readonly proxy: ReconcilerContext["proxy"] | HandlerPoolProxy;
-  /** The config file and its template at start-up. The warm-up can end before the first read. */
-  readonly initial?: { readonly text: string | undefined; readonly template?: string | undefined };
+  readonly createReconciler: (ctx: BalancerContext) => Reconciler;
 }
 
 /**
@@ -81,9 +76,9 @@ export class Balancer {
   readonly #ctx: BalancerContext;
   readonly #scheduler: Scheduler;
   readonly #healthChecker: HealthChecker;
+  readonly #reconciler: Reconciler;
   readonly #loop: ReconcileLoop;
   readonly #reporter: BalancerReporter;
-  readonly #initial: BalancerResources["initial"];
   #policy: BalancerPolicy;
   #view: MembershipView | undefined;
   #decideAt = noDeadline;
@@ -98,8 +93,7 @@ export class Balancer {
   constructor(config: BalancerConfig, shared: SharedBalancerDeps, resources: BalancerResources) {
     this.config = config;
     this.#shared = shared;
-    const { execute, initial, proxy, stateStore } = resources;
-    this.#initial = initial;
+    const { createReconciler, execute, stateStore } = resources;
     const { host } = shared;
     this.#ctx = {
       execute,
@@ -116,13 +110,10 @@ export class Balancer {
     this.#scheduler = new Scheduler(host);
     this.#scheduler.add({ due: () => this.#decideAt, run: () => this.#onDecisionTimer() });
     this.#scheduler.add({ due: () => this.#saveAt, run: () => this.#savePolicyState() });
-    const reconciler =
-      "plan" in proxy
-        ? new FileReconciler(Object.assign(this.#ctx, { proxy }))
-        : new PoolReconciler(this.#ctx, proxy);
+    this.#reconciler = createReconciler(this.#ctx);
     this.#loop = new ReconcileLoop(
       this.#ctx,
-      reconciler,
+      this.#reconciler,
       { ...shared, onStatusChange: () => this.#onStatusChange() },
       this.#scheduler,
       (run, result, duration) => {
@@ -137,10 +128,10 @@ export class Balancer {
       now: () => host.now(),
       timers: this.#scheduler,
       execute,
-      canCheck: (pool) => !("plan" in proxy) || proxy.checkTransport?.(pool).protocol !== "udp",
+      canCheck: (pool) => this.#reconciler.canCheck(pool),
       onChange: () => this.#decideSoon("health check changed"),
     });
-    if (reconciler instanceof PoolReconciler) reconciler.attach(this.#loop);
+    this.#reconciler.attach(this.#loop);
     this.#scheduler.reschedule();
   }
 
@@ -159,25 +150,23 @@ export class Balancer {
         const isPaused = command.kind === "pause";
         this.#reporter.recordPause(isPaused);
         this.#loop.setPaused(isPaused);
-        // The handlers' loops have stopped for the pause, and an unchanged target does not wake them.
-        if (!isPaused && this.#loop.reconciler.file === undefined)
-          this.#loop.reconciler.clearFailures();
+        if (!isPaused) this.#reconciler.onResume();
         const state = isPaused
           ? "paused; no changes will be applied until it is resumed"
           : "resumed";
         return `${name}: ${state}${this.#saveDecision()}`;
       }
       case "apply":
-        this.#loop.reconciler.clearFailures();
+        this.#reconciler.clearFailures();
         this.#loop.requestReconcile(operatorCause);
         return `${name}: sync ${this.#loop.isPaused ? "will start when the balancer is resumed" : "started"}`;
       case "drain":
         this.#loop.setDrainDeadline(command);
-        if (this.#loop.reconciler instanceof PoolReconciler) this.#loop.reconciler.onDrainRequest();
+        this.#reconciler.onDrainRequest();
         return `${name}: drain deadline set`;
       default: {
-        const { file } = this.#loop.reconciler;
-        const removals = file && command.kind === "accept" ? file.adopter.accept(command.pool) : [];
+        const removals =
+          command.kind === "accept" ? this.#reconciler.acceptStaticRemovals(command.pool) : [];
         const message = this.#policy.execute(this.#shared.host.now(), command, removals);
         if (removals.length > 0) this.#loop.requestReconcile(operatorCause);
         this.#decide(operatorCause);
@@ -198,15 +187,15 @@ export class Balancer {
     const before = this.#loop.result;
     this.#applyViewNow(view);
     if (this.#loop.isPaused) {
-      const { observer } = this.#loop.reconciler;
+      const { observer } = this.#reconciler;
       return await this.#scheduler.waitUntil(deadline, () => observer.observed !== undefined);
     }
     this.#loop.reconcile();
     await this.#scheduler.waitUntil(deadline, () => {
       const { result, running } = this.#loop;
       if (result === undefined || result === before || running.has("reconcile")) return false;
-      const { isSearching, nextTrialAt } = this.#fileReconciler.file.isolator;
-      if (result.kind === "failed") return !isSearching;
+      const { isIsolatingChange, nextTrialAt } = this.#reconciler;
+      if (result.kind === "failed") return !isIsolatingChange;
       if (result.kind !== "confirmed") return result.kind === "dry run";
       if (nextTrialAt <= this.#shared.host.now()) return false;
       return result.waits.length === 0 && this.#isDecided && this.#isApplied;
@@ -218,15 +207,14 @@ export class Balancer {
    * cannot be rendered.
    */
   async preview(view: MembershipView): Promise<ReconcilePreview> {
-    const reconciler = this.#fileReconciler;
     // Health checks wait for the first observation, and a read-only balancer makes none by itself.
-    await this.#run(reconciler.observer.observe());
+    await this.#run(this.#reconciler.observer.observe());
     this.#applyViewNow(view);
     await this.#scheduler.waitUntil(
       this.#shared.host.now() + previewTimeout,
       () => this.#isDecided,
     );
-    return await this.#run(reconciler.preview());
+    return await this.#run(this.#reconciler.preview());
   }
 
   async stop(): Promise<void> {
@@ -246,7 +234,7 @@ export class Balancer {
 
   /** Whether the proxy serves all that the policy wants, or would in a dry run. */
   get isInSync(): boolean {
-    const { nextTrialAt } = this.#fileReconciler.file.isolator;
+    const { nextTrialAt } = this.#reconciler;
     const isComplete = this.#isApplied && nextTrialAt === noDeadline;
     return this.status().ok && (this.config.dryRun || isComplete);
   }
@@ -271,13 +259,6 @@ export class Balancer {
 
   get #isApplied(): boolean {
     return this.#ctx.state.isApplied(this.#ctx.desired);
-  }
-
-  /** The reconciler for previews and one-shot runs, which never include the handler pool. */
-  get #fileReconciler(): FileReconciler {
-    const { reconciler } = this.#loop;
-    if (reconciler.file === undefined) throw new InvariantError("the handler pool has no file");
-    return reconciler;
   }
 
   #onStatusChange(): void {
@@ -328,7 +309,7 @@ export class Balancer {
     const { host } = this.#shared;
     const now = host.now();
     const decision = this.#policy.decide(now, this.#view, this.#healthChecker, () =>
-      this.#readServedRouting(),
+      this.#reconciler.readServedRouting(),
     );
     this.#hasUnsavedDecision = true;
     this.#decideAt = decision.deadline ?? noDeadline;
@@ -339,25 +320,6 @@ export class Balancer {
     this.#cooldownUntil =
       now + Math.max(minDecisionInterval, (1 + decisionCooldownFactor) * (host.now() - now));
     this.#scheduler.reschedule();
-  }
-
-  /** Returns the servers of the file that may be those of members, and may be in rotation. */
-  #readServedRouting(): FileRouting {
-    const { file, observer } = this.#loop.reconciler;
-    if (file === undefined) return { routes: [], servers: [] };
-    const { servers = [], routes = [] } = file.readRouting(file.text ?? this.#initial?.text) ?? {};
-    const live = observer.drainTracker.snapshot()?.servers.filter(({ state }) => state === "ready");
-    const served = live && new Set(live.map(getPoolAddressKey));
-    // A stale file must not bring back a server that the proxy or the saved state has dropped.
-    const isServed = (server: FileServer): boolean =>
-      server.weight > 0 && (served?.has(getPoolAddressKey(server)) ?? file.version === undefined);
-    // A template can have fixed servers. A line without a name counts only if the state is lost.
-    const fixed = new Set(this.#initial?.template?.match(/[\w.:]+/g));
-    const isFixed = ({ node, ip, port }: FileServer): boolean =>
-      (node === undefined && file.version !== undefined) ||
-      fixed.has(ip) ||
-      fixed.has(`${ip}:${port}`);
-    return { routes, servers: servers.filter((server) => isServed(server) && !isFixed(server)) };
   }
 
   /** Creates the policy from the state that an earlier process saved, if any. */

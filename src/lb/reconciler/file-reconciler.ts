@@ -1,9 +1,15 @@
 import { OperatorError } from "../../base/errors.js";
-import type { Millis } from "../../base/units.js";
+import type { Instant, Millis } from "../../base/units.js";
 import { ConfigRejectedError, RuntimeFallbackError } from "../drivers/proxy-driver.js";
 import type { ReconcilePreview } from "../host.js";
 import type { DesiredState } from "../model/desired-state.js";
-import type { ProxyObservation, ProxyPlan } from "../model/live-state.js";
+import {
+  type FileRouting,
+  type FileServer,
+  getPoolAddressKey,
+  type ProxyObservation,
+  type ProxyPlan,
+} from "../model/live-state.js";
 import { formatErrorLine } from "../model/validation.js";
 import type { SelectedConfig } from "./change-isolator.js";
 import { type Coroutine, runBalancerTask } from "./coroutine.js";
@@ -15,6 +21,7 @@ import {
   type ReconcileResult,
   type ReconcilerContext,
 } from "./reconcile-run.js";
+import type { Reconciler } from "./reconciler.js";
 import { Reloader } from "./reloader.js";
 import { RuntimeUpdater } from "./runtime-updater.js";
 
@@ -28,14 +35,23 @@ const maxIdenticalPlans = 2;
 
 /** Polling interval while the proxy's process may be about to be replaced. */
 const reloadPollInterval: Millis = 100;
+
+/** The config file and its template at start-up. The warm-up can end before the first read. */
+interface InitialFiles {
+  readonly text: string | undefined;
+  readonly template?: string | undefined;
+}
+
 /**
  * Reconciles one proxy with the desired state as a transaction: it writes the file, updates the
  * proxy, verifies the result and rolls back on failure.
  */
-export class FileReconciler {
+export class FileReconciler implements Reconciler {
   readonly file: ManagedConfigFile;
   readonly observer: ProxyObserver;
+  readonly omittedServers = 0;
   readonly #ctx: ReconcilerContext;
+  readonly #initial: InitialFiles | undefined;
   readonly #updater: RuntimeUpdater;
   readonly #reloader: Reloader;
   #isWaiting = false;
@@ -43,19 +59,25 @@ export class FileReconciler {
   #lastNoOpInputs: readonly unknown[] = [];
   #hasDrifted = false;
 
-  constructor(ctx: ReconcilerContext) {
+  constructor(ctx: ReconcilerContext, initial?: InitialFiles) {
     this.#ctx = ctx;
+    this.#initial = initial;
     this.file = new ManagedConfigFile(ctx);
     this.observer = new ProxyObserver(ctx);
     this.#updater = new RuntimeUpdater(ctx, this.file, this.observer);
     this.#reloader = new Reloader(ctx, this.file, this.#updater);
   }
 
-  /** Clears cached failures and their backoff, because their cause may have been fixed. */
-  clearFailures(): void {
-    this.#ctx.throttle.resetBackoff();
-    this.file.validator.forgetAll();
-    this.file.isolator.retryAll();
+  get effectiveDesired(): DesiredState {
+    return this.file.effectiveDesired();
+  }
+
+  get fileText(): string | undefined {
+    return this.file.text;
+  }
+
+  get writtenVersion(): string | undefined {
+    return this.file.version;
   }
 
   /** Whether the proxy still sends new requests to a server that should be out of rotation. */
@@ -63,12 +85,55 @@ export class FileReconciler {
     return this.#updater.findRemovalDeadline() !== undefined;
   }
 
+  get isIsolatingChange(): boolean {
+    return this.file.isolator.isSearching;
+  }
+
+  get nextTrialAt(): Instant {
+    return this.file.isolator.nextTrialAt;
+  }
+
+  // This reconciler works only when the loop calls it, so it needs none of these notifications.
+  attach(): void {}
+  onResume(): void {}
+  onDrainRequest(): void {}
+
+  clearFailures(): void {
+    this.#ctx.throttle.resetBackoff();
+    this.file.validator.forgetAll();
+    this.file.isolator.retryAll();
+  }
+
+  acceptStaticRemovals(pool: string | undefined): readonly string[] {
+    return this.file.adopter.accept(pool);
+  }
+
+  canCheck(pool: string): boolean {
+    return this.#ctx.proxy.checkTransport?.(pool).protocol !== "udp";
+  }
+
+  readServedRouting(): FileRouting {
+    const { file, observer } = this;
+    const { servers = [], routes = [] } = file.readRouting(file.text ?? this.#initial?.text) ?? {};
+    const live = observer.drainTracker.snapshot()?.servers.filter(({ state }) => state === "ready");
+    const served = live && new Set(live.map(getPoolAddressKey));
+    // A stale file must not bring back a server that the proxy or the saved state has dropped.
+    const isServed = (server: FileServer): boolean =>
+      server.weight > 0 && (served?.has(getPoolAddressKey(server)) ?? file.version === undefined);
+    // A template can have fixed servers. A line without a name counts only if the state is lost.
+    const fixed = new Set(this.#initial?.template?.match(/[\w.:]+/g));
+    const isFixed = ({ node, ip, port }: FileServer): boolean =>
+      (node === undefined && file.version !== undefined) ||
+      fixed.has(ip) ||
+      fixed.has(`${ip}:${port}`);
+    return { routes, servers: servers.filter((server) => isServed(server) && !isFixed(server)) };
+  }
+
   /** See {@link RuntimeUpdater.evictDeadServers}. */
   evictDeadServers(): Coroutine<Millis | undefined> {
     return this.#updater.evictDeadServers();
   }
 
-  /** Runs one reconciliation. Never throws. */
   *reconcile(run: ReconcileRecorder): Coroutine<ReconcileResult> {
     const { counters, desired } = this.#ctx;
     counters.passes += 1;

@@ -1,13 +1,16 @@
 import type { PoolRunResult } from "../../base/cluster/pool-handlers.js";
+import { InvariantError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
 import type { HandlerPoolProxy } from "../drivers/handlers/handler-pool-proxy.js";
 import { planReload } from "../drivers/shared/loaded-servers.js";
 import type { DesiredState } from "../model/desired-state.js";
-import type { ProxyObservation, ProxyPlan } from "../model/live-state.js";
+import type { FileRouting, ProxyObservation, ProxyPlan } from "../model/live-state.js";
 import { ConnectionCloser } from "./connection-closer.js";
 import { type Coroutine, Mutex } from "./coroutine.js";
 import { ProxyObserver } from "./proxy-observer.js";
 import type { BalancerContext, ReconcileRecorder, ReconcileResult } from "./reconcile-run.js";
+import type { Reconciler, ReconcileTrigger } from "./reconciler.js";
+import { noDeadline } from "./scheduler.js";
 
 /** Maximum number of runs that are kept until a reconciliation reports them. */
 const maxUnreportedRuns = 20;
@@ -20,13 +23,14 @@ const reloadCheckDelay: Millis = 500;
  * the drains. It never waits for a script: the handlers run and retry by themselves, and request
  * another reconciliation when they have made progress.
  */
-export class PoolReconciler {
+export class PoolReconciler implements Reconciler {
   /** The handlers own whatever file there is. */
-  readonly file = undefined;
+  readonly fileText = undefined;
   /** Only hastens the retry of a failed reconciliation, and the handlers retry by themselves. */
   readonly isRemovalPending = false;
+  readonly isIsolatingChange = false;
+  readonly nextTrialAt = noDeadline;
   readonly observer: ProxyObserver;
-  /** Number of servers in rotation that do not fit in `SERF_POOL_SERVERS`. */
   omittedServers = 0;
   readonly #ctx: BalancerContext;
   readonly #proxy: HandlerPoolProxy;
@@ -42,8 +46,16 @@ export class PoolReconciler {
     this.#closer = new ConnectionCloser(ctx, this.observer.drainTracker);
   }
 
+  get effectiveDesired(): DesiredState {
+    return this.#ctx.desired;
+  }
+
+  get writtenVersion(): string | undefined {
+    return this.#ctx.state.getApplied(this.#ctx.desired);
+  }
+
   /** Connects the handlers, which may start to run at once. */
-  attach(loop: { readonly isPaused: boolean; requestReconcile(): void }): void {
+  attach(loop: ReconcileTrigger): void {
     this.#proxy.attach({
       isPaused: () => loop.isPaused,
       isDraining: (node) => this.#ctx.deadlines.isAwaited(this.#ctx.host.now(), node),
@@ -59,12 +71,27 @@ export class PoolReconciler {
     this.#proxy.retryNow();
   }
 
-  /** Must be called when the deadline of a drain has been set. */
+  /** The handlers' loops have stopped for the pause, and an unchanged target does not wake them. */
+  onResume(): void {
+    this.#proxy.retryNow();
+  }
+
   onDrainRequest(): void {
     this.#proxy.onDrainRequest();
   }
 
-  /** Runs one reconciliation. Never throws. */
+  acceptStaticRemovals(): readonly string[] {
+    return [];
+  }
+
+  canCheck(): boolean {
+    return true;
+  }
+
+  readServedRouting(): FileRouting {
+    return { routes: [], servers: [] };
+  }
+
   *reconcile(run: ReconcileRecorder): Coroutine<ReconcileResult> {
     const { counters, desired, state } = this.#ctx;
     counters.passes += 1;
@@ -108,6 +135,11 @@ export class PoolReconciler {
   *detectDrift(): Coroutine<undefined> {
     yield* this.#observe();
     return undefined;
+  }
+
+  /** Only `gossipd lb` makes previews, and its configuration never includes the handler pool. */
+  preview(): never {
+    throw new InvariantError("the handler pool has no file");
   }
 
   #recordProgress(run: PoolRunResult | undefined): void {

@@ -9,8 +9,6 @@ import {
 import type { AuditLog } from "../report/audit-log.js";
 import type { NextBalancerAction } from "../report/status.js";
 import { type Coroutine, startCoroutine, type TaskExecutor } from "./coroutine.js";
-import type { FileReconciler } from "./file-reconciler.js";
-import type { PoolReconciler } from "./pool-reconciler.js";
 import {
   type BalancerContext,
   getResultError,
@@ -19,6 +17,7 @@ import {
   type ReconcileResult,
   roundMillis,
 } from "./reconcile-run.js";
+import type { Reconciler } from "./reconciler.js";
 import { noDeadline, type Scheduler } from "./scheduler.js";
 
 /** Lower bound on the recheck delay that a driver can request. */
@@ -57,7 +56,7 @@ type RunListener = (run: ReconcileRecorder, result: ReconcileResult, duration: M
  * checks between them.
  */
 export class ReconcileLoop {
-  readonly reconciler: FileReconciler | PoolReconciler;
+  readonly reconciler: Reconciler;
   readonly running = new Set<JobKind>();
   /** The result of the last reconciliation. */
   result: ReconcileResult | undefined;
@@ -77,7 +76,7 @@ export class ReconcileLoop {
 
   constructor(
     ctx: BalancerContext,
-    reconciler: FileReconciler | PoolReconciler,
+    reconciler: Reconciler,
     shared: SharedBalancerDeps,
     scheduler: Scheduler,
     onRunEnd: RunListener,
@@ -214,9 +213,7 @@ export class ReconcileLoop {
 
   /** When to try a change that was left out. Any other result than "confirmed" has its own timer. */
   get #trialAt(): Instant {
-    return this.result?.kind === "confirmed"
-      ? (this.reconciler.file?.isolator.nextTrialAt ?? noDeadline)
-      : noDeadline;
+    return this.result?.kind === "confirmed" ? this.reconciler.nextTrialAt : noDeadline;
   }
 
   /** Starts the most urgent job that is due. */
@@ -262,17 +259,17 @@ export class ReconcileLoop {
   #checkDrift(now: Instant): void {
     this.#driftCheckAt = now + this.#shared.config.watchInterval;
     if (this.running.has("drift-check")) return;
-    const { file, observer } = this.reconciler;
+    const { fileText: textBefore, observer } = this.reconciler;
     const before = observer.observed;
-    const textBefore = file?.text;
     this.#start("drift-check", this.reconciler.detectDrift(), (drift) => {
       const { observed } = observer;
       const hasRecovered = before?.error !== undefined && observed?.error === undefined;
       const isReloaded = observed?.error === undefined && observed?.process !== before?.process;
+      const isEdited = this.reconciler.fileText !== textBefore;
       if (hasRecovered) this.requestReconcile("proxy reachable again");
       else if (getResultError(this.result) === null) {
         if (drift !== undefined) this.requestReconcile(`drift: ${drift}`);
-      } else if ((isReloaded || file?.text !== textBefore) && !this.running.has("reconcile")) {
+      } else if ((isReloaded || isEdited) && !this.running.has("reconcile")) {
         // The file was changed or the proxy was reloaded externally, which may have fixed the
         // failure.
         this.reconciler.clearFailures();

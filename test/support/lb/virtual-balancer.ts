@@ -6,6 +6,7 @@ import type { LbMember } from "../../../src/lb/model/membership-view.js";
 import type { HealthCheckTarget } from "../../../src/lb/policy/decision.js";
 import { Balancer } from "../../../src/lb/reconciler/balancer.js";
 import type { TaskExecutor } from "../../../src/lb/reconciler/coroutine.js";
+import { FileReconciler } from "../../../src/lb/reconciler/file-reconciler.js";
 import type { AuditEntry } from "../../../src/lb/report/audit-log.js";
 import type { BalancerStatus } from "../../../src/lb/report/status.js";
 import type { BalancerReconciledEvent } from "../../../src/observe/agent-event.js";
@@ -120,10 +121,10 @@ export class VirtualBalancer {
     const executor = createBalancerTaskExecutor(this.config, this.proxy, writeAccess, host);
     const execute = this.#options.wrapExecutor?.(executor) ?? executor;
     this.balancer = new Balancer(this.config, shared, {
-      proxy: this.proxy,
+      createReconciler: (ctx) =>
+        new FileReconciler(Object.assign(ctx, { proxy: this.proxy }), { text: this.file.text }),
       stateStore,
       execute,
-      initial: { text: this.file.text },
     });
     return this.balancer;
   }

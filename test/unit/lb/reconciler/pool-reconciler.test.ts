@@ -7,6 +7,7 @@ import { HandlerPoolProxy } from "../../../../src/lb/drivers/handlers/handler-po
 import { createHandlerPoolExecutor } from "../../../../src/lb/executor.js";
 import { toLbMember } from "../../../../src/lb/model/membership-view.js";
 import { Balancer } from "../../../../src/lb/reconciler/balancer.js";
+import { PoolReconciler } from "../../../../src/lb/reconciler/pool-reconciler.js";
 import { createView } from "../../../support/lb/policy.js";
 import { VirtualHost } from "../../../support/lb/virtual-host.js";
 import { createMember } from "../../../support/members.js";
@@ -26,7 +27,8 @@ function startPool(selector = "role") {
   });
   const shared = { config: lb, host, mode: "manage", audit: { add() {} }, onStatusChange() {} };
   const execute = createHandlerPoolExecutor(config, proxy, host);
-  const balancer = new Balancer(config, shared, { proxy, stateStore, execute });
+  const createReconciler = (ctx) => new PoolReconciler(ctx, proxy);
+  const balancer = new Balancer(config, shared, { createReconciler, stateStore, execute });
   const setMembers = async (members) => {
     balancer.update(createView(members.map(toLbMember)), 0);
     await host.advance(lb.settleLimit);
