@@ -1,0 +1,41 @@
+import type { AgentDiagnosticInfo } from "../../observe/agent-setup.js";
+import { listProcessTreeListeners } from "../../system/listening-sockets.js";
+import { sharesRootDirectory } from "../../system/namespaces.js";
+import { parseSocketTable, readSocketTable, tcpStates } from "../../system/socket-table.js";
+import { isTrustedUser } from "../../system/trust.js";
+import type { ProxyTaskContext } from "./proxy-task-context.js";
+
+/**
+ * Whether the agent runs on this machine with the same root file system. The PID alone is not
+ * enough, because a process in another container can have the same PID, so the process must also
+ * listen on the agent's RPC port.
+ */
+export async function isAgentLocal({ pid, rpc }: AgentDiagnosticInfo): Promise<boolean> {
+  const [listeners, hasSameFiles] = await Promise.all([
+    listProcessTreeListeners(pid),
+    sharesRootDirectory(pid),
+  ]);
+  const listensOnRpcPort = listeners?.some(({ port }) => rpc.endsWith(`:${port}`));
+  return listensOnRpcPort === true && hasSameFiles === true;
+}
+
+/**
+ * Whether doctor may run what the agent names. Any user can listen on the RPC port and claim to be
+ * the agent, so the kernel is asked who owns that port.
+ */
+export async function isAgentTrusted({ connection, target }: ProxyTaskContext): Promise<boolean> {
+  if (connection === undefined) return true;
+  const listeners = parseSocketTable((await readSocketTable("self")) ?? "", [
+    tcpStates.listen,
+  ]).filter(({ local }) => local.port === target.port);
+  const isOnThisHost =
+    /^(localhost|127\.[\d.]+|::1)$/.test(target.host) ||
+    listeners.some(({ local }) => local.ip === target.host);
+  const isOwnedByTrusted = listeners.length > 0 && listeners.every(({ uid }) => isTrustedUser(uid));
+  // The port may be forwarded to a container.
+  return (
+    isOnThisHost &&
+    isOwnedByTrusted &&
+    (!connection.setup || (await isAgentLocal(connection.setup)))
+  );
+}
