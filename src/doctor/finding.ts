@@ -53,28 +53,27 @@ export interface Finding {
   readonly cause: string | null;
   /** Commands to run or changes to make, one per line. Empty if no action is needed. */
   readonly remedy: readonly string[];
-  /** The lines of `remedy` that name the host to run on. Not part of the JSON report. */
-  readonly hostSteps?: ReadonlySet<string>;
+  /** The steps from which `remedy` was formatted. Not part of the JSON report. */
+  readonly steps: readonly RemediationStep[];
 }
+
+/** Returns the command line that runs a subcommand, such as `lb status`, on the examined agent. */
+type CommandFormatter = (subcommand: string) => string;
 
 /**
- * A remediation step to be performed on a named host. Its commands do not get the local agent's
- * `-rpc-addr` flag.
+ * One line of a remedy. A step with a command for the examined agent is a function, so that the
+ * command can include that agent's address.
  */
-export interface HostRemediationStep {
-  readonly host: string;
-  readonly action: string;
-}
-
-export type RemediationStep = string | HostRemediationStep;
+export type RemediationStep = string | ((gossipd: CommandFormatter) => string);
 
 export interface FindingDetails {
   readonly cause?: string | undefined;
   readonly remedy?: RemediationStep | readonly RemediationStep[];
 }
 
-export function createHostRemediationStep(host: string, action: string): HostRemediationStep {
-  return { host, action };
+/** Returns a step to be performed on a named host. */
+export function createHostRemediationStep(host: string, action: string): string {
+  return `on ${host}: ${action}`;
 }
 
 /**
@@ -128,12 +127,21 @@ export class FindingCollector {
   }
 }
 
-function formatRemedy(steps: readonly RemediationStep[]): Pick<Finding, "remedy" | "hostSteps"> {
-  const format = (step: RemediationStep): string =>
-    typeof step === "string" ? step : `on ${step.host}: ${step.action}`;
-  const remedy = steps.map(format);
-  const hostSteps = new Set(steps.filter((step) => typeof step !== "string").map(format));
-  return hostSteps.size === 0 ? { remedy } : { remedy, hostSteps };
+function formatRemedy(
+  steps: readonly RemediationStep[],
+  flags: readonly string[] = [],
+): Pick<Finding, "remedy" | "steps"> {
+  const gossipd: CommandFormatter = (subcommand) => ["gossipd", subcommand, ...flags].join(" ");
+  return { steps, remedy: steps.map((step) => (typeof step === "string" ? step : step(gossipd))) };
+}
+
+/** Formats the remedy for the agent at `address`, so that its commands can be pasted as they are. */
+export function withRpcAddress(finding: Finding, address: string): Finding {
+  return { ...finding, ...formatRemedy(finding.steps, [`-rpc-addr=${address}`]) };
+}
+
+export function appendRemediationStep(finding: Finding, step: RemediationStep): Finding {
+  return { ...finding, ...formatRemedy([...finding.steps, step]) };
 }
 
 export function downgradeToWarning(finding: Finding): Finding {

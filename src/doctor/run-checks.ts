@@ -12,7 +12,7 @@ import {
 import { checkDnsResolution } from "./cluster/dns.js";
 import { checkCluster } from "./cluster/membership.js";
 import { checkAgentSeeds, checkSeeds } from "./cluster/seeds.js";
-import { type Finding, FindingCollector, quotePath } from "./finding.js";
+import { type Finding, FindingCollector, quotePath, withRpcAddress } from "./finding.js";
 import { type ConfiguredHandler, checkHandler, checkHandlerRuns } from "./handlers/handlers.js";
 import { checkPortsAvailable } from "./host/ports.js";
 import { systemSearchPath } from "./host/programs.js";
@@ -42,28 +42,14 @@ export async function runDoctorChecks(options: DoctorOptions): Promise<DoctorRep
       ...createCheckTasks(options, connection),
     ];
     const { cutOff, findings } = await collectFindings(tasks, options.timeout);
-    return { findings: findings.map((finding) => addRpcAddrToRemedy(finding, options)), cutOff };
+    const { host, port } = options.target;
+    if (host === defaultRpcAddress.host && port === defaultRpcAddress.port)
+      return { findings, cutOff };
+    const rpcAddress = formatHostPort(host, port);
+    return { findings: findings.map((finding) => withRpcAddress(finding, rpcAddress)), cutOff };
   } finally {
     connection?.agent.close();
   }
-}
-
-const clientCommandPattern =
-  /gossipd (handlers(?: (?:log|rerun))?|lb (?:accept|resume|status)|members|join|keys|why|force-leave|ready|info|tags|reachability)\b/g;
-
-/**
- * Adds `-rpc-addr` to the commands in a remedy if the agent is not at the default address, so that
- * they can be pasted as is.
- */
-function addRpcAddrToRemedy(finding: Finding, { target: { host, port } }: DoctorOptions): Finding {
-  if (host === defaultRpcAddress.host && port === defaultRpcAddress.port) return finding;
-  const flag = `-rpc-addr=${formatHostPort(host, port)}`;
-  const remedy = finding.remedy.map((line) =>
-    finding.hostSteps?.has(line)
-      ? line
-      : line.replaceAll(clientCommandPattern, `gossipd $1 ${flag}`),
-  );
-  return { ...finding, remedy };
 }
 
 /** Collects the findings of the tasks that finish within `timeout`. */

@@ -222,7 +222,7 @@ function sortFindings(findings: readonly Finding[]): readonly Finding[] {
 export function formatDoctorJson(report: DoctorReport): string {
   const { cutOff: timedOutChecks, findings } = report;
   const verdict = getVerdict(report);
-  const entries = sortFindings(findings).map(({ hostSteps: _, ...finding }) => finding);
+  const entries = sortFindings(findings).map(({ steps: _, ...finding }) => finding);
   return `${formatGoJson({ verdict, cutOff: timedOutChecks, findings: entries })}\n`;
 }
 

@@ -18,8 +18,10 @@ import {
   type DoctorCheckName,
   type Finding,
   FindingCollector,
+  type FindingDetails,
   quotePath,
   quotePositionalArgument,
+  type RemediationStep,
 } from "../finding.js";
 import { checkReadableFile, checkWritableDirectory } from "../host/paths.js";
 import { findProxyExecutable } from "../host/programs.js";
@@ -159,7 +161,7 @@ async function checkBalancerProxy(
         isGenerated: template !== undefined,
         pools: balancer.pools.map((pool) => pool.name),
         hasServices: balancer.services !== undefined,
-        reloadRemedy: "check the pending reload: gossipd lb status",
+        reloadRemedy: (gossipd) => `check the pending reload: ${gossipd("lb status")}`,
         emptyCause,
       },
       deps,
@@ -204,7 +206,7 @@ const unconfirmedSummary = "the proxy has not confirmed the latest configuration
 
 function reportPaused(balancer: string, findings: FindingCollector): readonly Finding[] {
   return findings.fail("paused, so membership changes are not applied", {
-    remedy: `gossipd lb resume -balancer ${shellQuoteIfNeeded(balancer)}`,
+    remedy: (gossipd) => `${gossipd("lb resume")} -balancer ${shellQuoteIfNeeded(balancer)}`,
   });
 }
 
@@ -218,22 +220,25 @@ function checkBalancerStatus(status: BalancerStatus): readonly Finding[] {
       {
         cause:
           "the last sync did not complete, so the proxy is still using its last valid configuration",
-        remedy:
-          "fix the error (the balancer retries automatically); for details, run: gossipd lb status",
+        remedy: (gossipd) =>
+          `fix the error (the balancer retries automatically); for details, run: ${gossipd("lb status")}`,
       },
     );
   }
   if (condition === "paused") reportPaused(name, findings);
   for (const hold of holds) {
     if (hold.kind === "takeover") {
-      const remedy = [
-        "start an agent on each of these hosts, and check that its tags match the pool's selector: gossipd members",
-        `or remove the static servers: gossipd lb accept -balancer ${shellQuoteIfNeeded(name)}`,
+      const remedy: readonly RemediationStep[] = [
+        (gossipd) =>
+          `start an agent on each of these hosts, and check that its tags match the pool's selector: ${gossipd("members")}`,
+        (gossipd) =>
+          `or remove the static servers: ${gossipd("lb accept")} -balancer ${shellQuoteIfNeeded(name)}`,
       ];
       findings.warn(`pool ${hold.pool} has static servers: ${hold.reason}`, { remedy });
     } else {
       const nodes = hold.nodes.slice(0, 5).join(", ");
-      const remedy = `if the members have been removed permanently, run: gossipd lb accept -balancer ${shellQuoteIfNeeded(name)}`;
+      const remedy: RemediationStep = (gossipd) =>
+        `if the members have been removed permanently, run: ${gossipd("lb accept")} -balancer ${shellQuoteIfNeeded(name)}`;
       findings.warn(
         `removals from pool ${hold.pool} are on hold${nodes === "" ? "" : ` (${nodes})`}: ${hold.reason}`,
         { remedy },
@@ -241,18 +246,25 @@ function checkBalancerStatus(status: BalancerStatus): readonly Finding[] {
     }
   }
   const problems = status.unserved.filter(({ remedy }) => remedy !== undefined);
-  for (const { node, pool, reason: detail, remedy = [], verdict } of problems.slice(0, 10))
-    findings.warn(`member ${node} is ${verdict} in pool ${pool}: ${detail}`, { remedy });
+  for (const { node, pool, reason: detail, remedy = "", verdict } of problems.slice(0, 10)) {
+    findings.warn(`member ${node} is ${verdict} in pool ${pool}: ${detail}`, {
+      // The agent sends this remedy as text, and does not know at which address it was reached.
+      remedy: (gossipd) => remedy.replace("gossipd why", gossipd("why")),
+    });
+  }
   for (const { node, until } of status.damped) {
     if (until === null) continue;
     const remaining = Math.max(0, Math.ceil((Date.parse(until) - Date.now()) / 1_000)) * 1_000;
     const summary = `member ${node} is flapping and will remain out of rotation for another ${formatDuration(remaining)}`;
-    findings.warn(summary, { remedy: `gossipd why ${quotePositionalArgument(node)}` });
+    findings.warn(summary, {
+      remedy: (gossipd) => `${gossipd("why")} ${quotePositionalArgument(node)}`,
+    });
   }
   if (condition === "warming up") {
     const age = Math.round((Date.now() - Date.parse(status.since)) / 1_000);
     const summary = `waiting for membership to stabilise (${formatDuration(age * 1_000)} elapsed)`;
-    const remedy = "join an existing member: gossipd join ADDRESS";
+    const remedy: RemediationStep = (gossipd) =>
+      `join an existing member: ${gossipd("join")} ADDRESS`;
     if (age < 30) findings.skip(summary);
     else findings.fail(summary, { cause: "the agent has not joined a cluster", remedy });
   }
@@ -261,7 +273,7 @@ function checkBalancerStatus(status: BalancerStatus): readonly Finding[] {
       remedy: 'remove "dry_run": true',
     });
   const isUnconfirmed = status.version !== null && status.applied !== status.version;
-  const showStatus = { remedy: "gossipd lb status" };
+  const showStatus: FindingDetails = { remedy: (gossipd) => gossipd("lb status") };
   if (isUnconfirmed && condition === "in step") findings.fail(unconfirmedSummary, showStatus);
   if (findings.all.length > 0) return findings.all;
   if (isUnconfirmed) return findings.warn(unconfirmedSummary, showStatus);

@@ -9,6 +9,7 @@ import {
   type FindingDetails,
   formatNameList,
   quotePositionalArgument,
+  type RemediationStep,
 } from "../finding.js";
 import { quoteBundledFilePath } from "../host/paths.js";
 import { readHandlerPoolStatus } from "./handler-pool.js";
@@ -76,7 +77,8 @@ export async function checkListedMembers(
       remedy:
         handler === undefined
           ? []
-          : "find out why the handler did not remove these members: gossipd handlers log",
+          : (gossipd) =>
+              `find out why the handler did not remove these members: ${gossipd("handlers log")}`,
     });
   }
   return findings.okIfNoProblems(
@@ -91,12 +93,14 @@ function explainUnlisted(context: ProxyTaskContext, handler: string | undefined)
   }
   const { host, port } = context.target;
   // Serf agents do not support `handlers rerun`.
-  const rerun = context.connection?.handlerStates
-    ? `run the handler again: gossipd handlers rerun ${quotePositionalArgument(handler)}`
+  const rerun: RemediationStep = context.connection?.handlerStates
+    ? (gossipd) =>
+        `run the handler again: ${gossipd("handlers rerun")} ${quotePositionalArgument(handler)}`
     : `run the handler manually: SERF_EVENT=member-join SERF_RPC_ADDR=${formatHostPort(host, port)} ` +
       `sh -c ${quotePositionalArgument(handler)}`;
-  const remedy = [
-    "check the handler's status (gossipd handlers) and recent runs (gossipd handlers log)",
+  const remedy: readonly RemediationStep[] = [
+    (gossipd) =>
+      `check the handler's status (${gossipd("handlers")}) and recent runs (${gossipd("handlers log")})`,
     rerun,
   ];
   return {

@@ -19,6 +19,7 @@ import {
   type FindingDetails,
   formatNameList,
   quotePositionalArgument,
+  type RemediationStep,
 } from "../finding.js";
 import type { ServerCheckDeps } from "./server-reachability.js";
 
@@ -57,9 +58,9 @@ export async function checkPool(
   const starting = poolMembers.filter(({ requestedState }) => requestedState === "starting");
   const reports = starting.map(({ node }) => deps.applications.reportOnce(node));
   const applicationFindings = (await Promise.all(reports)).flat();
-  const details =
+  const details: FindingDetails =
     ready.length > 0
-      ? { remedy: "gossipd lb status" }
+      ? { remedy: (gossipd) => gossipd("lb status") }
       : explainNotReady(poolMembers, applicationFindings);
   // A balancer puts nothing in rotation during its warm-up or in a dry run. If all members have
   // failed, it holds their servers, so their verdicts would hide the failure.
@@ -108,9 +109,11 @@ function explainNotReady(
   if (outOfRotation.length > 0) {
     return {
       cause: outOfRotation.map(({ tags }) => describeUnknownState(tags)).find(Boolean),
-      remedy: outOfRotation
-        .slice(0, 5)
-        .map(({ node }) => `gossipd ready ${quotePositionalArgument(node)}`),
+      remedy: outOfRotation.slice(0, 5).map(
+        ({ node }): RemediationStep =>
+          (gossipd) =>
+            `${gossipd("ready")} ${quotePositionalArgument(node)}`,
+      ),
     };
   }
   const starting = candidates.filter(({ requestedState }) => requestedState === "starting");
@@ -127,7 +130,11 @@ function explainNotReady(
       "the members are not responding because their agents were killed or their hosts are down",
     remedy: [
       restartRemedy,
-      ...candidates.slice(0, 3).map(({ node }) => `gossipd why ${quotePositionalArgument(node)}`),
+      ...candidates.slice(0, 3).map(
+        ({ node }): RemediationStep =>
+          (gossipd) =>
+            `${gossipd("why")} ${quotePositionalArgument(node)}`,
+      ),
     ],
   };
 }
@@ -151,14 +158,18 @@ function explainNoMembers(
   const term = select.terms.find(({ negated }) => !negated);
   const [value] = term?.values ?? [];
   const setting = pool.isHandlerPool ? "-handler-pool" : 'pool\'s "members"';
-  const change = `change the ${setting} selector; to list the current tags, run: gossipd members`;
+  const change: RemediationStep = (gossipd) =>
+    `change the ${setting} selector; to list the current tags, run: ${gossipd("members")}`;
   const setTag = `gossipd tags -set ${shellQuoteIfNeeded(`${term?.tag}=${value}`)}`;
   return findings.fail(`no member matches the selector ${JSON.stringify(select.text)}`, {
     cause: describeMemberTags(view, pool),
     remedy:
       value === undefined
         ? ["use TAG=VALUE, such as role=web, to select by a tag's value", change]
-        : [createHostRemediationStep("each web server", setTag), `or ${change}`],
+        : [
+            createHostRemediationStep("each web server", setTag),
+            (gossipd) => `or ${change(gossipd)}`,
+          ],
   });
 }
 

@@ -1,6 +1,6 @@
 import type { HaproxyConfig, NginxConfig } from "../../lb/config/config.js";
 import type { DeclaredServer } from "../../lb/drivers/haproxy/config/declared-servers.js";
-import type { Finding } from "../finding.js";
+import type { Finding, RemediationStep } from "../finding.js";
 
 /** A proxy to check. Its config file may be managed by gossipd, by a handler or by hand. */
 export interface ProxyCheckContext {
@@ -26,7 +26,7 @@ export interface ProxyCheckContext {
   /** Whether the balancer has the `services` key. */
   readonly hasServices?: boolean;
   /** Reload instruction to show in remedies. */
-  readonly reloadRemedy: string;
+  readonly reloadRemedy: RemediationStep;
   /** Cause to report if a pool that should have been populated has no servers. */
   readonly emptyCause: string;
   /** Whether the managing balancer reports that the proxy is in sync. */

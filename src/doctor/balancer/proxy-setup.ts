@@ -7,7 +7,7 @@ import { pluralize } from "../../base/text/format-text.js";
 import { servicePoolPrefix } from "../../lb/config/service-pools.js";
 import { readTextAnyEncoding } from "../../system/read-text.js";
 import { isProtectedPath } from "../../system/trust.js";
-import { type Finding, FindingCollector } from "../finding.js";
+import { appendRemediationStep, type Finding, FindingCollector } from "../finding.js";
 import { checkReadableFile } from "../host/paths.js";
 import { findProxyExecutable } from "../host/programs.js";
 import { createHaproxyInspector } from "./haproxy.js";
@@ -84,9 +84,7 @@ export async function checkProxy(
 /** Adds a reminder to a finding's remedy, which may describe a change to the config file. */
 function referToTemplate(finding: Finding): Finding {
   const reminder = "the config file is generated, so make any change to it in the template";
-  return finding.remedy.length === 0
-    ? finding
-    : { ...finding, remedy: [...finding.remedy, reminder] };
+  return finding.remedy.length === 0 ? finding : appendRemediationStep(finding, reminder);
 }
 
 /** Returns a path through which an untrusted agent could make doctor run code, if there is one. */

@@ -16,6 +16,7 @@ import {
   type Finding,
   FindingCollector,
   quotePositionalArgument,
+  type RemediationStep,
 } from "../finding.js";
 import type { ApplicationProblemCache, PeerDiagnosticsClient } from "../peer-client.js";
 import type { LineSource } from "./line-sources.js";
@@ -117,7 +118,8 @@ async function checkServer(
     return findings.fail(`cannot resolve ${host}`, {
       cause:
         "the proxy resolves host names at start-up and fails to start if any of them cannot be resolved",
-      remedy: `use an IP address in ${location}; to list member addresses, run: gossipd members`,
+      remedy: (gossipd) =>
+        `use an IP address in ${location}; to list member addresses, run: ${gossipd("members")}`,
     });
   }
   const dialResult = port === 0 ? "refused" : await dial(ip, port);
@@ -152,11 +154,7 @@ async function reportDialResult(
       return findings.fail("connection timed out", {
         cause: `a firewall is dropping packets, the address is wrong, or the host is down${ownerNote}`,
         remedy: [
-          ...(owner?.status === "failed"
-            ? [
-                `restart ${owner.name}, or remove it: gossipd force-leave ${quotePositionalArgument(owner.name)}`,
-              ]
-            : []),
+          ...(owner?.status === "failed" ? [suggestRestartOrRemoval(owner.name)] : []),
           `allow TCP port ${port} on ${owner?.name ?? host}, then test with: nc -vz ${quotePositionalArgument(host)} ${port}`,
         ],
       });
@@ -297,4 +295,9 @@ function dial(host: string, port: number): Promise<DialResult> {
       socket.once("close", () => resolve("closed"));
     });
   return probeSocket({ host, port }, dialTimeout, watch).catch(classifySocketError);
+}
+
+function suggestRestartOrRemoval(node: string): RemediationStep {
+  return (gossipd) =>
+    `restart ${node}, or remove it: ${gossipd("force-leave")} ${quotePositionalArgument(node)}`;
 }

@@ -41,12 +41,13 @@ export async function checkServices(
   for (const { name, pool } of services.filter((service) => !announced.has(service.name))) {
     findings.warn(`service ${name} has no alive members`, {
       cause: "a service keeps its host names for guard.window after its last server is removed",
-      remedy: `start its members, or retire it: gossipd lb accept -pool ${pool}`,
+      remedy: (gossipd) => `start its members, or retire it: ${gossipd("lb accept")} -pool ${pool}`,
     });
   }
   if (services.length + rejections.length === 0) {
     findings.warn(`no member matches the selector ${JSON.stringify(config.pool.select.text)}`, {
-      remedy: `start a member that has matching tags and a ${config.nameTag} tag; to list the current tags, run: gossipd members`,
+      remedy: (gossipd) =>
+        `start a member that has matching tags and a ${config.nameTag} tag; to list the current tags, run: ${gossipd("members")}`,
     });
   }
   findings.okIfNoProblems(`${pluralize(services.length, "service")} announced`);

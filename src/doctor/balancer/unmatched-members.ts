@@ -43,8 +43,8 @@ export function checkUnmatchedMembers(
     `${formatTruncatedList(others.sort(), maxListedMembers)} ${subject} no pool`,
     {
       cause: `the balancers on this node select only ${formatTruncatedList(selectors, 5)}`,
-      remedy:
-        "if these balancers should route to the listed members, correct the tags or add a pool; to list the current tags, run: gossipd members",
+      remedy: (gossipd) =>
+        `if these balancers should route to the listed members, correct the tags or add a pool; to list the current tags, run: ${gossipd("members")}`,
     },
   );
 }

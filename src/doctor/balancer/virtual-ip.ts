@@ -45,11 +45,12 @@ export function checkVirtualIp(
   }
   if (local?.cutOff === true) {
     findings.fail("not claimed by this node because it can reach fewer than half of the members", {
-      remedy: "remove any members that are permanently offline: gossipd force-leave NODE",
+      remedy: (gossipd) =>
+        `remove any members that are permanently offline: ${gossipd("force-leave")} NODE`,
     });
   } else if (local?.state === "unfit" && local.trouble === null) {
     findings.warn(`this node is not eligible to hold the virtual IP: ${local.reason}`, {
-      remedy: "gossipd lb status",
+      remedy: (gossipd) => gossipd("lb status"),
     });
   }
   if (view !== undefined) checkVirtualIpClaims(ip, view, local?.reason, findings);
@@ -77,7 +78,7 @@ function checkVirtualIpClaims(
   if (holders.length > 1) {
     findings.fail(`claimed by more than one member: ${formatNameList(holders)}`, {
       cause: "these members cannot reach each other, or a failover is in progress",
-      remedy: "gossipd reachability",
+      remedy: (gossipd) => gossipd("reachability"),
     });
   }
   if (claims.length === 1 && holders[0]?.name === self) {

@@ -63,7 +63,7 @@ function findSharedAddresses({ members }: AddressCheckContext): AddressProblem[]
   return [...groups].flatMap(([address, group]) => {
     if (group.length < 2 || group.every(({ status }) => status === "failed")) return [];
     const failed = group.find(({ status }) => status === "failed");
-    const removal = `gossipd force-leave ${quotePositionalArgument(failed?.name ?? "NAME")}`;
+    const removable = quotePositionalArgument(failed?.name ?? "NAME");
     const findings = new FindingCollector("ports", `advertised address ${address}`).fail(
       `${group.length} members advertise the same address: ${formatNameList(group, 8)}`,
       {
@@ -71,7 +71,8 @@ function findSharedAddresses({ members }: AddressCheckContext): AddressProblem[]
           "an address leads to only one member; containers on different hosts often get the same bridge address, or one member has replaced another",
         remedy: [
           "restart each of these agents with -advertise set to its host's address and published port",
-          `or, if a member no longer exists, remove it: ${removal}`,
+          (gossipd) =>
+            `or, if a member no longer exists, remove it: ${gossipd("force-leave")} ${removable}`,
         ],
       },
     );

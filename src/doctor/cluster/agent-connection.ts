@@ -94,8 +94,8 @@ export function checkAgent(
       {
         cause:
           "other members are unreachable, the host or its network is overloaded, or the process was paused",
-        remedy:
-          "check the load on this host with top, and monitor health_score in the output of gossipd info",
+        remedy: (gossipd) =>
+          `check the load on this host with top, and monitor health_score in the output of ${gossipd("info")}`,
       },
     );
   }

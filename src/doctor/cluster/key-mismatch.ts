@@ -1,8 +1,8 @@
 import type { Reachability } from "../../observe/reachability.js";
-import type { FindingDetails } from "../finding.js";
+import type { FindingDetails, RemediationStep } from "../finding.js";
 
-const keyRemedy = [
-  "compare the keys on both hosts: gossipd keys -list",
+const keyRemedy: readonly RemediationStep[] = [
+  (gossipd) => `compare the keys on both hosts: ${gossipd("keys")} -list`,
   "start all agents with the same -encrypt KEY or keyring_file",
 ];
 

@@ -13,6 +13,7 @@ import {
   FindingCollector,
   formatNameList,
   quotePositionalArgument,
+  type RemediationStep,
 } from "../finding.js";
 import { pingOutcomeDescriptions } from "../peer-client.js";
 import { type AddressCheckContext, findAddressProblems } from "./advertised-address.js";
@@ -92,7 +93,8 @@ async function checkMembership(context: ClusterCheckContext): Promise<readonly F
   if (seeds.length > 0) {
     const summary = `the agent has not joined any of the configured seed nodes: ${seeds.slice(0, 5).join(", ")}`;
     return findings.fail(summary, {
-      remedy: `retry the join to see the error: gossipd join ${quotePositionalArgument(seeds[0] ?? "")}`,
+      remedy: (gossipd) =>
+        `retry the join to see the error: ${gossipd("join")} ${quotePositionalArgument(seeds[0] ?? "")}`,
     });
   }
   const address = getAdvertisedAddress(self, members) || "ADDRESS";
@@ -118,8 +120,10 @@ async function checkFailedMembers(
     .map((member) => checkFailedMember(member, context));
   findings.addAll((await Promise.all(probes)).flat());
   const unprobed = failed.slice(maxProbedFailedMembers);
-  if (unprobed[0] === undefined) return findings.all;
-  const remedy = `gossipd why ${quotePositionalArgument(unprobed[0].name)}`;
+  const [first] = unprobed;
+  if (first === undefined) return findings.all;
+  const remedy: RemediationStep = (gossipd) =>
+    `${gossipd("why")} ${quotePositionalArgument(first.name)}`;
   return findings.warn(
     `${pluralize(unprobed.length, "more member")} marked as failed: ${formatNameList(unprobed)}`,
     { remedy },
@@ -138,14 +142,14 @@ async function checkFailedMember(
   const reachability = await peers.probe(name);
   if (reachability === undefined) {
     return findings.warn("marked as failed", {
-      remedy: `gossipd why ${quotePositionalArgument(name)}`,
+      remedy: (gossipd) => `${gossipd("why")} ${quotePositionalArgument(name)}`,
     });
   }
   if (respondsOnTcpAndUdp(reachability)) {
     return createFindings("split").fail("marked as failed, but an agent responds at that address", {
       cause: "the cluster is partitioned, or the member has only just restarted",
       remedy: [
-        `gossipd join ${quotePositionalArgument(address)}`,
+        (gossipd) => `${gossipd("join")} ${quotePositionalArgument(address)}`,
         `to rejoin automatically, start every agent with -retry-join ${address}`,
       ],
     });
@@ -156,7 +160,8 @@ async function checkFailedMember(
       remedy: `allow UDP in both directions on ${name}: iptables -I INPUT -p udp --dport ${member.address.port} -j ACCEPT`,
     });
   }
-  const remedy = `restart its agent, or remove the member permanently: gossipd force-leave ${quotePositionalArgument(name)}`;
+  const remedy: RemediationStep = (gossipd) =>
+    `restart its agent, or remove the member permanently: ${gossipd("force-leave")} ${quotePositionalArgument(name)}`;
   const isRefused = reachability.tcp === "refused";
   const summary = `marked as failed and not responding (${pingOutcomeDescriptions[reachability.tcp]})`;
   if (isIgnoringPings(reachability)) {
@@ -218,7 +223,7 @@ async function checkQueryAcks(
     remedy: sample
       .slice(0, 2)
       .flatMap(({ name }) => [
-        `gossipd why ${quotePositionalArgument(name)}`,
+        (gossipd) => `${gossipd("why")} ${quotePositionalArgument(name)}`,
         createHostRemediationStep(name, "gossipd doctor"),
       ]),
   });
@@ -255,8 +260,9 @@ async function checkKeys({
     return findings.fail(summary, {
       cause: "a key rotation was not completed, or a member was offline during the rotation",
       remedy: [
-        "check how many members have each key installed: gossipd keys -list",
-        "install the key that you want to keep (gossipd keys -install KEY), then remove the other key (gossipd keys -remove KEY)",
+        (gossipd) => `check how many members have each key installed: ${gossipd("keys")} -list`,
+        (gossipd) =>
+          `install the key that you want to keep (${gossipd("keys")} -install KEY), then remove the other key (${gossipd("keys")} -remove KEY)`,
       ],
     });
   }

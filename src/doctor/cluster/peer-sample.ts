@@ -162,8 +162,8 @@ function checkMemberCounts(alive: number, responses: ReachabilityResponses): rea
     `this agent sees ${pluralize(alive, "live member")}, but ${descriptions.join(", ")}`,
     {
       cause: "gossip has not converged yet, or some members cannot reach each other",
-      remedy:
-        "run gossipd doctor again in a few seconds, or compare the member lists: gossipd members -agree",
+      remedy: (gossipd) =>
+        `run gossipd doctor again in a few seconds, or compare the member lists: ${gossipd("members")} -agree`,
     },
   );
 }

@@ -5,7 +5,7 @@ import { formatDuration } from "../../base/time/duration.js";
 import type { HandlerRun, HandlerStatus } from "../../observe/handler-run.js";
 import { findInPath, getPathKind, isExecutable } from "../../system/paths.js";
 import { getShellSearchPath, shellPath } from "../../system/private-runtime.js";
-import type { Finding } from "../finding.js";
+import type { Finding, RemediationStep } from "../finding.js";
 import { FindingCollector, quotePath, quotePositionalArgument } from "../finding.js";
 import { checkExecutable } from "../host/executable.js";
 import { readTextHead, resolvePathIn } from "../host/paths.js";
@@ -105,12 +105,13 @@ export function checkHandlerRuns(state: HandlerStatus, now: number): readonly Fi
     "handler-runs",
     `runs of handler ${filters.join(",")}=${script}`,
   );
-  const rerun = `gossipd handlers rerun ${quotePositionalArgument(script)}`;
+  const rerun: RemediationStep = (gossipd) =>
+    `${gossipd("handlers rerun")} ${quotePositionalArgument(script)}`;
   if (lastRun !== null && lastRun.result !== "ok" && lastRun.result !== "running") {
     const retryNote = backoff === null ? "" : `; next retry at ${backoff.until}`;
     findings.fail(`the last run (${lastRun.event}) ${describeRunOutcome(lastRun)}${retryNote}`, {
       cause: explainRunFailure(lastRun),
-      remedy: [suggestRunRemedy(lastRun), `then run: ${rerun}`],
+      remedy: [suggestRunRemedy(lastRun), (gossipd) => `then run: ${rerun(gossipd)}`],
     });
   }
   const elapsed = running === null ? 0 : now - Date.parse(running.startedAt);
@@ -123,7 +124,7 @@ export function checkHandlerRuns(state: HandlerStatus, now: number): readonly Fi
   const mean = counts.runs === 0 ? 0 : times.sumMillis / counts.runs;
   if (mean > slowRunThreshold) {
     findings.warn(`the handler takes ${formatDuration(Math.round(mean))} on average to complete`, {
-      remedy: "list the duration of each run: gossipd handlers log",
+      remedy: (gossipd) => `list the duration of each run: ${gossipd("handlers log")}`,
     });
   }
   if (memberView !== null && running === null && backoff === null) {
@@ -158,7 +159,7 @@ function explainRunFailure({ exitStatus, output }: HandlerRun): string | undefin
   return lastLine === "" ? undefined : `last output: ${lastLine.slice(0, 300)}`;
 }
 
-function suggestRunRemedy({ exitStatus, id, output, result }: HandlerRun): string {
+function suggestRunRemedy({ exitStatus, id, output, result }: HandlerRun): RemediationStep {
   if (result === "timed out") return "speed up the handler or increase handler_timeout";
   const lastLine = output.trim().split("\n").at(-1) ?? "";
   const missing = parseMissingPath(lastLine);
@@ -166,5 +167,6 @@ function suggestRunRemedy({ exitStatus, id, output, result }: HandlerRun): strin
   const denied = parseDeniedPath(lastLine);
   if (denied !== undefined)
     return `grant the agent's user access to the file; to check the current permissions, run: ls -l ${quotePath(denied)}`;
-  return `view the full output of run ${id}: gossipd handlers log -failed -output`;
+  return (gossipd) =>
+    `view the full output of run ${id}: ${gossipd("handlers log")} -failed -output`;
 }

@@ -4,7 +4,7 @@ import { parseFirstShellCommand } from "../../base/text/shell-words.js";
 import type { ApplicationReadinessCheck, ApplicationStatus } from "../../observe/agent-setup.js";
 import { classifyApplicationExit } from "../../supervise/application-exit.js";
 import { getPortListenStatus, listProcessTreeListeners } from "../../system/listening-sockets.js";
-import type { Finding } from "../finding.js";
+import type { Finding, RemediationStep } from "../finding.js";
 import {
   downgradeToWarning,
   FindingCollector,
@@ -128,7 +128,7 @@ function explainPortMismatch(
   const argv = unwrapShellCommand(state.command);
   const portPattern = new RegExp(`(?<![\\d.])${actual}(?![\\d.])`);
   const causes: string[] = [];
-  const remedy: string[] = [];
+  const remedy: RemediationStep[] = [];
   const argIndex = argv.findIndex((arg, index) => index > 0 && portPattern.test(arg));
   if (argIndex > 0) {
     causes.push(`the command line contains "${argv.slice(argIndex - 1, argIndex + 1).join(" ")}"`);
@@ -149,7 +149,8 @@ function explainPortMismatch(
     state.restart === "always"
       ? `kill ${state.pid}   # the agent restarts the application`
       : 'restart "gossipd run", or the service or container that runs it',
-    `if ${actual} is the intended port, update the readiness check instead and run: gossipd tags -set port=${actual}`,
+    (gossipd) =>
+      `if ${actual} is the intended port, update the readiness check instead and run: ${gossipd("tags")} -set port=${actual}`,
   );
   return { cause: causes.join("; ") || undefined, remedy };
 }
