@@ -25,7 +25,7 @@ test("one unit: keeps Type=notify and the watchdog working, and leaves at shutdo
   const cluster = await Cluster.create();
   const { machine } = cluster;
   await installApplication(machine, "Type=notify\nWatchdogSec=10");
-  await machine.follow("systemd", "One unit");
+  await machine.follow("systemd", "An existing unit");
   await cluster.waitForMachine("alive", "ready");
   const fedAt = await machine.show("app", "WatchdogTimestampMonotonic");
   await machine.waitFor(
@@ -54,7 +54,7 @@ test.for([
     const cluster = await Cluster.create();
     const { machine } = cluster;
     await installApplication(machine, `${setting}\nEnvironment=GOSSIPD_STOP_DELAY=1h`);
-    await machine.follow("systemd", "One unit");
+    await machine.follow("systemd", "An existing unit");
     await cluster.waitForMachine("alive", "ready");
     const verb = setting.startsWith("Restart") ? "restart" : "stop";
     await machine.run(`systemctl ${verb} --no-block app`);
@@ -62,6 +62,16 @@ test.for([
     await machine.run("curl -fsS 127.0.0.1:8080");
   },
 );
+
+test("one unit: an unprivileged application keeps a rotated key", async () => {
+  const cluster = await Cluster.create();
+  const { machine } = cluster;
+  await installApplication(machine, "User=www-data");
+  await machine.run("install -o www-data /dev/null /run/app.pid");
+  await machine.follow("systemd", "An existing unit");
+  await cluster.waitForMachine("alive", "ready");
+  await cluster.rotateKeyAndRestart("app");
+});
 
 test("two units: the member leaves before the application stops, and starts with it", async () => {
   const cluster = await Cluster.create();

@@ -15,7 +15,7 @@ export class Cluster {
   static async create(): Promise<Cluster> {
     const machine = await Machine.boot();
     await machine.follow("systemd", "Configure the agent");
-    const key = await machine.run(". /etc/gossipd/gossipd.env; echo $GOSSIPD_ENCRYPT_KEY");
+    const [key] = JSON.parse(await machine.run("cat /var/lib/gossipd/keyring.json"));
     return new Cluster(
       machine,
       await startWebMember("web1", "192.0.2.11", [`-encrypt=${key}`]),
@@ -34,6 +34,18 @@ export class Cluster {
       `-encrypt=${this.#key}`,
       `-join=${this.seed.gossip}`,
     ]);
+  }
+
+  /** Replaces the cluster's key, restarts a unit, and waits until its agent has rejoined. */
+  async rotateKeyAndRestart(unit: string): Promise<void> {
+    await this.machine.run(`
+      gossipd wait -members 2
+      key=$(gossipd keygen)
+      gossipd keys -install "$key"
+      gossipd keys -use "$key"
+      gossipd keys -remove '${this.#key}'
+      systemctl restart ${unit}
+      gossipd wait -members 2`);
   }
 
   /** Waits until the seed lists the machine's member with this status and `state` tag. */

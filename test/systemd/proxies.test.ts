@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { readHereDocument } from "../support/docs/doc-pages.js";
 import { Cluster } from "./cluster.js";
 import type { Machine } from "./machine.js";
 
@@ -15,8 +16,8 @@ test("HAProxy: the unprivileged agent adds and drains servers, and reloads the p
     "cp /usr/lib/gossipd/node_modules/gossipd/handlers/lb/haproxy.cfg /etc/haproxy/haproxy.cfg",
   );
   await machine.follow("haproxy", "Start the agent");
-  await machine.follow("systemd", "HAProxy");
-  await machine.follow("systemd", "Enable the balancer");
+  await machine.follow("systemd", "HAProxy with the built-in balancer");
+  await machine.follow("systemd", "Enable the built-in balancer");
   await waitForServers(machine, 80, "web1");
   const web2 = await cluster.startSecondMember();
   await waitForServers(machine, 80, "web1 web2");
@@ -46,7 +47,7 @@ test("nginx: the agent adds a server, and closes its connections at the end of a
   await machine.follow("nginx", "Configure nginx");
   await machine.follow("nginx", "Start the agent");
   await machine.follow("systemd", "nginx");
-  await machine.follow("systemd", "Enable the balancer");
+  await machine.follow("systemd", "Enable the built-in balancer");
   await waitForServers(machine, 8000, "web1");
 
   // A restart replaces the PID file, and the agent must still be able to validate afterwards.
@@ -60,4 +61,19 @@ test("nginx: the agent adds a server, and closes its connections at the end of a
   expect(drain, await machine.readJournal()).toMatchObject({ code: 0 });
   await machine.waitFor("! systemctl is-active download");
   await waitForServers(machine, 8000, "web2");
+});
+
+test("nginx: the guide's own script can write its files under the drop-in", async () => {
+  const { machine } = await Cluster.create();
+  const guide = "docs/guides/handlers.md";
+  const site = "/etc/nginx/conf.d/web.conf";
+  await machine.write("update.sh", readHereDocument(guide, "update-nginx.sh"));
+  await machine.write(site, readHereDocument(guide, site));
+  await machine.write("/etc/nginx/conf.d/web.servers", "server 127.0.0.1:1 down;");
+  await machine.run(`
+    cp "$(gossipd path handlers/reload-nginx.sh)" /etc/nginx/
+    systemctl start nginx`);
+  await machine.follow("systemd", "nginx");
+  await machine.follow("systemd", "Enable the handler pool");
+  await waitForServers(machine, 8000, "web1");
 });

@@ -26,6 +26,12 @@ test("start and reload wait for the agent, and fail on an invalid configuration"
   }
 });
 
+test("the agent rejoins with a rotated key after a restart", async () => {
+  const cluster = await Cluster.create();
+  await cluster.machine.follow("systemd", "Start the service");
+  await cluster.rotateKeyAndRestart("gossipd");
+});
+
 test("the agent comes back after a SIGHUP that arrives before Node.js has loaded", async () => {
   const { machine } = await Cluster.create();
   // The shell stands in for the launcher, and sends the signal to itself on the first start.

@@ -9,33 +9,31 @@ async function createTutorialCluster(): Promise<Cluster> {
   for (const file of ["server.cjs", "haproxy.cfg", "update.sh"])
     await machine.write(file, readHereDocument("docs/tutorial.md", file));
   await machine.run(`
-    . /etc/gossipd/gossipd.env
-    echo "[\\"$GOSSIPD_ENCRYPT_KEY\\"]" >keyring.json
-    rm -r /etc/gossipd
     ln -s /usr/lib/gossipd/node /usr/local/bin/node
     cp "$(gossipd path handlers/reload-haproxy.sh)" .
     echo 'backend web' >web.cfg`);
-  await machine.follow("../tutorial", "Configure every host");
   return cluster;
 }
 
 test("the tutorial's app service joins, rotates its key and stops cleanly", async () => {
   const cluster = await createTutorialCluster();
   const { machine } = cluster;
-  await machine.follow("../tutorial", "Create the app service");
+  // Without its handler, the application ends as most do, and gossipd exits with 143.
+  await machine.run("sed -i /SIGTERM/d server.cjs");
+  await machine.follow("systemd", "Run a server");
+  await machine.follow("systemd", "A new unit");
+  await machine.run("gossipd wait -tag role=web -tag state=ready");
+  await cluster.rotateKeyAndRestart("app");
   await cluster.waitForMachine("alive", "ready");
-  await machine.run(`
-    key=$(gossipd keygen)
-    gossipd keys -install "$key"
-    grep -F "$key" /var/lib/gossipd/keyring.json
-    systemctl stop app`);
+  await machine.run("systemctl stop app");
   await cluster.waitForMachine("left");
   expect(await machine.show("app", "Result")).toBe("success");
 });
 
 test("the tutorial's load balancer routes to a member and drains it", async () => {
   const { machine } = await createTutorialCluster();
-  await machine.follow("../tutorial", "Start the load balancer");
+  await machine.follow("systemd", "HAProxy with your own script");
+  await machine.follow("systemd", "Enable the handler pool");
   expect(await machine.run("curl -fsS http://127.0.0.1:8000/")).toBe("web1");
   await machine.run("gossipd drain web1");
   expect((await machine.try("curl -fsS http://127.0.0.1:8000/")).output).toContain("503");
