@@ -70,7 +70,7 @@ const setups: Readonly<Record<RecipeName, () => Setup>> = {
         "update-nginx.sh": guide["update-nginx.sh"] ?? "",
         "nginx/nginx.conf": `daemon off; pid /run/nginx.pid; events {} http { access_log off; ${site} }`,
         "nginx/reload-nginx.sh": readShippedFile("handlers/reload-nginx.sh"),
-        "nginx/web.servers": "server 127.0.0.1:1 down;\n",
+        "nginx/conf.d/web.servers": "server 127.0.0.1:1 down;\n",
       },
       proxyCommand: "nginx -e /var/log/nginx/error.log -c /etc/nginx/nginx.conf",
       agentFlags: createPoolFlags("member-join,member-leave,member-failed=/etc/update-nginx.sh"),
@@ -125,7 +125,7 @@ export class Recipe {
         .replace(/(?<=^|[ "=-])\/(?:etc|run|var)\//g, (path) => this.#root + path)
         .replace(/(?<=bind |listen |BIND-):?80\b/g, `${ip}:${port}`)
         .replace(/127\.0\.0\.1(?=:80(?:00|81))/g, ip);
-    for (const directory of ["etc/nginx", "run/haproxy", "var/log/nginx"])
+    for (const directory of ["etc/nginx/conf.d", "run/haproxy", "var/log/nginx"])
       mkdirSync(join(this.#root, directory), { recursive: true });
     for (const [file, text] of Object.entries(files))
       writeFileSync(join(this.#root, "etc", file), relocate(text), { mode: 0o755 });
