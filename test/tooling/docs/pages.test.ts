@@ -67,8 +67,11 @@ test("the tutorial's haproxy.cfg is the README's, apart from comments and the li
 test("the index links to every page", () => {
   const index = "docs/README.md";
   const pages = [...docPages.filter((page) => page.startsWith("docs/")), "CONTRIBUTING.md"];
+  // The second page only points to another. It keeps its path working for `gossipd path`.
+  const unlisted = [index, "docs/reference/services.md"];
   const missing = pages.filter(
-    (page) => page !== index && !readDocPage(index).includes(`](${relative("docs", page)})`),
+    (page) =>
+      !unlisted.includes(page) && !readDocPage(index).includes(`](${relative("docs", page)})`),
   );
   expect(missing).toEqual([]);
 });

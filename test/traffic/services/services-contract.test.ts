@@ -14,7 +14,7 @@ import { type Edge, getServiceHost, ServicesTestbed } from "../support/services-
 import { type WebNode, webPort } from "../support/testbed.js";
 import { canRunSample, echo, openWebSocket, runCli } from "./services-helpers.js";
 
-// Runs the table in docs/reference/services.md. Each row describes what it observes on each proxy, and
+// Runs the table in docs/guides/services.md. Each row describes what it observes on each proxy, and
 // the description must equal the published cell. All proxies share one cluster, and the rows that
 // wait for a proxy's timeouts run concurrently.
 
@@ -349,7 +349,7 @@ const rows: Readonly<Record<string, Row>> = {
   "One request makes every replica close the connection": onEachProxy(resetConnections),
 };
 
-const [[, ...columns] = [], ...published] = readDocPage("docs/reference/services.md")
+const [[, ...columns] = [], ...published] = readDocPage("docs/guides/services.md")
   .split("\n")
   .filter((line) => line.startsWith("| "))
   .map((line) => line.replaceAll("**", "").slice(2, -2).split(" | "));
