@@ -62,10 +62,12 @@ export class ExclusivePoolPolicy implements PoolPolicy {
    */
   readonly #retired = new Map<string, ServiceEndpoint & { readonly until: Instant }>();
   /**
-   * Time at which each failed candidate was first seen as failed. Bounded by the number of
+   * Time at which each failed server was first seen as failed. Bounded by the number of
    * candidates.
    */
   #failedSince: ReadonlyMap<string, Instant> = new Map();
+  /** Keys of the servers in the last decision. */
+  #listed: ReadonlySet<string> = new Set();
 
   /** Restores the state that {@link serialize} returned at `savedAt`. */
   constructor(pool: PoolConfig, savedAt: Instant, saved: unknown) {
@@ -78,7 +80,10 @@ export class ExclusivePoolPolicy implements PoolPolicy {
 
   decide(ctx: PoolContext): boolean {
     const candidates = [...ctx.candidates.byKey.values()];
-    const failed = candidates.filter((candidate) => ctx.overrides.resolve(candidate) === "failed");
+    // A member that failed earlier is ignored, because its address may belong to another server.
+    const failed = candidates
+      .filter(({ key }) => this.#listed.has(key) || key === this.#current?.endpoint.key)
+      .filter((candidate) => ctx.overrides.resolve(candidate) === "failed");
     this.#failedSince = new Map(
       failed.map(({ key }) => [key, this.#failedSince.get(key) ?? ctx.now]),
     );
@@ -102,6 +107,7 @@ export class ExclusivePoolPolicy implements PoolPolicy {
       recordActiveSafeguard(ctx, "no single primary", claims, problem);
     this.#addNonPrimaries(ctx);
     this.#addRetired(ctx);
+    this.#listed = new Set(ctx.servers.keys());
     return winner !== undefined;
   }
 
@@ -217,8 +223,9 @@ export class ExclusivePoolPolicy implements PoolPolicy {
       const requested = ctx.overrides.resolve(candidate);
       const override = ctx.overrides.getRemoval(candidate);
       if (requested === "failed") {
-        const end = (this.#failedSince.get(key) ?? ctx.now) + getServerRemovalDelay(ctx.pool);
-        if (isBefore(ctx, end)) addDesiredServer(ctx, candidate, "out", "failed");
+        const since = this.#failedSince.get(key);
+        if (since !== undefined && isBefore(ctx, since + getServerRemovalDelay(ctx.pool)))
+          addDesiredServer(ctx, candidate, "out", "failed");
       } else if (override === "out") addDesiredServer(ctx, candidate, "out", "overridden");
       else if (requested === "ready" || hasPrimary)
         addDesiredServer(ctx, candidate, "out", "rival");

@@ -2,9 +2,10 @@
 // in the file are then restored like saved ones, so that a member list that does not have them yet is
 // no reason to remove them.
 
+import { groupBy } from "../../base/collections.js";
 import { type FileServer, getAddressKey } from "../model/live-state.js";
 import { defaultWeight } from "../model/weights.js";
-import type { ServiceEndpoint } from "./candidates.js";
+import type { PoolCandidate, ServiceEndpoint } from "./candidates.js";
 import type { PoolContext } from "./pool-context.js";
 import { savedEndpoint } from "./saved-state.js";
 
@@ -19,19 +20,30 @@ export function restoreEndpoints(
   { candidates, pool }: Pick<PoolContext, "candidates" | "pool">,
   servers: readonly FileServer[],
 ): readonly ServiceEndpoint[] {
-  const owners = new Map([...candidates.byKey.values()].map((it) => [getAddressKey(it), it]));
+  const byAddress = groupBy(candidates.byKey.values(), getAddressKey);
   const poolWeight = pool.weight ?? defaultWeight;
   const weights = servers.flatMap(({ isAdopted, weight }) => (isAdopted ? [] : weight));
   const scale = pool.weight === undefined ? defaultWeight / findUnitWeight(weights) : 1;
   return servers.slice(0, pool.maxServers).flatMap((server) => {
     const { ip, port } = server;
-    const owner = owners.get(getAddressKey(server));
+    const owner = findOwner(server, byAddress.get(getAddressKey(server)) ?? []);
     if (owner !== undefined) return owner;
     const node = server.node ?? `ip-${ip}-${port}`.replaceAll(":", "-");
     const weight = server.isAdopted ? poolWeight : Math.max(1, Math.round(server.weight * scale));
     const tags = weight === poolWeight ? {} : { [pool.weightTag]: String(weight) };
     return savedEndpoint.parse({ node, ip, port, weight, tags }) ?? [];
   });
+}
+
+/** A failed member may have had the address long ago, so it never owns a line that names another. */
+function findOwner(
+  { node }: FileServer,
+  atAddress: readonly PoolCandidate[],
+): PoolCandidate | undefined {
+  return (
+    atAddress.find(({ requestedState }) => requestedState !== "failed") ??
+    atAddress.findLast((candidate) => node === undefined || candidate.node === node)
+  );
 }
 
 /** Returns the weight in the file that stands for the default. Any choice preserves the ratios. */

@@ -14,7 +14,6 @@ import {
   type DownState,
   failureReasons,
   getNextServerState,
-  isFinal,
   isHeld,
   isOut,
   isUp,
@@ -71,8 +70,8 @@ export function compareEntriesByKey(a: PoolEntry, b: PoolEntry): number {
 export const correlatedFailureWindow: Millis = 60_000;
 
 /**
- * Tracks a pool's servers across decisions. It holds one entry per candidate, plus entries for held
- * or recently failed servers that are no longer candidates.
+ * Tracks a pool's servers across decisions. It holds one entry per ready candidate, plus entries for
+ * held or recently failed servers.
  */
 export class PoolEntryTable {
   readonly panicThreshold: PanicThreshold;
@@ -143,9 +142,7 @@ export class PoolEntryTable {
   }
 
   serialize(now: Instant): unknown {
-    return this.all()
-      .filter(({ state }) => state.name !== "absent")
-      .map((entry) => serializePoolEntry(entry, now));
+    return this.all().map((entry) => serializePoolEntry(entry, now));
   }
 
   #updateEntry(entry: PoolEntry, ctx: PoolContext, departing: PoolEntry[]): void {
@@ -191,24 +188,30 @@ export class PoolEntryTable {
   #addEntry(candidate: PoolCandidate, ctx: PoolContext, vacated: readonly PoolEntry[]): void {
     const { now, pool } = ctx;
     const requested = ctx.overrides.resolve(candidate);
-    if (requested !== "ready" && requested !== "failed") return;
-    const state: ServerState =
-      requested === "ready"
-        ? { name: "pending", checkFailed: false }
-        : { name: "absent", failure: createServerFailure("failed", now), releasedAt: now };
-    const check = new InitialCheck(pool.probe === undefined, this.listed.has(candidate.key));
-    const entry = new PoolEntry(candidate, check, state);
+    const isListed = this.listed.has(candidate.key);
+    // A member that failed earlier gets no entry. It stays in the member list for a day, so its address
+    // may belong to another server, whose connections an `out` entry would close.
+    const hasFailedWhileDraining = requested === "failed" && isListed;
+    if (requested !== "ready" && !hasFailedWhileDraining) return;
+    const check = new InitialCheck(pool.probe === undefined, isListed);
+    const entry = new PoolEntry(candidate, check, { name: "pending", checkFailed: false });
+    if (hasFailedWhileDraining) {
+      // The server was out of rotation, so it is neither held nor counted as flapping.
+      entry.apply("fail", now, { ...createServerFailure("failed", now), counted: true });
+      entry.apply("confirm", now);
+    }
     entry.predecessor = vacated.find((it) => isPredecessor(it, candidate))?.endpoint;
     this.#byKey.set(candidate.key, entry);
   }
 
-  #pruneReleased(ctx: PoolContext): void {
-    const retention = Math.max(correlatedFailureWindow, getServerRemovalDelay(ctx.pool));
-    for (const { endpoint, state } of this.#byKey.values()) {
-      if (!isOut(state) || ctx.now < state.releasedAt + retention) continue;
-      // Keep the entry while the member is still a candidate. Otherwise the next decision would
-      // recreate it and list the server as `out` again.
-      if (!ctx.candidates.byKey.has(endpoint.key)) this.#byKey.delete(endpoint.key);
+  #pruneReleased({ candidates, guard, now, pool }: PoolContext): void {
+    const minRetention = Math.max(correlatedFailureWindow, getServerRemovalDelay(pool));
+    // A candidate's failure can still be disputed, and a forced leave can lower the panic threshold.
+    const candidateRetention = Math.max(minRetention, guard.disputeLimit, guard.window);
+    for (const [key, { state }] of this.#byKey) {
+      if (!isOut(state)) continue;
+      const retention = candidates.byKey.has(key) ? candidateRetention : minRetention;
+      if (now >= state.releasedAt + retention) this.#byKey.delete(key);
     }
   }
 }
@@ -278,7 +281,7 @@ function serializeDownState(state: DownState, now: Instant): json.Infer<typeof s
     phase: isOut(state) ? "released" : keptPhase,
     confirmed: checkFailed,
     orphaned,
-    final: isFinal(state),
+    final: state.name === "dead",
     ago: now - at,
     releasedAgo: isOut(state) ? Math.max(0, now - state.releasedAt) : 0,
   };

@@ -7,7 +7,7 @@ import {
   requestHealthCheck,
 } from "./pool-context.js";
 import type { DownPoolEntry } from "./pool-entries.js";
-import { isFinal, isHeld, isOut, type OutState } from "./server-state.js";
+import { isHeld, isOut, type OutState } from "./server-state.js";
 
 // Decides whether the server of a member that gossip reports as failed is really dead.
 //
@@ -70,7 +70,7 @@ export function isPossibleFalseFailure(
   const { endpoint, state } = entry;
   const { at, checkFailed, reason } = state.failure;
   // A server that was confirmed down and removed comes back only when its member rejoins.
-  if (isFinal(state) || (checkFailed && isOut(state))) return false;
+  if (state.name === "dead" || (checkFailed && isOut(state))) return false;
   const isChecked = getHealthCheckTarget(ctx, endpoint) !== undefined;
   if (isCrashToDeliver(ctx, entry) && (checkFailed || !isChecked)) return false;
   if (isolated) return true;
@@ -87,7 +87,7 @@ export function isPossibleFalseFailure(
  */
 export function getDrainDeadline(ctx: PoolContext, state: OutState): Instant | undefined {
   const { failure, releasedAt } = state;
-  if (isFinal(state) || failure.checkFailed) return undefined;
+  if (state.name === "dead" || failure.checkFailed) return undefined;
   const { guard, now, pool } = ctx;
   const limit = failure.at + guard.disputeLimit;
   const end = pool.probe ? Math.min(releasedAt + getHealthCheckTimeout(pool.probe), limit) : now;
@@ -163,7 +163,7 @@ function checkAddress(
  */
 function isHealthChecked({ pool }: PoolContext, { state }: DownPoolEntry): boolean {
   const { reason } = state.failure;
-  if (pool.probe === undefined || isFinal(state)) return false;
+  if (pool.probe === undefined || state.name === "dead") return false;
   return (
     reason === "failed" ||
     state.name === "retained" ||

@@ -50,10 +50,9 @@ interface KeptState {
  *
  * - `released`: health checks or a mass failure can still return the server to rotation.
  * - `dead`: the server returns only when its member rejoins.
- * - `absent`: the member had already failed when the balancer first saw it.
  */
 export interface OutState {
-  readonly name: "released" | "dead" | "absent";
+  readonly name: "released" | "dead";
   readonly failure: ServerFailure;
   readonly releasedAt: Instant;
 }
@@ -93,7 +92,6 @@ export const serverTransitions: Readonly<Record<ServerState["name"], Transitions
   retained: { ...fromKept, fail: "held" },
   released: { ...fromOut, dispute: "disputed", hold: "held", confirm: "dead" },
   dead: fromOut,
-  absent: fromOut,
 };
 
 /**
@@ -115,8 +113,7 @@ export function getNextServerState(
     (isUp(state)
       ? { ...createServerFailure("failed", now), checkFailed: state.checkFailed }
       : state.failure);
-  if (name === "released" || name === "dead" || name === "absent")
-    return { name, failure, releasedAt: now };
+  if (name === "released" || name === "dead") return { name, failure, releasedAt: now };
   return { name, failure };
 }
 
@@ -130,11 +127,6 @@ export function isUp(state: ServerState): state is UpState {
 
 export function isOut(state: ServerState): state is OutState {
   return "releasedAt" in state;
-}
-
-/** Returns true if the server returns to rotation only when its member rejoins. */
-export function isFinal({ name }: ServerState): boolean {
-  return name === "dead" || name === "absent";
 }
 
 /** Returns true if a safeguard keeps the server in rotation although its member is down. */

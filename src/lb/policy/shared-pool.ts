@@ -116,7 +116,7 @@ export class SharedPoolPolicy implements PoolPolicy {
       else if (crossCheckFailureWithHealthChecks(ctx, entry, held)) {
         entry.apply("dispute", ctx.now);
         if (!ctx.overrides.getRemoval(entry.endpoint)) present += 1;
-      } else if (!["absent", "restored", "retained"].includes(entry.state.name)) down.push(entry);
+      } else if (!["restored", "retained"].includes(entry.state.name)) down.push(entry);
     }
     return { down, present };
   }

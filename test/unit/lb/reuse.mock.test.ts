@@ -50,7 +50,7 @@ async function recordHistory(profile: HistoryProfile, seed: number): Promise<rea
     const drains = profile.nodes.slice(0, 3).map((node) => harness.balancer.drainStatus(node));
     records.push(JSON.stringify([harness.file.text, harness.status, drains]));
   };
-  for (let step = 0; step < 40; step += 1) await history.step();
+  for (let step = 0; step < 70; step += 1) await history.step();
   return records;
 }
 

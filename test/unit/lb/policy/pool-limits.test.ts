@@ -209,7 +209,7 @@ describe("an exclusive pool", () => {
   });
 
   test("lists a failed member for the removal delay", () => {
-    const harness = new PolicyHarness(config(), [db("db1")]);
+    const harness = new PolicyHarness(config(), [db("db1"), db("db2")]);
     expect(harness.setMembers([db("db1"), db("db2", "failed")]).deadline).toBe(
       harness.now + 10_000,
     );
