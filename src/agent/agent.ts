@@ -1,4 +1,5 @@
 import { hostname } from "node:os";
+import { type Degradation, degradedTagName } from "../base/cluster/degraded.js";
 import { stateTagName } from "../base/cluster/member.js";
 import { type Millis, seconds } from "../base/units.js";
 import type { RpcApi } from "../rpc/api.js";
@@ -133,10 +134,17 @@ export class Agent {
 
   #startApp(onLeave: () => void): void {
     const { app, environment, log, tags } = this.context;
-    const setState = (state: string): void => {
-      tags.setDefaults(new Map([[stateTagName, state]])).catch((error: unknown) => {
+    const setState = (state: string, degradation?: Degradation): void => {
+      const defaults = new Map([[stateTagName, state]]);
+      if (degradation !== undefined) defaults.set(degradedTagName, degradation);
+      tags.setDefaults(defaults).catch((error: unknown) => {
         log.warn({ state, reason: String(error) }, "failed to set the state tag");
       });
+      if (tags.isDegradationHidden)
+        log.warn(
+          { tag: degradedTagName },
+          "cannot tell load balancers that the application is slow; shorten the member's tags, or rename its own tag of this name",
+        );
     };
     const onExit = (): void => {
       if (!this.#isActive) return;

@@ -1,3 +1,4 @@
+import type { Degradation } from "../base/cluster/degraded.js";
 import type { StructuredLogger } from "../base/log.js";
 import type { Millis } from "../base/units.js";
 import type { ApplicationStatus } from "../observe/agent-setup.js";
@@ -31,10 +32,10 @@ interface SupervisedAppHost {
   /** The environment that the application inherits from the agent. */
   readonly environment: Readonly<Record<string, string | undefined>>;
   /**
-   * Sets the default value of the member's `state` tag, which balancers read. A state set by the
-   * operator or by a drain takes precedence.
+   * Sets the default values of the member's `state` and `degraded` tags, which balancers read. A
+   * state set by the operator or by a drain takes precedence.
    */
-  setState(state: "starting" | "ready"): void;
+  setState(state: "starting" | "ready", degradation?: Degradation): void;
   /** Called when the application has exited or was stopped, and will not be restarted. */
   onExit(): void;
 }

@@ -99,6 +99,8 @@ export interface ApplicationStatus {
   readonly checks: readonly ApplicationReadinessCheck[];
   /** Whether all checks pass. Without checks, whether the process is running. */
   readonly isReady: boolean;
+  /** Present if the application is not ready only because its responses are late. */
+  readonly isDegraded?: true;
   /** One-line error from the latest checks, or null if they passed or have not run yet. */
   readonly complaint: string | null;
 }

@@ -1,17 +1,32 @@
+import type { IncomingMessage } from "node:http";
 import { redactUrl } from "../base/cluster/address.js";
+import { lateResponseLimit } from "../base/cluster/degraded.js";
 import { formatSystemError } from "../base/system-errors.js";
 import { formatDuration } from "../base/time/duration.js";
 import type { Millis } from "../base/units.js";
 import { OutputTailBuffer } from "../system/output-tail.js";
 import { shellPath } from "../system/private-runtime.js";
-import { probeUrl, tryConnect } from "../system/probe.js";
+import { startUrlProbe, tryConnect } from "../system/probe.js";
 import type { Environment } from "../system/process-group.js";
 import { Subprocess, type SubprocessExit } from "../system/subprocess.js";
-import { raceTimeout } from "../system/timers.js";
+import { raceTimeout, resolvesWithin } from "../system/timers.js";
 import type { ReadinessCheck } from "./checks.js";
 
 /** The reason why a check failed, or undefined if it passed. */
-type CheckFailure = string | undefined;
+export type CheckFailure = string | undefined;
+
+/** What is known about one or more checks when they have ended or timed out. */
+export interface CheckResult {
+  readonly failure: CheckFailure;
+  /** Present if the only failures are HTTP checks that have timed out and can still succeed. */
+  readonly open?: OpenCheck;
+}
+
+export interface OpenCheck {
+  /** Resolves within {@link lateResponseLimit} of the start of the check. Never rejects. */
+  readonly result: Promise<CheckFailure>;
+  cancel(): void;
+}
 
 /** Amount of command output to retain. Only the last line is reported. */
 const maxOutputBytes = 512;
@@ -24,27 +39,44 @@ export async function runReadinessChecks(
   checks: readonly ReadinessCheck[],
   timeout: Millis,
   environment: Environment,
-): Promise<CheckFailure> {
-  const failures = await Promise.all(checks.map((check) => runCheck(check, timeout, environment)));
-  return failures.find((failure) => failure !== undefined);
+): Promise<CheckResult> {
+  const results = await Promise.all(checks.map((check) => runCheck(check, timeout, environment)));
+  const failed = results.filter(({ failure }) => failure !== undefined);
+  const failure = failed[0]?.failure;
+  const timedOut = failed.flatMap(({ open }) => open ?? []);
+  if (timedOut.length === 0) return { failure };
+  const open = combineOpenChecks(timedOut);
+  if (timedOut.length === failed.length) return { failure, open };
+  open.cancel();
+  return { failure };
+}
+
+function combineOpenChecks(checks: readonly OpenCheck[]): OpenCheck {
+  const failures = Promise.all(checks.map(({ result }) => result));
+  return {
+    result: failures.then((all) => all.find((failure) => failure !== undefined)),
+    cancel: () => {
+      for (const check of checks) check.cancel();
+    },
+  };
 }
 
 async function runCheck(
   check: ReadinessCheck,
   timeout: Millis,
   environment: Environment,
-): Promise<CheckFailure> {
+): Promise<CheckResult> {
   try {
     switch (check.kind) {
       case "tcp":
-        return await checkTcp(check.host, check.port, timeout);
+        return { failure: await checkTcp(check.host, check.port, timeout) };
       case "http":
         return await checkHttp(check.target, timeout);
       case "exec":
-        return await checkCommand(check.target, timeout, environment);
+        return { failure: await checkCommand(check.target, timeout, environment) };
     }
   } catch (error) {
-    return formatSystemError(error);
+    return { failure: formatSystemError(error) };
   }
 }
 
@@ -53,12 +85,21 @@ async function checkTcp(host: string, port: number, timeout: Millis): Promise<Ch
   return failure === undefined ? undefined : `TCP ${host}:${port}: ${formatSystemError(failure)}`;
 }
 
-/** Sends a GET request and passes on a 2xx or 3xx status. */
-async function checkHttp(url: string, timeout: Millis): Promise<CheckFailure> {
-  const failure = await probeUrl(url, timeout, ({ statusCode = 0 }) =>
-    statusCode >= 200 && statusCode < 400 ? undefined : `status ${statusCode}`,
-  ).catch(formatSystemError);
-  return failure === undefined ? undefined : `GET ${redactUrl(url)}: ${failure}`;
+/** Sends a GET request and passes on a 2xx or 3xx status. The request outlives its timeout. */
+async function checkHttp(url: string, timeout: Millis): Promise<CheckResult> {
+  const describe = (failure: CheckFailure): CheckFailure =>
+    failure === undefined ? undefined : `GET ${redactUrl(url)}: ${failure}`;
+  const probe = await startUrlProbe(url, Math.max(timeout, lateResponseLimit), describeStatus);
+  const result = probe.result.catch(formatSystemError).then(describe);
+  if (await resolvesWithin(timeout, result)) return { failure: await result };
+  return {
+    failure: describe(`timed out after ${formatDuration(timeout)}`),
+    open: { result, cancel: probe.cancel },
+  };
+}
+
+function describeStatus({ statusCode = 0 }: IncomingMessage): CheckFailure {
+  return statusCode >= 200 && statusCode < 400 ? undefined : `status ${statusCode}`;
 }
 
 /**

@@ -3,39 +3,33 @@ import type { StructuredLogger } from "../base/log.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
 import type { ApplicationExit, SupervisedApplication } from "./application.js";
 import { formatExitStatus } from "./application-exit.js";
+import {
+  type Readiness,
+  type ReadinessConfig,
+  ReadinessMonitor,
+  type ReadinessMonitorDeps,
+} from "./readiness-monitor.js";
 import { RestartBackoff, type RestartPolicy } from "./restart-policy.js";
+import type { CheckFailure } from "./run-checks.js";
 
 /** The supervisor's dependencies and callbacks. */
-export interface SupervisorDeps {
+export interface SupervisorDeps extends Pick<ReadinessMonitorDeps, "after" | "check"> {
   readonly log: StructuredLogger;
   now(): Instant;
-  /** Calls `run` after `delay`. Returns a function that cancels the timer. */
-  after(delay: Millis, run: () => void): () => void;
   start(): SupervisedApplication;
-  /**
-   * Runs the readiness checks. Resolves with the failure reason, or undefined if all pass. Never
-   * rejects.
-   */
-  check(): Promise<string | undefined>;
-  /** Called when the application's readiness changes. It is initially not ready. */
-  onReadyChange(isReady: boolean): void;
+  /** Called when the application's readiness changes. It is initially unready. */
+  onReadinessChange(readiness: Readiness): void;
   /** Called when the application has exited or was stopped, and will not be restarted. */
   onExit(status: number): void;
 }
 
-export interface SupervisorConfig {
+export interface SupervisorConfig extends ReadinessConfig {
   readonly restart: RestartPolicy;
   /**
    * Whether readiness checks are configured. Without checks, the application is ready as soon as it
    * runs.
    */
   readonly hasChecks: boolean;
-  /** Delay between the end of one check and the start of the next. */
-  readonly interval: Millis;
-  /** Number of consecutive passing checks after which the application is ready. */
-  readonly rise: number;
-  /** Number of consecutive failing checks after which the application is no longer ready. */
-  readonly fall: number;
 }
 
 /** The state reported for an application whose supervisor has not started yet. */
@@ -48,11 +42,6 @@ export const initialSupervisorState: Supervisor["state"] = {
   isReady: false,
   complaint: null,
 };
-
-/**
- * Maximum check interval while the application is not ready, so that readiness is detected quickly.
- */
-const startupCheckInterval: Millis = 200;
 
 /**
  * Minimum uptime before a restarted application without readiness checks counts as ready. This
@@ -68,11 +57,10 @@ export class Supervisor {
   readonly #config: SupervisorConfig;
   readonly #backoff: RestartBackoff;
   #application: SupervisedApplication | undefined;
-  /** Whether the main process has exited and the rest of its group is still being terminated. */
-  #hasOrphans = false;
   /** The readiness last reported to the host. */
-  #isReady = false;
+  #readiness: Readiness = "unready";
   #startedAt: Instant = 0;
+  /** Cancels whatever is scheduled: the checks, a restart or a warning. */
   #cancelTimer: () => void = () => {};
   /** The latest check failure. It is kept so that the same failure is logged only once. */
   #lastFailure: string | undefined;
@@ -110,7 +98,8 @@ export class Supervisor {
       restarts: Math.max(0, this.#startCount - 1),
       lastEnd: this.#lastExit === undefined ? null : formatExit(this.#lastExit),
       nextStart: next === undefined ? null : Math.max(0, Math.round(next - this.#host.now())),
-      isReady: isRunning && this.#isReady,
+      isReady: isRunning && this.#readiness === "ready",
+      ...(isRunning && this.#readiness === "degraded" && { isDegraded: true as const }),
       complaint: this.#lastFailure ?? null,
     } as const;
   }
@@ -121,7 +110,6 @@ export class Supervisor {
     const application = this.#host.start();
     this.#startCount += 1;
     this.#application = application;
-    this.#hasOrphans = false;
     this.#startedAt = this.#host.now();
     void application.started.then(() => this.#onStarted(application));
     void application.orphaned.then(() => this.#onOrphaned(application));
@@ -162,56 +150,44 @@ export class Supervisor {
   #onStarted(application: SupervisedApplication): void {
     if (this.#application !== application || this.#isStopping) return;
     this.#host.log.info({}, "application started");
-    if (this.#config.hasChecks) void this.#check(application);
-    else if (this.#startCount === 1) this.#markReady();
-    else this.#cancelTimer = this.#host.after(minReadyUptime, () => this.#markReady());
+    const markReady = (): void => this.#onCheckResult("ready", undefined);
+    if (this.#config.hasChecks) this.#startChecks();
+    else if (this.#startCount === 1) markReady();
+    else this.#cancelTimer = this.#host.after(minReadyUptime, markReady);
   }
 
-  /**
-   * Runs the checks and schedules the next run. `streak` is the number of consecutive earlier
-   * results that disagree with the reported readiness.
-   */
-  async #check(application: SupervisedApplication, streak = 0): Promise<void> {
-    const failure = await this.#host.check();
-    if (this.#application !== application || this.#hasOrphans || this.#isStopping) return;
-    const { fall, interval, rise } = this.#config;
-    const passed = failure === undefined;
-    const newStreak = passed === this.#isReady ? 0 : streak + 1;
-    const flips = newStreak > 0 && newStreak >= (passed ? rise : fall);
-    if (passed) {
-      if (flips) this.#markReady();
-    } else if (flips) this.#markUnready(failure);
-    else if (!this.#isReady) this.#logCheckFailure(failure);
-    const delay = this.#isReady ? interval : Math.min(interval, startupCheckInterval);
-    this.#cancelTimer = this.#host.after(
-      delay,
-      () => void this.#check(application, flips ? 0 : newStreak),
-    );
+  #startChecks(): void {
+    const monitor = new ReadinessMonitor(this.#config, {
+      after: this.#host.after,
+      check: this.#host.check,
+      onResult: (readiness, failure) => this.#onCheckResult(readiness, failure),
+    });
+    this.#cancelTimer = () => monitor.stop();
+    monitor.start();
   }
 
-  #markReady(): void {
-    this.#lastFailure = undefined;
+  #onCheckResult(readiness: Readiness, failure: CheckFailure): void {
+    if (readiness !== this.#readiness) this.#logTransition(readiness, failure);
+    else if (readiness === "unready" && failure !== this.#lastFailure)
+      this.#host.log.info({ reason: failure }, "application is not ready yet");
+    this.#lastFailure = failure;
+    this.#setReadiness(readiness);
+  }
+
+  #logTransition(readiness: Readiness, reason: CheckFailure): void {
+    const { log } = this.#host;
     const elapsedMs = Math.round(this.#host.now() - this.#startedAt);
-    this.#host.log.info({ elapsedMs }, "application is ready");
-    this.#isReady = true;
-    this.#host.onReadyChange(true);
+    if (readiness === "ready") log.info({ elapsedMs }, "application is ready");
+    else if (readiness === "degraded")
+      log.warn({ reason }, "application is slow; it gets traffic only if most servers are slow");
+    else if (this.#readiness === "ready") log.warn({ reason }, "application is no longer ready");
+    else log.warn({ reason }, "slow application has stopped responding successfully");
   }
 
-  #markUnready(failure: string): void {
-    this.#lastFailure = failure;
-    this.#host.log.warn({ reason: failure }, "application is no longer ready");
-    this.#clearReady();
-  }
-
-  #clearReady(): void {
-    if (this.#isReady) this.#host.onReadyChange(false);
-    this.#isReady = false;
-  }
-
-  #logCheckFailure(failure: string): void {
-    if (failure === this.#lastFailure) return;
-    this.#lastFailure = failure;
-    this.#host.log.info({ reason: failure }, "application is not ready yet");
+  #setReadiness(readiness: Readiness): void {
+    if (readiness === this.#readiness) return;
+    this.#readiness = readiness;
+    this.#host.onReadinessChange(readiness);
   }
 
   /**
@@ -221,9 +197,8 @@ export class Supervisor {
   #onOrphaned(application: SupervisedApplication): void {
     if (this.#application !== application || this.#isStopping) return;
     this.#cancelTimer();
-    this.#hasOrphans = true;
     this.#host.log.warn({}, "application exited; terminating its remaining child processes");
-    this.#clearReady();
+    this.#setReadiness("unready");
   }
 
   #onExited(exit: ApplicationExit): void {
@@ -259,7 +234,7 @@ export class Supervisor {
       { reason: exitReason, uptimeMs: uptime, backoffMs: backoff },
       "application exited; restarting",
     );
-    this.#clearReady();
+    this.#setReadiness("unready");
     this.#nextStart = this.#host.now() + backoff;
     this.#cancelTimer = this.#host.after(backoff, () => this.start());
   }

@@ -33,11 +33,21 @@ export async function probeUrl<T>(
   timeout: Millis,
   read: (response: IncomingMessage) => T | Promise<T>,
 ): Promise<T> {
+  const { result } = await startUrlProbe(url, timeout, read);
+  return await result;
+}
+
+/** Like {@link probeUrl}, but resolves once the request has started. `cancel` makes `result` reject. */
+export async function startUrlProbe<T>(
+  url: string,
+  timeout: Millis,
+  read: (response: IncomingMessage) => T | Promise<T>,
+): Promise<{ readonly result: Promise<T>; readonly cancel: () => void }> {
   const { get } = url.startsWith("https:") ? await import("node:https") : await import("node:http");
   const headers = { "user-agent": "gossipd", connection: "close" };
   const request = get(url, { agent: false, headers, rejectUnauthorized: false });
   const result = once(request, "response").then(([response]) => read(response));
-  return settleAndDestroy(request, timeout, result);
+  return { result: settleAndDestroy(request, timeout, result), cancel: () => request.destroy() };
 }
 
 interface Connection {

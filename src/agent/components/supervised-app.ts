@@ -33,8 +33,13 @@ export function createSupervisedApp(
   const checks = parseReadinessChecks(settings);
   const restart = parseRestartPolicy(settings.restart);
   const stopSignal = parseStopSignal(settings.stopSignal);
-  const { checkInterval: interval, checkRise: rise, checkFall: fall } = settings;
-  const config = { restart, hasChecks: checks.length > 0, interval, rise, fall };
+  const {
+    checkInterval: interval,
+    checkTimeout: timeout,
+    checkRise: rise,
+    checkFall: fall,
+  } = settings;
+  const config = { restart, hasChecks: checks.length > 0, interval, timeout, rise, fall };
   let supervisor: Supervisor | undefined;
   const exited = createDeferred();
   const kill = (): void => supervisor?.kill();
@@ -67,13 +72,18 @@ export function createSupervisedApp(
       const launch = { program, args, ...activation, stopsMainOnly: settings.stopMainOnly };
       // Kill the application however the agent exits, including on an uncaught exception.
       process.once("exit", kill);
+      let hasBeenReady = false;
       supervisor = new Supervisor(config, {
         log,
         now: monotonicNow,
         after: scheduleTimeout,
         start: () => new ApplicationProcess(launch, watchdog),
-        check: () => runReadinessChecks(checks, settings.checkTimeout, environment),
-        onReadyChange: (isReady) => setState(isReady ? "ready" : "starting"),
+        check: () => runReadinessChecks(checks, timeout, environment),
+        onReadinessChange: (readiness) => {
+          hasBeenReady ||= readiness === "ready";
+          if (readiness === "degraded") setState("starting", hasBeenReady ? "slow" : "cold");
+          else setState(readiness === "ready" ? "ready" : "starting");
+        },
         onExit: () => {
           process.off("exit", kill);
           watchdog.close();

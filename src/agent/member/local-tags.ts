@@ -1,4 +1,6 @@
+import { degradedTagName, getDegradation } from "../../base/cluster/degraded.js";
 import { isDrainingOrInMaintenance, stateTagName } from "../../base/cluster/member.js";
+import { asOperatorErrorOrRethrow } from "../../base/errors.js";
 import type { Serf } from "../../serf/serf.js";
 import { tagsEqual } from "../../serf/tags.js";
 import { writeTagsFile } from "../disk/agent-files.js";
@@ -48,6 +50,13 @@ export class LocalTagStore {
     };
   }
 
+  /** Whether the application is degraded, but full tags or the user's own tag keep it from saying so. */
+  get isDegradationHidden(): boolean {
+    if (!this.#layers.defaults.has(degradedTagName)) return false;
+    const tags = this.#selectAdvertisedTags();
+    return !isDrainingOrInMaintenance(tags) && getDegradation(tags) === undefined;
+  }
+
   /**
    * Removes the tags in `remove`, then applies those in `set`. Rejects with `OperatorError` if the
    * encoded tags are too large.
@@ -67,13 +76,12 @@ export class LocalTagStore {
   }
 
   /**
-   * Sets default tags, which apply unless overridden by {@link update}, the configuration or {@link
-   * setTransient}. See also {@link omitManagedState}.
+   * Replaces the default tags, which apply unless overridden by {@link update}, the configuration or
+   * {@link setTransient}. See also {@link omitManagedState}.
    */
-  async setDefaults(set: Tags): Promise<void> {
-    const defaults = new Map([...this.#layers.defaults, ...set]);
+  async setDefaults(defaults: Tags): Promise<void> {
     this.#layers = { ...this.#layers, defaults };
-    if (tagsEqual(mergeTagLayers(this.#layers), this.#deps.serf.local.tags)) return;
+    if (tagsEqual(this.#selectAdvertisedTags(), this.#deps.serf.local.tags)) return;
     this.#store({
       ...this.#layers,
       persistent: omitManagedState(this.#layers.persistent, defaults),
@@ -115,15 +123,36 @@ export class LocalTagStore {
   }
 
   #store(layers: TagLayers, file = ""): void {
-    this.#deps.serf.validateTags(mergeTagLayers(layers));
+    const largest = new Map(mergeTagLayers(withoutDegradation(layers)));
+    // A supervised application needs room for its longest state, or it could not leave the rotation.
+    if (layers.defaults.has(stateTagName) && isShorterThanStarting(largest.get(stateTagName)))
+      largest.set(stateTagName, "starting");
+    this.#deps.serf.validateTags(largest);
     // Write the file first, so that a write error leaves the tags unchanged.
     if (file !== "") writeTagsFile(file, layers.persistent);
     this.#layers = layers;
   }
 
+  /** Omits the `degraded` default if it does not fit, or if the member is out for another reason. */
+  #selectAdvertisedTags(): Tags {
+    const tags = mergeTagLayers(this.#layers);
+    if (getDegradation(tags) !== undefined && this.#fits(tags)) return tags;
+    return mergeTagLayers(withoutDegradation(this.#layers));
+  }
+
+  #fits(tags: Tags): boolean {
+    try {
+      this.#deps.serf.validateTags(tags);
+      return true;
+    } catch (error) {
+      asOperatorErrorOrRethrow(error);
+      return false;
+    }
+  }
+
   async #broadcast(): Promise<void> {
     const { driver, serf } = this.#deps;
-    const tags = mergeTagLayers(this.#layers);
+    const tags = this.#selectAdvertisedTags();
     await driver.runCommand((at, done) => serf.setTags(at, tags, done));
   }
 }
@@ -141,4 +170,14 @@ export function mergeTagLayers({ defaults, persistent, transient }: TagLayers): 
 function omitManagedState(persistent: Tags, defaults: Tags): Tags {
   if (!defaults.has(stateTagName) || isDrainingOrInMaintenance(persistent)) return persistent;
   return new Map([...persistent].filter(([name]) => name !== stateTagName));
+}
+
+function withoutDegradation(layers: TagLayers): TagLayers {
+  const defaults = new Map(layers.defaults);
+  defaults.delete(degradedTagName);
+  return { ...layers, defaults };
+}
+
+function isShorterThanStarting(state = ""): boolean {
+  return state.length < "starting".length;
 }

@@ -45,7 +45,11 @@ vi.mock("node:os", async (original) => {
 });
 
 test("fails an exec check without throwing when file descriptors are exhausted", async () => {
-  const failure = await runReadinessChecks([{ kind: "exec", target: "true" }], 5_000, process.env);
+  const { failure } = await runReadinessChecks(
+    [{ kind: "exec", target: "true" }],
+    5_000,
+    process.env,
+  );
   expect(failure).toBe("true: too many open files");
 });
 

@@ -1,8 +1,9 @@
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createServer, type Server } from "node:http";
 import type { AddressInfo } from "node:net";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import type { ReadinessCheck } from "../../../src/supervise/checks.js";
 import { runReadinessChecks } from "../../../src/supervise/run-checks.js";
 import { isProcessAlive } from "../../support/agent/run-fixture.js";
@@ -16,8 +17,14 @@ function tcpCheck(port: number): ReadinessCheck {
   return { kind: "tcp", target: `127.0.0.1:${port}`, host: "127.0.0.1", port };
 }
 
-function runCheck(check: ReadinessCheck, timeout = defaultTimeout): Promise<string | undefined> {
-  return runReadinessChecks([check], timeout, { ...process.env, GIVEN: "given" });
+async function runCheck(
+  check: ReadinessCheck,
+  timeout = defaultTimeout,
+): Promise<string | undefined> {
+  const environment = { ...process.env, GIVEN: "given" };
+  const { failure, open } = await runReadinessChecks([check], timeout, environment);
+  open?.cancel();
+  return failure;
 }
 
 describe("exec checks", () => {
@@ -122,8 +129,44 @@ describe("TCP and HTTP checks", () => {
       { kind: "exec", target: "exit 1" },
       { kind: "exec", target: "exit 2" },
     ];
-    expect(await runReadinessChecks(checks, defaultTimeout, process.env)).toBe(
-      "exit 1: exit status 1",
-    );
+    expect(await runReadinessChecks(checks, defaultTimeout, process.env)).toEqual({
+      failure: "exit 1: exit status 1",
+    });
+  });
+});
+
+describe("an HTTP check that times out", () => {
+  /** Runs a check against a server that has not responded yet. */
+  async function timeOut(...others) {
+    const server = createServer().listen(0, "127.0.0.1");
+    onTestFinished(() => server.close().closeAllConnections());
+    await once(server, "listening");
+    const response = once(server, "request").then(([, it]) => it);
+    const target = `http://127.0.0.1:${server.address().port}/`;
+    const result = await runReadinessChecks([{ kind: "http", target }, ...others], 20, process.env);
+    expect(result.failure).toBe(`GET ${target}: timed out after 20ms`);
+    return { open: result.open, response };
+  }
+
+  test.for([
+    [200, undefined],
+    [503, expect.stringContaining("status 503")],
+  ])("stays open and reports a late %i", async ([status, failure]) => {
+    const { open, response } = await timeOut();
+    (await response).writeHead(status).end();
+    expect(await open.result).toEqual(failure);
+  });
+
+  test("closes its connection when it is cancelled", async () => {
+    const { open, response } = await timeOut();
+    const closed = once(await response, "close");
+    open.cancel();
+    await closed;
+    expect(await open.result).not.toContain("timed out");
+  });
+
+  test("does not stay open beside an exec check that has timed out", async () => {
+    const { open } = await timeOut({ kind: "exec", target: "sleep 60" });
+    expect(open).toBeUndefined();
   });
 });

@@ -65,6 +65,7 @@ class Harness {
         restart: parseRestartPolicy(restart),
         hasChecks: false,
         interval: 1_000,
+        timeout: 1_000,
         rise: 1,
         fall: 3,
         ...config,
@@ -86,11 +87,11 @@ class Harness {
           this.apps.push(app);
           return app;
         },
-        check: () => {
+        check: async () => {
           this.checks += 1;
-          return Promise.resolve(this.checkFailure);
+          return { failure: await this.checkFailure };
         },
-        onReadyChange: (isReady) => record(isReady ? "ready" : "starting"),
+        onReadinessChange: (readiness) => record(readiness === "unready" ? "starting" : readiness),
         onExit: (status) => record(`over ${status}`),
       },
     );

@@ -129,7 +129,7 @@ describe("state tag of a supervised application", () => {
     );
     await update({ state: "maint" });
     await update({ state: "ready" });
-    await setDefaults({ zone: "b" });
+    await setDefaults({ state: "starting", zone: "b" });
     expect(snapshot()).toEqual({
       told: { role: "web", state: "starting", zone: "b" },
       kept: { role: "web" },
@@ -181,5 +181,51 @@ describe("reloading the configured tags", () => {
     await newer;
     await tags.reconfigure(toTags({ role: "web" }));
     expect(snapshot().told).toEqual({ role: "web" });
+  });
+});
+
+describe("the degraded tag", () => {
+  const slow = { state: "starting", degraded: "slow" };
+  /** With `role` and `state=starting`, this tag reaches the limit of 512 bytes. */
+  const filler = "x".repeat(481);
+
+  test("is advertised while the application is degraded, and is never stored", async () => {
+    const { setDefaults, snapshot, tags, update } = await setUpTags({ state: "starting" });
+    await setDefaults(slow);
+    await update({ zone: "b" });
+    const own = { role: "web", zone: "b" };
+    expect(snapshot()).toEqual({ told: { ...own, ...slow }, kept: own });
+    expect(tags.isDegradationHidden).toBe(false);
+    await setDefaults({ state: "ready" });
+    expect(snapshot().told).toEqual({ ...own, state: "ready" });
+  });
+
+  test("is absent during maintenance and returns after it", async () => {
+    const { snapshot, tags, update } = await setUpTags(slow);
+    await update({ state: "maint" });
+    expect(snapshot().told).toEqual({ role: "web", state: "maint" });
+    expect(tags.isDegradationHidden).toBe(false);
+    await update({}, "state");
+    expect(snapshot().told).toEqual({ role: "web", ...slow });
+  });
+
+  test("leaves the user's tag of the same name alone", async () => {
+    const { setDefaults, snapshot, tags } = await setUpTags({ state: "ready" }, { degraded: "no" });
+    await setDefaults(slow);
+    expect(snapshot().told).toEqual({ role: "web", state: "starting", degraded: "no" });
+    expect(tags.isDegradationHidden).toBe(true);
+    await setDefaults({ state: "ready" });
+    expect(snapshot().told).toEqual({ role: "web", state: "ready", degraded: "no" });
+  });
+
+  test("is omitted from full tags, whose state still changes", async () => {
+    const { setDefaults, snapshot, tags, update } = await setUpTags({ state: "ready" });
+    await expect(update({ f: `${filler}x` })).rejects.toThrow("exceeds limit");
+    await update({ f: filler });
+    await setDefaults(slow);
+    expect(snapshot().told).toEqual({ role: "web", f: filler, state: "starting" });
+    expect(tags.isDegradationHidden).toBe(true);
+    await update({}, "f");
+    expect(snapshot().told).toEqual({ role: "web", ...slow });
   });
 });

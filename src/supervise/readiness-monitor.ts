@@ -1,0 +1,159 @@
+import type { Millis } from "../base/units.js";
+import type { CheckFailure, CheckResult, OpenCheck } from "./run-checks.js";
+
+/** An application is `degraded` if it is not ready only because its successful responses are late. */
+export type Readiness = "ready" | "degraded" | "unready";
+
+export interface ReadinessConfig {
+  /** Delay between the end or timeout of one check and the start of the next. */
+  readonly interval: Millis;
+  /** Time after which a check counts as failed. */
+  readonly timeout: Millis;
+  /** Number of consecutive passing checks after which the application is ready. */
+  readonly rise: number;
+  /** Number of consecutive failing checks after which the application is no longer ready. */
+  readonly fall: number;
+}
+
+export interface ReadinessMonitorDeps {
+  /** Calls `run` after `delay`. Returns a function that cancels the timer. */
+  after(delay: Millis, run: () => void): () => void;
+  /** Runs the readiness checks. Never rejects. */
+  check(): Promise<CheckResult>;
+  /** Called whenever the readiness or the reason for it may have changed. */
+  onResult(readiness: Readiness, failure: CheckFailure): void;
+}
+
+/**
+ * Maximum check interval while the application is not ready, so that readiness is detected quickly.
+ */
+const startupCheckInterval: Millis = 200;
+
+/**
+ * Maximum number of checks that stay open after their timeout. Further ones end at their timeout. The
+ * default settings need 25.
+ */
+const maxOpenChecks = 32;
+
+/**
+ * Checks one process of the application until it is stopped.
+ *
+ * Only the results that arrive within the timeout decide whether the application is ready. If it is
+ * not, all responses decide whether it is degraded, however late they are.
+ */
+export class ReadinessMonitor {
+  readonly #config: ReadinessConfig;
+  readonly #deps: ReadinessMonitorDeps;
+  readonly #openChecks = new Set<OpenCheck>();
+  #readiness: Readiness = "unready";
+  #failure: CheckFailure;
+  /** Number of consecutive timely results that disagree with whether the application is ready. */
+  #streak = 0;
+  /** The newest check that has had a response, and how many in a row have had the same outcome. */
+  #responses = { sequence: 0, hasPassed: false, isLate: false, count: 0 };
+  #cancelNextCheck: () => void = () => {};
+  #cancelSilenceTimer: () => void = () => {};
+  #isStopped = false;
+
+  constructor(config: ReadinessConfig, deps: ReadinessMonitorDeps) {
+    this.#config = config;
+    this.#deps = deps;
+  }
+
+  start(): void {
+    void this.#check(1);
+  }
+
+  /** Also closes the open checks, because a graceful shutdown would wait for them. */
+  stop(): void {
+    this.#isStopped = true;
+    this.#cancelNextCheck();
+    this.#cancelSilenceTimer();
+    for (const check of this.#openChecks) check.cancel();
+  }
+
+  async #check(sequence: number): Promise<void> {
+    const { failure, open } = await this.#deps.check();
+    if (this.#isStopped) {
+      open?.cancel();
+      return;
+    }
+    this.#failure = failure ?? this.#failure;
+    if (open === undefined) this.#recordResponse(sequence, failure, false);
+    else void this.#awaitLateResponse(sequence, open);
+    this.#recordTimelyResult(failure === undefined);
+    this.#report();
+    const { interval } = this.#config;
+    const delay = this.#readiness === "ready" ? interval : Math.min(interval, startupCheckInterval);
+    this.#cancelNextCheck = this.#deps.after(delay, () => void this.#check(sequence + 1));
+  }
+
+  #recordTimelyResult(hasPassed: boolean): void {
+    const { fall, rise } = this.#config;
+    const isReady = this.#readiness === "ready";
+    this.#streak = hasPassed === isReady ? 0 : this.#streak + 1;
+    if (this.#streak === 0 || this.#streak < (hasPassed ? rise : fall)) return;
+    this.#streak = 0;
+    if (hasPassed) this.#readiness = "ready";
+    else this.#readiness = this.#respondsLate ? "degraded" : "unready";
+  }
+
+  async #awaitLateResponse(sequence: number, check: OpenCheck): Promise<void> {
+    if (this.#openChecks.size >= maxOpenChecks) {
+      check.cancel();
+      return;
+    }
+    this.#openChecks.add(check);
+    const failure = await check.result;
+    this.#openChecks.delete(check);
+    if (this.#isStopped) return;
+    this.#recordResponse(sequence, failure, true);
+    this.#report();
+  }
+
+  /** Applies `rise` and `fall` to the change between degraded and unready. */
+  #recordResponse(sequence: number, failure: CheckFailure, isLate: boolean): void {
+    const { fall, rise } = this.#config;
+    const hasPassed = failure === undefined;
+    if (hasPassed) this.#restartSilenceTimer();
+    const previous = this.#responses;
+    // An application that has closed its listener still completes the requests that it has accepted.
+    if (sequence < previous.sequence) return;
+    const count = hasPassed === previous.hasPassed ? previous.count + 1 : 1;
+    this.#responses = { sequence, hasPassed, isLate, count };
+    if (this.#readiness === "unready" && this.#respondsLate && count >= rise) {
+      this.#readiness = "degraded";
+    } else if (this.#readiness === "degraded" && !hasPassed && count >= fall) {
+      this.#readiness = "unready";
+      this.#failure = failure;
+    }
+  }
+
+  get #respondsLate(): boolean {
+    return this.#responses.hasPassed && this.#responses.isLate;
+  }
+
+  #restartSilenceTimer(): void {
+    this.#cancelSilenceTimer();
+    this.#cancelSilenceTimer = this.#deps.after(computeSilenceLimit(this.#config), () => {
+      this.#responses = { ...this.#responses, hasPassed: false, count: 0 };
+      if (this.#readiness !== "degraded") return;
+      this.#readiness = "unready";
+      this.#report();
+    });
+  }
+
+  #report(): void {
+    this.#deps.onResult(this.#readiness, this.#readiness === "ready" ? undefined : this.#failure);
+  }
+}
+
+/**
+ * Returns how long a degraded application may go without a successful response. This is the time in
+ * which a ready application that hangs becomes unready.
+ */
+function computeSilenceLimit({ fall, interval, timeout }: ReadinessConfig): Millis {
+  // With a `fall` of 1, that time can equal the regular gap between responses, which has jitter.
+  const regularGap = timeout + Math.min(interval, startupCheckInterval);
+  return Math.max(fall * (timeout + interval), 1.5 * regularGap);
+}
