@@ -1,3 +1,4 @@
+import { OperatorError } from "../base/errors.js";
 import { memberReportQueryName } from "../observe/why/member-report.js";
 import type { RpcApi } from "../rpc/api.js";
 import { RpcServer } from "../rpc/server.js";
@@ -85,6 +86,12 @@ function registerTopics(
   const responseLimit = serf.responseSizeLimit;
   methods.on("members", (params) => ({ members: selfStatus.memberInfo.matching(params) }));
   methods.on("lb-status", () => ({ status: context.lbComponent.status ?? null }));
+  methods.on("reload", () => {
+    if (context.reload !== undefined) return context.reload(context);
+    throw new OperatorError(
+      "the agent is embedded in another program and has no configuration files; change its options in that program",
+    );
+  });
   methods.on("self", () => selfStatus.info());
   methods.on("resolve", ({ name }) => dns.resolve(name, liveSettings.settings));
   registerMembershipViewQueries(context, serf, responseLimit);

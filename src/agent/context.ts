@@ -1,6 +1,7 @@
 import type { Member } from "../base/cluster/member.js";
 import type { StructuredLogger } from "../base/log.js";
 import type { EventHub } from "../handlers/dispatch/event-hub.js";
+import type { ReloadResult } from "../observe/introspection-methods.js";
 import type { PoolMemberView } from "../rpc/api.js";
 import type { Serf } from "../serf/serf.js";
 import type { Environment } from "../system/process-group.js";
@@ -37,6 +38,8 @@ export interface AgentEmbeddingOptions {
   readonly exit: (outcome: "left" | "failed", reason: string) => void;
   /** Called once the RPC server is listening. If undefined, the agent does not serve RPC. */
   readonly onRpcListening?: () => void;
+  /** Reloads the configuration for an RPC client. Undefined if the agent is embedded. */
+  readonly reload?: (context: AgentContext) => Promise<ReloadResult>;
   /** The application supervised by `gossipd run`, if any. */
   readonly app?: SupervisedApp | undefined;
   /** Whether the agent has the process to itself, which is not the case if it is embedded. */

@@ -4,12 +4,13 @@ import { createDeferred } from "../base/deferred.js";
 import {
   asOperatorErrorOrRethrow,
   catchOperatorError,
-  type OperatorError,
+  OperatorError,
   withErrorPrefix,
   withErrorPrefixAsync,
 } from "../base/errors.js";
 import type { WarningCallback } from "../base/json/trailing-data.js";
 import { type Millis, seconds } from "../base/units.js";
+import type { ReloadResult } from "../observe/introspection-methods.js";
 import type { LeaveKind } from "../serf/snapshot/snapshot-recorder.js";
 import { wasDebuggerOpenedBySignal } from "../system/debug-signals.js";
 import { isInTerminalForeground } from "../system/processes.js";
@@ -19,6 +20,7 @@ import type { SupervisedApp } from "./component.js";
 import type { SupervisedAppFactory } from "./components/supervised-app.js";
 import { type AgentConfig, type ConfigInputs, loadConfig } from "./config/config.js";
 import type { Settings } from "./config/settings.js";
+import type { AgentContext } from "./context.js";
 import { loadInitialTagsAndKeyring } from "./disk/agent-files.js";
 import { KeyringConflictError } from "./disk/keyring-file.js";
 import {
@@ -175,7 +177,8 @@ class AgentRunner implements SignalReceiver {
       this.#finish(outcome);
     };
     const onRpcListening = (): void => this.#printStatus(`Starting ${title} agent RPC...`);
-    const host = { plan, files, logs, title, exit, onRpcListening, app, ownsProcess: true };
+    const reload = (context: AgentContext) => this.#reloadForClient(context);
+    const host = { plan, files, logs, title, exit, reload, onRpcListening, app, ownsProcess: true };
     const agent = await withErrorPrefixAsync(failedTo("start"), () => Agent.start(host));
     this.#agent = agent;
     // Honor a signal that arrived while the agent was still starting.
@@ -263,10 +266,19 @@ class AgentRunner implements SignalReceiver {
 
   async #reload(agent: Agent): Promise<void> {
     const isAllOrNothing = this.#writeResult !== undefined;
-    const errors = await reloadAgent(agent.context, this.#inputs, this.#output, { isAllOrNothing });
+    const { errors } = await reloadAgent(agent.context, this.#inputs, this.#output, {
+      isAllOrNothing,
+    });
     if (!this.#isUp) return;
     const error = catchOperatorError(() => this.#writeResult?.(errors));
     if (error !== undefined) this.#printError(error.message);
+  }
+
+  /** The result goes only to the client, because systemd may be waiting for that of another reload. */
+  async #reloadForClient(context: AgentContext): Promise<ReloadResult> {
+    if (this.#isExiting || this.#agent?.isLeaving)
+      throw new OperatorError("the agent is shutting down");
+    return await reloadAgent(context, this.#inputs, this.#output, { isAllOrNothing: true });
   }
 
   /**

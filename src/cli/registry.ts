@@ -14,6 +14,7 @@ const commandGroups: Readonly<Record<string, Readonly<Record<string, CommandEntr
       "Leave the cluster gracefully and stop the agent",
       () => import("./commands/membership.js"),
     ],
+    reload: ["Reload the agent's configuration", () => import("./commands/reload.js")],
     config: ["Validate or show the agent's configuration", () => import("./commands/config.js")],
     keygen: ["Generate an encryption key", () => import("./commands/keygen.js")],
   },

@@ -53,6 +53,17 @@ export const introspectionParameters = {
   reach: { node: json.string },
 };
 
+/** The result of reloading the agent's configuration. */
+export interface ReloadResult {
+  /** Empty if the reload has succeeded. */
+  readonly errors: readonly string[];
+  readonly warnings: readonly string[];
+  /** Whether the new configuration is in effect, apart from what `errors` describes. */
+  readonly isApplied: boolean;
+  /** The keys that differ from the running configuration, but that only a restart applies. */
+  readonly needsRestart: readonly string[];
+}
+
 /**
  * The JSON response of each introspection method.
  *
@@ -80,6 +91,8 @@ export interface IntrospectionResponses {
    * to it.
    */
   readonly resolve: Resolution;
+  /** Reloads the configuration. No HTTP route and no query leads to this method. */
+  readonly reload: ReloadResult;
   readonly self: LocalAgentInfo;
   /** Returns the configuration that `gossipd doctor` checks. */
   readonly setup: AgentDiagnosticInfo;

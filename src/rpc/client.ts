@@ -217,9 +217,10 @@ export class RpcClient {
   async askIfSupported<Name extends IntrospectionMethodName>(
     topic: Name,
     request: IntrospectionMethods[Name]["ask"],
+    timeout?: Millis,
   ): Promise<IntrospectionMethods[Name]["answer"] | undefined> {
     try {
-      return await this.ask(topic, request);
+      return await this.ask(topic, request, timeout);
     } catch (error) {
       const isUnknownTopic =
         error instanceof OperatorError && error.code === "GOSSIPD_ERR_UNSUPPORTED";

@@ -89,9 +89,12 @@ export class LbComponent {
 
   /**
    * Applies the configuration that `read` returns. If reading or applying it fails with an {@link
-   * OperatorError}, logs the error and keeps the previous configuration.
+   * OperatorError}, logs the error, passes it to `onRejected` and keeps the previous configuration.
    */
-  reload(read: () => Promise<LbConfig | undefined>): Promise<LbReloadResult> {
+  reload(
+    read: () => Promise<LbConfig | undefined>,
+    onRejected?: (error: OperatorError) => void,
+  ): Promise<LbReloadResult> {
     const { log } = this.#deps;
     const result = this.#reloadQueue.then(async (): Promise<LbReloadResult> => {
       try {
@@ -108,6 +111,7 @@ export class LbComponent {
             ? "invalid load balancer configuration"
             : "invalid load balancer configuration; keeping the previous configuration";
         for (const reason of error.message.split("\n")) log.error({ reason }, message);
+        onRejected?.(error);
         return "rejected";
       }
     });

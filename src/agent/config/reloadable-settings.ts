@@ -17,6 +17,13 @@ export interface ReloadableSettingsDeps {
   readonly tags: { reconfigure(configured: Settings["tags"]): Promise<void> };
 }
 
+/** Why a reload could not apply a setting. The other settings are in effect regardless. */
+interface SettingErrors {
+  readonly levelError: string | undefined;
+  /** Resolves once the tags have been broadcast, or could not be. */
+  readonly tagsError: Promise<string | undefined>;
+}
+
 /** Holds the settings of a running agent and applies the reloadable ones on reload. */
 export class ReloadableSettings {
   readonly #deps: ReloadableSettingsDeps;
@@ -41,6 +48,11 @@ export class ReloadableSettings {
     return settingDefinitions.some(({ field }) => hasChanged(field, this.#settings, settings));
   }
 
+  /** Throws {@link OperatorError} if `requested` conflicts with a setting that cannot be reloaded. */
+  validate(requested: Settings): void {
+    checkTagsFileConflict({ ...requested, tagsFile: this.#settings.tagsFile });
+  }
+
   /**
    * Applies the reloadable settings (log level, handlers, tags and signal behavior), and logs what
    * changed and what requires a restart.
@@ -48,11 +60,11 @@ export class ReloadableSettings {
    * If the new log level is invalid, keeps the old level, applies the rest and returns the error
    * message. Throws {@link OperatorError} only before changing anything.
    */
-  reload(config: AgentConfig): string | undefined {
+  reload(config: AgentConfig): SettingErrors {
     const { settings: requested, handlers } = config;
     const before = this.#settings;
     const { hub, log, logs } = this.#deps;
-    checkTagsFileConflict({ ...requested, tagsFile: before.tagsFile });
+    this.validate(requested);
     const level = catchOperatorError(() => parseLogLevel(requested.logLevel));
     const levelError = level instanceof OperatorError ? level.message : undefined;
     const settings =
@@ -65,22 +77,24 @@ export class ReloadableSettings {
     logs.setLevel(pickMoreVerboseLevel(before.logLevel, settings.logLevel));
     logSettingChanges(log, before, settings);
     logs.setLevel(settings.logLevel);
-    void this.#reloadTags(before, settings);
-    return levelError;
+    return { levelError, tagsError: this.#reloadTags(before, settings) };
   }
 
-  async #reloadTags(before: Settings, after: Settings): Promise<void> {
+  async #reloadTags(before: Settings, after: Settings): Promise<string | undefined> {
     const { log, tags } = this.#deps;
     try {
       await tags.reconfigure(after.tags);
       logTagChanges(log, before, after);
+      return undefined;
     } catch (error) {
-      log.error({ reason: asOperatorErrorOrRethrow(error).message }, "failed to update tags");
+      const reason = asOperatorErrorOrRethrow(error).message;
+      log.error({ reason }, "failed to update tags");
       // Restore the old tags so that the next reload reports the change again, unless a newer
       // reload has already run.
       if (this.#settings.tags === after.tags) {
         this.#settings = { ...this.#settings, tags: before.tags };
       }
+      return reason;
     }
   }
 }
@@ -120,15 +134,20 @@ export function logSettingChanges(log: StructuredLogger, before: Settings, after
     if (removed.length + added.length === 0) log.info({}, "event handlers reordered");
   }
   // Log only the names, because the values may be secrets.
-  const needRestart = changed
-    .filter((option) => option.reloadable !== true)
-    .map((option) => option.name);
+  const needRestart = listKeysNeedingRestart(before, after);
   if (needRestart.length > 0) {
     log.warn(
       { settings: needRestart.join(" ") },
       "changed settings require a restart to take effect",
     );
   }
+}
+
+/** Returns the names of the changed settings that a reload cannot apply. */
+export function listKeysNeedingRestart(before: Settings, after: Settings): readonly string[] {
+  return settingDefinitions
+    .filter(({ field, reloadable }) => reloadable !== true && hasChanged(field, before, after))
+    .map(({ name }) => name);
 }
 
 /** Logs one line for each configured tag that changed. */

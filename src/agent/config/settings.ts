@@ -66,7 +66,7 @@ interface SettingSpec<Kind extends keyof KindValues> {
   readonly value?: CompletionHint;
   /** Marks a secret, which is never displayed and is not inherited by handlers. */
   readonly secret?: true;
-  /** The setting is applied on SIGHUP. Changing any other setting requires a restart. */
+  /** The setting is applied by a reload. Changing any other setting requires a restart. */
   readonly reloadable?: true;
   /** An alternative flag for the same setting. */
   readonly alias?: { readonly flag: string; readonly help: string };

@@ -65,7 +65,8 @@ Signals:
   HUP reloads the agent's configuration and is forwarded to the application, or
   to its children if only they catch it. If nothing does, it is sent only with
   -restart or a terminal. Java, Go and bash with an EXIT trap catch HUP only to
-  exit; use -restart, or start them with nohup.
+  exit; use -restart, or start them with nohup. To reload only the agent, run
+  "gossipd reload".
   QUIT, USR1, USR2, ALRM, WINCH and CONT are forwarded and have no other effect.
   If an image uses one of these as its STOPSIGNAL (nginx: QUIT, HAProxy: USR1,
   Apache: WINCH), set -stop-signal to match, or the container will stop without
