@@ -1,7 +1,7 @@
-import { readdirSync, readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { beforeAll, describe, expect, test } from "vitest";
 import { hasFullLoopbackRange, requireLoopbackRange } from "../support/harness/loopback.js";
+import { findLostLines } from "./baseline.js";
 import { findCoverageGaps, findUnderivedFields } from "./json/coverage.js";
 import { deriveJsonSurface, type JsonSurface } from "./json/derive.js";
 import { jsonOutputs } from "./json/outputs.js";
@@ -10,7 +10,7 @@ import { sampleJson } from "./live/json-samples.js";
 import { observeSurface } from "./live/observe.js";
 
 const root = resolve(import.meta.dirname, "../..");
-const releases = join(root, "test/fixtures/releases");
+const baseline = join(root, "test/fixtures/baseline");
 
 let json: JsonSurface;
 let observed: readonly string[];
@@ -27,24 +27,14 @@ beforeAll(async () => {
 
 // A failure here means that a change breaks users' programs. Restore the public name in the code; do not edit
 // the recorded lines, unless the commit explains why the release's behaviour was a bug.
-describe.for(readdirSync(releases))("release %s", (release) => {
-  function findLostLines(file: string, current: readonly string[]): string[] {
-    const offered = new Set(current);
-    const recorded = readFileSync(join(releases, release, file), "utf8")
-      .trimEnd()
-      .split("\n");
-    // A value that a release left opaque may since have been given a declared type.
-    const asDeclared = (line: string) => line.replace(/: opaque$/, ": object");
-    return recorded.filter((line) => !offered.has(line) && !offered.has(asDeclared(line)));
-  }
-
-  test("the current build still supports the release's flags, settings, exit codes, RPC, HTTP routes, metrics and handler input", () => {
+describe("compatibility baseline", () => {
+  test("the current build still supports the released flags, settings, exit codes, RPC, HTTP routes, metrics and handler input", () => {
     requireLoopbackRange();
-    expect(findLostLines("surface.txt", observed)).toEqual([]);
+    expect(findLostLines(join(baseline, "surface.txt"), observed)).toEqual([]);
   });
 
-  test("the current build still has every field and enum value of the release's public JSON", () => {
-    expect(findLostLines("json.txt", json.lines)).toEqual([]);
+  test("the current build still has every field and enum value of the released JSON", () => {
+    expect(findLostLines(join(baseline, "json.txt"), json.lines)).toEqual([]);
   });
 });
 
