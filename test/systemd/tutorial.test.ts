@@ -30,6 +30,22 @@ test("the tutorial's app service joins, rotates its key and stops cleanly", asyn
   expect(await machine.show("app", "Result")).toBe("success");
 });
 
+test("reloading the tutorial's app service reloads the agent and does not signal the application", async () => {
+  const cluster = await createTutorialCluster();
+  const { machine } = cluster;
+  await machine.run(`
+    echo 'process.on("SIGHUP", () => process.exit());' >>server.cjs
+    printf 'GOSSIPD_RPC_AUTH=token\\nGOSSIPD_RPC_ADDR=127.0.0.1:7374\\n' >>/etc/gossipd/gossipd.env`);
+  await machine.follow("systemd", "A new unit");
+  await cluster.waitForMachine("alive", "ready");
+  await machine.write("/etc/gossipd/extra.json", "{");
+  expect(await machine.try("systemctl reload app")).toMatchObject({ code: 1 });
+  await machine.write("/etc/gossipd/extra.json", '{"tags": {"zone": "b"}}');
+  await machine.run("systemctl reload app");
+  expect(await cluster.seed.cli(["wait", "-tag=zone=b"])).toMatchObject({ code: 0 });
+  await machine.run("curl -fsS 127.0.0.1:8080");
+});
+
 test("the tutorial's load balancer routes to a member and drains it", async () => {
   const { machine } = await createTutorialCluster();
   await machine.follow("systemd", "HAProxy with your own script");
