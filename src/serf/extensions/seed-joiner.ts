@@ -72,8 +72,8 @@ export interface SeedRetryState {
   /** Maximum delay for a node that is alone. */
   readonly interval: Millis;
   /**
-   * Number of members that may be retrying the same seeds, including the local node and failed
-   * members.
+   * Number of members that may be retrying the same seeds, including the local node and some
+   * failed members.
    */
   readonly clusterSize: number;
   readonly isAlone: boolean;
@@ -100,6 +100,12 @@ const backoffDivisor = 10;
  * per second.
  */
 const costPerSecond = 25;
+
+/**
+ * Maximum number of failed members that share that budget, for each active member. Failed members may
+ * be retrying from the other side of a partition, but in an old cluster most are gone for good.
+ */
+const maxFailedPerActiveMember = 4;
 
 /**
  * Joins the seeds, and keeps retrying any seed that is not an active member for as long as the node
@@ -321,10 +327,11 @@ export class SeedJoiner {
   /** Schedules the next round. A repeated call can only move it earlier. */
   #schedule(now: Instant): void {
     const { membership, timers } = this.#ctx;
+    const active = membership.size - membership.left.size - membership.failed.size;
     const delay = computeSeedRetryDelay({
       missingFor: now - this.#missingSince,
       interval: this.#options.interval,
-      clusterSize: membership.size - membership.left.size,
+      clusterSize: active + Math.min(membership.failed.size, maxFailedPerActiveMember * active),
       isAlone: !membership.hasActivePeers(),
       cost: this.#cost,
       jitter: this.#jitter,

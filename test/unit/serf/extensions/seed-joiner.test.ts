@@ -344,6 +344,19 @@ describe("seed rounds", () => {
     expect(settleUntil(700_000)).toEqual([]);
   });
 
+  test.for([
+    { failed: 6, delay: 400 },
+    { failed: 2_000, delay: 800 },
+  ])("are $delay ms apart among 4 active and $failed failed members", ({ delay, failed }) => {
+    const { membership, settleUntil } = startJoiner({ optional: [source(9)] });
+    for (let index = 0; index < 3 + failed; index += 1) {
+      const peer = createSwimPeer(`task${index}`);
+      membership.handleJoin(1_000, peer);
+      if (index < failed) membership.handleLeave(1_000, peer, "timeout");
+    }
+    expect(settleUntil(1_000 + delay)).toEqual([1_000, 1_000 + delay]);
+  });
+
   test("log failures once as information, then as a warning once per interval", () => {
     const { log, settleUntil } = startJoiner({ required: [source(1)] });
     settleUntil(5_999);
