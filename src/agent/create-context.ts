@@ -142,6 +142,7 @@ export function createAgentContext(
     peerQueries: introspection.peerQueries,
   });
   outputs.on("event", (event) => {
+    if (event.kind === "member-reap") history.forgetRttSamples(event.members);
     if (event.kind !== "query" || !handleBuiltinQuery(event)) hub.dispatch(event);
   });
 

@@ -101,6 +101,11 @@ export class EventHistory {
     return this.#rttSamples.get(node)?.at(-1);
   }
 
+  /** Releases the RTT samples of members that have been reaped. */
+  forgetRttSamples(members: readonly { readonly name: string }[]): void {
+    for (const { name } of members) this.#rttSamples.delete(name);
+  }
+
   /** Calls `listener` for every new entry. Returns a function that unsubscribes it. */
   subscribe(listener: HistoryListener): () => void {
     this.#listeners.add(listener);

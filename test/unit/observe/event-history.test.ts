@@ -16,3 +16,10 @@ test("emits successful query handler runs to listeners without storing them", ()
   expect(emitted).toHaveLength(102);
   expect(history.since(0).map(({ seq }) => seq)).toEqual([1, 102]);
 });
+
+test("releases the RTT samples of a reaped member, and keeps those of the others", () => {
+  const history = new EventHistory(() => 5);
+  for (const node of ["a", "b"]) history.observe({ kind: "acked", node, rtt: 1 });
+  history.forgetRttSamples([{ name: "a" }]);
+  expect(["a", "b"].map((node) => history.getRttSamples(node).length)).toEqual([0, 1]);
+});

@@ -63,8 +63,11 @@ export class WatchPinger {
   readonly #targets = new Map<string, PingTarget>();
   /** The targets that have unacked pings. */
   readonly #waiting = new Set<PingTarget>();
-  /** The position in {@link #targets} at which the next tick continues. */
-  #rotation = this.#targets.values();
+  /**
+   * The position in {@link #targets} at which the next tick continues. Undefined while every tick
+   * pings all targets, because an idle iterator retains each hash table that its map has replaced.
+   */
+  #rotation: Iterator<PingTarget, undefined> | undefined;
   #isTicking = false;
   /** The time at which the local process last resumed after a pause. */
   #resumedAt: Instant = Number.NEGATIVE_INFINITY;
@@ -90,6 +93,7 @@ export class WatchPinger {
     for (const name of names) {
       if (!this.#targets.has(name)) this.#targets.set(name, new PingTarget(name));
     }
+    if (this.#targets.size <= this.#pingsPerTick) this.#rotation = undefined;
     if (!this.#isTicking) this.#onTick(now, now);
   }
 
@@ -114,7 +118,7 @@ export class WatchPinger {
       .sort((a, b) => Number(a.isUnresponsive) - Number(b.isUnresponsive));
     const selected = new Set(overdue.slice(0, this.#pingsPerTick / 2));
     while (selected.size < this.#pingsPerTick) {
-      const { value } = this.#rotation.next();
+      const value = this.#rotation?.next().value;
       if (value === undefined) this.#rotation = this.#targets.values();
       else selected.add(value);
     }
