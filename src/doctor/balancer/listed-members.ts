@@ -38,15 +38,20 @@ export async function checkListedMembers(
   }
   const pool = await readHandlerPoolStatus(connection);
   const servers = new Map(pool?.pools.flatMap((it) => it.servers).map((it) => [it.node, it]));
-  const isListed = ({ address, name }: Member): boolean =>
-    listed.has(servers.get(name)?.ip ?? formatIp(address.ip));
+  const getIp = ({ address, name }: Member): string =>
+    servers.get(name)?.ip ?? formatIp(address.ip);
+  const isListed = (member: Member): boolean => listed.has(getIp(member));
   const isInRotation = ({ name, tags }: Member): boolean =>
     pool
       ? servers.get(name)?.desired?.admission === "ready"
       : getMemberServiceState(tags) === "ready";
   const peers = connection.members.filter(({ name }) => name !== connection.self);
   const alive = peers.filter(({ status }) => status === "alive");
-  const inFile = peers.filter(isListed);
+  // A line belongs to the alive member at its address, whichever members had that address before.
+  const aliveIps = new Set(alive.map(getIp));
+  const inFile = peers
+    .filter(isListed)
+    .filter((member) => member.status === "alive" || !aliveIps.has(getIp(member)));
   const role =
     handlerEnv.BACKEND_ROLE ??
     findMostCommonRole(inFile) ??

@@ -13,7 +13,6 @@ import {
   FindingCollector,
   type FindingDetails,
   formatNameList,
-  quotePositionalArgument,
 } from "../finding.js";
 import type { PeerDiagnosticsClient } from "../peer-client.js";
 import { getAdvertisedAddress, isLoopbackHost } from "./loopback.js";
@@ -56,14 +55,12 @@ export async function findAddressProblems(
   return [own, ...shared, ...ofPeers].filter((problem) => problem !== undefined);
 }
 
-/** Reports each address that an alive member shares with another member that has not left. */
+/** Reports each address that several alive members share. */
 function findSharedAddresses({ members }: AddressCheckContext): AddressProblem[] {
-  const present = members.filter(({ status }) => status === "alive" || status === "failed");
-  const groups = groupBy(present, ({ address }) => formatAddress(address));
+  const alive = members.filter(({ status }) => status === "alive");
+  const groups = groupBy(alive, ({ address }) => formatAddress(address));
   return [...groups].flatMap(([address, group]) => {
-    if (group.length < 2 || group.every(({ status }) => status === "failed")) return [];
-    const failed = group.find(({ status }) => status === "failed");
-    const removable = quotePositionalArgument(failed?.name ?? "NAME");
+    if (group.length < 2) return [];
     const findings = new FindingCollector("ports", `advertised address ${address}`).fail(
       `${group.length} members advertise the same address: ${formatNameList(group, 8)}`,
       {
@@ -72,7 +69,7 @@ function findSharedAddresses({ members }: AddressCheckContext): AddressProblem[]
         remedy: [
           "restart each of these agents with -advertise set to its host's address and published port",
           (gossipd) =>
-            `or, if a member no longer exists, remove it: ${gossipd("force-leave")} ${removable}`,
+            `or, if a member no longer exists, remove it: ${gossipd("force-leave")} NAME`,
         ],
       },
     );

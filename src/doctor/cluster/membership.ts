@@ -59,7 +59,9 @@ export async function checkCluster(context: ClusterCheckContext): Promise<readon
 async function checkConnectivity(context: ClusterCheckContext): Promise<readonly Finding[]> {
   const { members, peers, self } = context;
   const alive = getAlivePeers(context);
-  const failed = members.filter(({ status }) => status === "failed");
+  // A probe of a replaced member would reach its successor.
+  const replaced = findReplacedMembers(members);
+  const failed = members.filter((member) => member.status === "failed" && !replaced.has(member));
   const unresponsive = alive.length === 0 ? [] : await peers.findUnresponsive(alive);
   const silent = [
     ...unresponsive.slice(0, maxProbedAliveMembers),
@@ -70,10 +72,33 @@ async function checkConnectivity(context: ClusterCheckContext): Promise<readonly
   const isUnexplained = ({ name }: Member): boolean => !explained.has(name);
   const others = await Promise.all([
     checkFailedMembers(context, failed, isUnexplained),
+    reportReplacedMembers([...replaced]),
     checkQueryAcks(context, unresponsive, isUnexplained),
     checkPeerSample(peers, self, alive, isUnexplained),
   ]);
   return [...problems.flatMap(({ findings }) => findings), ...others.flat()];
+}
+
+/** Returns the failed members whose address now belongs to a running member. */
+function findReplacedMembers(members: readonly Member[]): ReadonlySet<Member> {
+  const running = members.filter(({ status }) => status === "alive" || status === "leaving");
+  const taken = new Set(running.map(({ address }) => formatAddress(address)));
+  const failed = members.filter(({ status }) => status === "failed");
+  return new Set(failed.filter(({ address }) => taken.has(formatAddress(address))));
+}
+
+function reportReplacedMembers(replaced: readonly Member[]): readonly Finding[] {
+  const [first] = replaced;
+  if (first === undefined) return [];
+  return new FindingCollector("members", "replaced members").warn(
+    `marked as failed, and another member now has the address: ${formatNameList(replaced, 8)}`,
+    {
+      cause:
+        "a new container often gets the address of a stopped one; if both are running, they are on different hosts and advertise the same bridge address",
+      remedy: (gossipd) =>
+        `remove each member that no longer exists: ${gossipd("force-leave")} ${quotePositionalArgument(first.name)}`,
+    },
+  );
 }
 
 function getAlivePeers({ members, self }: ClusterCheckContext): readonly Member[] {

@@ -334,11 +334,6 @@ test.for<[string, Scenario, string]>([
   ["a peer with a local address", { ...noReply, verdict: "self" }, "this agent probes itself"],
   ["a shared address", { ...noReply, ips: [remote, remote] }, "the same address: self, web1"],
   [
-    "an address shared with a failed member",
-    { status: "failed", ips: [remote, remote] },
-    "the same address: self, web1",
-  ],
-  [
     "an alive peer behind NAT",
     {
       ...noReply,
@@ -397,4 +392,14 @@ test.for([
 
 test("does not question the address of an agent that its peers can reach", async () => {
   expect(formatProblems(await runCheck({ verdict: "nat" }))).toBe("");
+});
+
+test("only warns about a failed member whose address an alive member has taken over", async () => {
+  const findings = await runCheck({ status: "failed", ips: [remote, remote] });
+  const summaries = summarizeFindings(findings);
+  expect(summaries).toContain(
+    "warn: marked as failed, and another member now has the address: web1",
+  );
+  expect(summaries.filter((line) => line.startsWith("fail"))).toEqual([]);
+  expect(formatProblems(findings)).not.toContain("-advertise");
 });
