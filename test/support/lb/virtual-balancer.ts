@@ -37,6 +37,8 @@ export class VirtualBalancer {
   /** The applied events that the agent's event history would receive. */
   readonly appliedEvents: BalancerReconciledEvent[] = [];
   readonly members = new Map<string, LbMember>();
+  /** Members that are in every view, but that no action of a history selects. */
+  bystanders: readonly LbMember[] = [];
   /** IP addresses whose health checks fail. */
   readonly unhealthyIps = new Set<string>();
   readonly checkedIps: string[] = [];
@@ -175,6 +177,7 @@ export class VirtualBalancer {
   pushView(): void {
     const { health, joined } = this;
     const members = [...this.members.values()].filter(({ name }) => !this.undiscovered.has(name));
+    members.push(...this.bystanders);
     this.balancer.update({ self: "lb1", members, health, joined }, 0);
   }
 
