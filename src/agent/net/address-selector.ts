@@ -1,4 +1,5 @@
 import { type Address, isSameIp } from "../../base/cluster/address.js";
+import { type IpRange, isIpInRanges } from "../../base/cluster/ip-ranges.js";
 import type { Member } from "../../base/cluster/member.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import { chooseAdvertiseIp } from "./interfaces.js";
@@ -37,13 +38,15 @@ export interface AddressSituation {
  * that goes down for a moment looks like such a change, because the route to the peers falls back to
  * the default route of another interface.
  *
- * Mechanism. A lost address is replaced at once only by one that the host has newly received. An
- * address that the host already had is used after a grace period, and only if the cluster is
- * reachable from it. A former address is advertised again when the route to the peers uses it. The
- * addresses that replaced it are then forgotten, so the agent cannot oscillate between two networks.
+ * Mechanism. A lost address is replaced at once by one in its own subnet, which stays while it works,
+ * or by one that the host has newly received. Any other address is used after a grace period, and only
+ * if the cluster is reachable from it. After a move to another subnet, the former address is advertised
+ * again when the route to the peers uses it. The addresses that replaced it are then forgotten, so the
+ * agent cannot oscillate between two networks.
  *
  * How it can go wrong. An uplink that was configured after the agent started counts as new during
- * the first outage, so the agent moves to it and back.
+ * the first outage, so the agent moves to it and back. With two interfaces in one subnet, even a short
+ * outage causes a move.
  *
  * A specific address in `-bind` or `-advertise` disables the extension.
  */
@@ -52,6 +55,8 @@ export class AddressSelector {
   readonly #seeds: readonly string[];
   /** The host's addresses when the advertised one was chosen. */
   #knownIps: readonly Bytes[] = [];
+  /** Their subnets, which can no longer be read once an address is lost. */
+  #knownSubnets: readonly IpRange[] = [];
   /** The addresses that the agent had to give up, oldest first. Bounded by {@link maxFormerIps}. */
   #formerIps: readonly Bytes[] = [];
   /** When the host was first seen without the advertised address. */
@@ -74,6 +79,7 @@ export class AddressSelector {
 
   start(): void {
     this.#knownIps = this.#routes.hostAddresses();
+    this.#knownSubnets = this.#routes.hostSubnets();
   }
 
   /** Returns the address that the caller must advertise, or undefined to keep the current one. */
@@ -90,13 +96,16 @@ export class AddressSelector {
     const candidate = await this.findCandidate(peers);
     if (candidate === undefined || isSameIp(candidate, advertised)) return undefined;
     const formerIndex = this.#formerIps.findIndex((ip) => isSameIp(ip, candidate));
+    const staysInSubnet = this.isAddressLost && this.#isInSameSubnet(advertised, candidate);
     if (formerIndex >= 0) this.#formerIps = this.#formerIps.slice(0, formerIndex);
-    else if (!mayReplace || !(await this.#isReplacement(candidate, peers))) return undefined;
-    else if (this.isAddressLost || peers.length > 0) {
+    else if (!staysInSubnet) {
+      if (!mayReplace || !(await this.#isReplacement(candidate, peers))) return undefined;
       // In the remaining case, the address was only a guess from before the seeds had a route.
-      this.#formerIps = [...this.#formerIps, advertised].slice(0, maxFormerIps);
+      if (this.isAddressLost || peers.length > 0)
+        this.#formerIps = [...this.#formerIps, advertised].slice(0, maxFormerIps);
     }
     this.#knownIps = hostIps;
+    this.#knownSubnets = this.#routes.hostSubnets();
     this.#lostAt = undefined;
     return candidate;
   }
@@ -111,6 +120,13 @@ export class AddressSelector {
     const targets =
       peers.length > 0 ? peers.map(({ address }) => address) : await this.#resolveSeeds();
     return await findSourceAddress(targets, this.#routes);
+  }
+
+  /** Both prefixes must match, because a VPN's wide subnet can contain the uplink's address. */
+  #isInSameSubnet(lost: Bytes, candidate: Bytes): boolean {
+    const lostSubnets = this.#knownSubnets.filter(({ ip }) => isSameIp(ip, lost));
+    const candidateSubnets = this.#routes.hostSubnets().filter(({ ip }) => isSameIp(ip, candidate));
+    return isIpInRanges(lostSubnets, candidate) && isIpInRanges(candidateSubnets, lost);
   }
 
   /** Returns false if `candidate` may be only the fallback route during an outage. */

@@ -11,7 +11,7 @@ import { type Bytes, type Instant, type Millis, seconds } from "../../base/units
 import { tryConnect } from "../../system/probe.js";
 import { raceTimeout } from "../../system/timers.js";
 import { defaultGossipPort } from "./addresses.js";
-import { getHostAddresses } from "./interfaces.js";
+import { getHostAddresses, getHostSubnets } from "./interfaces.js";
 import { resolveJoinTargets } from "./join-targets.js";
 
 /**
@@ -133,6 +133,7 @@ export const systemRouteFinder = {
   now: (): Instant => performance.now(),
   wait: (time: Millis): Promise<void> => new Promise((resolve) => setTimeout(resolve, time)),
   hostAddresses: getHostAddresses,
+  hostSubnets: getHostSubnets,
   /** Resolves the seeds once. Returns an empty list on timeout. */
   resolveSeeds: async (seeds: readonly string[], timeout: Millis): Promise<readonly Address[]> => {
     const resolved = await raceTimeout(timeout, resolveJoinTargets(seeds, defaultGossipPort));

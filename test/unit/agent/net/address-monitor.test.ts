@@ -4,6 +4,7 @@ import {
   type AddressMonitorDeps,
 } from "../../../../src/agent/net/address-monitor.js";
 import { type Address, formatAddress, formatIp } from "../../../../src/base/cluster/address.js";
+import { parseIpRange } from "../../../../src/base/cluster/ip-ranges.js";
 import type { Member } from "../../../../src/base/cluster/member.js";
 import { OperatorError } from "../../../../src/base/errors.js";
 import { parseTestIp } from "../../../support/agent/loopback-member.js";
@@ -14,6 +15,8 @@ import { RecordedLog } from "../../../support/recorded-log.js";
 interface Host {
   /** The host's addresses. The first is the default source address. */
   readonly addresses: readonly string[];
+  /** The prefix lengths that differ from 24. */
+  readonly prefixes?: Readonly<Record<string, number>>;
   /** Overrides the source address of all routes. */
   readonly source?: string;
   /** The source addresses of the routes to specific destinations. */
@@ -79,6 +82,8 @@ class Harness {
           this.listings += 1;
           return this.host.addresses.map(parseTestIp);
         },
+        hostSubnets: () =>
+          this.host.addresses.map((ip) => parseIpRange(`${ip}/${this.host.prefixes?.[ip] ?? 24}`)),
         resolveSeeds: async (seeds) => seeds.map(address),
         getSourceAddress: async (to) => {
           const { addresses, routes, source } = this.host;
@@ -339,11 +344,11 @@ describe("a host with a private network and an uplink", () => {
 
   test("does not return to a former address that the route to the peers does not use", async () => {
     const harness = new Harness(linkUp);
-    harness.host = { ...linkUp, addresses: ["10.0.0.9"] };
+    harness.host = { ...linkUp, addresses: ["10.9.0.9"] };
     await harness.poll();
-    harness.host = { ...linkUp, addresses: ["10.0.0.9", "10.0.0.1"] };
+    harness.host = { ...linkUp, addresses: ["10.9.0.9", "10.0.0.1"] };
     await harness.poll(30);
-    expect(harness.advertised).toEqual(["10.0.0.9:7946"]);
+    expect(harness.advertised).toEqual(["10.9.0.9:7946"]);
   });
 
   test("does not oscillate while peers on both networks are reachable in turn", async () => {
@@ -362,3 +367,27 @@ describe("a host with a private network and an uplink", () => {
     expect(harness.advertised).toEqual([`${uplink}:7946`, "10.0.0.1:7946"]);
   });
 });
+
+test("moves at once to a second interface in the same subnet, and stays while that works", async () => {
+  const both: Host = { addresses: ["10.0.0.1", "10.0.0.2"], peers: { "10.0.0.5:7946": "alive" } };
+  const harness = new Harness(both);
+  harness.host = { ...both, addresses: ["10.0.0.2"] };
+  await harness.poll();
+  harness.host = both;
+  await harness.poll(30);
+  expect(harness.advertised).toEqual(["10.0.0.2:7946"]);
+  harness.host = { ...both, addresses: ["10.0.0.1"], routes: { "10.0.0.2:7946": "0.0.0.0" } };
+  await harness.poll();
+  expect(harness.advertised).toEqual(["10.0.0.2:7946", "10.0.0.1:7946"]);
+});
+
+test.for(["10.0.0.1", "10.5.0.2"])(
+  "keeps its address during an outage if only the subnet of %s contains both addresses",
+  async (wide) => {
+    const host = { prefixes: { [wide]: 8 }, peers: { "10.0.0.5:7946": "alive" } } as const;
+    const harness = new Harness({ ...host, addresses: ["10.0.0.1", "10.5.0.2"] });
+    harness.host = { ...host, addresses: ["10.5.0.2"] };
+    await harness.poll(30);
+    expect(harness.advertised).toEqual([]);
+  },
+);
