@@ -15,6 +15,7 @@ import {
 import { formatVerdict, needsAttention } from "../lb/model/verdict.js";
 import type { MemberFilter } from "../rpc/api.js";
 import type { RpcClient } from "../rpc/client.js";
+import { addressToBalancers } from "./balancer-cluster.js";
 import { queryMemberListDigests } from "./members/agreement.js";
 import { escapeControlCharacters } from "./output.js";
 import { fetchMembers, getAliveMemberNames, sendBuiltinQuery } from "./rpc-requests.js";
@@ -46,10 +47,13 @@ export async function checkBalancersInSync(
   );
   const hostNames = hosts.map(({ name }) => name);
   if (hosts.length === 0) return unmet("no member is running a load balancer");
-  const digests = await queryMemberListDigests(agent, addressTo(hostNames));
+  const digests = await queryMemberListDigests(agent, addressToBalancers(hostNames));
   const differing = findDisagreement(members, digests);
   if (differing !== undefined) return differing;
-  const responses = await sendBuiltinQuery(agent, { name: "lb-status", ...addressTo(hostNames) });
+  const responses = await sendBuiltinQuery(agent, {
+    name: "lb-status",
+    ...addressToBalancers(hostNames),
+  });
   const unresponsive = hostNames.filter((name) => !responses.has(name));
   if (unresponsive.length > 0) return unmet(describeUnresponsive(unresponsive));
   const reports = hosts.flatMap((host) => listReports(host, responses.get(host.name)));
@@ -152,11 +156,11 @@ async function describeUnusedMembers(
 }
 
 function queryVerdicts(agent: RpcClient, node: string, hosts: readonly string[]) {
-  return sendBuiltinQuery(agent, { name: "lb-drained", payload: node, ...addressTo(hosts) });
-}
-
-function addressTo(awaited: readonly string[]) {
-  return { filterTags: new Map([[balancerTagName, "."]]), awaited };
+  return sendBuiltinQuery(agent, {
+    name: "lb-drained",
+    payload: node,
+    ...addressToBalancers(hosts),
+  });
 }
 
 function unmet(description: string): WaitConditionState {

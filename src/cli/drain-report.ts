@@ -8,6 +8,8 @@ import { formatVerdict } from "../lb/model/verdict.js";
 import type { Terminal } from "./command.js";
 import { escapeControlCharacters } from "./output.js";
 
+const pausedNote = "the balancer is paused";
+
 /** Formats the progress line of `drain`, `maint` and `ready`. */
 export function formatDrainProgress(
   acks: readonly BalancerDrainAck[],
@@ -30,12 +32,7 @@ export function printDrainResult(
   absentMembers: readonly Pick<Member, "name" | "status">[],
   terminal: Terminal,
 ): void {
-  for (const { name, status } of absentMembers) {
-    const event = status === "failed" ? "failed" : "stopped";
-    terminal.err(
-      `Warning: the agent on ${escapeControlCharacters(name)} has ${event}. If its proxy is still running, it has not applied this change. Restart the agent, or run "gossipd force-leave -prune" if the host is gone.\n`,
-    );
-  }
+  warnAboutAbsentBalancers(absentMembers, terminal);
   if (acks.length === 0) {
     terminal.out(
       absentMembers.length === 0
@@ -76,22 +73,39 @@ export function printDrainResult(
   );
 }
 
+/** Names the members whose balancers could not be queried, because their agent is not running. */
+export function warnAboutAbsentBalancers(
+  absentMembers: readonly Pick<Member, "name" | "status">[],
+  terminal: Terminal,
+): void {
+  for (const { name, status } of absentMembers) {
+    const event = status === "failed" ? "failed" : "stopped";
+    terminal.err(
+      `Warning: the agent on ${escapeControlCharacters(name)} has ${event}. If its proxy is still running, it has not applied this change. Restart the agent, or run "gossipd force-leave -prune" if the host is gone.\n`,
+    );
+  }
+}
+
 /** Formats a balancer's name, such as `edge on lb1`. */
-function formatBalancerName({ balancer, member }: BalancerDrainAck): string {
+export function formatBalancerName({ balancer, member }: BalancerDrainAck): string {
   return escapeControlCharacters(balancer === "" ? member : `${balancer} on ${member}`);
 }
 
-function describeAcknowledgement(
-  { closed = 0, done, inUse, reason, state, verdict }: BalancerDrainAck,
+/** Describes what a balancer has reported, such as `draining, 2 requests in flight`. */
+export function describeAcknowledgement(
+  { closed = 0, done, inUse, paused, reason, state, verdict }: BalancerDrainAck,
   target: DrainTargetState,
 ): string {
   if (verdict === undefined) return "no response";
-  if (verdict === "unknown") return "unknown (cannot query the proxy)";
+  // A handler pool that was paused before its first run knows nothing about its proxy either.
+  if (verdict === "unknown")
+    return `unknown (cannot query the proxy)${paused ? `, ${pausedNote}` : ""}`;
   if (target === "serving" && verdict === "out" && done) return "out (not in any pool)";
   // A member can be rejected or on standby and still be safe to stop, so a drain reports its traffic.
   const showsVerdict = target === "serving" || (verdict === "pending" && state === "serving");
   const parts = [showsVerdict ? formatVerdict({ verdict, reason: reason ?? null }) : state];
   if (state !== "out" && inUse > 0) parts.push(`${pluralize(inUse, "request")} in flight`);
   if (target === "out" && closed > 0) parts.push(`${pluralize(closed, "connection")} closed`);
+  if (paused && !done) parts.push(pausedNote);
   return escapeControlCharacters(parts.join(", "));
 }

@@ -22,6 +22,8 @@ export interface WaitConditionState {
   readonly isMet: boolean;
   /** Short description of the current state, such as `3 of 5 members are alive`. */
   readonly description: string;
+  /** Further lines that explain why the condition is not met. */
+  readonly details?: readonly string[];
 }
 
 /** Creates a condition that is met when at least, or exactly, `expected` members match `filter`. */
@@ -32,17 +34,26 @@ export function createMemberCountCondition(
 ): WaitCondition {
   return async (agent) => {
     const { length } = await fetchMembers(agent, filter);
-    const isMet = exactly ? length === expected : length >= expected;
-    const { name, status, tags } = filter;
-    const criteria = [...tags].map(([key, pattern]) => `tag ${key}=${pattern}`);
-    if (name !== "") criteria.unshift(`name ${name}`);
-    const ofTotal = isMet && !exactly ? "" : ` of ${expected}`;
-    const noun = expected === 1 || (ofTotal === "" && length === 1) ? "member" : "members";
-    const filtered = criteria.length === 0 ? "" : ` with ${criteria.join(", ")}`;
-    return {
-      isMet,
-      description: escapeControlCharacters(`${length}${ofTotal} ${noun} ${status}${filtered}`),
-    };
+    return judgeMemberCount(length, filter, expected, exactly);
+  };
+}
+
+/** Compares the number of members that match a filter with the expected number. */
+export function judgeMemberCount(
+  count: number,
+  { name, status, tags }: MemberFilter,
+  expected: number,
+  exactly: boolean,
+): WaitConditionState {
+  const isMet = exactly ? count === expected : count >= expected;
+  const criteria = [...tags].map(([key, pattern]) => `tag ${key}=${pattern}`);
+  if (name !== "") criteria.unshift(`name ${name}`);
+  const ofTotal = isMet && !exactly ? "" : ` of ${expected}`;
+  const noun = expected === 1 || (ofTotal === "" && count === 1) ? "member" : "members";
+  const filtered = criteria.length === 0 ? "" : ` with ${criteria.join(", ")}`;
+  return {
+    isMet,
+    description: escapeControlCharacters(`${count}${ofTotal} ${noun} ${status}${filtered}`),
   };
 }
 

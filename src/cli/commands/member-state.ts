@@ -1,17 +1,17 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { balancerTagName, type Member, stateTagName } from "../../base/cluster/member.js";
+import { stateTagName } from "../../base/cluster/member.js";
 import { OperatorError, withErrorPrefixAsync } from "../../base/errors.js";
 import { formatDuration } from "../../base/time/duration.js";
 import { type Millis, seconds } from "../../base/units.js";
 import {
   announceDrainDeadline,
-  type BalancerDrainAckDeps,
   type DrainWait,
   waitForBalancerDrainAcks,
 } from "../../lb/cluster/balancer-acks.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { collectQueryResponses, queryMembers } from "../../rpc/query-members.js";
+import { collectQueryResponses } from "../../rpc/query-members.js";
 import { UsageError } from "../argv.js";
+import { createBalancerCluster, listAbsentBalancers } from "../balancer-cluster.js";
 import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
 import { formatDrainProgress, printDrainResult } from "../drain-report.js";
 import { escapeControlCharacters } from "../output.js";
@@ -153,9 +153,7 @@ async function waitForBalancers(
     if (updates.some(({ done }) => !done)) progress.show(formatDrainProgress(updates, wait.target));
   });
   progress.clear();
-  // A member that has failed or left can stay in the member list for a day, so waiting for it would
-  // block every deploy after the loss of one balancer host.
-  const absent = await listBalancerMembers(agent, "failed|leaving|left");
+  const absent = await listAbsentBalancers(agent);
   printDrainResult(wait, acks, absent, terminal);
   // A balancer that has left may have been retired on purpose.
   if (acks.length === 0) return absent.some(({ status }) => status === "failed") ? 1 : 0;
@@ -234,18 +232,4 @@ async function setRemoteState(agent: RpcClient, node: string, state: string): Pr
   }
   if (response !== state)
     throw new OperatorError(`${quoted} rejected the request: ${escapeControlCharacters(response)}`);
-}
-
-/** Adapts an RPC client to the interface used to wait for balancer acknowledgements. */
-function createBalancerCluster(agent: RpcClient): BalancerDrainAckDeps {
-  return {
-    now: () => performance.now(),
-    sleep,
-    balancers: () => listBalancerMembers(agent, "alive"),
-    query: (request, onReply) => queryMembers(agent, request, onReply),
-  };
-}
-
-function listBalancerMembers(agent: RpcClient, status: string): Promise<readonly Member[]> {
-  return agent.gossipMembers({ name: "", status, tags: new Map([[balancerTagName, "[\\s\\S]+"]]) });
 }

@@ -1,11 +1,15 @@
+import type { Member } from "../../base/cluster/member.js";
 import { createDeferred } from "../../base/deferred.js";
+import { withErrorPrefixAsync } from "../../base/errors.js";
 import { formatDuration } from "../../base/time/duration.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { scheduleTimeout } from "../../system/timers.js";
 import { UsageError } from "../argv.js";
+import { listAbsentBalancers } from "../balancer-cluster.js";
 import { checkBalancersInSync } from "../balancer-wait-condition.js";
 import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
+import { warnAboutAbsentBalancers } from "../drain-report.js";
 import { type AgentWatchState, watchAgent } from "../live/watch-agent.js";
 import { escapeControlCharacters } from "../output.js";
 import {
@@ -14,6 +18,7 @@ import {
   getErrorHint,
   runUntilInterrupted,
 } from "../rpc-options.js";
+import { createServingCondition } from "../serving-wait-condition.js";
 import { StatusLine } from "../status-line.js";
 import {
   checkMemberListsConverged,
@@ -42,25 +47,28 @@ export const waitCommand: CliCommand = {
   name: "wait",
   usage: "[options]",
   description:
-    "Blocks until all the specified conditions are met at the same time. If the agent is not running yet, the command waits for it to start. The exit code is 0 on success, 1 on error, and 2 on timeout. If the command times out, it prints the condition that was not met.",
+    "Blocks until all the specified conditions are met at the same time. If the agent is not running yet, the command waits for it to start. The exit code is 0 on success, 1 on error, and 2 on timeout. If the command times out, it prints the condition that was not met. With -serving or -lb-applied, it warns about load balancers whose agent has failed or stopped, but does not wait for them.",
   examples: {
     "Wait up to two minutes for three web servers": "wait -members 3 -tag role=web -timeout 2m",
+    "Wait until web1 is in rotation": "wait -name web1 -serving",
     "Wait until all load balancers are in sync": "wait -lb-applied",
   },
   options: defineFlagsWithRpc({
     "-members COUNT":
-      "Wait until at least COUNT members match -name, -status and -tag (default 1 if any of these filters is set).",
+      "Wait until at least COUNT members match -name, -status, -tag and -serving (default 1 if any of these filters is set).",
     "-exactly": "Treat -members as an exact count instead of a minimum.",
     "-name REGEXP": `Count only members whose name matches the regular expression. ${regexAnchoringHelpText}`,
     "-status REGEXP":
       "Count only members whose status matches the regular expression (default alive).",
     "-tag KEY=REGEXP...": `Count only members whose value for the tag KEY matches the regular expression. ${regexAnchoringHelpText}`,
+    "-serving":
+      "Count only members that are in rotation: at least one load balancer sends them traffic, and so does every load balancer that selects them. A member on standby does not count. On timeout, the command prints the reason for each member.",
     "-settled":
       "Wait until the agent has joined, no member is suspect, and membership has been stable for 2s. With a Serf agent, only stability is checked.",
     "-agree":
       "Wait until all members have the same view of the cluster membership as the agent. Serf agents are ignored.",
     "-lb-applied":
-      "Wait until every load balancer in the cluster is in sync with the agent's member list, and every member that a pool selects is serving or on standby in that pool, unless it is draining or in maintenance. A member that is rejected, pending or down keeps the command waiting. With -name or -tag, only the matching members count. Those that no pool selects are named in the result, but do not keep the command waiting.",
+      "Wait until every load balancer in the cluster is in sync with the agent's member list, and every member that a pool selects is serving or on standby in that pool, unless it is draining or in maintenance. A member that is rejected, pending or down keeps the command waiting. With -name or -tag, only the matching members count. Those that no pool selects are named in the result, but do not keep the command waiting; use -serving to wait for a deploy.",
     "-timeout DURATION": "Maximum time to wait (default 1m; 0 checks once).",
   }),
   run: async (args, terminal) => {
@@ -71,7 +79,7 @@ export const waitCommand: CliCommand = {
 };
 
 /**
- * Builds the conditions from the flags, cheapest first. Throws `UsageError` if the flags are
+ * Builds the conditions from the flags. Throws `UsageError` if the flags are
  * invalid.
  */
 function parseConditions(args: ParsedArgs): WaitCondition[] {
@@ -83,17 +91,18 @@ function parseConditions(args: ParsedArgs): WaitCondition[] {
   if (expected !== undefined && expected < 0)
     throw new UsageError("-members must not be negative.");
   if (expected === undefined && exactly) throw new UsageError("-exactly requires -members.");
-  if (expected !== undefined || isFiltered) {
-    const status = filter.status === "" ? "alive" : filter.status;
-    conditions.push(createMemberCountCondition({ ...filter, status }, expected ?? 1, exactly));
-  }
+  const counted = { ...filter, status: filter.status === "" ? "alive" : filter.status };
+  if (args.isEnabled("serving"))
+    conditions.push(createServingCondition(counted, expected ?? 1, exactly));
+  else if (expected !== undefined || isFiltered)
+    conditions.push(createMemberCountCondition(counted, expected ?? 1, exactly));
   if (args.isEnabled("settled"))
     conditions.push(createMembershipSettledCondition(() => performance.now()));
   if (args.isEnabled("agree")) conditions.push(checkMemberListsConverged);
   if (args.isEnabled("lb-applied")) conditions.push((agent) => checkBalancersInSync(agent, filter));
   if (conditions.length === 0)
     throw new UsageError(
-      "A condition must be specified: -members, -settled, -agree or -lb-applied.",
+      "A condition must be specified: -members, -serving, -settled, -agree or -lb-applied.",
     );
   return conditions;
 }
@@ -114,18 +123,18 @@ async function evaluateConditions(
 
 async function waitFor(conditions: readonly WaitCondition[], args: ParsedArgs, terminal: Terminal) {
   const timeout = args.duration("timeout") ?? defaultTimeout;
-  const interval =
-    args.isEnabled("agree") || args.isEnabled("lb-applied") ? queryPollInterval : pollInterval;
+  const queriesBalancers = args.isEnabled("serving") || args.isEnabled("lb-applied");
+  const interval = args.isEnabled("agree") || queriesBalancers ? queryPollInterval : pollInterval;
   const startTime = performance.now();
   const progress = new StatusLine(terminal);
   let last: WaitConditionState = { isMet: false, description: "no response from the agent" };
   /** Hint to print if the last connection attempt found no agent. */
   let hint = "";
+  let absentBalancers: readonly Member[] = [];
   const finished = createDeferred();
   const progressTimer = setInterval(showProgress, seconds(1));
   const cancel = timeout > 0 ? scheduleTimeout(timeout, finished.resolve) : undefined;
   try {
-    const read = (agent: RpcClient) => evaluateConditions(conditions, agent);
     const exitCode = runUntilInterrupted(terminal, () => finished.promise.then(printResult));
     return await watchAgent({ connect, read, interval, waitForAgent: true, onState }, exitCode);
   } catch (error) {
@@ -154,6 +163,15 @@ async function waitFor(conditions: readonly WaitCondition[], args: ParsedArgs, t
     }
   }
 
+  async function read(agent: RpcClient): Promise<WaitConditionState> {
+    const state = await evaluateConditions(conditions, agent);
+    if (queriesBalancers)
+      absentBalancers = await withErrorPrefixAsync("Error retrieving members", () =>
+        listAbsentBalancers(agent),
+      );
+    return state;
+  }
+
   function onState(state: AgentWatchState<WaitConditionState>): void {
     last = state.kind === "connected" ? state.value : { isMet: false, description: state.reason };
     showProgress();
@@ -169,11 +187,13 @@ async function waitFor(conditions: readonly WaitCondition[], args: ParsedArgs, t
 
   function printResult(): number {
     progress.clear();
+    warnAboutAbsentBalancers(absentBalancers, terminal);
     const failure =
       timeout > 0 ? `Timed out after ${formatDuration(timeout)}` : "Condition not met";
     terminal.out(
       `${last.isMet ? "" : `${failure}: `}${escapeControlCharacters(last.description)}\n`,
     );
+    for (const line of last.details ?? []) terminal.out(`  ${escapeControlCharacters(line)}\n`);
     if (hint !== "") terminal.err(hint);
     return last.isMet ? 0 : timeoutExitCode;
   }

@@ -2,7 +2,7 @@ import { formatAddress } from "../../base/cluster/address.js";
 import type { Member } from "../../base/cluster/member.js";
 import { groupBy } from "../../base/collections.js";
 import { compareStrings } from "../../base/text/compare-strings.js";
-import { MemberListDigest } from "../../observe/view/view-digest.js";
+import { getMemberBucket, MemberListDigest } from "../../observe/view/view-digest.js";
 import {
   encodeMemberListRequest,
   findMemberListDifferences,
@@ -103,6 +103,19 @@ export async function queryMemberListDigests(
     if (response !== undefined) digests.set(name, response);
   }
   return digests;
+}
+
+/** Returns true if `node` confirms that it lists `member` with the same status, address and tags. */
+export async function agreesAboutMember(
+  agent: RpcClient,
+  node: string,
+  member: Member,
+): Promise<boolean> {
+  const buckets = [getMemberBucket(member.name)];
+  const listed = await listBuckets(agent, node, buckets);
+  const remote = listed?.entries.filter(({ name }) => name === member.name) ?? [];
+  const local = createMemberListDigest([member]).entriesIn(buckets);
+  return findMemberListDifferences(local, remote).length === 0;
 }
 
 /** Runs one comparison. `viewChanged` is true if a view changed in the meantime. */

@@ -89,6 +89,51 @@ const tagGossipTimeout: Millis = seconds(3);
  */
 const gracePeriod: Millis = seconds(2);
 
+/** Queries the balancers about one node, and judges their latest responses. */
+export class BalancerAckTracker {
+  readonly #node: string;
+  readonly #target: DrainTargetState;
+  /** The latest responses by member name. */
+  readonly #latest = new Map<string, readonly TimedResponse[]>();
+
+  constructor(node: string, target: DrainTargetState) {
+    this.#node = node;
+    this.#target = target;
+  }
+
+  /** Sends one query. Calls `onResponse` with the name of each member whose response was recorded. */
+  async poll(
+    cluster: Pick<BalancerDrainAckDeps, "now" | "query">,
+    awaited: readonly string[],
+    timeout: Millis,
+    onResponse: (member: string) => void,
+  ): Promise<void> {
+    const query = createDrainQuery("lb-drained", this.#node, awaited, timeout);
+    await cluster.query(query, ({ from, payload }) => {
+      if (payload === undefined) return;
+      const responses = parseDrainResponses(payload).filter(({ node }) => node === this.#node);
+      if (responses.length === 0) return;
+      const timed = responses.map((response) => {
+        const last = this.#latest.get(from)?.find(({ balancer }) => balancer === response.balancer);
+        return { ...response, since: last?.state === response.state ? last.since : cluster.now() };
+      });
+      this.#latest.set(from, timed);
+      onResponse(from);
+    });
+  }
+
+  /** Discards the responses of all other members. */
+  retain(members: readonly string[]): void {
+    for (const member of this.#latest.keys())
+      if (!members.includes(member)) this.#latest.delete(member);
+  }
+
+  /** Returns an ack for each balancer of `members`. */
+  list(members: readonly BalancerMember[], now: Instant): readonly BalancerDrainAck[] {
+    return collectAcks(members, this.#latest, this.#target, now);
+  }
+}
+
 /**
  * Polls all balancers until each reports the target state for the node, or until the time is up.
  * Calls `onChange` whenever the reported states change.
@@ -102,9 +147,8 @@ export async function waitForBalancerDrainAcks(
 ): Promise<readonly BalancerDrainAck[]> {
   const deadline = cluster.now() + timeout;
   let members: readonly BalancerMember[] = [];
-  /** The latest responses by member name. */
-  const latest = new Map<string, readonly TimedResponse[]>();
-  const listAcks = () => collectAcks(members, latest, target, cluster.now());
+  const tracker = new BalancerAckTracker(node, target);
+  const listAcks = () => tracker.list(members, cluster.now());
   const listPending = () => listAcks().filter(({ done }) => !done);
   /** The members that have accepted the deadline of this drain. */
   const informed = new Set<string>();
@@ -120,24 +164,13 @@ export async function waitForBalancerDrainAcks(
   for (;;) {
     const queriedAt = cluster.now();
     members = (await cluster.balancers()).filter(({ tags }) => listBalancerNames(tags).length > 0);
-    for (const member of latest.keys())
-      if (!members.some(({ name }) => name === member)) latest.delete(member);
+    tracker.retain(members.map(({ name }) => name));
     const pending = listPending();
     const isClosing = target === "out" && pending.every(willCloseConnections);
     const remaining = deadline + (isClosing ? closeTimeout : 0) - queriedAt;
     if (pending.length === 0 || remaining <= 0) return reportChanges();
     const awaited = listMembers(pending);
-    const query = createDrainQuery("lb-drained", node, awaited, Math.min(queryTimeout, remaining));
-    await cluster.query(query, ({ from, payload }) => {
-      if (payload === undefined) return;
-      const responses = parseDrainResponses(payload).filter((response) => response.node === node);
-      const timed = responses.map((response) => {
-        const last = latest.get(from)?.find(({ balancer }) => balancer === response.balancer);
-        return { ...response, since: last?.state === response.state ? last.since : cluster.now() };
-      });
-      if (timed.length > 0) latest.set(from, timed);
-      reportChanges();
-    });
+    await tracker.poll(cluster, awaited, Math.min(queryTimeout, remaining), reportChanges);
     if (listPending().length === 0) return reportChanges();
     // A balancer may have the deadline of an earlier drain, or may have lost this one in a restart.
     const uninformed = listPending().filter(

@@ -269,6 +269,8 @@ export const drainResponseSchema = json.object({
   emptied: json.lenientArray(json.string).orUndefined,
   /** True if a pool selects the node, but the node is neither serving nor on standby there. */
   missing: json.onlyTrue.orUndefined,
+  /** True if the balancer is paused, and therefore applies no change. */
+  paused: json.onlyTrue.orUndefined,
 });
 
 /** Returns the verdicts of the members that have no entry in the table of their pool. */

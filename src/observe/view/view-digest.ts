@@ -87,7 +87,7 @@ interface Fingerprint {
 const getFingerprint = weakMemoize((raw: MemberDigestEntry): Fingerprint => {
   const entry = normalizeEntry(raw);
   const { name, address, status, tags } = entry;
-  const bucket = Number.parseInt(hashStrings([name]).slice(0, 8), 16) % memberListBucketCount;
+  const bucket = getMemberBucket(name);
   return { entry, bucket, digest: hashStrings([name, address, status, computeTagsDigest(tags)]) };
 });
 
@@ -141,4 +141,9 @@ function hashStrings(strings: readonly string[]): string {
 
 function finalizeHash(lane: number): string {
   return fmix32(lane).toString(16).padStart(8, "0");
+}
+
+/** Returns the index of the bucket that a member belongs to. */
+export function getMemberBucket(name: string): number {
+  return Number.parseInt(hashStrings([name]).slice(0, 8), 16) % memberListBucketCount;
 }

@@ -87,7 +87,7 @@ describe("wait -members", () => {
 });
 
 test.for([
-  [[], "A condition must be specified: -members, -settled, -agree or -lb-applied."],
+  [[], "A condition must be specified: -members, -serving, -settled, -agree or -lb-applied."],
   [["-exactly"], "-exactly requires -members."],
   [["-members=-1"], "-members must not be negative."],
   [["-members=1", "5"], "The wait command takes no arguments. Specify conditions with flags."],
@@ -390,4 +390,123 @@ test("wait succeeds once real agents have joined, settled and agreed on the memb
     stdout: "2 members alive with tag role=web, settled, member lists agree (3 of 3 responded)\n",
     stderr: "",
   });
+});
+
+describe("wait -serving", () => {
+  const hosts = ["lb1", "lb2"].map((name) => createMember(name, { tags: { balancer: "edge" } }));
+  const all = [...hosts, web("a")];
+  const serving = { state: "serving", verdict: "serving" };
+  const unselected = { state: "out", verdict: "out" };
+  const unknown = { state: "unknown", verdict: "unknown" };
+  const pending = {
+    state: "out",
+    verdict: "pending",
+    reason: "not in rotation yet",
+    missing: true,
+  };
+
+  /** Starts a cluster whose two balancers give these verdicts. `view` and `status` are those of lb2. */
+  async function startCluster(verdicts, { members = all, view = members, status = {} } = {}) {
+    const fakeAgent = await startFakeAgent(...members);
+    const respond = createResponder(
+      { lb1: members, lb2: view },
+      { lb1: {}, ...(status && { lb2: status }) },
+    );
+    fakeAgent.api.onQuery = (query) => {
+      const node = Buffer.from(query.payload).toString();
+      const lines = hosts.map(({ name }, index) => {
+        const payload = Buffer.from(JSON.stringify({ balancer: "edge", node, ...verdicts[index] }));
+        return { kind: "response", from: name, payload };
+      });
+      return [...(query.name === "lb-drained" ? lines : respond(query)), { kind: "done" }];
+    };
+    return fakeAgent;
+  }
+
+  const check = (fakeAgent, ...flags) =>
+    runCliCommand(fakeAgent, "wait", "-tag=role=web", "-serving", "-timeout=0", ...flags);
+
+  test.for([
+    ["both balancers serve it", serving, {}],
+    ["a balancer does not select it", unselected, {}],
+    ["a balancer that does not select it has lost its proxy", unknown, {}],
+    ["a balancer fails because of another server", serving, { status: { ok: false, holds: 1 } }],
+    ["a balancer disagrees about another member", serving, { view: [...all, web("b")] }],
+    [
+      "its state tag is starting",
+      serving,
+      { members: [...hosts, createMember("a", { tags: { role: "web", state: "starting" } })] },
+    ],
+  ] as const)("counts a served member if %s", async ([, second, options]) => {
+    expect(await check(await startCluster([serving, second], options))).toEqual({
+      code: 0,
+      stdout: "1 member serving with tag role=web\n",
+      stderr: "",
+    });
+  });
+
+  test.for([
+    ["no pool selects it", [unselected, unselected], {}],
+    [
+      "edge on lb2: pending (not in rotation yet), the balancer is paused",
+      [serving, pending],
+      { status: { condition: "paused" } },
+    ],
+    ["edge on lb2: standby", [unselected, { state: "out", verdict: "standby" }], {}],
+    ["edge on lb2: unknown (cannot query the proxy)", [serving, { ...unknown, missing: true }], {}],
+    [
+      "edge on lb2: unknown (cannot query the proxy), the balancer is paused",
+      [serving, { ...unknown, missing: true }],
+      { status: { condition: "paused" } },
+    ],
+    ["edge on lb2: no response", [serving], {}],
+    ["lb2 disagrees with the agent about this member", [serving, unselected], { view: hosts }],
+    [
+      "lb2 disagrees with the agent about this member",
+      [serving, serving],
+      { view: [...hosts, createMember("a")] },
+    ],
+    ["edge on lb2: out", [serving, { state: "out" }], { status: null }],
+  ] as const)("does not count a member, and prints %s", async ([reason, verdicts, options]) => {
+    expect(await check(await startCluster(verdicts, options))).toMatchObject({
+      code: 2,
+      stdout: `Condition not met: 0 of 1 member serving with tag role=web\n  a: ${reason}\n`,
+    });
+  });
+
+  test("stops waiting for a handler script that keeps reporting the member as out", async () => {
+    const fakeAgent = await startCluster([serving, { state: "out" }], { status: null });
+    expect((await check(fakeAgent, "-timeout=1m")).code).toBe(0);
+  });
+
+  test.for([
+    [[pending, unselected], 0],
+    [[pending, serving], 2],
+    [[pending], 2],
+  ] as const)(
+    "with -members 0 -exactly and the verdicts %j, exits with %i",
+    async ([verdicts, code]) => {
+      expect((await check(await startCluster(verdicts), "-members=0", "-exactly")).code).toBe(code);
+    },
+  );
+
+  test("checks only as many members as the result requires", async () => {
+    const members = [...hosts, ...Array.from({ length: 20 }, (_, index) => web(`web${index}`))];
+    const fakeAgent = await startCluster([serving, serving], { members });
+    expect((await check(fakeAgent, "-members=2")).stdout).toMatch(/^at least 16 members serving/);
+    expect((await check(fakeAgent, "-members=20")).stdout).toMatch(/^20 members serving/);
+    expect((await check(fakeAgent, "-members=16", "-exactly")).code).toBe(2);
+  });
+
+  test.for(["-serving", "-lb-applied"])(
+    "%s warns about a failed balancer and succeeds",
+    async (flag) => {
+      const failed = createMember("lb3", { tags: { balancer: "edge" }, status: "failed" });
+      const fakeAgent = await startCluster([serving, serving], { members: [...all, failed] });
+      expect(await runCliCommand(fakeAgent, "wait", "-name=a", flag)).toMatchObject({
+        code: 0,
+        stderr: expect.stringContaining("Warning: the agent on lb3 has failed."),
+      });
+    },
+  );
 });
