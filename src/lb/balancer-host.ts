@@ -46,7 +46,7 @@ export interface BalancerHostOptions
  *
  * Every member list passes through {@link findMemberListProblem}. A one-shot sync rejects an
  * untrusted list. A long-running host keeps the peers of the last trusted list instead, and marks
- * the agent as isolated so that no server is removed.
+ * the agent as isolated so that no server is removed. Alive members are passed on regardless.
  */
 export class BalancerHost {
   readonly config: LbConfig;
@@ -55,7 +55,7 @@ export class BalancerHost {
   readonly #agent: FollowedAgent | undefined;
   /** Whether the previous process acted on the last member list that it saw. */
   readonly #wasTrusted: boolean;
-  /** The last report that was passed to the load balancer unchanged. */
+  /** The last report that was trusted, with the members that have been seen alive since. */
   #accepted: AgentReport | undefined;
   /**
    * Set while {@link #accepted} stands in for the agent's list, until that list is trusted and
@@ -210,12 +210,17 @@ export class BalancerHost {
       );
   }
 
-  /** Passes on the peers of `accepted`. An agent is always right about itself. */
+  /**
+   * Passes on the peers of `accepted`, updated with those that are alive now. An incomplete list proves
+   * no absence, but an agent is right about itself and about the members that it can reach.
+   */
   #hold(accepted: AgentReport, { members, self }: AgentReport): void {
-    const peers = listPeers(accepted).filter(({ name }) => name !== self);
+    const known = [...listPeers(accepted), ...members.filter(({ status }) => status === "alive")];
+    const latest = new Map(known.map((member) => [member.name, member]));
+    const peers = [...latest.values()].filter(({ name }) => name !== self);
+    this.#accepted = { self, members: [...members.filter(({ name }) => name === self), ...peers] };
     this.group.update({
-      self,
-      members: [...members.filter(({ name }) => name === self), ...peers],
+      ...this.#accepted,
       health: { isolated: peers.length > 0, awareness: 0 },
       joined: true,
     });

@@ -278,6 +278,17 @@ describe("sidecar with an unreachable agent", () => {
     expect(harness.names).toEqual(["lb1", "web2"]);
   });
 
+  test("passes on a new member while it keeps the previous ones", async () => {
+    const first = await startFakeAgent(lb, web1);
+    const harness = new SidecarHarness(first, { settleTime: 400 });
+    await harness.waitForView("a view", () => true);
+    harness.agent = await startFakeAgent(lb, web2);
+    await first.server.close();
+    await harness.waitForView("web2", ({ members }) => members.some(({ name }) => name === "web2"));
+    const lists = harness.views.map(({ members }) => members.map(({ name }) => name));
+    expect(lists.find((names) => names.includes("web2"))).toEqual(["lb1", "web1", "web2"]);
+  });
+
   test("ignores a restarted agent's member list until it has been unchanged for the settle time", async () => {
     const first = await startFakeAgent(lb, web1, web2);
     const harness = new SidecarHarness(first, { settleTime: 400 });
