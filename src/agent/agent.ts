@@ -148,6 +148,7 @@ export class Agent {
     };
     const onExit = (): void => {
       if (!this.#isActive) return;
+      tags.markStopping();
       // Skip the drain, but wait for an in-flight join. A peer that learns of this member only
       // after its leave would mark it as failed.
       this.#readyToLeave = resolvesWithin(joinGrace, this.#joining).then(() => this.#notifyLeave());
@@ -193,6 +194,7 @@ export class Agent {
   }
 
   async #drainOnce(): Promise<void> {
+    this.context.tags.markStopping();
     this.#drained ??= this.#drain.start();
     await this.#drained;
     this.#notifyLeave();
@@ -227,6 +229,7 @@ export class Agent {
     // restarted, it reports its exit synchronously during that call, which must not trigger a
     // leave.
     this.#isStopping = true;
+    this.context.tags.markStopping();
     this.#stopped ??= this.#shutdown();
     return this.#stopped;
   }

@@ -1,6 +1,6 @@
 import { degradedTagName, getDegradation } from "../../base/cluster/degraded.js";
 import { isDrainingOrInMaintenance, stateTagName } from "../../base/cluster/member.js";
-import { asOperatorErrorOrRethrow } from "../../base/errors.js";
+import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
 import type { Serf } from "../../serf/serf.js";
 import { tagsEqual } from "../../serf/tags.js";
 import { writeTagsFile } from "../disk/agent-files.js";
@@ -38,6 +38,7 @@ export class LocalTagStore {
   readonly #deps: LocalTagStoreDeps;
   #configured: Tags;
   #layers: TagLayers;
+  #isStopping = false;
 
   constructor(deps: LocalTagStoreDeps) {
     this.#deps = deps;
@@ -57,11 +58,22 @@ export class LocalTagStore {
     return !isDrainingOrInMaintenance(tags) && getDegradation(tags) === undefined;
   }
 
+  /** Records that the shutdown has begun. It cannot be cancelled, so neither can its drain. */
+  markStopping(): void {
+    this.#isStopping = true;
+  }
+
   /**
    * Removes the tags in `remove`, then applies those in `set`. Rejects with `OperatorError` if the
-   * encoded tags are too large.
+   * encoded tags are too large, or if the change would return a stopping member to rotation.
    */
   async update(set: Tags, remove: readonly string[]): Promise<void> {
+    const changesState = set.has(stateTagName) || remove.includes(stateTagName);
+    if (this.#isStopping && changesState && !isDrainingOrInMaintenance(set)) {
+      throw new OperatorError(
+        "the member is shutting down and cannot return to rotation; wait until it has restarted",
+      );
+    }
     const { defaults } = this.#layers;
     const persistent = new Map(this.#layers.persistent);
     const transient = new Map(this.#layers.transient);

@@ -229,3 +229,15 @@ describe("the degraded tag", () => {
     expect(snapshot().told).toEqual({ role: "web", ...slow });
   });
 });
+
+test("a stopping member refuses only the changes that would return it to rotation", async () => {
+  const { setTransient, snapshot, tags, update } = await setUpTags({ state: "ready" });
+  tags.markStopping();
+  await setTransient({ state: "draining" });
+  await expect(update({}, "state")).rejects.toThrow("shutting down");
+  await expect(update({ state: "ready" })).rejects.toThrow("shutting down");
+  await update({ state: "maint" });
+  await expect(update({}, "state")).rejects.toThrow("shutting down");
+  await update({ note: "bye" });
+  expect(snapshot().told).toEqual({ role: "web", state: "maint", note: "bye" });
+});
