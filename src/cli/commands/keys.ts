@@ -1,4 +1,5 @@
 import type { KeyOperation } from "../../base/cluster/key-report.js";
+import { formatRefusal } from "../../base/cluster/remote-control.js";
 import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
 import { sortEntriesByKey } from "../../base/text/compare-strings.js";
 import { createRejectedKeyReport } from "../../rpc/api.js";
@@ -63,14 +64,16 @@ export const keysCommand: CliCommand = {
         );
       if (error !== undefined) {
         terminal.out(formatFailures(messages));
+        // Serf prints no keys after a failure, but a refusal is intended and does not go away.
+        const isRefused = [...messages].some(
+          ([node, text]) => text === formatRefusal(node, "keys"),
+        );
+        if (isRefused && keys.size > 0)
+          terminal.out(`==> Keys of the remaining members:\n${formatKeys(keys, numNodes)}\n`);
         throw new OperatorError(`${failure}: ${error}`);
       }
       terminal.out(`==> ${success}\n`);
-      const rows = sortEntriesByKey(keys).map(([encodedKey, count]) => [
-        encodedKey,
-        `[${count}/${numNodes}]`,
-      ]);
-      if (operation === "list") terminal.out(`\n${formatColumns(rows)}\n`);
+      if (operation === "list") terminal.out(formatKeys(keys, numNodes));
       return 0;
     });
   },
@@ -89,6 +92,11 @@ function parseKeyOperation(args: ParsedArgs): KeyOperation {
   }
   if (name === undefined) throw new UsageError("", "-install -use -remove -list");
   return name;
+}
+
+function formatKeys(keys: ReadonlyMap<string, number>, memberCount: number): string {
+  const rows = sortEntriesByKey(keys).map(([key, count]) => [key, `[${count}/${memberCount}]`]);
+  return `\n${formatColumns(rows)}\n`;
 }
 
 function formatFailures(messages: ReadonlyMap<string, string>): string {

@@ -1,8 +1,11 @@
+import { OperatorError } from "../../base/errors.js";
 import { describeIgnoredTagPairs, describeTagMistake } from "../../base/input/tag-mistakes.js";
+import type { RpcClient } from "../../rpc/client.js";
 import { parseTagPairs, UsageError } from "../argv.js";
 import type { CliCommand } from "../command.js";
 import { escapeControlCharacters } from "../output.js";
 import { callAgent, defineFlagsWithRpc, rpcFlags } from "../rpc-options.js";
+import { fetchNodeName } from "../rpc-requests.js";
 
 export const joinCommand: CliCommand = {
   name: "join",
@@ -30,11 +33,14 @@ export const leaveCommand: CliCommand = {
   name: "leave",
   usage: "[options]",
   description:
-    "Leaves the cluster gracefully and stops the agent. The other members then report the agent's status as left instead of failed. The command prints a warning if a load balancer did not confirm the drain.",
+    "Leaves the cluster gracefully and stops the agent. The other members then report the agent's status as left instead of failed. The command prints a warning if a load balancer did not confirm the drain. It cannot stop another member, and fails if an argument names one.",
   examples: { "Leave the cluster and stop the local agent": "leave" },
   options: rpcFlags,
   run: async (args, terminal) => {
-    const warnings = await callAgent(args, terminal, "Error leaving", (agent) => agent.leave());
+    const warnings = await callAgent(args, terminal, "Error leaving", async (agent) => {
+      await rejectOtherMembers(agent, args.positionals);
+      return await agent.leave();
+    });
     for (const warning of warnings) terminal.err(`Warning: ${escapeControlCharacters(warning)}.\n`);
     terminal.out("Graceful leave complete\n");
     return 0;
@@ -92,3 +98,23 @@ export const tagsCommand: CliCommand = {
     return 0;
   },
 };
+
+/**
+ * Throws if an argument of `leave` names another member, because the wrong agent would stop. Any other
+ * argument is ignored, as in Serf.
+ */
+async function rejectOtherMembers(agent: RpcClient, words: readonly string[]): Promise<void> {
+  if (words.length === 0) return;
+  const members = await agent.gossipMembers();
+  const self = await fetchNodeName(agent);
+  const other = members.find(({ name }) => name !== self && words.includes(name));
+  if (other === undefined) return;
+  const { name, status } = other;
+  const remedy =
+    status === "alive"
+      ? `Run "gossipd leave" on ${name}, or "gossipd drain ${name}" to take it out of rotation.`
+      : `To remove ${name} from the member list, run "gossipd force-leave -prune ${name}".`;
+  throw new OperatorError(
+    escapeControlCharacters(`this command would stop ${self}, not ${name}. ${remedy}`),
+  );
+}
