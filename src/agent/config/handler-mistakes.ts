@@ -1,6 +1,7 @@
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { memberEventKinds } from "../../base/cluster/member.js";
+import { classifyQuery, parseRemoteControl } from "../../base/cluster/remote-control.js";
 import { groupBy } from "../../base/collections.js";
 import { runIgnoringOperatorError } from "../../base/errors.js";
 import {
@@ -73,9 +74,7 @@ export function describeHandlerMistake(text: string): string | undefined {
 
 /** Returns warnings about member events that the handlers need, but are not registered for. */
 export function findMissingHandlerEvents({ eventHandlers, handlerPool }: Settings): string[] {
-  const specs = eventHandlers.flatMap(
-    (text) => runIgnoringOperatorError(() => parseAnyHandlerSpec(text)) ?? [],
-  );
+  const specs = parseValidSpecs(eventHandlers);
   if (handlerPool !== "") return [...findUnhandledPoolEvents(specs), ...findMissedFailures(specs)];
   const bundled = specs.filter(({ script }) =>
     parseFirstShellCommand(script).words.some(isBundledProxyScript),
@@ -84,6 +83,29 @@ export function findMissingHandlerEvents({ eventHandlers, handlerPool }: Setting
   return [
     "Warning: the bundled handler takes member-join but not member-update, so a server that becomes ready after it has joined is not added; set -handler-pool, or add member-update to the filter",
   ];
+}
+
+/**
+ * Returns warnings about handlers for user events and queries that `-remote-control` refuses. A handler
+ * for all events is not reported, because it may exist only for member events.
+ */
+export function findRestrictedHandlers({ eventHandlers, remoteControl }: Settings): string[] {
+  const allowed = runIgnoringOperatorError(() => parseRemoteControl(remoteControl));
+  if (allowed === undefined) return [];
+  const filters = parseValidSpecs(eventHandlers)
+    .filter(isEventHandlerSpec)
+    .map(({ filter }) => filter);
+  const warnings = filters.flatMap((filter) => {
+    if (filter.kind !== "user" && filter.kind !== "query") return [];
+    const required = filter.kind === "user" ? "events" : classifyQuery(filter.name);
+    if (required === "unrestricted" || allowed.includes(required)) return [];
+    return `Warning: other members cannot trigger the handler for ${quoteFilterPart(formatEventFilter(filter))}, because -remote-control does not allow "${required}"; allow it unless the handler is only for local use`;
+  });
+  return [...new Set(warnings)];
+}
+
+function parseValidSpecs(texts: readonly string[]): readonly AnyHandlerSpec[] {
+  return texts.flatMap((text) => runIgnoringOperatorError(() => parseAnyHandlerSpec(text)) ?? []);
 }
 
 function findUnhandledPoolEvents(specs: readonly AnyHandlerSpec[]): string[] {

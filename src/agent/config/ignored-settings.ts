@@ -15,6 +15,7 @@ const fixByRepeatedFlag: Readonly<Record<string, string>> = {
   lb: "define all balancers in one file",
   "handler-pool": 'to select several values, use a selector such as "role in (web|api)"',
   encrypt: "to use several keys, list them in a -keyring-file",
+  "remote-control": "to allow several kinds, separate them with commas",
   role: "a member has only one role, so put the others in separate tags",
 };
 

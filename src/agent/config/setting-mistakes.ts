@@ -17,7 +17,11 @@ import {
   findListenAddressMistake,
   findSeedMistake,
 } from "./address-mistakes.js";
-import { describeHandlerMistake, findMissingHandlerEvents } from "./handler-mistakes.js";
+import {
+  describeHandlerMistake,
+  findMissingHandlerEvents,
+  findRestrictedHandlers,
+} from "./handler-mistakes.js";
 import { type ConfigSource, formatConfigSource, type MergedSettings } from "./merge.js";
 import {
   findSettingByFlag,
@@ -103,6 +107,7 @@ export function findSettingMistakes(
   return [
     ...warnings,
     ...findMissingHandlerEvents(merged.settings),
+    ...findRestrictedHandlers(merged.settings),
     ...findUnusableSettings(merged.settings),
   ];
 }

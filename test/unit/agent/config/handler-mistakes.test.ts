@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { loadConfig } from "../../../../src/agent/config/config.js";
 import { findMissingHandlerEvents } from "../../../../src/agent/config/handler-mistakes.js";
 
 const update = "member-join,member-leave=./update.sh --token secret";
@@ -30,4 +31,22 @@ test.for([
 
 test("does not warn of missed failures without a handler pool", () => {
   expect(findMissingHandlerEvents({ eventHandlers: [update, alert], handlerPool: "" })).toEqual([]);
+});
+
+test.for([
+  ["user:deploy", ["none"], 'does not allow "events"'],
+  ["query", ["events"], 'does not allow "queries"'],
+  ["query:lb-order", ["queries"], 'does not allow "lb"'],
+  ["user", ["keys", "events"], "-remote-control is repeated"],
+  ["user,query:load", ["events,queries"], undefined],
+  ["query:lb-drained", ["none"], undefined],
+  ["*", ["none"], undefined],
+])("a handler for %s with -remote-control %j gives the warning %s", ([filter, values, warning]) => {
+  const flags = [
+    { flag: "event-handler", value: `${filter}=true` },
+    ...values.map((value) => ({ flag: "remote-control", value })),
+  ];
+  expect(loadConfig({ flags, environment: {} }).mistakes).toEqual(
+    warning === undefined ? [] : [expect.stringContaining(warning)],
+  );
 });
