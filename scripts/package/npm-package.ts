@@ -25,8 +25,13 @@ const unusedFiles =
  * so that image scanners find them.
  */
 export function copyNpmPackage(home: string): void {
-  for (const path of ["package.json", "README.md", "LICENSE", ...manifest.files]) {
-    copyTree(path, join(home, "node_modules/gossipd", path), /(^|\/)(node_modules|\.env)$/);
+  const included = manifest.files.filter((pattern) => !pattern.startsWith("!"));
+  for (const path of ["package.json", "README.md", "LICENSE", ...included]) {
+    copyTree(
+      path,
+      join(home, "node_modules/gossipd", path),
+      /(^|\/)(node_modules|\.env(\.[^/]*)?)$/,
+    );
   }
   for (const path of listProductionPackages()) copyTree(path, join(home, path), unusedFiles);
 }
