@@ -129,7 +129,7 @@ function listServerGroups(
 
 /** Returns the host of an address whose prefix selects TCP (configuration manual, "Address formats"). */
 function removeTcpPrefix(host: string): string {
-  return /^(?:stream\+)?(?:ip|ipv[46]|(?:mp)?tcp[46]?)@\[?(.*?)\]?$/.exec(host)?.[1] ?? host;
+  return host.replace(/^(stream\+)?((ip|ipv[46]|(mp)?tcp[46]?)@)?/, "").replace(/^\[(.*)\]$/, "$1");
 }
 
 function respondsWithoutServers({ directives }: ConfigSection): boolean {

@@ -28,6 +28,8 @@ export interface ConfiguredServer extends LineSource {
   /** An IP address or host name, or else the address as written if the server does not use TCP. */
   readonly host: string;
   readonly port: number;
+  /** Whether the proxy has its own way to resolve {@link host}, such as HAProxy's `resolvers`. */
+  readonly hasResolutionOptions?: boolean;
 }
 
 type ServerOwner = Pick<Member, "name" | "address" | "status" | "tags">;
@@ -105,9 +107,10 @@ async function checkServer(
   shared: SharedServerContext,
 ): Promise<readonly Finding[]> {
   const { host, name, port, location } = server;
-  if (nonTcpAddress.test(host)) {
-    const subject = `server ${name} at ${host}`;
-    return new FindingCollector("backend", subject).skip("not checked: not a TCP address");
+  const obstacle = explainUntestable(server);
+  if (obstacle !== undefined) {
+    const subject = `server ${name} at ${host || "*"}`;
+    return new FindingCollector("backend", subject).skip(`not checked: ${obstacle}`);
   }
   const findings = new FindingCollector(
     "backend",
@@ -115,6 +118,8 @@ async function checkServer(
   );
   const ip = normalizeIp(host) ?? (await lookup(host).catch(() => undefined))?.address;
   if (ip === undefined) {
+    if (server.hasResolutionOptions)
+      return findings.skip("not checked: the proxy has its own settings for resolving the name");
     return findings.fail(`cannot resolve ${host}`, {
       cause:
         "the proxy resolves host names at start-up and fails to start if any of them cannot be resolved",
@@ -122,9 +127,18 @@ async function checkServer(
         `use an IP address in ${location}; to list member addresses, run: ${gossipd("members")}`,
     });
   }
-  const dialResult = port === 0 ? "refused" : await dial(ip, port);
+  const dialResult = await dial(ip, port);
   const context = { ...shared, ...server, ip, owner: findMemberAt(ip, shared), findings };
   return reportDialResult(dialResult, context);
+}
+
+/** Returns why a connection attempt would prove nothing about a server, if that is the case. */
+function explainUntestable({ host, port }: ConfiguredServer): string | undefined {
+  if (nonTcpAddress.test(host)) return "not a TCP address";
+  const ip = normalizeIp(host);
+  if (host === "" || host === "*") return "the proxy uses the address that the client connected to";
+  if (ip === undefined && !/^[\w.-]+$/.test(host)) return "unknown address format";
+  return port === 0 ? "the address has no fixed port" : undefined;
 }
 
 /** Returns the member at `ip`, preferring an alive one. */

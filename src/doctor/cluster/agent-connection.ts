@@ -164,7 +164,7 @@ function checkRestartNeeded(
   else {
     handlers.fail(`configured but not loaded: ${missing.join("; ")}`, {
       cause: "the configuration changed after the agent started",
-      remedy: `kill -HUP ${setup.pid}`,
+      remedy: "gossipd reload",
     });
   }
 }

@@ -188,6 +188,7 @@ test.for([
   ["haproxy", "app unix@/run/app.sock"],
   ["haproxy", "app /run/app.sock"],
   ["haproxy", "app stream+unix@app.sock"],
+  ["haproxy", "app stream+/run/app.sock"],
   ["haproxy", "app abns@app"],
   ["haproxy", "app sockpair@5"],
   ["haproxy", "app quic4@127.0.0.1:1"],
@@ -199,11 +200,19 @@ test.for([
   ]);
 });
 
-test.for(["ip", "ipv4", "tcp4", "mptcp", "stream+ipv4"])(
-  "connects to an HAProxy server with the prefix %s@",
+test.for(["ip@", "ipv4@", "tcp4@", "mptcp@", "stream+ipv4@", "stream+"])(
+  "connects to an HAProxy server with the prefix %s",
   async (prefix) => {
-    const findings = await checkPoolOf("haproxy", `app ${prefix}@${await startHealthyServer()}`);
+    const findings = await checkPoolOf("haproxy", `app ${prefix}${await startHealthyServer()}`);
     expect(findings.map(({ result }) => result)).toEqual(["ok", "ok"]);
+  },
+);
+
+test.for(["*:8080", ":8080", "ipv4@*:8080", "127.0.0.1", "127.0.0.1:+1", "future+127.0.0.1:1"])(
+  "skips the HAProxy server at %s, whose destination is unknown",
+  async (address) => {
+    const findings = await checkPoolOf("haproxy", `app ${address}`);
+    expect(findings.map(({ result }) => result)).toEqual(["skipped", "skipped"]);
   },
 );
 

@@ -33,7 +33,8 @@ const untestableOptions = ["transparent", "interface", "namespace"];
 export function parseBindAddresses({ words, line }: BindDirective): readonly ListenAddress[] {
   if (words.slice(2).some((word) => untestableOptions.includes(word))) return [];
   const ipv6Only = !words.includes("v4v6");
-  return (words[1] ?? "").split(",").flatMap((spec) => {
+  return (words[1] ?? "").split(",").flatMap((address) => {
+    const spec = address.replace(/^stream\+/, "");
     if (nonTcpAddress.test(spec)) return [];
     const [, family = "", named = "", range = ""] = tcpAddress.exec(spec) ?? [];
     const [first = 0, last = first] = range.split("-").map(Number);
