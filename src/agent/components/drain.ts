@@ -109,7 +109,7 @@ export class DrainCoordinator {
 
   #report(ack: BalancerDrainAck, elapsedMs: Millis): void {
     const { log } = this.#context;
-    const { balancer, closed, done, emptied, inUse, member, state, warning } = ack;
+    const { balancer, closed, done, emptied, inUse, member, paused, state, warning } = ack;
     if (emptied !== undefined)
       log.warn(
         { balancer, member, pools: emptied },
@@ -117,11 +117,11 @@ export class DrainCoordinator {
       );
     if (!done) {
       log.warn(
-        { balancer, member, state, inUse, elapsedMs },
+        { balancer, member, state, inUse, ...(paused && { paused }), elapsedMs },
         "load balancer did not finish draining this member",
       );
       this.warnings.push(
-        `${balancer} on ${member} did not confirm the drain (${state ?? "no response"})`,
+        `${balancer} on ${member} did not confirm the drain (${paused ? "paused" : (state ?? "no response")})`,
       );
       return;
     }
