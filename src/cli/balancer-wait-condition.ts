@@ -81,7 +81,7 @@ function listReports(
   const lines = parseStatusResponses(payload);
   // Lines are sorted by severity, so those that follow a healthy one would have reported nothing.
   const last = lines.at(-1);
-  const omitted = last && isSettled(last) && mayBeTruncated(payload) ? last : undefined;
+  const omitted = last && isSettled(last) && mayBeTruncated(payload, name) ? last : undefined;
   return selectBalancers(tags, lines).map((balancer) => ({
     member: name,
     balancer,

@@ -165,8 +165,8 @@ export class BalancerHost {
   }
 
   /** Returns the response to a load balancing query, or undefined for any other query. */
-  handleQuery(name: string, payload: Bytes): string | undefined {
-    return handleLbQuery(this.group, name, payload, this.#deps.now());
+  handleQuery(name: string, payload: Bytes, maxBytes: number): string | undefined {
+    return handleLbQuery(this.group, name, payload, this.#deps.now(), maxBytes);
   }
 
   /** Executes a JSON-encoded command and returns a one-line summary. Throws `OperatorError`. */

@@ -1,3 +1,4 @@
+import { defaultResponseSizeLimit } from "../base/cluster/response-size.js";
 import type { MemberRecordTable } from "../base/record-map.js";
 import { hours, type Instant, minutes, seconds } from "../base/units.js";
 import type { SwimConfig } from "../swim/config.js";
@@ -76,7 +77,7 @@ const tuning = {
   /** Maximum size of a user event in bytes. It cannot exceed 9216. */
   userEventSizeLimit: 512,
   querySizeLimit: 1_024,
-  queryResponseSizeLimit: 1_024,
+  queryResponseSizeLimit: defaultResponseSizeLimit,
   /** Maximum time for which member events are coalesced. 0 disables coalescing. */
   coalescePeriod: seconds(3),
   /** Coalesced member events are flushed after this much time without a further change. */

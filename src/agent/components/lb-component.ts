@@ -1,4 +1,5 @@
 import { join } from "node:path";
+import { getResponseCapacityBytes } from "../../base/cluster/response-size.js";
 import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
@@ -31,7 +32,10 @@ type LbReloadResult = "unchanged" | "changed" | "rejected";
 
 export interface LbComponentDeps extends Pick<LoadBalancerDeps, "log" | "now" | "onReconciled"> {
   readonly schedule: typeof scheduleTimeout;
-  readonly serf: Pick<Serf, "health" | "local" | "members" | "isSuspected" | "hasCrashed">;
+  readonly serf: Pick<
+    Serf,
+    "health" | "local" | "members" | "isSuspected" | "hasCrashed" | "responseSizeLimit"
+  >;
   /** Returns false while the member list may be incomplete. */
   readonly isJoined: () => boolean;
   readonly tags: Pick<LocalTagStore, "setTransient">;
@@ -124,7 +128,9 @@ export class LbComponent {
    * query.
    */
   handleQuery(name: string, payload: Bytes): string | undefined {
-    return this.#getFreshHost()?.handleQuery(name, payload);
+    const { local, responseSizeLimit } = this.#deps.serf;
+    const maxBytes = getResponseCapacityBytes(local.name, responseSizeLimit);
+    return this.#getFreshHost()?.handleQuery(name, payload, maxBytes);
   }
 
   /** Executes a JSON-encoded command and returns a one-line summary. Throws `OperatorError`. */

@@ -1,4 +1,5 @@
 import type { BuiltinQueryName } from "../../base/cluster/remote-control.js";
+import { getResponseCapacityBytes } from "../../base/cluster/response-size.js";
 import { OperatorError } from "../../base/errors.js";
 import { type Fields, parseFields } from "../../base/json/json-schema.js";
 import type { Bytes } from "../../base/units.js";
@@ -86,16 +87,17 @@ export interface QueryResponseSizeParams {
   readonly responseLimit: number;
 }
 
-/**
- * Size of a response excluding its payload and the two node names: the other fields plus the relay
- * envelope.
- */
-const overheadBytes = 160;
+/** Allowance for the envelope of a relayed response, without the requester's name. */
+const relayEnvelopeBytes = 109;
 
 /** Returns the maximum payload size of a response to `requester`. */
 export function getMaxResponsePayloadBytes(
   requester: string,
   { responseLimit, self }: QueryResponseSizeParams,
 ): number {
-  return responseLimit - overheadBytes - encodeText(self).length - encodeText(requester).length;
+  return (
+    getResponseCapacityBytes(self, responseLimit) -
+    relayEnvelopeBytes -
+    encodeText(requester).length
+  );
 }

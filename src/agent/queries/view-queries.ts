@@ -1,5 +1,6 @@
 import { formatAddress } from "../../base/cluster/address.js";
 import type { Member } from "../../base/cluster/member.js";
+import { getResponseCapacityBytes } from "../../base/cluster/response-size.js";
 import { weakMemoize } from "../../base/collections.js";
 import { type MemberDigestEntry, MemberListDigest } from "../../observe/view/view-digest.js";
 import {
@@ -10,11 +11,6 @@ import {
 import type { Serf } from "../../serf/serf.js";
 import { encodeText } from "../../wire/text.js";
 import type { IntrospectionServices } from "./introspection.js";
-
-/**
- * Size of a query response excluding the node name and the payload: numeric fields and field names.
- */
-const responseOverheadBytes = 80;
 
 /**
  * Registers the introspection method and the peer query that report this agent's membership view,
@@ -31,7 +27,7 @@ export function registerMembershipViewQueries(
   const view = (): MemberListDigest => new MemberListDigest(serf.members().map(toViewEntry));
   introspection.methods.on("view", () => toMemberListDigestResponse(view()));
   introspection.peerQueries.set(memberListQueryName, (payload) => {
-    const maxBytes = responseSizeLimit - responseOverheadBytes - encodeText(serf.local.name).length;
+    const maxBytes = getResponseCapacityBytes(serf.local.name, responseSizeLimit);
     const response = handleMemberListRequest(new TextDecoder().decode(payload), view(), maxBytes);
     return response === undefined ? undefined : encodeText(response);
   });

@@ -1,4 +1,5 @@
 import { memberEventKinds } from "../../base/cluster/member.js";
+import { getResponseCapacityBytes } from "../../base/cluster/response-size.js";
 import { asOperatorErrorOrRethrow, ignoreOperatorError, OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { type BackoffRange, computeBackoff } from "../../base/time/backoff.js";
@@ -193,7 +194,9 @@ export class LbSidecar implements FollowedAgent {
     // Queries also trigger a refresh, because their sender has usually just changed its tags.
     await this.#refresh();
     if (event.kind !== "query") return;
-    const response = host.handleQuery(event.name, event.payload);
+    // RPC does not report the agent's size limit, so the default is assumed.
+    const maxBytes = getResponseCapacityBytes(this.#session?.self ?? "");
+    const response = host.handleQuery(event.name, event.payload, maxBytes);
     if (response === undefined) return;
     await agent.respond(event.id, Buffer.from(response)).catch((error: unknown) => {
       this.#deps.log.warn(

@@ -1,3 +1,4 @@
+import { getResponseCapacityBytes } from "../../base/cluster/response-size.js";
 import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
 import { tryParseJsonObject } from "../../base/json/json-object.js";
 import * as json from "../../base/json/json-schema.js";
@@ -23,7 +24,7 @@ import {
  */
 export const lbQueryNames = ["lb-drained", "lb-status", "lb-order"] as const;
 
-/** Maximum response payload. Serf limits a response to 1,024 bytes, including its own envelope. */
+/** Maximum response payload, even if the agent allows more, so that a response fits in one packet. */
 const maxResponseBytes = 1_000;
 
 /** Maximum length of a reason or a warning in `lb-drained`, so that a line with both still fits. */
@@ -94,23 +95,26 @@ export const lbCommandErrorPrefix = "error: ";
  * Returns the response to the query `name`, or undefined if the query is not addressed to a local
  * balancer.
  *
- * The payload is untrusted. Validation errors are returned in the response.
+ * The payload is untrusted. Validation errors are returned in the response, whose size is at most
+ * `capacityBytes`.
  */
 export function handleLbQuery(
   balancer: QueryTarget,
   name: string,
   payload: Bytes,
   now: Instant,
+  capacityBytes: number,
 ): string | undefined {
+  const maxBytes = Math.min(capacityBytes, maxResponseBytes);
   const text = new TextDecoder().decode(payload);
   switch (name) {
     case "lb-drained":
-      return formatDrainResponse(balancer.drainStatus(text.trim()));
+      return formatDrainResponse(balancer.drainStatus(text.trim()), maxBytes);
     case "lb-status":
-      return formatStatusResponse(balancer.status());
+      return formatStatusResponse(balancer.status(), maxBytes);
     case "lb-order": {
       const result = executeCommand(balancer, text, now);
-      return result && truncate(result, maxResponseBytes);
+      return result && truncate(result, maxBytes);
     }
     default:
       return undefined;
@@ -118,7 +122,10 @@ export function handleLbQuery(
 }
 
 /** If the responses do not all fit in the payload, those that are `out` are omitted first. */
-function formatDrainResponse(responses: readonly DrainResponse[]): string | undefined {
+function formatDrainResponse(
+  responses: readonly DrainResponse[],
+  maxBytes: number,
+): string | undefined {
   const sorted = trafficStates.flatMap((state) =>
     responses.filter((response) => response.state === state),
   );
@@ -128,14 +135,17 @@ function formatDrainResponse(responses: readonly DrainResponse[]): string | unde
     warning: line.warning && truncate(line.warning, maxDrainTextLength),
   }));
   // The caller needs a line from every balancer, so drop the details that decide nothing first.
-  const brief = sorted.map(({ reason, emptied, closed, warning, ...essentials }) => ({
+  const brief = sorted.map(({ reason, emptied, closed, paused, warning, ...essentials }) => ({
     ...essentials,
     warning: warning && truncate(warning, minTextLength),
   }));
-  return serializeLines(lines, brief);
+  return serializeLines(lines, brief, maxBytes);
 }
 
-function formatStatusResponse({ balancers, virtualIp }: LbStatus): string | undefined {
+function formatStatusResponse(
+  { balancers, virtualIp }: LbStatus,
+  maxBytes: number,
+): string | undefined {
   // Truncate the reasons and omit the names so that every line fits. If that is not enough, the
   // balancers that have nothing to report are omitted first.
   const isQuiet = ({ condition, unserved }: BalancerStatus): boolean =>
@@ -147,10 +157,10 @@ function formatStatusResponse({ balancers, virtualIp }: LbStatus): string | unde
   ];
   const first = virtualIp === null ? [] : [toVirtualIpResponse(virtualIp)];
   const lineCount = sorted.length + first.length;
-  const maxReasonLength = Math.floor(maxResponseBytes / Math.max(1, lineCount)) - statusFieldsBytes;
+  const maxReasonLength = Math.floor(maxBytes / Math.max(1, lineCount)) - statusFieldsBytes;
   const lines = sorted.map((status) => toStatusLine(status, maxReasonLength));
   const brief = lines.map(({ hashLayout, missing, ...line }) => line);
-  return serializeLines([...first, ...lines], [...first, ...brief]);
+  return serializeLines([...first, ...lines], [...first, ...brief], maxBytes);
 }
 
 function toStatusLine(status: BalancerStatus, maxReasonLength: number): StatusLine {
@@ -177,8 +187,8 @@ function toStatusLine(status: BalancerStatus, maxReasonLength: number): StatusLi
 }
 
 /** Returns true if a response to `lb-status` is too full to show that no line was omitted. */
-export function mayBeTruncated(payload: Bytes): boolean {
-  return payload.length > maxResponseBytes - statusLineBytes;
+export function mayBeTruncated(payload: Bytes, responder: string): boolean {
+  return payload.length > getResponseCapacityBytes(responder) - statusLineBytes;
 }
 
 function toVirtualIpResponse({ address, holder, state }: VirtualIpStatus): VirtualIpResponse {
@@ -190,22 +200,40 @@ function toVirtualIpResponse({ address, holder, state }: VirtualIpStatus): Virtu
   };
 }
 
-function truncate(text: string, length: number): string {
-  const maxLength = Math.max(minTextLength, length);
-  return text.length <= maxLength ? text : `${text.slice(0, maxLength - 3)}...`;
+/** Shortens `text` so that it takes at most `bytes` bytes in a JSON string. */
+function truncate(text: string, bytes: number): string {
+  const maxBytes = Math.max(minTextLength, bytes);
+  if (getEscapedBytes(text) <= maxBytes) return text;
+  const ellipsis = "...";
+  let remainingBytes = maxBytes - ellipsis.length;
+  let kept = "";
+  for (const character of text) {
+    remainingBytes -= getEscapedBytes(character);
+    if (remainingBytes < 0) break;
+    kept += character;
+  }
+  return `${kept}${ellipsis}`;
+}
+
+function getEscapedBytes(text: string): number {
+  return Buffer.byteLength(JSON.stringify(text).slice(1, -1));
 }
 
 /**
  * Serialises `full` if it fits in a response, and otherwise as many complete lines of `brief` as do.
  * Returns undefined if there are none.
  */
-function serializeLines(full: ResponseLine[], brief: ResponseLine[]): string | undefined {
+function serializeLines(
+  full: ResponseLine[],
+  brief: ResponseLine[],
+  maxBytes: number,
+): string | undefined {
   // A JSON array is one byte longer than its elements as lines.
-  const lines = Buffer.byteLength(JSON.stringify(full)) <= maxResponseBytes ? full : brief;
+  const lines = Buffer.byteLength(JSON.stringify(full)) <= maxBytes ? full : brief;
   let text = "";
   for (const line of lines) {
     const extended = `${text}${JSON.stringify(line)}\n`;
-    if (Buffer.byteLength(extended) > maxResponseBytes) break;
+    if (Buffer.byteLength(extended) > maxBytes) break;
     text = extended;
   }
   return text === "" ? undefined : text;

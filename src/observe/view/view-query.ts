@@ -1,6 +1,7 @@
 import { tryParseJsonObject } from "../../base/json/json-object.js";
 import * as json from "../../base/json/json-schema.js";
 import { compareStrings, sortEntriesByKey } from "../../base/text/compare-strings.js";
+import { utf8Length } from "../../base/text/utf8-length.js";
 import {
   computeTagsDigest,
   isAliveOrLeaving,
@@ -118,15 +119,6 @@ function encodeEntry({ name, address, status, tags }: MemberDigestEntry, maxByte
   const head = [name, address, status, computeTagsDigest(tags)];
   const withTags = JSON.stringify([...head, Object.fromEntries(tags)]);
   return utf8Length(withTags) <= maxBytes ? withTags : JSON.stringify(head);
-}
-
-function utf8Length(text: string): number {
-  let bytes = 0;
-  for (const character of text) {
-    const code = character.codePointAt(0) ?? 0;
-    bytes += code < 0x80 ? 1 : code < 0x800 ? 2 : code < 0x1_0000 ? 3 : 4;
-  }
-  return bytes;
 }
 
 function parseResponse(text: string): Readonly<Record<string, unknown>> | undefined {

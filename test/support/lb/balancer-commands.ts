@@ -66,7 +66,7 @@ export class BalancerCommands {
         balancers: balancers.map((balancer) => balancer.status()),
       }),
     };
-    const text = handleLbQuery(target, name, payload, 0);
+    const text = handleLbQuery(target, name, payload, 0, 1_000);
     if (text !== undefined) onReply({ kind: "response", from: "lb1", payload: Buffer.from(text) });
     return { stop: async () => {}, done: Promise.resolve() };
   };

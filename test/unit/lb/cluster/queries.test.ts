@@ -1,5 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { getResponseCapacityBytes } from "../../../../src/base/cluster/response-size.js";
 import { OperatorError } from "../../../../src/base/errors.js";
 import {
   handleLbQuery,
@@ -9,6 +10,7 @@ import {
 } from "../../../../src/lb/cluster/queries.js";
 import type { LbCommand } from "../../../../src/lb/host.js";
 import type { BalancerStatus, DrainResponse } from "../../../../src/lb/report/status.js";
+import { encodeSerfMessage } from "../../../../src/wire/serf-codec.js";
 
 const bytes = (text: string): Buffer => Buffer.from(text);
 
@@ -61,7 +63,7 @@ class FakeLoadBalancer {
   }
 
   query(name: string, payload: string | Buffer): string | undefined {
-    return handleLbQuery(this, name, Buffer.from(payload), 1_000);
+    return handleLbQuery(this, name, Buffer.from(payload), 1_000, 1_000);
   }
 }
 
@@ -249,5 +251,44 @@ test("handles arbitrary payloads without throwing or exceeding the response limi
       parseDrainResponses(raw);
       parseStatusResponses(raw);
     }),
+  );
+});
+
+test("every response fits in the size limit with its envelope, for any names and reasons", () => {
+  const name = fc.integer({ min: 1, max: 128 }).map((length) => "n".repeat(length));
+  const text = fc
+    .tuple(fc.constantFrom("a", "é", "語", '"', "\u001b"), fc.integer({ min: 1, max: 1_200 }))
+    .map(([character, count]) => character.repeat(count));
+  const limits = fc.constantFrom(600, 1_024);
+  fc.assert(
+    fc.property(
+      name,
+      fc.array(name, { minLength: 1, maxLength: 30 }),
+      text,
+      limits,
+      (from, nodes, reason, limit) => {
+        const unserved = nodes.map((node) => ({ node }));
+        const balancers = new FakeLoadBalancer(createStatus("edge", { reason, unserved }));
+        balancers.drainResponses.push({ balancer: "edge", state: "out", reason, warning: reason });
+        balancers.execute = () => reason;
+        const capacity = getResponseCapacityBytes(from, limit);
+        const requests = {
+          "lb-status": "",
+          "lb-drained": nodes[0],
+          "lb-order": '{"kind":"pause"}',
+        };
+        for (const [query, request] of Object.entries(requests)) {
+          const payload = bytes(handleLbQuery(balancers, query, bytes(request), 0, capacity));
+          const envelope = {
+            kind: "query-response",
+            ltime: 2 ** 52,
+            id: 2 ** 32 - 1,
+            flags: 0,
+            from,
+          };
+          expect(encodeSerfMessage({ ...envelope, payload }).length).toBeLessThanOrEqual(limit);
+        }
+      },
+    ),
   );
 });
