@@ -32,10 +32,11 @@ export function explainDnsResolution(
     result: targetsInOrder.length === 0 ? "empty" : "found",
     places: targetsInOrder.map(toResolvedPlace),
     some: maxTargets ?? null,
-    members: members.map((member) => {
-      const { target, reason } = index.evaluate(member);
-      return { name: member.name, place: target ? toResolvedPlace(target) : null, reason };
-    }),
+    members: index.evaluate(members).map((member) => ({
+      name: member.name,
+      place: member.target ? toResolvedPlace(member.target) : null,
+      reason: member.reason,
+    })),
   };
 }
 

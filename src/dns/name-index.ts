@@ -108,9 +108,9 @@ export class DnsNameIndex {
     return this.#findInDatacenter(labels) ?? match ?? { kind: "unknown" };
   }
 
-  /** Returns the member's target, or the reason why it is excluded from responses. */
-  evaluate(member: LbMember): DnsEligibility {
-    return evaluateDnsEligibility(member, this.#getTargetName);
+  /** Returns each member's target, or the reason why it is excluded from responses. */
+  evaluate(members: MemberGroup): readonly DnsEligibility[] {
+    return evaluateDnsEligibility(members, this.#getTargetName);
   }
 
   /**
@@ -236,7 +236,7 @@ export class DnsNameIndex {
   }
 
   #createMatch(members: MemberGroup): DnsTargetMatch {
-    const targets = members.flatMap((member) => this.evaluate(member).target ?? []);
+    const targets = this.evaluate(members).flatMap(({ target }) => target ?? []);
     return { kind: "group", targetSet: new DnsTargetSet(targets), members };
   }
 

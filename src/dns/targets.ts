@@ -1,4 +1,5 @@
 import { formatIp, parseIp, unmapIpv4 } from "../base/cluster/address.js";
+import { type Degradation, needsDegradedServers } from "../base/cluster/degraded.js";
 import { hash32 } from "../base/random.js";
 import type { Bytes } from "../base/units.js";
 import type { LbMember } from "../lb/model/membership-view.js";
@@ -8,7 +9,7 @@ import {
   validatePort,
   validateWeight,
 } from "../lb/model/validation.js";
-import { getRequestedState } from "../lb/policy/candidates.js";
+import { getRequestedState, getUsableDegradation } from "../lb/policy/candidates.js";
 import { computeSrvWeights } from "./srv-weights.js";
 
 /** An endpoint that a DNS name resolves to. */
@@ -29,23 +30,35 @@ export interface DnsTarget {
 
 /** Whether a member is included in DNS responses, and why. */
 export interface DnsEligibility {
+  readonly name: string;
   /** The member's target, or undefined if it is excluded. */
   readonly target: DnsTarget | undefined;
   /** A short reason for the exclusion, or an optional note if the member is included. */
   readonly reason: string;
+  readonly degradation?: Degradation | undefined;
 }
 
 /** Weight of a member without a `weight` tag, which is the same as in balancer pools. */
 export const defaultDnsWeight = 100;
 
-/**
- * Derives a member's DNS target from its status and tags. `getTargetName` returns the name that
- * resolves to the member's service address.
- */
+/** Returns the name that resolves to a member's service address. */
+type TargetNamer = (member: LbMember, ip: Bytes) => string;
+
+/** Decides which of the members that match one name are included. The result has the same order. */
 export function evaluateDnsEligibility(
-  member: LbMember,
-  getTargetName: (member: LbMember, ip: Bytes) => string,
-): DnsEligibility {
+  members: readonly LbMember[],
+  getTargetName: TargetNamer,
+): readonly DnsEligibility[] {
+  const results = members.map((member) => evaluateMember(member, getTargetName));
+  const usable = results.filter(({ target }) => target !== undefined);
+  if (needsDegradedServers(usable.map(({ degradation }) => degradation ?? "ready"))) return results;
+  return results.map((result) =>
+    result.degradation === undefined ? result : { ...result, target: undefined, reason: "slow" },
+  );
+}
+
+/** Derives a member's DNS target from its status and tags. */
+function evaluateMember(member: LbMember, getTargetName: TargetNamer): DnsEligibility {
   const errors: string[] = [];
   const { name, suspected, tags } = member;
   const read = <T>(tag: string, check: (text: string) => ValidationResult<T>): T | undefined => {
@@ -63,11 +76,13 @@ export function evaluateDnsEligibility(
   if (gossipIp.error !== undefined) errors.push(`address ${gossipIp.error}`);
   const ip = parseIp(addressOverride ?? member.ip);
   const requestedState = getRequestedState(member, weight);
-  const exclude = (reason: string): DnsEligibility => ({ target: undefined, reason });
-  if (requestedState !== "ready")
+  const exclude = (reason: string): DnsEligibility => ({ name, target: undefined, reason });
+  const degradation = getUsableDegradation(member, weight);
+  if (requestedState !== "ready" && degradation === undefined)
     return exclude(weight === 0 && requestedState === "draining" ? "weight 0" : requestedState);
   if (errors.length > 0 || ip === undefined) return exclude(errors.join("; "));
   const notes = [
+    ...(degradation === undefined ? [] : ["slow, but needed"]),
     ...(suspected ? ["suspect, listed last"] : []),
     ...(port === undefined ? ["no port tag, omitted from SRV records"] : []),
   ];
@@ -80,7 +95,7 @@ export function evaluateDnsEligibility(
     hash: computeHashRingPosition(name),
     suspected,
   };
-  return { target: dnsTarget, reason: notes.join("; ") };
+  return { name, target: dnsTarget, reason: notes.join("; "), degradation };
 }
 
 /** The record types that are generated from targets. */

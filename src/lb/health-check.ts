@@ -74,7 +74,7 @@ export async function runHealthCheck(
 }
 
 async function attemptCheck(
-  { ip, port, probe }: HealthCheckTarget,
+  { ip, port, probe, signal }: HealthCheckTarget,
   transport: HealthCheckTransport,
   onConnect: (() => void) | undefined,
 ): Promise<AttemptResult> {
@@ -93,7 +93,7 @@ async function attemptCheck(
     return classifyResponse(response);
   };
   await waitForTurn();
-  return probeSocket({ host: ip, port }, probe.timeout, exchange).catch(classifyError);
+  return probeSocket({ host: ip, port, signal }, probe.timeout, exchange).catch(classifyError);
 }
 
 /** Resolves when the newest waiting attempt may start. The callers limit how many can wait. */

@@ -37,7 +37,7 @@ function findHealthProblem(
 ): string | undefined {
   if (self?.joined === false) return "unhealthy: not joined to the cluster";
   if (state === "starting") {
-    return "unhealthy: the application has not passed its readiness checks (state starting)";
+    return "unhealthy: the application is not passing its readiness checks (state starting)";
   }
   // Only `draining` and `maint` count as not ready, so that a `state` tag that is used for another
   // purpose cannot fail a readiness probe.

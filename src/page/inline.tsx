@@ -60,7 +60,8 @@ const outlines: Partial<Record<DisplayStatus, string>> = {
 const marks: Partial<Record<DisplayStatus, string>> = {
   failed: "M-3,-3L3,3M3,-3L-3,3",
   suspected: "M0,-2.5V1.5M0,4.8V4.81",
-  starting: "M0,3V-3M-2.6,-0.6L0,-3.2L2.6,-0.6",
+  slow: "M0,-3.2V0L2.4,1.6",
+  unready: "M0,3V-3M-2.6,-0.6L0,-3.2L2.6,-0.6",
   draining: "M0,-3V3M-2.6,0.6L0,3.2L2.6,0.6",
   out: "M-2.6,0H2.6",
   maintenance: "M-2,-2.6V2.6M2,-2.6V2.6",

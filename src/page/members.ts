@@ -1,3 +1,4 @@
+import { getDegradation } from "../base/cluster/degraded.js";
 import { getMemberServiceState, stateTagName } from "../base/cluster/member.js";
 import type { LbStatus } from "../lb/report/status.js";
 import type { MemberInfo } from "../observe/member-info.js";
@@ -7,7 +8,8 @@ export const displayStatuses = [
   "alive",
   "failed",
   "suspected",
-  "starting",
+  "slow",
+  "unready",
   "draining",
   "out",
   "maintenance",
@@ -43,6 +45,8 @@ export function getDisplayStatus(member: DisplayMember): DisplayStatus {
   if (tag === undefined) return "alive";
   const state = getMemberServiceState(new Map([[stateTagName, tag]]));
   if (state === "ready") return "alive";
+  if (state === "starting")
+    return getDegradation(new Map(Object.entries(member.tags))) === undefined ? "unready" : "slow";
   return state === "draining" && isOut === true ? "out" : state;
 }
 
@@ -56,7 +60,8 @@ export function countByDisplayStatus(members: Iterable<MemberInfo>): Record<Disp
     alive: 0,
     suspected: 0,
     failed: 0,
-    starting: 0,
+    slow: 0,
+    unready: 0,
     draining: 0,
     out: 0,
     maintenance: 0,

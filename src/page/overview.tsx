@@ -1,5 +1,6 @@
 import type { JSX } from "preact";
 import { formatVerdict, summarizeVerdicts } from "../lb/model/verdict.js";
+import { groupSlowServers } from "../lb/report/slow-servers.js";
 import { listVerdictsNeedingAttention } from "../lb/report/status.js";
 import type { EventHistoryEntry } from "../observe/event-history.js";
 import type { LocalAgentInfo, MemberInfo } from "../observe/member-info.js";
@@ -129,6 +130,8 @@ export function buildHeadlines(
         ...nodes,
         ` is ${truncateMiddle(formatVerdict(first), 160)}`,
       );
+    for (const slow of balancer.pools.flatMap(groupSlowServers))
+      add("warn", `Pool ${slow.pool} has ${slow.summary}: `, ...formatMemberLinks(slow.nodes));
   }
   const suspects = withStatus("suspected");
   const [suspect] = suspects;

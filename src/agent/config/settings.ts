@@ -383,7 +383,7 @@ const runSettings = {
     "Interval between readiness checks (default 1s). Until the application is ready, the interval is capped at 200ms.",
   ),
   checkTimeout: duration({ flag: "check-timeout DURATION", default: 1_000 }).help(
-    "Timeout for each readiness check (default 1s).",
+    "Timeout for each readiness check (default 1s). If HTTP checks succeed later, within 30s, the member is degraded instead of down.",
   ),
   checkRise: integer({ flag: "check-rise COUNT", default: 1 }).help(
     "Number of consecutive successful checks required to mark the application as ready (default 1).",

@@ -3,7 +3,7 @@
 // or a slow database, each removal overloads the rest until the pool is empty.
 
 import { type Millis, seconds } from "../units.js";
-import { getMemberServiceState } from "./member.js";
+import { getMemberServiceState, stateTagName } from "./member.js";
 
 /** The tag of a degraded member. Its value is a {@link Degradation}. */
 export const degradedTagName = "degraded";
@@ -31,4 +31,15 @@ export function needsDegradedServers(servers: readonly (Degradation | "ready")[]
   const counts = { ready: 0, slow: 0, cold: 0 };
   for (const server of servers) counts[server] += 1;
   return counts.ready === 0 || counts.slow > counts.ready;
+}
+
+/**
+ * Returns the tags that a handler pool's scripts get for a server in rotation. A script that selects
+ * `state=ready` would drop a degraded server, and no join would restore it after its recovery.
+ */
+export function presentAsReady(tags: ReadonlyMap<string, string>): ReadonlyMap<string, string> {
+  if (getDegradation(tags) === undefined) return tags;
+  const presented = new Map(tags).set(stateTagName, "ready");
+  presented.delete(degradedTagName);
+  return presented;
 }

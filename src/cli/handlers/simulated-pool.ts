@@ -1,4 +1,5 @@
 import { parseIp } from "../../base/cluster/address.js";
+import { presentAsReady } from "../../base/cluster/degraded.js";
 import type { Member } from "../../base/cluster/member.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
@@ -8,6 +9,7 @@ import { addHandlerPool } from "../../lb/config/handler-pool-config.js";
 import { toLbMember } from "../../lb/model/membership-view.js";
 import { matchesSelector } from "../../lb/model/selector.js";
 import { indexMembersByName, PoolCandidates } from "../../lb/policy/candidates.js";
+import { selectDegradedServers } from "../../lb/policy/degraded-servers.js";
 
 type EventWithMembers = Extract<HandlerEvent, { readonly members: unknown }>;
 
@@ -62,11 +64,16 @@ export class SimulatedPool {
     const health = { isolated: false, awareness: 0 };
     const view = { self: "", members: members.map(toLbMember), health, joined: true };
     const { byKey, refused } = new PoolCandidates(this.#config, indexMembersByName(view));
-    const ready = [...byKey.values()].filter(({ requestedState }) => requestedState === "ready");
+    const usable = [...byKey.values()].filter(
+      ({ degradation, requestedState }) => requestedState === "ready" || degradation !== undefined,
+    );
+    const needed = selectDegradedServers(this.#config, usable);
+    const ready = usable.filter((it) => it.requestedState === "ready" || needed.has(it));
     const ips = new Map(ready.map(({ ip, node }) => [node, parseIp(ip) as Bytes]));
     const servers = members.flatMap((member): Member[] => {
       const ip = ips.get(member.name);
-      return ip === undefined ? [] : [{ ...member, address: { ...member.address, ip } }];
+      const tags = presentAsReady(member.tags);
+      return ip === undefined ? [] : [{ ...member, address: { ...member.address, ip }, tags }];
     });
     return { refused, servers };
   }

@@ -3,6 +3,7 @@ import { escapeControlCharacters } from "../../base/text/escape-controls.js";
 import { formatTruncatedList, pluralize } from "../../base/text/format-text.js";
 import { formatDuration } from "../../base/time/duration.js";
 import { isBalancerHealthy } from "../../lb/report/read-status.js";
+import { groupSlowServers } from "../../lb/report/slow-servers.js";
 import {
   type BalancerStatus,
   formatBalancerCondition,
@@ -90,6 +91,9 @@ function formatBalancer(balancer: BalancerStatus, now: string, width: number): s
       emptyReason === undefined ? [] : `pool ${pool}: ${emptyReason}`,
     ),
     warning: listWarnings(balancer),
+    slow: balancer.pools
+      .flatMap(groupSlowServers)
+      .map(({ nodes, pool, summary }) => `pool ${pool}: ${summary} [${formatNodeNames(nodes)}]`),
     waiting: waits,
     pending: listMembersWithoutServer(balancer)
       .filter(({ verdict }) => verdict === "pending")

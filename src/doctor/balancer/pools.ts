@@ -11,6 +11,7 @@ import {
   type PoolCandidate,
   PoolCandidates,
 } from "../../lb/policy/candidates.js";
+import { groupSlowServers } from "../../lb/report/slow-servers.js";
 import { type BalancerStatus, listMembersWithoutServer } from "../../lb/report/status.js";
 import {
   createHostRemediationStep,
@@ -69,10 +70,15 @@ export async function checkPool(
     reportVerdicts(pool.name, status, details, findings);
   else if (ready.length > 0) findings.okIfNoProblems(`${pluralize(ready.length, "member")} ready`);
   else {
-    const states = poolMembers.map(({ node, requestedState }) => `${node} (${requestedState})`);
+    const states = poolMembers.map((member) => `${member.node} (${describeState(member)})`);
     findings.fail(`no member is ready: ${states.join(", ")}`, details);
   }
   return [...applicationFindings, ...findings.all];
+}
+
+function describeState({ degradation, requestedState }: PoolCandidate): string {
+  if (degradation !== undefined) return "slow";
+  return requestedState === "starting" ? "unready" : requestedState;
 }
 
 /** Fails with `details` unless the balancer's verdict for one of the pool's members is "serving". */
@@ -82,8 +88,15 @@ function reportVerdicts(
   details: FindingDetails,
   findings: FindingCollector,
 ): readonly Finding[] {
+  const pools = status.pools.filter(({ name }) => name === pool);
+  for (const { nodes, summary } of pools.flatMap(groupSlowServers)) {
+    findings.warn(`${summary}: ${formatTruncatedList(nodes, 8)}`, {
+      cause: "a server is slow if its readiness checks succeed only after -check-timeout",
+      remedy: "check the load on the servers, and the services that they depend on",
+    });
+  }
   const members = [
-    ...(status.pools.find(({ name }) => name === pool)?.servers ?? []),
+    ...pools.flatMap(({ servers }) => servers),
     ...listMembersWithoutServer(status).filter((member) => member.pool === pool),
   ];
   if (members.some(({ verdict }) => verdict === "serving"))
@@ -118,7 +131,7 @@ function explainNotReady(
   }
   const starting = candidates.filter(({ requestedState }) => requestedState === "starting");
   if (starting.length > 0) {
-    const cause = "their applications are not running or have not passed their health checks";
+    const cause = "their applications are not running or are not passing their readiness checks";
     const remedy =
       applicationFindings.length > 0
         ? "fix the application problems reported for these members; the members will then become ready automatically"

@@ -25,7 +25,7 @@ export function checkMemberEventCoverage(
   }
   if (isHandled("member-join") && !isHandled("member-update") && starting.length > 0) {
     const names = formatNameList(starting, 8);
-    findings.warn(`the member-join handler runs for members that are still starting: ${names}`, {
+    findings.warn(`the member-join handler runs for members that are not ready: ${names}`, {
       cause: "a member joins before its application is ready, which it reports with member-update",
       remedy: usePool,
     });

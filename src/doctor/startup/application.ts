@@ -165,6 +165,12 @@ function checkReadiness(state: ApplicationStatus, findings: FindingCollector): r
   const checkList = checks.map(formatCheck).join(", ");
   if (checkError === null)
     return findings.skip(`running; ${checkList || "readiness"} has not been checked yet`);
+  if (state.isDegraded) {
+    return findings.warn(`running but slow: ${checkError}`, {
+      cause: "its checks succeed late, so it receives traffic only while most servers are slow",
+      remedy: "check its load and the services that it depends on, or raise -check-timeout",
+    });
+  }
   return findings.fail(`running but not ready: ${checkError}`, {
     cause: `the application receives no traffic until its readiness checks pass: ${checkList}`,
     remedy: "check the application's logs, or correct the readiness check",

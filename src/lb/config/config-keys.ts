@@ -49,14 +49,16 @@ export const defaultLinger = seconds(3);
 
 const fraction = numberDecoder("a fraction of the pool", 0, 1);
 
+const defaultProbeTimeout = 200;
+
 /** Health check keys. `path` applies only if `type` is "http". */
 export const healthCheckConfigSchema = {
   type: keyWithDefault(enumDecoder("http", "tcp"), "http").describe(
     "Health check type. An `http` check sends a GET request and passes if the status code is below 500. It also passes if the service responds with a protocol other than HTTP. A `tcp` check passes if the connection is accepted, so it does not detect a hung process. Use `tcp` for services such as PostgreSQL that do not respond to GET requests. If you use `http` for such a service, the balancer relies on gossip alone.",
   ),
   path: keyWithDefault(urlPathDecoder, "/").describe("Path requested by the HTTP health check."),
-  timeout: keyWithDefault(durationDecoder(10, minutes(1)), 200).describe(
-    "Timeout for each attempt. A service that does not respond within this time is treated as unresponsive, even if the member has only just joined. Choose a health check path that responds quickly.",
+  timeout: optionalKey(durationDecoder(10, minutes(1)), `${defaultProbeTimeout}ms`).describe(
+    "Timeout for each attempt. A suspected or failed member whose service does not respond within this time is removed. If you set this key, a new server must also respond within it. Otherwise, a new server has 1s, or 30s if its tags say that it is ready or degraded.",
   ),
   tries: keyWithDefault(integerDecoder("an integer", 1, 10), 2).describe(
     "Number of attempts that must fail before the service is considered down.",
@@ -66,7 +68,12 @@ export const healthCheckConfigSchema = {
 /** A TCP check is represented as a check without a path. */
 const healthCheckDecoder = refineDecoder(
   objectDecoder(healthCheckConfigSchema),
-  ({ path, type, ...limits }) => ({ path: type === "tcp" ? undefined : path, ...limits }),
+  ({ path, timeout, tries, type }) => ({
+    path: type === "tcp" ? undefined : path,
+    timeout: timeout ?? defaultProbeTimeout,
+    tries,
+    ...(timeout === undefined && { hasDefaultTimeout: true }),
+  }),
 );
 
 export const exclusivePoolConfigSchema = {

@@ -1,3 +1,4 @@
+import { getDegradation } from "../../base/cluster/degraded.js";
 import { getServerKey } from "../../base/cluster/pool-handlers.js";
 import { indexBy, weakMemoize } from "../../base/collections.js";
 import type { Instant } from "../../base/units.js";
@@ -187,6 +188,22 @@ export interface DesiredState {
 
 export function receivesTraffic({ admission, weight }: DesiredServer): boolean {
   return admission === "ready" && weight > 0;
+}
+
+/** The causes that mean that a member is gone, so that its last tags are out of date. */
+const departedCauses: readonly AdminStateCause[] = ["failed", "left", "disputed", "held"];
+
+/**
+ * Returns true if a server's member is degraded. This is not a cause of its own, because earlier
+ * releases reject a status or a saved state with an unknown cause.
+ */
+export function isDegradedServer({
+  cause,
+  tags,
+}: Pick<DesiredServer, "cause"> & Partial<Pick<DesiredServer, "tags">>): boolean {
+  return (
+    tags !== undefined && getDegradation(tags) !== undefined && !departedCauses.includes(cause)
+  );
 }
 
 /** Returns the names of the pools in which at least one server receives traffic. */

@@ -1,6 +1,6 @@
 import { formatHostPort } from "../../base/cluster/address.js";
 import { describeUnknownState } from "../../base/cluster/member.js";
-import type { AdminStateCause, DesiredServer } from "./desired-state.js";
+import { type AdminStateCause, type DesiredServer, isDegradedServer } from "./desired-state.js";
 import type { LiveServer } from "./live-state.js";
 import { sanitizeLine } from "./validation.js";
 
@@ -128,11 +128,15 @@ export function formatVerdict({ verdict, reason }: Judgement): string {
   return reason === null ? verdict : `${verdict} (${reason})`;
 }
 
-/** Counts the servers by verdict, such as `1 pending, 2 serving`. */
-export function summarizeVerdicts(servers: readonly Pick<Judgement, "verdict">[]): string {
+/** Counts the servers by verdict, such as `1 pending, 3 serving (2 slow)`. */
+export function summarizeVerdicts(
+  servers: readonly (Pick<Judgement, "verdict"> & { readonly isDegraded?: boolean | undefined })[],
+): string {
   const counts = verdicts.flatMap((name) => {
-    const { length } = servers.filter(({ verdict }) => verdict === name);
-    return length === 0 ? [] : `${length} ${name}`;
+    const group = servers.filter(({ verdict }) => verdict === name);
+    if (group.length === 0) return [];
+    const slow = group.filter(({ isDegraded }) => isDegraded).length;
+    return `${group.length} ${name}${slow === 0 ? "" : ` (${slow} slow)`}`;
   });
   return counts.join(", ") || "no servers";
 }
@@ -148,6 +152,8 @@ export function explainDelay(
   const address = formatHostPort(server.ip, server.port);
   switch (server.cause) {
     case "pending":
+      if (isDegradedServer(server))
+        return { reason: `application is slow; waiting for ${address}` };
       return {
         reason: `no response from ${address}`,
         remedy:
@@ -160,7 +166,9 @@ export function explainDelay(
       };
     case "starting":
       return {
-        reason: "application is starting and has not passed its health checks yet",
+        reason: isDegradedServer(server)
+          ? "application is slow"
+          : "application is not passing its readiness checks",
         remedy: 'run "gossipd doctor" on that member',
       };
     case "damped":
@@ -211,7 +219,9 @@ function pending(reason: string): Judgement {
   return { verdict: "pending", reason };
 }
 
-function describeCause({ cause, tags }: WantedServer): string | null {
+function describeCause(server: WantedServer): string | null {
+  const { cause, tags } = server;
+  if (cause === "alive" && isDegradedServer(server)) return "application is slow, but needed";
   const unknownState = cause === "maintenance" && tags && describeUnknownState(tags);
   if (unknownState) return sanitizeLine(unknownState, 200);
   const description = causeDescriptions[cause];

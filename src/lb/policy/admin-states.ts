@@ -1,6 +1,7 @@
 import type { Instant } from "../../base/units.js";
 import { getHealthCheck } from "../config/config.js";
 import type { ServiceEndpoint } from "./candidates.js";
+import { isAwaitingFirstResult, isAwaitingLateResult } from "./initial-check.js";
 import type { PanicThreshold } from "./panic-threshold.js";
 import {
   addDesiredServer,
@@ -62,7 +63,7 @@ function addFailedServer(ctx: PoolContext, { endpoint, state }: PoolEntry): void
 
 /**
  * Adds the members that requested `drain` or maintenance, or that an operator override took out of
- * rotation.
+ * rotation. {@link addAliveServers} replaces the degraded servers that the pool uses.
  */
 function addDrainingServers(ctx: PoolContext): void {
   for (const candidate of ctx.candidates.byKey.values()) {
@@ -96,8 +97,9 @@ function addAliveServers(
   const isLastResort = verified.length - damped.size + otherServers === 0;
   // A server that was admitted that way stays until its own check has a result. Otherwise the first
   // server to pass would briefly receive all of the traffic.
+  const isPoolSlow = verified.every(({ initialCheck }) => initialCheck.wasExtended);
   const provisional = new Set(
-    [...pending].filter((entry) => !wasVerified && isServingWithoutResult(ctx, entry)),
+    [...pending].filter((entry) => !wasVerified && isServingWithoutResult(ctx, entry, isPoolSlow)),
   );
   const mustWait = (entry: PoolEntry): boolean =>
     pending.has(entry) && !isLastResort && !provisional.has(entry);
@@ -130,9 +132,19 @@ function addUpServer(
   else addDesiredServer(ctx, endpoint, onSuspect === "out" ? "out" : "drain", "suspected");
 }
 
-/** Returns true if a server is in rotation and its health check has neither passed nor failed. */
-function isServingWithoutResult(ctx: PoolContext, { endpoint, state }: PoolEntry): boolean {
-  return state.name === "alive" && requestHealthCheck(ctx, endpoint) === "unknown";
+/**
+ * Returns true if a server is in rotation and its health check has neither passed nor failed. A late
+ * response is worth waiting for only if `isPoolSlow`, because the server may also have hung.
+ */
+function isServingWithoutResult(
+  ctx: PoolContext,
+  { endpoint, state }: PoolEntry,
+  isPoolSlow: boolean,
+): boolean {
+  if (state.name !== "alive") return false;
+  return (
+    isAwaitingFirstResult(ctx, endpoint) || (isPoolSlow && isAwaitingLateResult(ctx, endpoint))
+  );
 }
 
 function isSuspended({ state }: PoolEntry): boolean {
@@ -182,10 +194,10 @@ function selectSuspendedServers(
     if (overrides.isForced(endpoint) || !candidates.byKey.get(endpoint.key)?.suspected)
       return false;
     const probe = getHealthCheck(ctx.pool, endpoint);
-    const isDegraded = awareness > (probe === undefined ? 0 : maxAwareness);
+    const isAgentDegraded = awareness > (probe === undefined ? 0 : maxAwareness);
     // A degraded agent suspends no new servers. Those already suspended stay so, because their
     // members may be the cause of the raised awareness score.
-    if (isDegraded && !isSuspended(entry)) return false;
+    if (isAgentDegraded && !isSuspended(entry)) return false;
     if (probe === undefined) return true;
     const result = requestHealthCheck(ctx, endpoint);
     if (result === "no" && isUp(entry.state)) entry.state.checkFailed = true;

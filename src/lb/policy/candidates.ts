@@ -1,3 +1,4 @@
+import { type Degradation, getDegradation } from "../../base/cluster/degraded.js";
 import {
   getMemberServiceState,
   isDrainingOrInMaintenance,
@@ -43,6 +44,8 @@ export interface PoolCandidate extends ServiceEndpoint {
   /** The result of {@link getAddressKey}. */
   readonly addressKey: string;
   readonly requestedState: RequestedServerState;
+  /** Set if the member is `starting` only because it is slow, and the pool may use it regardless. */
+  readonly degradation: Degradation | undefined;
   /**
    * Whether another member has taken over this member's address, so that any response there comes
    * from the other member.
@@ -65,7 +68,8 @@ export interface PoolCandidate extends ServiceEndpoint {
  * Why a member is no longer a candidate at its previous address: it is down, its tags no longer
  * match, another member took the address, it moved, or it was rejected and has asked to be drained.
  */
-type AbsenceReason = ServerFailure["reason"] | "unmatched" | "replaced" | "moved" | "draining";
+export type AbsenceReason =
+  ServerFailure["reason"] | "unmatched" | "replaced" | "moved" | "draining";
 
 /** A server that already has a place in a pool. A line in the proxy's file may name no member. */
 type AdmittedServer = Pick<FileServer, "ip" | "node" | "port">;
@@ -286,6 +290,8 @@ function validateCandidate(
     return { error: errors.join("; ") };
   }
   const requestedState = getRequestedState(member, weight);
+  const degradation = exclusive === undefined ? getUsableDegradation(member, weight) : undefined;
+  const canServe = requestedState === "ready" || degradation !== undefined;
   const isLocalSuspect =
     member.locallySuspected === true && getHealthCheck(pool, member) !== undefined;
   const candidate = {
@@ -297,8 +303,9 @@ function validateCandidate(
     weight,
     tags: pool.isHandlerPool ? member.tags : safeTags,
     requestedState,
+    degradation,
     evicted,
-    suspected: (member.suspected || isLocalSuspect) && requestedState === "ready",
+    suspected: (member.suspected || isLocalSuspect) && canServe,
     crashed: member.crashed === true,
     usesOwnAddress,
     agentPort: usesOwnAddress ? member.gossipPort : undefined,
@@ -334,4 +341,12 @@ export function getRequestedState(
   if (status !== "alive") return "left";
   const state = getMemberServiceState(tags);
   return state === "ready" && weight === 0 ? "draining" : state;
+}
+
+/** Returns a member's degradation, unless something else keeps it out of rotation too. */
+export function getUsableDegradation(
+  { status, tags }: LbMember,
+  weight: number,
+): Degradation | undefined {
+  return status === "alive" && weight > 0 ? getDegradation(tags) : undefined;
 }

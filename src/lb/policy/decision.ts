@@ -1,5 +1,5 @@
 import { weakMemoize } from "../../base/collections.js";
-import type { Instant } from "../../base/units.js";
+import type { Instant, Millis } from "../../base/units.js";
 import type { HealthCheckConfig } from "../config/config.js";
 import type { AdminState, DesiredState } from "../model/desired-state.js";
 
@@ -33,6 +33,13 @@ export interface HealthCheckTarget {
   readonly probe: HealthCheckConfig;
   /** If true, the check fails only when the connection is refused, and not on a timeout. */
   readonly failOnlyIfRefused?: boolean;
+  /**
+   * Present if the check waits for a late response. Commands wait for its result only for
+   * `expectedWithin`, because a service that does not speak HTTP may never respond.
+   */
+  readonly extended?: { readonly expectedWithin: Millis };
+  /** Fails the check when it is aborted. */
+  readonly signal?: AbortSignal;
 }
 
 export type HealthCheckResult = "yes" | "no" | "unknown";

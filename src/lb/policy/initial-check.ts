@@ -1,5 +1,8 @@
-import type { Instant } from "../../base/units.js";
+import { getDegradation, lateResponseLimit } from "../../base/cluster/degraded.js";
+import { stateTagName } from "../../base/cluster/member.js";
+import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { ServiceEndpoint } from "./candidates.js";
+import type { HealthCheckTarget } from "./decision.js";
 import {
   getHealthCheckTarget,
   getHealthCheckTimeout,
@@ -8,16 +11,28 @@ import {
   requestHealthCheck,
 } from "./pool-context.js";
 
-/** The health check that a server must pass before it receives traffic. */
+/** How long a busy but healthy service takes at most. This is the default of `-check-timeout`. */
+const busyResponseLimit: Millis = seconds(1);
+
+/**
+ * The health check that a server must pass before it receives traffic.
+ *
+ * The pool's own check has a short timeout, so that it can confirm a suspicion quickly. A busy server
+ * would never pass it, so an extended check, which waits for a late response, admits a server too.
+ */
 export class InitialCheck {
   /** Whether the server has passed the check or needs none. */
   hasPassed: boolean;
+  /** Whether it was the extended check that the server passed. */
+  wasExtended = false;
   /** The service's fingerprint when it passed, if it had one. */
   fingerprint: string | undefined;
   /** Whether the server has appeared in a desired state, so that the proxy may already have it. */
   isListed: boolean;
   /** Time at which we started waiting for a result. */
   #startedAt: Instant | undefined;
+  /** How long we wait. It changes with the check, when the server becomes degraded or ready. */
+  #timeout: Millis | undefined;
 
   constructor(hasPassed: boolean, isListed: boolean) {
     this.hasPassed = hasPassed;
@@ -35,17 +50,24 @@ export class InitialCheck {
    * If no result arrives in time, the server is admitted.
    */
   isPending(ctx: PoolContext, endpoint: ServiceEndpoint): boolean {
-    const target = this.hasPassed ? undefined : getHealthCheckTarget(ctx, endpoint);
+    const target = this.hasPassed ? undefined : getFirstCheckTarget(ctx, endpoint);
     if (target === undefined) return false;
+    const fallback = getFallbackTarget(ctx, endpoint);
     // One successful check is enough, and no further checks are requested.
-    if (ctx.healthChecks.result(target) === "yes") {
+    const passed = [target, fallback].find((it) => it && ctx.healthChecks.result(it) === "yes");
+    if (passed !== undefined) {
       this.hasPassed = true;
-      this.fingerprint = ctx.healthChecks.fingerprint?.(target) || undefined;
+      this.wasExtended = passed.extended !== undefined;
+      this.fingerprint = ctx.healthChecks.fingerprint?.(passed) || undefined;
       return false;
     }
-    const result = requestHealthCheck(ctx, endpoint);
-    if (result === "no" || this.#startedAt === undefined) this.#startedAt = ctx.now;
-    const deadline = this.#startedAt + getHealthCheckTimeout(target.probe);
+    const result = requestHealthCheck(ctx, endpoint, target);
+    if (fallback !== undefined) requestHealthCheck(ctx, endpoint, fallback);
+    const timeout = getHealthCheckTimeout(target.probe);
+    if (result === "no" || this.#startedAt === undefined || timeout !== this.#timeout)
+      this.#startedAt = ctx.now;
+    this.#timeout = timeout;
+    const deadline = this.#startedAt + timeout;
     if (result === "unknown") ctx.deadlines.push(deadline);
     return ctx.now < deadline;
   }
@@ -57,7 +79,55 @@ export class InitialCheck {
   isInFlight(ctx: PoolContext, endpoint: ServiceEndpoint): boolean {
     const { probe } = ctx.pool;
     if (this.isListed || probe === undefined || this.#startedAt === undefined) return false;
-    const hasResult = requestHealthCheck(ctx, endpoint) !== "unknown";
-    return !hasResult && isBefore(ctx, this.#startedAt + probe.timeout);
+    return isAwaitingFirstResult(ctx, endpoint) && isBefore(ctx, this.#startedAt + probe.timeout);
   }
+}
+
+/** Returns the check to start with. A degraded server is known to be slow, so it gets the extended one. */
+export function getFirstCheckTarget(
+  ctx: PoolContext,
+  endpoint: ServiceEndpoint,
+): HealthCheckTarget | undefined {
+  const target = getHealthCheckTarget(ctx, endpoint);
+  if (target === undefined || getDegradation(endpoint.tags) === undefined) return target;
+  return extend(target, lateResponseLimit, lateResponseLimit) ?? target;
+}
+
+export function isAwaitingFirstResult(ctx: PoolContext, endpoint: ServiceEndpoint): boolean {
+  return requestHealthCheck(ctx, endpoint, getFirstCheckTarget(ctx, endpoint)) === "unknown";
+}
+
+/** Returns true if a server has failed the pool's own check, and its extended check is still open. */
+export function isAwaitingLateResult(ctx: PoolContext, endpoint: ServiceEndpoint): boolean {
+  const fallback = getFallbackTarget(ctx, endpoint);
+  return fallback !== undefined && ctx.healthChecks.result(fallback) === "unknown";
+}
+
+/**
+ * Returns the extended check of a server that has failed the pool's own. Both then repeat, so that a
+ * request that is never answered does not delay a server that has recovered.
+ */
+function getFallbackTarget(
+  ctx: PoolContext,
+  endpoint: ServiceEndpoint,
+): HealthCheckTarget | undefined {
+  // A handler pool's first check passes as soon as the server accepts the connection.
+  if (ctx.pool.isHandlerPool) return undefined;
+  const target = getFirstCheckTarget(ctx, endpoint);
+  if (target === undefined || target.extended !== undefined) return undefined;
+  if (ctx.healthChecks.result(target) !== "no") return undefined;
+  // Without a state tag, this check is all that keeps out a server that is still warming up.
+  const isReportedReady = endpoint.tags.get(stateTagName) === "ready";
+  return extend(target, isReportedReady ? lateResponseLimit : busyResponseLimit, busyResponseLimit);
+}
+
+/** Returns undefined for a TCP check, and if the operator has chosen the timeout. */
+function extend(
+  target: HealthCheckTarget,
+  timeout: Millis,
+  expectedWithin: Millis,
+): HealthCheckTarget | undefined {
+  const { probe } = target;
+  if (probe.path === undefined || !probe.hasDefaultTimeout) return undefined;
+  return { ...target, probe: { ...probe, timeout, tries: 1 }, extended: { expectedWithin } };
 }

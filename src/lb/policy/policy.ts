@@ -31,6 +31,7 @@ import type {
 import { ExclusivePoolPolicy } from "./exclusive-pool.js";
 import { restoreEndpoints } from "./file-servers.js";
 import { FlapDamping } from "./flap-damping.js";
+import { getFirstCheckTarget } from "./initial-check.js";
 import {
   type PoolContext,
   type PoolPolicy,
@@ -276,7 +277,8 @@ export class BalancerPolicy {
     // Members without a port need no check, so they would be the only servers of the first decision
     // unless the results for the others are at hand.
     if (ctx.pool.isHandlerPool)
-      for (const candidate of ctx.candidates.byKey.values()) requestHealthCheck(ctx, candidate);
+      for (const candidate of ctx.candidates.byKey.values())
+        requestHealthCheck(ctx, candidate, getFirstCheckTarget(ctx, candidate));
     ctx.holds.push(...trial.holds.map((trialHold) => ({ ...trialHold, until: undefined })));
     const reason = "waiting for the agent to join the cluster and for membership to stabilise";
     if (!ctx.holds.some(({ kind }) => kind === "warm-up"))

@@ -4,7 +4,13 @@ import { compareStrings } from "../../base/text/compare-strings.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { PoolConfig, PoolSafeguardConfig } from "../config/config.js";
 import { getAddressKey } from "../model/live-state.js";
-import type { PoolCandidate, ServiceEndpoint } from "./candidates.js";
+import type {
+  AbsenceReason,
+  PoolCandidate,
+  RequestedServerState,
+  ServiceEndpoint,
+} from "./candidates.js";
+import { DegradedServerTracker } from "./degraded-servers.js";
 import { InitialCheck } from "./initial-check.js";
 import { PanicThreshold } from "./panic-threshold.js";
 import { getServerRemovalDelay, type PoolContext } from "./pool-context.js";
@@ -81,6 +87,7 @@ export class PoolEntryTable {
   wasVerified = true;
   readonly #window: Millis;
   readonly #byKey = new Map<string, PoolEntry>();
+  readonly #degradedServers = new DegradedServerTracker();
   /** True until the first update, while all entries come from the saved state. */
   #isFirstUpdate = true;
 
@@ -124,11 +131,25 @@ export class PoolEntryTable {
   update(ctx: PoolContext): readonly PoolEntry[] {
     const departing: PoolEntry[] = [];
     const vacated = this.all().filter(({ endpoint }) => !ctx.candidates.byKey.has(endpoint.key));
-    for (const entry of this.#byKey.values()) this.#updateEntry(entry, ctx, departing);
+    for (const entry of vacated)
+      this.#updateEntry(entry, ctx.candidates.absenceReason(entry.node), ctx, departing);
     this.#isFirstUpdate = false;
+    const update = (candidate: PoolCandidate, requested: RequestedServerState): void => {
+      const entry = this.#byKey.get(candidate.key);
+      if (entry === undefined) this.#addEntry(candidate, requested, ctx, vacated);
+      else this.#updateEntry(entry, requested, ctx, departing);
+    };
+    const degraded: PoolCandidate[] = [];
     for (const candidate of ctx.candidates.byKey.values()) {
-      if (!this.#byKey.has(candidate.key)) this.#addEntry(candidate, ctx, vacated);
+      const requested = ctx.overrides.resolve(candidate);
+      if (requested === "starting" && candidate.degradation !== undefined) degraded.push(candidate);
+      else update(candidate, requested);
     }
+    // Degraded servers come last, because whether they are needed depends on the other entries.
+    const listUp = (): PoolEntry[] => this.all().filter(({ state }) => isUp(state));
+    const needed = this.#degradedServers.select(ctx, degraded, listUp);
+    for (const candidate of degraded)
+      update(candidate, needed.has(candidate) ? "ready" : "starting");
     this.#pruneReleased(ctx);
     return departing;
   }
@@ -145,11 +166,14 @@ export class PoolEntryTable {
     return this.all().map((entry) => serializePoolEntry(entry, now));
   }
 
-  #updateEntry(entry: PoolEntry, ctx: PoolContext, departing: PoolEntry[]): void {
-    const { now, candidates, overrides } = ctx;
-    const { key, node } = entry.endpoint;
-    const candidate = candidates.byKey.get(key);
-    const status = candidate ? overrides.resolve(candidate) : candidates.absenceReason(node);
+  #updateEntry(
+    entry: PoolEntry,
+    status: RequestedServerState | AbsenceReason,
+    ctx: PoolContext,
+    departing: PoolEntry[],
+  ): void {
+    const { now, candidates } = ctx;
+    const candidate = candidates.byKey.get(entry.endpoint.key);
     if (candidate === undefined && candidates.isAddressTaken(entry.endpoint)) {
       // Another member took over the address. Remove the entry, because any action on the old
       // server would affect the new one.
@@ -185,9 +209,13 @@ export class PoolEntryTable {
     }
   }
 
-  #addEntry(candidate: PoolCandidate, ctx: PoolContext, vacated: readonly PoolEntry[]): void {
+  #addEntry(
+    candidate: PoolCandidate,
+    requested: RequestedServerState,
+    ctx: PoolContext,
+    vacated: readonly PoolEntry[],
+  ): void {
     const { now, pool } = ctx;
-    const requested = ctx.overrides.resolve(candidate);
     const isListed = this.listed.has(candidate.key);
     // A member that failed earlier gets no entry. It stays in the member list for a day, so its address
     // may belong to another server, whose connections an `out` entry would close.

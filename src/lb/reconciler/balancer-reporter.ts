@@ -4,6 +4,7 @@ import type { Instant, Millis } from "../../base/units.js";
 import { type BalancerReconciledEvent, maxMemberNamesPerEvent } from "../../observe/agent-event.js";
 import {
   type DesiredState,
+  isDegradedServer,
   type MemberRejection,
   serviceClaimsPool,
 } from "../model/desired-state.js";
@@ -65,7 +66,7 @@ export class BalancerReporter {
   #appliedAt: string | undefined;
   /** The fallbacks of the last successful observation, which an outage of the proxy does not end. */
   #fallbacks: ProxyObservation["reloadFallbacks"];
-  /** Keys of the holds, empty pools and fallbacks that are in effect and have been logged. */
+  /** Keys of the warnings that are in effect and have been logged. */
   #loggedWarnings: ReadonlySet<string> = new Set();
 
   constructor(ctx: BalancerContext, loop: ReconcileLoop, audit: Pick<AuditLog, "add">) {
@@ -152,6 +153,8 @@ export class BalancerReporter {
       warnOnce(`${pool} ${kind}`, { pool, kind, nodes, reason }, "pool changes on hold");
     for (const { name: pool, emptyReason: reason } of this.#ctx.desired.pools)
       if (reason !== undefined) warnOnce(`${pool} empty`, { pool, reason }, "pool has no members");
+    for (const { message, ...fields } of listSlowServerWarnings(this.#ctx.desired))
+      warnOnce(`${fields.pool} ${message}`, fields, message);
     const { observed } = this.#loop.reconciler.observer;
     if (observed?.error === undefined) this.#fallbacks = observed?.reloadFallbacks;
     for (const fallback of this.#fallbacks ?? [])
@@ -310,6 +313,23 @@ function listDelayedMembers({ frozen, pools }: DesiredState): readonly MemberRej
       return delay?.remedy === undefined ? [] : { pool, node: server.node, reason: delay.reason };
     }),
   );
+}
+
+function listSlowServerWarnings({
+  frozen,
+  pools,
+}: DesiredState): readonly { pool: string; members: readonly string[]; message: string }[] {
+  return (frozen ? [] : pools).flatMap(({ name: pool, servers }) => {
+    const byMessage = groupBy(servers.filter(isDegradedServer), ({ admission }) =>
+      admission === "ready"
+        ? "keeping slow servers in rotation"
+        : "slow servers are out of rotation",
+    );
+    return Array.from(byMessage, ([message, slow]) => {
+      const members = slow.slice(0, maxMemberNamesPerEvent).map(({ node }) => node);
+      return { pool, members, message };
+    });
+  });
 }
 
 function toCondition(result: ReconcileResult): BalancerCondition {

@@ -219,7 +219,7 @@ export class Balancer {
 
   async stop(): Promise<void> {
     this.#scheduler.stop();
-    this.#healthChecker.setTargets([]);
+    this.#healthChecker.stop();
     await this.#scheduler.waitUntil(noDeadline, () => this.#loop.running.size === 0);
     this.#savePolicyState();
   }

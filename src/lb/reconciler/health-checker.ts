@@ -24,7 +24,7 @@ const maxResultAge: Millis = 500;
 /** Time after which the result for an unwatched target is evicted. */
 const resultRetention: Millis = seconds(10);
 
-/** Maximum number of concurrent checks. Additional checks are queued. */
+/** Maximum number of concurrent checks in each {@link Lane}. Additional checks are queued. */
 const maxConcurrentChecks = 50;
 
 /**
@@ -36,8 +36,19 @@ const maxReportDelay: Millis = seconds(1);
 /** Maximum number of tracked services. The result for any further service stays "unknown". */
 const maxServices = 10_000;
 
+/** Checks that share a concurrency limit. */
+interface Lane {
+  readonly queued: Set<CheckedService>;
+  readonly running: Set<CheckedService>;
+}
+
 interface CheckedService {
   readonly target: HealthCheckTarget;
+  readonly lane: Lane;
+  /** Time after which a missing result no longer counts as pending. */
+  expectedBy?: Instant;
+  /** Ends an extended check, which would keep the process from exiting. */
+  abort?: AbortController;
   result: HealthCheckResult;
   /** Fingerprint from the last successful check. */
   fingerprint: string;
@@ -67,8 +78,9 @@ export class HealthChecker implements HealthCheckResults {
   /** Tracked services by health check key, at most {@link maxServices}. */
   readonly #services = new Map<string, CheckedService>();
   readonly #watched = new Set<CheckedService>();
-  readonly #queued = new Set<CheckedService>();
-  readonly #running = new Set<CheckedService>();
+  readonly #regular: Lane = { queued: new Set(), running: new Set() };
+  /** Extended checks can take many seconds, and must not delay the check of a suspect. */
+  readonly #extended: Lane = { queued: new Set(), running: new Set() };
   /** The services whose first check has passed since the last report. They are not checked meanwhile. */
   #unreported: CheckedService[] = [];
 
@@ -88,9 +100,9 @@ export class HealthChecker implements HealthCheckResults {
 
   /** Whether any watched service has no result yet, or one that has not been reported. */
   get hasPendingChecks(): boolean {
-    return (
-      this.#unreported.length > 0 || [...this.#watched].some(({ result }) => result === "unknown")
-    );
+    const isPending = ({ expectedBy, result }: CheckedService): boolean =>
+      result === "unknown" && (expectedBy === undefined || this.#deps.now() < expectedBy);
+    return this.#unreported.length > 0 || [...this.#watched].some(isPending);
   }
 
   /** When the next check is due. Infinite if no service is watched. */
@@ -107,10 +119,15 @@ export class HealthChecker implements HealthCheckResults {
     for (const [key, service] of this.#services) {
       if (keys.has(key)) continue;
       this.#watched.delete(service);
-      if (!this.#running.has(service) && now - service.checkedAt > resultRetention)
+      if (!service.lane.running.has(service) && now - service.checkedAt > resultRetention)
         this.#services.delete(key);
     }
     for (const target of targets) this.#watch(now, target);
+  }
+
+  stop(): void {
+    this.setTargets([]);
+    for (const { abort } of this.#extended.running) abort?.abort();
   }
 
   #watch(now: Instant, target: HealthCheckTarget): void {
@@ -118,13 +135,15 @@ export class HealthChecker implements HealthCheckResults {
     let service = this.#services.get(key);
     if (service === undefined) {
       if (this.#services.size >= maxServices) return;
-      service = { ...initialCheckState, target, checkedAt: now, nextCheckAt: now };
+      const lane = target.extended === undefined ? this.#regular : this.#extended;
+      service = { ...initialCheckState, target, lane, checkedAt: now, nextCheckAt: now };
       this.#services.set(key, service);
     }
     if (this.#watched.has(service)) return;
     if (!this.#isResultValid(service)) service.result = "unknown";
     this.#watched.add(service);
     service.streak = 0;
+    if (target.extended !== undefined) service.expectedBy = now + target.extended.expectedWithin;
     this.#startCheck(service);
   }
 
@@ -134,13 +153,17 @@ export class HealthChecker implements HealthCheckResults {
   }
 
   #startCheck(service: CheckedService): void {
-    if (this.#running.has(service) || !this.#watched.has(service)) return;
-    if (this.#running.size >= maxConcurrentChecks) {
-      this.#queued.add(service);
+    const { queued, running } = service.lane;
+    if (running.has(service) || !this.#watched.has(service)) return;
+    if (running.size >= maxConcurrentChecks) {
+      queued.add(service);
       return;
     }
-    this.#running.add(service);
-    this.#deps.execute({ do: "probe", args: [service.target] }, (outcome) =>
+    running.add(service);
+    if (service.lane === this.#extended) service.abort = new AbortController();
+    const { abort, target } = service;
+    const request = abort === undefined ? target : { ...target, signal: abort.signal };
+    this.#deps.execute({ do: "probe", args: [request] }, (outcome) =>
       this.#finishCheck(service, "value" in outcome ? outcome.value : undefined),
     );
   }
@@ -148,13 +171,14 @@ export class HealthChecker implements HealthCheckResults {
   #finishCheck(service: CheckedService, fingerprint: unknown): void {
     const isHealthy = typeof fingerprint === "string";
     if (isHealthy) service.fingerprint = fingerprint;
-    this.#running.delete(service);
+    const { queued, running } = service.lane;
+    running.delete(service);
     service.checkedAt = this.#deps.now();
     // Start queued checks up to the concurrency limit, skipping services that are no longer
     // watched.
-    for (const next of this.#queued) {
-      if (this.#running.size >= maxConcurrentChecks) break;
-      this.#queued.delete(next);
+    for (const next of queued) {
+      if (running.size >= maxConcurrentChecks) break;
+      queued.delete(next);
       this.#startCheck(next);
     }
     const before = service.result;
@@ -165,14 +189,14 @@ export class HealthChecker implements HealthCheckResults {
     service.nextCheckAt = service.checkedAt + computeBackoff(backoff, service.streak);
     service.streak += 1;
     const isFirstPass = before === "unknown" && isHealthy;
-    if (isFirstPass && this.#hasQueuedFirstChecks()) this.#reportLater(service);
+    if (isFirstPass && this.#hasQueuedFirstChecks(service.lane)) this.#reportLater(service);
     else if (service.result !== before) this.#report([...this.#unreported, service]);
     else this.#scheduleCheck(service);
   }
 
   /** Repeated checks do not count, because a pool with many failing servers always has some queued. */
-  #hasQueuedFirstChecks(): boolean {
-    for (const service of this.#queued)
+  #hasQueuedFirstChecks({ queued }: Lane): boolean {
+    for (const service of queued)
       if (service.result === "unknown" && this.#watched.has(service)) return true;
     return false;
   }

@@ -2,7 +2,7 @@ import { isDrainingOrInMaintenance } from "../../base/cluster/member.js";
 import { groupBy, indexBy } from "../../base/collections.js";
 import { type BalancerConfig, hasServicePort } from "../config/config.js";
 import { getServicePoolName } from "../config/service-pools.js";
-import { type DesiredPool, serviceClaimsPool } from "../model/desired-state.js";
+import { type DesiredPool, isDegradedServer, serviceClaimsPool } from "../model/desired-state.js";
 import { findEmptiedService } from "../model/emptied-service.js";
 import { getAddressKey, type LiveServer } from "../model/live-state.js";
 import { matchesSelector } from "../model/selector.js";
@@ -150,6 +150,7 @@ export class VerdictTable {
       ip,
       port,
       ...(isPortUnknown && { isPortUnknown }),
+      ...(desired && isDegradedServer(desired) && { isDegraded: true }),
       weight,
       desired: desired ? { admission: desired.admission, cause: desired.cause } : null,
       // The file of a handler pool is unknown, so what the scripts have applied stands for it.

@@ -54,6 +54,8 @@ const server = json.component("Server", "The desired and live state of one serve
   port: json.integer,
   /** Present if a member of the handler pool has no `port` tag, so that `port` is its gossip port. */
   isPortUnknown: json.onlyTrue.optional,
+  /** Present if the member is not ready only because its application is slow. */
+  isDegraded: json.onlyTrue.optional,
   weight: json.number,
   desired: json.object({
     admission: json.oneOf(...adminStates),

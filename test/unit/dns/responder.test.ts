@@ -130,6 +130,20 @@ describe("member selection", () => {
     expect(queryWith(excluded)).toMatchObject({ answers: [], rcode: "NOERROR" });
   });
 
+  test.for([
+    ["slow ready", ["10.0.0.2"]],
+    ["slow slow ready", ["10.0.0.1", "10.0.0.2", "10.0.0.3"]],
+    ["cold cold ready", ["10.0.0.3"]],
+    ["cold", ["10.0.0.1"]],
+  ])("resolves the members %j to %j, regardless of other roles", ([conditions, expected]) => {
+    const members = conditions.split(" ").map((degraded, index) => {
+      const tags = degraded === "ready" ? {} : { state: "starting", degraded };
+      return member(`web${index + 1}`, index + 1, { role: "web", ...tags });
+    });
+    const other = member("api9", 9, { role: "api" });
+    expect([...queryWith(...members, other).answers].sort()).toEqual(expected);
+  });
+
   test("lists a suspected member last", () => {
     for (let round = 0; round < 20; round += 1) {
       expect(queryWith(web1, { ...web2, suspected: true }).answers).toEqual(bothIps);

@@ -34,6 +34,15 @@ const poolFamilies: MetricFamilies<PoolStatus> = {
     help: "Desired number of servers in the pool, by the reason for their admin state. The `cause` label gives the reason, such as alive, suspected or draining.",
     read: ({ servers }) => countByLabel(adminStateCauses, servers, ({ desired }) => desired?.cause),
   },
+  "gossipd_balancer_servers_degraded{admission}": {
+    help: "Number of slow servers in the pool, by admin state. The `admission` label is ready for those that are kept in rotation.",
+    read: ({ servers }) =>
+      countByLabel(
+        adminStates,
+        servers,
+        ({ desired, isDegraded }) => isDegraded && desired?.admission,
+      ),
+  },
   "gossipd_balancer_servers_served{state}": {
     help: "Number of servers in the pool as reported by the running proxy, by state.",
     read: ({ servers }) => countByLabel(liveStates, servers, getLiveState),

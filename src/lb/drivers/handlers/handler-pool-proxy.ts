@@ -1,4 +1,5 @@
 import { formatHostPort } from "../../../base/cluster/address.js";
+import { presentAsReady } from "../../../base/cluster/degraded.js";
 import { formatPoolServer } from "../../../base/cluster/handler-columns.js";
 import {
   getServerKey,
@@ -358,7 +359,8 @@ export class HandlerPoolProxy {
 }
 
 const toTargetServer = weakMemoize((server: DesiredServer): TargetServer => {
-  const { node, ip, port, tags } = server;
+  const { node, ip, port } = server;
+  const tags = server.admission === "ready" ? presentAsReady(server.tags) : server.tags;
   return { node, ip, port, tags, rotation: toRotation(server) };
 });
 

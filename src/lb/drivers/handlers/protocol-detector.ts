@@ -30,7 +30,9 @@ export class ProtocolDetector {
       hasConnected = true;
     });
     const fingerprint = http ?? (known === undefined && hasConnected ? "" : undefined);
-    if (fingerprint !== undefined) this.#respondsToHttp.set(address, http !== undefined);
+    // Another check may have had a response while this one was waiting.
+    const respondsToHttp = http !== undefined || this.#respondsToHttp.get(address) === true;
+    if (fingerprint !== undefined) this.#respondsToHttp.set(address, respondsToHttp);
     return fingerprint;
   }
 

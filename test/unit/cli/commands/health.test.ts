@@ -54,7 +54,7 @@ test.for([
 );
 
 test.for([
-  ["starting", {}, "the application has not passed its readiness checks (state starting)"],
+  ["starting", {}, "the application is not passing its readiness checks (state starting)"],
   ["", { joined: false }, "not joined to the cluster"],
   ["starting", { joined: false }, "not joined to the cluster"],
 ] as const)(

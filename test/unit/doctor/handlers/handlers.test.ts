@@ -9,7 +9,7 @@ import { createSearchPath, formatProblems, summarizeFindings, TestDirectory } fr
 
 test.for([
   { filters: ["member-leave"], state: "ready", found: /none takes member-failed/ },
-  { filters: ["retry:member-join"], state: "starting", found: /still starting: web1/ },
+  { filters: ["retry:member-join"], state: "starting", found: /not ready: web1/ },
   { filters: ["member-join", "member-leave", "member-failed"], state: "ready", found: /^$/ },
   { filters: ["member-join", "member-update"], state: "starting", found: /^$/ },
 ])("reports $found for $filters beside a $state member", ({ filters, found, state }) => {

@@ -240,3 +240,11 @@ test("health-checks and watches the members of services", () => {
   expect(serverStates(decision, "gossipd_api")).toEqual(["api1 ready alive", "api2 drain pending"]);
   expect(selectWatchedMembers({ balancers: [config] }, members)).toEqual(["api1", "api2"]);
 });
+
+test("keeps the server of a slow service, and removes the slow server of a fast one", () => {
+  const slow = { state: "starting", degraded: "slow" };
+  const shop = [serviceMember("shop2", slow), serviceMember("shop3"), serviceMember("shop4")];
+  const harness = new PolicyHarness(servicesBalancer(), [serviceMember("api1", slow), ...shop]);
+  expect(readyNodes(harness.decide(), "gossipd_api")).toEqual(["api1"]);
+  expect(readyNodes(harness.decide(), "gossipd_shop")).toEqual(["shop3", "shop4"]);
+});

@@ -1,0 +1,136 @@
+import { describe, expect, test } from "vitest";
+import { addHandlerPool } from "../../../../src/lb/config/handler-pool-config.js";
+import {
+  edgeConfig,
+  member,
+  PolicyHarness,
+  readyNodes,
+  serverStates,
+  tcpCheck,
+  webPool,
+} from "../../../support/lb/policy.js";
+
+const slow = { state: "starting", degraded: "slow" };
+const conditions = {
+  ready: { tags: { state: "ready" } },
+  slow: { tags: slow },
+  cold: { tags: { ...slow, degraded: "cold" } },
+  unready: { tags: { state: "starting" } },
+  draining: { tags: { state: "draining" } },
+  maint: { tags: { ...slow, state: "maint" } },
+  weightless: { tags: { ...slow, weight: "0" } },
+  leaving: { tags: slow, status: "leaving" },
+  suspect: { suspected: true },
+  "slow-suspect": { tags: slow, suspected: true },
+  "slow-api": { tags: { ...slow, role: "api" } },
+};
+
+/** Returns the members web1, web2 and so on, in the conditions that `text` lists. */
+const members = (text) =>
+  text.split(" ").map((name, index) => member(`web${index + 1}`, conditions[name]));
+
+/** Returns the numbers of the servers in rotation, such as `1 3`. */
+const rotation = (decision) =>
+  readyNodes(decision, decision.desired.pools[0].name).join(" ").replaceAll("web", "");
+
+const withPool = (changes) => ({ ...edgeConfig, pools: [{ ...webPool, ...changes }] });
+const [handlerPool] = addHandlerPool(undefined, "role in (web|api)", "").balancers;
+
+describe.for([
+  ["a configured pool", edgeConfig],
+  ["the handler pool", handlerPool],
+])("%s", ([, config]) => {
+  test.for([
+    ["slow ready ready ready", "2 3 4"],
+    ["slow slow ready ready", "3 4"],
+    ["slow slow slow ready", "1 2 3 4"],
+    ["slow slow cold ready", "1 2 3 4"],
+    ["cold cold cold ready", "4"],
+    ["cold unready unready unready", "1"],
+    ["unready unready slow ready", "4"],
+    ["slow draining maint weightless", "1"],
+    ["slow leaving weightless ready", "4"],
+  ])("with the members %j uses the servers %j", ([text, expected]) => {
+    const withPorts = (list) => list.map((it) => ({ ...it, gossipPort: 7946 }));
+    const harness = new PolicyHarness(config, withPorts(members("ready ready ready ready")));
+    expect(rotation(harness.setMembers(withPorts(members(text))))).toBe(expected);
+    expect(rotation(harness.advance(60_000))).toBe(expected);
+  });
+});
+
+test.for([
+  ["the handler pool decides for each role", handlerPool, "1 2 3 5"],
+  ["a configured pool decides once", withPool({ select: handlerPool.pools[0].select }), "1 2 3"],
+])("with a slow service beside a fast one, %s", ([, config, expected]) => {
+  const list = members("ready ready ready slow slow-api").map((it) => ({ ...it, gossipPort: 1 }));
+  expect(rotation(new PolicyHarness(config, list).decide())).toBe(expected);
+});
+
+test("an exclusive pool does not use a degraded primary", () => {
+  const config = withPool({ exclusive: { epochTag: "role_epoch", noPrimary: "refuse" } });
+  const harness = new PolicyHarness(config, members("ready"));
+  expect(rotation(harness.setMembers(members("slow")))).toBe("");
+});
+
+test("servers that are slow in turn stay in rotation until one has been ready for 10 s", () => {
+  const harness = new PolicyHarness(edgeConfig, members("slow ready"));
+  expect(rotation(harness.decide())).toBe("2");
+  harness.setMembers(members("ready ready"));
+  harness.advance(4_000);
+  const decision = harness.setMembers(members("ready slow"));
+  expect(rotation(decision)).toBe("1 2");
+  expect(decision.deadline).toBe(harness.now + 6_000);
+  expect(rotation(harness.advance(6_000))).toBe("1");
+});
+
+test("the first cold server to become ready displaces the others at once", () => {
+  const harness = new PolicyHarness(edgeConfig, members("cold cold"));
+  expect(rotation(harness.setMembers(members("ready cold")))).toBe("1");
+});
+
+test.for([
+  ["slow slow slow", "drain", "2 3"],
+  ["slow slow ready", "out", "3"],
+  ["ready slow", "drain", "2"],
+  ["slow ready ready", "ready", "1 2 3"],
+  ["slow slow", "ready", "1 2"],
+])("with the members %j, overriding the first to %s leaves %j", ([text, admission, expected]) => {
+  const harness = new PolicyHarness(edgeConfig, members(text));
+  harness.execute({ kind: "override", node: "web1", admission });
+  expect(rotation(harness.decide())).toBe(expected);
+});
+
+describe("with health checks", () => {
+  function startChecked(text) {
+    const harness = new PolicyHarness(withPool({ probe: tcpCheck }));
+    for (const { ip } of members(text)) harness.checkResults.set(`${ip}:80`, "yes");
+    harness.setMembers(members(text));
+    return harness;
+  }
+
+  test("a new member displaces a slow server only once it has passed its check", () => {
+    const harness = startChecked("slow");
+    expect(rotation(harness.setMembers(members("slow ready")))).toBe("1");
+    harness.checkResults.set("10.0.0.2:80", "no");
+    expect(rotation(harness.decide())).toBe("1");
+    harness.checkResults.set("10.0.0.2:80", "yes");
+    expect(rotation(harness.decide())).toBe("2");
+  });
+
+  test.for([
+    ["slow ready", "slow suspect"],
+    ["slow slow", "slow slow-suspect"],
+  ])("the members %j lose a suspect that fails its check", ([before, after]) => {
+    const harness = startChecked(before);
+    harness.checkResults.set("10.0.0.2:80", "no");
+    const decision = harness.setMembers(members(after));
+    expect(serverStates(decision)).toEqual(["web1 ready alive", "web2 drain suspected"]);
+  });
+
+  test("a restart keeps the slow servers without a new check", () => {
+    const harness = startChecked("slow slow ready");
+    harness.restart();
+    harness.checkResults.clear();
+    expect(rotation(harness.advance(1_000))).toBe("1 2 3");
+  });
+});

@@ -1,0 +1,115 @@
+import { expect, test } from "vitest";
+import { formatLbStatus } from "../../../../src/cli/lb/status-format.js";
+import { decodeFilelessConfig } from "../../../../src/lb/config/config-file.js";
+import { summarizeVerdicts } from "../../../../src/lb/model/verdict.js";
+import { VirtualBalancer } from "../../../support/lb/virtual-balancer.js";
+
+const ready = { state: "ready" };
+const slow = { state: "starting", degraded: "slow" };
+const never = Number.POSITIVE_INFINITY;
+
+/** Creates a balancer with the `probe` keys of lb.json, whose servers have the given latencies. */
+function createSite(probe = {}) {
+  const keys = { name: "edge", pools: [{ members: "role=web", port: 80, probe }] };
+  const [{ pools }] = decodeFilelessConfig(keys, { kind: "handlers" }, "test").balancers;
+  const latencies = new Map();
+  const signals = [];
+  const harness = new VirtualBalancer({ pools }, true, {
+    probe: async ({ ip, probe: { timeout, tries }, signal }) => {
+      if (signal) signals.push(signal);
+      const latency = latencies.get(ip);
+      await harness.host.sleep(latency < timeout ? latency : timeout * tries);
+      return latency < timeout ? "" : undefined;
+    },
+  });
+  harness.pushView();
+  const set = (number, latency, tags = {}, changes = {}) => {
+    latencies.set(`10.0.0.${number}`, latency);
+    const allTags = new Map(Object.entries({ role: "web", ...tags }));
+    harness.setMember(`web${number}`, { tags: allTags, ...changes });
+  };
+  /** Returns the servers that the proxy has in rotation after `duration`. */
+  const rotationAfter = async (duration) => {
+    await harness.host.advance(duration);
+    const { servers } = harness.status.pools[0];
+    return servers.filter(({ served }) => served?.state === "ready").map(({ node }) => node);
+  };
+  return { harness, rotationAfter, set, signals };
+}
+
+test.for([
+  [300, {}, {}, true],
+  [1_500, {}, {}, false],
+  [1_500, ready, {}, true],
+  [never, ready, {}, false],
+  [1_500, slow, {}, false],
+  [300, ready, { timeout: "200ms" }, false],
+])(
+  "beside a fast server, one with %d ms, the tags %j and the probe %j is admitted: %s",
+  async ([latency, tags, probe, isAdmitted]) => {
+    const { rotationAfter, set } = createSite(probe);
+    set(1, 1);
+    await rotationAfter(3_000);
+    set(2, latency, tags);
+    for (const duration of [3_000, 35_000])
+      expect(await rotationAfter(duration)).toEqual(isAdmitted ? ["web1", "web2"] : ["web1"]);
+  },
+);
+
+test("admits a needed degraded server when it has responded, and not before", async () => {
+  const { rotationAfter, set } = createSite();
+  set(1, 1_200, slow);
+  await rotationAfter(5_000);
+  set(2, 7_000, { ...slow, degraded: "cold" });
+  expect(await rotationAfter(6_900)).toEqual(["web1"]);
+  expect(await rotationAfter(1_000)).toEqual(["web1", "web2"]);
+});
+
+test.for([
+  [300, ["web1", "web2"]],
+  [1, ["web1"]],
+])("if the first server of a new pool needs %d ms, %j stay in rotation", async ([first, kept]) => {
+  const { rotationAfter, set } = createSite();
+  await rotationAfter(3_000);
+  set(1, first, ready);
+  set(2, 5_000, ready);
+  expect(await rotationAfter(3_000)).toEqual(kept);
+});
+
+test("admits a recovered server although its extended check is never answered", async () => {
+  const { rotationAfter, set } = createSite();
+  set(1, 1);
+  set(2, never, ready);
+  expect(await rotationAfter(5_000)).toEqual(["web1"]);
+  set(2, 1, ready);
+  expect(await rotationAfter(2_000)).toEqual(["web1", "web2"]);
+});
+
+test("removes a suspect within a second beside 60 extended checks, and aborts those on stop", async () => {
+  const { harness, rotationAfter, set, signals } = createSite();
+  for (const number of [1, 2]) set(number, 1, ready);
+  await rotationAfter(3_000);
+  for (let number = 10; number < 70; number += 1) set(number, 20_000, slow);
+  await rotationAfter(1_000);
+  set(2, never, ready, { suspected: true });
+  expect(await rotationAfter(1_000)).toEqual(["web1"]);
+  await harness.stop();
+  expect(signals.map(({ aborted }) => aborted)).toEqual(Array(50).fill(true));
+});
+
+test("reports whether slow servers are kept in rotation", async () => {
+  const { harness, rotationAfter, set } = createSite();
+  const describe = () =>
+    formatLbStatus({ balancers: [harness.status] }, harness.host.wallClock(), 200);
+  set(1, 1_200, slow);
+  set(2, 1, ready);
+  set(3, 1, { state: "starting" });
+  await rotationAfter(5_000);
+  expect(describe()).toContain("pool web: 1 slow server out of rotation [web1]");
+  expect(describe()).toMatch(/web3 .* application is not passing its readiness checks/);
+  expect(describe()).not.toContain("starting");
+  set(2, 1_200, slow);
+  await rotationAfter(5_000);
+  expect(describe()).toContain("pool web: 2 slow servers kept in rotation [web1, web2]");
+  expect(summarizeVerdicts(harness.status.pools[0].servers)).toBe("1 pending, 2 serving (2 slow)");
+});
