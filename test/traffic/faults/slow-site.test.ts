@@ -1,0 +1,114 @@
+import { rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { describe, expect, onTestFailed, onTestFinished, test } from "vitest";
+import { fetchCliMembers, runCli } from "../../support/agent/agents.js";
+import { AgentProcess, gossipdBin } from "../../support/harness/agent-process.js";
+import { freshNet } from "../../support/harness/loopback.js";
+import { eventually } from "../../support/harness/waiting.js";
+import { missingPrograms } from "../../support/system/programs.js";
+import { tempDir } from "../../support/temp-dir.js";
+import { startLoad } from "../harness/start-load.js";
+import { printMeasurement } from "../support/print-measurement.js";
+import { Recipe } from "../support/recipe.js";
+import { buildRelease } from "../support/releases.js";
+
+/** Each request occupies a worker for 1.2 s while the file `slow` exists. */
+const application = `
+import os, time
+
+def app(environ, start_response):
+    if os.path.exists("slow"):
+        time.sleep(1.2)
+    body = os.environ["MEMBER"].encode()
+    start_response("200 OK", [("Content-Length", str(len(body)))])
+    return [body]
+`;
+
+const previousRelease = () => buildRelease("0.7.0-03a01c0");
+
+/** Starts nginx and two Gunicorn servers with four workers each. */
+async function startSite(name, { balancerBin = gossipdBin, serverBin = gossipdBin } = {}) {
+  const ip = freshNet();
+  const cwd = tempDir();
+  writeFileSync(join(cwd, "web.py"), application);
+  const recipe = new Recipe(name, { ip: ip(1), within: [] });
+  onTestFinished(() => recipe.stop());
+  await recipe.waitUntilStarted();
+  const start = (command, options) => {
+    const agent = new AgentProcess([process.execPath, ...command], options);
+    onTestFinished(() => agent.kill());
+    return agent;
+  };
+  const { args, env } = recipe.agentOptions;
+  const options = { name: "lb", ip: ip(1), args: [...args, `-http-addr=${ip(1)}:7380`], env };
+  const balancer = await start([balancerBin, "agent"], options).waitUntilStarted();
+  onTestFailed(() => printMeasurement(balancer.combinedOutput.slice(-8_000)));
+  const cli = (...words) => runCli("gossipd", [...words, `-rpc-addr=${balancer.rpc}`]);
+  const addServer = (host) => {
+    const address = `${ip(host)}:8080`;
+    return start([serverBin, "run"], {
+      name: `web${host}`,
+      ip: ip(host),
+      cwd,
+      env: { MEMBER: `web${host}` },
+      tags: { role: "web", port: "8080" },
+      join: [balancer.gossip],
+      args: [`-check-http=${address}/`, "--", "gunicorn", "-w4", `-b${address}`, "web:app"],
+    });
+  };
+  /** Waits until the pool's servers are described by `expected`, such as `serving slow`. */
+  const waitForServers = (...expected) =>
+    expect
+      .poll(async () => {
+        const { stdout } = await cli("lb", "status", "-format=json");
+        const { servers } = JSON.parse(stdout).balancers[0].pools[0];
+        return servers.map(({ isDegraded, verdict }) => (isDegraded ? `${verdict} slow` : verdict));
+      })
+      .toEqual(expected);
+  const setSlow = (isSlow) =>
+    isSlow ? writeFileSync(join(cwd, "slow"), "") : rmSync(join(cwd, "slow"));
+  const servers = [2, 3].map(addServer);
+  await waitForServers("serving", "serving");
+  return { addServer, balancer, cli, servers, setSlow, target: recipe.target, waitForServers };
+}
+
+describe.skipIf(missingPrograms("nginx", "gunicorn").length > 0)("a slow database", () => {
+  test.for(["update-nginx.sh", "nginx.sh", "lb-nginx"])(
+    "loses no request with the %s recipe, also while a server is replaced",
+    async (name) => {
+      const site = await startSite(name);
+      const { balancer, cli, target } = site;
+      const load = startLoad({ target, clients: { fresh: 4 }, rate: 10, requestTimeout: 30_000 });
+      site.setSlow(true);
+      await site.waitForServers("serving slow", "serving slow");
+
+      expect(balancer.combinedOutput).toContain("keeping slow servers in rotation");
+      expect((await cli("doctor")).stdout).toContain("2 slow servers kept in rotation");
+      expect((await cli("top")).stdout).toContain("2 serving (2 slow)");
+      const metrics = await (await fetch(`http://${balancer.ip}:7380/metrics`)).text();
+      expect(metrics).toMatch(/^gossipd_balancer_servers_degraded\{.*admission="ready".*\} 2$/m);
+
+      site.addServer(4);
+      await eventually("the new server responds", () => load.servedBy(0).includes("web4"));
+      await site.servers[0].stop();
+      site.setSlow(false);
+      await site.waitForServers("serving", "serving");
+      await load.waitForRequests(20);
+      expect((await load.stop()).lost).toEqual([]);
+    },
+  );
+
+  test.for([
+    ["balancerBin", "slow"],
+    ["serverBin", undefined],
+  ])("takes the servers out until it recovers if %s is 0.7.0", async ([side, tag]) => {
+    const site = await startSite("lb-nginx", { [side]: previousRelease() });
+    site.setSlow(true);
+    await site.waitForServers("pending", "pending");
+    const members = await fetchCliMembers(site.balancer.ip);
+    const { degraded, state } = members.find(({ name }) => name === "web2").tags;
+    expect({ degraded, state }).toEqual({ degraded: tag, state: "starting" });
+    site.setSlow(false);
+    await site.waitForServers("serving", "serving");
+  });
+});
