@@ -44,6 +44,12 @@ export interface TargetServer extends PoolServer {
   readonly rotation: Rotation;
 }
 
+/** A server as the state directory records it. */
+export interface SavedServer extends PoolServer {
+  /** The result of {@link PoolHandlers.listRejections}, unless that was empty. */
+  readonly rejectedBy?: readonly string[] | undefined;
+}
+
 /** The processes that a script has left running, and that hold its output. */
 export interface BackgroundWork {
   /** Resolves when they have closed the output, or one of them listens on a port, as a proxy does. */
@@ -69,7 +75,7 @@ interface PoolRunObserver {
 /** The balancer's settings and callbacks that the handlers use. */
 export interface PoolController {
   /** The servers that the handlers may have been given before the agent restarted. */
-  readonly restored: readonly PoolServer[];
+  readonly restored: readonly SavedServer[];
   /** Whether the pool's selector matches a member with exactly these tags. */
   selects(tags: ReadonlyMap<string, string>): boolean;
   /** Whether the selector rejects every member that has these tags, whatever its others are. */
@@ -105,6 +111,8 @@ export interface PoolHandlers {
   /** Sets the state that the handlers work towards. Servers that are omitted must be removed. */
   setTarget(servers: readonly TargetServer[]): void;
   readProgress(): PoolProgress;
+  /** Returns opaque IDs of the scripts that have rejected a server, to be saved with it. */
+  listRejections(server: PoolServer): readonly string[];
   /** Retries the failed changes without waiting for their backoff. */
   retryNow(): void;
   /** Called when {@link PoolController.isDraining} may have become true for a member. */

@@ -45,7 +45,7 @@ export interface RetryBatch {
   readonly failedAt: Instant;
   /** 0 means that the retry is due at once, and 1 after a second. Each further level doubles that. */
   readonly backoffLevel: number;
-  /** Set while nothing succeeds for a pool's handler. See `PoolRetries`. */
+  /** Set while nothing succeeds for a pool's script. See `PoolRetries`. */
   readonly outageStep?: "trial" | "all";
 }
 
@@ -108,6 +108,7 @@ abstract class BaseDelivery implements Arrival {
   #attempts = 0;
   #backoffs: number;
   #lastFailure: string | undefined;
+  #isInOutage = false;
 
   constructor(handler: Handler, arrival: Arrival, backoffs = 0) {
     this.eventId = arrival.eventId;
@@ -160,6 +161,11 @@ abstract class BaseDelivery implements Arrival {
     return this.#lastFailure;
   }
 
+  /** Whether its last retry was planned as part of an outage. This is kept during that run too. */
+  get isInOutage(): boolean {
+    return this.#isInOutage;
+  }
+
   start(): void {
     this.#state = { name: "running" };
   }
@@ -179,6 +185,7 @@ abstract class BaseDelivery implements Arrival {
   scheduleRetry(retry: RetryBatch): void {
     this.#state = { name: "failed", retry };
     this.#lastFailure = retry.failedRun.failure;
+    this.#isInOutage = retry.outageStep !== undefined;
   }
 
   increaseBackoff(): void {

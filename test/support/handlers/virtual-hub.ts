@@ -144,6 +144,14 @@ export class VirtualHub {
     return this.hub.pool;
   }
 
+  /** Returns what the balancer would save for the next agent. */
+  saveServers() {
+    const { pool } = this;
+    return pool
+      ?.readProgress()
+      .servers.map((it) => ({ ...it, rejectedBy: pool.listRejections(it) }));
+  }
+
   setHandlers(handlers: readonly string[]): void {
     this.hub.setHandlers(handlers.flatMap(parseAnyHandlerSpec));
   }

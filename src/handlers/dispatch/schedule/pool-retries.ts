@@ -8,10 +8,18 @@ import {
   type RetryBatch,
 } from "../delivery.js";
 import type { Handler } from "../handler.js";
-import { formRetryBatch, getRetryTime, logRetry } from "./retries.js";
+import { formRetryBatch, getRetryTime, logRetry, outageAdvice } from "./retries.js";
+
+/** The progress of one script's search for a list that it accepts. */
+interface Search {
+  /** What is left of {@link toleratedFailures}. A negative number means an outage. */
+  failuresLeft: number;
+  /** Whether the last failed trial was a departure. */
+  triedDeparture?: boolean;
+}
 
 /**
- * How many of a handler's runs may fail in a row before that counts as an outage. The first limit is
+ * How many of a script's runs may fail in a row before that counts as an outage. The first limit is
  * enough to try each quarter of a batch. A successful retry shows that the search is worth more.
  */
 const toleratedFailures = { initially: 7, afterSuccessfulRetry: 64 } as const;
@@ -34,30 +42,30 @@ const toleratedFailures = { initially: 7, afterSuccessfulRetry: 64 } as const;
  *     1 s    leave   X       A X Y   the undo before the next attempt for X
  *
  * If nothing succeeds, the script itself is probably broken, and bisecting would run it twice for
- * every server. In such an outage, all of the handler's failed changes are backed off, and each
- * backoff is followed by two retries, which may each have an undo:
+ * every server. In such an outage, all of the script's failed changes are backed off, and each
+ * backoff is followed by a round of two retries, which may each have an undo:
  *
  * 1. `trial`: one change alone, a different one each time, in case the members are the cause after all.
- * 2. `all`: all changes together.
+ * 2. `all`: all changes of one event together, with the whole list. A script that fails after it has
+ *    reloaded its proxy thus keeps every server until the next round.
  *
- * The outage ends when either succeeds. It is tracked for each handler, that is for each filter,
- * because a script can be broken for joins and still work for departures.
+ * The outage ends when either succeeds. It is tracked for each script, because all of its filters
+ * write the same list.
  */
 export class PoolRetries {
   readonly #ctx: DispatchContext;
-  /** What is left of {@link toleratedFailures}. A negative number means an outage. */
-  readonly #failuresLeft = new WeakMap<Handler, number>();
-  /** Whether each handler's last failed trial was a departure. */
-  readonly #triedDeparture = new WeakMap<Handler, boolean>();
+  /** By the first handler of each script, so that a reload releases the entry of a removed one. */
+  readonly #searches = new WeakMap<Handler, Search>();
 
   constructor(ctx: DispatchContext) {
     this.#ctx = ctx;
   }
 
   recordSuccess({ batch: [{ handler }], retry }: ActiveRun): void {
-    if (this.#listFailed(handler).length === 0) this.#failuresLeft.delete(handler);
-    else if (retry !== undefined)
-      this.#failuresLeft.set(handler, toleratedFailures.afterSuccessfulRetry);
+    const search = this.#getSearch(handler);
+    if (this.#listFailed(handler).length === 0) search.failuresLeft = toleratedFailures.initially;
+    else if (retry !== undefined) search.failuresLeft = toleratedFailures.afterSuccessfulRetry;
+    if (retry?.outageStep === "trial") this.#completeRound(handler);
   }
 
   /** `failed` is the part of the run's batch that is still needed. `retry` is due at once. */
@@ -70,9 +78,13 @@ export class PoolRetries {
       return;
     }
 
-    const failuresLeft = (this.#failuresLeft.get(head.handler) ?? toleratedFailures.initially) - 1;
-    this.#failuresLeft.set(head.handler, failuresLeft);
-    if (failuresLeft < 0) {
+    const search = this.#getSearch(head.handler);
+    if (search.failuresLeft === 0) {
+      const fields = { script: head.handler.script, run: retry.failedRun.id };
+      this.#ctx.log.warn(fields, `handler ${outageAdvice}`);
+    }
+    search.failuresLeft -= 1;
+    if (search.failuresLeft < 0) {
       this.#continueOutage(run, failed, retry);
       return;
     }
@@ -106,7 +118,8 @@ export class PoolRetries {
   /** The handler's other changes in backoff join the new retry, so that one run can apply them all. */
   #backOffAlone(delivery: ChangeDelivery, retry: RetryBatch): void {
     const waiting = this.#listFailed(delivery.handler).filter(
-      (other) => getRetryTime(this.#ctx, other) > retry.failedAt,
+      (other) =>
+        other.handler === delivery.handler && getRetryTime(this.#ctx, other) > retry.failedAt,
     );
     delivery.increaseBackoff();
     formRetryBatch([delivery, ...waiting], { ...retry, backoffLevel: delivery.backoffs });
@@ -114,11 +127,15 @@ export class PoolRetries {
   }
 
   #continueOutage(run: ActiveRun, failed: ChangeBatch, retry: RetryBatch): void {
-    const others = this.#listFailed(failed[0].handler);
+    const [{ handler, type }] = failed;
+    const others = this.#listFailed(handler);
     const planned = others.find((other) => other.retry?.outageStep === "all")?.retry;
-    if (run.retry?.outageStep === "trial" && planned !== undefined) {
-      this.#triedDeparture.set(failed[0].handler, failed[0].type === "departure");
-      for (const delivery of failed) delivery.scheduleRetry(planned);
+    const needsWholeList = planned !== undefined || this.#followsFailedJoins(handler);
+    if (run.retry?.outageStep === "trial" && needsWholeList) {
+      this.#getSearch(handler).triedDeparture = type === "departure";
+      const next: RetryBatch = planned ?? { ...retry, outageStep: "all" };
+      for (const delivery of failed) delivery.scheduleRetry(next);
+      this.#completeRound(handler);
       return;
     }
 
@@ -134,11 +151,29 @@ export class PoolRetries {
     const failedAt = wasFirstAttempt && planned !== undefined ? planned.failedAt : retry.failedAt;
 
     const delayed = { ...retry, backoffLevel, failedAt };
-    const candidates = wasFirstAttempt ? all : this.#listNextInTurn(all);
+    const candidates = wasFirstAttempt ? all : this.#listNextInTurn(handler, all);
     const trial = candidates.reduce(selectTrial);
     formRetryBatch(all, { ...delayed, outageStep: "all" });
     formRetryBatch([trial], { ...delayed, outageStep: "trial" });
     logRetry(this.#ctx, trial, retry);
+  }
+
+  /** Makes the step `all` follow its trial at once, even if a drain has brought the trial forward. */
+  #completeRound(handler: Handler): void {
+    const now = this.#ctx.now();
+    const waiting = this.#listFailed(handler).filter(
+      (other) => other.retry?.outageStep === "all" && getRetryTime(this.#ctx, other) > now,
+    );
+    const planned = waiting[0]?.retry;
+    if (planned !== undefined) formRetryBatch(waiting, { ...planned, backoffLevel: 0 });
+  }
+
+  /** Whether the script's retries can leave out the servers that another script has failed to add. */
+  #followsFailedJoins({ group, scriptTakesJoins }: Handler): boolean {
+    const changes = this.#ctx.backlog.changes.listForGroup(group);
+    return (
+      !scriptTakesJoins && changes.some(({ state, type }) => type === "join" && state === "failed")
+    );
   }
 
   /**
@@ -154,19 +189,29 @@ export class PoolRetries {
    * Departures and other changes alternate as the trial. If a script keeps failing for one sort, a
    * change of the other would otherwise wait for one backoff for each of those.
    */
-  #listNextInTurn(failed: readonly ChangeDelivery[]): readonly ChangeDelivery[] {
-    const otherSort = failed.filter(
-      ({ handler, type }) => (type === "departure") !== this.#triedDeparture.get(handler),
-    );
+  #listNextInTurn(handler: Handler, failed: readonly ChangeDelivery[]): readonly ChangeDelivery[] {
+    const { triedDeparture } = this.#getSearch(handler);
+    const otherSort = failed.filter(({ type }) => (type === "departure") !== triedDeparture);
     return otherSort.length > 0 ? otherSort : failed;
   }
 
+  #getSearch(handler: Handler): Search {
+    const first =
+      this.#ctx.handlers.list.find(({ scriptId }) => scriptId === handler.scriptId) ?? handler;
+    const search = this.#searches.get(first) ?? { failuresLeft: toleratedFailures.initially };
+    this.#searches.set(first, search);
+    return search;
+  }
+
+  /** Lists the failed changes of the handler's script. */
   #listFailed(handler: Handler): readonly ChangeDelivery[] {
     return this.#ctx.backlog.changes
       .listForGroup(handler.group)
       .filter(
         (other) =>
-          other.handler === handler && other.state === "failed" && other.purpose === "apply",
+          other.handler.scriptId === handler.scriptId &&
+          other.state === "failed" &&
+          other.purpose === "apply",
       );
   }
 }

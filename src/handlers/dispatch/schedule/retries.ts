@@ -26,6 +26,10 @@ const maxPrefixAttempts = 10;
 /** Maximum number of attempts for a pool's repeat. They are a second apart, because a drain waits. */
 const maxRepeatAttempts = 3;
 
+/** What the log and the balancer's status say about a pool's script during an outage. */
+export const outageAdvice =
+  "has failed for every list that was tried; if its output names a server, drain that server";
+
 /** Returns how many attempts a delivery gets in total. */
 export function getMaxAttempts(delivery: Delivery): number {
   const { handler } = delivery;

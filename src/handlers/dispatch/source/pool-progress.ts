@@ -3,7 +3,7 @@ import { groupBy, weakMemoize } from "../../../base/collections.js";
 import type { Instant } from "../../../base/units.js";
 import type { DispatchContext } from "../context.js";
 import type { ChangeDelivery } from "../delivery.js";
-import { getRetryTime } from "../schedule/retries.js";
+import { getRetryTime, outageAdvice } from "../schedule/retries.js";
 import { getServer, type Rotation } from "./rotation.js";
 
 type ServerProgress = PoolProgress["servers"][number];
@@ -67,7 +67,8 @@ function describeFailures(
   const byScript = groupBy(failed, ({ handler }) => handler.script);
   const errors = Array.from(byScript, ([script, deliveries]) => {
     const names = deliveries.slice(0, maxNamedMembers).map(({ change }) => change.member.name);
-    return `handler ${getPublicName(ctx, script)} failed for ${names.join(", ")}: ${deliveries[0].lastFailure}`;
+    const advice = deliveries.some(({ isInOutage }) => isInOutage) ? `; it ${outageAdvice}` : "";
+    return `handler ${getPublicName(ctx, script)} failed for ${names.join(", ")}: ${deliveries[0].lastFailure}${advice}`;
   });
   return `${errors.join("; ")}; see "gossipd handlers log -failed -output"`;
 }

@@ -97,6 +97,7 @@ export class PoolSource implements PoolHandlers, Source {
   attach(controller: PoolController): void {
     this.#controller = controller;
     this.rotation.restore(controller.restored);
+    this.#lists.restore(controller.restored);
     this.#onAttach();
   }
 
@@ -140,6 +141,10 @@ export class PoolSource implements PoolHandlers, Source {
     };
   }
 
+  listRejections(server: PoolServer): readonly string[] {
+    return this.#lists.listRejections(getServerKey(server));
+  }
+
   retryNow(): void {
     retryNow(this.#listPending());
     this.#ctx.wake();
@@ -174,9 +179,8 @@ export class PoolSource implements PoolHandlers, Source {
     return immediately;
   }
 
-  getMaxRetryDelay({ change, type }: ChangeDelivery): Millis {
-    const isAwaited = type === "departure" && this.#controller?.isDraining(change.member.name);
-    return isAwaited ? maxRetryDelay.drain : maxRetryDelay.other;
+  getMaxRetryDelay(delivery: ChangeDelivery): Millis {
+    return this.#delaysDrain(delivery) ? maxRetryDelay.drain : maxRetryDelay.other;
   }
 
   reviseBatch(batch: ChangeBatch): ChangeBatch | "reordered" {
@@ -227,6 +231,21 @@ export class PoolSource implements PoolHandlers, Source {
 
   #listPending(): readonly ChangeDelivery[] {
     return this.#ctx.backlog.changes.list().filter(isPoolChange);
+  }
+
+  /**
+   * Whether a drain is waiting for a retry. In an outage, that is the script's trial, whichever change
+   * it has. If the step `all` ran first, its failure would postpone the trial again.
+   */
+  #delaysDrain(delivery: ChangeDelivery): boolean {
+    const isAwaited = ({ change, type }: ChangeDelivery): boolean =>
+      type === "departure" && this.#controller?.isDraining(change.member.name) === true;
+    const { handler, retry } = delivery;
+    if (retry?.outageStep === undefined) return isAwaited(delivery);
+    if (retry.outageStep === "all") return false;
+    return this.#ctx.backlog.changes
+      .listDepartures()
+      .some((other) => other.handler.scriptId === handler.scriptId && isAwaited(other));
   }
 
   #commitPending(): void {

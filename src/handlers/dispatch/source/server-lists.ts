@@ -1,6 +1,11 @@
+import { createHash } from "node:crypto";
 import type { Member } from "../../../base/cluster/member.js";
-import type { PoolServer } from "../../../base/cluster/pool-handlers.js";
-import { groupBy } from "../../../base/collections.js";
+import {
+  getServerKey,
+  type PoolServer,
+  type SavedServer,
+} from "../../../base/cluster/pool-handlers.js";
+import { groupBy, weakMemoize } from "../../../base/collections.js";
 import type { Change } from "../change.js";
 import type { DispatchContext } from "../context.js";
 import { type Batch, type ChangeDelivery, isChange } from "../delivery.js";
@@ -25,6 +30,11 @@ interface ScriptRecord {
   readonly inherited: Set<string>;
 }
 
+/** Identifies a script in the state directory, where its arguments must not appear. */
+const getScriptDigest = weakMemoize(({ scriptId }: Handler) =>
+  createHash("sha256").update(scriptId).digest("hex").slice(0, 8),
+);
+
 /**
  * Builds the list of servers for each run of a pool's script.
  *
@@ -43,10 +53,34 @@ export class ServerLists {
   /** For each failed join, the number of the last retry that has left it out. */
   readonly #lastOmissions = new WeakMap<ChangeDelivery, number>();
   #retryCount = 0;
+  /** By key, the digests of the scripts that had rejected each saved server before a restart. */
+  #savedRejections: ReadonlyMap<string, readonly string[] | undefined> = new Map();
 
   constructor(ctx: DispatchContext, rotation: Rotation) {
     this.#ctx = ctx;
     this.#rotation = rotation;
+  }
+
+  restore(servers: readonly SavedServer[]): void {
+    const rejected = servers.filter(({ rejectedBy }) => rejectedBy !== undefined);
+    this.#savedRejections = new Map(
+      rejected.map((server) => [getServerKey(server), server.rejectedBy]),
+    );
+  }
+
+  /**
+   * Returns the digests of the scripts whose retries may leave a server out. They do not inherit it
+   * after a restart, because it would then block all of their changes.
+   */
+  listRejections(key: string): readonly string[] {
+    const failedGroups = this.#ctx.backlog.changes
+      .listForMember(key)
+      .filter(({ lastFailure, type }) => type === "join" && lastFailure !== undefined)
+      .map(({ handler }) => handler.group);
+    const rejecting = this.#ctx.handlers.list
+      .filter((handler) => failedGroups.includes(handler.group) || this.#hadRejected(handler, key))
+      .filter((handler) => !this.#hasServer(handler, key));
+    return [...new Set(rejecting.map(getScriptDigest))];
   }
 
   build(batch: Batch): ServerList {
@@ -82,11 +116,12 @@ export class ServerLists {
   }
 
   /** Remembers inherited servers, which the proxy keeps even if they leave while the script fails. */
-  recordInherited({ scriptId }: Handler, changes: readonly Change[]): void {
+  recordInherited(handler: Handler, changes: readonly Change[]): void {
+    const { scriptId } = handler;
     const record = this.#records.get(scriptId) ?? { inherited: new Set() };
     this.#records.set(scriptId, record);
     for (const { inheritance, key } of changes) {
-      if (inheritance !== undefined) record.inherited.add(key);
+      if (inheritance !== undefined && !this.#hadRejected(handler, key)) record.inherited.add(key);
     }
   }
 
@@ -144,6 +179,10 @@ export class ServerLists {
       .map(([join]) => join);
   }
 
+  #hadRejected(handler: Handler, key: string): boolean {
+    return this.#savedRejections.get(key)?.includes(getScriptDigest(handler)) === true;
+  }
+
   #mayBeInProxy(handler: Handler, join: ChangeDelivery): boolean {
     // The two handlers have different scripts if a leave script shares its list with a join script.
     return this.#hasServer(handler, join.key) || this.#hasServer(join.handler, join.key);
@@ -164,10 +203,7 @@ function isListed({ stateSpec }: Handler, tags: Member["tags"]): boolean {
   return stateSpec === undefined || matchesStateFilter(stateSpec, tags);
 }
 
-function leavesOutFailures(batch: Batch): boolean {
-  const [{ retry }] = batch;
-  if (retry === undefined) return false;
-  // This run stands for all failed joins, even if an undo or the size limit leaves it only some.
-  const triesAllJoins = retry.outageStep === "all" && batch.some(({ type }) => type === "join");
-  return !triesAllJoins;
+/** The step `all` ends a round of retries, so its list stays in the proxy until the next round. */
+function leavesOutFailures([{ retry }]: Batch): boolean {
+  return retry !== undefined && retry.outageStep !== "all";
 }

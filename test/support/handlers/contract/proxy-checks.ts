@@ -3,15 +3,22 @@
 import type { Member } from "../../../../src/base/cluster/member.js";
 import { formatLine, formatLines, isInvalid } from "./cluster.js";
 import { readWholeList } from "./site.js";
-import type { World } from "./world.js";
+import type { AgentLife, World } from "./world.js";
+
+/** Within a round, a retry can wait this long for a later handler. Any longer pause is a backoff. */
+const maxUndoDelay = 2_000;
+
+/** The search for an invalid server must end within this many failed runs in a row, including undos. */
+const maxSearchRuns = 160;
 
 /**
  * A whole-list script can install any list that it is given, even in a run that then fails. So no list
- * may drop a server that the script has accepted or that is from before a restart, or most of the others.
+ * may drop a server that the script has accepted, one from before a restart that it had not rejected,
+ * or most of the others.
  */
 export function* checkLists({ lives }: World): Iterable<string> {
-  for (const { found, runs } of lives) {
-    let established = new Set(found.rotation.map(formatLine));
+  for (const [index, { found, runs }] of lives.entries()) {
+    let established = new Set(subtract(found.rotation, listRejected(lives, index)));
     const suspected = new Set<string>();
     for (const { event, isOk, rotation, script, startedAt } of runs) {
       const list = readWholeList(event);
@@ -29,6 +36,46 @@ export function* checkLists({ lives }: World): Iterable<string> {
         yield `${subject} omits more than half of the rotation`;
       if (isOk) established = new Set(list.map(formatLine));
       else for (const member of list) suspected.add(formatLine(member));
+    }
+  }
+}
+
+/** Lists the servers for which the script had only failed when the agent restarted with its state. */
+function listRejected(lives: readonly AgentLife[], index: number): readonly Member[] {
+  if (!lives[index].hasState) return [];
+  const runs = lives[index - 1].runs.filter(
+    ({ event, script }) => script === "update" && event.pool,
+  );
+  const accepted = runs.findLast(({ isOk }) => isOk)?.event.pool ?? [];
+  const failed = new Set(runs.filter(({ isOk }) => !isOk).flatMap(({ members }) => members));
+  const candidates = [...failed, ...listRejected(lives, index - 1)];
+  const unaccepted = new Set(subtract(candidates, accepted));
+  return candidates.filter((member) => unaccepted.has(formatLine(member)));
+}
+
+/** Whether an agent has to assume that its predecessor has added a server to the proxy. */
+function isInherited(lives: readonly AgentLife[], index: number, member: Member): boolean {
+  const { firstSeen, saved } = lives[index];
+  if (index === 0 || ![...saved, ...firstSeen].some(({ node }) => node === member.name))
+    return false;
+  if (subtract([member], listRejected(lives, index)).length > 0) return true;
+  // A server that has left the rotation since its failure starts afresh when it returns.
+  const { departed } = lives[index - 1];
+  return departed.has(member.name) || isInherited(lives, index - 1, member);
+}
+
+/** Once a script has failed for every list, it has the whole list during every backoff. */
+export function* checkBackoffLists({ lives }: World): Iterable<string> {
+  for (const life of lives) {
+    const runs = life.runs.filter(({ event, script }) => script === "update" && event.pool);
+    let failures = 0;
+    for (const [index, { endedAt, event, isInOutage, isOk, rotation }] of runs.entries()) {
+      const isBeforeBackoff = runs[index + 1]?.startedAt > endedAt + maxUndoDelay;
+      failures = isOk ? 0 : failures + 1;
+      const isSearchOver = isInOutage || failures > maxSearchRuns;
+      if (isOk || !isSearchOver || !isBeforeBackoff) continue;
+      for (const line of subtract(rotation, readWholeList(event)))
+        yield `the list lacks ${line} during the backoff from ${endedAt}`;
     }
   }
 }
@@ -60,10 +107,8 @@ export function* checkInvalidServerIsIsolated({
     ({ event, isOk, script }) => isOk && script === "update" && event.pool,
   );
   const [newServer] = subtract(invalid, lastSuccess?.event.pool ?? []);
-  const { firstSeen, saved } = lives.at(-1);
-  const inherited = lives.length > 1 ? [...saved, ...firstSeen] : [];
   // An established server is never left out, so it does block the list.
-  if (newServer === undefined || inherited.some(({ node }) => node === invalid[0].name)) return;
+  if (newServer === undefined || isInherited(lives, lives.length - 1, invalid[0])) return;
   for (const line of [...subtract(rotation, site.proxy), ...subtract(site.proxy, rotation)])
     if (line !== newServer) yield `${newServer} holds back the change of ${line}`;
 }

@@ -22,6 +22,8 @@ export interface Run {
   readonly members: readonly Member[];
   /** The servers that should have been getting requests when the run started. */
   readonly rotation: readonly Member[];
+  /** Whether the status reported a script as failing for every list when the run started. */
+  readonly isInOutage: boolean;
   readonly startedAt: Instant;
   endedAt?: Instant;
   isOk?: boolean;
@@ -37,6 +39,8 @@ export interface AgentLife {
   readonly saved: readonly PoolServer[];
   /** The first servers that the agent has seen, which it cannot tell from those before a restart. */
   firstSeen: readonly PoolServer[];
+  /** The names of the servers that have stopped or been drained. */
+  readonly departed: Set<string>;
   readonly runs: Run[];
   readonly messages: (UserEvent | QueryEvent)[];
 }
@@ -162,6 +166,8 @@ export class World {
     this.#note(() => `  gossip: ${kind} ${formatLines(members)}`);
     const life = this.lives.at(-1);
     if (life.firstSeen.length === 0) life.firstSeen = cluster.target;
+    for (const { isDrained, member } of servers)
+      if (isDrained || member.status !== "alive") life.departed.add(member.name);
     agent.members = cluster.members;
     agent.draining.clear();
     for (const { member } of cluster.drained) agent.draining.add(member.name);
@@ -192,7 +198,7 @@ export class World {
     while (isBusy()) await this.agent.advance(1_000);
     // An agent that has neither state nor servers has no event for which it could run a script.
     const hasState = keepsState || this.rotation.length === 0;
-    this.#startAgent(hasState ? this.agent.pool?.readProgress().servers : undefined);
+    this.#startAgent(hasState ? this.agent.saveServers() : undefined);
     if (this.setup.hasPool) {
       // A user event arrives while the pool is starting, which takes longer without its state.
       this.#send(userEvent("deploy"));
@@ -211,7 +217,15 @@ export class World {
     this.agent.script = (_line, script, event) => this.#run(script, event);
     const found = { file: this.site.file, proxy: this.site.proxy, rotation: this.rotation };
     const hasState = saved !== undefined;
-    this.lives.push({ hasState, found, saved: saved ?? [], firstSeen: [], runs: [], messages: [] });
+    this.lives.push({
+      hasState,
+      found,
+      saved: saved ?? [],
+      firstSeen: [],
+      departed: new Set(),
+      runs: [],
+      messages: [],
+    });
   }
 
   #joinCluster(): void {
@@ -226,6 +240,7 @@ export class World {
       event,
       members: event.members ?? [],
       rotation,
+      isInOutage: /every list/.test(agent.pool?.readProgress().error),
       startedAt: agent.now,
     };
     this.lives.at(-1).runs.push(run);

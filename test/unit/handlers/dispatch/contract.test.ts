@@ -6,6 +6,7 @@ import { checkEvents } from "../../../support/handlers/contract/event-checks.js"
 import { histories, wholeListHistories } from "../../../support/handlers/contract/histories.js";
 import { limitations } from "../../../support/handlers/contract/limitations.js";
 import {
+  checkBackoffLists,
   checkConfirmations,
   checkInvalidServerIsIsolated,
   checkLists,
@@ -35,7 +36,7 @@ const editingScript = {
   after: [],
 };
 
-// A run of the default size can miss the next two situations.
+// A run of the default size can miss the following situations.
 
 const departureDuringSlowUpdate = [
   { ...editingScript, before: ["member-update=sluggish-tag-reporter"] },
@@ -56,6 +57,27 @@ const drainAfterLostDeparture = [
   ].map((action) => [action, 1]),
 ];
 
+const poolScript = { ...editingScript, hasPool: true, writer: "pool-servers" };
+
+const deployDuringOutage = [
+  { ...poolScript, servers: 1, fault: "fails-last" },
+  [
+    [{ kind: "toggle-outage" }, 1],
+    [{ kind: "scale-out", count: 4 }, 3_001],
+    [{ kind: "drain", index: 0 }, 900_007],
+  ],
+];
+
+const restartWithRejectedServer = [
+  { ...poolScript, fault: "fails-first" },
+  [
+    { kind: "start-invalid" },
+    { kind: "restart", keepsState: true },
+    { kind: "restart", keepsState: true },
+    { kind: "crash", index: 0 },
+  ].map((action) => [action, 2_507]),
+];
+
 function expectNoViolation(world: World, [first]: readonly string[]): void {
   if (first !== undefined) throw new Error(`${first}\n\n${world.formatTimeline()}`);
 }
@@ -74,11 +96,21 @@ test("a pool's whole-list script keeps its servers through every failure, and en
 
     world.site.rejectsInvalidServers = false;
     await world.settle(minutes(10));
-    for (const check of [checkLists, checkEvents, checkProxy, checkTags, checkPoolIsApplied])
+    for (const check of [
+      checkLists,
+      checkBackoffLists,
+      checkEvents,
+      checkProxy,
+      checkTags,
+      checkPoolIsApplied,
+    ])
       violations.push(...check(world));
     expectNoViolation(world, violations);
   });
-  await fc.assert(property, { numRuns: getHistoryCount(100), examples: [drainAfterLostDeparture] });
+  await fc.assert(property, {
+    numRuns: getHistoryCount(100),
+    examples: [drainAfterLostDeparture, deployDuringOutage, restartWithRejectedServer],
+  });
 });
 
 test("scripts for Serf get their events in order, and end with the right list unless a limitation applies", {

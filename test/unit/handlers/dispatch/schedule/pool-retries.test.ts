@@ -199,3 +199,30 @@ test("backs off a change that has failed alone instead of retrying it at once", 
   site.fail(/./);
   expect(await site.deliver([a])).toEqual(["add member-join a"]);
 });
+
+test("a waiting drain brings whole rounds forward, each of which starts with its trial", async () => {
+  const site = await createPool(["member-join,member-leave=update"], [a]);
+  site.fail(/./);
+  site.draining.add("a");
+  await site.deliver(poolServers(4), 120_000);
+  for (let round = 0; round < 4; round += 1) {
+    const runs = site.recordLists(/./);
+    await site.advance(5_000);
+    const sizes = runs.map((run) => run.split(": ")[1].split(" ").length);
+    expect(sizes.slice(-2)).toEqual([2, 4]);
+  }
+  site.fail();
+  await site.advance(8_000);
+  expect(site.pool.readProgress().isApplied).toBe(true);
+});
+
+test("advises a drain in the status, and once in the log, when every list has failed", async () => {
+  const advice = /failed for every list that was tried; if its output names a server, drain/g;
+  const site = await createPool(["update"]);
+  site.fail(/./);
+  await site.deliver([a]);
+  expect(site.pool.readProgress().error).not.toMatch(advice);
+  await site.advance(300_000);
+  expect(site.pool.readProgress().error).toMatch(advice);
+  expect(JSON.stringify(site.log).match(advice)).toHaveLength(1);
+});

@@ -4,6 +4,7 @@ import {
   createManualPool,
   createPool,
   poolServer,
+  VirtualHub,
 } from "../../../../support/handlers/virtual-hub.js";
 
 /* Which failures affect the list of a retry when there are several scripts or kinds of change. */
@@ -87,9 +88,37 @@ test("a state handler's retry omits a rejected server that has only now entered 
   expect(await site.deliver([atVersion(1, a), atVersion(1, x)])).toContain("render state a");
 });
 
-test("the retry of all departures in an outage omits a rejected server", async () => {
-  const site = await createPool([add, remove], [a, b, c]);
-  const runs = site.recordLists(/./);
-  await site.deliver([a, x], 120_000);
-  expect(runs.findLast((run) => run.includes("leave b c"))).toBe("remove member-leave b c: a");
-});
+test.for([
+  { servers: [a, b], last: "b" },
+  { servers: [a, b, c], last: "b c" },
+])(
+  "a leave script's round for $last omits a rejected server only in its trial",
+  async ({ last, servers }) => {
+    const site = await createPool([add, remove], servers);
+    const runs = site.recordLists(/./);
+    await site.deliver([a, x], 180_000);
+    expect(runs.filter((run) => /leave [bc]/.test(run)).slice(-2)).toEqual([
+      expect.stringMatching(/: a$/),
+      `remove member-leave ${last}: a x`,
+    ]);
+  },
+);
+
+test.for([
+  { handlers: [add, remove], rejecting: /x$/, list: "a" },
+  { handlers: ["remove", "notify"], rejecting: /remove.*x$/, list: "a" },
+  { handlers: ["remove", "notify"], rejecting: /notify.*x$/, list: "a x" },
+])(
+  "after a restart, a retry has $list if $rejecting had failed",
+  async ({ handlers, list, rejecting }) => {
+    const before = await createPool(handlers, [a, b]);
+    before.recordLists(rejecting);
+    await before.deliver([a, b, x], 5_000);
+    const site = new VirtualHub(handlers, { restored: before.saveServers() });
+    const runs = site.recordLists(/x$/);
+    await site.deliver([a, x], 5_000);
+    expect(runs.findLast((run) => run.startsWith("remove member-leave b"))).toBe(
+      `remove member-leave b: ${list}`,
+    );
+  },
+);
