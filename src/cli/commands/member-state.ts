@@ -135,7 +135,7 @@ async function describeReadiness(agent: RpcClient, node: string, timeout: Millis
     if (state === "ready") return state;
     if (performance.now() >= deadline) {
       return state === "starting"
-        ? "starting, and enters rotation once its readiness checks pass"
+        ? "not passing its readiness checks, which now decide whether it gets traffic"
         : `still listed with state=${escapeControlCharacters(state)}`;
     }
     await sleep(gossipPollInterval);

@@ -290,7 +290,9 @@ test("ready does not call a member ready while its state is starting", async () 
   const fakeAgent = await startFakeCluster();
   fakeAgent.api.memberList = [createMember("web1", { tags: { state: "starting" } })];
   expect(await runCliCommand(fakeAgent, "ready", "-no-wait")).toEqual(
-    successResult("web1 is starting, and enters rotation once its readiness checks pass\n"),
+    successResult(
+      "web1 is not passing its readiness checks, which now decide whether it gets traffic\n",
+    ),
   );
 });
 
