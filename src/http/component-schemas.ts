@@ -58,7 +58,7 @@ export const lbCommandSchema = json.component(
       "For the `drain`, `forgive`, `override` and `prefer` commands, the name of the target member.",
     ),
     stopping: json.boolean.optional.describe(
-      "For the `drain` command, whether the drain uses up the time that the member's application has to stop.",
+      "Accepted with the `drain` command for compatibility, and ignored.",
     ),
     admission: json
       .oneOf(...adminStates, "none")

@@ -30,8 +30,6 @@ export interface LoadBalancerDeps {
 export interface DrainRequest {
   readonly node: string;
   readonly deadline: Instant;
-  /** Whether the node is stopping an application, and the drain uses up that application's time. */
-  readonly stopping?: boolean | undefined;
 }
 
 /** An operator command for one balancer. */

@@ -160,12 +160,8 @@ export class DrainCoordinator {
       this.#cancelWait = running.stop;
       return running;
     };
-    const { app, liveSettings, serf } = this.#context;
-    // Without `stop_timeout`, the application gets only the time that the drain leaves. Any other
-    // shutdown loses nothing by waiting for a script's background work, which may update a proxy.
-    const stopping = app !== undefined && liveSettings.settings.stopTimeout <= 0;
     return await waitForBalancerDrainAcks(
-      { node: serf.local.name, target: "out", timeout, closeTimeout, stopping },
+      { node: this.#context.serf.local.name, target: "out", timeout, closeTimeout },
       {
         now: monotonicNow,
         sleep: (delay) =>

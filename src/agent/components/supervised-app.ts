@@ -21,8 +21,11 @@ export type SupervisedAppFactory = (settings: Settings) => SupervisedApp;
  */
 const shutdownBudget: Millis = seconds(7);
 
-/** Minimum time that the application gets to stop, regardless of how long the drain took. */
-const minStopTimeout: Millis = seconds(1);
+/**
+ * Minimum time that the application gets to stop, regardless of how long the drain took. After a long
+ * drain, Docker may then cut the leave short, which costs less than the application's unsaved data.
+ */
+const minStopTimeout: Millis = seconds(3);
 
 /** Returns an application that runs `program` with `args` for the lifetime of the agent. */
 export function createSupervisedApp(

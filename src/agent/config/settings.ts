@@ -409,7 +409,7 @@ const runSettings = {
     "Minimum time that the member remains in the draining state before the stop signal is sent (default 0). Use this option with clients that follow readiness but do not acknowledge a drain, such as DNS clients. It does not help a member-leave handler, whose agent needs -handler-pool.",
   ),
   stopTimeout: duration({ flag: "stop-timeout DURATION" }).help(
-    "Time to wait after the stop signal before killing the application. The default is 7s minus the time spent draining, with a minimum of 1s. This allows the shutdown to complete within Docker's 10s grace period.",
+    "Time to wait after the stop signal before killing the application. The default is 7s minus the time spent draining, with a minimum of 3s. This allows the application to stop within Docker's 10s grace period.",
   ),
 };
 

@@ -141,7 +141,7 @@ export class BalancerAckTracker {
  * Balancers that fail or leave during the wait are dropped, and balancers that join are included.
  */
 export async function waitForBalancerDrainAcks(
-  { node, target, timeout, closeTimeout, stopping }: DrainWait,
+  { node, target, timeout, closeTimeout }: DrainWait,
   cluster: BalancerDrainAckDeps,
   onChange: (state: readonly BalancerDrainAck[]) => void = () => {},
 ): Promise<readonly BalancerDrainAck[]> {
@@ -178,7 +178,7 @@ export async function waitForBalancerDrainAcks(
     );
     if (target === "out" && uninformed.length > 0) {
       const { accepted } = await sendDrainDeadline(
-        { node, deadline, stopping },
+        { node, deadline },
         listMembers(uninformed),
         cluster,
       );
@@ -227,12 +227,12 @@ export async function announceDrainDeadline(
  * payload of `lb-drained` as the node name.
  */
 async function sendDrainDeadline(
-  { node, deadline, stopping }: DrainRequest,
+  { node, deadline }: DrainRequest,
   awaited: readonly string[],
   cluster: BalancerDrainAckDeps,
 ): Promise<{ readonly accepted: readonly string[]; readonly isRefused: boolean }> {
   const timeLeft = Math.max(0, Math.round(deadline - cluster.now()));
-  const command: WireLbCommand = { kind: "drain", node, for: `${timeLeft}ms`, stopping };
+  const command: WireLbCommand = { kind: "drain", node, for: `${timeLeft}ms` };
   const query = createDrainQuery("lb-order", JSON.stringify(command), awaited, queryTimeout);
   const accepted: string[] = [];
   let isRefused = false;

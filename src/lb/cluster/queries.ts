@@ -295,9 +295,10 @@ export function parseLbCommand(text: string, now: Instant): LbCommand {
         balancer,
         node: nameField,
         for: durationField,
+        // Release 0.7 sends this field, which has no effect.
         stopping: json.boolean.optional,
       };
-      const { for: timeLeft, ...target } = read(fields);
+      const { for: timeLeft, stopping: _stopping, ...target } = read(fields);
       return { kind, ...target, deadline: now + Math.max(0, timeLeft) };
     }
     case "forgive":

@@ -36,11 +36,6 @@ export class DrainDeadlines {
     return this.#requests.has(node);
   }
 
-  /** Whether a node's drain uses up its application's time to stop. */
-  isStopping(node: string): boolean {
-    return this.#requests.get(node)?.stopping === true;
-  }
-
   /** Whether a node's drain has been requested, and its deadline has not passed. */
   isAwaited(now: Instant, node: string): boolean {
     return Number.isFinite(this.removeBy(now, [node]));

@@ -59,7 +59,6 @@ export class PoolReconciler implements Reconciler {
     this.#proxy.attach({
       isPaused: () => loop.isPaused,
       isDraining: (node) => this.#ctx.deadlines.isAwaited(this.#ctx.host.now(), node),
-      isStopping: (node) => this.#ctx.deadlines.isStopping(node),
       onProgress: (run) => {
         this.#recordProgress(run);
         loop.requestReconcile();

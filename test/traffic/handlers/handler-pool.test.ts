@@ -246,10 +246,9 @@ describe.skipIf(missingPrograms("haproxy", "nginx", "serf", "socat").length > 0)
       },
     );
 
-    test("after a reload, background work is awaited unless that takes the application's time to stop", async () => {
+    test("after a reload, both a drain and a shutdown wait for background work", async () => {
       const site = new Site("haproxy");
       await site.startBalancer();
-      const patient = site.add({ args: ["-drain-timeout=60s", "-stop-timeout=5s"] });
       const [drained, stopped] = [site.add(), site.add(), site.add()];
       await site.settle();
       const marker = `${site.proxy.directory}/finished`;
@@ -258,13 +257,6 @@ describe.skipIf(missingPrograms("haproxy", "nginx", "serf", "socat").length > 0)
       expect(existsSync(marker)).toBe(true);
 
       rmSync(marker);
-      await site.retire(patient);
-      expect(existsSync(marker)).toBe(true);
-
-      // The work would end before the deadline of the drain.
-      site.proxy.setNotifier(
-        `(timeout 40 sh -c 'while [ -s notify ]; do sleep 0.1; done'; rm -f ${marker}) &`,
-      );
       await site.retire(stopped);
       expect(existsSync(marker)).toBe(true);
     });

@@ -104,14 +104,6 @@ describe
     await waitUntilDrained();
   });
 
-  test("show a reload before the change has been recorded", async () => {
-    const { reload, workers } = await startProxy(kind);
-    const start = workers.startChange();
-    expect(await workers.findReloadSince(start)).toEqual({ kind: "none" });
-    await reload();
-    await expect.poll(() => workers.findReloadSince(start)).toMatchObject({ kind: "reloaded" });
-  });
-
   test("keep the fixed wait if the new worker may stem from an earlier script", async () => {
     const { clock, remove, server, waitUntilDrained, workers } = await startProxy(kind);
     workers.recordChange([], [server], workers.startChange());

@@ -25,12 +25,7 @@ import {
   type ProcessFilter,
 } from "./connected-processes.js";
 import { ProcessTable } from "./process-table.js";
-import {
-  createLocalProbe,
-  findReloadEvidence,
-  type Process,
-  type ReloadEvidence,
-} from "./reload-evidence.js";
+import { createLocalProbe, findReloadEvidence, type Process } from "./reload-evidence.js";
 
 type GenericProxy = GenericProxyConfig | HandlerProxyConfig;
 
@@ -135,28 +130,21 @@ export class GenericOldWorkers {
     return { at: this.#now(), pids: listPids() };
   }
 
-  /** Looks for the new workers of a change that has not been recorded yet. */
-  async findReloadSince({ pids }: ChangeStart): Promise<ReloadEvidence> {
-    const processes = await new ProcessTable().list(pids);
-    return findReloadEvidence(processes, pids, createLocalProbe(this.#isProxy));
-  }
-
   /**
    * Records that the proxy has switched from the servers `before` to the servers `after`, in a
-   * change from `start` to `endedAt`. Without `start`, no workers are looked for. `before` may omit
+   * change that began at `start`. Without `start`, no workers are looked for. `before` may omit
    * the servers that remain.
    */
   recordChange(
     before: readonly MonitoredServer[],
     after: readonly LiveServer[],
     start?: ChangeStart,
-    endedAt: Instant = this.#now(),
   ): void {
     const previous = this.#latest;
     const quietAt = previous && (previous.loadedAt ?? previous.endedAt + this.#proxy.linger);
     const isTooSoon = start !== undefined && quietAt !== undefined && start.at < quietAt;
     const change: Change = {
-      endedAt,
+      endedAt: this.#now(),
       start,
       isAmbiguous: isTooSoon || (this.#proxy.kind === "handlers" && this.#proxy.hasOtherBalancers),
       loadedAt: undefined,
@@ -164,7 +152,7 @@ export class GenericOldWorkers {
       oldWorkers: [],
     };
     if (start !== undefined) {
-      if (previous === undefined || previous.endedAt <= endedAt) this.#latest = change;
+      this.#latest = change;
       this.#processes = new ProcessTable();
     }
     const candidates = [...before, ...this.servers];

@@ -11,8 +11,7 @@ interface BackgroundDrain {
 
 /**
  * Tracks the departures whose script has exited, but has left work running that may be the actual
- * removal, as in `ssh proxy remove &`. Their drains wait for that work until they are expired: at their
- * deadline, or earlier if an application is waiting to stop and the proxy has reloaded.
+ * removal, as in `ssh proxy remove &`. Their drains wait for that work until their deadline.
  */
 export class BackgroundDrains {
   /** One for each server of a run, until the run's work ends or the server returns to rotation. */

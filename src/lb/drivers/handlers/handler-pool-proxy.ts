@@ -10,9 +10,8 @@ import {
   type Rotation,
   type TargetServer,
 } from "../../../base/cluster/pool-handlers.js";
-import { groupBy, weakMemoize } from "../../../base/collections.js";
+import { weakMemoize } from "../../../base/collections.js";
 import * as json from "../../../base/json/json-schema.js";
-import type { Instant } from "../../../base/units.js";
 import { countOmittedLines, readLargeListLimit } from "../../../system/list-variable.js";
 import {
   type BalancerConfig,
@@ -62,24 +61,11 @@ const warnings = {
     'a process that its leave handler has started is still running; end the script with "wait", or redirect the output of that process',
 } as const;
 
-/** The runs for the departure of a server that is still listed. */
-interface Departure {
-  /** The start of the first run. Any of the runs may reload the proxy. */
-  readonly start: ChangeStart;
-  /**
-   * When the last run, or its background work, ended. Undefined before that, and once it has turned
-   * out that no reload followed within `linger`.
-   */
-  endedAt: Instant | undefined;
-}
-
 /** The balancer's side of the connection to the handlers. */
 export interface PoolListener {
   isPaused(): boolean;
   /** Whether a command is waiting for a member's drain. */
   isDraining(node: string): boolean;
-  /** Whether a member's drain uses up its application's time to stop. */
-  isStopping(node: string): boolean;
   /** Called when the progress may have changed, with the run that has just ended, if any. */
   onProgress(run?: PoolRunResult): void;
 }
@@ -90,9 +76,7 @@ export interface PoolListener {
  */
 export class HandlerPoolProxy {
   readonly #config: BalancerConfig;
-  readonly #proxy: HandlerProxyConfig;
   readonly #pool: PoolConfig;
-  readonly #now: () => Instant;
   readonly #handlers: PoolHandlers;
   readonly #store: ProxyDriverDeps["stateStore"];
   readonly #oldWorkers: GenericOldWorkers;
@@ -105,8 +89,11 @@ export class HandlerPoolProxy {
   /** By key, the servers that the handlers have been given and have not finished removing. */
   #listed: ReadonlyMap<string, MonitoredServer> = new Map();
   #listener: PoolListener | undefined;
-  /** By key. Bounded by the number of listed servers. */
-  readonly #departures = new Map<string, Departure>();
+  /**
+   * By key, the start of the first run for each departure, because any of its runs may reload the
+   * proxy. Bounded by the number of listed servers.
+   */
+  readonly #departures = new Map<string, ChangeStart>();
 
   constructor(
     config: BalancerConfig,
@@ -116,8 +103,6 @@ export class HandlerPoolProxy {
   ) {
     this.#config = config;
     this.#pool = config.pools[0] as PoolConfig;
-    this.#proxy = proxy;
-    this.#now = now;
     this.#handlers = handlers;
     this.#store = stateStore;
     this.#oldWorkers = new GenericOldWorkers(config, proxy, now);
@@ -160,14 +145,9 @@ export class HandlerPoolProxy {
       onChange: report,
       onRunStart: (departures) => {
         const start = this.#recordRunStart(departures);
-        const onWorkEnd = (): void => {
-          this.#recordEnd(departures);
-          report();
-        };
         const onEnd = (run?: PoolRunResult): void => {
           const work = run?.isOk && departures.length > 0 ? run.background : undefined;
-          this.#recordEnd(departures);
-          if (work) void this.#backgroundDrains.track(departures, work).then(onWorkEnd);
+          if (work) void this.#backgroundDrains.track(departures, work).then(() => report());
           // Such a change ends with its work. Recording it twice would make it look like two.
           report(work ? undefined : start, run);
         };
@@ -207,7 +187,6 @@ export class HandlerPoolProxy {
     if (this.#target === undefined)
       return { process: "", servers: [], oldWorkers: 0, error: undefined };
     this.#save();
-    await this.#releaseReloadedDrains();
     // A server that is removed while the old workers are inspected must be in one of the two lists.
     const listed = this.#listed;
     const { oldWorkers, servers } = await this.#oldWorkers.observe((it) => this.#mayBeAwaited(it));
@@ -243,50 +222,12 @@ export class HandlerPoolProxy {
   #recordRunStart(departures: readonly PoolServer[]): ChangeStart {
     const start = this.#oldWorkers.startChange();
     for (const key of departures.map(getServerKey))
-      if (!this.#departures.has(key)) this.#departures.set(key, { start, endedAt: undefined });
+      if (!this.#departures.has(key)) this.#departures.set(key, start);
     return start;
   }
 
-  #recordEnd(servers: readonly PoolServer[]): void {
-    for (const server of servers) {
-      const departure = this.#departures.get(getServerKey(server));
-      if (departure !== undefined) departure.endedAt = this.#now();
-    }
-  }
-
-  /**
-   * Ends the wait for background work after `linger` if it uses up an application's time to stop, and
-   * the proxy has reloaded by then. The work is then probably a notifier. Any other drain keeps
-   * waiting, because the work may be updating a second proxy.
-   */
-  async #releaseReloadedDrains(): Promise<void> {
-    // Another balancer reloads its own proxy for the same drain, which says nothing about the work.
-    if (this.#proxy.hasOtherBalancers) return;
-    const stopping = this.#backgroundDrains.awaited.filter(({ node }) =>
-      this.#listener?.isStopping(node),
-    );
-    const awaited = new Set(stopping.map(getServerKey));
-    const lingerStart = this.#now() - this.#proxy.linger;
-    const isDue = ([key, { endedAt }]: readonly [string, Departure]): boolean =>
-      awaited.has(key) && endedAt !== undefined && endedAt <= lingerStart;
-    const dueByStart = groupBy([...this.#departures].filter(isDue), ([, { start }]) => start);
-    for (const [start, departures] of dueByStart) {
-      const evidence = await this.#oldWorkers.findReloadSince(start);
-      // Another run may have ended during the search.
-      const due = departures.filter(isDue);
-      if (evidence.kind === "reloaded") {
-        for (const [key] of due) this.#backgroundDrains.expire(key);
-        // The time that has passed also counts towards the wait for the old workers.
-        this.#refresh(undefined, lingerStart);
-      } else if (evidence.kind === "none") {
-        // A later reload is more likely to stem from another run than from this one.
-        for (const [, departure] of due) departure.endedAt = undefined;
-      }
-    }
-  }
-
   /** Reads what the handlers have applied, and starts a drain for each server that all have removed. */
-  #refresh(runStart?: ChangeStart, endedAt?: Instant): void {
+  #refresh(runStart?: ChangeStart): void {
     if (this.#target === undefined) return;
     const before = this.#listed;
     this.#progress = this.#handlers.readProgress();
@@ -309,8 +250,8 @@ export class HandlerPoolProxy {
     const removed = [...before.keys()]
       .filter((key) => !listed.has(key))
       .flatMap((key) => before.get(key) ?? []);
-    const start = ended[0]?.[1].start ?? runStart;
-    this.#oldWorkers.recordChange(removed, [...listed.values()], start, endedAt);
+    const start = ended[0]?.[1] ?? runStart;
+    this.#oldWorkers.recordChange(removed, [...listed.values()], start);
   }
 
   /** An unchanged server keeps its identity, which makes observations cheap to compare. */

@@ -4,8 +4,8 @@ import { computeShutdownGracePeriod } from "../../../../src/agent/components/sup
 test.for([
   { spent: 0, stopTimeout: 0, time: 7_000 },
   { spent: 2_500, stopTimeout: 0, time: 4_500 },
-  { spent: 6_000, stopTimeout: 0, time: 1_000 },
-  { spent: 60_000, stopTimeout: 0, time: 1_000 },
+  { spent: 6_000, stopTimeout: 0, time: 3_000 },
+  { spent: 60_000, stopTimeout: 0, time: 3_000 },
   { spent: 6_000, stopTimeout: 30_000, time: 30_000 },
 ])(
   "after a drain of $spent ms with a stop_timeout of $stopTimeout ms, gives the application $time ms to stop",

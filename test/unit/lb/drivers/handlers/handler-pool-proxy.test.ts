@@ -1,21 +1,14 @@
-import { expect, onTestFinished, test, vi } from "vitest";
+import { expect, test } from "vitest";
 import type { PoolController } from "../../../../../src/base/cluster/pool-handlers.js";
 import { createDeferred } from "../../../../../src/base/deferred.js";
 import { randomIntBelow, SeededRandom } from "../../../../../src/base/random.js";
 import { addHandlerPool } from "../../../../../src/lb/config/handler-pool-config.js";
-import { GenericOldWorkers } from "../../../../../src/lb/drivers/command/old-workers.js";
 import { HandlerPoolProxy } from "../../../../../src/lb/drivers/handlers/handler-pool-proxy.js";
 import { createMemoryStore } from "../../../../support/lb/samples.js";
 import { seeds } from "../../../../support/seeds.js";
 
 /** Lets a leave script remove the only server and exit with work left in the background. */
-function removeInBackground({ isStopping = true, ...proxyOverrides } = {}) {
-  // Other tests start and reload proxies on the same machine.
-  const evidence = { kind: "none" };
-  const search = vi
-    .spyOn(GenericOldWorkers.prototype, "findReloadSince")
-    .mockResolvedValue(evidence);
-  onTestFinished(() => search.mockRestore());
+function removeInBackground() {
   const [config] = addHandlerPool(undefined, "role", "").balancers;
   const server = { node: "web1", ip: "192.0.2.1", port: 80, tags: new Map() };
   const progress = { servers: [server], isApplied: true, possiblyKept: [] };
@@ -30,12 +23,10 @@ function removeInBackground({ isStopping = true, ...proxyOverrides } = {}) {
   };
   const stateStore = { read() {}, write() {} };
   const now = () => clock.now;
-  const proxyConfig = { ...config.proxy, ...proxyOverrides };
-  const proxy = new HandlerPoolProxy(config, proxyConfig, handlers, { now, stateStore });
+  const proxy = new HandlerPoolProxy(config, config.proxy, handlers, { now, stateStore });
   proxy.attach({
     isPaused: () => false,
     isDraining: () => true,
-    isStopping: () => isStopping,
     onProgress() {},
   });
   proxy.setTarget({ pools: [{ name: config.pools[0].name, servers: [] }] });
@@ -43,12 +34,11 @@ function removeInBackground({ isStopping = true, ...proxyOverrides } = {}) {
   const observer = controller.onRunStart([server]);
   progress.servers = [];
   observer.onEnd({ summary: "", isOk: true, background: { waitForEnd: () => work.promise } });
-  const observeLater = async (delay = 60_000) => {
-    clock.now += delay;
+  const observeLater = async () => {
+    clock.now += 60_000;
     return (await proxy.observe()).servers;
   };
-  const runAnotherScript = () => controller.onRunStart([server]).onEnd({ summary: "", isOk: true });
-  return { evidence, observeLater, progress, proxy, runAnotherScript, work };
+  return { observeLater, progress, proxy, work };
 }
 
 test("keeps a removed server draining until the leave script's background work has ended", async () => {
@@ -65,55 +55,6 @@ test("ends that drain at its deadline with a warning", async () => {
   const warning = expect.stringContaining("is still running");
   expect(await proxy.closeConnections(server)).toMatchObject({ warning });
   expect([await observeLater(), proxy.listWarnings()]).toEqual([[], [["web1", warning]]]);
-});
-
-test("ends a shutdown's drain after linger with a warning if the proxy has reloaded", async () => {
-  const { evidence, observeLater, proxy } = removeInBackground();
-  evidence.kind = "reloaded";
-  expect(await observeLater(2_999)).toHaveLength(1);
-  expect(proxy.listWarnings()).toEqual([]);
-  await observeLater(1);
-  expect(proxy.listWarnings()).toEqual([["web1", expect.stringContaining("is still running")]]);
-  await expect.poll(() => observeLater(0)).toEqual([]);
-});
-
-test("keeps waiting for background work after a reload if the member is not shutting down", async () => {
-  const { evidence, observeLater, proxy } = removeInBackground({ isStopping: false });
-  evidence.kind = "reloaded";
-  expect(await observeLater()).toHaveLength(1);
-  expect(proxy.listWarnings()).toEqual([]);
-});
-
-test("counts linger from the end of the departure's last script", async () => {
-  const { evidence, observeLater, proxy, runAnotherScript } = removeInBackground();
-  evidence.kind = "reloaded";
-  await observeLater(2_000);
-  runAnotherScript();
-  await observeLater(2_999);
-  expect(proxy.listWarnings()).toEqual([]);
-  await observeLater(1);
-  expect(proxy.listWarnings()).toHaveLength(1);
-});
-
-test("waits for a proxy that is still loading after linger, and then ends the drain", async () => {
-  const { evidence, observeLater } = removeInBackground();
-  evidence.kind = "loading";
-  expect(await observeLater()).toHaveLength(1);
-  evidence.kind = "reloaded";
-  await expect.poll(observeLater).toEqual([]);
-});
-
-test("keeps waiting for background work if the proxy reloads only after linger", async () => {
-  const { evidence, observeLater } = removeInBackground();
-  await observeLater(3_000);
-  evidence.kind = "reloaded";
-  expect(await observeLater()).toHaveLength(1);
-});
-
-test("keeps waiting for background work if another balancer may have caused the reload", async () => {
-  const { evidence, observeLater } = removeInBackground({ hasOtherBalancers: true });
-  evidence.kind = "reloaded";
-  expect(await observeLater()).toHaveLength(1);
 });
 
 test.for(seeds(2))(
