@@ -48,6 +48,7 @@ const savedServers = json.lenientArray(
     port: endpointFields.port,
     gossipPort: json.count.orUndefined,
     tags: json.lenientStringMap,
+    rejectedBy: json.lenientArray(json.string).orUndefined,
   }),
 );
 
@@ -288,13 +289,12 @@ export class HandlerPoolProxy {
   #save(): void {
     if (this.#progress === this.#saved || this.#store.isVolatile) return;
     this.#saved = this.#progress;
-    const servers = this.#progress?.servers.map(({ node, ip, port, gossipPort, tags }) => ({
-      node,
-      ip,
-      port,
-      gossipPort,
-      tags: Object.fromEntries(tags),
-    }));
+    const servers = this.#progress?.servers.map((server) => {
+      const { node, ip, port, gossipPort, tags } = server;
+      const saved = { node, ip, port, gossipPort, tags: Object.fromEntries(tags) };
+      const rejectedBy = this.#handlers.listRejections(server);
+      return rejectedBy.length > 0 ? { ...saved, rejectedBy } : saved;
+    });
     this.#store.write(serversKey, servers);
   }
 }

@@ -19,6 +19,7 @@ function removeInBackground() {
       controller = attached;
     },
     setTarget() {},
+    listRejections: () => [],
     readProgress: () => progress,
   };
   const stateStore = { read() {}, write() {} };
@@ -64,7 +65,11 @@ test.for(seeds(2))(
     const isUnusual = () => randomIntBelow(random, 4) === 0;
     const [config] = addHandlerPool(undefined, "role", "").balancers;
     let servers = [];
-    const handlers = { setTarget() {}, readProgress: () => ({ servers }) };
+    const handlers = {
+      setTarget() {},
+      listRejections: () => [],
+      readProgress: () => ({ servers }),
+    };
     const deps = { now: () => 0, stateStore: createMemoryStore() };
     const open = () => new HandlerPoolProxy(config, config.proxy, handlers, deps);
     const observe = (proxy: HandlerPoolProxy) => {
@@ -93,4 +98,29 @@ test("warns of a member whose repeated departure was given up", () => {
   expect(proxy.listWarnings()).toEqual([
     ["web1", expect.stringContaining("may not have been reloaded")],
   ]);
+});
+
+test("restores which scripts have rejected a saved server", async () => {
+  const [config] = addHandlerPool(undefined, "role", "").balancers;
+  const servers = [1, 2].map((host) => ({
+    node: `web${host}`,
+    ip: `192.0.2.${host}`,
+    port: 80,
+    tags: new Map(),
+  }));
+  let restored = [];
+  const handlers = {
+    attach: (controller) => {
+      restored = controller.restored;
+    },
+    setTarget() {},
+    readProgress: () => ({ servers }),
+    listRejections: ({ node }) => (node === "web2" ? ["script"] : []),
+  };
+  const deps = { now: () => 0, stateStore: createMemoryStore() };
+  const proxy = new HandlerPoolProxy(config, config.proxy, handlers, deps);
+  proxy.setTarget({ pools: [] });
+  await proxy.observe();
+  new HandlerPoolProxy(config, config.proxy, handlers, deps).attach({});
+  expect(restored.map(({ rejectedBy }) => rejectedBy)).toEqual([undefined, ["script"]]);
 });
