@@ -57,7 +57,7 @@ export const maintCommand = createStateCommand(
 export const readyCommand = createStateCommand(
   "ready",
   "ready",
-  'Puts NODE (default: the local member) back into rotation after "gossipd drain" or "gossipd maint". The command deletes the member\'s state tag. If the member was started with "gossipd run", control of the tag returns to the application\'s readiness checks instead. The exit code is 1 if any load balancer does not confirm the change in time or cannot reach its proxy.',
+  'Puts NODE (default: the local member) back into rotation after "gossipd drain" or "gossipd maint". The command deletes the member\'s state tag. If the member was started with "gossipd run", control of the tag returns to the application\'s readiness checks instead. A member that is shutting down refuses the command. The exit code is 1 if any load balancer does not confirm the change in time or cannot reach its proxy.',
   { "Put web2 back into rotation": "ready web2" },
 );
 

@@ -1,3 +1,4 @@
+import { getMemberServiceState } from "../../base/cluster/member.js";
 import { catchOperatorError } from "../../base/errors.js";
 import { isObject } from "../../base/json/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
@@ -154,7 +155,7 @@ export class Balancer {
         const state = isPaused
           ? "paused; no changes will be applied until it is resumed"
           : "resumed";
-        return `${name}: ${state}${this.#saveDecision()}`;
+        return `${name}: ${state}${this.#saveDecision(isPaused)}`;
       }
       case "apply":
         this.#reconciler.clearFailures();
@@ -170,13 +171,18 @@ export class Balancer {
         const message = this.#policy.execute(this.#shared.host.now(), command, removals);
         if (removals.length > 0) this.#loop.requestReconcile(operatorCause);
         this.#decide(operatorCause);
-        return `${name}: ${message}`;
+        if (command.kind !== "override") return `${name}: ${message}`;
+        const { admission, node } = command;
+        const drainWarning = admission === "ready" ? this.#warnIfDraining(node) : "";
+        this.#writePolicyState();
+        return `${name}: ${message}${drainWarning}${this.#saveDecision(admission !== "none")}`;
       }
     }
   }
 
   drainStatus(node: string): DrainResponse {
-    return this.#reporter.drainStatus(node, this.#view);
+    const response = this.#reporter.drainStatus(node, this.#view);
+    return this.#loop.isPaused ? { ...response, paused: true } : response;
   }
 
   /**
@@ -266,8 +272,20 @@ export class Balancer {
     this.#shared.onStatusChange();
   }
 
-  /** Saves an operator's decision. Returns a warning to append to the response if that fails. */
-  #saveDecision(): string {
+  /** A member that is shutting down has the same tag as one that an operator has drained. */
+  #warnIfDraining(node: string): string {
+    const member = this.#view?.members.find(({ name }) => name === node);
+    if (member === undefined || getMemberServiceState(member.tags) !== "draining") return "";
+    return " (warning: this cancels the member's drain; if it is shutting down, requests will be lost)";
+  }
+
+  /**
+   * Saves an operator's decision. Returns a warning to append to the response if a restart will undo it.
+   * Without a state directory, that applies only if the decision `differsFromDefault`.
+   */
+  #saveDecision(differsFromDefault: boolean): string {
+    if (this.#ctx.stateStore.isVolatile && differsFromDefault)
+      return " (warning: a restart will undo this; to keep it, run the agent with -snapshot)";
     const error = catchOperatorError(() => this.#ctx.stateStore.flushSync?.());
     return error === undefined ? "" : ` (warning: a restart will undo this: ${error.message})`;
   }
@@ -342,6 +360,11 @@ export class Balancer {
     const { host } = this.#shared;
     this.#saveAt = this.#savedAt + saveInterval;
     if (host.now() < this.#saveAt && !this.#scheduler.isStopped) return;
+    this.#writePolicyState();
+  }
+
+  #writePolicyState(): void {
+    const { host } = this.#shared;
     this.#saveAt = noDeadline;
     this.#savedAt = host.now();
     this.#hasUnsavedDecision = false;

@@ -206,3 +206,25 @@ test("names a server without a port tag in lb status and doctor until it has one
   await waitForRun(directory, "member-join web1 port=7946,role=web");
   expect((await run(lb, "lb", "status")).stdout).not.toContain("warning");
 });
+
+test.for([
+  { flags: [], warns: true },
+  { flags: ["-snapshot=snapshot"], warns: false },
+])(
+  "with $flags, explains the consequences of a pause and an override",
+  async ({ flags, warns }, { directory, expect, start }) => {
+    const lb = await start([...poolFlags, ...flags], { name: "lb", cwd: directory });
+    await start([`-join=${lb.ip}`, "-tag=role=web"], { name: "web1" });
+    expect((await run(lb, "wait", "-name=web1", "-serving")).code).toBe(0);
+    const pause = await run(lb, "lb", "pause");
+    expect((await run(lb, "drain", "-timeout=2s", "web1")).stdout).toContain(
+      "the balancer is paused",
+    );
+    await run(lb, "wait", "-tag=state=draining");
+    const override = await run(lb, "lb", "override", "web1", "ready");
+    expect(override.stdout).toContain("cancels the member's drain");
+    for (const { stdout } of [pause, override])
+      expect(/restart.*-snapshot/.test(stdout)).toBe(warns);
+    expect((await run(lb, "lb", "resume")).stdout).not.toContain("warning");
+  },
+);
