@@ -22,7 +22,7 @@ import type { ClusterEvent } from "./events.js";
 import type { AgentLifecycle } from "./lifecycle.js";
 
 /** Maps each library option name to its setting. */
-const optionsByName: ReadonlyMap<string, SettingDefinition> = new Map(
+export const optionsByName: ReadonlyMap<string, SettingDefinition> = new Map(
   settingDefinitions
     .filter(({ library, runOnly }) => !runOnly && library !== false)
     .map((option) => [option.library || option.field, option]),

@@ -1,6 +1,5 @@
 import { expect } from "vitest";
 import type { Resolution } from "../../../src/observe/resolution.js";
-import { RpcClient } from "../../../src/rpc/client.js";
 import { agentTest, joinLocalAgents } from "../../support/agent/agent-fixture.js";
 import type { Agent } from "../../support/agent/agents.js";
 import { createResolver, queryUdp } from "../../support/dns/client.js";
@@ -59,20 +58,6 @@ test("updates a role's DNS records as members join, drain and fail", async ({ st
     "web2 failed",
   ]);
   expect(result).toBe("empty");
-});
-
-test("delays the answer to a DNS query until the agent has joined", async ({ start }) => {
-  const web1 = await start(["-tag=role=web"], { name: "web1" });
-  const late = await start(["-retry-join=127.0.0.1:1", "-dns-addr=127.0.0.1:0"], { name: "late" });
-  const client = await RpcClient.connect({ host: late.ip, port: 7_373, authKey: "" });
-  const sentAt = performance.now();
-  const response = queryUdp(getDnsAddress(late), "A web.gossipd");
-  await client.join([web1.gossip], false);
-  // The agent holds a query for three seconds. On a busy machine, the join can take longer.
-  const mayHaveExpired = performance.now() - sentAt >= 3_000;
-  client.close();
-  const { answers, rcode } = await response;
-  if (!(mayHaveExpired && rcode === "SERVFAIL")) expect(answers).toEqual([web1.ip]);
 });
 
 test("fails to start with an error that includes the address when the DNS port is in use", async ({

@@ -4,6 +4,7 @@ import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import manifest from "../../../package.json" with { type: "json" };
+import { optionsByName } from "../../../src/lib/embedded.js";
 import { readCodeBlocks } from "../../support/docs/doc-pages.js";
 import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
 
@@ -79,6 +80,18 @@ test("a strict TypeScript program that uses the package compiles without @types/
   const directory = compile({ "program.ts": text }, { types: [] });
   const { stdout, stderr, status } = run(directory, process.execPath, "program.js");
   expect({ stdout, stderr, status }).toEqual({ stdout: "", stderr: "", status: 0 });
+});
+
+test("the types of events, replies and errors are exact, and the same for Agent and RpcClient", () => {
+  const text = readFileSync(join(root, "test/process/lib/consumer/types.ts"), "utf8");
+  compile({ "types.ts": text }, { types: [] });
+});
+
+test("AgentOptions declares exactly the settings that apply to an embedded agent", () => {
+  const fields = ["log", "logger", ...optionsByName.keys()].map((name) => `${name}: true`);
+  const text = `import type { AgentOptions } from "gossipd";
+    export const options: Record<keyof AgentOptions, true> = { ${fields.join()} };`;
+  compile({ "options.ts": text }, { types: [] });
 });
 
 test.for([

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { httpRoutes } from "../../../src/http/app.js";
-import type { AgentEvent } from "../../../src/observe/agent-event.js";
+import { agentEventKinds } from "../../../src/observe/why/event-descriptors.js";
 import type { Schema } from "../../support/http/json-schema.js";
 import {
   openapi,
@@ -127,29 +127,10 @@ test.for([...routed])("%s accepts exactly the documented methods", async (path) 
   expect(served).toEqual(Object.keys(paths[path] ?? {}).toSorted());
 });
 
-const kinds: Readonly<Record<AgentEvent["kind"], true>> = {
-  probe: true,
-  suspected: true,
-  confirmed: true,
-  cleared: true,
-  gone: true,
-  appeared: true,
-  moved: true,
-  strayed: true,
-  contested: true,
-  accused: true,
-  health: true,
-  told: true,
-  handler: true,
-  applied: true,
-  stalled: true,
-  started: true,
-  leaving: true,
-};
-
+// The compiler checks that agentEventKinds is complete, through the table that it is derived from.
 test("the OpenAPI document lists every agent event kind", () => {
   const { Deed } = openapi.components.schemas as Readonly<Record<string, Schema>>;
-  expect(Deed?.properties?.kind?.enum?.toSorted()).toEqual(Object.keys(kinds).toSorted());
+  expect(Deed?.properties?.kind?.enum?.toSorted()).toEqual(agentEventKinds.toSorted());
 });
 
 test("every stream event matches its documented schema", async () => {

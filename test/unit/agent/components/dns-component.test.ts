@@ -1,14 +1,17 @@
 import type { Socket } from "node:dgram";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { DnsComponent } from "../../../../src/agent/components/dns-component.js";
 import { parseDnsServerConfig } from "../../../../src/agent/config/dns-server-config.js";
 import { defaultSettings } from "../../../../src/agent/config/merge.js";
 import type { Settings } from "../../../../src/agent/config/settings.js";
 import type { Member, MemberStatus } from "../../../../src/base/cluster/member.js";
+import { getGossipAddress, startEmbeddedAgent } from "../../../support/agent/embedded-agent.js";
 import { queryUdp } from "../../../support/dns/client.js";
+import { freshIp } from "../../../support/harness/loopback.js";
 import { createMember } from "../../../support/members.js";
 import { RecordedLog } from "../../../support/recorded-log.js";
+import { closedPort } from "../../../support/system/ports.js";
 
 function member(name: string, lastOctet: number, status: MemberStatus = "alive"): Member {
   return createMember(name, { ip: `10.0.0.${lastOctet}`, tags: { role: "web" }, status });
@@ -52,6 +55,23 @@ test("keeps a member that fails while the agent is isolated in DNS answers until
   expect(await resolve("A web2.node.gossipd")).toEqual(["10.0.0.2"]);
   cluster.isIsolated = false;
   expect(await resolve("A web.gossipd")).toEqual(["10.0.0.1"]);
+});
+
+test("delays the answer to a DNS query until the agent has joined", async () => {
+  const web = await startEmbeddedAgent({ tags: { role: "web" } });
+  const address = `${freshIp()}:10053`;
+  const late = await startEmbeddedAgent({
+    retryJoin: [`127.0.0.1:${closedPort}`],
+    dnsAddr: [address],
+  });
+  // The query cannot expire, however long the join takes.
+  vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
+  onTestFinished(() => void vi.useRealTimers());
+  const response = queryUdp(address, "A web.gossipd");
+  // A name in another zone is refused at once, which shows that the first query has arrived.
+  expect((await queryUdp(address, "A web.invalid")).rcode).toBe("REFUSED");
+  await late.join([getGossipAddress(web)]);
+  expect((await response).answers).toEqual([web.self.address]);
 });
 
 test("applies new DNS settings on reload and keeps the old ones if they are invalid", async () => {

@@ -17,7 +17,7 @@ function startPool(selector = "role") {
   const host = new VirtualHost();
   const lb = addHandlerPool(undefined, selector, "");
   const [config] = lb.balancers;
-  const progress = { servers: [], isApplied: true, possiblyKept: [] };
+  let progress = { servers: [], isApplied: true, possiblyKept: [] };
   const attach = vi.fn();
   const handlers = { attach, setTarget() {}, retryNow() {}, readProgress: () => progress };
   const stateStore = { read() {}, write() {}, flushSync() {} };
@@ -38,7 +38,11 @@ function startPool(selector = "role") {
     const [controller] = attach.mock.lastCall;
     controller.onRunStart([]).onEnd({ summary: "ran update.sh", isOk: true });
   };
-  return { balancer, log: host.log, reportRun, setMembers };
+  const reportPendingRun = () => {
+    progress = { ...progress, isApplied: false };
+    attach.mock.lastCall[0].onChange();
+  };
+  return { balancer, host, log: host.log, proxy, reportPendingRun, reportRun, setMembers };
 }
 
 function format(balancer, width = Number.POSITIVE_INFINITY): string {
@@ -82,6 +86,18 @@ test("shows an empty pool as in sync only after a script has run, and keeps the 
   expect(format(status)).not.toContain("live for");
   reportRun();
   expect(format(await setMembers(members))).toMatch(/^handlers \(handlers\): in sync/);
+});
+
+test("does not confirm a version if the handlers get more work while the proxy is observed", async () => {
+  const { balancer, host, proxy, reportPendingRun, setMembers } = startPool();
+  const { applied, version } = await setMembers([createMember("web1", { tags: { role: "web" } })]);
+  expect(applied).toBe(version);
+  vi.spyOn(proxy, "observe").mockImplementationOnce(() =>
+    proxy.observe().finally(reportPendingRun),
+  );
+  balancer.execute({ kind: "apply" });
+  await host.advance(1_000);
+  expect(balancer.status()).toMatchObject({ condition: "waiting", applied: null });
 });
 
 const [api, web] = [{ role: "api" }, { role: "web" }];

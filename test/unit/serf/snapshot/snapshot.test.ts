@@ -188,13 +188,18 @@ test("replays a compacted snapshot to the same state", () => {
   );
 });
 
-test("replays arbitrary text and reports at most 16 unknown lines", () => {
+test("reports only the first 16 unknown lines", () => {
+  const lines = Array.from({ length: 17 }, (_, index) => `unknown ${index}`);
+  expect(replaySnapshot(`${lines.join("\n")}\n`, false).unknown).toEqual(lines.slice(0, 16));
+});
+
+test("replays arbitrary text without throwing", () => {
   const text = fc.array(
     fc.constantFrom("alive: ", "clock: ", "leave", "\n", " ", "a", "1", ":", "."),
   );
   fc.assert(
     fc.property(text, (pieces) => {
-      expect(replaySnapshot(pieces.join(""), false).unknown.length).toBeLessThanOrEqual(16);
+      expect(() => replaySnapshot(pieces.join(""), false)).not.toThrow();
     }),
   );
 });

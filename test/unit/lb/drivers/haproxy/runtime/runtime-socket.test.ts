@@ -1,7 +1,8 @@
+import { once } from "node:events";
 import { rmSync } from "node:fs";
-import { createServer, type Server, type Socket } from "node:net";
+import { createServer, type Server, Socket } from "node:net";
 import { join } from "node:path";
-import { describe, expect, onTestFinished, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { InvariantError, OperatorError } from "../../../../../../src/base/errors.js";
 import { RuntimeSocket } from "../../../../../../src/lb/drivers/haproxy/runtime/sockets.js";
 import { tempDir } from "../../../../../support/temp-dir.js";
@@ -114,7 +115,16 @@ describe("RuntimeSocket: errors", () => {
 
   test("times out when the socket stalls in the middle of a response", async () => {
     const path = await startServer((client) => client.write("\n> Pid: 7\n\n> half an ans"));
-    await expect(sendBatch(path, 50)).rejects.toThrow("only 1 of 2 responses within 50ms");
+    const connect = vi.spyOn(Socket.prototype, "connect");
+    vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
+    onTestFinished(() => {
+      vi.useRealTimers();
+      connect.mockRestore();
+    });
+    const responses = sendBatch(path, 50);
+    await once(connect.mock.contexts[0], "data");
+    vi.advanceTimersByTime(50);
+    await expect(responses).rejects.toThrow("only 1 of 2 responses within 50ms");
   });
 
   test("rejects when the socket closes before all responses have arrived", async () => {
