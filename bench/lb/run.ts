@@ -4,6 +4,7 @@ import { timeUntil } from "../../test/support/harness/waiting.js";
 import { LoadGenerator } from "../../test/traffic/support/load-client.js";
 import { formatLoadReport } from "../../test/traffic/support/load-recorder.js";
 import { Testbed, type TestbedOptions } from "../../test/traffic/support/testbed.js";
+import { formatMarkdownTable } from "../markdown-table.js";
 import { formatSummary } from "../peers/tables.js";
 import { summarize } from "../statistics.js";
 import { reactions } from "./reactions.js";
@@ -56,7 +57,7 @@ export async function benchLb(args: readonly string[]): Promise<void> {
   });
   if (values.reactions) {
     const lines = await measureReactions(Number(values.rounds), values.only);
-    process.stdout.write(values.markdown ? formatMarkdown(lines) : formatPlain(lines));
+    process.stdout.write(values.markdown ? formatMarkdownTable(lines) : formatPlain(lines));
     return;
   }
   const samples = new Map<string, Samples>();
@@ -69,7 +70,7 @@ export async function benchLb(args: readonly string[]): Promise<void> {
       `${values.rounds} rounds\n\n`,
   );
   const lines = buildTable(samples);
-  process.stdout.write(values.markdown ? formatMarkdown(lines) : formatPlain(lines));
+  process.stdout.write(values.markdown ? formatMarkdownTable(lines) : formatPlain(lines));
 }
 
 /** Returns the entries that a comma-separated `only` names, or all of them if it is undefined. */
@@ -176,12 +177,6 @@ function buildTable(samples: ReadonlyMap<string, Samples>): string[][] {
 /** Formats samples as `median (min-max)`. */
 function formatSamples(samples: readonly number[]): string {
   return formatSummary(summarize(samples));
-}
-
-function formatMarkdown(lines: readonly (readonly string[])[]): string {
-  const [head = [], ...rows] = lines;
-  const rule = head.map((_, column) => (column === 0 ? "---" : "---:"));
-  return [head, rule, ...rows].map((cells) => `| ${cells.join(" | ")} |\n`).join("");
 }
 
 function formatPlain(lines: readonly (readonly string[])[]): string {

@@ -1,3 +1,4 @@
+import { formatMarkdownTable } from "../markdown-table.js";
 import type { Anomaly, DetectionLatency, IntervalCounts } from "./experiment.js";
 import { type ConfigurationName, configurationNames, type JobResult } from "./jobs.js";
 import { paperFigures, paperRuns } from "./paper.js";
@@ -124,7 +125,5 @@ function formatPercent(part: number | undefined, total: number | undefined): str
 }
 
 function formatTable(head: string, rows: readonly (readonly string[])[]): string {
-  const names = head.split("|");
-  const rule = names.map((_, column) => (column === 0 ? "---" : "---:"));
-  return [names, rule, ...rows].map((cells) => `| ${cells.join(" | ")} |\n`).join("");
+  return formatMarkdownTable([head.split("|"), ...rows]);
 }
