@@ -16,12 +16,14 @@ import { benchObserve, observeUsage } from "./observe.js";
 import { peersUsage } from "./peers/options.js";
 import { benchPeers } from "./peers/run.js";
 import { benchSimulator, runSimulator } from "./simulator.js";
+import { benchConsul, consulUsage } from "./site/consul.js";
+import { benchOverload, overloadUsage } from "./site/overload.js";
 import { benchStorm, stormUsage } from "./storm/run.js";
 
 const usage = `Usage: npm run bench -- BENCHMARK [OPTIONS]
 
 Benchmarks with real processes:
-${peersUsage}${churnUsage}${costUsage}${failoverUsage}${handlersUsage}${handlerCostUsage}${handlerPoolUsage}${poolGrowthUsage}${idleUsage}${lbUsage}  lb-idle
+${peersUsage}${churnUsage}${costUsage}${failoverUsage}${handlersUsage}${handlerCostUsage}${handlerPoolUsage}${poolGrowthUsage}${overloadUsage}${consulUsage}${idleUsage}${lbUsage}  lb-idle
       Measure the CPU usage of an idle load balancer.
   dns
       Measure DNS throughput and CPU usage.
@@ -45,6 +47,9 @@ switch (benchmark) {
   case "codec":
     process.stdout.write(`Node.js ${process.version}, medians of interleaved runs\n`);
     await benchCodec();
+    break;
+  case "consul":
+    process.exit(await benchConsul(args));
     break;
   case "cost":
     await benchCost(args);
@@ -89,6 +94,9 @@ switch (benchmark) {
   case "observe":
     await benchObserve(args);
     process.exit(0);
+    break;
+  case "overload":
+    await benchOverload(args);
     break;
   case "peers":
     process.exit(await benchPeers(args));

@@ -1,13 +1,19 @@
 import { networkInterfaces } from "node:os";
 import { Network } from "../../test/traffic/support/network.js";
 
-/** Runs `use` with `count` hosts in network namespaces that this process can reach. */
+/**
+ * Runs `use` with `count` hosts in network namespaces that this process can reach, and then kills
+ * the processes that are left on them.
+ */
 export async function withNetwork<T>(
   count: number,
   use: (network: Network) => Promise<T>,
 ): Promise<T> {
   const network = new Network(count, { connected: true, net: findUnusedNet() });
-  const remove = (): void => network.remove();
+  const remove = (): void => {
+    for (const host of network.hosts) network.killProcesses(host);
+    network.remove();
+  };
   // Namespaces outlive the process, so they must also be removed after a signal.
   process.once("exit", remove);
   try {

@@ -77,6 +77,14 @@ export class Network {
     runIpBatch([`link set ${port} ${isUp ? "up" : "down"}`], this.#switch);
   }
 
+  /** Sends SIGKILL to all of a host's processes at once, as when its container is killed. */
+  killProcesses(host: Host): void {
+    const name = this.#namespaces[this.hosts.indexOf(host)];
+    const pids = runIpBatch([`netns pids ${name}`]).match(/\d+/g);
+    // This fails for a process that has exited since it was listed, which does no harm.
+    if (pids !== null) spawnSync("sh", ["-c", `kill -KILL ${pids.join(" ")}`]);
+  }
+
   /** Drops the matching packets. Returns a function that removes the rules. */
   drop(...dropRules: readonly DropRule[]): () => void {
     const rules = new Map<string, string[]>();
