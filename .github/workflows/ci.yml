@@ -2,6 +2,9 @@ name: CI
 
 on:
   push:
+    branches: ["**"]
+  # The release workflow calls this one for a tag. The event is then its push.
+  workflow_call:
   pull_request:
   schedule:
     - cron: "17 3 * * *"

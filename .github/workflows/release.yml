@@ -7,8 +7,38 @@ on:
 permissions:
   contents: read
 
-# Each architecture is built on its own runner, because the build runs Node.js to record a code cache.
 jobs:
+  gate:
+    uses: ./.github/workflows/ci.yml
+
+  npm-package:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    container: node:24-bookworm
+    steps:
+      - uses: actions/checkout@v4
+      # npm accepts provenance only from the repository that the package names.
+      - name: Build the package
+        run: |
+          npm pkg set repository.type=git "repository.url=git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git"
+          npm pack
+      - name: Install the package and run an agent
+        run: |
+          npm install --global ./gossipd-*.tgz
+          cd "$(mktemp -d)"
+          test "v$(gossipd version | head -n 1)" = "$GITHUB_REF_NAME"
+          gossipd agent -node release -bind 127.0.0.1 -event-handler 'member-join=cat >joined' &
+          gossipd wait -members 1 -settled
+          gossipd leave
+          wait $!
+          grep '^release' joined
+      - uses: actions/upload-artifact@v4
+        with:
+          name: packages-npm
+          path: gossipd-*.tgz
+          if-no-files-found: error
+
+  # Each architecture is built on its own runner, because the build runs Node.js to record a code cache.
   packages:
     strategy:
       matrix:
@@ -30,8 +60,9 @@ jobs:
           name: packages-${{ matrix.runner }}
           path: dist/release/gossipd*
 
+  # This is the first job that pushes anything.
   image:
-    needs: packages
+    needs: [gate, npm-package, packages]
     strategy:
       matrix:
         include:
@@ -86,3 +117,27 @@ jobs:
           sha256sum gossipd* > SHA256SUMS
           gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --draft --verify-tag \
             gossipd* SHA256SUMS
+
+  # This job is last, because a version can be published to npm only once.
+  npm-publish:
+    if: vars.PUBLISH_TO_NPM == 'true'
+    needs: publish
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    container: node:24-bookworm
+    permissions:
+      id-token: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: packages-npm
+      - name: Publish the package with provenance
+        env:
+          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
+        # Without a token, npm uses trusted publishing.
+        run: |
+          if [ -n "$NPM_TOKEN" ]; then
+            registry=$(npm config get registry)
+            npm config set "${registry#*:}:_authToken=$NPM_TOKEN"
+          fi
+          npm publish ./gossipd-*.tgz --provenance --access public
