@@ -1,6 +1,7 @@
 // Collects the third-party programs and libraries that make gossipd independent of the system.
 import { existsSync, mkdirSync, readdirSync, readFileSync, realpathSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
+import { readArchitecture } from "./architecture.js";
 import { optional, PackagingError, run } from "./programs.js";
 
 /** The paths of the collected files, which still use the build machine's C library. */
@@ -105,6 +106,13 @@ async function checkBuildTools(): Promise<void> {
 }
 
 async function checkNode(path: string): Promise<void> {
+  // This comes first, because an emulator may run a program whose libraries cannot be collected here.
+  const [actual, expected] = [path, process.execPath].map(readArchitecture);
+  if (actual !== undefined && actual !== expected) {
+    throw new PackagingError(
+      `${path} is built for another architecture (${actual}, but this machine is ${expected}); build the packages on a machine of that architecture, or pass a Node.js for ${expected} with --node`,
+    );
+  }
   const probe = "process.features.require_module";
   if ((await optional(run(path, ["--print", probe])))?.trim() !== "true") {
     throw new PackagingError(

@@ -10,6 +10,7 @@ import {
   rmSync,
   statSync,
   symlinkSync,
+  writeFileSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -72,6 +73,22 @@ describe.runIf(canRun)("npm run package", () => {
     expect(status).toBe(1);
     expect(String(stderr)).toContain(`package: ${message}`);
     expect(readdirSync(work)).not.toContain("rejected");
+  });
+
+  test.for([
+    ["riscv64", 1, [243, 0]],
+    ["s390x", 2, [0, 22]],
+    ["ELF machine 8", 1, [8, 0]],
+  ])("names the architecture of a Node.js for %s as the cause", ([name, byteOrder, machine]) => {
+    const header = Buffer.alloc(64);
+    header.write("\x7fELF\x02");
+    header[5] = byteOrder;
+    header.set(machine, 18);
+    const node = join(work, "foreign-node");
+    writeFileSync(node, header, { mode: 0o755 });
+    const { status, stderr } = spawnSync(process.execPath, [packager, "--node", node]);
+    expect(status).toBe(1);
+    expect(String(stderr)).toContain(`${node} is built for another architecture (${name}, but`);
   });
 
   describe("the archive", () => {
