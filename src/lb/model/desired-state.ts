@@ -190,8 +190,14 @@ export function receivesTraffic({ admission, weight }: DesiredServer): boolean {
   return admission === "ready" && weight > 0;
 }
 
-/** The causes that mean that a member is gone, so that its last tags are out of date. */
-const departedCauses: readonly AdminStateCause[] = ["failed", "left", "disputed", "held"];
+/** The causes that mean that a member does not respond, so that its tags are out of date. */
+const unreachableCauses: readonly AdminStateCause[] = [
+  "suspected",
+  "failed",
+  "left",
+  "disputed",
+  "held",
+];
 
 /**
  * Returns true if a server's member is degraded. This is not a cause of its own, because earlier
@@ -202,7 +208,7 @@ export function isDegradedServer({
   tags,
 }: Pick<DesiredServer, "cause"> & Partial<Pick<DesiredServer, "tags">>): boolean {
   return (
-    tags !== undefined && getDegradation(tags) !== undefined && !departedCauses.includes(cause)
+    tags !== undefined && getDegradation(tags) !== undefined && !unreachableCauses.includes(cause)
   );
 }
 

@@ -15,6 +15,7 @@ import * as json from "../../../base/json/json-schema.js";
 import { countOmittedLines, readLargeListLimit } from "../../../system/list-variable.js";
 import {
   type BalancerConfig,
+  getHealthCheck,
   type HandlerProxyConfig,
   hasServicePort,
   type PoolConfig,
@@ -23,6 +24,7 @@ import {
   type DesiredServer,
   type DesiredState,
   indexPoolServers,
+  isDegradedServer,
 } from "../../model/desired-state.js";
 import type { LiveServer, ProxyObservation } from "../../model/live-state.js";
 import { matchesSelector } from "../../model/selector.js";
@@ -158,15 +160,14 @@ export class HandlerPoolProxy {
   }
 
   setTarget(desired: DesiredState): void {
+    const previous = this.#target;
     this.#target = indexPoolServers(desired, this.#pool.name);
     const servers = [...this.#target.values()].map(toTargetServer);
     const isInRotation = (key: string): boolean => this.#target?.get(key)?.admission === "ready";
     for (const key of this.#departures.keys()) if (isInRotation(key)) this.#departures.delete(key);
     this.#backgroundDrains.prune(isInRotation);
     this.#handlers.setTarget(servers);
-    this.#protocols.retain(
-      servers.filter(({ rotation }) => rotation !== "waiting" && rotation !== "drained"),
-    );
+    this.#updateProtocols(previous ?? new Map(), this.#target);
     this.#refresh();
   }
 
@@ -209,6 +210,22 @@ export class HandlerPoolProxy {
     if (wasAwaited) this.#refresh();
     const result = await this.#oldWorkers.closeConnections(server, hasFailed);
     return wasAwaited && !hasFailed ? { ...result, warning: warnings.background } : result;
+  }
+
+  /** A degraded server keeps its protocol, and one that has none gets it when it recovers. */
+  #updateProtocols(
+    before: ReadonlyMap<string, DesiredServer>,
+    after: ReadonlyMap<string, DesiredServer>,
+  ): void {
+    const mayRestart = (server: DesiredServer): boolean =>
+      ["waiting", "drained"].includes(toRotation(server)) && !isDegradedServer(server);
+    this.#protocols.retain([...after.values()].filter((server) => !mayRestart(server)));
+    for (const [key, old] of before) {
+      const server = isDegradedServer(old) ? after.get(key) : undefined;
+      if (server?.cause !== "alive" || isDegradedServer(server)) continue;
+      const probe = getHealthCheck(this.#pool, server);
+      if (probe) void this.#protocols.redetect({ ip: server.ip, port: server.port, probe });
+    }
   }
 
   /** Whether a command may be waiting for a server's drain, or be about to. */

@@ -36,6 +36,14 @@ export class ProtocolDetector {
     return fingerprint;
   }
 
+  /** Tries HTTP again for a server that may only have been too slow for it. */
+  async redetect(target: HealthCheckTarget): Promise<void> {
+    const address = getAddressKey(target);
+    if (this.#respondsToHttp.get(address) === true) return;
+    this.#respondsToHttp.delete(address);
+    await this.check(target);
+  }
+
   /** Forgets all other addresses, because a different service may start there. */
   retain(servers: readonly Server[]): void {
     const kept = new Set(servers.map(getServerAddress));

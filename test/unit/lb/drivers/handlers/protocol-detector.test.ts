@@ -25,4 +25,8 @@ test("requires HTTP only from a server that has responded to it before", async (
   expect(await detector.check(target)).toBe("");
   expect(connections).toBe(3);
   expect(await detector.check({ ...target, ip: freshIp() })).toBeUndefined();
+  speaksHttp = true;
+  expect(await detector.check(target)).toBe("");
+  await detector.redetect(target);
+  expect(await detector.check(target)).toBe("200");
 });
