@@ -1,6 +1,6 @@
 import { hostname } from "node:os";
 import { type Degradation, degradedTagName } from "../base/cluster/degraded.js";
-import { stateTagName } from "../base/cluster/member.js";
+import { isDrainingOrInMaintenance, stateTagName } from "../base/cluster/member.js";
 import { type Millis, seconds } from "../base/units.js";
 import type { RpcApi } from "../rpc/api.js";
 import type { LeaveKind } from "../serf/snapshot/snapshot-recorder.js";
@@ -133,7 +133,7 @@ export class Agent {
   }
 
   #startApp(onLeave: () => void): void {
-    const { app, environment, log, tags } = this.context;
+    const { app, environment, log, serf, tags } = this.context;
     const setState = (state: string, degradation?: Degradation): void => {
       const defaults = new Map([[stateTagName, state]]);
       if (degradation !== undefined) defaults.set(degradedTagName, degradation);
@@ -154,7 +154,8 @@ export class Agent {
       this.#readyToLeave = resolvesWithin(joinGrace, this.#joining).then(() => this.#notifyLeave());
       onLeave();
     };
-    app?.start({ log, environment: environment(), setState, onExit });
+    const isOutOfService = (): boolean => isDrainingOrInMaintenance(serf.local.tags);
+    app?.start({ log, environment: environment(), setState, isOutOfService, onExit });
   }
 
   #notifyMembersChanged(): void {

@@ -36,6 +36,8 @@ interface SupervisedAppHost {
    * state set by the operator or by a drain takes precedence.
    */
   setState(state: "starting" | "ready", degradation?: Degradation): void;
+  /** Whether the member is draining or in maintenance. */
+  isOutOfService(): boolean;
   /** Called when the application has exited or was stopped, and will not be restarted. */
   onExit(): void;
 }

@@ -20,6 +20,8 @@ export interface ReadinessMonitorDeps {
   after(delay: Millis, run: () => void): () => void;
   /** Runs the readiness checks. Never rejects. */
   check(): Promise<CheckResult>;
+  /** Whether the member is draining or in maintenance, so that a late response is of no use. */
+  isOutOfService(): boolean;
   /** Called whenever the readiness or the reason for it may have changed. */
   onResult(readiness: Readiness, failure: CheckFailure): void;
 }
@@ -44,8 +46,10 @@ const maxOpenChecks = 32;
 export class ReadinessMonitor {
   readonly #config: ReadinessConfig;
   readonly #deps: ReadinessMonitorDeps;
-  readonly #openChecks = new Set<OpenCheck>();
+  /** The checks that have timed out, and for how long each has postponed the next one. */
+  readonly #openChecks = new Map<OpenCheck, Millis>();
   #readiness: Readiness = "unready";
+  #hasBeenReady = false;
   #failure: CheckFailure;
   /** Number of consecutive timely results that disagree with whether the application is ready. */
   #streak = 0;
@@ -69,7 +73,12 @@ export class ReadinessMonitor {
     this.#isStopped = true;
     this.#cancelNextCheck();
     this.#cancelSilenceTimer();
-    for (const check of this.#openChecks) check.cancel();
+    this.#closeOpenChecks();
+  }
+
+  #closeOpenChecks(): void {
+    for (const check of this.#openChecks.keys()) check.cancel();
+    this.#openChecks.clear();
   }
 
   async #check(sequence: number): Promise<void> {
@@ -79,13 +88,35 @@ export class ReadinessMonitor {
       return;
     }
     this.#failure = failure ?? this.#failure;
-    if (open === undefined) this.#recordResponse(sequence, failure, false);
-    else void this.#awaitLateResponse(sequence, open);
+    if (open === undefined) {
+      if (failure === undefined) this.#restartSilenceTimer(0);
+      this.#recordResponse(sequence, failure, false);
+    } else {
+      void this.#awaitLateResponse(sequence, open);
+      this.#degradeIfLate();
+    }
     this.#recordTimelyResult(failure === undefined);
     this.#report();
-    const { interval } = this.#config;
+    this.#scheduleCheck(sequence + 1, open);
+  }
+
+  /**
+   * Each open check can occupy one of the application's workers, and enough of them would overload it.
+   * A degraded application's next check therefore waits for the `previous` one, within a limit.
+   */
+  #scheduleCheck(sequence: number, previous: OpenCheck | undefined): void {
+    // A balancer on the same host cannot tell a check from a request, so a drain would wait for it.
+    if (this.#deps.isOutOfService()) this.#closeOpenChecks();
+    const { interval, timeout } = this.#config;
     const delay = this.#readiness === "ready" ? interval : Math.min(interval, startupCheckInterval);
-    this.#cancelNextCheck = this.#deps.after(delay, () => void this.#check(sequence + 1));
+    this.#cancelNextCheck = this.#deps.after(delay, () => {
+      const postponed = previous && this.#openChecks.get(previous);
+      const isAwaited = previous && postponed !== undefined && this.#readiness === "degraded";
+      if (isAwaited && timeout + postponed + delay < computeSilenceLimit(this.#config)) {
+        this.#openChecks.set(previous, postponed + delay);
+        this.#scheduleCheck(sequence, previous);
+      } else void this.#check(sequence);
+    });
   }
 
   #recordTimelyResult(hasPassed: boolean): void {
@@ -94,6 +125,7 @@ export class ReadinessMonitor {
     this.#streak = hasPassed === isReady ? 0 : this.#streak + 1;
     if (this.#streak === 0 || this.#streak < (hasPassed ? rise : fall)) return;
     this.#streak = 0;
+    this.#hasBeenReady ||= hasPassed;
     if (hasPassed) this.#readiness = "ready";
     else this.#readiness = this.#respondsLate ? "degraded" : "unready";
   }
@@ -103,44 +135,53 @@ export class ReadinessMonitor {
       check.cancel();
       return;
     }
-    this.#openChecks.add(check);
+    this.#openChecks.set(check, 0);
     const failure = await check.result;
+    const postponed = this.#openChecks.get(check);
+    if (postponed === undefined) return;
     this.#openChecks.delete(check);
-    if (this.#isStopped) return;
+    if (failure === undefined) this.#restartSilenceTimer(postponed);
     this.#recordResponse(sequence, failure, true);
+    // A server that listens before it has loaded answers its first checks late, and all at once. It is
+    // slow only if another check then times out.
+    if (this.#hasBeenReady) this.#degradeIfLate();
     this.#report();
   }
 
-  /** Applies `rise` and `fall` to the change between degraded and unready. */
   #recordResponse(sequence: number, failure: CheckFailure, isLate: boolean): void {
-    const { fall, rise } = this.#config;
     const hasPassed = failure === undefined;
-    if (hasPassed) this.#restartSilenceTimer();
     const previous = this.#responses;
     // An application that has closed its listener still completes the requests that it has accepted.
     if (sequence < previous.sequence) return;
     const count = hasPassed === previous.hasPassed ? previous.count + 1 : 1;
     this.#responses = { sequence, hasPassed, isLate, count };
-    if (this.#readiness === "unready" && this.#respondsLate && count >= rise) {
-      this.#readiness = "degraded";
-    } else if (this.#readiness === "degraded" && !hasPassed && count >= fall) {
+    if (this.#readiness === "degraded" && !hasPassed && count >= this.#config.fall) {
       this.#readiness = "unready";
       this.#failure = failure;
     }
+  }
+
+  #degradeIfLate(): void {
+    const isConfirmed = this.#respondsLate && this.#responses.count >= this.#config.rise;
+    if (this.#readiness === "unready" && isConfirmed) this.#readiness = "degraded";
   }
 
   get #respondsLate(): boolean {
     return this.#responses.hasPassed && this.#responses.isLate;
   }
 
-  #restartSilenceTimer(): void {
+  /** The time for which the next check was `postponed` does not count as silence. */
+  #restartSilenceTimer(postponed: Millis): void {
     this.#cancelSilenceTimer();
-    this.#cancelSilenceTimer = this.#deps.after(computeSilenceLimit(this.#config), () => {
-      this.#responses = { ...this.#responses, hasPassed: false, count: 0 };
-      if (this.#readiness !== "degraded") return;
-      this.#readiness = "unready";
-      this.#report();
-    });
+    this.#cancelSilenceTimer = this.#deps.after(
+      computeSilenceLimit(this.#config) + postponed,
+      () => {
+        this.#responses = { ...this.#responses, hasPassed: false, count: 0 };
+        if (this.#readiness !== "degraded") return;
+        this.#readiness = "unready";
+        this.#report();
+      },
+    );
   }
 
   #report(): void {

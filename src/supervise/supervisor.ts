@@ -13,7 +13,7 @@ import { RestartBackoff, type RestartPolicy } from "./restart-policy.js";
 import type { CheckFailure } from "./run-checks.js";
 
 /** The supervisor's dependencies and callbacks. */
-export interface SupervisorDeps extends Pick<ReadinessMonitorDeps, "after" | "check"> {
+export interface SupervisorDeps extends Omit<ReadinessMonitorDeps, "onResult"> {
   readonly log: StructuredLogger;
   now(): Instant;
   start(): SupervisedApplication;
@@ -158,8 +158,7 @@ export class Supervisor {
 
   #startChecks(): void {
     const monitor = new ReadinessMonitor(this.#config, {
-      after: this.#host.after,
-      check: this.#host.check,
+      ...this.#host,
       onResult: (readiness, failure) => this.#onCheckResult(readiness, failure),
     });
     this.#cancelTimer = () => monitor.stop();
@@ -181,7 +180,7 @@ export class Supervisor {
     else if (readiness === "degraded")
       log.warn({ reason }, "application is slow; it gets traffic only if most servers are slow");
     else if (this.#readiness === "ready") log.warn({ reason }, "application is no longer ready");
-    else log.warn({ reason }, "slow application has stopped responding successfully");
+    else log.warn({ reason }, "application is not ready, and no longer counts as slow");
   }
 
   #setReadiness(readiness: Readiness): void {

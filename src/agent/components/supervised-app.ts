@@ -69,7 +69,7 @@ export function createSupervisedApp(
       };
     },
 
-    start({ onExit, environment, log, setState }) {
+    start({ onExit, environment, isOutOfService, log, setState }) {
       const watchdog = new Watchdog();
       const activation = resolveSocketActivation(environment, process, log);
       const launch = { program, args, ...activation, stopsMainOnly: settings.stopMainOnly };
@@ -82,6 +82,7 @@ export function createSupervisedApp(
         after: scheduleTimeout,
         start: () => new ApplicationProcess(launch, watchdog),
         check: () => runReadinessChecks(checks, timeout, environment),
+        isOutOfService,
         onReadinessChange: (readiness) => {
           hasBeenReady ||= readiness === "ready";
           if (readiness === "degraded") setState("starting", hasBeenReady ? "slow" : "cold");

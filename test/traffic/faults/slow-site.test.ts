@@ -12,13 +12,13 @@ import { printMeasurement } from "../support/print-measurement.js";
 import { Recipe } from "../support/recipe.js";
 import { buildRelease } from "../support/releases.js";
 
-/** Each request occupies a worker for 1.2 s while the file `slow` exists. */
+/** Each request occupies a worker for 2.5 s while the file `slow` exists. */
 const application = `
 import os, time
 
 def app(environ, start_response):
     if os.path.exists("slow"):
-        time.sleep(1.2)
+        time.sleep(2.5)
     body = os.environ["MEMBER"].encode()
     start_response("200 OK", [("Content-Length", str(len(body)))])
     return [body]
@@ -43,7 +43,8 @@ async function startSite(name, { balancerBin = gossipdBin, serverBin = gossipdBi
   const options = { name: "lb", ip: ip(1), args: [...args, `-http-addr=${ip(1)}:7380`], env };
   const balancer = await start([balancerBin, "agent"], options).waitUntilStarted();
   onTestFailed(() => printMeasurement(balancer.combinedOutput.slice(-8_000)));
-  const cli = (...words) => runCli("gossipd", [...words, `-rpc-addr=${balancer.rpc}`]);
+  const cli = (command, ...words) =>
+    runCli("gossipd", [...command.split(" "), `-rpc-addr=${balancer.rpc}`, ...words]);
   const addServer = (host) => {
     const address = `${ip(host)}:8080`;
     return start([serverBin, "run"], {
@@ -60,7 +61,7 @@ async function startSite(name, { balancerBin = gossipdBin, serverBin = gossipdBi
   const waitForServers = (...expected) =>
     expect
       .poll(async () => {
-        const { stdout } = await cli("lb", "status", "-format=json");
+        const { stdout } = await cli("lb status", "-format=json");
         const { servers } = JSON.parse(stdout).balancers[0].pools[0];
         return servers.map(({ isDegraded, verdict }) => (isDegraded ? `${verdict} slow` : verdict));
       })
@@ -90,6 +91,7 @@ describe.skipIf(missingPrograms("nginx", "gunicorn").length > 0)("a slow databas
 
       site.addServer(4);
       await eventually("the new server responds", () => load.servedBy(0).includes("web4"));
+      expect(await cli("drain", "-timeout=30s", "web2")).toMatchObject({ code: 0 });
       await site.servers[0].stop();
       site.setSlow(false);
       await site.waitForServers("serving", "serving");

@@ -33,6 +33,7 @@ async function monitorApplication(phases, overrides = {}) {
       if (await resolvesWithin(config.timeout, result)) return { failure };
       return { failure: "timed out", open: { result, cancel } };
     },
+    isOutOfService: () => Date.now() >= config.drainedAt,
     onResult: (readiness) => {
       if (readiness !== current) changes.push(`${Date.now()} ${readiness}`);
       current = readiness;
@@ -56,26 +57,27 @@ test.for([
   expect(changes).toEqual(["0 ready", ...expected]);
 });
 
-// The last check of the first phase starts at 9.6 s, and has its response at 11.1 s.
+// The last check of the first phase starts at 9.2 s, and has its response at 10.7 s. It has
+// postponed the next one by 0.4 s.
 test.for([
   ["recovers", { 10000: fast }, ["10800 ready"]],
   ["hangs", { 10000: hung }, ["17100 unready"]],
   ["refuses connections", { 10000: refused }, ["11200 unready"]],
-  ["returns errors late", { 10000: slowError }, ["14700 unready"]],
+  ["returns errors late", { 10000: slowError }, ["15500 unready"]],
   ["returns one error", { 10000: slowError, 11000: slow }, []],
   ["becomes slower in steps", { 10000: { latency: 5_000 }, 20000: { latency: 9_000 } }, []],
 ])("a degraded application that %s", async ([, phases, expected]) => {
   const { changes } = await monitorApplication({ 0: slow, ...phases });
-  expect(changes).toEqual(["1500 degraded", ...expected]);
+  expect(changes).toEqual(["2200 degraded", ...expected]);
 });
 
 test("ignores the late successes of an application that has since refused connections", async () => {
-  const { changes } = await monitorApplication({ 0: { latency: 5_000 }, 10000: refused });
-  expect(changes).toEqual(["5000 degraded", "11200 unready"]);
+  const { changes } = await monitorApplication({ 0: { latency: 7_500 }, 10000: refused });
+  expect(changes).toEqual(["8200 degraded", "13600 unready"]);
 });
 
 test.for([
-  [slow, "3900 degraded"],
+  [slow, "4600 degraded"],
   [fast, "400 ready"],
 ])("with a rise of 3, responses with %j first give %s", async ([behaviour, change]) => {
   const { changes } = await monitorApplication({ 0: behaviour }, { rise: 3 });
@@ -85,7 +87,7 @@ test.for([
 test("stays degraded despite jitter with a fall of 1 and a short interval", async () => {
   const phases = { 0: slow, 10000: { latency: 1_600 } };
   const { changes } = await monitorApplication(phases, { fall: 1, interval: 100 });
-  expect(changes).toEqual(["1500 degraded"]);
+  expect(changes).toEqual(["2100 degraded"]);
 });
 
 test("keeps at most 32 checks open beside the current one, and still detects a recovery", async () => {
@@ -103,4 +105,24 @@ test("closes its open checks and reports nothing after it is stopped", async () 
   expect(requests.size).toBe(0);
   await vi.advanceTimersByTimeAsync(60_000);
   expect(changes).toEqual([]);
+});
+
+test("does not count a server as degraded whose first checks wait until it has loaded", async () => {
+  const phases = { 0: { latency: 2_500 }, 1200: { latency: 1_300 }, 2400: { latency: 100 } };
+  expect((await monitorApplication(phases)).changes).toEqual(["2500 ready"]);
+});
+
+test.for([
+  [4_000, 1],
+  [11_000, 2],
+])("occupies a degraded application that needs %d ms with %d checks", async ([latency, count]) => {
+  const { changes, requests } = await monitorApplication({ 0: { latency } });
+  expect(changes).toEqual([expect.stringContaining("degraded")]);
+  expect(requests.size).toBe(count);
+});
+
+test("ends every check at its timeout while the member is out of service", async () => {
+  const { requests } = await monitorApplication({ 0: hung }, { drainedAt: 60_000 });
+  await vi.advanceTimersByTimeAsync(1_100);
+  expect(requests.size).toBe(0);
 });

@@ -91,6 +91,7 @@ class Harness {
           this.checks += 1;
           return { failure: await this.checkFailure };
         },
+        isOutOfService: () => false,
         onReadinessChange: (readiness) => record(readiness === "unready" ? "starting" : readiness),
         onExit: (status) => record(`over ${status}`),
       },
