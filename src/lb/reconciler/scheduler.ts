@@ -1,9 +1,15 @@
 import { type TimerCallback, TimerQueue, type TimerScheduler } from "../../base/time/timers.js";
-import { type Instant, maxTimerDelay } from "../../base/units.js";
+import { type Instant, type Millis, maxTimerDelay } from "../../base/units.js";
 import type { LoadBalancerDeps } from "../host.js";
 
 /** A deadline that never arrives. */
 export const noDeadline: Instant = Number.POSITIVE_INFINITY;
+
+/**
+ * After this long, the next job waits for a turn of the event loop. Each job of a large pool is slow,
+ * and together they would delay the agent's acks beyond the probe timeout.
+ */
+const maxBusyTime: Millis = 50;
 
 type SchedulerHost = Pick<LoadBalancerDeps, "after" | "now">;
 
@@ -77,11 +83,28 @@ export class Scheduler implements TimerScheduler {
   }
 
   #onTimer(): void {
+    const now = this.#host.now();
+    const dueAt = this.#armedFor ?? now;
     this.#armedFor = undefined;
     if (this.isStopped) return;
-    const now = this.#host.now();
     this.#timers.runDue(now);
-    for (const job of this.#jobs) if (job.due(now) <= now) job.run(now);
+    // A late timer may directly follow other slow work, such as the decision for a new view.
+    this.#runJobs(this.#jobs, now, this.#host.now() - dueAt);
+  }
+
+  /** After a yield, the remaining jobs continue, so that one that is always due cannot starve them. */
+  #runJobs(jobs: readonly PeriodicJob[], now: Instant, alreadyBusy: Millis): void {
+    if (this.isStopped) return;
+    let busy = alreadyBusy;
+    for (const [index, job] of jobs.entries()) {
+      if (job.due(now) > now) continue;
+      if (busy > maxBusyTime) {
+        this.#host.after(0, () => this.#runJobs(jobs.slice(index), this.#host.now(), 0));
+        return;
+      }
+      job.run(now);
+      busy = this.#host.now() - now;
+    }
     this.reschedule();
   }
 }

@@ -67,3 +67,38 @@ test("does not restart an overdue timer for each input", () => {
   for (now = 11; now < 15; now += 1) scheduler.reschedule();
   expect(delays).toEqual([10]);
 });
+
+test.for([
+  { late: 0, takes: 10, turns: ["a b", "a b", "a b"] },
+  { late: 0, takes: 200, turns: ["a", "b", "a"] },
+  { late: 200, takes: 10, turns: ["", "a b", "a b"] },
+])(
+  "runs jobs of $takes ms in the turns $turns if its timer is $late ms late",
+  ({ late, takes, turns }) => {
+    const callbacks = new Set<() => void>();
+    const ran: string[] = [];
+    let now = 0;
+    const scheduler = new Scheduler({
+      now: () => now,
+      after: (_delay, run) => {
+        callbacks.add(run);
+        return () => callbacks.delete(run);
+      },
+    });
+    for (const name of ["a", "b"]) {
+      const run = () => {
+        ran.push(name);
+        now += takes;
+      };
+      scheduler.add({ due: () => 0, run });
+    }
+    scheduler.reschedule();
+    now += late;
+    for (const expected of turns) {
+      const [next] = callbacks;
+      callbacks.delete(next);
+      next();
+      expect(ran.splice(0).join(" ")).toBe(expected);
+    }
+  },
+);
