@@ -164,7 +164,7 @@ function checkRestartNeeded(
   else {
     handlers.fail(`configured but not loaded: ${missing.join("; ")}`, {
       cause: "the configuration changed after the agent started",
-      remedy: "gossipd reload",
+      remedy: (gossipd) => gossipd("reload"),
     });
   }
 }
