@@ -71,13 +71,14 @@ export async function reloadAgent(
  * Resolves with whether it has changed.
  */
 async function validateAndReloadLb(
-  { lbComponent, liveSettings }: AgentContext,
+  { lbComponent, liveSettings, tags }: AgentContext,
   inputs: ConfigInputs,
 ): Promise<boolean> {
   const { checkConfig } = await lazyImport(() => import("./preflight/config-check.js"));
   const { config, errorLines } = await checkConfig(inputs);
   if (errorLines.length > 0) throw new OperatorError(errorLines.join("\n"));
   liveSettings.validate(config.settings);
+  tags.validateConfigured(config.settings.tags);
   let reason = "";
   const result = await lbComponent.reload(
     () => loadAndCheckLbConfig(config, undefined, liveSettings.settings),

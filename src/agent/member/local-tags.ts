@@ -68,19 +68,7 @@ export class LocalTagStore {
    * encoded tags are too large, or if the change would return a stopping member to rotation.
    */
   async update(set: Tags, remove: readonly string[]): Promise<void> {
-    const changesState = set.has(stateTagName) || remove.includes(stateTagName);
-    if (this.#isStopping && changesState && !isDrainingOrInMaintenance(set)) {
-      throw new OperatorError(
-        "the member is shutting down and cannot return to rotation; wait until it has restarted",
-      );
-    }
-    const { defaults } = this.#layers;
-    const persistent = new Map(this.#layers.persistent);
-    const transient = new Map(this.#layers.transient);
-    for (const key of [...remove, ...set.keys()]) transient.delete(key);
-    for (const key of remove) persistent.delete(key);
-    for (const [key, value] of set) persistent.set(key, value);
-    const layers = { defaults, persistent: omitManagedState(persistent, defaults), transient };
+    const layers = this.#computeUpdate(set, remove);
     this.#store(layers, this.#deps.file);
     // The change takes effect even if its broadcast times out.
     this.#deps.onUpdate?.(layers.persistent, this.#configured);
@@ -120,8 +108,7 @@ export class LocalTagStore {
    */
   async reconfigure(configured: Tags): Promise<void> {
     const previous = this.#configured;
-    const set = new Map([...configured].filter(([key, value]) => previous.get(key) !== value));
-    const remove = [...previous.keys()].filter((key) => !configured.has(key));
+    const { remove, set } = diffTags(previous, configured);
     this.#configured = configured;
     if (set.size === 0 && remove.length === 0) return;
     try {
@@ -134,12 +121,38 @@ export class LocalTagStore {
     }
   }
 
-  #store(layers: TagLayers, file = ""): void {
+  /** Throws `OperatorError` if {@link reconfigure} would refuse these tags. */
+  validateConfigured(configured: Tags): void {
+    const { remove, set } = diffTags(this.#configured, configured);
+    this.#validate(this.#computeUpdate(set, remove));
+  }
+
+  #computeUpdate(set: Tags, remove: readonly string[]): TagLayers {
+    const changesState = set.has(stateTagName) || remove.includes(stateTagName);
+    if (this.#isStopping && changesState && !isDrainingOrInMaintenance(set)) {
+      throw new OperatorError(
+        "the member is shutting down and cannot return to rotation; wait until it has restarted",
+      );
+    }
+    const { defaults } = this.#layers;
+    const persistent = new Map(this.#layers.persistent);
+    const transient = new Map(this.#layers.transient);
+    for (const key of [...remove, ...set.keys()]) transient.delete(key);
+    for (const key of remove) persistent.delete(key);
+    for (const [key, value] of set) persistent.set(key, value);
+    return { defaults, persistent: omitManagedState(persistent, defaults), transient };
+  }
+
+  #validate(layers: TagLayers): void {
     const largest = new Map(mergeTagLayers(withoutDegradation(layers)));
     // A supervised application needs room for its longest state, or it could not leave the rotation.
     if (layers.defaults.has(stateTagName) && isShorterThanStarting(largest.get(stateTagName)))
       largest.set(stateTagName, "starting");
     this.#deps.serf.validateTags(largest);
+  }
+
+  #store(layers: TagLayers, file = ""): void {
+    this.#validate(layers);
     // Write the file first, so that a write error leaves the tags unchanged.
     if (file !== "") writeTagsFile(file, layers.persistent);
     this.#layers = layers;
@@ -182,6 +195,13 @@ export function mergeTagLayers({ defaults, persistent, transient }: TagLayers): 
 function omitManagedState(persistent: Tags, defaults: Tags): Tags {
   if (!defaults.has(stateTagName) || isDrainingOrInMaintenance(persistent)) return persistent;
   return new Map([...persistent].filter(([name]) => name !== stateTagName));
+}
+
+function diffTags(before: Tags, after: Tags): { set: Tags; remove: readonly string[] } {
+  return {
+    set: new Map([...after].filter(([key, value]) => before.get(key) !== value)),
+    remove: [...before.keys()].filter((key) => !after.has(key)),
+  };
 }
 
 function withoutDegradation(layers: TagLayers): TagLayers {

@@ -72,7 +72,9 @@ test("fails if the new tags do not fit beside those set at runtime", async ({
   writeConfig(directory, { tags: { b: "x".repeat(300) } });
   expect(await agent.cli(["reload"])).toMatchObject({
     code: 1,
-    stdout: expect.stringMatching(/Failed to update tags.*\nThe other changes are in effect/),
+    stdout: expect.stringMatching(
+      /tags exceeds limit.*\nThe agent keeps its previous configuration/,
+    ),
   });
 });
 
