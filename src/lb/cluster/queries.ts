@@ -258,7 +258,7 @@ function executeCommand(balancer: QueryTarget, text: string, now: Instant): stri
  */
 export type WireLbCommand = (
   | Exclude<LbCommand, { kind: "drain" }>
-  | Omit<Extract<LbCommand, { kind: "drain" }>, "deadline">
+  | (Omit<Extract<LbCommand, { kind: "drain" }>, "deadline"> & { readonly stopping?: boolean })
 ) & { readonly until?: never; readonly for?: string };
 
 const nameField = json.nonEmptyString;
