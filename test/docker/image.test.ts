@@ -114,7 +114,7 @@ describe("gossipd health", () => {
     );
     const starting = await host.tryExec("gossipd", "health");
     expect(starting.ok).toBe(false);
-    expect(starting.output).toContain("web is unhealthy: the application has not passed");
+    expect(starting.output).toContain("web is unhealthy: the application is not passing");
     await host.exec("gossipd", "tags", "-set", "state=ready");
     await host.exec("gossipd", "health");
     const times: number[] = [];
