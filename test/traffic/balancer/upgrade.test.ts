@@ -119,6 +119,16 @@ async function sendRequests(listen: string, count: number): Promise<string[]> {
   return responses;
 }
 
+/**
+ * Returns why the balancers fall back to reloads. The arguments of a refused `add server` are
+ * omitted, because they belong to whichever member the balancer tried to add first.
+ */
+function listFallbacks(statuses) {
+  return statuses
+    .flatMap(({ reloadFallbacks = [] }) => reloadFallbacks)
+    .map(({ pool, reason }) => [pool, reason.replace(/"add server [^"]*"/, '"add server"')]);
+}
+
 describe.for(releases)("an upgrade from %s", (release) => {
   let oldBin: string;
   beforeAll(() => {
@@ -204,9 +214,7 @@ describe.for(releases)("an upgrade from %s", (release) => {
           expect.soft(Math.abs(is.counts[key] - count), `${name}: ${key}`).toBeLessThanOrEqual(2);
       }
       expect(after.statuses.flatMap(({ holds }) => holds)).toEqual([]);
-      expect(after.statuses.flatMap(({ reloadFallbacks }) => reloadFallbacks)).toEqual(
-        before.statuses.flatMap(({ reloadFallbacks = [] }) => reloadFallbacks),
-      );
+      expect(listFallbacks(after.statuses)).toEqual(listFallbacks(before.statuses));
     },
   );
 });
