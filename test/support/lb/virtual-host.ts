@@ -1,5 +1,6 @@
 import type { Instant, Millis } from "../../../src/base/units.js";
 import { RecordedLog } from "../recorded-log.js";
+import { flushPendingWork } from "../system/pending-io.js";
 
 interface Timer {
   readonly at: Instant;
@@ -7,7 +8,7 @@ interface Timer {
   readonly run: () => void;
 }
 
-/** A host with a virtual clock. Pending promises settle between timers. */
+/** A host with a virtual clock. Pending promises and disk I/O finish between timers. */
 export class VirtualHost {
   readonly log = new RecordedLog();
   #now = 1_000_000;
@@ -80,14 +81,4 @@ export class VirtualHost {
     }
     return this.#now - startedAt;
   }
-}
-
-/**
- * Waits until pending promises and file system requests have finished. Virtual time does not
- * advance during disk I/O.
- */
-async function flushPendingWork(): Promise<void> {
-  do {
-    await new Promise((resolve) => setImmediate(resolve));
-  } while (process.getActiveResourcesInfo().some((name) => name.startsWith("FSReq")));
 }

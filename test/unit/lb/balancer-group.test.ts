@@ -4,6 +4,7 @@ import { BalancerGroup } from "../../../src/lb/balancer-group.js";
 import { decodeLbConfig } from "../../../src/lb/config/config-file.js";
 import { createView, member } from "../../support/lb/policy.js";
 import { VirtualHost } from "../../support/lb/virtual-host.js";
+import { trackFileOperations } from "../../support/system/pending-io.js";
 import { tempDir } from "../../support/temp-dir.js";
 
 test("dates a server's status from its change, although no status file is written", async () => {
@@ -16,6 +17,7 @@ test("dates a server's status from its change, although no status file is writte
   };
   const config = { ...decodeLbConfig({ balancers: [balancer] }, "test"), stateDir: "" };
   const host = new VirtualHost();
+  trackFileOperations();
   const group = await BalancerGroup.open(config, host, "read-only");
   onTestFinished(() => group.stop());
   group.update(createView([member("web1")]));

@@ -2,6 +2,7 @@ import { once } from "node:events";
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { join } from "node:path";
+import { setImmediate } from "node:timers/promises";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { LbComponent } from "../../../../src/agent/components/lb-component.js";
 import type { AgentConfig } from "../../../../src/agent/config/config.js";
@@ -20,6 +21,7 @@ import { createRecordingLog } from "../../../support/handlers/handler-events.js"
 import { freshIp } from "../../../support/harness/loopback.js";
 import { VirtualHost } from "../../../support/lb/virtual-host.js";
 import { createMember } from "../../../support/members.js";
+import { trackFileOperations } from "../../../support/system/pending-io.js";
 import { servicePort } from "../../../support/system/ports.js";
 import { tempDir } from "../../../support/temp-dir.js";
 
@@ -81,6 +83,7 @@ async function createHarness() {
   const directory = tempDir({ "proxy.cfg": "", "other.cfg": "" });
   const log = createRecordingLog();
   const host = new VirtualHost();
+  trackFileOperations();
   const tags: Record<string, string>[] = [];
   const proxies = new Map<string, FakeProxy>();
   let members: readonly Member[] = [createMember("lb")];
@@ -463,8 +466,8 @@ test("waits for a pending reload on stop and releases the state lock", async () 
   await harness.component.open(harness.config());
   harness.component.start();
   const changed = harness.component.reload(async () => harness.config({ name: "inner" }));
-  // Wait until the old load balancer has been closed.
-  await harness.host.until("the balancers are removed", () => harness.component.names.length === 0);
+  // Wait until the old load balancer has been closed. Advancing the clock would also open the new one.
+  while (harness.component.names.length > 0) await setImmediate();
   await harness.component.stop();
   const lock = readdirSync(join(harness.directory, "state")).find((name) =>
     name.startsWith("lock-"),
