@@ -75,11 +75,13 @@ test("loses no request while backends are added and removed", async () => {
   balancer.backends = [web1.backend, web2.backend, web3.backend];
   await waitForResponses("web3");
   balancer.backends = [web1.backend, web3.backend];
-  web2.server.close();
   await waitForResponses("web1");
   const countAfterRemoval = responsesFrom("web2");
   await waitForResponses("web3");
   expect(responsesFrom("web2")).toBe(countAfterRemoval);
+  // Closing a server before it has drained would reset the connections that it has not read yet.
+  web2.server.close();
+  await waitForResponses("web1");
   await stop();
   expect(Object.fromEntries(tally.lostByReason)).toEqual({});
 });
