@@ -214,6 +214,7 @@ describe.for(releases)("an upgrade from %s", (release) => {
           expect.soft(Math.abs(is.counts[key] - count), `${name}: ${key}`).toBeLessThanOrEqual(2);
       }
       expect(after.statuses.flatMap(({ holds }) => holds)).toEqual([]);
+      for (const status of after.statuses) expect(status).toHaveProperty("reloadFallbacks");
       expect(listFallbacks(after.statuses)).toEqual(listFallbacks(before.statuses));
     },
   );
