@@ -15,20 +15,33 @@ const markerVariable = "RUN_BY_GOSSIPD";
  * interactive shells exit on it and forward it to their jobs. The `kill` of BusyBox does not accept `--`.
  * Each target gets its own `kill`, because in dash and BusyBox, a `kill` with several targets fails if
  * any of them has exited.
+ *
+ * A process has no readable environment while it is in `execve`, which can still be in progress when
+ * `spawn` returns. A search for the marker is therefore repeated for up to a second, until it finds a
+ * process that can be signalled.
  */
 const watchdogScript = `trap '' HUP INT QUIT TERM USR1 USR2
 application=
 while read -r next; do application=$next; done
+signal_each() {
+  reached=false
+  for target; do kill "-$signal" "$target" 2>/dev/null && reached=true; done
+  $reached
+}
+signal_marked() {
+  for attempt in 1 2 3 4 5 6 7 8 9 10; do
+    signal_each $(grep -ls "$application" /proc/[0-9]*/environ | tr -dc '0-9\\n') && return
+    sleep 0.1
+  done
+  return 1
+}
 reach() {
   signal=$1
   case $application in
     '') return 1 ;;
-    *=*) set -- $(grep -ls "$application" /proc/[0-9]*/environ | tr -dc '0-9\\n') ;;
-    *) set -- "-$application" ;;
+    *=*) signal_marked ;;
+    *) signal_each "-$application" ;;
   esac
-  reached=false
-  for target; do kill "-$signal" "$target" 2>/dev/null && reached=true; done
-  $reached
 }
 reach TERM || exit 0
 left=20

@@ -29,8 +29,20 @@ PATH=\${PATH#*:} grep "$@"
 echo /proc/4194304/environ
 `;
 
-test("kills a starting application even if one of its processes exits before it is signalled", async () => {
-  const directory = tempDir({ grep: staleGrep });
+/** Misses the application in every other search, as during its `execve`, and prints `output` instead. */
+const intermittentGrep = (output) => `#!/bin/sh
+PATH=\${PATH#*:}
+mkdir "$0.missed" 2>/dev/null && exec printf '${output}'
+rmdir "$0.missed"
+exec grep "$@"
+`;
+
+test.for([
+  ["one of its processes exits before it is signalled", staleGrep],
+  ["a search finds nothing", intermittentGrep("")],
+  ["a search finds only a process that has exited", intermittentGrep("/proc/4194304/environ")],
+])("kills a starting application even if %s", async ([, grep]) => {
+  const directory = tempDir({ grep });
   chmodSync(join(directory, "grep"), 0o755);
   const env = { ...process.env, PATH: `${directory}:${process.env.PATH}` };
   const pid = Number(
