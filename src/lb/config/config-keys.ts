@@ -379,10 +379,13 @@ export const virtualIpConfigSchema = {
     "Path to request in HTTP health checks. Use a path that the proxy serves itself, such as HAProxy's `monitor-uri`. The check passes if the status is below 500.",
   ),
   checkInterval: keyWithDefault(durationDecoder(50, minutes(1)), 250).describe(
-    "Interval between health checks. The next standby balancer takes over after two consecutive checks fail on both the virtual IP and the active node's own address.",
+    "Interval between health checks. A takeover needs two consecutive failed checks of the virtual IP, so a longer interval tolerates a longer pause of the active balancer, and delays failover.",
   ),
-  checkTimeout: keyWithDefault(durationDecoder(10, minutes(1)), 200).describe(
-    "Timeout for each check.",
+  checkTimeout: optionalKey(
+    durationDecoder(10, minutes(1)),
+    "200ms for the virtual IP, and 5s for the active balancer's own address",
+  ).describe(
+    "Timeout for each check. A value that you set applies to both addresses, so a short one lets a traffic peak move the virtual IP.",
   ),
   holdDown: keyWithDefault(durationDecoder(0, minutes(10)), seconds(2)).describe(
     "Period for which a balancer is demoted to the lowest priority after it unexpectedly loses the virtual IP. The period doubles if the balancer loses the address again within 5 minutes. It never exceeds 1 minute.",

@@ -13,6 +13,7 @@ import {
 } from "../model/vip-claim.js";
 import type { VirtualIpStatus } from "../report/status.js";
 import { isSuspectOrDown, QuorumTracker } from "./quorum.js";
+import type { CheckHistory } from "./repeated-check.js";
 
 /**
  * Number of consecutive failed checks before the address counts as down. A single failure may be
@@ -54,10 +55,10 @@ export interface ElectionInput {
   /** Whether the virtual IP is on a local interface. */
   readonly hasAddress: boolean;
   readonly isLinkDown: boolean;
-  /** Number of consecutive failed checks of the virtual IP, or undefined before the first check. */
-  readonly failedChecks: number | undefined;
-  /** Number of consecutive failed checks of the holder's own address, on the same port. */
-  readonly holderFailedChecks: number;
+  /** The checks of the virtual IP. */
+  readonly addressChecks: CheckHistory;
+  /** The checks of the holder's own address, on the same port. */
+  readonly holderChecks: CheckHistory;
 }
 
 /**
@@ -79,7 +80,9 @@ type Claimant = LbMember & VirtualIpClaim;
  *
  * The holder keeps the address for as long as it can. Gossip identifies the holder and its
  * successor, while health checks of the address show whether it is served. A false suspicion
- * therefore causes no failover, and a dead holder is replaced before gossip declares it dead.
+ * alone therefore causes no failover, and a dead holder is replaced before gossip declares it dead.
+ * Slow checks of the address alone cause none either, because the holder may only be busy: gossip
+ * must suspect the holder, or the more patient checks of its own address must fail too.
  *
  * Each takeover uses a higher term. A holder that sees a newer claim releases the address after a
  * short overlap, so a planned handover briefly has two holders rather than none.
@@ -243,20 +246,21 @@ export class VirtualIpElection {
 
   /** Checks whether the virtual IP can be taken over, and explains why or why not. */
   #checkVacancy(
-    { failedChecks, holderFailedChecks }: ElectionInput,
+    { addressChecks, holderChecks }: ElectionInput,
     claimState: "ready" | "held",
   ): { readonly isVacant: boolean; readonly reason: string } {
     const holder = this.holder;
     const vacant = (reason: string) => ({ isVacant: true, reason });
     const occupied = (reason: string) => ({ isVacant: false, reason });
-    const isUnreachable = failedChecks !== undefined && failedChecks >= failureThreshold;
+    const isUnreachable = isFailing(addressChecks);
     if (holder === undefined) {
       // The last holder has released the address, so there is no need to wait for failed checks.
       const last = this.#peers.toSorted(compareVipClaims)[0];
       if (last !== undefined && last.term > this.#term && last.status === "alive")
         return vacant(`${last.name} released the address`);
       if (isUnreachable) return vacant("the virtual IP is not assigned to any member");
-      if (failedChecks !== 0) return occupied("checking whether the virtual IP is in use");
+      if (addressChecks.failures !== 0)
+        return occupied("checking whether the virtual IP is in use");
       return occupied("the virtual IP is in use, but no member has claimed it");
     }
     const { name, status, suspected } = holder;
@@ -268,8 +272,10 @@ export class VirtualIpElection {
       );
     }
     if (isSuspectOrDown(holder)) return vacant(`${name} is down`);
-    if (holderFailedChecks < failureThreshold)
-      return occupied(`${name} holds the virtual IP but is unreachable from this node`);
+    // Just after a takeover by another standby, the failures are still those of the previous holder.
+    const isHolderFailing = holderChecks.ip === holder.ip && isFailing(holderChecks);
+    if (!isHolderFailing)
+      return occupied(`${name} holds the virtual IP, which is slow or unreachable from this node`);
     // Do not take over during hold-down. If only this node cannot reach the holder, the address
     // would otherwise flap between them.
     if (claimState === "held")
@@ -311,6 +317,10 @@ export function findPeersClaimingVip(
  */
 function isPresentHolder({ state: claimState, status }: Claimant): boolean {
   return holdsVirtualIp(claimState) && status !== "left" && status !== "none";
+}
+
+function isFailing({ failures = 0 }: CheckHistory): boolean {
+  return failures >= failureThreshold;
 }
 
 function canTakeOver(claimant: Claimant): boolean {

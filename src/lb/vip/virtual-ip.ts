@@ -1,5 +1,5 @@
 import { getErrorMessage, OperatorError } from "../../base/errors.js";
-import type { Millis } from "../../base/units.js";
+import { type Millis, seconds } from "../../base/units.js";
 import { stripPrefixLength } from "../config/config.js";
 import type { runHealthCheck } from "../health-check.js";
 import type { LoadBalancerDeps } from "../host.js";
@@ -13,12 +13,26 @@ import {
   VirtualIpElection,
 } from "./election.js";
 import type { VirtualIpAddressManager } from "./interface-address.js";
+import { RepeatedCheck } from "./repeated-check.js";
 
 /**
  * Delays at which the announcement is repeated after a takeover. Packets can be lost, and a
  * neighbour may ignore ARP updates for 1 s.
  */
 const announceDelays: readonly Millis[] = [250, 500, 750, 1_050, 1_300, 2_500, 5_000];
+
+/**
+ * Default timeout for a check of the virtual IP. It is short, so that the failures have already been
+ * counted when gossip suspects a lost holder.
+ */
+const addressCheckTimeout: Millis = 200;
+
+/**
+ * Default timeout for a check of the holder's own address. The check waits in the same queue as the
+ * clients, for example behind HAProxy's `maxconn`. Taking the address from a busy holder would cut
+ * its connections and only move the load. A refusal or an error response still fails at once.
+ */
+const holderCheckTimeout: Millis = seconds(5);
 
 export interface VirtualIpDeps {
   readonly config: ElectionConfig;
@@ -37,6 +51,8 @@ export class VirtualIpController {
   readonly #deps: VirtualIpDeps;
   readonly #ip: string;
   readonly #election: VirtualIpElection;
+  readonly #addressCheck: RepeatedCheck;
+  readonly #holderCheck: RepeatedCheck;
   #view: MembershipView | undefined;
   #decision: ElectionDecision = {
     state: "waiting",
@@ -46,11 +62,7 @@ export class VirtualIpController {
   #error: string | undefined;
   #publishedClaim = "";
   #since: string;
-  /** Number of consecutive failed checks of the virtual IP, or undefined before the first check. */
-  #failedChecks: number | undefined;
-  #holderFailedChecks = 0;
-  #checkedHolderIp: string | undefined;
-  #isChecking = false;
+  #isRefreshing = false;
   /** Set while the address is being added or removed. */
   #moving: Promise<void> | undefined;
   #isStopped = false;
@@ -62,6 +74,8 @@ export class VirtualIpController {
     this.#deps = deps;
     this.#ip = stripPrefixLength(deps.config);
     this.#election = new VirtualIpElection(deps.config);
+    this.#addressCheck = this.#createCheck(addressCheckTimeout);
+    this.#holderCheck = this.#createCheck(holderCheckTimeout);
     this.#since = deps.host.wallClock();
     this.#tick();
   }
@@ -84,8 +98,8 @@ export class VirtualIpController {
       isProxyReachable: this.#deps.isProxyReachable(),
       hasAddress: this.#deps.address.isAssigned(),
       isLinkDown: this.#deps.address.isLinkDown(),
-      failedChecks: this.#failedChecks,
-      holderFailedChecks: this.#holderFailedChecks,
+      addressChecks: this.#addressCheck,
+      holderChecks: this.#holderCheck,
     });
     const { state, reason, term } = decision;
     const isStateChange = state !== this.#decision.state;
@@ -151,10 +165,17 @@ export class VirtualIpController {
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#cancelTick();
+    this.#resetChecks();
     // Adding or removing the address updates the `vip` tag, so wait for that to finish before the
     // caller removes the tag.
     await this.#moving;
     for (const cancel of this.#cancelAnnouncements) cancel();
+  }
+
+  #createCheck(defaultTimeout: Millis): RepeatedCheck {
+    const { checkHealth, config } = this.#deps;
+    const timeout = config.checkTimeout ?? defaultTimeout;
+    return new RepeatedCheck({ checkHealth, config, timeout, onChange: () => this.evaluate() });
   }
 
   #tick(): void {
@@ -165,34 +186,29 @@ export class VirtualIpController {
   }
 
   async #check(): Promise<void> {
-    if (this.#isChecking || this.#view === undefined) return;
+    if (this.#isRefreshing || this.#view === undefined) return;
     const { address } = this.#deps;
-    this.#isChecking = true;
+    this.#isRefreshing = true;
     await address.refresh();
+    this.#isRefreshing = false;
+    if (this.#isStopped) return;
     // Checks that fail because our own link is down must not cause a takeover when it comes back.
-    if (address.isAssigned() || address.isLinkDown()) {
-      this.#failedChecks = undefined;
-      this.#holderFailedChecks = 0;
-    } else await this.#runChecks();
-    this.#isChecking = false;
+    if (address.isAssigned() || address.isLinkDown()) this.#resetChecks();
+    else this.#startChecks();
     this.evaluate();
   }
 
-  async #runChecks(): Promise<void> {
-    const { checkPath: path, checkTimeout: timeout, port } = this.#deps.config;
-    const check = (ip: string) =>
-      this.#deps
-        .checkHealth({ ip, port, probe: { path, timeout, tries: 1 } })
-        .catch(() => undefined);
-    const holder = this.#election.holder?.ip;
-    if (holder !== this.#checkedHolderIp) this.#holderFailedChecks = 0;
-    this.#checkedHolderIp = holder;
-    const [addressResult, holderResult] = await Promise.all([
-      check(this.#ip),
-      holder === undefined ? "" : check(holder),
-    ]);
-    this.#failedChecks = addressResult === undefined ? (this.#failedChecks ?? 0) + 1 : 0;
-    this.#holderFailedChecks = holderResult === undefined ? this.#holderFailedChecks + 1 : 0;
+  /** The checks are independent, so a slow holder does not delay the checks of the virtual IP. */
+  #startChecks(): void {
+    const { holder } = this.#election;
+    void this.#addressCheck.run(this.#ip);
+    if (holder === undefined) this.#holderCheck.reset();
+    else void this.#holderCheck.run(holder.ip);
+  }
+
+  #resetChecks(): void {
+    this.#addressCheck.reset();
+    this.#holderCheck.reset();
   }
 
   async #move(decision: ElectionDecision): Promise<void> {
@@ -237,7 +253,7 @@ export class VirtualIpController {
   async #release({ reason }: ElectionDecision, to: string | undefined): Promise<void> {
     for (const cancel of this.#cancelAnnouncements) cancel();
     await this.#deps.address.remove();
-    this.#failedChecks = undefined;
+    this.#resetChecks();
     this.#emitEvent("dropped", reason, to);
     this.#deps.host.log.warn({ address: this.#ip, to, reason }, "virtual IP released");
   }

@@ -1,6 +1,8 @@
+import { expect } from "vitest";
 import type { Millis } from "../../../src/base/units.js";
 import type { VirtualIpConfig } from "../../../src/lb/config/config.js";
 import type { LbMember, MembershipView } from "../../../src/lb/model/membership-view.js";
+import type { HealthCheckTarget } from "../../../src/lb/policy/decision.js";
 import type { VirtualIpAddressManager } from "../../../src/lb/vip/interface-address.js";
 import { VirtualIpController } from "../../../src/lb/vip/virtual-ip.js";
 import type { BalancerReconciledEvent } from "../../../src/observe/agent-event.js";
@@ -8,9 +10,8 @@ import { VirtualHost } from "./virtual-host.js";
 
 const virtualAddress = "192.0.2.100";
 
-/** Simulated delays for gossiping a tag, and from a crash to suspicion and to failure. */
-const gossipDelay: Millis = 200;
-const suspectAfter: Millis = 1_500;
+/** Simulated delays from a crash to suspicion and to failure. */
+export const suspectAfter: Millis = 1_500;
 const failAfter: Millis = 6_000;
 
 const config: VirtualIpConfig = {
@@ -19,9 +20,12 @@ const config: VirtualIpConfig = {
   port: 80,
   checkPath: undefined,
   checkInterval: 250,
-  checkTimeout: 200,
+  checkTimeout: undefined,
   holdDown: 2_000,
 };
+
+/** The time that a refusal, or the response of an idle proxy, takes to arrive. */
+const roundTrip: Millis = 2;
 
 /** A simulated host that is either a balancer or a witness. */
 class Machine {
@@ -30,7 +34,12 @@ class Machine {
   /** Partition ID. Only machines with the same ID can reach each other. */
   partition = 0;
   isAlive = true;
+  /** If false, the proxy refuses connections or responds with an error. */
   proxyServes = true;
+  /** How long the proxy takes to respond. Infinity stands for a hung proxy or a firewall. */
+  responseTime: Millis = roundTrip;
+  /** The checks that this machine has started, and that have neither ended nor been cancelled. */
+  readonly checksInFlight = new Set<HealthCheckTarget>();
   isProxyReachable = true;
   isLinkDown = false;
   hasAddress = false;
@@ -50,9 +59,25 @@ class Machine {
   }
 }
 
+/** Creates a stable cluster in which lb1 holds the virtual IP. */
+export async function createStableCluster(
+  balancers = 2,
+  witnesses = 3,
+  settings: Partial<VirtualIpConfig> = {},
+): Promise<VipCluster> {
+  const cluster = new VipCluster(balancers, witnesses, settings);
+  await cluster.advance(10_000);
+  expect(cluster.holders).toBe("lb1");
+  expect(cluster.isServing).toBe(true);
+  return cluster;
+}
+
 /** Simulates balancers and witnesses on one network, in virtual time. */
 export class VipCluster {
   readonly host = new VirtualHost();
+  /** The time that a tag takes to reach the other machines. */
+  gossipDelay: Millis = 200;
+  readonly #config: VirtualIpConfig;
   readonly #machines: Machine[];
   /**
    * For each partition, the machine that last announced the address and so receives client traffic.
@@ -62,7 +87,8 @@ export class VipCluster {
   /** The successive sets of holders, such as `lb1`, `lb1 lb2` or an empty string. */
   readonly history: string[] = [];
 
-  constructor(balancers: number, witnesses: number) {
+  constructor(balancers: number, witnesses: number, settings: Partial<VirtualIpConfig> = {}) {
+    this.#config = { ...config, ...settings };
     this.#machines = [
       ...Array.from({ length: balancers }, (_, index) =>
         this.#createMachine(`lb${index + 1}`, index),
@@ -95,7 +121,8 @@ export class VipCluster {
 
   /** Whether a client in partition 0 reaches a working proxy through the virtual IP. */
   get isServing(): boolean {
-    return this.#reaches(0, virtualAddress);
+    const target = this.#route(0, virtualAddress);
+    return target?.proxyServes === true && Number.isFinite(target.responseTime);
   }
 
   /** Starts or restarts a machine's agent with no state. The address stays where it is. */
@@ -104,7 +131,7 @@ export class VipCluster {
     void machine.virtualIp?.stop();
     const { host } = this;
     machine.virtualIp = new VirtualIpController({
-      config: { ...config, settleTime: 1_000 },
+      config: { ...this.#config, settleTime: 1_000 },
       address: this.#createAddress(machine),
       host: {
         log: host.log,
@@ -114,11 +141,7 @@ export class VipCluster {
         publishClaim: (text) => this.setTag(name, "vip", text),
         onReconciled: (move) => machine.moves.push(move),
       },
-      checkHealth: async ({ ip }) => {
-        const isReachable = this.#reaches(machine.partition, ip, machine);
-        await host.sleep(isReachable ? 2 : config.checkTimeout);
-        return isReachable ? "" : undefined;
-      },
+      checkHealth: (check) => this.#runCheck(machine, check),
       isProxyReachable: () => machine.isProxyReachable,
       onStatusChange: () => {},
     });
@@ -151,7 +174,7 @@ export class VipCluster {
     machine.tags = new Map(machine.tags).set(tag, value);
     for (const peer of this.#machines) {
       const { tags } = machine;
-      const delay = peer === machine ? 0 : gossipDelay;
+      const delay = peer === machine ? 0 : this.gossipDelay;
       this.host.after(delay, () => {
         if (peer.partition !== machine.partition) return;
         peer.peerTags.set(name, tags);
@@ -181,7 +204,7 @@ export class VipCluster {
     }
     for (const machine of this.#machines) {
       for (const peer of this.#machines) {
-        this.host.after(gossipDelay, () => {
+        this.host.after(this.gossipDelay, () => {
           machine.peerTags.set(peer.name, peer.tags);
           this.#pushView(machine);
         });
@@ -212,15 +235,31 @@ export class VipCluster {
     return new Machine(name, `192.0.2.${index + 1}`);
   }
 
-  #reaches(partition: number, ip: string, client?: Machine): boolean {
+  /** A check that gets no response in time fails only when its timeout expires. */
+  async #runCheck(client: Machine, check: HealthCheckTarget): Promise<string | undefined> {
+    const { ip, probe, signal } = check;
+    const target = this.#route(client.partition, ip, client);
+    const isRefused = target?.proxyServes === false;
+    const duration = isRefused ? roundTrip : (target?.responseTime ?? Number.POSITIVE_INFINITY);
+    client.checksInFlight.add(check);
+    await new Promise<void>((resolve) => {
+      this.host.after(Math.min(duration, probe.timeout), resolve);
+      signal?.addEventListener("abort", () => resolve());
+    });
+    client.checksInFlight.delete(check);
+    return isRefused || duration > probe.timeout || signal?.aborted ? undefined : "";
+  }
+
+  /** Returns the machine that receives packets for `ip`, or undefined if they are dropped. */
+  #route(partition: number, ip: string, client?: Machine): Machine | undefined {
     const target =
       ip === virtualAddress
         ? this.#arpCache.get(partition)
         : this.#machines.find((machine) => machine.ip === ip);
-    if (target === undefined || !target.isAlive || target.partition !== partition) return false;
+    if (target === undefined || !target.isAlive || target.partition !== partition) return undefined;
     if (client !== undefined && this.#blockedPair.has(client) && this.#blockedPair.has(target))
-      return false;
-    return target.proxyServes && (ip !== virtualAddress || target.hasAddress);
+      return undefined;
+    return ip !== virtualAddress || target.hasAddress ? target : undefined;
   }
 
   #createAddress(machine: Machine): VirtualIpAddressManager {

@@ -44,7 +44,7 @@ describe("virtual_ip", () => {
       port: 80,
       checkPath: undefined,
       checkInterval: 250,
-      checkTimeout: 200,
+      checkTimeout: undefined,
       holdDown: 2_000,
     });
   });

@@ -1,14 +1,5 @@
 import { expect, test } from "vitest";
-import { VipCluster } from "../../../support/lb/vip-cluster.js";
-
-/** Creates a stable cluster in which lb1 holds the virtual IP. */
-async function createStableCluster(balancers = 2, witnesses = 3): Promise<VipCluster> {
-  const cluster = new VipCluster(balancers, witnesses);
-  await cluster.advance(10_000);
-  expect(cluster.holders).toBe("lb1");
-  expect(cluster.isServing).toBe(true);
-  return cluster;
-}
+import { createStableCluster, suspectAfter, VipCluster } from "../../../support/lb/vip-cluster.js";
 
 test("the balancer whose name sorts first takes an unclaimed virtual IP and keeps it", async () => {
   const cluster = new VipCluster(3, 2);
@@ -18,12 +9,12 @@ test("the balancer whose name sorts first takes an unclaimed virtual IP and keep
   expect(cluster.history).toEqual(["lb1"]);
 });
 
-test("fails over within a second when the holder crashes, before gossip declares it dead", async () => {
+test("fails over as soon as gossip suspects a lost holder, before it is declared dead", async () => {
   const cluster = await createStableCluster();
   cluster.crash("lb1");
   expect(
     await cluster.until("the standby holds the address", () => cluster.isServing),
-  ).toBeLessThan(1_000);
+  ).toBeLessThan(suspectAfter + 50);
   expect(cluster.holders).toBe("lb2");
   expect(cluster.machine("lb2").moves.at(-1)?.nodes).toEqual(["lb1"]);
 });
@@ -79,7 +70,7 @@ test("a planned handover briefly assigns the virtual IP to both balancers and ca
   cluster.crash("lb2");
   expect(
     await cluster.until("the standby holds the address", () => cluster.isServing),
-  ).toBeLessThan(1_000);
+  ).toBeLessThan(suspectAfter + 50);
 });
 
 test("two handovers of the virtual IP in quick succession cause no downtime", async () => {
@@ -136,7 +127,7 @@ test("a partitioned holder releases the virtual IP and does not take it back whe
   cluster.isolate("lb1");
   expect(
     await cluster.until("the majority side holds the address", () => cluster.isServing),
-  ).toBeLessThan(1_000);
+  ).toBeLessThan(suspectAfter + 50);
   await cluster.until(
     "the old holder has released the address",
     () => cluster.holders === "lb2",
@@ -176,10 +167,9 @@ test("the virtual IP stays available and moves only a few times when the link be
   const cluster = await createStableCluster();
   // Neither suspects the other, because indirect probes through the witnesses succeed.
   cluster.blockLink("lb1", "lb2");
-  await cluster.advance(30_000);
-  const early = cluster.history.length;
-  expect(await cluster.downtime(240_000)).toBe(0);
-  expect(cluster.history.length - early).toBeLessThan(2 * 8);
+  expect(await cluster.downtime(270_000)).toBe(0);
+  // Each move adds an overlap and the new holder to the history.
+  expect(cluster.history.length).toBeLessThanOrEqual(1 + 2 * 12);
 });
 
 test("the next balancer takes over when one cannot add the address, and the error is reported", async () => {

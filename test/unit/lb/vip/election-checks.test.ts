@@ -1,0 +1,120 @@
+import { describe, expect, test } from "vitest";
+import type { Millis } from "../../../../src/base/units.js";
+import {
+  createStableCluster,
+  suspectAfter,
+  type VipCluster,
+} from "../../../support/lb/vip-cluster.js";
+
+const never: Millis = Number.POSITIVE_INFINITY;
+
+function timeUntilTakeover(cluster: VipCluster): Promise<Millis> {
+  return cluster.until("lb2 has the address", () => cluster.machine("lb2").hasAddress);
+}
+
+describe("with the default check_timeout", () => {
+  test.for([300, 1_000, 4_900])(
+    "a holder that responds after %i ms keeps the virtual IP",
+    async (responseTime) => {
+      const cluster = await createStableCluster();
+      for (const name of ["lb1", "lb2"]) cluster.machine(name).responseTime = responseTime;
+      await cluster.advance(60_000);
+      expect(cluster.history).toEqual(["lb1"]);
+      expect(cluster.machine("lb2").virtualIp?.status().reason).toBe(
+        "lb1 holds the virtual IP, which is slow or unreachable from this node",
+      );
+    },
+  );
+
+  test("a holder keeps the virtual IP if its checks time out, but never twice in a row", async () => {
+    const cluster = await createStableCluster();
+    for (let round = 0; round < 5; round += 1) {
+      cluster.machine("lb1").responseTime = never;
+      await cluster.advance(4_000);
+      cluster.machine("lb1").responseTime = 1_000;
+      await cluster.advance(4_000);
+    }
+    expect(cluster.history).toEqual(["lb1"]);
+  });
+
+  test("a holder whose proxy never responds loses the virtual IP after two checks of 5 s", async () => {
+    const cluster = await createStableCluster();
+    cluster.machine("lb1").responseTime = never;
+    const elapsed = await timeUntilTakeover(cluster);
+    expect(elapsed).toBeGreaterThan(10_000);
+    expect(elapsed).toBeLessThan(11_000);
+  });
+
+  test("a refusal or an error moves the virtual IP within a second, without the holder's help", async () => {
+    const cluster = await createStableCluster();
+    cluster.machine("lb1").proxyServes = false;
+    expect(await timeUntilTakeover(cluster)).toBeLessThan(1_000);
+  });
+
+  test("a slow holder loses the virtual IP as soon as gossip suspects it", async () => {
+    const cluster = await createStableCluster();
+    cluster.machine("lb1").responseTime = 4_000;
+    cluster.killAgent("lb1");
+    const elapsed = await timeUntilTakeover(cluster);
+    expect(elapsed).toBeGreaterThanOrEqual(suspectAfter);
+    expect(elapsed).toBeLessThan(suspectAfter + 50);
+  });
+
+  test("a pending check of the holder does not delay the checks of the virtual IP", async () => {
+    const cluster = await createStableCluster();
+    const reason = () => cluster.machine("lb2").virtualIp?.status().reason;
+    cluster.machine("lb1").responseTime = never;
+    await cluster.advance(1_000);
+    expect(reason()).toMatch(/slow or unreachable/);
+    cluster.machine("lb1").responseTime = 2;
+    await cluster.advance(300);
+    expect(reason()).toBe("lb1 holds the virtual IP");
+  });
+
+  test("a standby has one check of each address in flight, and cancels them when it stops", async () => {
+    const cluster = await createStableCluster();
+    const { checksInFlight, virtualIp } = cluster.machine("lb2");
+    cluster.machine("lb1").responseTime = never;
+    await cluster.advance(3_100);
+    expect([...checksInFlight].map(({ ip }) => ip)).toEqual(["192.0.2.1", "192.0.2.100"]);
+    await virtualIp?.stop();
+    await cluster.advance(0);
+    expect(checksInFlight.size).toBe(0);
+  });
+
+  test("a pending check of a lost holder does not delay the failover from its successor", async () => {
+    const cluster = await createStableCluster(3);
+    cluster.crash("lb1");
+    await timeUntilTakeover(cluster);
+    await cluster.advance(1_000);
+    cluster.machine("lb2").proxyServes = false;
+    expect(
+      await cluster.until("lb3 has the address", () => cluster.machine("lb3").hasAddress),
+    ).toBeLessThan(1_000);
+  });
+
+  test("the failed checks of the previous holder do not count against its successor", async () => {
+    const cluster = await createStableCluster(3);
+    // The third balancer learns of the takeover before its next check.
+    cluster.gossipDelay = 10;
+    cluster.machine("lb1").proxyServes = false;
+    await cluster.advance(30_000);
+    expect(cluster.history).toEqual(["lb1", "lb1 lb2", "lb2"]);
+  });
+});
+
+describe("with an explicit check_timeout", () => {
+  test("a value of 200 ms also applies to the holder's own address", async () => {
+    const cluster = await createStableCluster(2, 3, { checkTimeout: 200 });
+    cluster.machine("lb1").responseTime = 300;
+    expect(await timeUntilTakeover(cluster)).toBeLessThan(1_000);
+  });
+
+  test("a value of 2 s also applies to the virtual IP, so a slow holder that is suspect keeps it", async () => {
+    const cluster = await createStableCluster(2, 3, { checkTimeout: 2_000 });
+    cluster.machine("lb1").responseTime = 1_500;
+    cluster.killAgent("lb1");
+    await cluster.advance(30_000);
+    expect(cluster.history).toEqual(["lb1"]);
+  });
+});
