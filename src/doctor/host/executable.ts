@@ -73,9 +73,10 @@ async function checkScript(
   const shell = interpreter.includes("/")
     ? interpreter
     : (findInPath(interpreter, context.path) ?? "/bin/sh");
-  if (await checkShellSyntax({ ...context, shell, text })) {
-    checkRequiredTools(context, text);
-    checkOutputDirectories(context, text);
+  const code = await checkShellSyntax({ ...context, shell, text });
+  if (code !== undefined) {
+    checkRequiredTools(context, code);
+    checkOutputDirectories(context, code);
   }
   return findings.all;
 }

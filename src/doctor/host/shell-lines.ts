@@ -25,6 +25,21 @@ export function extractCodeLines(text: string): readonly CodeLine[] {
   return lines;
 }
 
+/** Matches `exit`, or `exec` with a program rather than only redirections, at the start of a line. */
+const exitCommand = /^(exit(\s|$)|exec\s+(?!\d*[<>]|\{|"?\$[@*])\S)/;
+
+/** Matches an operator that runs the command before it in a subshell. */
+const subshellOperator = /\||(?<![<>])&/;
+
+/** Returns the numbers of the unindented lines whose command ends the shell if it is reached. */
+export function listExitLines(text: string): readonly number[] {
+  const rawLines = text.split("\n");
+  return extractCodeLines(text)
+    .filter(({ code }) => exitCommand.test(code) && !subshellOperator.test(code))
+    .map(({ line }) => line)
+    .filter((line) => !rawLines[line - 2]?.endsWith("\\"));
+}
+
 /** Returns the code in a line and the delimiter of a here-document that it starts. Updates `open`. */
 function scanLine(line: string, open: string[]) {
   let code = "";

@@ -7,6 +7,7 @@ import { findInPath, trySyscall } from "../../system/paths.js";
 import { isProtectedPath } from "../../system/trust.js";
 import { escapeLeadingDash, type FindingCollector } from "../finding.js";
 import { parseShellErrorLine } from "./shell-errors.js";
+import { listExitLines } from "./shell-lines.js";
 
 export const shells: ReadonlySet<string> = new Set("ash bash busybox dash ksh sh zsh".split(" "));
 
@@ -44,6 +45,9 @@ interface Bashism {
 
 const timeout: Millis = seconds(10);
 
+/** Maximum number of `exec` and `exit` lines to examine, because each takes two runs of the shell. */
+const maxExitLines = 4;
+
 /** The shellcheck dialect of each shell that lacks some of bash's syntax. */
 const dialects: ReadonlyMap<string, string> = new Map([
   ["dash", "dash"],
@@ -56,14 +60,15 @@ const bashCommands = "[[ declare mapfile popd pushd readarray shopt source types
 
 /**
  * Checks a script with its own shell's `-n` and, because that accepts bash commands such as `[[`, with
- * shellcheck. The script is never executed. Returns false if a failure was reported.
+ * shellcheck. The script is never executed. Returns the part of the text that is shell code, or
+ * undefined if a failure was reported.
  */
-export async function checkShellSyntax(script: ShellScript): Promise<boolean> {
-  const { file, findings, shell } = script;
+export async function checkShellSyntax(script: ShellScript): Promise<string | undefined> {
+  const { file, findings, shell, text } = script;
   // The script and the PATH come from the agent, which may belong to a less privileged user.
   if (!(await isProtectedPath(shell))) {
     findings.skip(`syntax not checked, because another user can replace ${shell}`);
-    return true;
+    return text;
   }
   // `/bin/sh` is usually a symlink to the real shell.
   const shellName = basename(trySyscall(() => realpathSync(shell)) ?? shell);
@@ -71,18 +76,43 @@ export async function checkShellSyntax(script: ShellScript): Promise<boolean> {
   const argv = [...command, "-n", escapeLeadingDash(file)];
   const { code = 0, output } = await runProgram(argv, { timeout });
   const message = output.trim().split("\n")[0] ?? "";
+  const preamble = code === 0 ? undefined : await findShellPreamble(text, command);
+  const isParsed = code === 0 || preamble !== undefined;
+  // shellcheck reads the whole file, so it cannot check a preamble.
+  const checked =
+    preamble === undefined ? script : { ...script, text: preamble, usesShellcheck: false };
   let bashism: Bashism | undefined;
   if (dialects.has(shellName)) {
-    bashism = await (code === 0
-      ? findBashism(script, shellName)
-      : blameBashSyntax(script, message));
+    bashism = await (isParsed ? findBashism(checked, shellName) : blameBashSyntax(script, message));
   }
   if (bashism !== undefined) reportBashism(script, shellName, bashism);
-  else if (code !== 0) {
+  else if (!isParsed) {
     const remedy = argv.map(shellQuoteIfNeeded).join(" ");
     findings.fail(`${shellName} reports a syntax error: ${message}`, { remedy });
   }
-  return code === 0 && bashism?.severity !== "fail";
+  return isParsed && bashism?.severity !== "fail" ? checked.text : undefined;
+}
+
+/**
+ * Returns the valid start of a script that ends with an unconditional `exec` or `exit`, if there is
+ * one. A shell parses one command at a time, so the rest of the file can be data or another
+ * language, as in gossipd's own launcher. Only `-n` reads on.
+ */
+async function findShellPreamble(
+  text: string,
+  command: readonly string[],
+): Promise<string | undefined> {
+  const lines = text.split("\n");
+  const getHead = (count: number): string => lines.slice(0, count).join("\n");
+  // The text goes to stdin, because older versions of dash and BusyBox ignore `-n` with `-c`.
+  const pipeline = [...command, "-c", 'printf "%s\\n" "$0" | "$@" -n'];
+  const isValid = async (code: string): Promise<boolean> =>
+    (await runProgram([...pipeline, code, ...command], { timeout })).code === 0;
+  for (const line of listExitLines(text).slice(0, maxExitLines)) {
+    // The lines before it are incomplete if it is inside a compound command or follows `||`.
+    if ((await isValid(getHead(line - 1))) && (await isValid(getHead(line)))) return getHead(line);
+  }
+  return undefined;
 }
 
 /** Attributes a syntax error to bash syntax if bash accepts the script. */
@@ -137,7 +167,8 @@ async function findBashCommand({ file, shell, text }: ShellScript): Promise<Bash
     timeout,
   });
   const line = code === 2 ? parseShellErrorLine(output) : undefined;
-  return line === undefined
+  // The file goes on after `text` if that is only a preamble.
+  return line === undefined || line - 1 > text.split("\n").length
     ? undefined
     : { line: line - 1, cause: "dash does not support this command", severity: "fail" };
 }

@@ -136,6 +136,37 @@ describe("checkHandler", () => {
     expect(formatProblems(findings)).toMatch(/reports a syntax error: .*(unexpected|fi)/);
   });
 
+  test("reports no problems for gossipd's own launcher, which is also a JavaScript program", async () => {
+    const launcher = `${handlersDir}../bin/gossipd.js`;
+    const findings = await runCheck(`${launcher} members`, "/", createSearchPath("node"));
+    expect(summarizeFindings(findings)).toEqual(["ok: executable"]);
+  });
+
+  test.for([
+    ['exec cat "$0" 2>&1', true],
+    ["echo\nexit 0", true],
+    ["if true; then\nexit 1\nfi\nexit", true],
+    ["exec >/dev/null", false],
+    ["exec 9>/dev/null", false],
+    ['exec "$@"', false],
+    ["exec cat | cat", false],
+    ["exec cat &", false],
+    ["true ||\nexit 1", false],
+    ["echo \\\nexit", false],
+    ["f() {\nexit\n}", false],
+    ["cat <<END\nexit\nEND", false],
+    ["fi\nexit", false],
+  ] as const)("ignores other text after %j: %s", async ([code, isIgnored]) => {
+    const text = `#!/bin/sh\n${code}\nsocat (other, language);\n`;
+    const report = formatProblems(await runCheck(new TestDirectory().writeFile("h.sh", text)));
+    expect(report).toMatch(isIgnored ? /^$/ : /reports a syntax error/);
+  });
+
+  test("checks the shell code before the text in another language", async () => {
+    const script = new TestDirectory().writeFile("h", '#!/bin/sh\nexec node "$0"\nf(1, 2);\n');
+    expect(formatProblems(await runCheck(script))).toContain("line 2 calls node");
+  });
+
   test("reports a missing tool and a missing output directory", async () => {
     const dir = new TestDirectory();
     const script = dir.writeFile(
