@@ -58,7 +58,7 @@ function buildWarningMessages({ hostile, outside, trial }: HandlerTestReport, ev
     failed: !succeeded && `The script failed: ${trial.failure}${explainFailure(trial)}`,
     "output-held":
       trial.heldMillis >= heldOutputThreshold &&
-      "A background process kept the script's output open. Member events do not wait for that process, and the agent discards what it writes. End the script with wait, or redirect the output of the process to a file.",
+      "A background process kept the script's output open. Member events do not wait for that process, and the agent discards what it writes. End the script with wait or, if the process does not change a proxy, redirect its output to a file.",
     "child-left": trial.leftBehind.map(
       ({ name, pid }) =>
         `The script left ${name} (PID ${pid}) running. The process was terminated after this test, but the agent does not terminate leftover processes, so each event could leak one.`,

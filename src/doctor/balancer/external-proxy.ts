@@ -2,11 +2,12 @@ import { basename } from "node:path";
 import { parseFirstShellCommand } from "../../base/text/shell-words.js";
 import { detectProxyKind } from "../../lb/config/config-file.js";
 import { getPathKind } from "../../system/paths.js";
-import { type Finding, FindingCollector, quotePath } from "../finding.js";
-import { readHandlerSources } from "../handlers/handlers.js";
+import { type Finding, FindingCollector } from "../finding.js";
+import { handlesMembership, readHandlerSources } from "../handlers/handlers.js";
 import { quoteBundledFilePath } from "../host/paths.js";
 import { isAgentTrusted } from "./agent-trust.js";
 import type { ConfigSource } from "./config-sources.js";
+import { createProxyRemedies } from "./handler-remedies.js";
 import { checkListedMembers } from "./listed-members.js";
 import type { ProxyCheckContext } from "./proxy-inspection.js";
 import { checkProxy } from "./proxy-setup.js";
@@ -46,8 +47,7 @@ export async function checkExternalProxy(
   const { connection, handlerEnv, handlers, path } = context;
   const kind = detectProxyKind(file) === "nginx" ? "nginx" : "haproxy";
   const findings = new FindingCollector("handler", `management of ${directory ?? file}`);
-  const isMembershipFilter = (filter: string): boolean => /^(\*|member-|state|retry)/.test(filter);
-  const handler = handlers.find(({ filters }) => filters.some(isMembershipFilter))?.script;
+  const handler = handlers.find(handlesMembership)?.script;
   if (connection !== undefined && !hasLb && handler === undefined) {
     const summary =
       "nothing updates this file: the agent has no membership event handler and no load balancer";
@@ -61,7 +61,6 @@ export async function checkExternalProxy(
   const masterSocket = handlerEnv.HAPROXY_MASTER_SOCKET;
   const pidFile = kind === "nginx" ? handlerEnv.NGINX_PID_FILE : handlerEnv.HAPROXY_PID_FILE;
   const proxy = { kind, binary: kind, masterSocket, pidFile } as const;
-  const reload = formatReloadRemedy(masterSocket, pidFile);
   const sources = context.proxyConfigs.includes(namedPath) ? [] : [file];
   const proxyContext: ProxyCheckContext = {
     file,
@@ -71,15 +70,10 @@ export async function checkExternalProxy(
     untrustedSources: (await isAgentTrusted(context)) ? undefined : sources,
     checkTimeout: 10_000,
     pools: [],
-    reloadRemedy: reload,
+    ...createProxyRemedies({ directory, file }, context, handler),
     emptyCause,
     checkMembers: async (ips) =>
       kind === "haproxy" ? checkListedMembers(directory ?? file, ips, context, handler) : [],
   };
   return findings.addAll(await checkProxy(proxyContext, deps));
-}
-
-function formatReloadRemedy(masterSocket: string | undefined, pidFile: string | undefined): string {
-  if (masterSocket !== undefined) return `echo reload | socat - ${quotePath(masterSocket)}`;
-  return `kill -USR2 $(cat ${quotePath(pidFile ?? "/run/haproxy.pid")})   (or: systemctl reload haproxy)`;
 }

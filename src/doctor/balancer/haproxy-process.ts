@@ -22,7 +22,7 @@ import {
   type SocketOwner,
 } from "../../system/listening-sockets.js";
 import { readProcessArgs, readProcessStartTime } from "../../system/processes.js";
-import { type Finding, FindingCollector } from "../finding.js";
+import { type Finding, FindingCollector, type RemediationStep } from "../finding.js";
 import type { ProxyCheckContext } from "./proxy-inspection.js";
 
 interface HaproxyCheckContext extends ProxyCheckContext {
@@ -109,7 +109,7 @@ async function checkRuntimeSocket(
     return running.fail(`HAProxy is not responding: ${message}`, {
       cause: await describeListener(parsed),
       remedy: [
-        formatStartRemedy(context),
+        ...formatStartRemedy(context),
         ...(context.proxy.socket === path && parsed.statsSocket !== path
           ? [formatSocketRemedy(path)]
           : []),
@@ -302,8 +302,14 @@ function formatSocketRemedy(path: string): string {
   return `add this line to the global section: stats socket ${path} mode 600 level admin`;
 }
 
-function formatStartRemedy({ file, proxy: { masterSocket, pidFile } }: ProxyCheckContext): string {
+function formatStartRemedy({
+  file,
+  proxy,
+  startRemedy,
+}: ProxyCheckContext): readonly RemediationStep[] {
+  if (startRemedy !== undefined) return startRemedy;
+  const { masterSocket, pidFile } = proxy;
   const master = masterSocket === undefined ? "" : ` -S ${masterSocket},mode,600`;
   const pid = pidFile === undefined ? "" : ` -p ${pidFile}`;
-  return `start HAProxy: haproxy -W -D -f ${file}${master}${pid}   (or: systemctl start haproxy)`;
+  return [`start HAProxy: haproxy -W -D -f ${file}${master}${pid}   (or: systemctl start haproxy)`];
 }

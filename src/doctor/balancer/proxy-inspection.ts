@@ -27,6 +27,10 @@ export interface ProxyCheckContext {
   readonly hasServices?: boolean;
   /** Reload instruction to show in remedies. */
   readonly reloadRemedy: RemediationStep;
+  /** How to start HAProxy, if a handler depends on that. Otherwise it follows from {@link proxy}. */
+  readonly startRemedy?: readonly RemediationStep[];
+  /** Replaces the advice to add a server to an empty pool by hand. */
+  readonly emptyRemedy?: RemediationStep;
   /** Cause to report if a pool that should have been populated has no servers. */
   readonly emptyCause: string;
   /** Whether the managing balancer reports that the proxy is in sync. */

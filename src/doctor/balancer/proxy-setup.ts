@@ -101,7 +101,7 @@ async function checkServerGroups(
   context: ProxyCheckContext,
   deps: ServerCheckDeps,
 ): Promise<readonly Finding[]> {
-  const { emptyCause, hasServices, proxy } = context;
+  const { emptyCause, emptyRemedy, hasServices, proxy } = context;
   const { group, status, title } = proxyKinds[proxy.kind];
   const targets = groups.flatMap(({ name, servers }) =>
     servers.map((server) => ({
@@ -122,7 +122,10 @@ async function checkServerGroups(
       // A service may be empty. The check of its members reports whether that is a problem.
       if (total === 0 && hasServices && name.startsWith(servicePoolPrefix)) return [];
       if (total === 0)
-        return pool.fail(`${prefix} it has ${emptyDescription}`, { cause: emptyCause, remedy });
+        return pool.fail(`${prefix} it has ${emptyDescription}`, {
+          cause: emptyCause,
+          remedy: emptyRemedy ?? remedy,
+        });
       const groupResults = remaining.splice(0, total);
       const up = groupResults.filter(([first]) => first?.result === "ok").length;
       const checked = groupResults.filter(([first]) => first?.result !== "skipped").length;
@@ -162,9 +165,13 @@ function explainValidationError(
       : `${title} cannot start or reload with an invalid configuration; if it is already running, it continues to use the previous configuration`;
   const { location } = findSource(lineNumber);
   const change = line ? [`${fixVerb} ${location}: ${line.slice(0, 120)}`] : [];
+  // Unless HAProxy is running, its other files are unknown, and a correct file can fail on its own.
+  const isAlone =
+    proxy.kind === "haproxy" && context.startRemedy !== undefined && !context.directory;
   return {
     cause,
     remedy: [
+      ...(isAlone ? ["if HAProxy loads a directory, pass that to -proxy-config instead"] : []),
       ...change,
       `then validate the file: ${binary} ${validateFlags} ${context.directory ?? (proxy.mainFile || file)}`,
     ],

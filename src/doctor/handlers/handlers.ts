@@ -27,6 +27,11 @@ const shellBuiltins: ReadonlySet<string> = new Set(
   ),
 );
 
+/** Whether a handler runs when the members change, so that it may maintain a proxy's servers. */
+export function handlesMembership({ filters }: ConfiguredHandler): boolean {
+  return filters.some((filter) => /^(\*|member-|state|retry)/.test(filter));
+}
+
 /** Returns a handler's command line, and the start of each file that its first command names. */
 export function readHandlerSources(script: string, cwd: string): readonly string[] {
   const paths = parseFirstShellCommand(script).words.map((word) => resolvePathIn(cwd, word));
@@ -118,7 +123,9 @@ export function checkHandlerRuns(state: HandlerStatus, now: number): readonly Fi
   if (running !== null && elapsed > slowRunThreshold) {
     const summary = `the handler has been running for ${formatDuration(Math.round(elapsed))} and is blocking later events`;
     findings.warn(summary, {
-      remedy: "run long-running commands in the background so that the script can exit",
+      remedy: handlesMembership(state)
+        ? "find the command that the script is waiting for, and speed it up; keep changes to a proxy in the foreground, because drains and retries depend on the script's result"
+        : "run long-running commands in the background so that the script can exit",
     });
   }
   const mean = counts.runs === 0 ? 0 : times.sumMillis / counts.runs;

@@ -61,7 +61,7 @@ const warnings = {
   failedRepeat:
     'a handler failed when it ran again after an earlier handler, so the proxy may not have been reloaded; see "gossipd handlers log -failed -output"',
   background:
-    'a process that its leave handler has started is still running; end the script with "wait", or redirect the output of that process',
+    'a process that its leave handler has started is still running; end the script with "wait" or, if that process does not change the proxy, redirect its output',
 } as const;
 
 /** The balancer's side of the connection to the handlers. */

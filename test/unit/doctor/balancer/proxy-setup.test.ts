@@ -172,6 +172,14 @@ test.for([
   },
 );
 
+test("advises no manual edit of a handler's empty backend, and suggests the directory if its file is invalid alone", async () => {
+  const remedies = { emptyRemedy: "see the handler's log", startRemedy: ["start with -S"] };
+  const report = formatProblems(await check("haproxy", "backend web\n", remedies, "exit 2"));
+  expect(report).not.toContain('add "server NAME');
+  for (const advice of ["see the handler's log", "start with -S", "pass that to -proxy-config"])
+    expect(report).toContain(advice);
+});
+
 test("refers to the template when it advises a change to a generated file", async () => {
   expect(formatProblems(await check("haproxy", "backend web\n", { isGenerated: true }))).toContain(
     "manage its servers\nthe config file is generated, so make any change to it in the template",

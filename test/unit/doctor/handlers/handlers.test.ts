@@ -257,6 +257,19 @@ describe("checkHandlerRuns", () => {
     for (const part of expected) expect(text).toContain(part);
   });
 
+  test.for([
+    ["member-leave", "foreground"],
+    ["retry:member-join", "foreground"],
+    ["state:role=web", "foreground"],
+    ["*", "foreground"],
+    ["user:deploy", "background"],
+    ["query:load", "background"],
+  ] as const)("advises a slow handler for %s to work in the %s", ([filter, place]) => {
+    const running = { ...run, result: "running" as const, tookMillis: null };
+    const report = formatProblems(checkHandlerRuns({ ...state, filters: [filter], running }, now));
+    expect(report.match(/foreground|background/g)).toEqual([place]);
+  });
+
   test("warns about hanging runs, slow runs and missed membership changes", () => {
     const hangs = { ...state, running: { ...run, result: "running" as const, tookMillis: null } };
     expect(formatProblems(checkHandlerRuns(hangs, now))).toContain("has been running for 1m");
