@@ -118,8 +118,10 @@ jobs:
           gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --draft --verify-tag \
             gossipd* SHA256SUMS
 
-  # This job is last, because a version can be published to npm only once.
-  npm-publish:
+  # This job is last, because a version can be published to npm only once. It only stages the package,
+  # and a maintainer approves it. Unlike "npm publish", that also works for a package that does not exist
+  # yet, with a token that cannot bypass two-factor authentication.
+  npm-stage:
     if: vars.PUBLISH_TO_NPM == 'true'
     needs: publish
     runs-on: ubuntu-24.04
@@ -131,13 +133,16 @@ jobs:
       - uses: actions/download-artifact@v4
         with:
           name: packages-npm
-      - name: Publish the package with provenance
+      - name: Install a version of npm that can stage packages
+        run: npm install --global 'npm@^11.15.0'
+      - name: Stage the package with provenance
         env:
           NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
-        # Without a token, npm uses trusted publishing.
+        # The first release needs the token, because only an existing package can have a trusted publisher.
         run: |
           if [ -n "$NPM_TOKEN" ]; then
             registry=$(npm config get registry)
             npm config set "${registry#*:}:_authToken=$NPM_TOKEN"
           fi
-          npm publish ./gossipd-*.tgz --provenance --access public
+          npm stage publish ./gossipd-*.tgz --provenance --access public
+          echo "::notice::The package is staged. To publish it, run npm stage approve with the ID in this job's log."
