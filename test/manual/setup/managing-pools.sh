@@ -1,7 +1,8 @@
 # shellcheck shell=bash
-# The HAProxy guide's balancer for docs/guides/managing-pools.md. Each host sources this file.
-if [ "$(hostname)" = lb1 ]; then
-  cp "$(gossipd path handlers/lb/haproxy.cfg)" /etc/haproxy/haproxy.cfg
-  systemctl start haproxy
-  gossipd agent -lb "$(gossipd path handlers/lb/lb.json)" >agent.log &
-fi
+# The tutorial's servers for docs/guides/managing-pools.md. Each host sources this file.
+case $(hostname) in
+  web1 | web2)
+    gossipd run -retry-join 192.0.2.11 -tag role=web -tag port=8080 -check-http 8080/ -log-level warn -- \
+      node -e 'http.createServer((req, res) => res.end("hello\n")).listen(8080)' &
+    ;;
+esac

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The tutorial's cluster for docs/guides/rolling-deploys.md. Each host sources this file, lb1 first.
+# The tutorial's servers for docs/guides/rolling-deploys.md. Each host sources this file.
 # web1 runs its application under `gossipd run`, and web2 beside a separate agent.
 
 application='http.createServer((req, res) => {
@@ -29,14 +29,6 @@ open_stream() {
 }
 
 case $(hostname) in
-  lb1)
-    # The tutorial's shell blocks from the first file that it writes to the start of the agent.
-    # shellcheck disable=SC2016 # The backticks are Markdown fences.
-    sed -n '/^```$/,/^```sh$/d; /^cat >haproxy.cfg/,$p; /^gossipd agent/q' \
-      "$(gossipd path docs/tutorial.md)" >start.sh
-    # shellcheck source=/dev/null
-    . ./start.sh
-    ;;
   web1)
     launcher=(gossipd run "${agent_flags[@]}" -check-http 8080/ -log-level warn --)
     systemctl start app

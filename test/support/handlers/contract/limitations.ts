@@ -1,6 +1,7 @@
 /**
  * The only excuses for a proxy that ends with the wrong list. Each is a row under "Limitations" in
- * docs/guides/handlers.md, and applies only if its cause has occurred in the history.
+ * docs/guides/handlers.md or docs/reference/handlers.md, and applies only if its cause has occurred
+ * in the history.
  *
  * Do not add or widen one to make a failure go away. Fix the dispatcher instead.
  */
@@ -13,7 +14,7 @@ import { isDeparture } from "./site.js";
 import type { Run, World } from "./world.js";
 
 interface Limitation {
-  /** Words from the guide. */
+  /** Words from the manual. */
   readonly quote: string;
   applies(world: World): boolean;
 }

@@ -143,7 +143,9 @@ test("scripts for Serf get their events in order, and end with the right list un
   expect(excused.length).toBeLessThan(numRuns / 3);
 });
 
-test.for(limitations)("the guide lists the limitation $quote", ({ quote }) => {
-  const guide = readFileSync("docs/guides/handlers.md", "utf8");
-  expect(guide.split("\n## Limitations\n")[1]).toContain(quote);
+test.for(limitations)("the manual lists the limitation $quote", ({ quote }) => {
+  const sections = ["docs/guides/handlers.md", "docs/reference/handlers.md"].map(
+    (page) => readFileSync(page, "utf8").split(/^#+ Limitations.*$/m)[1],
+  );
+  expect(sections.join("\n")).toContain(quote);
 });
