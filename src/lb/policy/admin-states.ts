@@ -1,26 +1,18 @@
-import type { Instant } from "../../base/units.js";
-import { getHealthCheck } from "../config/config.js";
+import type { AdminState, AdminStateCause } from "../model/desired-state.js";
+import { admitServers } from "./admission.js";
 import type { ServiceEndpoint } from "./candidates.js";
-import { isAwaitingFirstResult, isAwaitingLateResult } from "./initial-check.js";
-import type { PanicThreshold } from "./panic-threshold.js";
-import {
-  addDesiredServer,
-  getServerRemovalDelay,
-  type PoolContext,
-  recordActiveSafeguard,
-  requestHealthCheck,
-} from "./pool-context.js";
-import { compareEntriesByKey, type PoolEntry, type PoolEntryTable } from "./pool-entries.js";
+import { addDesiredServer, getServerRemovalDelay, type PoolContext } from "./pool-context.js";
+import type { PoolEntry, PoolEntryTable } from "./pool-entries.js";
 import { getDrainDeadline } from "./server-failure.js";
-import { isHeld, isOut, isUp } from "./server-state.js";
+import { isOut, isUp, type OutState } from "./server-state.js";
 
-/**
- * Lifeguard awareness score above which the local agent counts as degraded and suspends no more
- * servers, even if their health checks fail. Pools without health checks use 0 instead. One
- * unresponsive member can raise a healthy node's score to 3, because each missing nack counts
- * (memberlist state.go, probeNode).
- */
-const maxAwareness = 3;
+/** A server's place in the desired state. */
+interface Rotation {
+  readonly state: AdminState;
+  readonly cause: AdminStateCause;
+  /** Whether the server gets a tenth of its weight. */
+  readonly isReduced?: true;
+}
 
 /**
  * Adds a shared pool's servers to the desired state with their admin states. Call this after
@@ -28,195 +20,90 @@ const maxAwareness = 3;
  * disputed or past its initial health check, and no ready server is waiting for that check's result.
  */
 export function assignAdminStates(ctx: PoolContext, entries: PoolEntryTable): boolean {
-  const alive = entries.all().filter(({ state }) => isUp(state));
-  const kept = entries.all().filter(({ state }) => !isUp(state) && !isOut(state));
-  for (const entry of kept) addKeptServer(ctx, entry);
-  for (const entry of entries.all()) addFailedServer(ctx, entry);
-  addDrainingServers(ctx);
-  const serving = kept.filter(({ endpoint }) => !ctx.overrides.getRemoval(endpoint));
-  return addAliveServers(ctx, alive.sort(compareEntriesByKey), entries, serving.length);
-}
-
-/** Adds a held or disputed server. An operator override takes precedence over either reason. */
-function addKeptServer(ctx: PoolContext, { endpoint, state }: PoolEntry): void {
-  const override = ctx.overrides.getRemoval(endpoint);
-  // A flap-damped member stays out of rotation when it fails again, even if the failure is disputed.
-  const isDamped = ctx.damping.suppressedUntil(ctx.now, endpoint.node) !== undefined;
-  if (override !== undefined) addDesiredServer(ctx, endpoint, override, "overridden");
-  else if (isHeld(state)) addDesiredServer(ctx, endpoint, "ready", "held");
-  else if (isDamped) addDesiredServer(ctx, endpoint, "drain", "damped");
-  else addDesiredServer(ctx, withReducedWeight(endpoint), "ready", "disputed");
+  const { checked, damped, hasKeptServers, hasProvisionalServers } = admitServers(ctx, entries);
+  const assign = (endpoint: ServiceEndpoint, rotation: Rotation | undefined): void => {
+    if (rotation === undefined) return;
+    const server = rotation.isReduced ? withReducedWeight(endpoint) : endpoint;
+    addDesiredServer(ctx, server, rotation.state, rotation.cause);
+  };
+  for (const entry of entries.all()) {
+    const { endpoint, initialCheck, predecessor, state } = entry;
+    if (predecessor !== undefined && isFirstCheckInFlight(ctx, entry))
+      assign(predecessor, { state: "ready", cause: "alive" });
+    const rotation = decideRotation(ctx, endpoint, entry, damped.has(entry));
+    assign(endpoint, rotation);
+    if (isUp(state)) initialCheck.isListed ||= rotation !== undefined;
+  }
+  for (const candidate of ctx.candidates.byKey.values())
+    if (!entries.has(candidate)) assign(candidate, decideRotation(ctx, candidate));
+  const isReady = ({ endpoint }: PoolEntry) => ctx.servers.get(endpoint.key)?.admission === "ready";
+  return !hasProvisionalServers && (hasKeptServers || checked.some(isReady));
 }
 
 /**
- * Keeps a failed server in the desired state after it is taken out of rotation, until its sessions
- * have been closed. Its admin state is `drain` or `out`.
+ * Decides one server's admin state. The first rule that applies decides, and undefined means that the
+ * server is not listed. A member that has not asked for traffic, or failed long ago, has no `entry`.
  */
-function addFailedServer(ctx: PoolContext, { endpoint, state }: PoolEntry): void {
-  if (!isOut(state) || state.failure.reason !== "failed") return;
+function decideRotation(
+  ctx: PoolContext,
+  endpoint: ServiceEndpoint,
+  entry?: PoolEntry,
+  isDamped = false,
+): Rotation | undefined {
+  if (entry === undefined || isFirstCheckInFlight(ctx, entry))
+    return decideRequested(ctx, endpoint);
+  const { state } = entry;
+  if (isOut(state)) return decideFailed(ctx, state);
+  const removal = ctx.overrides.getRemoval(endpoint);
+  if (removal !== undefined) return { state: removal, cause: "overridden" };
+  if (isUp(state) && ctx.overrides.isForced(endpoint))
+    return { state: "ready", cause: "overridden" };
+  if (isDamped) return { state: "drain", cause: "damped" };
+  switch (state.name) {
+    case "pending":
+      return { state: "drain", cause: "pending" };
+    case "alive":
+      return { state: "ready", cause: "alive" };
+    case "suspended":
+      return decideSuspended(ctx);
+    case "failed":
+    case "disputed":
+      return { state: "ready", cause: "disputed", isReduced: true };
+    case "held":
+    case "restored":
+    case "retained":
+      return { state: "ready", cause: "held" };
+  }
+}
+
+/** While a new server's first check is in flight, the proxy keeps what it has, which saves an update. */
+function isFirstCheckInFlight(ctx: PoolContext, entry: PoolEntry): boolean {
+  return entry.state.name === "pending" && entry.initialCheck.isInFlight(ctx, entry.endpoint);
+}
+
+/** Lists a member that is starting, draining, leaving or in maintenance, or that an override removes. */
+function decideRequested(ctx: PoolContext, { key }: ServiceEndpoint): Rotation | undefined {
+  const candidate = ctx.candidates.byKey.get(key);
+  if (candidate === undefined) return undefined;
+  const requested = ctx.overrides.resolve(candidate);
+  if (requested === "ready" || requested === "failed") return undefined;
+  const removal = ctx.overrides.getRemoval(candidate);
+  if (removal !== undefined) return { state: removal, cause: "overridden" };
+  return { state: "drain", cause: requested };
+}
+
+/** Keeps a failed server listed after it is out of rotation, until its sessions have been closed. */
+function decideFailed(ctx: PoolContext, state: OutState): Rotation | undefined {
   const end = state.releasedAt + getServerRemovalDelay(ctx.pool);
-  if (ctx.now >= end) return;
+  if (state.failure.reason !== "failed" || ctx.now >= end) return undefined;
   const drainUntil = getDrainDeadline(ctx, state);
   ctx.deadlines.push(end, drainUntil);
-  addDesiredServer(ctx, endpoint, drainUntil === undefined ? "out" : "drain", "failed");
+  return { state: drainUntil === undefined ? "out" : "drain", cause: "failed" };
 }
 
-/**
- * Adds the members that requested `drain` or maintenance, or that an operator override took out of
- * rotation. {@link addAliveServers} replaces the degraded servers that the pool uses.
- */
-function addDrainingServers(ctx: PoolContext): void {
-  for (const candidate of ctx.candidates.byKey.values()) {
-    const requested = ctx.overrides.resolve(candidate);
-    if (requested === "ready" || requested === "failed" || ctx.servers.has(candidate.key)) continue;
-    const override = ctx.overrides.getRemoval(candidate);
-    if (override === undefined) addDesiredServer(ctx, candidate, "drain", requested);
-    else addDesiredServer(ctx, candidate, override, "overridden");
-  }
-}
-
-/**
- * Marks alive members as ready unless they are flap-damped, are suspended, or await their initial
- * health check in a pool that has other servers. `otherServers` is the number of held and disputed
- * servers. Returns true if the pool is verified.
- */
-function addAliveServers(
-  ctx: PoolContext,
-  alive: readonly PoolEntry[],
-  { wasVerified, panicThreshold }: PoolEntryTable,
-  otherServers: number,
-): boolean {
-  const unforced = alive.filter(({ endpoint }) => !ctx.overrides.isForced(endpoint));
-  const pending = new Set(
-    unforced.filter(({ endpoint, initialCheck }) => initialCheck.isPending(ctx, endpoint)),
-  );
-  const verified = alive.filter((entry) => !pending.has(entry));
-  const damped = selectDampedServers(ctx, verified, panicThreshold);
-  // If no other server is available, admit those that have not passed a health check yet rather
-  // than leave the pool empty.
-  const isLastResort = verified.length - damped.size + otherServers === 0;
-  // A server that was admitted that way stays until its own check has a result. Otherwise the first
-  // server to pass would briefly receive all of the traffic.
-  const isPoolSlow = verified.every(({ initialCheck }) => initialCheck.wasExtended);
-  const provisional = new Set(
-    [...pending].filter((entry) => !wasVerified && isServingWithoutResult(ctx, entry, isPoolSlow)),
-  );
-  const mustWait = (entry: PoolEntry): boolean =>
-    pending.has(entry) && !isLastResort && !provisional.has(entry);
-  const ready = alive.filter((entry) => !mustWait(entry) && !damped.has(entry));
-  const suspended = selectSuspendedServers(ctx, ready);
-  for (const entry of alive) {
-    if (suspended.has(entry)) entry.apply("suspend", ctx.now);
-    else entry.apply(mustWait(entry) ? "wait" : "admit", ctx.now);
-    if (damped.has(entry)) addDesiredServer(ctx, entry.endpoint, "drain", "damped");
-    else addUpServer(ctx, entry);
-    entry.initialCheck.isListed ||= ctx.servers.has(entry.endpoint.key);
-  }
-  const isReady = ({ endpoint }: PoolEntry) => ctx.servers.get(endpoint.key)?.admission === "ready";
-  return provisional.size === 0 && (otherServers > 0 || verified.some(isReady));
-}
-
-function addUpServer(
-  ctx: PoolContext,
-  { endpoint, initialCheck, predecessor, state }: PoolEntry,
-): void {
-  const { onSuspect } = ctx.pool;
-  if (ctx.overrides.isForced(endpoint)) addDesiredServer(ctx, endpoint, "ready", "overridden");
-  else if (state.name === "pending") {
-    if (!initialCheck.isInFlight(ctx, endpoint))
-      addDesiredServer(ctx, endpoint, "drain", "pending");
-    else if (predecessor !== undefined) addDesiredServer(ctx, predecessor, "ready", "alive");
-  } else if (state.name === "alive") addDesiredServer(ctx, endpoint, "ready", "alive");
-  else if (onSuspect === "weight")
-    addDesiredServer(ctx, withReducedWeight(endpoint), "ready", "suspected");
-  else addDesiredServer(ctx, endpoint, onSuspect === "out" ? "out" : "drain", "suspected");
-}
-
-/**
- * Returns true if a server is in rotation and its health check has neither passed nor failed. A late
- * response is worth waiting for only if `isPoolSlow`, because the server may also have hung.
- */
-function isServingWithoutResult(
-  ctx: PoolContext,
-  { endpoint, state }: PoolEntry,
-  isPoolSlow: boolean,
-): boolean {
-  if (state.name !== "alive") return false;
-  return (
-    isAwaitingFirstResult(ctx, endpoint) || (isPoolSlow && isAwaitingLateResult(ctx, endpoint))
-  );
-}
-
-function isSuspended({ state }: PoolEntry): boolean {
-  return state.name === "suspended";
-}
-
-/**
- * Selects the flapping servers to suppress, worst first, without going below the panic threshold.
- */
-function selectDampedServers(
-  ctx: PoolContext,
-  verified: readonly PoolEntry[],
-  threshold: PanicThreshold,
-): ReadonlySet<PoolEntry> {
-  const { damping, deadlines, now, overrides } = ctx;
-  const getEnd = ({ node }: PoolEntry): Instant => damping.suppressedUntil(now, node) ?? now;
-  const flapping = verified.filter(
-    (entry) => getEnd(entry) > now && !overrides.isForced(entry.endpoint),
-  );
-  if (flapping.length > 0) deadlines.push(threshold.nextChange(now));
-  flapping.sort((a, b) => getEnd(b) - getEnd(a) || compareEntriesByKey(a, b));
-  const damped = flapping.slice(0, Math.max(0, verified.length - threshold.valueAt(now)));
-  if (damped.length === 0) return new Set();
-  const until = Math.min(...damped.map(getEnd));
-  deadlines.push(until);
-  const reason =
-    'flapping; out of rotation until the penalty decays or you run "gossipd lb forgive"';
-  recordActiveSafeguard(ctx, "damped", damped, reason, until);
-  return new Set(damped);
-}
-
-/**
- * Selects the `ready` servers to take out of rotation because their members are suspect, up to
- * {@link computeMaxSuspendedServers}. Servers that are already suspended take precedence, so that a
- * new suspicion never returns another suspect to rotation.
- */
-function selectSuspendedServers(
-  ctx: PoolContext,
-  ready: readonly PoolEntry[],
-): ReadonlySet<PoolEntry> {
-  const { awareness, candidates, isolated, overrides } = ctx;
-  const { maxSuspects, onSuspect } = ctx.pool;
-  // An isolated agent suspects every member, so its suspicions are ignored.
-  if (onSuspect === "none" || isolated) return new Set();
-  const suspects = ready.filter((entry) => {
-    const { endpoint } = entry;
-    if (overrides.isForced(endpoint) || !candidates.byKey.get(endpoint.key)?.suspected)
-      return false;
-    const probe = getHealthCheck(ctx.pool, endpoint);
-    const isAgentDegraded = awareness > (probe === undefined ? 0 : maxAwareness);
-    // A degraded agent suspends no new servers. Those already suspended stay so, because their
-    // members may be the cause of the raised awareness score.
-    if (isAgentDegraded && !isSuspended(entry)) return false;
-    if (probe === undefined) return true;
-    const result = requestHealthCheck(ctx, endpoint);
-    if (result === "no" && isUp(entry.state)) entry.state.checkFailed = true;
-    return result === "no" || (result === "unknown" && isSuspended(entry));
-  });
-  suspects.sort(
-    (a, b) => Number(isSuspended(b)) - Number(isSuspended(a)) || compareEntriesByKey(a, b),
-  );
-  return new Set(suspects.slice(0, computeMaxSuspendedServers(ready.length, maxSuspects)));
-}
-
-/**
- * Returns how many of `ready` servers may be suspended on suspicion: `fraction` of them, rounded
- * down. Unless `fraction` is 0, the limit is at least one in a pool of two or more. One server
- * always remains.
- */
-export function computeMaxSuspendedServers(ready: number, fraction: number): number {
-  if (ready < 2 || fraction <= 0) return 0;
-  return Math.min(ready - 1, Math.max(1, Math.floor(fraction * ready + 1e-9)));
+function decideSuspended({ pool }: PoolContext): Rotation {
+  if (pool.onSuspect === "weight") return { state: "ready", cause: "suspected", isReduced: true };
+  return { state: pool.onSuspect === "out" ? "out" : "drain", cause: "suspected" };
 }
 
 /** Returns the endpoint with a tenth of its weight. A non-zero weight stays at least 1. */

@@ -112,6 +112,10 @@ export class PoolEntryTable {
     this.panicThreshold.reset(this.all().filter(({ state }) => !isOut(state)).length);
   }
 
+  has({ key }: ServiceEndpoint): boolean {
+    return this.#byKey.has(key);
+  }
+
   all(): PoolEntry[] {
     return [...this.#byKey.values()];
   }

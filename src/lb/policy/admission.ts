@@ -1,0 +1,78 @@
+import { selectDampedServers } from "./damped-servers.js";
+import { isAwaitingFirstResult, isAwaitingLateResult } from "./initial-check.js";
+import type { PoolContext } from "./pool-context.js";
+import { compareEntriesByKey, type PoolEntry, type PoolEntryTable } from "./pool-entries.js";
+import { isOut, isUp } from "./server-state.js";
+import { selectSuspendedServers } from "./suspended-servers.js";
+
+/** The decisions that depend on the whole pool, and that the servers' states do not show. */
+export interface Admission {
+  /** The servers of alive members that have passed their initial health check or need none. */
+  readonly checked: readonly PoolEntry[];
+  readonly damped: ReadonlySet<PoolEntry>;
+  /** Whether a held or disputed server is not overridden. */
+  readonly hasKeptServers: boolean;
+  /** Whether a server is in rotation while it waits for the result of its initial health check. */
+  readonly hasProvisionalServers: boolean;
+}
+
+/**
+ * Moves the server of each alive member to `pending`, `alive` or `suspended`. A server awaits its
+ * initial health check only if the pool has other servers.
+ */
+export function admitServers(ctx: PoolContext, entries: PoolEntryTable): Admission {
+  const up = entries
+    .all()
+    .filter(({ state }) => isUp(state))
+    .sort(compareEntriesByKey);
+  const kept = entries
+    .all()
+    .filter(({ state }) => !isUp(state) && !isOut(state))
+    .filter(({ endpoint }) => ctx.overrides.getRemoval(endpoint) === undefined);
+  const unforced = up.filter(({ endpoint }) => !ctx.overrides.isForced(endpoint));
+  const pending = new Set(
+    unforced.filter(({ endpoint, initialCheck }) => initialCheck.isPending(ctx, endpoint)),
+  );
+  const checked = up.filter((entry) => !pending.has(entry));
+  const damped = selectDampedServers(ctx, checked, kept, entries.panicThreshold);
+  // If no other server is available, admit those that have not passed a health check yet rather
+  // than leave the pool empty.
+  const isLastResort = kept.length === 0 && checked.every((entry) => damped.has(entry));
+  // A server that was admitted that way stays until its own check has a result. Otherwise the first
+  // server to pass would briefly receive all of the traffic.
+  const isPoolSlow = checked.every(({ initialCheck }) => initialCheck.wasExtended);
+  const provisional = new Set(
+    [...pending].filter(
+      (entry) => !entries.wasVerified && isServingWithoutResult(ctx, entry, isPoolSlow),
+    ),
+  );
+  const mustWait = (entry: PoolEntry): boolean =>
+    pending.has(entry) && !isLastResort && !provisional.has(entry);
+  const ready = up.filter((entry) => !mustWait(entry) && !damped.has(entry));
+  const suspended = selectSuspendedServers(ctx, ready);
+  for (const entry of up) {
+    if (suspended.has(entry)) entry.apply("suspend", ctx.now);
+    else entry.apply(mustWait(entry) ? "wait" : "admit", ctx.now);
+  }
+  return {
+    checked,
+    damped,
+    hasKeptServers: kept.length > 0,
+    hasProvisionalServers: provisional.size > 0,
+  };
+}
+
+/**
+ * Returns true if a server is in rotation and its health check has neither passed nor failed. A late
+ * response is worth waiting for only if `isPoolSlow`, because the server may also have hung.
+ */
+function isServingWithoutResult(
+  ctx: PoolContext,
+  { endpoint, state }: PoolEntry,
+  isPoolSlow: boolean,
+): boolean {
+  if (state.name !== "alive") return false;
+  return (
+    isAwaitingFirstResult(ctx, endpoint) || (isPoolSlow && isAwaitingLateResult(ctx, endpoint))
+  );
+}
