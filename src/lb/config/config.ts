@@ -53,26 +53,38 @@ export type HandlerProxyConfig = Pick<GenericProxyConfig, "linger"> & {
 };
 export type ProxyConfig = HaproxyConfig | NginxConfig | GenericProxyConfig | HandlerProxyConfig;
 
-export type PoolConfig = InferConfig<typeof poolConfigSchema> & {
-  readonly name: string;
-  /**
-   * Set for `-handler-pool`. Handlers receive all tags, and often have the service port built in, so
-   * a member without a port tag is accepted and identified by its gossip port.
-   */
-  readonly isHandlerPool?: true;
-};
+export type PoolConfig = InferConfig<typeof poolConfigSchema> &
+  Partial<HandlerPoolTraits> & { readonly name: string };
+
+/** How the pool of `-handler-pool` differs from a configured one. `lb.json` has no keys for these. */
+export interface HandlerPoolTraits {
+  /** Identifies the pool for reports. The policy depends only on the other properties. */
+  readonly isHandlerPool: true;
+  /** A member without a port tag is accepted, is identified by its gossip port and is not checked. */
+  readonly isPortOptional: true;
+  /** A server keeps the tags that would be unsafe in a proxy's configuration file. */
+  readonly keepsAllTags: true;
+  /** The operator cannot change `maxServers`. */
+  readonly hasFixedLimit: true;
+  /** The first check passes if the server accepts a connection, and selects the kind of later ones. */
+  readonly detectsProtocol: true;
+  /** The server of a crashed member is removed even if it is the last, or if the agent is isolated. */
+  readonly removesCrashedServers: true;
+  /** The tag whose values divide the pool into services. Without it, the pool is one service. */
+  readonly serviceTag: string;
+}
 
 /** Returns false if a server with these tags has no port that can be checked or monitored. */
 export function hasServicePort(
-  { isHandlerPool, portTag }: Pick<PoolConfig, "isHandlerPool" | "portTag">,
+  { isPortOptional, portTag }: Pick<PoolConfig, "isPortOptional" | "portTag">,
   tags: ReadonlyMap<string, string>,
 ): boolean {
-  return !isHandlerPool || tags.has(portTag);
+  return !isPortOptional || tags.has(portTag);
 }
 
 /** Returns the health check for a member or its server, or undefined if it is not checked. */
 export function getHealthCheck(
-  pool: Pick<PoolConfig, "isHandlerPool" | "portTag" | "probe">,
+  pool: Pick<PoolConfig, "isPortOptional" | "portTag" | "probe">,
   { tags }: { readonly tags: ReadonlyMap<string, string> },
 ): HealthCheckConfig | undefined {
   return hasServicePort(pool, tags) ? pool.probe : undefined;

@@ -1,9 +1,24 @@
 import { handlerBalancerName } from "../../base/cluster/pool-handlers.js";
 import { OperatorError, withErrorPrefix } from "../../base/errors.js";
 import { parseSelector } from "../model/selector.js";
-import type { BalancerConfig, LbConfig } from "./config.js";
+import type { BalancerConfig, HandlerPoolTraits, LbConfig } from "./config.js";
 import { decodeFilelessConfig, derivePoolName } from "./config-file.js";
 import { defaultLinger, serverLimit } from "./config-keys.js";
+
+const traits: HandlerPoolTraits = {
+  isHandlerPool: true,
+  // Scripts often have the service's port built in.
+  isPortOptional: true,
+  // Scripts receive all tags, as in Serf.
+  keepsAllTags: true,
+  hasFixedLimit: true,
+  // There is no proxy configuration that names the protocol.
+  detectsProtocol: true,
+  // Scripts expect every departure, as in Serf.
+  removesCrashedServers: true,
+  // Scripts can maintain one backend for each role.
+  serviceTag: "role",
+};
 
 /**
  * Returns `config` with the balancer for `-handler-pool`. `stateDir` applies only if there is no
@@ -41,7 +56,7 @@ export function addHandlerPool(
   const added = defaults.balancers.map(
     (balancer): BalancerConfig => ({
       ...balancer,
-      pools: balancer.pools.map((pool) => ({ ...pool, isHandlerPool: true })),
+      pools: balancer.pools.map((pool) => ({ ...pool, ...traits })),
     }),
   );
   if (config === undefined) return { ...defaults, stateDir, balancers: added };

@@ -197,8 +197,8 @@ export class PoolCandidates {
 
   /** Accepts candidates up to `maxServers`. Failed members do not count towards the limit. */
   #fill(candidates: readonly PoolCandidate[], listAdmitted: () => readonly AdmittedServer[]): void {
-    const { isHandlerPool, maxServers } = this.#pool;
-    const full = `the pool is full (${isHandlerPool ? "the limit" : "max_servers"} is ${maxServers})`;
+    const { hasFixedLimit, maxServers } = this.#pool;
+    const full = `the pool is full (${hasFixedLimit ? "the limit" : "max_servers"} is ${maxServers})`;
     const counted = candidates.filter(({ requestedState }) => requestedState !== "failed");
     const excess = new Set(
       counted.length > maxServers ? selectExcess(counted, listAdmitted(), maxServers) : [],
@@ -275,7 +275,7 @@ function validateCandidate(
   const usesOwnAddress = !member.tags.has(addressTag);
   const ip = usesOwnAddress ? unwrap(ownIp, "address ") : parseTag(addressTag, validateIp);
   const port =
-    parseTag(portTag, validatePort) ?? (pool.isHandlerPool ? member.gossipPort : pool.port);
+    parseTag(portTag, validatePort) ?? (pool.isPortOptional ? member.gossipPort : pool.port);
   if (port === undefined && !member.tags.has(portTag)) {
     errors.push(`no service port; set the member's ${portTag} tag or the pool's "port"`);
   }
@@ -301,7 +301,7 @@ function validateCandidate(
     ip,
     port,
     weight,
-    tags: pool.isHandlerPool ? member.tags : safeTags,
+    tags: pool.keepsAllTags ? member.tags : safeTags,
     requestedState,
     degradation,
     evicted,

@@ -54,14 +54,13 @@ export class DegradedServerTracker {
  * count as slow.
  */
 export function selectDegradedServers(
-  { isHandlerPool }: PoolConfig,
+  { serviceTag }: PoolConfig,
   usable: readonly PoolCandidate[],
   recovering: ReadonlySet<string> = new Set(),
 ): ReadonlySet<PoolCandidate> {
   const getCondition = ({ degradation, key }: PoolCandidate): Degradation | "ready" =>
     degradation ?? (recovering.has(key) ? "slow" : "ready");
-  // The scripts of a handler pool can maintain one backend for each role.
-  const services = groupBy(usable, ({ tags }) => (isHandlerPool ? tags.get("role") : undefined));
+  const services = groupBy(usable, ({ tags }) => serviceTag && tags.get(serviceTag));
   const inNeed = [...services.values()].filter((servers) =>
     needsDegradedServers(servers.map(getCondition)),
   );

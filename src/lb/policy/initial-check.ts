@@ -90,8 +90,8 @@ export function getFirstCheckTarget(
 ): HealthCheckTarget | undefined {
   const target = getHealthCheckTarget(ctx, endpoint);
   if (target === undefined || getDegradation(endpoint.tags) === undefined) return target;
-  // A handler pool admits any server that accepts a connection, and detects its protocol later.
-  if (ctx.pool.isHandlerPool) return { ...target, probe: { ...target.probe, path: undefined } };
+  // The protocol is detected when the server has recovered.
+  if (ctx.pool.detectsProtocol) return { ...target, probe: { ...target.probe, path: undefined } };
   return extend(target, lateResponseLimit, lateResponseLimit) ?? target;
 }
 
@@ -113,8 +113,8 @@ function getFallbackTarget(
   ctx: PoolContext,
   endpoint: ServiceEndpoint,
 ): HealthCheckTarget | undefined {
-  // A handler pool's first check passes if the server merely accepts the connection.
-  if (ctx.pool.isHandlerPool) return undefined;
+  // Such a pool's first check passes if the server merely accepts the connection.
+  if (ctx.pool.detectsProtocol) return undefined;
   const target = getFirstCheckTarget(ctx, endpoint);
   if (target === undefined || target.extended !== undefined) return undefined;
   if (ctx.healthChecks.result(target) !== "no") return undefined;

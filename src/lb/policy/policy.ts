@@ -276,7 +276,7 @@ export class BalancerPolicy {
     this.#createPool(ctx.pool, now, pool.serialize(now)).decide(trial);
     // Members without a port need no check, so they would be the only servers of the first decision
     // unless the results for the others are at hand.
-    if (ctx.pool.isHandlerPool)
+    if (ctx.pool.isPortOptional)
       for (const candidate of ctx.candidates.byKey.values())
         requestHealthCheck(ctx, candidate, getFirstCheckTarget(ctx, candidate));
     ctx.holds.push(...trial.holds.map((trialHold) => ({ ...trialHold, until: undefined })));

@@ -125,17 +125,16 @@ export function updateFailure(
 
 /**
  * Returns true if neither isolation nor the lack of other servers is a reason to keep a failed server,
- * because its member was seen to crash. Only handlers need that: they expect every departure, as in
- * Serf. The evidence expires, so that a service that outlives its agent survives a later partition.
+ * because its member was seen to crash. The evidence expires, so that a service that outlives its agent
+ * survives a later partition.
  */
 function isCrashToDeliver(
   { candidates, guard, now, pool }: PoolContext,
   { endpoint, state }: DownPoolEntry,
 ): boolean {
   const isRecent = now < state.failure.at + guard.disputeLimit;
-  return (
-    pool.isHandlerPool === true && isRecent && candidates.byKey.get(endpoint.key)?.crashed === true
-  );
+  const hasCrashed = candidates.byKey.get(endpoint.key)?.crashed === true;
+  return pool.removesCrashedServers === true && isRecent && hasCrashed;
 }
 
 function checkAddress(

@@ -46,7 +46,7 @@ describe.for([{ isolated: false }, { isolated: true }])(
   "failure of the only server (isolated: $isolated)",
   ({ isolated }) => {
     const [handlers] = config.balancers as [BalancerConfig];
-    const pools = handlers.pools.map((pool) => ({ ...pool, isHandlerPool: false }));
+    const pools = handlers.pools.map((pool) => ({ ...pool, removesCrashedServers: undefined }));
     const tags = { port: "80" };
 
     /** Fails a server, and returns a function that tells whether it is in rotation later. */
