@@ -47,8 +47,8 @@ interface CheckedService {
   readonly lane: Lane;
   /** Time after which a missing result no longer counts as pending. */
   expectedBy?: Instant;
-  /** Ends an extended check, which would keep the process from exiting. */
-  abort?: AbortController;
+  /** Ends an extended check, whose open request would hold up the service's graceful shutdown. */
+  abort?: AbortController | undefined;
   result: HealthCheckResult;
   /** Fingerprint from the last successful check. */
   fingerprint: string;
@@ -111,7 +111,8 @@ export class HealthChecker implements HealthCheckResults {
   }
 
   /**
-   * Replaces the set of watched services. Services that are not in `targets` are no longer checked.
+   * Replaces the set of watched services. Services that are not in `targets` are no longer checked,
+   * and their extended checks are aborted.
    */
   setTargets(targets: readonly HealthCheckTarget[]): void {
     const now = this.#deps.now();
@@ -119,6 +120,7 @@ export class HealthChecker implements HealthCheckResults {
     for (const [key, service] of this.#services) {
       if (keys.has(key)) continue;
       this.#watched.delete(service);
+      service.abort?.abort();
       if (!service.lane.running.has(service) && now - service.checkedAt > resultRetention)
         this.#services.delete(key);
     }
@@ -127,7 +129,6 @@ export class HealthChecker implements HealthCheckResults {
 
   stop(): void {
     this.setTargets([]);
-    for (const { abort } of this.#extended.running) abort?.abort();
   }
 
   #watch(now: Instant, target: HealthCheckTarget): void {
@@ -169,11 +170,10 @@ export class HealthChecker implements HealthCheckResults {
   }
 
   #finishCheck(service: CheckedService, fingerprint: unknown): void {
-    const isHealthy = typeof fingerprint === "string";
-    if (isHealthy) service.fingerprint = fingerprint;
     const { queued, running } = service.lane;
+    const wasAborted = service.abort?.signal.aborted === true;
+    service.abort = undefined;
     running.delete(service);
-    service.checkedAt = this.#deps.now();
     // Start queued checks up to the concurrency limit, skipping services that are no longer
     // watched.
     for (const next of queued) {
@@ -181,6 +181,15 @@ export class HealthChecker implements HealthCheckResults {
       queued.delete(next);
       this.#startCheck(next);
     }
+    // An aborted check says nothing about the service, which may be watched again by now.
+    if (wasAborted) this.#startCheck(service);
+    else this.#recordResult(service, fingerprint);
+  }
+
+  #recordResult(service: CheckedService, fingerprint: unknown): void {
+    const isHealthy = typeof fingerprint === "string";
+    if (isHealthy) service.fingerprint = fingerprint;
+    service.checkedAt = this.#deps.now();
     const before = service.result;
     service.result = isHealthy ? "yes" : "no";
     if (!this.#watched.has(service)) return;

@@ -56,6 +56,19 @@ test("reports a failure at once although services are queued", () => {
   expect(onChange).toHaveBeenCalledOnce();
 });
 
+test("discards the result of an aborted check, and repeats the check if it is needed again", () => {
+  const { checker, finish, onChange, running } = startChecks(0);
+  const probe = { path: "/", timeout: 2_000, tries: 1 };
+  const target = { ip: "192.0.2.1", port: 80, probe, extended: { expectedWithin: 2_000 } };
+  for (const targets of [[target], [], [target]]) checker.setTargets(targets);
+  finish(1, false);
+  expect(checker.result(target)).toBe("unknown");
+  expect(onChange).not.toHaveBeenCalled();
+  expect(running).toHaveLength(1);
+  finish(1);
+  expect(checker.result(target)).toBe("yes");
+});
+
 test("checks every service again after a delayed report", () => {
   const { checker, finish, running, timers } = startChecks(60);
   finish(60);
