@@ -4,7 +4,7 @@ import type { Socket } from "node:net";
 import { setImmediate as nextLoopIteration } from "node:timers/promises";
 import { getErrnoCode } from "../base/system-errors.js";
 import type { Millis } from "../base/units.js";
-import { probeSocket } from "../system/probe.js";
+import { ProbeTimeoutError, probeSocket } from "../system/probe.js";
 import type { HealthCheckTarget } from "./policy/decision.js";
 import { SocketWrapper } from "./socket-wrapper.js";
 
@@ -12,10 +12,11 @@ import { SocketWrapper } from "./socket-wrapper.js";
 const retryDelay: Millis = 50;
 
 /**
- * Result of one health check attempt. "silent" is a timeout or an error response. "refused" means
- * that nothing listens on the port, so an immediate retry is pointless.
+ * Result of one health check attempt. "timeout" means that the attempt has used up its time, and
+ * "refused" that nothing listens on the port, so that an immediate retry is pointless. "error" is an
+ * error response or any other failure.
  */
-type AttemptResult = { readonly fingerprint: string } | "silent" | "refused";
+type AttemptResult = { readonly fingerprint: string } | "timeout" | "refused" | "error";
 
 /** Maximum length of a service fingerprint. Longer ones are truncated. */
 const maxFingerprintLength = 200;
@@ -63,18 +64,19 @@ export async function runHealthCheck(
   transport: HealthCheckTransport = plainTcpTransport,
   onConnect?: () => void,
 ): Promise<string | undefined> {
-  const { probe, failOnlyIfRefused = false } = target;
+  const { extended, probe, failOnlyIfRefused = false } = target;
   for (let attempt = 1; ; attempt += 1) {
     const outcome = await attemptCheck(target, transport, onConnect);
     if (typeof outcome === "object") return outcome.fingerprint.slice(0, maxFingerprintLength);
-    if (failOnlyIfRefused && outcome === "silent") return "";
-    if (outcome === "refused" || attempt >= probe.tries) return undefined;
+    if (failOnlyIfRefused && outcome !== "refused") return "";
+    const isFinal = outcome === "refused" || (outcome === "timeout" && extended !== undefined);
+    if (isFinal || attempt >= probe.tries) return undefined;
     await new Promise((resolve) => setTimeout(resolve, retryDelay));
   }
 }
 
 async function attemptCheck(
-  { ip, port, probe, signal }: HealthCheckTarget,
+  { extended, ip, port, probe, signal }: HealthCheckTarget,
   transport: HealthCheckTransport,
   onConnect: (() => void) | undefined,
 ): Promise<AttemptResult> {
@@ -93,7 +95,10 @@ async function attemptCheck(
     return classifyResponse(response);
   };
   await waitForTurn();
-  return probeSocket({ host: ip, port, signal }, probe.timeout, exchange).catch(classifyError);
+  const address = { host: ip, port, signal };
+  return probeSocket(address, probe.timeout, exchange, extended?.connectTimeout).catch(
+    classifyError,
+  );
 }
 
 /** Resolves when the newest waiting attempt may start. The callers limit how many can wait. */
@@ -130,13 +135,14 @@ async function handshake(
 
 function classifyResponse({ headers, statusCode = 500 }: IncomingMessage): AttemptResult {
   const fields = [statusCode, headers.server, headers["x-powered-by"], headers["content-type"]];
-  return statusCode < 500 ? { fingerprint: fields.filter(Boolean).join(" ") } : "silent";
+  return statusCode < 500 ? { fingerprint: fields.filter(Boolean).join(" ") } : "error";
 }
 
 function classifyError(error: Error): AttemptResult {
+  if (error instanceof ProbeTimeoutError) return "timeout";
   const code = getErrnoCode(error);
   // The service is up if it responds in a protocol other than HTTP, or demands a client certificate
   // that only the proxy has.
   if (code?.startsWith("HPE_") || /^ERR_SSL_.*ALERT/.test(code ?? "")) return { fingerprint: "" };
-  return code === "ECONNREFUSED" ? "refused" : "silent";
+  return code === "ECONNREFUSED" ? "refused" : "error";
 }

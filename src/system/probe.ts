@@ -5,16 +5,26 @@ import { formatDuration } from "../base/time/duration.js";
 import { type Millis, maxTimerDelay } from "../base/units.js";
 import { scheduleTimeout } from "./timers.js";
 
+/** A probe has used up all of its time. */
+export class ProbeTimeoutError extends Error {}
+
 /**
- * Connects, runs `exchange` and closes the connection. Rejects with the socket's error, or if the
- * whole probe takes longer than `timeout`.
+ * Connects, runs `exchange` and closes the connection. Rejects with the socket's error, if the
+ * connection takes longer than `connectTimeout`, or if the whole probe takes longer than `timeout`.
  */
 export function probeSocket<T>(
   target: NetConnectOpts,
   timeout: Millis,
   exchange: (socket: Socket) => Promise<T>,
+  connectTimeout?: Millis,
 ): Promise<T> {
   const socket = connect(target);
+  if (connectTimeout !== undefined) {
+    const cancel = scheduleTimeout(connectTimeout, () =>
+      socket.destroy(new Error(`not connected after ${formatDuration(connectTimeout)}`)),
+    );
+    socket.once("connect", cancel).once("close", cancel);
+  }
   const result = once(socket, "connect").then(() => exchange(socket));
   return settleAndDestroy(socket, timeout, result);
 }
@@ -64,7 +74,7 @@ function settleAndDestroy<T>(
   connection.on("error", () => {});
   return new Promise<T>((resolve, reject) => {
     const cancel = scheduleTimeout(timeout, () =>
-      reject(new Error(`timed out after ${formatDuration(timeout)}`)),
+      reject(new ProbeTimeoutError(`timed out after ${formatDuration(timeout)}`)),
     );
     result.finally(cancel).then(resolve, reject);
   }).finally(() => connection.destroy());

@@ -33,11 +33,13 @@ export interface HealthCheckTarget {
   readonly probe: HealthCheckConfig;
   /** If true, the check fails only when the connection is refused, and not on a timeout. */
   readonly failOnlyIfRefused?: boolean;
-  /**
-   * Present if the check waits for a late response. Commands wait for its result only for
-   * `expectedWithin`, because a service that does not speak HTTP may never respond.
-   */
-  readonly extended?: { readonly expectedWithin: Millis };
+  /** Present if the check waits for a late response. Such an attempt is not repeated after its timeout. */
+  readonly extended?: {
+    /** Commands wait only this long, because a service that does not speak HTTP may never respond. */
+    readonly expectedWithin: Millis;
+    /** A shorter timeout for establishing the connection. */
+    readonly connectTimeout?: Millis;
+  };
   /** Fails the check when it is aborted. */
   readonly signal?: AbortSignal;
 }

@@ -1,7 +1,7 @@
 import { type Instant, type Millis, seconds } from "../../base/units.js";
+import { getLivenessCheckTimeout, getLivenessTarget } from "./extended-checks.js";
 import {
   getHealthCheckTarget,
-  getHealthCheckTimeout,
   isBefore,
   type PoolContext,
   requestHealthCheck,
@@ -90,7 +90,7 @@ export function getDrainDeadline(ctx: PoolContext, state: OutState): Instant | u
   if (state.name === "dead" || failure.checkFailed) return undefined;
   const { guard, now, pool } = ctx;
   const limit = failure.at + guard.disputeLimit;
-  const end = pool.probe ? Math.min(releasedAt + getHealthCheckTimeout(pool.probe), limit) : now;
+  const end = pool.probe ? Math.min(releasedAt + getLivenessCheckTimeout(ctx), limit) : now;
   return now < end || failure.orphaned ? end : undefined;
 }
 
@@ -142,16 +142,17 @@ function checkAddress(
   { endpoint, state, initialCheck }: DownPoolEntry,
 ): AddressVerdict {
   const { fingerprint } = initialCheck;
-  const target = getHealthCheckTarget(ctx, endpoint);
-  const result = requestHealthCheck(ctx, endpoint);
+  const target = getLivenessTarget(ctx, endpoint);
+  const result = requestHealthCheck(ctx, endpoint, target);
   if (target === undefined || result === "unknown") return "unknown";
   if (result === "no") return "unreachable";
   const currentFingerprint = ctx.healthChecks.fingerprint?.(target);
   if (fingerprint !== undefined && currentFingerprint && fingerprint !== currentFingerprint)
     return "other-service";
   const port = ctx.candidates.byKey.get(endpoint.key)?.agentPort;
-  if (!state.failure.checkFailed || port === undefined) return "service";
-  const agent = { ip: endpoint.ip, port, probe: { ...target.probe, path: undefined } };
+  const { probe } = ctx.pool;
+  if (!state.failure.checkFailed || port === undefined || probe === undefined) return "service";
+  const agent = { ip: endpoint.ip, port, probe: { ...probe, path: undefined } };
   const agentResult = requestHealthCheck(ctx, endpoint, { ...agent, failOnlyIfRefused: true });
   return agentResult === "no" ? "other-service" : "service";
 }

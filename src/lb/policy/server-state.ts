@@ -27,7 +27,7 @@ export interface ServerFailure {
  */
 export interface UpState {
   readonly name: "pending" | "alive" | "suspended";
-  /** Whether a health check has failed since the member became suspect. */
+  /** Whether a liveness check has failed since the member became suspect. */
   checkFailed: boolean;
 }
 

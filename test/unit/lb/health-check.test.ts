@@ -2,7 +2,7 @@ import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { type AddressInfo, createServer as createTcpServer, type Socket } from "node:net";
-import { describe, expect, onTestFinished, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { runHealthCheck } from "../../../src/lb/health-check.js";
 import type { HealthCheckTarget } from "../../../src/lb/policy/decision.js";
 import { HealthChecker } from "../../../src/lb/reconciler/health-checker.js";
@@ -278,6 +278,32 @@ describe("runHealthCheck", () => {
     });
     const { port } = server.address() as AddressInfo;
     expect(await runHealthCheck(realTarget(port, "/"))).toBe(passes ? "" : undefined);
+  });
+
+  test("an extended check repeats an attempt after an error response", async () => {
+    const statuses = [503, 200];
+    const server = createServer((_, response) => response.writeHead(statuses.shift()).end());
+    await once(server.listen(0, "127.0.0.1"), "listening");
+    onTestFinished(() => void server.close());
+    const extended = { expectedWithin: 0, connectTimeout: 60_000 };
+    expect(await runHealthCheck({ ...realTarget(server.address().port, "/"), extended })).toBe(
+      "200",
+    );
+  });
+
+  test.for([
+    [undefined, 3],
+    [{ expectedWithin: 0 }, 1],
+  ])("with extended %j, a silent service gets %d attempts", async ([extended, expected]) => {
+    const server = createTcpServer((socket) => socket.on("error", () => {}).resume());
+    await once(server.listen(0, "127.0.0.1"), "listening");
+    onTestFinished(() => void server.close());
+    const onSocket = vi.fn();
+    subscribe("net.client.socket", onSocket);
+    onTestFinished(() => void unsubscribe("net.client.socket", onSocket));
+    const silent = { ...localTarget(server.address().port, "/"), extended };
+    expect(await runHealthCheck(silent)).toBeUndefined();
+    expect(onSocket).toHaveBeenCalledTimes(expected);
   });
 
   test("starts concurrent checks in separate iterations of the event loop", async () => {
