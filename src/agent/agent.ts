@@ -143,7 +143,7 @@ export class Agent {
       if (tags.isDegradationHidden)
         log.warn(
           { tag: degradedTagName },
-          "cannot tell load balancers that the application is slow; shorten the member's tags, or rename its own tag of this name",
+          "cannot tell load balancers that the application is degraded; shorten the member's tags, or rename its own tag of this name",
         );
     };
     const onExit = (): void => {

@@ -1,5 +1,5 @@
 import { formatIp, parseIp, unmapIpv4 } from "../base/cluster/address.js";
-import { type Degradation, needsDegradedServers } from "../base/cluster/degraded.js";
+import { type Degradation, selectNeededDegradations } from "../base/cluster/degraded.js";
 import { hash32 } from "../base/random.js";
 import type { Bytes } from "../base/units.js";
 import type { LbMember } from "../lb/model/membership-view.js";
@@ -51,10 +51,16 @@ export function evaluateDnsEligibility(
 ): readonly DnsEligibility[] {
   const results = members.map((member) => evaluateMember(member, getTargetName));
   const usable = results.filter(({ target }) => target !== undefined);
-  if (needsDegradedServers(usable.map(({ degradation }) => degradation ?? "ready"))) return results;
-  return results.map((result) =>
-    result.degradation === undefined ? result : { ...result, target: undefined, reason: "slow" },
-  );
+  const needed = selectNeededDegradations(usable.map(({ degradation }) => degradation ?? "ready"));
+  return results.map((result) => {
+    const { degradation } = result;
+    if (degradation === undefined || needed.includes(degradation)) return result;
+    return { ...result, target: undefined, reason: describeDegradation(degradation) };
+  });
+}
+
+function describeDegradation(degradation: Degradation): string {
+  return degradation === "failing" ? "failing" : "slow";
 }
 
 /** Derives a member's DNS target from its status and tags. */
@@ -82,7 +88,7 @@ function evaluateMember(member: LbMember, getTargetName: TargetNamer): DnsEligib
     return exclude(weight === 0 && requestedState === "draining" ? "weight 0" : requestedState);
   if (errors.length > 0 || ip === undefined) return exclude(errors.join("; "));
   const notes = [
-    ...(degradation === undefined ? [] : ["slow, but needed"]),
+    ...(degradation === undefined ? [] : [`${describeDegradation(degradation)}, but needed`]),
     ...(suspected ? ["suspect, listed last"] : []),
     ...(port === undefined ? ["no port tag, omitted from SRV records"] : []),
   ];

@@ -101,6 +101,8 @@ export interface ApplicationStatus {
   readonly isReady: boolean;
   /** Present if the application is not ready only because its responses are late. */
   readonly isDegraded?: true;
+  /** Present if the application is not ready, but gets traffic while no other server can take it. */
+  readonly isFailing?: true;
   /** One-line error from the latest checks, or null if they passed or have not run yet. */
   readonly complaint: string | null;
 }

@@ -1,8 +1,18 @@
 import type { Millis } from "../base/units.js";
 import type { CheckFailure, CheckResult, OpenCheck } from "./run-checks.js";
 
-/** An application is `degraded` if it is not ready only because its successful responses are late. */
-export type Readiness = "ready" | "degraded" | "unready";
+/**
+ * - `slow`: the application is not ready only because its successful responses are late.
+ * - `failing`: the process has been ready, and its HTTP checks now time out without an error. With
+ *   `failsOpen`, any failed check counts.
+ */
+export type Readiness = "ready" | "slow" | "failing" | "unready";
+
+/**
+ * What became of the newest check that has ended. A check that reaches its limit is an `error`.
+ * `silence` replaces a success that is too old to say anything about the application.
+ */
+type Outcome = "timely" | "late" | "error" | "silence";
 
 export interface ReadinessConfig {
   /** Delay between the end or timeout of one check and the start of the next. */
@@ -13,6 +23,8 @@ export interface ReadinessConfig {
   readonly rise: number;
   /** Number of consecutive failing checks after which the application is no longer ready. */
   readonly fall: number;
+  /** Whether a process that has been ready counts as failing after errors too. */
+  readonly failsOpen: boolean;
 }
 
 export interface ReadinessMonitorDeps {
@@ -41,7 +53,7 @@ const maxOpenChecks = 32;
  * Checks one process of the application until it is stopped.
  *
  * Only the results that arrive within the timeout decide whether the application is ready. If it is
- * not, all responses decide whether it is degraded, however late they are.
+ * not, all responses decide whether it is slow or failing, however late they are.
  */
 export class ReadinessMonitor {
   readonly #config: ReadinessConfig;
@@ -53,8 +65,8 @@ export class ReadinessMonitor {
   #failure: CheckFailure;
   /** Number of consecutive timely results that disagree with whether the application is ready. */
   #streak = 0;
-  /** The newest check that has had a response, and how many in a row have had the same outcome. */
-  #responses = { sequence: 0, hasPassed: false, isLate: false, count: 0 };
+  /** The newest check that has had a response, and how many in a row have passed or failed like it. */
+  #responses = { sequence: 0, outcome: "silence" as Outcome, count: 0 };
   #cancelNextCheck: () => void = () => {};
   #cancelSilenceTimer: () => void = () => {};
   #isStopped = false;
@@ -90,7 +102,7 @@ export class ReadinessMonitor {
     this.#failure = failure ?? this.#failure;
     if (open === undefined) {
       if (failure === undefined) this.#restartSilenceTimer(0);
-      this.#recordResponse(sequence, failure, false);
+      this.#recordResponse(sequence, failure, "timely");
     } else {
       void this.#awaitLateResponse(sequence, open);
       this.#degradeIfLate();
@@ -102,7 +114,7 @@ export class ReadinessMonitor {
 
   /**
    * Each open check can occupy one of the application's workers, and enough of them would overload it.
-   * A degraded application's next check therefore waits for the `previous` one, within a limit.
+   * A slow application's next check therefore waits for the `previous` one, within a limit.
    */
   #scheduleCheck(sequence: number, previous: OpenCheck | undefined): void {
     // A balancer on the same host cannot tell a check from a request, so a drain would wait for it.
@@ -111,7 +123,7 @@ export class ReadinessMonitor {
     const delay = this.#readiness === "ready" ? interval : Math.min(interval, startupCheckInterval);
     this.#cancelNextCheck = this.#deps.after(delay, () => {
       const postponed = previous && this.#openChecks.get(previous);
-      const isAwaited = previous && postponed !== undefined && this.#readiness === "degraded";
+      const isAwaited = previous && postponed !== undefined && this.#readiness === "slow";
       if (isAwaited && timeout + postponed + delay < computeSilenceLimit(this.#config)) {
         this.#openChecks.set(previous, postponed + delay);
         this.#scheduleCheck(sequence, previous);
@@ -127,7 +139,7 @@ export class ReadinessMonitor {
     this.#streak = 0;
     this.#hasBeenReady ||= hasPassed;
     if (hasPassed) this.#readiness = "ready";
-    else this.#readiness = this.#respondsLate ? "degraded" : "unready";
+    else this.#readiness = this.#responses.outcome === "late" ? "slow" : this.#classifyFailure();
   }
 
   async #awaitLateResponse(sequence: number, check: OpenCheck): Promise<void> {
@@ -141,33 +153,41 @@ export class ReadinessMonitor {
     if (postponed === undefined) return;
     this.#openChecks.delete(check);
     if (failure === undefined) this.#restartSilenceTimer(postponed);
-    this.#recordResponse(sequence, failure, true);
+    this.#recordResponse(sequence, failure, "late");
     // A server that listens before it has loaded answers its first checks late, and all at once. It is
     // slow only if another check then times out.
     if (this.#hasBeenReady) this.#degradeIfLate();
     this.#report();
   }
 
-  #recordResponse(sequence: number, failure: CheckFailure, isLate: boolean): void {
-    const hasPassed = failure === undefined;
+  #recordResponse(sequence: number, failure: CheckFailure, timing: "timely" | "late"): void {
     const previous = this.#responses;
     // An application that has closed its listener still completes the requests that it has accepted.
     if (sequence < previous.sequence) return;
-    const count = hasPassed === previous.hasPassed ? previous.count + 1 : 1;
-    this.#responses = { sequence, hasPassed, isLate, count };
-    if (this.#readiness === "degraded" && !hasPassed && count >= this.#config.fall) {
-      this.#readiness = "unready";
+    const outcome = failure === undefined ? timing : "error";
+    const count = isSuccess(outcome) === isSuccess(previous.outcome) ? previous.count + 1 : 1;
+    this.#responses = { sequence, outcome, count };
+    if (outcome !== "error") return;
+    const isNoLongerSlow = this.#readiness === "slow" && count >= this.#config.fall;
+    if (isNoLongerSlow || this.#readiness === "failing") {
+      this.#readiness = this.#classifyFailure();
       this.#failure = failure;
     }
   }
 
   #degradeIfLate(): void {
-    const isConfirmed = this.#respondsLate && this.#responses.count >= this.#config.rise;
-    if (this.#readiness === "unready" && isConfirmed) this.#readiness = "degraded";
+    const { count, outcome } = this.#responses;
+    const isConfirmed = outcome === "late" && count >= this.#config.rise;
+    if (this.#readiness !== "ready" && isConfirmed) this.#readiness = "slow";
   }
 
-  get #respondsLate(): boolean {
-    return this.#responses.hasPassed && this.#responses.isLate;
+  /**
+   * Returns the readiness of an application that is neither ready nor slow. By default, an error is
+   * taken at its word, because a check may guard a primary or hand over to a backup server.
+   */
+  #classifyFailure(): Readiness {
+    if (!this.#hasBeenReady) return "unready";
+    return this.#config.failsOpen || this.#responses.outcome !== "error" ? "failing" : "unready";
   }
 
   /** The time for which the next check was `postponed` does not count as silence. */
@@ -176,9 +196,10 @@ export class ReadinessMonitor {
     this.#cancelSilenceTimer = this.#deps.after(
       computeSilenceLimit(this.#config) + postponed,
       () => {
-        this.#responses = { ...this.#responses, hasPassed: false, count: 0 };
-        if (this.#readiness !== "degraded") return;
-        this.#readiness = "unready";
+        if (isSuccess(this.#responses.outcome))
+          this.#responses = { ...this.#responses, outcome: "silence", count: 0 };
+        if (this.#readiness !== "slow") return;
+        this.#readiness = this.#classifyFailure();
         this.#report();
       },
     );
@@ -189,9 +210,13 @@ export class ReadinessMonitor {
   }
 }
 
+function isSuccess(outcome: Outcome): boolean {
+  return outcome === "timely" || outcome === "late";
+}
+
 /**
- * Returns how long a degraded application may go without a successful response. This is the time in
- * which a ready application that hangs becomes unready.
+ * Returns how long a slow application may go without a successful response. This is the time in
+ * which a ready application that hangs stops being ready.
  */
 function computeSilenceLimit({ fall, interval, timeout }: ReadinessConfig): Millis {
   // With a `fall` of 1, that time can equal the regular gap between responses, which has jitter.

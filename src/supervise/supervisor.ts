@@ -99,7 +99,8 @@ export class Supervisor {
       lastEnd: this.#lastExit === undefined ? null : formatExit(this.#lastExit),
       nextStart: next === undefined ? null : Math.max(0, Math.round(next - this.#host.now())),
       isReady: isRunning && this.#readiness === "ready",
-      ...(isRunning && this.#readiness === "degraded" && { isDegraded: true as const }),
+      ...(isRunning && this.#readiness === "slow" && { isDegraded: true as const }),
+      ...(isRunning && this.#readiness === "failing" && { isFailing: true as const }),
       complaint: this.#lastFailure ?? null,
     } as const;
   }
@@ -166,8 +167,9 @@ export class Supervisor {
   }
 
   #onCheckResult(readiness: Readiness, failure: CheckFailure): void {
+    const isDown = readiness === "unready" || readiness === "failing";
     if (readiness !== this.#readiness) this.#logTransition(readiness, failure);
-    else if (readiness === "unready" && failure !== this.#lastFailure)
+    else if (isDown && failure !== this.#lastFailure)
       this.#host.log.info({ reason: failure }, "application is not ready yet");
     this.#lastFailure = failure;
     this.#setReadiness(readiness);
@@ -177,10 +179,12 @@ export class Supervisor {
     const { log } = this.#host;
     const elapsedMs = Math.round(this.#host.now() - this.#startedAt);
     if (readiness === "ready") log.info({ elapsedMs }, "application is ready");
-    else if (readiness === "degraded")
+    else if (readiness === "slow")
       log.warn({ reason }, "application is slow; it gets traffic only if most servers are slow");
+    else if (readiness === "failing")
+      log.warn({ reason }, "application is no longer ready; it gets traffic only as a last resort");
     else if (this.#readiness === "ready") log.warn({ reason }, "application is no longer ready");
-    else log.warn({ reason }, "application is not ready, and no longer counts as slow");
+    else log.warn({ reason }, "application is not ready, and no longer counts as degraded");
   }
 
   #setReadiness(readiness: Readiness): void {

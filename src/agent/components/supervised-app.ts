@@ -1,7 +1,9 @@
+import type { Degradation } from "../../base/cluster/degraded.js";
 import { createDeferred } from "../../base/deferred.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { ApplicationProcess } from "../../supervise/application.js";
 import { parseReadinessChecks } from "../../supervise/checks.js";
+import type { Readiness } from "../../supervise/readiness-monitor.js";
 import { parseRestartPolicy, parseStopSignal } from "../../supervise/restart-policy.js";
 import { runReadinessChecks } from "../../supervise/run-checks.js";
 import { resolveSocketActivation } from "../../supervise/socket-activation.js";
@@ -41,8 +43,10 @@ export function createSupervisedApp(
     checkTimeout: timeout,
     checkRise: rise,
     checkFall: fall,
+    checkFailOpen: failsOpen,
   } = settings;
-  const config = { restart, hasChecks: checks.length > 0, interval, timeout, rise, fall };
+  const hasChecks = checks.length > 0;
+  const config = { restart, hasChecks, interval, timeout, rise, fall, failsOpen };
   let supervisor: Supervisor | undefined;
   const exited = createDeferred();
   const kill = (): void => supervisor?.kill();
@@ -85,8 +89,8 @@ export function createSupervisedApp(
         isOutOfService,
         onReadinessChange: (readiness) => {
           hasBeenReady ||= readiness === "ready";
-          if (readiness === "degraded") setState("starting", hasBeenReady ? "slow" : "cold");
-          else setState(readiness === "ready" ? "ready" : "starting");
+          const state = readiness === "ready" ? "ready" : "starting";
+          setState(state, toDegradation(readiness, hasBeenReady));
         },
         onExit: () => {
           process.off("exit", kill);
@@ -106,6 +110,12 @@ export function createSupervisedApp(
       await exited.promise;
     },
   };
+}
+
+/** `hasBeenReady` covers all of the application's processes, so that a restart does not make it cold. */
+function toDegradation(readiness: Readiness, hasBeenReady: boolean): Degradation | undefined {
+  if (readiness === "slow") return hasBeenReady ? "slow" : "cold";
+  return readiness === "failing" ? "failing" : undefined;
 }
 
 /**

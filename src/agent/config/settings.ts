@@ -383,13 +383,16 @@ const runSettings = {
     "Interval between readiness checks (default 1s). Until the application is ready, the interval is capped at 200ms.",
   ),
   checkTimeout: duration({ flag: "check-timeout DURATION", default: 1_000 }).help(
-    "Timeout for each readiness check (default 1s). If HTTP checks succeed later, within 30s, the member is degraded instead of down.",
+    "Timeout for each readiness check (default 1s). HTTP checks stay open for up to 30s, and a member whose checks succeed late or stall is degraded instead of down.",
   ),
   checkRise: integer({ flag: "check-rise COUNT", default: 1 }).help(
     "Number of consecutive successful checks required to mark the application as ready (default 1).",
   ),
   checkFall: integer({ flag: "check-fall COUNT", default: 3 }).help(
     "Number of consecutive failed checks required to mark the application as not ready (default 3).",
+  ),
+  checkFailOpen: optIn({ flag: "check-fail-open" }).help(
+    "Keep sending traffic to an application that has been ready and now fails its checks, for as long as no other server of its service is ready or slow. Do not use this flag if a check selects a primary or hands over to a backup server.",
   ),
   restart: token({
     flag: "restart no|on-failure[:N]|always",

@@ -1,6 +1,6 @@
-// A member is degraded if it is not ready only because its application responds late. Taking such a
+// A member is degraded if it is not ready, but its application may still serve requests. Taking such a
 // server out of rotation helps if it is the exception. If the cause is shared, such as a traffic peak
-// or a slow database, each removal overloads the rest until the pool is empty.
+// or a locked database, the removals only empty the pool.
 
 import { type Millis, seconds } from "../units.js";
 import { getMemberServiceState, stateTagName } from "./member.js";
@@ -8,8 +8,12 @@ import { getMemberServiceState, stateTagName } from "./member.js";
 /** The tag of a degraded member. Its value is a {@link Degradation}. */
 export const degradedTagName = "degraded";
 
-/** `slow` if the member has been ready since its agent started, and `cold` if it has not. */
-export type Degradation = "slow" | "cold";
+/**
+ * - `slow`: the application responds late, and has been ready since its agent started.
+ * - `cold`: it responds late, and has never been ready.
+ * - `failing`: its process has been ready, and now stalls or, with `-check-fail-open`, fails any check.
+ */
+export type Degradation = "slow" | "cold" | "failing";
 
 /** The longest time after which a response to a check still shows that an application works. */
 export const lateResponseLimit: Millis = seconds(30);
@@ -17,20 +21,23 @@ export const lateResponseLimit: Millis = seconds(30);
 /** Returns undefined unless the member is degraded. Any other value of the tag is the user's own. */
 export function getDegradation(tags: ReadonlyMap<string, string>): Degradation | undefined {
   const value = tags.get(degradedTagName);
-  if (value !== "slow" && value !== "cold") return undefined;
+  if (value !== "slow" && value !== "cold" && value !== "failing") return undefined;
   return getMemberServiceState(tags) === "starting" ? value : undefined;
 }
 
 /**
- * Returns true if a service should use all of its degraded servers, and false if it should use none.
+ * Returns the kinds of degraded server that a service should use. It uses all servers of those kinds.
  *
- * Cold servers count only if none is ready, so that new servers do not dilute a healthy pool while
- * they warm up.
+ * Cold servers have no vote, so that new servers do not dilute a healthy pool while they warm up.
+ * Failing servers are the last resort, as in the fail-open rule of AWS's load balancers.
  */
-export function needsDegradedServers(servers: readonly (Degradation | "ready")[]): boolean {
-  const counts = { ready: 0, slow: 0, cold: 0 };
+export function selectNeededDegradations(
+  servers: readonly (Degradation | "ready")[],
+): readonly Degradation[] {
+  const counts = { ready: 0, slow: 0, cold: 0, failing: 0 };
   for (const server of servers) counts[server] += 1;
-  return counts.ready === 0 || counts.slow > counts.ready;
+  if (counts.ready === 0 && counts.slow === 0) return ["slow", "cold", "failing"];
+  return counts.slow > counts.ready ? ["slow", "cold"] : [];
 }
 
 /**

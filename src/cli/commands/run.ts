@@ -46,9 +46,11 @@ Readiness:
   The member's state tag is "starting" until all readiness checks pass, and
   again during a restart. It then changes to "ready". Without checks, the
   member is ready as soon as the application starts. Load balancers send
-  requests only to ready members, unless most are merely slow: a member whose
-  HTTP checks succeed late also has a "degraded" tag. "gossipd drain" and
-  "gossipd maint" override the state until you run "gossipd ready".
+  requests only to ready members, unless a fault is shared. A member whose HTTP
+  checks succeed late or stall also has a "degraded" tag, and is used when too
+  few others are ready. With -check-fail-open, any failed check counts as a
+  stall. "gossipd drain" and "gossipd maint" override the state until you run
+  "gossipd ready".
 
 Signals:
 

@@ -67,7 +67,7 @@ export class SimulatedPool {
     const usable = [...byKey.values()].filter(
       ({ degradation, requestedState }) => requestedState === "ready" || degradation !== undefined,
     );
-    const needed = selectDegradedServers(this.#config, usable);
+    const needed = new Set(selectDegradedServers(this.#config, usable));
     const ready = usable.filter((it) => it.requestedState === "ready" || needed.has(it));
     const ips = new Map(ready.map(({ ip, node }) => [node, parseIp(ip) as Bytes]));
     const servers = members.flatMap((member): Member[] => {

@@ -44,7 +44,7 @@ export interface PoolCandidate extends ServiceEndpoint {
   /** The result of {@link getAddressKey}. */
   readonly addressKey: string;
   readonly requestedState: RequestedServerState;
-  /** Set if the member is `starting` only because it is slow, and the pool may use it regardless. */
+  /** Set if the member is `starting`, but the pool may use it regardless. */
   readonly degradation: Degradation | undefined;
   /**
    * Whether another member has taken over this member's address, so that any response there comes

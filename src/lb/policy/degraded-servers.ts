@@ -1,97 +1,141 @@
-import { type Degradation, needsDegradedServers } from "../../base/cluster/degraded.js";
-import { groupBy } from "../../base/collections.js";
+import { type Degradation, selectNeededDegradations } from "../../base/cluster/degraded.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { PoolConfig } from "../config/config.js";
 import type { PoolCandidate, ServiceEndpoint } from "./candidates.js";
+import { requestLivenessCheck } from "./extended-checks.js";
 import type { InitialCheck } from "./initial-check.js";
-import { isBefore, type PoolContext, requestHealthCheck } from "./pool-context.js";
+import { groupByService, isBefore, type PoolContext, requestHealthCheck } from "./pool-context.js";
+import { isUp, type ServerState } from "./server-state.js";
 
-/** The entry of an alive member. */
-interface UpEntry {
+/** The parts of a pool's entry that show whether its server can take requests. */
+interface Entry {
   readonly endpoint: ServiceEndpoint;
   readonly initialCheck: InitialCheck;
+  readonly state: ServerState;
 }
 
+type Condition = Degradation | "ready";
+
 /**
- * How long a server that has recovered still counts as slow. With the default checks, an overloaded
- * server needs about 6 s to become degraded again.
+ * How long a server that has recovered still counts as slow or failing. With the default checks, an
+ * overloaded server needs about 6 s to become degraded again.
  */
 const recoveryPeriod: Millis = seconds(10);
 
-/**
- * Decides over time which degraded servers a pool uses.
- *
- * An overloaded server recovers as soon as it is out of rotation. If it counted as ready at once, the
- * servers of an overloaded pool would take turns to leave it, and never be degraded together.
- */
+/** Decides over time which degraded servers a pool uses. */
 export class DegradedServerTracker {
-  /** The keys of the servers that were slow in the last decision. */
-  #slow: ReadonlySet<string> = new Set();
-  /** By key, when the recovery period ends. Expired entries are removed by the next decision. */
-  readonly #recovering = new Map<string, Instant>();
+  readonly #slow = new RecoveryTracker("slow");
+  readonly #failing = new RecoveryTracker("failing");
 
   /** Returns the servers to use. Must be called in every decision, also if none is `degraded`. */
   select(
     ctx: PoolContext,
     degraded: readonly PoolCandidate[],
-    listEntries: () => readonly UpEntry[],
+    listEntries: () => readonly Entry[],
   ): ReadonlySet<PoolCandidate> {
-    const slow = new Set(degraded.flatMap((it) => (it.degradation === "slow" ? it.key : [])));
-    for (const key of this.#slow)
-      if (!slow.has(key)) this.#recovering.set(key, ctx.now + recoveryPeriod);
-    this.#slow = slow;
-    for (const [key, end] of this.#recovering)
-      if (!isBefore(ctx, end)) this.#recovering.delete(key);
+    this.#slow.update(ctx, degraded);
+    this.#failing.update(ctx, degraded);
     if (degraded.length === 0) return new Set();
-    const usable = listUsableCandidates(ctx, listEntries());
-    return selectDegradedServers(ctx.pool, usable, new Set(this.#recovering.keys()));
+    const working = listWorkingCandidates(ctx, listEntries());
+    const usable = working.filter((candidate) => isFullyUsable(ctx, candidate));
+    const isFailing = ({ degradation }: PoolCandidate): boolean => degradation === "failing";
+    // A slow server is better than one that is damped, suspended or disputed. A failing one is not.
+    const late = selectDegradedServers(ctx.pool, usable, this.#slow.getCondition);
+    const lastResort = selectDegradedServers(ctx.pool, working, this.#failing.getCondition);
+    return new Set([...late.filter((it) => !isFailing(it)), ...lastResort.filter(isFailing)]);
   }
 }
 
 /**
- * Returns the degraded servers that a pool should use. `usable` has the candidates that could take
- * requests, each of which is either ready or degraded. `recovering` has the keys of those that still
- * count as slow.
+ * Lets the servers that have recovered from one degradation still count as having it.
+ *
+ * An overloaded server recovers as soon as it is out of rotation. If it counted as ready at once, the
+ * servers of an overloaded pool would take turns to leave it, and never be degraded together. After a
+ * stall, the first server to recover would get all of the traffic.
  */
+class RecoveryTracker {
+  readonly #degradation: Degradation;
+  /** The keys of the servers that had the degradation in the last decision. */
+  #affected: ReadonlySet<string> = new Set();
+  /** By key, when the recovery period ends. Expired entries are removed by the next decision. */
+  readonly #recovering = new Map<string, Instant>();
+
+  constructor(degradation: Degradation) {
+    this.#degradation = degradation;
+  }
+
+  update(ctx: PoolContext, degraded: readonly PoolCandidate[]): void {
+    const affected = new Set(
+      degraded.flatMap(({ degradation, key }) => (degradation === this.#degradation ? key : [])),
+    );
+    for (const key of this.#affected)
+      if (!affected.has(key)) this.#recovering.set(key, ctx.now + recoveryPeriod);
+    this.#affected = affected;
+    for (const [key, end] of this.#recovering)
+      if (!isBefore(ctx, end)) this.#recovering.delete(key);
+  }
+
+  readonly getCondition = (candidate: PoolCandidate): Condition => {
+    const condition = getCurrentCondition(candidate);
+    const hasImproved = condition === "ready" || condition === "slow";
+    return hasImproved && this.#recovering.has(candidate.key) ? this.#degradation : condition;
+  };
+}
+
+/** Returns the degraded servers that a pool should use, among `servers` that could take requests. */
 export function selectDegradedServers(
-  { serviceTag }: PoolConfig,
-  usable: readonly PoolCandidate[],
-  recovering: ReadonlySet<string> = new Set(),
-): ReadonlySet<PoolCandidate> {
-  const getCondition = ({ degradation, key }: PoolCandidate): Degradation | "ready" =>
-    degradation ?? (recovering.has(key) ? "slow" : "ready");
-  const services = groupBy(usable, ({ tags }) => serviceTag && tags.get(serviceTag));
-  const inNeed = [...services.values()].filter((servers) =>
-    needsDegradedServers(servers.map(getCondition)),
-  );
-  return new Set(inNeed.flat().filter(({ degradation }) => degradation !== undefined));
+  pool: PoolConfig,
+  servers: readonly PoolCandidate[],
+  getCondition: (server: PoolCandidate) => Condition = getCurrentCondition,
+): readonly PoolCandidate[] {
+  return groupByService(pool, servers, (server) => server).flatMap((service) => {
+    const needed = selectNeededDegradations(service.map(getCondition));
+    return service.filter(({ degradation }) => degradation && needed.includes(degradation));
+  });
+}
+
+function getCurrentCondition({ degradation }: PoolCandidate): Condition {
+  return degradation ?? "ready";
 }
 
 /**
  * Returns the candidates that could take requests. A member that says it is ready must not displace
- * a slow server unless the pool can really use it.
+ * a degraded server if the balancer cannot reach it.
  */
-function listUsableCandidates(
+function listWorkingCandidates(
   ctx: PoolContext,
-  entries: readonly UpEntry[],
+  entries: readonly Entry[],
 ): readonly PoolCandidate[] {
   const unverified = listUnverifiedKeys(ctx, entries);
+  const disputed = new Set(
+    entries.flatMap(({ endpoint, state }) => (state.name === "disputed" ? endpoint.key : [])),
+  );
   return [...ctx.candidates.byKey.values()].filter((candidate) => {
     if (ctx.overrides.getRemoval(candidate) !== undefined) return false;
-    if (candidate.degradation !== undefined || ctx.overrides.isForced(candidate)) return true;
+    if (isExempt(ctx, candidate) || disputed.has(candidate.key)) return true;
     if (candidate.requestedState !== "ready" || unverified.has(candidate.key)) return false;
-    const isDamped = ctx.damping.suppressedUntil(ctx.now, candidate.node) !== undefined;
-    const isUnresponsive = candidate.suspected && requestHealthCheck(ctx, candidate) === "no";
-    return !isDamped && !isUnresponsive;
+    return !candidate.suspected || requestLivenessCheck(ctx, candidate) !== "no";
   });
 }
 
+/** Returns false if a safeguard may take a working server out of rotation or reduce its weight. */
+function isFullyUsable(ctx: PoolContext, candidate: PoolCandidate): boolean {
+  if (isExempt(ctx, candidate)) return true;
+  if (candidate.requestedState === "failed") return false;
+  if (ctx.damping.suppressedUntil(ctx.now, candidate.node) !== undefined) return false;
+  return !candidate.suspected || requestHealthCheck(ctx, candidate) !== "no";
+}
+
+/** Returns true if a candidate counts whatever the balancer's own checks show. */
+function isExempt({ overrides }: PoolContext, candidate: PoolCandidate): boolean {
+  return candidate.degradation !== undefined || overrides.isForced(candidate);
+}
+
 /** Returns the keys of the servers that their initial health check keeps out of rotation. */
-function listUnverifiedKeys(ctx: PoolContext, entries: readonly UpEntry[]): ReadonlySet<string> {
-  const pending = entries.filter(({ endpoint, initialCheck }) =>
-    initialCheck.isPending(ctx, endpoint),
-  );
+function listUnverifiedKeys(ctx: PoolContext, entries: readonly Entry[]): ReadonlySet<string> {
+  const up = entries.filter(({ state }) => isUp(state));
+  const pending = up.filter(({ endpoint, initialCheck }) => initialCheck.isPending(ctx, endpoint));
   // If no server has passed, the pool uses them all.
-  const waiting = pending.length === entries.length ? [] : pending;
+  const waiting = pending.length === up.length ? [] : pending;
   return new Set(waiting.map(({ endpoint }) => endpoint.key));
 }

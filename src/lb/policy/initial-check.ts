@@ -3,6 +3,7 @@ import { stateTagName } from "../../base/cluster/member.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { ServiceEndpoint } from "./candidates.js";
 import type { HealthCheckTarget } from "./decision.js";
+import { extendCheck } from "./extended-checks.js";
 import {
   getHealthCheckTarget,
   getHealthCheckTimeout,
@@ -15,10 +16,8 @@ import {
 const busyResponseLimit: Millis = seconds(1);
 
 /**
- * The health check that a server must pass before it receives traffic.
- *
- * The pool's own check has a short timeout, so that it can confirm a suspicion quickly. A busy server
- * would never pass it, so an extended check, which waits for a late response, admits a server too.
+ * The health check that a server must pass before it receives traffic. Either the pool's own check
+ * or an extended one admits the server.
  */
 export class InitialCheck {
   /** Whether the server has passed the check or needs none. */
@@ -83,15 +82,20 @@ export class InitialCheck {
   }
 }
 
-/** Returns the check to start with. A degraded server is known to be slow, so it gets the extended one. */
+/**
+ * Returns the check to start with. A degraded server would not pass the pool's own, so a slow one gets
+ * the extended check, and a failing one only has to accept a connection.
+ */
 export function getFirstCheckTarget(
   ctx: PoolContext,
   endpoint: ServiceEndpoint,
 ): HealthCheckTarget | undefined {
   const target = getHealthCheckTarget(ctx, endpoint);
-  if (target === undefined || getDegradation(endpoint.tags) === undefined) return target;
-  // The protocol is detected when the server has recovered.
-  if (ctx.pool.detectsProtocol) return { ...target, probe: { ...target.probe, path: undefined } };
+  const degradation = getDegradation(endpoint.tags);
+  if (target === undefined || degradation === undefined) return target;
+  // A pool that detects the protocol does so when the server has recovered.
+  if (degradation === "failing" || ctx.pool.detectsProtocol)
+    return { ...target, probe: { ...target.probe, path: undefined } };
   return extend(target, lateResponseLimit, lateResponseLimit) ?? target;
 }
 
@@ -123,13 +127,10 @@ function getFallbackTarget(
   return extend(target, isReportedReady ? lateResponseLimit : busyResponseLimit, busyResponseLimit);
 }
 
-/** Returns undefined for a TCP check, and if the operator has chosen the timeout. */
 function extend(
   target: HealthCheckTarget,
   timeout: Millis,
   expectedWithin: Millis,
 ): HealthCheckTarget | undefined {
-  const { probe } = target;
-  if (probe.path === undefined || !probe.hasDefaultTimeout) return undefined;
-  return { ...target, probe: { ...probe, timeout, tries: 1 }, extended: { expectedWithin } };
+  return extendCheck(target, { timeout, tries: 1 }, { expectedWithin });
 }

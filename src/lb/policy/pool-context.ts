@@ -1,3 +1,4 @@
+import { groupBy } from "../../base/collections.js";
 import { compareStrings } from "../../base/text/compare-strings.js";
 import type { Instant, Millis } from "../../base/units.js";
 import {
@@ -117,6 +118,16 @@ export function recordActiveSafeguard(
 ): void {
   const nodes = [...new Set(servers.map(({ node }) => node))].sort(compareStrings);
   ctx.holds.push({ pool: ctx.pool.name, kind, nodes, reason, until });
+}
+
+/** Divides `items` by the service that their servers belong to. */
+export function groupByService<T>(
+  { serviceTag }: PoolConfig,
+  items: readonly T[],
+  getServer: (item: T) => ServiceEndpoint,
+): readonly (readonly T[])[] {
+  if (serviceTag === undefined) return [items];
+  return [...groupBy(items, (item) => getServer(item).tags.get(serviceTag)).values()];
 }
 
 /** Returns true if `deadline` is still ahead, and then schedules another decision for that time. */

@@ -150,8 +150,7 @@ export class PoolEntryTable {
       else update(candidate, requested);
     }
     // Degraded servers come last, because whether they are needed depends on the other entries.
-    const listUp = (): PoolEntry[] => this.all().filter(({ state }) => isUp(state));
-    const needed = this.#degradedServers.select(ctx, degraded, listUp);
+    const needed = this.#degradedServers.select(ctx, degraded, () => this.all());
     for (const candidate of degraded)
       update(candidate, needed.has(candidate) ? "ready" : "starting");
     this.#pruneReleased(ctx);

@@ -135,6 +135,10 @@ describe("member selection", () => {
     ["slow slow ready", ["10.0.0.1", "10.0.0.2", "10.0.0.3"]],
     ["cold cold ready", ["10.0.0.3"]],
     ["cold", ["10.0.0.1"]],
+    ["failing failing", ["10.0.0.1", "10.0.0.2"]],
+    ["failing failing ready", ["10.0.0.3"]],
+    ["failing failing slow", ["10.0.0.3"]],
+    ["failing cold", ["10.0.0.1", "10.0.0.2"]],
   ])("resolves the members %j to %j, regardless of other roles", ([conditions, expected]) => {
     const members = conditions.split(" ").map((degraded, index) => {
       const tags = degraded === "ready" ? {} : { state: "starting", degraded };

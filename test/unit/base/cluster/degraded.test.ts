@@ -1,22 +1,27 @@
 import { expect, test } from "vitest";
-import { getDegradation, needsDegradedServers } from "../../../../src/base/cluster/degraded.js";
+import { getDegradation, selectNeededDegradations } from "../../../../src/base/cluster/degraded.js";
 
 test.for([
-  ["slow", true],
-  ["cold", true],
-  ["slow ready", false],
-  ["slow slow ready", true],
-  ["slow slow ready ready", false],
-  ["cold cold ready", false],
-  ["slow cold ready", false],
-  ["slow slow cold ready", true],
-])("the servers %j need the degraded ones: %s", ([servers, expected]) => {
-  expect(needsDegradedServers(servers.split(" "))).toBe(expected);
+  ["slow", "slow cold"],
+  ["cold", "slow cold failing"],
+  ["slow ready", ""],
+  ["slow slow ready", "slow cold"],
+  ["slow slow ready ready", ""],
+  ["cold cold ready", ""],
+  ["slow cold ready", ""],
+  ["slow slow cold ready", "slow cold"],
+  ["failing", "slow cold failing"],
+  ["failing cold", "slow cold failing"],
+  ["failing failing slow", "slow cold"],
+  ["failing failing slow ready", ""],
+])("the servers %j need the degraded kinds %j", ([servers, expected]) => {
+  expect(selectNeededDegradations(servers.split(" ")).join(" ")).toBe(expected);
 });
 
 test.for([
   [{ state: "starting", degraded: "slow" }, "slow"],
   [{ state: "starting", degraded: "cold" }, "cold"],
+  [{ state: "starting", degraded: "failing" }, "failing"],
   [{ state: "starting", degraded: "true" }, undefined],
   [{ state: "starting" }, undefined],
   [{ state: "draining", degraded: "slow" }, undefined],

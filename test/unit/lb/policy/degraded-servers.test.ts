@@ -15,6 +15,10 @@ const conditions = {
   ready: { tags: { state: "ready" } },
   slow: { tags: slow },
   cold: { tags: { ...slow, degraded: "cold" } },
+  failing: { tags: { ...slow, degraded: "failing" } },
+  "failing-api": { tags: { ...slow, degraded: "failing", role: "api" } },
+  "failing-maint": { tags: { state: "maint", degraded: "failing" } },
+  failed: { status: "failed" },
   unready: { tags: { state: "starting" } },
   draining: { tags: { state: "draining" } },
   maint: { tags: { ...slow, state: "maint" } },
@@ -50,6 +54,12 @@ describe.for([
     ["unready unready slow ready", "4"],
     ["slow draining maint weightless", "1"],
     ["slow leaving weightless ready", "4"],
+    ["failing failing failing failing", "1 2 3 4"],
+    ["failing failing failing ready", "4"],
+    ["failing failing failing slow", "4"],
+    ["failing cold unready draining", "1 2"],
+    ["failing slow slow ready", "2 3 4"],
+    ["failing failing-maint draining unready", "1"],
   ])("with the members %j uses the servers %j", ([text, expected]) => {
     const withPorts = (list) => list.map((it) => ({ ...it, gossipPort: 7946 }));
     const harness = new PolicyHarness(config, withPorts(members("ready ready ready ready")));
@@ -66,10 +76,15 @@ test.for([
   expect(rotation(new PolicyHarness(config, list).decide())).toBe(expected);
 });
 
-test("an exclusive pool does not use a degraded primary", () => {
+test("the handler pool uses the failing servers of a role that has no others", () => {
+  const list = members("ready failing failing-api").map((it) => ({ ...it, gossipPort: 1 }));
+  expect(rotation(new PolicyHarness(handlerPool, list).decide())).toBe("1 3");
+});
+
+test.for(["slow", "failing"])("an exclusive pool does not use a %s primary", (condition) => {
   const config = withPool({ exclusive: { epochTag: "role_epoch", noPrimary: "refuse" } });
   const harness = new PolicyHarness(config, members("ready"));
-  expect(rotation(harness.setMembers(members("slow")))).toBe("");
+  expect(rotation(harness.setMembers(members(condition)))).toBe("");
 });
 
 test("servers that are slow in turn stay in rotation until one has been ready for 10 s", () => {
@@ -83,6 +98,38 @@ test("servers that are slow in turn stay in rotation until one has been ready fo
   expect(rotation(harness.advance(6_000))).toBe("1");
 });
 
+test.for(["ready", "slow"])(
+  "a failing server that becomes %s displaces the others only after 10 s",
+  (condition) => {
+    const harness = new PolicyHarness(edgeConfig, members("failing failing failing"));
+    const decision = harness.setMembers(members(`${condition} failing failing`));
+    expect(rotation(decision)).toBe("1 2 3");
+    expect(decision.deadline).toBe(harness.now + 10_000);
+    expect(rotation(harness.advance(10_000))).toBe("1");
+  },
+);
+
+test("a new ready server displaces the failing ones at once", () => {
+  const harness = new PolicyHarness(edgeConfig, members("failing failing"));
+  expect(rotation(harness.setMembers(members("failing failing ready")))).toBe("3");
+});
+
+test("servers that were failing a moment ago count towards a slow majority", () => {
+  const harness = new PolicyHarness(edgeConfig, members("failing failing ready"));
+  expect(rotation(harness.setMembers(members("slow slow ready")))).toBe("1 2 3");
+});
+
+test.for([
+  ["ready slow", "2"],
+  ["ready failing", "1"],
+])("with the members %j, of which the first is flapping, the pool uses %j", ([text, expected]) => {
+  const config = { ...edgeConfig, damping: { ...edgeConfig.damping, suppress: 1, reuse: 0.1 } };
+  const harness = new PolicyHarness(config, members("ready ready"));
+  harness.setMembers(members("failed ready"));
+  expect(rotation(harness.setMembers(members("ready ready")))).toBe("2");
+  expect(rotation(harness.setMembers(members(text)))).toBe(expected);
+});
+
 test("the first cold server to become ready displaces the others at once", () => {
   const harness = new PolicyHarness(edgeConfig, members("cold cold"));
   expect(rotation(harness.setMembers(members("ready cold")))).toBe("1");
@@ -94,6 +141,9 @@ test.for([
   ["ready slow", "drain", "2"],
   ["slow ready ready", "ready", "1 2 3"],
   ["slow slow", "ready", "1 2"],
+  ["failing failing", "drain", "2"],
+  ["ready failing", "out", "2"],
+  ["failing ready", "ready", "1 2"],
 ])("with the members %j, overriding the first to %s leaves %j", ([text, admission, expected]) => {
   const harness = new PolicyHarness(edgeConfig, members(text));
   harness.execute({ kind: "override", node: "web1", admission });
@@ -126,6 +176,19 @@ describe("with health checks", () => {
     const decision = harness.setMembers(members(after));
     expect(serverStates(decision)).toEqual(["web1 ready alive", "web2 drain suspected"]);
   });
+
+  test.for([
+    ["yes", "1"],
+    ["no", "2"],
+  ])(
+    "beside a failed member whose check says %j, a failing one leaves %j",
+    ([result, expected]) => {
+      const harness = startChecked("ready ready ready");
+      harness.checkResults.set("10.0.0.1:80", result);
+      harness.setMembers(members("failed ready ready"));
+      expect(rotation(harness.setMembers(members("failed failing unready")))).toBe(expected);
+    },
+  );
 
   test("a restart keeps the slow servers without a new check", () => {
     const harness = startChecked("slow slow ready");

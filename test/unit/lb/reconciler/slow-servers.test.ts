@@ -6,20 +6,23 @@ import { VirtualBalancer } from "../../../support/lb/virtual-balancer.js";
 
 const ready = { state: "ready" };
 const slow = { state: "starting", degraded: "slow" };
+const failing = { ...slow, degraded: "failing" };
 const never = Number.POSITIVE_INFINITY;
 
-/** Creates a balancer with the `probe` keys of lb.json, whose servers have the given latencies. */
+/** Creates a balancer with the `probe` keys of lb.json. Its servers accept every connection. */
 function createSite(probe = {}) {
   const keys = { name: "edge", pools: [{ members: "role=web", port: 80, probe }] };
   const [{ pools }] = decodeFilelessConfig(keys, { kind: "handlers" }, "test").balancers;
   const latencies = new Map();
   const signals = [];
   const harness = new VirtualBalancer({ pools }, true, {
-    probe: async ({ ip, probe: { timeout, tries }, signal }) => {
+    probe: async ({ extended, ip, probe: { path, timeout, tries }, signal }) => {
       if (signal) signals.push(signal);
-      const latency = latencies.get(ip);
-      await harness.host.sleep(latency < timeout ? latency : timeout * tries);
-      return latency < timeout ? "" : undefined;
+      const latency = path === undefined ? 1 : latencies.get(ip);
+      const limit = extended ? timeout : timeout * tries;
+      const aborted = new Promise((resolve) => signal?.addEventListener("abort", resolve));
+      await Promise.race([aborted, harness.host.sleep(latency < timeout ? latency : limit)]);
+      return latency < timeout && !signal?.aborted ? "" : undefined;
     },
   });
   harness.pushView();
@@ -96,6 +99,48 @@ test("removes a suspect within a second beside 60 extended checks, and aborts th
   await harness.stop();
   expect(signals.map(({ aborted }) => aborted)).toEqual(Array(50).fill(true));
 });
+
+test("aborts a new server's extended check when its member starts to drain", async () => {
+  const { rotationAfter, set, signals } = createSite();
+  set(1, 1);
+  await rotationAfter(3_000);
+  set(2, never, ready);
+  await rotationAfter(3_000);
+  expect(signals).toMatchObject([{ aborted: false }]);
+  set(2, never, { state: "draining" });
+  await rotationAfter(500);
+  expect(signals).toMatchObject([{ aborted: true }]);
+});
+
+test("returns stalled servers to rotation when the last ready one stalls too", async () => {
+  const { rotationAfter, set } = createSite();
+  for (const number of [1, 2, 3]) set(number, 1, ready);
+  await rotationAfter(3_000);
+  for (const number of [1, 2]) set(number, never, failing);
+  expect(await rotationAfter(2_000)).toEqual(["web3"]);
+  set(3, never, failing);
+  expect(await rotationAfter(200)).toEqual(["web1", "web2", "web3"]);
+});
+
+test.for([
+  [400, {}, true],
+  [1_900, {}, true],
+  [2_100, {}, false],
+  [400, { timeout: "200ms" }, false],
+])(
+  "a suspect that needs %d ms with the probe %j is suspended, and disputes its failure: %s",
+  async ([latency, probe, isDisputed]) => {
+    const { rotationAfter, set } = createSite(probe);
+    for (const number of [1, 2]) set(number, 1, ready);
+    await rotationAfter(3_000);
+    set(2, latency, ready, { suspected: true });
+    expect(await rotationAfter(600)).toEqual(["web1"]);
+    await rotationAfter(4_000);
+    set(2, latency, ready, { suspected: false, status: "failed" });
+    for (const duration of [200, 60_000])
+      expect(await rotationAfter(duration)).toEqual(isDisputed ? ["web1", "web2"] : ["web1"]);
+  },
+);
 
 test("reports whether slow servers are kept in rotation", async () => {
   const { harness, rotationAfter, set } = createSite();
