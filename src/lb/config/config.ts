@@ -72,6 +72,8 @@ export interface HandlerPoolTraits {
   readonly removesCrashedServers: true;
   /** The tag whose values divide the pool into services. Without it, the pool is one service. */
   readonly serviceTag: string;
+  /** The fraction of each service's servers that flap damping leaves in rotation. */
+  readonly dampingKeepShare: number;
 }
 
 /** Returns false if a server with these tags has no port that can be checked or monitored. */

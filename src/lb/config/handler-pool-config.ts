@@ -18,6 +18,8 @@ const traits: HandlerPoolTraits = {
   removesCrashedServers: true,
   // Scripts can maintain one backend for each role.
   serviceTag: "role",
+  // The panic threshold, which limits damping in other pools, is only one server here.
+  dampingKeepShare: 0.5,
 };
 
 /**

@@ -1,13 +1,13 @@
 import type { Instant } from "../../base/units.js";
 import type { PanicThreshold } from "./panic-threshold.js";
-import { type PoolContext, recordActiveSafeguard } from "./pool-context.js";
+import { groupByService, type PoolContext, recordActiveSafeguard } from "./pool-context.js";
 import { compareEntriesByKey, type PoolEntry } from "./pool-entries.js";
 import { isHeld } from "./server-state.js";
 
 /**
- * Selects the flapping servers to suppress. Those of alive members (`checked`) go worst first, without
- * going below the panic threshold. Among the `kept` servers, a flapping member stays out of rotation
- * even if its failure is disputed.
+ * Selects the flapping servers to suppress, worst first. Each service keeps at least its pool's
+ * `dampingKeepShare` and the panic threshold. `checked` are servers of alive members. Among the `kept`
+ * ones, a flapping member stays out of rotation although its failure is disputed.
  */
 export function selectDampedServers(
   ctx: PoolContext,
@@ -15,20 +15,31 @@ export function selectDampedServers(
   kept: readonly PoolEntry[],
   threshold: PanicThreshold,
 ): ReadonlySet<PoolEntry> {
-  const { damping, deadlines, now, overrides } = ctx;
+  const { candidates, damping, deadlines, now, overrides, pool } = ctx;
   const getEnd = ({ node }: PoolEntry): Instant => damping.suppressedUntil(now, node) ?? now;
-  const disputed = kept.filter((entry) => !isHeld(entry.state) && getEnd(entry) > now);
-  const flapping = checked.filter(
-    (entry) => getEnd(entry) > now && !overrides.isForced(entry.endpoint),
+  const isFlapping = (entry: PoolEntry): boolean =>
+    getEnd(entry) > now && !overrides.isForced(entry.endpoint);
+  const disputed = kept.filter((entry) => !isHeld(entry.state) && isFlapping(entry));
+  if (disputed.length === 0 && !checked.some(isFlapping)) return new Set();
+  deadlines.push(threshold.nextChange(now));
+  // A failing server is no substitute for one that works.
+  const working = checked.filter(
+    ({ endpoint }) => candidates.byKey.get(endpoint.key)?.degradation !== "failing",
   );
-  if (flapping.length > 0) deadlines.push(threshold.nextChange(now));
-  flapping.sort((a, b) => getEnd(b) - getEnd(a) || compareEntriesByKey(a, b));
-  const damped = flapping.slice(0, Math.max(0, checked.length - threshold.valueAt(now)));
-  if (damped.length === 0) return new Set(disputed);
+  const services = groupByService(pool, [...working, ...disputed], ({ endpoint }) => endpoint);
+  const damped = services.flatMap((servers) => {
+    const share = Math.ceil((pool.dampingKeepShare ?? 0) * servers.length);
+    const spare = servers.length - Math.max(share, threshold.valueAt(now));
+    const flapping = servers
+      .filter(isFlapping)
+      .sort((a, b) => getEnd(b) - getEnd(a) || compareEntriesByKey(a, b));
+    return flapping.slice(0, Math.max(0, spare));
+  });
+  if (damped.length === 0) return new Set();
   const until = Math.min(...damped.map(getEnd));
   deadlines.push(until);
   const reason =
     'flapping; out of rotation until the penalty decays or you run "gossipd lb forgive"';
   recordActiveSafeguard(ctx, "damped", damped, reason, until);
-  return new Set([...damped, ...disputed]);
+  return new Set(damped);
 }

@@ -4,7 +4,7 @@ import { addHandlerPool } from "../../../../src/lb/config/handler-pool-config.js
 import type { HealthCheckResult, HealthCheckTarget } from "../../../../src/lb/policy/decision.js";
 import { BalancerPolicy } from "../../../../src/lb/policy/policy.js";
 import { selectWatchedMembers } from "../../../../src/lb/watched-members.js";
-import { createView, member } from "../../../support/lb/policy.js";
+import { createView, member, PolicyHarness, readyNodes } from "../../../support/lb/policy.js";
 
 const config = addHandlerPool(undefined, "role=web", "");
 const members = [member("web1", { gossipPort: 7946 }), member("web2", { tags: { port: "80" } })];
@@ -95,3 +95,52 @@ describe.for([{ isolated: false }, { isolated: true }])(
     });
   },
 );
+
+describe("flap damping", () => {
+  const [balancer] = addHandlerPool(undefined, "role", "").balancers;
+
+  /** Crashes each of the `flapping` members five times. A member's role is its name's prefix. */
+  function flap(names, flapping) {
+    const list = (failed = []) =>
+      names.map((name, index) => {
+        const tags = { role: name.slice(0, 3), port: "80" };
+        const alive = member(name, { ip: `10.0.0.${index + 1}`, tags });
+        return failed.includes(name) ? { ...alive, status: "failed", crashed: true } : alive;
+      });
+    const harness = new PolicyHarness(balancer);
+    const setResults = (result) => {
+      for (const { ip } of list()) harness.checkResults.set(`${ip}:80`, result);
+    };
+    for (let round = 0; round < 5; round += 1) {
+      setResults("yes");
+      harness.setMembers(list());
+      setResults("no");
+      harness.setMembers(list(flapping));
+    }
+    setResults("yes");
+    harness.setMembers(list());
+    return (failed) => {
+      const decision = harness.setMembers(list(failed));
+      return readyNodes(decision, decision.desired.pools[0].name);
+    };
+  }
+
+  test.for([
+    ["api1 web1", "api1", "api1 web1"],
+    ["api1 api2 web1", "api1", "api2 web1"],
+    ["api1 api2 web1", "api1 api2", "api2 web1"],
+    ["api1 api2 api3 web1 web2", "api1 api2 api3 web1", "api2 api3 web2"],
+    ["web1 web2 web3 web4", "web1 web2 web3 web4", "web3 web4"],
+  ])("of %j, when %j flap, keeps %j", ([names, flapping, expected]) => {
+    const listRotation = flap(names.split(" "), flapping.split(" "));
+    expect(listRotation().join(" ")).toBe(expected);
+  });
+
+  test.for([
+    ["api1 web1", "api1 web1"],
+    ["api1 api2", "api2"],
+  ])("of %j, when the first flaps and then disputes a failure, keeps %j", ([names, expected]) => {
+    const listRotation = flap(names.split(" "), ["api1"]);
+    expect(listRotation(["api1"]).join(" ")).toBe(expected);
+  });
+});
