@@ -223,17 +223,21 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       expectSameEnvironment("query");
     });
 
-    test("logs handler runs in Serf's format", () => {
+    test("logs handler runs in Serf's format", async () => {
+      await serfAgent.cli(["event", "-coalesce=false", "logged"]);
+      await openQuery(serfAgent, "load");
+      await openQuery(serfAgent, "fails");
       for (const agent of [serfAgent, gossipdAgent]) {
-        const { output } = agent;
-        expect(output).toMatch(/\[INFO\] {1,2}agent: Received event: member-join\n/);
-        expect(output).toMatch(/\[INFO\] {1,2}agent: Received event: user-event: deploy\n/);
-        expect(output).toMatch(/\[INFO\] {1,2}agent: Received event: query: load\n/);
-        expect(output).toMatch(/\[DEBUG\] agent: Event 'query' script output: 0\.42(\n|\\n)/);
-        expect(output).toMatch(/\[ERR\] agent: Error invoking script 'cd .*/);
+        for (const line of [
+          /\[INFO\] {1,2}agent: Received event: member-join\n/,
+          /\[INFO\] {1,2}agent: Received event: user-event: logged\n/,
+          /\[INFO\] {1,2}agent: Received event: query: load\n/,
+          /\[DEBUG\] agent: Event 'query' script output: 0\.42(\n|\\n)/,
+          /\[ERR\] agent: Error invoking script 'cd .*/,
+          agent === serfAgent ? /': exit status 1\n/ : /': exit status 1 output=never details=/,
+        ])
+          await expect.poll(() => agent.output).toMatch(line);
       }
-      expect(serfAgent.output).toContain("': exit status 1\n");
-      expect(gossipdAgent.output).toContain("': exit status 1 output=never details=");
     });
 
     test("backends.sh prints the same list for every CLI and agent", async () => {
