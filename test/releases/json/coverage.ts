@@ -33,15 +33,18 @@ export function findCoverageGaps(json: JsonSurface, observed: readonly string[])
       .filter((kind) => !json.lines.some((line) => line.endsWith(`.kind = ${kind}`)))
       .map((kind) => `the OpenAPI document has the kind ${kind}, but no derived output does`),
   ];
-  // Every event kind in the event history also appears in the event stream and the `gossipd-why`
-  // response.
+  // Every event kind in the event history also appears in the OpenAPI document, the event stream and
+  // the `gossipd-why` response.
   const historyPrefix = "GET /v1/chronicle | .entries[].deed.kind = ";
   for (const line of json.lines.filter((fact) => fact.startsWith(historyPrefix))) {
+    const kind = line.slice(historyPrefix.length);
+    if (!observed.includes(`http Deed.kind may be ${kind}`))
+      gaps.push(`the OpenAPI document lacks the event kind ${kind}`);
     for (const prefix of [
       "GET /v1/events | .deed.deed.kind",
       "gossipd-why response | .items[][0]",
     ]) {
-      const expected = `${prefix} = ${line.slice(historyPrefix.length)}`;
+      const expected = `${prefix} = ${kind}`;
       if (!lines.has(expected)) gaps.push(`${expected} is missing`);
     }
   }

@@ -1,9 +1,6 @@
 import { expect, test } from "vitest";
 import { httpRoutes } from "../../../src/http/app.js";
-import { agentEventKinds } from "../../../src/observe/why/event-descriptors.js";
-import type { Schema } from "../../support/http/json-schema.js";
 import {
-  openapi,
   paths,
   validateAgainstSchema,
   validateResponse,
@@ -125,12 +122,6 @@ test.for([...routed])("%s accepts exactly the documented methods", async (path) 
     if (response.status !== 404 && response.status !== 405) served.push(method.toLowerCase());
   }
   expect(served).toEqual(Object.keys(paths[path] ?? {}).toSorted());
-});
-
-// The compiler checks that agentEventKinds is complete, through the table that it is derived from.
-test("the OpenAPI document lists every agent event kind", () => {
-  const { Deed } = openapi.components.schemas as Readonly<Record<string, Schema>>;
-  expect(Deed?.properties?.kind?.enum?.toSorted()).toEqual(agentEventKinds.toSorted());
 });
 
 test("every stream event matches its documented schema", async () => {
