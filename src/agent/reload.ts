@@ -2,31 +2,44 @@ import { asOperatorErrorOrRethrow, OperatorError } from "../base/errors.js";
 import type { WarningCallback } from "../base/json/trailing-data.js";
 import { lazyImport } from "../base/lazy-import.js";
 import type { ReloadResult } from "../observe/introspection-methods.js";
-import { type ConfigInputs, loadConfig } from "./config/config.js";
+import { type AgentConfig, type ConfigInputs, loadConfig } from "./config/config.js";
 import { throwConfigError } from "./config/config-errors.js";
 import { loadAndCheckLbConfig } from "./config/lb-config.js";
 import { listKeysNeedingRestart } from "./config/reloadable-settings.js";
 import type { AgentContext } from "./context.js";
+import { findUnappliedFiles } from "./disk/unapplied-files.js";
 import type { AgentStatusPrinter } from "./log/agent-output.js";
-import { checkHandlersInBackground } from "./preflight/handler-checks.js";
+import {
+  checkHandlersInBackground,
+  formatHandlerWarning,
+  logHandlerProblems,
+} from "./preflight/handler-checks.js";
+
+/**
+ * Who has asked for a reload: SIGHUP, SIGHUP from a service manager that waits for the result file, or
+ * `gossipd reload`.
+ */
+type ReloadRequester = "signal" | "service manager" | "client";
 
 /**
  * Reads the configuration again and applies it, printing the progress.
  *
  * As in Serf, a reload can be applied in part: an invalid log level does not hold back the other
- * settings. `gossipd reload` and a service manager report a reload as one success or failure, so with
- * `isAllOrNothing` nothing is applied unless the configuration would also pass a restart.
+ * settings. `gossipd reload` and a service manager report a reload as one success or failure, so for
+ * them nothing is applied unless the configuration would also pass a restart.
  */
 export async function reloadAgent(
   context: AgentContext,
   inputs: ConfigInputs,
   output: Pick<AgentStatusPrinter, "status">,
-  { isAllOrNothing }: { readonly isAllOrNothing: boolean },
+  requester: ReloadRequester,
 ): Promise<ReloadResult> {
-  const { dns, environment, lbComponent, liveSettings, log } = context;
+  const { dns, files, lbComponent, liveSettings, log, tags } = context;
   output.status("info", "Reloading configuration...");
   const warnings: string[] = [];
   const warn: WarningCallback = (warning) => {
+    // The validation has read the same files.
+    if (warnings.includes(warning)) return;
     warnings.push(warning);
     output.status("warn", warning);
   };
@@ -36,23 +49,28 @@ export async function reloadAgent(
     output.status("error", message);
   };
   try {
-    const hasLbChanged = isAllOrNothing && (await validateAndReloadLb(context, inputs));
+    const hasLbChanged =
+      requester !== "signal" && (await validateAndReloadLb(context, inputs, warn));
     const config = loadConfig(inputs, throwConfigError, warn);
     for (const warning of config.warnings) warn(warning);
     const settingsDiffer = liveSettings.differsFrom(config.settings);
     const { levelError, tagsError } = liveSettings.reload(config);
     if (levelError !== undefined) report(levelError);
-    checkHandlersInBackground(config.handlers, environment(), log);
+    const running = { settings: liveSettings.settings, keyring: files.keyring, tags };
+    const unapplied = findUnappliedFiles(config, running);
+    for (const warning of unapplied) warn(warning);
     // Always reload the load balancer configuration, because its file may have changed even if no
     // setting did.
-    const [result] = await Promise.all([
+    const [result, handlerWarnings] = await Promise.all([
       lbComponent.reload(
         () => loadAndCheckLbConfig(config, warn, liveSettings.settings),
         (error) => errors.push(error.message),
       ),
+      checkHandlers(context, config, requester),
       dns.reload(config.settings),
     ]);
-    if (result === "unchanged" && !hasLbChanged && !settingsDiffer)
+    warnings.push(...handlerWarnings);
+    if (result === "unchanged" && !hasLbChanged && !settingsDiffer && unapplied.length === 0)
       log.info({}, "configuration is unchanged");
     const reason = await tagsError;
     if (reason !== undefined) errors.push(`Failed to update tags: ${reason}`);
@@ -73,9 +91,11 @@ export async function reloadAgent(
 async function validateAndReloadLb(
   { lbComponent, liveSettings, tags }: AgentContext,
   inputs: ConfigInputs,
+  warn: WarningCallback,
 ): Promise<boolean> {
   const { checkConfig } = await lazyImport(() => import("./preflight/config-check.js"));
   const { config, errorLines } = await checkConfig(inputs);
+  for (const warning of config.warnings) warn(warning);
   if (errorLines.length > 0) throw new OperatorError(errorLines.join("\n"));
   liveSettings.validate(config.settings);
   tags.validateConfigured(config.settings.tags);
@@ -89,4 +109,16 @@ async function validateAndReloadLb(
   if (result === "rejected")
     throw new OperatorError(`The load balancer configuration was rejected: ${reason}`);
   return result === "changed";
+}
+
+/** Logs the handlers' problems. Only a client can be shown them, so only its reload waits for them. */
+async function checkHandlers(
+  { environment, log }: AgentContext,
+  { handlers }: AgentConfig,
+  requester: ReloadRequester,
+): Promise<readonly string[]> {
+  if (requester === "client")
+    return (await logHandlerProblems(handlers, environment(), log)).map(formatHandlerWarning);
+  checkHandlersInBackground(handlers, environment(), log);
+  return [];
 }

@@ -265,10 +265,8 @@ class AgentRunner implements SignalReceiver {
   }
 
   async #reload(agent: Agent): Promise<void> {
-    const isAllOrNothing = this.#writeResult !== undefined;
-    const { errors } = await reloadAgent(agent.context, this.#inputs, this.#output, {
-      isAllOrNothing,
-    });
+    const requester = this.#writeResult === undefined ? "signal" : "service manager";
+    const { errors } = await reloadAgent(agent.context, this.#inputs, this.#output, requester);
     if (!this.#isUp) return;
     const error = catchOperatorError(() => this.#writeResult?.(errors));
     if (error !== undefined) this.#printError(error.message);
@@ -278,7 +276,7 @@ class AgentRunner implements SignalReceiver {
   async #reloadForClient(context: AgentContext): Promise<ReloadResult> {
     if (this.#isExiting || this.#agent?.isLeaving)
       throw new OperatorError("the agent is shutting down");
-    return await reloadAgent(context, this.#inputs, this.#output, { isAllOrNothing: true });
+    return await reloadAgent(context, this.#inputs, this.#output, "client");
   }
 
   /**

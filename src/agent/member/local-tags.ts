@@ -127,6 +127,13 @@ export class LocalTagStore {
     this.#validate(this.#computeUpdate(set, remove));
   }
 
+  /** Returns the names of the persistent tags that would change if the agent started with `stored`. */
+  listDifferences(stored: Tags): readonly string[] {
+    const { defaults, persistent } = this.#layers;
+    const { remove, set } = diffTags(persistent, omitManagedState(stored, defaults));
+    return [...set.keys(), ...remove].sort();
+  }
+
   #computeUpdate(set: Tags, remove: readonly string[]): TagLayers {
     const changesState = set.has(stateTagName) || remove.includes(stateTagName);
     if (this.#isStopping && changesState && !isDrainingOrInMaintenance(set)) {

@@ -31,22 +31,33 @@ export async function findHandlerProblems(
   return findings.filter(({ result }) => result === "fail");
 }
 
-/** Logs the problems of a running agent's handlers, without delaying the agent or its exit. */
+/** Formats a result of {@link findHandlerProblems} as a warning of `config check` or of a reload. */
+export function formatHandlerWarning({ about, found }: Finding): string {
+  return `Warning: ${about}: ${found}`;
+}
+
+/** Logs and returns the problems of a running agent's handlers. A failure to check is only logged. */
+export async function logHandlerProblems(
+  handlers: readonly AnyHandlerSpec[],
+  env: Environment,
+  log: StructuredLogger,
+): Promise<readonly Finding[]> {
+  try {
+    const problems = await findHandlerProblems(handlers, env);
+    for (const { about, found, remedy } of problems)
+      log.warn({ problem: `${about}: ${found}`, fix: remedy[0] }, "event handler may not work");
+    return problems;
+  } catch (error) {
+    log.warn({ reason: asOperatorErrorOrRethrow(error).message }, "failed to check event handlers");
+    return [];
+  }
+}
+
+/** Like {@link logHandlerProblems}, but delays neither the agent nor its exit. */
 export function checkHandlersInBackground(
   handlers: readonly AnyHandlerSpec[],
   env: Environment,
   log: StructuredLogger,
 ): void {
-  const check = async (): Promise<void> => {
-    try {
-      for (const { about, found, remedy } of await findHandlerProblems(handlers, env))
-        log.warn({ problem: `${about}: ${found}`, fix: remedy[0] }, "event handler may not work");
-    } catch (error) {
-      log.warn(
-        { reason: asOperatorErrorOrRethrow(error).message },
-        "failed to check event handlers",
-      );
-    }
-  };
-  setTimeout(check, checkDelay).unref();
+  setTimeout(() => logHandlerProblems(handlers, env, log), checkDelay).unref();
 }

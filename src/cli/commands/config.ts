@@ -10,7 +10,7 @@ import {
   toRedactedConfigValue,
 } from "../../agent/config/settings.js";
 import { checkConfig } from "../../agent/preflight/config-check.js";
-import { findHandlerProblems } from "../../agent/preflight/handler-checks.js";
+import { findHandlerProblems, formatHandlerWarning } from "../../agent/preflight/handler-checks.js";
 import { createUnknownSubcommandError, UsageError } from "../argv.js";
 import { type CliCommand, markFlagsInherited, type ParsedArgs, type Terminal } from "../command.js";
 import {
@@ -41,7 +41,7 @@ const checkCommand: CliCommand = {
   run: async (args, terminal) => {
     const { config, errorLines: errors, hasMistakes } = await checkArguments(args, terminal);
     const problems = await findHandlerProblems(config.handlers, terminal.env);
-    const handlerWarnings = problems.map(({ about, found }) => `Warning: ${about}: ${found}`);
+    const handlerWarnings = problems.map(formatHandlerWarning);
     const lines = [...config.warnings, ...handlerWarnings, ...errors];
     for (const line of lines) terminal.out(`${escapeControlCharacters(line)}\n`);
     if (errors.length > 0) return 1;

@@ -2,6 +2,7 @@ import { OperatorError } from "../../base/errors.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { UsageError } from "../argv.js";
 import type { CliCommand } from "../command.js";
+import { escapeControlCharacters } from "../output.js";
 import { callAgent, rpcFlags } from "../rpc-options.js";
 
 /** A reload waits for a running reconciliation, and for the broadcast of changed tags. */
@@ -11,7 +12,7 @@ export const reloadCommand: CliCommand = {
   name: "reload",
   usage: "[options]",
   description:
-    'Reloads the agent\'s configuration files, and returns once the changes are in effect. The command lists the changed keys that require a restart. Unlike SIGHUP, it does not affect the application of "gossipd run". If the configuration is invalid, the agent keeps the previous one and the exit code is 1.',
+    'Reloads the agent\'s configuration files, and returns once the changes are in effect. The command prints the warnings of "gossipd config check", and lists what it has not applied: changed keys that require a restart, and a keyring or tags file that differs from what the agent uses. Unlike SIGHUP, it does not affect the application of "gossipd run". If the configuration is invalid, the agent keeps the previous one and the exit code is 1.',
   examples: { "Apply changes to the local agent's configuration files": "reload" },
   options: rpcFlags,
   run: async (args, terminal) => {
@@ -28,7 +29,7 @@ export const reloadCommand: CliCommand = {
       );
     }
     const { errors, isApplied, needsRestart, warnings } = result;
-    for (const warning of warnings) terminal.err(`${warning}\n`);
+    for (const warning of warnings) terminal.err(`${escapeControlCharacters(warning)}\n`);
     if (needsRestart.length > 0)
       terminal.err(
         `Warning: restart the agent to apply the changes to ${needsRestart.join(", ")}.\n`,
