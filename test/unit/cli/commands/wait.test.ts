@@ -4,6 +4,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { formatAddress } from "../../../../src/base/cluster/address.js";
 import type { Member } from "../../../../src/base/cluster/member.js";
 import { runCommandLine } from "../../../../src/cli/main.js";
+import { createServingCondition } from "../../../../src/cli/serving-wait-condition.js";
 import { createMembershipSettledCondition } from "../../../../src/cli/wait-conditions.js";
 import type { LocalAgentInfo } from "../../../../src/observe/member-info.js";
 import { MemberListDigest } from "../../../../src/observe/view/view-digest.js";
@@ -471,6 +472,21 @@ describe("wait -serving", () => {
     expect(await check(await startCluster(verdicts, options))).toMatchObject({
       code: 2,
       stdout: `Condition not met: 0 of 1 member serving with tag role=web\n  a: ${reason}\n`,
+    });
+  });
+
+  test("does not count an earlier verdict of a balancer that has stopped responding", async () => {
+    const fakeAgent = await startCluster([serving, serving]);
+    const respond = fakeAgent.api.onQuery;
+    const agent = await RpcClient.connect({ host: "127.0.0.1", port: fakeAgent.port, authKey: "" });
+    onTestFinished(() => agent.close());
+    const filter = { name: "a", status: "alive", tags: new Map() };
+    const condition = createServingCondition(filter, 1, false);
+    expect(await condition(agent)).toMatchObject({ isMet: true });
+    fakeAgent.api.onQuery = (query) => respond(query).filter(({ from }) => from !== "lb2");
+    expect(await condition(agent)).toMatchObject({
+      isMet: false,
+      details: ["a: edge on lb2: no response"],
     });
   });
 

@@ -19,7 +19,7 @@ function startPool(selector = "role") {
   const [config] = lb.balancers;
   let progress = { servers: [], isApplied: true, possiblyKept: [] };
   const attach = vi.fn();
-  const handlers = { attach, setTarget() {}, retryNow() {}, readProgress: () => progress };
+  const handlers = { attach, setTarget() {}, retryNow: vi.fn(), readProgress: () => progress };
   const stateStore = { read() {}, write() {}, flushSync() {} };
   const proxy = new HandlerPoolProxy(config, config.proxy, handlers as PoolHandlers, {
     now: () => host.now(),
@@ -42,7 +42,16 @@ function startPool(selector = "role") {
     progress = { ...progress, isApplied: false };
     attach.mock.lastCall[0].onChange();
   };
-  return { balancer, host, log: host.log, proxy, reportPendingRun, reportRun, setMembers };
+  return {
+    balancer,
+    handlers,
+    host,
+    log: host.log,
+    proxy,
+    reportPendingRun,
+    reportRun,
+    setMembers,
+  };
 }
 
 function format(balancer, width = Number.POSITIVE_INFINITY): string {
@@ -98,6 +107,15 @@ test("does not confirm a version if the handlers get more work while the proxy i
   balancer.execute({ kind: "apply" });
   await host.advance(1_000);
   expect(balancer.status()).toMatchObject({ condition: "waiting", applied: null });
+});
+
+test("wakes the handlers after a pause, although the target has not changed", async () => {
+  const { balancer, handlers, setMembers } = startPool();
+  await setMembers([createMember("web1", { tags: { role: "web" } })]);
+  balancer.execute({ kind: "pause" });
+  expect(handlers.retryNow).not.toHaveBeenCalled();
+  balancer.execute({ kind: "resume" });
+  expect(handlers.retryNow).toHaveBeenCalledOnce();
 });
 
 const [api, web] = [{ role: "api" }, { role: "web" }];
