@@ -3,7 +3,7 @@ import type { IncomingMessage } from "node:http";
 import { connect, type NetConnectOpts, type Socket } from "node:net";
 import { formatDuration } from "../base/time/duration.js";
 import { type Millis, maxTimerDelay } from "../base/units.js";
-import { scheduleTimeout } from "./timers.js";
+import { scheduleAfterPoll } from "./timers.js";
 
 /** A probe has used up all of its time. */
 export class ProbeTimeoutError extends Error {}
@@ -20,7 +20,7 @@ export function probeSocket<T>(
 ): Promise<T> {
   const socket = connect(target);
   if (connectTimeout !== undefined) {
-    const cancel = scheduleTimeout(connectTimeout, () =>
+    const cancel = scheduleAfterPoll(connectTimeout, () =>
       socket.destroy(new Error(`not connected after ${formatDuration(connectTimeout)}`)),
     );
     socket.once("connect", cancel).once("close", cancel);
@@ -73,7 +73,8 @@ function settleAndDestroy<T>(
   // An error that arrives after the result is known must not crash the process.
   connection.on("error", () => {});
   return new Promise<T>((resolve, reject) => {
-    const cancel = scheduleTimeout(timeout, () =>
+    // If this process was starved of CPU time, a timely response may be waiting in the socket.
+    const cancel = scheduleAfterPoll(timeout, () =>
       reject(new ProbeTimeoutError(`timed out after ${formatDuration(timeout)}`)),
     );
     result.finally(cancel).then(resolve, reject);
