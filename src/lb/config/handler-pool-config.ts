@@ -14,6 +14,8 @@ const traits: HandlerPoolTraits = {
   hasFixedLimit: true,
   // There is no proxy configuration that names the protocol.
   detectsProtocol: true,
+  // The proxy's servers cannot be read back, and the first list removes those that it omits.
+  checksDuringWarmUp: true,
   // Scripts expect every departure, as in Serf.
   removesCrashedServers: true,
   // Scripts can maintain one backend for each role.

@@ -86,7 +86,7 @@ export class InitialCheck {
  * Returns the check to start with. A degraded server would not pass the pool's own, so a slow one gets
  * the extended check, and a failing one only has to accept a connection.
  */
-export function getFirstCheckTarget(
+function getFirstCheckTarget(
   ctx: PoolContext,
   endpoint: ServiceEndpoint,
 ): HealthCheckTarget | undefined {
@@ -97,6 +97,17 @@ export function getFirstCheckTarget(
   if (degradation === "failing" || ctx.pool.detectsProtocol)
     return { ...target, probe: { ...target.probe, path: undefined } };
   return extend(target, lateResponseLimit, lateResponseLimit) ?? target;
+}
+
+/** Requests the first check of every candidate that may enter rotation, and returns those checks. */
+export function requestFirstChecks(ctx: PoolContext): readonly HealthCheckTarget[] {
+  return [...ctx.candidates.byKey.values()].flatMap((candidate) => {
+    const mayServe = candidate.requestedState === "ready" || candidate.degradation !== undefined;
+    const target = mayServe ? getFirstCheckTarget(ctx, candidate) : undefined;
+    if (target === undefined) return [];
+    requestHealthCheck(ctx, candidate, target);
+    return target;
+  });
 }
 
 export function isAwaitingFirstResult(ctx: PoolContext, endpoint: ServiceEndpoint): boolean {

@@ -31,13 +31,8 @@ import type {
 import { ExclusivePoolPolicy } from "./exclusive-pool.js";
 import { restoreEndpoints } from "./file-servers.js";
 import { FlapDamping } from "./flap-damping.js";
-import { getFirstCheckTarget } from "./initial-check.js";
-import {
-  type PoolContext,
-  type PoolPolicy,
-  recordActiveSafeguard,
-  requestHealthCheck,
-} from "./pool-context.js";
+import { requestFirstChecks } from "./initial-check.js";
+import { type PoolContext, type PoolPolicy, recordActiveSafeguard } from "./pool-context.js";
 import { PoolEntryTable } from "./pool-entries.js";
 import { resolveServices } from "./service-claims.js";
 import { ServiceTable } from "./service-table.js";
@@ -69,6 +64,8 @@ export class BalancerPolicy {
   /** Time of the latest decision or command. */
   #now: Instant = 0;
   #start: Instant = 0;
+  /** The first health checks whose results the warm-up waits for. */
+  #warmUpChecks: readonly HealthCheckTarget[] = [];
   #wasIsolated = false;
   #reconnectedAt: Instant = Number.NEGATIVE_INFINITY;
 
@@ -99,7 +96,7 @@ export class BalancerPolicy {
     readFile?: () => FileRouting,
   ): PolicyDecision {
     const serviceTable = this.#initialize(now);
-    const written = this.#advanceWarmUp(now, view, readFile);
+    const written = this.#advanceWarmUp(now, view, healthChecks, readFile);
     if (this.#wasIsolated && !view.health.isolated) this.#reconnectedAt = now;
     this.#wasIsolated = view.health.isolated;
     const membersByName = indexMembersByName(view, this.#addressOwners.update(now, view));
@@ -243,10 +240,13 @@ export class BalancerPolicy {
   #advanceWarmUp(
     now: Instant,
     view: MembershipView,
+    healthChecks: HealthCheckResults,
     readFile?: () => FileRouting,
   ): ReadonlyMap<string, readonly FileServer[]> {
     const hadEnded = this.#warmUp.endedAt !== undefined;
-    this.#warmUp.update(now, view);
+    const isAwaitingChecks = this.#warmUpChecks.some((it) => healthChecks.result(it) === "unknown");
+    this.#warmUpChecks = [];
+    this.#warmUp.update(now, view, isAwaitingChecks);
     if (hadEnded || this.#warmUp.endedAt === undefined || readFile === undefined) return new Map();
     const { routes, servers } = readFile();
     const byPool = groupBy(servers, ({ pool }) => pool);
@@ -274,11 +274,7 @@ export class BalancerPolicy {
     const now = this.#start;
     const trial: PoolContext = { ...ctx, now, holds: [], deadlines: [], flapped: new Set() };
     this.#createPool(ctx.pool, now, pool.serialize(now)).decide(trial);
-    // Members without a port need no check, so they would be the only servers of the first decision
-    // unless the results for the others are at hand.
-    if (ctx.pool.isPortOptional)
-      for (const candidate of ctx.candidates.byKey.values())
-        requestHealthCheck(ctx, candidate, getFirstCheckTarget(ctx, candidate));
+    if (ctx.pool.checksDuringWarmUp) this.#warmUpChecks = requestFirstChecks(ctx);
     ctx.holds.push(...trial.holds.map((trialHold) => ({ ...trialHold, until: undefined })));
     const reason = "waiting for the agent to join the cluster and for membership to stabilise";
     if (!ctx.holds.some(({ kind }) => kind === "warm-up"))

@@ -4,7 +4,13 @@ import { addHandlerPool } from "../../../../src/lb/config/handler-pool-config.js
 import type { HealthCheckResult, HealthCheckTarget } from "../../../../src/lb/policy/decision.js";
 import { BalancerPolicy } from "../../../../src/lb/policy/policy.js";
 import { selectWatchedMembers } from "../../../../src/lb/watched-members.js";
-import { createView, member, PolicyHarness, readyNodes } from "../../../support/lb/policy.js";
+import {
+  createView,
+  member,
+  PolicyHarness,
+  readyNodes,
+  webMembers,
+} from "../../../support/lb/policy.js";
 
 const config = addHandlerPool(undefined, "role=web", "");
 const members = [member("web1", { gossipPort: 7946 }), member("web2", { tags: { port: "80" } })];
@@ -20,6 +26,21 @@ test("checks only the members with a port tag, and admits all members in the fir
   expect(targets).toMatchObject([{ ip: "10.0.0.2", port: 80 }]);
   const { desired } = policy.decide(config.settleTime, createView(members), { result });
   expect(desired.pools[0]?.servers).toMatchObject([{ admission: "ready" }, { admission: "ready" }]);
+});
+
+test.for([
+  ["its check passes", 3_000, "yes", ["web1", "web2"]],
+  ["its check fails", 3_000, "no", ["web1"]],
+  ["the limit of the warm-up", 9_000, undefined, ["web1"]],
+])("delays the first list for an unchecked server until %s", ([, after, result, expected]) => {
+  const servers = webMembers(2, { tags: { port: "80" } });
+  const harness = new PolicyHarness(config.balancers[0], servers, true);
+  harness.checkResults.set("10.0.0.1:80", "yes");
+  expect(harness.advance(after).desired.frozen).toBe(true);
+  if (result !== undefined) harness.checkResults.set("10.0.0.2:80", result);
+  const decision = harness.advance(result === undefined ? 1_000 : 0);
+  expect(decision.desired.frozen).toBe(false);
+  expect(readyNodes(decision)).toEqual(expected);
 });
 
 test("admits more servers than the default of max_servers, which its user cannot set", () => {
