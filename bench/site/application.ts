@@ -2,7 +2,8 @@
 //
 // A web application with one worker, so health checks wait in the same queue as other requests.
 // `/fault?status=503&delay=1200` sets the status of later responses, and how long each then waits for a
-// database without occupying the worker. `/pid` returns the process ID.
+// database without occupying the worker. `stall=18000` blocks the worker for that long. `/pid` returns the
+// process ID.
 import { createServer } from "node:http";
 
 const [name = "", ip, port, workMillis] = process.argv.slice(2);
@@ -16,6 +17,7 @@ createServer((request, response) => {
     response.end(String(process.pid));
   } else if (pathname === "/fault") {
     fault = searchParams;
+    workerFreeAt = Math.max(workerFreeAt, performance.now() + Number(fault.get("stall") ?? 0));
     response.end();
   } else {
     const now = performance.now();

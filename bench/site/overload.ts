@@ -11,11 +11,11 @@ import { withNetwork } from "../failover/network.js";
 import { readVersion, resolveCommand } from "../peers/kinds.js";
 import { parseInteger } from "../peers/options.js";
 import { SampleTable } from "./sample-table.js";
-import { applicationPort, SiteServer } from "./site-server.js";
+import { applicationPort, type Fault, SiteServer } from "./site-server.js";
 
 export const overloadUsage = `  overload [--rounds 2]
-      Count the requests that HAProxy serves and loses in a traffic surge and with a slow database,
-      with the README's script, with -lb and with a fixed list of servers. Needs root.
+      Count the requests that HAProxy serves and loses in a traffic surge and with a slow or locked
+      database, with the README's script, with -lb and with a fixed list of servers. Needs root.
 `;
 
 interface Setup {
@@ -26,9 +26,10 @@ interface Setup {
 
 interface Incident {
   readonly title: string;
-  /** Each client sends one request per second, or as many as it can if responses take longer. */
+  /** The number of requests per second, unless all clients are waiting for a response. */
+  readonly rate: number;
   readonly clients: number;
-  readonly databaseDelay: Millis;
+  readonly fault: Fault;
 }
 
 const setups: readonly Setup[] = [
@@ -42,10 +43,12 @@ const workTime: Millis = 100;
 const settleTime: Millis = 5_000;
 const incidentTime: Millis = 30_000;
 
-/** In both incidents, a response takes longer than the readiness check's timeout of one second. */
+/** In each incident, a response takes longer than the readiness check's timeout of one second. */
 const incidents: readonly Incident[] = [
-  { title: "Surge", clients: 16 * poolSize, databaseDelay: 0 },
-  { title: "Slow database", clients: 4 * poolSize, databaseDelay: 1_200 },
+  { title: "Surge", rate: 16 * poolSize, clients: 16 * poolSize, fault: {} },
+  { title: "Slow database", rate: 4 * poolSize, clients: 4 * poolSize, fault: { delay: 1_200 } },
+  // There are enough clients for requests to keep arriving throughout the stall.
+  { title: "Stall", rate: 4 * poolSize, clients: 100 * poolSize, fault: { stall: 18_000 } },
 ];
 
 export async function benchOverload(args: readonly string[]): Promise<void> {
@@ -96,8 +99,8 @@ async function playIncident(
     }
     await waitUntilAllServe(recipe, servers);
     await pause(settleTime);
-    for (const server of servers) await server.setFault({ delay: incident.databaseDelay });
-    const load = startLoad(recipe, incident.clients);
+    for (const server of servers) await server.setFault(incident.fault);
+    const load = startLoad(recipe, incident);
     await pause(incidentTime);
     return await load.stop();
   } finally {
@@ -118,7 +121,7 @@ async function writeFixedList(
 }
 
 async function waitUntilAllServe(recipe: Recipe, servers: readonly SiteServer[]): Promise<void> {
-  const load = startLoad(recipe, servers.length);
+  const load = startLoad(recipe, { clients: servers.length, rate: servers.length });
   try {
     for (const { name } of servers)
       await eventually(`${name} serves`, () => load.responseCount(name) > 0);
@@ -127,11 +130,14 @@ async function waitUntilAllServe(recipe: Recipe, servers: readonly SiteServer[])
   }
 }
 
-function startLoad({ target }: Recipe, clients: number): LoadGenerator {
+function startLoad(
+  { target }: Recipe,
+  { clients, rate }: Pick<Incident, "clients" | "rate">,
+): LoadGenerator {
   return LoadGenerator.start({
     target,
     clients: { fresh: clients },
-    rate: clients,
-    requestTimeout: 20_000,
+    rate,
+    requestTimeout: 30_000,
   });
 }

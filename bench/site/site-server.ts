@@ -7,6 +7,13 @@ import { resolveCommand } from "../peers/kinds.js";
 
 export const applicationPort = 8_080;
 
+/** See application.ts. */
+export interface Fault {
+  readonly delay?: Millis;
+  readonly stall?: Millis;
+  readonly status?: number;
+}
+
 /** A host that runs application.ts. Its processes end when the network is removed. */
 export class SiteServer {
   readonly host: Host;
@@ -35,7 +42,7 @@ export class SiteServer {
     return new ManagedProcess(this.name, this.#command, this.host);
   }
 
-  /** Starts the application under `gossipd run`, as the README does. */
+  /** Starts the application under `gossipd run`, with an HTTP check and otherwise default settings. */
   startWithGossipd(seed: Host, flags: readonly string[] = []): AgentProcess {
     return new AgentProcess([...resolveCommand("gossipd"), "run"], {
       ...this.host,
@@ -45,8 +52,8 @@ export class SiteServer {
     });
   }
 
-  async setFault({ delay = 0, status = 200 }: { delay?: Millis; status?: number }): Promise<void> {
-    await this.#get(`fault?delay=${delay}&status=${status}`);
+  async setFault({ delay = 0, stall = 0, status = 200 }: Fault): Promise<void> {
+    await this.#get(`fault?delay=${delay}&stall=${stall}&status=${status}`);
   }
 
   async readApplicationPid(): Promise<number> {
