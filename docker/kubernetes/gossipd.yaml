@@ -70,6 +70,8 @@ spec:
               value: role=web,port=8080
             - name: GOSSIPD_CHECK_HTTP
               value: 8080/
+            - name: GOSSIPD_CHECK_FAIL_OPEN
+              value: "true"
             - name: GOSSIPD_ENCRYPT_KEY
               valueFrom:
                 secretKeyRef:

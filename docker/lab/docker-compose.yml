@@ -27,6 +27,7 @@ services:
       # A service name resolves to all of its containers, and any of them can act as a seed.
       GOSSIPD_RETRY_JOIN: ha,web
       GOSSIPD_CHECK_HTTP: 3000/
+      GOSSIPD_CHECK_FAIL_OPEN: "true"
       GOSSIPD_RESTART: on-failure
       GOSSIPD_ENCRYPT_KEY: ${GOSSIPD_ENCRYPT_KEY:-}
       # Each agent serves DNS records for the cluster members.

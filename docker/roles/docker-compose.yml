@@ -117,6 +117,7 @@ services:
       <<: *gossip
       GOSSIPD_TAGS: role=web
       GOSSIPD_CHECK_HTTP: http://127.0.0.1:3000/health
+      GOSSIPD_CHECK_FAIL_OPEN: "true"
       WRITE_URL: postgres://images:${IMAGES_PASSWORD:-demo-images}@balancer:5000/images
       READ_URL: postgres://images:${IMAGES_PASSWORD:-demo-images}@balancer:5001/images
 

@@ -24,6 +24,7 @@ services:
       GOSSIPD_TAGS: public=true,role=api
       GOSSIPD_RETRY_JOIN: balancer
       GOSSIPD_CHECK_HTTP: 3000/
+      GOSSIPD_CHECK_FAIL_OPEN: "true"
       GOSSIPD_ENCRYPT_KEY: *key
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]

@@ -40,6 +40,7 @@ services:
       GOSSIPD_TAGS: role=web
       GOSSIPD_RETRY_JOIN: agent
       GOSSIPD_CHECK_HTTP: 3000/
+      GOSSIPD_CHECK_FAIL_OPEN: "true"
       GOSSIPD_ENCRYPT_KEY: *key
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]

@@ -10,5 +10,5 @@ USER www-data
 EXPOSE 8080 7946/tcp 7946/udp
 # SIGQUIT lets nginx finish in-flight requests. The node receives traffic once the HTTP check
 # passes, and is drained before nginx stops.
-ENTRYPOINT ["gossipd", "run", "-tag", "role=web", "-tag", "port=8080", "-check-http", ":8080/", "-restart", "always", "-stop-signal", "QUIT", "--"]
+ENTRYPOINT ["gossipd", "run", "-tag", "role=web", "-tag", "port=8080", "-check-http", ":8080/", "-check-fail-open", "-restart", "always", "-stop-signal", "QUIT", "--"]
 CMD ["nginx"]

@@ -30,7 +30,7 @@ open_stream() {
 
 case $(hostname) in
   web1)
-    launcher=(gossipd run "${agent_flags[@]}" -check-http 8080/ -log-level warn --)
+    launcher=(gossipd run "${agent_flags[@]}" -check-http 8080/ -check-fail-open -log-level warn --)
     systemctl start app
     ;;
   web2)
