@@ -12,7 +12,7 @@ import { LoadGenerator } from "../../test/traffic/support/load-client.js";
 import { lbConfig, Testbed, type TestbedOptions } from "../../test/traffic/support/testbed.js";
 import { WebFleet } from "../../test/traffic/support/web-fleet.js";
 import { measureNewService } from "./new-service.js";
-import { measureHandover, measureLinkDown, measureUnfitBalancer } from "./virtual-ip.js";
+import { measureHandover, measureLinkDown, measureUnfitBalancer } from "./virtual-ip/outage.js";
 
 interface Reaction {
   readonly title: string;

@@ -3,8 +3,8 @@ import { keepalivedTrackValues } from "../../../src/lb/report/track-file.js";
 import { timeUntil } from "../../support/harness/waiting.js";
 import { missingNamespaces, missingPrograms } from "../../support/system/programs.js";
 import { startLoad } from "../harness/start-load.js";
+import { type BalancerHost, KeepalivedPair } from "../support/balancer-pair.js";
 import { sendSocketCommand } from "../support/haproxy.js";
-import { type BalancerHost, KeepalivedPair } from "../support/keepalived-pair.js";
 import { formatLoadReport, type LoadReport } from "../support/load-recorder.js";
 import { printMeasurement } from "../support/print-measurement.js";
 

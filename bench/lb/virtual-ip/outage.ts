@@ -1,6 +1,6 @@
-import { keepalivedTrackValues } from "../../src/lb/report/track-file.js";
-import { type BalancerHost, KeepalivedPair } from "../../test/traffic/support/keepalived-pair.js";
-import { LoadGenerator } from "../../test/traffic/support/load-client.js";
+import { keepalivedTrackValues } from "../../../src/lb/report/track-file.js";
+import { type BalancerHost, KeepalivedPair } from "../../../test/traffic/support/balancer-pair.js";
+import { LoadGenerator } from "../../../test/traffic/support/load-client.js";
 
 /** New connections per second. This limits the resolution to 10 ms. */
 const rate = 100;
