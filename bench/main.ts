@@ -11,6 +11,7 @@ import { benchPoolGrowth, poolGrowthUsage } from "./handlers/pool-growth.js";
 import { benchHandlers, handlersUsage } from "./handlers/run.js";
 import { benchLbIdle } from "./lb/idle.js";
 import { benchLb, lbUsage } from "./lb/run.js";
+import { benchVirtualIp, virtualIpUsage } from "./lb/virtual-ip/run.js";
 import { benchLifeguard, lifeguardUsage } from "./lifeguard/run.js";
 import { benchObserve, observeUsage } from "./observe.js";
 import { peersUsage } from "./peers/options.js";
@@ -23,7 +24,7 @@ import { benchStorm, stormUsage } from "./storm/run.js";
 const usage = `Usage: npm run bench -- BENCHMARK [OPTIONS]
 
 Benchmarks with real processes:
-${peersUsage}${churnUsage}${costUsage}${failoverUsage}${handlersUsage}${handlerCostUsage}${handlerPoolUsage}${poolGrowthUsage}${overloadUsage}${consulUsage}${idleUsage}${lbUsage}  lb-idle
+${peersUsage}${churnUsage}${costUsage}${failoverUsage}${handlersUsage}${handlerCostUsage}${handlerPoolUsage}${poolGrowthUsage}${overloadUsage}${consulUsage}${idleUsage}${lbUsage}${virtualIpUsage}  lb-idle
       Measure the CPU usage of an idle load balancer.
   dns
       Measure DNS throughput and CPU usage.
@@ -103,6 +104,9 @@ switch (benchmark) {
     break;
   case "pool-growth":
     await benchPoolGrowth(args);
+    break;
+  case "virtual-ip":
+    await benchVirtualIp(args);
     break;
   case "simulator":
     await benchSimulator();

@@ -8,6 +8,7 @@ import { formatMarkdownTable } from "../markdown-table.js";
 import { formatSummary } from "../peers/tables.js";
 import { summarize } from "../statistics.js";
 import { reactions } from "./reactions.js";
+import { select } from "./select.js";
 
 export const lbUsage = `  lb [--rounds 10] [--only socket,reload,sidecar,handlers,classic] [--markdown]
       Measure how quickly HAProxy reflects joins, leaves and crashes, with gossipd and with Serf.
@@ -71,16 +72,6 @@ export async function benchLb(args: readonly string[]): Promise<void> {
   );
   const lines = buildTable(samples);
   process.stdout.write(values.markdown ? formatMarkdownTable(lines) : formatPlain(lines));
-}
-
-/** Returns the entries that a comma-separated `only` names, or all of them if it is undefined. */
-function select<T>(entries: Readonly<Record<string, T>>, only: string | undefined): [string, T][] {
-  const names = Object.keys(entries);
-  return (only?.split(",") ?? names).map((name) => {
-    const entry = entries[name];
-    if (entry !== undefined) return [name, entry];
-    throw new Error(`--only: unknown name "${name}" (expected ${names.join(", ")})`);
-  });
 }
 
 async function measureReactions(rounds: number, only: string | undefined): Promise<string[][]> {

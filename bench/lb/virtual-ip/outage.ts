@@ -1,6 +1,10 @@
 import { keepalivedTrackValues } from "../../../src/lb/report/track-file.js";
-import { type BalancerHost, KeepalivedPair } from "../../../test/traffic/support/balancer-pair.js";
+import { type BalancerHost, BalancerPair } from "../../../test/traffic/support/balancer-pair.js";
+import { type Keepalived, startKeepalived } from "../../../test/traffic/support/keepalived.js";
 import { LoadGenerator } from "../../../test/traffic/support/load-client.js";
+import { withNetwork } from "../../failover/network.js";
+
+type Change = (pair: BalancerPair<Keepalived>, holder: BalancerHost<Keepalived>) => void;
 
 /** New connections per second. This limits the resolution to 10 ms. */
 const rate = 100;
@@ -13,12 +17,12 @@ const clients = 60;
 
 export function measureHandover(): Promise<number> {
   return measureOutage((pair, holder) =>
-    pair.peerOf(holder).track.set(keepalivedTrackValues.preferred),
+    pair.peerOf(holder).manager.track.set(keepalivedTrackValues.preferred),
   );
 }
 
 export function measureUnfitBalancer(): Promise<number> {
-  return measureOutage((_, holder) => holder.track.set(keepalivedTrackValues.unfit));
+  return measureOutage((_, holder) => holder.manager.track.set(keepalivedTrackValues.unfit));
 }
 
 export function measureLinkDown(): Promise<number> {
@@ -29,23 +33,23 @@ export function measureLinkDown(): Promise<number> {
  * Applies a `change` that moves the virtual IP, with the sample keepalived configuration. Resolves
  * with the length of the period in which requests were lost, in ms.
  */
-async function measureOutage(
-  change: (pair: KeepalivedPair, holder: BalancerHost) => void,
-): Promise<number> {
-  const pair = await KeepalivedPair.start();
-  const { target } = pair;
-  const load = LoadGenerator.start({ target, clients: { fresh: clients }, rate, requestTimeout });
-  try {
-    await load.waitForRequests(rate);
-    const holder = await pair.findHolder();
-    change(pair, holder);
-    await pair.waitForHolder(pair.peerOf(holder));
-    await load.waitForRequests(2 * rate);
-    const sendTimes = (await load.stop()).lost.map(({ sentAt }) => sentAt);
-    if (sendTimes.length === 0) return 0;
-    return Math.max(...sendTimes) - Math.min(...sendTimes) + 1_000 / rate;
-  } finally {
-    await load.stop();
-    await pair.stop();
-  }
+function measureOutage(change: Change): Promise<number> {
+  return withNetwork(2, async (network) => {
+    const pair = await BalancerPair.start(network, { startManager: startKeepalived });
+    const { target } = pair;
+    const load = LoadGenerator.start({ target, clients: { fresh: clients }, rate, requestTimeout });
+    try {
+      await load.waitForRequests(rate);
+      const holder = await pair.findHolder();
+      change(pair, holder);
+      await pair.waitForHolder(pair.peerOf(holder));
+      await load.waitForRequests(2 * rate);
+      const sendTimes = (await load.stop()).lost.map(({ sentAt }) => sentAt);
+      if (sendTimes.length === 0) return 0;
+      return Math.max(...sendTimes) - Math.min(...sendTimes) + 1_000 / rate;
+    } finally {
+      await load.stop();
+      await pair.stop();
+    }
+  });
 }

@@ -1,48 +1,65 @@
 import { execFile } from "node:child_process";
-import { readFileSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
 import { promisify } from "node:util";
-import { KeepalivedTrackFile, keepalivedTrackValues } from "../../../src/lb/report/track-file.js";
-import { packageRoot } from "../../support/harness/agent-process.js";
-import { ManagedProcess } from "../../support/harness/managed-process.js";
-import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
+import type { ManagedProcess } from "../../support/harness/managed-process.js";
 import { timeUntil } from "../../support/harness/waiting.js";
 import { defaultsSection, globalSection, Haproxy, type HaproxyLayout } from "./haproxy.js";
-import { type Host, Network } from "./network.js";
+import type { Host, Network } from "./network.js";
 import { WebProcess } from "./web-process.js";
 
-const samples = join(packageRoot, "handlers", "lb");
+/** The program that moves the virtual IP, such as keepalived or an agent. */
+export interface AddressManager {
+  readonly child: ManagedProcess;
+}
 
-const noop = (): void => {};
-const silentLog = { trace: noop, debug: noop, info: noop, warn: noop, error: noop };
+export interface ManagerContext {
+  readonly host: Host;
+  /** The other balancer. */
+  readonly peer: Host;
+  readonly haproxy: Haproxy;
+  /** The virtual IP in CIDR notation. */
+  readonly address: string;
+}
 
-/** A host that runs HAProxy and keepalived. */
-export interface BalancerHost {
+/** A host that runs HAProxy and a manager of the virtual IP. */
+export interface BalancerHost<Manager extends AddressManager = AddressManager> {
   readonly host: Host;
   readonly haproxy: Haproxy;
-  readonly track: KeepalivedTrackFile;
+  readonly manager: Manager;
 }
 
-export interface KeepalivedPairOptions {
-  /** Overrides the sample configuration's `advert_int`. */
-  readonly advertSeconds?: number;
+export interface BalancerPairOptions<Manager extends AddressManager> {
+  /** Resolves once the manager is able to take the address. */
+  readonly startManager: (context: ManagerContext) => Promise<Manager>;
+  /** Overrides HAProxy's global `maxconn`. */
+  readonly maxconn?: number;
 }
+
+/** The path that HAProxy serves itself. */
+export const monitorPath = "/alive";
 
 /**
- * Two hosts that share a virtual IP, configured as in handlers/lb/keepalived.conf, in front of one
- * web server. The caller writes the track files in place of gossipd.
+ * Two balancers that share a virtual IP, in front of one web server. They run on the first two hosts
+ * of a connected network.
  */
-export class KeepalivedPair {
-  readonly network = new Network(2, { connected: true });
-  readonly #address = this.network.ip.replace(/\.254$/, ".100");
-  readonly #directory = createTempDir("vip");
-  readonly #balancers: BalancerHost[] = [];
+export class BalancerPair<Manager extends AddressManager = AddressManager> {
+  readonly network: Network;
+  /** The virtual IP in CIDR notation. */
+  readonly address: string;
+  readonly balancers: BalancerHost<Manager>[] = [];
+  readonly #ip: string;
   readonly #processes: { stop(): Promise<unknown> }[] = [];
 
-  private constructor() {}
+  private constructor(network: Network) {
+    this.network = network;
+    this.#ip = network.ip.replace(/\.254$/, ".100");
+    this.address = `${this.#ip}/24`;
+  }
 
-  static async start(options: KeepalivedPairOptions = {}): Promise<KeepalivedPair> {
-    const pair = new KeepalivedPair();
+  static async start<Manager extends AddressManager>(
+    network: Network,
+    options: BalancerPairOptions<Manager>,
+  ): Promise<BalancerPair<Manager>> {
+    const pair = new BalancerPair<Manager>(network);
     try {
       await pair.#start(options);
     } catch (error) {
@@ -54,42 +71,36 @@ export class KeepalivedPair {
 
   /** The virtual IP and the port on which both proxies listen. */
   get target(): { readonly host: string; readonly port: number } {
-    return { host: this.#address, port: this.#balancers[0]?.haproxy.layout.port ?? 0 };
+    return { host: this.#ip, port: this.balancers[0]?.haproxy.layout.port ?? 0 };
   }
 
-  peerOf(balancer: BalancerHost): BalancerHost {
-    return this.#balancers.find((other) => other !== balancer) as BalancerHost;
+  peerOf(balancer: BalancerHost<Manager>): BalancerHost<Manager> {
+    return this.balancers.find((other) => other !== balancer) as BalancerHost<Manager>;
   }
 
   /** Waits until exactly one balancer holds the virtual IP, and returns it. */
-  async findHolder(): Promise<BalancerHost> {
-    let holders: BalancerHost[] = [];
+  async findHolder(): Promise<BalancerHost<Manager>> {
+    let holders: BalancerHost<Manager>[] = [];
     await timeUntil("exactly one balancer holds the virtual IP", async () => {
       holders = [];
-      for (const balancer of this.#balancers) {
+      for (const balancer of this.balancers) {
         if (await this.#holdsAddress(balancer.host)) holders.push(balancer);
       }
       return holders.length === 1;
     });
-    return holders[0] as BalancerHost;
+    return holders[0] as BalancerHost<Manager>;
   }
 
-  async waitForHolder(expected: BalancerHost): Promise<void> {
+  async waitForHolder(expected: BalancerHost<Manager>): Promise<void> {
     const isHolder = async (): Promise<boolean> => (await this.findHolder()) === expected;
     await timeUntil(`${expected.host.ip} holds the virtual IP`, isHolder, { interval: 50 });
   }
 
-  resetPriorities(): void {
-    for (const { track } of this.#balancers) track.set(keepalivedTrackValues.normal);
-  }
-
   async stop(): Promise<void> {
     for (const running of this.#processes.splice(0).reverse()) await running.stop();
-    this.network.remove();
-    removeTempDir(this.#directory);
   }
 
-  async #start(options: KeepalivedPairOptions): Promise<void> {
+  async #start(options: BalancerPairOptions<Manager>): Promise<void> {
     const web = await WebProcess.start({ name: "web", ip: this.network.ip });
     this.#processes.push(web.child);
     const [first, second] = [this.network.host(0), this.network.host(1)];
@@ -102,65 +113,40 @@ export class KeepalivedPair {
     host: Host,
     peer: Host,
     web: WebProcess,
-    { advertSeconds }: KeepalivedPairOptions,
+    { maxconn, startManager }: BalancerPairOptions<Manager>,
   ): Promise<void> {
     const haproxy = await Haproxy.start({
       ip: "0.0.0.0",
       within: host.within,
-      renderConfig: (layout) => renderProxyConfig(layout, web),
+      renderConfig: (layout) => renderProxyConfig(layout, web, maxconn),
     });
     this.#processes.push(haproxy);
-    const path = (suffix: string): string => join(this.#directory, `${host.ip}${suffix}`);
-    const track = new KeepalivedTrackFile(path(".track"), silentLog);
-    track.set(keepalivedTrackValues.normal);
-    const config = renderKeepalivedConfig({
-      "/etc/gossipd/check-haproxy.sh": `${samples}/check-haproxy.sh`,
-      "/run/haproxy/admin.sock": haproxy.layout.statsSocket,
-      "/run/gossipd/address": path(".track"),
-      "192.0.2.11": host.ip,
-      "192.0.2.12": peer.ip,
-      "192.0.2.10/24": `${this.#address}/24`,
-      ...(advertSeconds === undefined ? {} : { "advert_int 0.1": `advert_int ${advertSeconds}` }),
-    });
-    writeFileSync(path(".conf"), config);
-    const pidFiles = ["-p", "-r", "-c"].flatMap((flag) => [flag, path(`${flag}.pid`)]);
-    const keepalived = new ManagedProcess(
-      "keepalived",
-      ["keepalived", "-n", "-l", "-P", "-f", path(".conf"), ...pidFiles],
-      { within: host.within, env: { PATH: `${process.env.PATH}:/usr/sbin:/sbin` } },
-    );
-    this.#processes.push(keepalived);
-    await keepalived.waitFor("enters the BACKUP state", () =>
-      keepalived.combinedOutput.includes("BACKUP STATE"),
-    );
-    this.#balancers.push({ host, haproxy, track });
+    const manager = await startManager({ address: this.address, haproxy, host, peer });
+    this.#processes.push(manager.child);
+    this.balancers.push({ host, haproxy, manager });
   }
 
   async #holdsAddress({ within }: Host): Promise<boolean> {
     const [program = "", ...args] = [...within, "ip", "-o", "addr", "show", "dev", "eth0"];
     const { stdout } = await promisify(execFile)(program, args);
-    return stdout.includes(`${this.#address}/`);
+    return stdout.includes(this.address);
   }
 }
 
-function renderProxyConfig(layout: HaproxyLayout, web: WebProcess): string {
-  return `${globalSection(layout)}
+/** The web server is listed outside the managed block, so the proxy works without an agent too. */
+function renderProxyConfig(layout: HaproxyLayout, web: WebProcess, maxconn?: number): string {
+  const global = globalSection(layout);
+  return `${maxconn === undefined ? global : global.replace(/maxconn \d+/, `maxconn ${maxconn}`)}
 ${defaultsSection}
 frontend users
     bind :${layout.port}
+    monitor-uri ${monitorPath}
     default_backend web
 
 backend web
-    server web ${web.address}
+    balance roundrobin
+    server fixed ${web.address}
+    # gossipd begin web
+    # gossipd end web
 `;
-}
-
-/** Returns the sample configuration with each key replaced by its value. */
-function renderKeepalivedConfig(replacements: Readonly<Record<string, string>>): string {
-  let text = readFileSync(join(samples, "keepalived.conf"), "utf8");
-  for (const [from, to] of Object.entries(replacements)) {
-    if (!text.includes(from)) throw new Error(`keepalived.conf does not contain "${from}"`);
-    text = text.replaceAll(from, to);
-  }
-  return text;
 }

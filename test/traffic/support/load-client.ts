@@ -25,6 +25,8 @@ const clientKinds = {
   /** The server responds after 300 ms. */
   slow: { method: "GET", path: "/slow?ms=300", keepAlive: true },
   slowPost: { method: "POST", path: "/slow?ms=300", keepAlive: true },
+  /** The server responds after a second. */
+  report: { method: "GET", path: "/slow?ms=1000", keepAlive: false },
   /** 1 MB over 2 s. */
   download: { method: "GET", path: "/download?ms=2000&bytes=1000000", keepAlive: false },
   /** In flight until `WebProcess.release` is called. */

@@ -79,10 +79,14 @@ export class Network {
 
   /** Sends SIGKILL to all of a host's processes at once, as when its container is killed. */
   killProcesses(host: Host): void {
+    this.signalProcesses(host, "KILL");
+  }
+
+  signalProcesses(host: Host, signal: "KILL" | "STOP" | "CONT"): void {
     const name = this.#namespaces[this.hosts.indexOf(host)];
     const pids = runIpBatch([`netns pids ${name}`]).match(/\d+/g);
     // This fails for a process that has exited since it was listed, which does no harm.
-    if (pids !== null) spawnSync("sh", ["-c", `kill -KILL ${pids.join(" ")}`]);
+    if (pids !== null) spawnSync("sh", ["-c", `kill -${signal} ${pids.join(" ")}`]);
   }
 
   /** Drops the matching packets. Returns a function that removes the rules. */

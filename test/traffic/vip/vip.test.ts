@@ -3,9 +3,11 @@ import { keepalivedTrackValues } from "../../../src/lb/report/track-file.js";
 import { timeUntil } from "../../support/harness/waiting.js";
 import { missingNamespaces, missingPrograms } from "../../support/system/programs.js";
 import { startLoad } from "../harness/start-load.js";
-import { type BalancerHost, KeepalivedPair } from "../support/balancer-pair.js";
+import { type BalancerHost, BalancerPair } from "../support/balancer-pair.js";
 import { sendSocketCommand } from "../support/haproxy.js";
+import { type Keepalived, startKeepalived } from "../support/keepalived.js";
 import { formatLoadReport, type LoadReport } from "../support/load-recorder.js";
+import { Network } from "../support/network.js";
 import { printMeasurement } from "../support/print-measurement.js";
 
 const shouldSkip =
@@ -15,23 +17,35 @@ const shouldSkip =
 const clients = 10;
 
 describe.skipIf(shouldSkip)("virtual IP shared by two balancers", () => {
-  let pair: KeepalivedPair;
+  let network: Network;
+  let pair: BalancerPair<Keepalived>;
 
   beforeAll(async () => {
+    network = new Network(2, { connected: true });
     // With the sample's interval, a keepalived that is not scheduled for 0.4 s loses the address.
-    pair = await KeepalivedPair.start({ advertSeconds: 0.5 });
+    pair = await BalancerPair.start(network, {
+      startManager: (context) => startKeepalived(context, 0.5),
+    });
   });
 
-  afterEach(() => pair.resetPriorities());
+  afterEach(() => {
+    for (const { manager } of pair.balancers) manager.track.set(keepalivedTrackValues.normal);
+  });
 
-  afterAll(() => pair?.stop());
+  afterAll(async () => {
+    await pair?.stop();
+    network?.remove();
+  });
 
   /**
    * Applies `change` under load and waits until `to` has the address and answers. Requests outside that
    * window must not be lost. The length of the window depends on the machine, so it is measured by
    * `npm run bench -- lb --reactions`.
    */
-  async function moveAddress(to: BalancerHost, change: () => void): Promise<LoadReport> {
+  async function moveAddress(
+    to: BalancerHost<Keepalived>,
+    change: () => void,
+  ): Promise<LoadReport> {
     const load = startLoad({ target: pair.target, clients: { fresh: clients }, rate: 100 });
     await load.waitForRequests(50);
     const changedAt = performance.now();
@@ -52,7 +66,10 @@ describe.skipIf(shouldSkip)("virtual IP shared by two balancers", () => {
   }
 
   /** Applies `change` under load and expects the address to stay with `current`, without any loss. */
-  async function expectNoMove(current: BalancerHost, change: () => void): Promise<void> {
+  async function expectNoMove(
+    current: BalancerHost<Keepalived>,
+    change: () => void,
+  ): Promise<void> {
     const load = startLoad({ target: pair.target, clients: { fresh: clients }, rate: 100 });
     change();
     // At this rate that takes at least 2.5 s, which is longer than a takeover.
@@ -64,23 +81,25 @@ describe.skipIf(shouldSkip)("virtual IP shared by two balancers", () => {
   test("a planned virtual IP handover affects only in-flight requests and does not fail back", async () => {
     for (let round = 0; round < 2; round += 1) {
       const to = pair.peerOf(await pair.findHolder());
-      const { lost } = await moveAddress(to, () => to.track.set(keepalivedTrackValues.preferred));
+      const { lost } = await moveAddress(to, () =>
+        to.manager.track.set(keepalivedTrackValues.preferred),
+      );
       // Connections do not move with the address, so each client can lose the one that it has open.
       expect(lost.length).toBeLessThanOrEqual(clients);
       // Such a connection is reset, or times out if the client is only waiting for its response. An
       // unanswered SYN would mean that neither host held the address.
       const unanswered = lost.filter(({ detail }) => detail.startsWith("no response"));
       expect(unanswered.filter(({ failure }) => failure === "connect")).toEqual([]);
-      await expectNoMove(to, () => to.track.set(keepalivedTrackValues.normal));
+      await expectNoMove(to, () => to.manager.track.set(keepalivedTrackValues.normal));
     }
   });
 
   test("an unhealthy balancer releases the virtual IP and can reacquire it after recovering", async () => {
     const from = await pair.findHolder();
     const to = pair.peerOf(from);
-    await moveAddress(to, () => from.track.set(keepalivedTrackValues.unfit));
-    from.track.set(keepalivedTrackValues.normal);
-    await moveAddress(from, () => to.track.set(keepalivedTrackValues.unfit));
+    await moveAddress(to, () => from.manager.track.set(keepalivedTrackValues.unfit));
+    from.manager.track.set(keepalivedTrackValues.normal);
+    await moveAddress(from, () => to.manager.track.set(keepalivedTrackValues.unfit));
   });
 
   test("fails over the virtual IP when a balancer's link goes down, and leaves exactly one owner once the link is restored", async () => {
