@@ -31,13 +31,19 @@ async function startSeed(host: Host): Promise<ClusterAgent> {
 }
 
 /** Starts a balancer's agent, and a web server that stands in for its proxy. */
-async function startBalancer(name: string, host: Host, address: string, seed: ClusterAgent) {
+async function startBalancer(
+  name: string,
+  host: Host,
+  address: string,
+  seed: ClusterAgent,
+  checkKeys: object = { check_timeout: "2s" },
+) {
   const directory = tempDir({ "proxy.conf": "# gossipd begin web\n# gossipd end web\n" });
   const file = join(directory, "lb.json");
   const pools = [{ members: "role=web", port }];
   const config = {
     state_dir: "state",
-    virtual_ip: { address, port, check_timeout: "2s" },
+    virtual_ip: { address, port, ...checkKeys },
     balancers: [{ config: "proxy.conf", reload: ["true"], pools }],
   };
   writeFileSync(file, JSON.stringify(config));
@@ -46,7 +52,7 @@ async function startBalancer(name: string, host: Host, address: string, seed: Cl
   const options = { name, ...host, join: [seed.gossip], args: [`-lb=${file}`] };
   const agent = await ClusterAgent.start({ kind: "gossipd", ...options });
   onTestFinished(() => agent.kill());
-  return agent;
+  return { agent, web };
 }
 
 /** Returns the host's assignments of the virtual IP in CIDR notation. */
@@ -79,9 +85,9 @@ describe.skipIf(shouldSkip)("the built-in virtual IP", () => {
         return spawnSync(program, [...args, ...curl], { encoding: "utf8" }).stdout.trim();
       };
       const address = `${virtualIp}/${prefix}`;
-      const lb1 = await startBalancer("lb1", first, address, await startSeed(client));
+      const { agent: lb1 } = await startBalancer("lb1", first, address, await startSeed(client));
       await expect.poll(fetchName, { interval: 250 }).toBe("lb1");
-      const lb2 = await startBalancer("lb2", second, address, lb1);
+      const { agent: lb2 } = await startBalancer("lb2", second, address, lb1);
       await expect.poll(async () => (await lb1.members()).get("lb2")?.tags.vip).toMatch(/ready/);
 
       run(first, process.execPath, gossipdBin, "drain", `-rpc-addr=${lb1.rpc}`);
@@ -89,6 +95,26 @@ describe.skipIf(shouldSkip)("the built-in virtual IP", () => {
       await expect.poll(fetchName, { interval: 250 }).toBe("lb2");
       await expect.poll(() => listAssignments(second)).toEqual([address]);
       expect(lb2.combinedOutput).not.toContain("failed to announce");
+    },
+  );
+
+  test.for(["hangs", "returns 500"])(
+    "moves the address if the proxy %s and its agent does not notice",
+    async (fault) => {
+      const network = createNetwork(3);
+      const [first, second] = [network.host(0), network.host(1)];
+      const address = `${virtualIp}/24`;
+      const seed = await startSeed(network.host(2));
+      const { web } = await startBalancer("lb1", first, address, seed, { check_path: "/" });
+      await expect.poll(() => listAssignments(first), { interval: 250 }).toEqual([address]);
+      const { agent } = await startBalancer("lb2", second, address, seed, { check_path: "/" });
+      await expect.poll(async () => (await seed.members()).get("lb2")?.tags.vip).toMatch(/ready/);
+
+      if (fault === "hangs") web.child.freeze();
+      else run(first, "curl", "-s", "--noproxy", "*", `${first.ip}:${port}/root-status?code=500`);
+      await expect.poll(() => agent.combinedOutput).toMatch(/IP acquired.*lb1 is not responding/);
+      await expect.poll(() => listAssignments(first), { interval: 250 }).toEqual([]);
+      await expect.poll(() => listAssignments(second)).toEqual([address]);
     },
   );
 
@@ -102,7 +128,7 @@ describe.skipIf(shouldSkip)("the built-in virtual IP", () => {
           ? run(host, "ip", "link", "set", "eth0", isUp ? "up" : "down")
           : network.setLink(host, isUp);
       const address = `${virtualIp}/24`;
-      const agent = await startBalancer("lb1", host, address, await startSeed(network.host(1)));
+      const { agent } = await startBalancer("lb1", host, address, await startSeed(network.host(1)));
       const assignments = () => expect.poll(() => listAssignments(host), { interval: 250 });
       await assignments().toEqual([address]);
       setLink(false);
@@ -119,7 +145,7 @@ describe.skipIf(shouldSkip)("the built-in virtual IP", () => {
     const address = `${virtualIp}/24`;
     run(host, "ip", "link", "add", "eth1", "up", "type", "veth", "peer", "name", "unplugged");
     run(host, "ip", "addr", "add", address, "dev", "eth1");
-    const agent = await startBalancer("lb1", host, address, await startSeed(network.host(1)));
+    const { agent } = await startBalancer("lb1", host, address, await startSeed(network.host(1)));
     await expect.poll(() => agent.combinedOutput).toMatch(/virtual IP released.*no carrier/);
     expect(run(host, "ip", "addr", "show", "dev", "eth1")).not.toContain(virtualIp);
   });
