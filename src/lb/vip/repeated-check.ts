@@ -18,45 +18,61 @@ export interface RepeatedCheckDeps {
   readonly onChange: () => void;
 }
 
+/** Enough for a check every 250 ms with a timeout of 5 s. */
+const maxChecksInFlight = 20;
+
 /**
- * Checks the proxy at one address and counts consecutive failures. At most one check is in flight,
- * so a busy proxy does not accumulate them.
+ * Checks the proxy at one address and counts consecutive failures.
+ *
+ * A check does not wait for the previous one. When a proxy's accept queue is full, the kernel drops
+ * most connection attempts, so a few checks in a row can time out although the proxy is serving.
+ * Any response resets the count. Checks that overlap count as one failure, so that two failures
+ * still take two timeouts.
  */
 export class RepeatedCheck implements CheckHistory {
   ip: string | undefined;
   failures: number | undefined;
   readonly #deps: RepeatedCheckDeps;
-  #inFlight: AbortController | undefined;
+  readonly #inFlight = new Set<AbortController>();
+  /** Number of results that have been recorded. */
+  #resultCount = 0;
 
   constructor(deps: RepeatedCheckDeps) {
     this.#deps = deps;
   }
 
-  /** Checks `ip`, unless a check of it is in flight. Another address starts a new count. */
+  /** Starts a check of `ip`. Another address than before starts a new count. */
   async run(ip: string): Promise<void> {
     if (ip !== this.ip) this.reset();
-    if (this.#inFlight !== undefined) return;
+    if (this.#inFlight.size >= maxChecksInFlight) return;
     this.ip = ip;
-    this.#inFlight = new AbortController();
-    const { signal } = this.#inFlight;
-    const { checkHealth, config, onChange, timeout } = this.#deps;
+    const { checkHealth, config, timeout } = this.#deps;
     const probe = { path: config.checkPath, timeout, tries: 1 };
+    const resultCountAtStart = this.#resultCount;
+    const controller = new AbortController();
+    const { signal } = controller;
+    this.#inFlight.add(controller);
     const result = await checkHealth({ ip, port: config.port, probe, signal }).catch(
       () => undefined,
     );
+    this.#inFlight.delete(controller);
     if (signal.aborted) return;
-    this.#inFlight = undefined;
-    const failures = result === undefined ? (this.failures ?? 0) + 1 : 0;
-    if (failures === this.failures) return;
-    this.failures = failures;
-    onChange();
+    if (result !== undefined) this.#record(0);
+    else if (this.#resultCount === resultCountAtStart) this.#record((this.failures ?? 0) + 1);
   }
 
-  /** Forgets the results, and cancels the check in flight. */
+  /** Forgets the results, and cancels the checks in flight. */
   reset(): void {
-    this.#inFlight?.abort();
-    this.#inFlight = undefined;
+    for (const controller of this.#inFlight) controller.abort();
+    this.#inFlight.clear();
     this.ip = undefined;
     this.failures = undefined;
+  }
+
+  #record(failures: number): void {
+    this.#resultCount += 1;
+    if (failures === this.failures) return;
+    this.failures = failures;
+    this.#deps.onChange();
   }
 }

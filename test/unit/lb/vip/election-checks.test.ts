@@ -26,16 +26,19 @@ describe("with the default check_timeout", () => {
     },
   );
 
-  test("a holder keeps the virtual IP if its checks time out, but never twice in a row", async () => {
-    const cluster = await createStableCluster();
-    for (let round = 0; round < 5; round += 1) {
-      cluster.machine("lb1").responseTime = never;
-      await cluster.advance(4_000);
-      cluster.machine("lb1").responseTime = 1_000;
-      await cluster.advance(4_000);
-    }
-    expect(cluster.history).toEqual(["lb1"]);
-  });
+  test.for([3_000, 6_000, 9_000])(
+    "a holder whose accept queue is full keeps the virtual IP if it admits a check every %i ms",
+    async (gap) => {
+      const cluster = await createStableCluster();
+      for (let round = 0; round < 10; round += 1) {
+        cluster.machine("lb1").responseTime = never;
+        await cluster.advance(gap - 250);
+        cluster.machine("lb1").responseTime = 500;
+        await cluster.advance(250);
+      }
+      expect(cluster.history).toEqual(["lb1"]);
+    },
+  );
 
   test("a holder whose proxy never responds loses the virtual IP after two checks of 5 s", async () => {
     const cluster = await createStableCluster();
@@ -71,12 +74,12 @@ describe("with the default check_timeout", () => {
     expect(reason()).toBe("lb1 holds the virtual IP");
   });
 
-  test("a standby has one check of each address in flight, and cancels them when it stops", async () => {
-    const cluster = await createStableCluster();
+  test("a standby has at most 20 checks of the holder in flight, and cancels them when it stops", async () => {
+    const cluster = await createStableCluster(2, 3, { checkInterval: 50 });
     const { checksInFlight, virtualIp } = cluster.machine("lb2");
     cluster.machine("lb1").responseTime = never;
-    await cluster.advance(3_100);
-    expect([...checksInFlight].map(({ ip }) => ip)).toEqual(["192.0.2.1", "192.0.2.100"]);
+    await cluster.advance(3_000);
+    expect([...checksInFlight].filter(({ ip }) => ip === "192.0.2.1")).toHaveLength(20);
     await virtualIp?.stop();
     await cluster.advance(0);
     expect(checksInFlight.size).toBe(0);
@@ -108,6 +111,14 @@ describe("with an explicit check_timeout", () => {
     const cluster = await createStableCluster(2, 3, { checkTimeout: 200 });
     cluster.machine("lb1").responseTime = 300;
     expect(await timeUntilTakeover(cluster)).toBeLessThan(1_000);
+  });
+
+  test("a hung proxy loses the virtual IP after twice that time", async () => {
+    const cluster = await createStableCluster(2, 3, { checkTimeout: 2_000 });
+    cluster.machine("lb1").responseTime = never;
+    const elapsed = await timeUntilTakeover(cluster);
+    expect(elapsed).toBeGreaterThan(4_000);
+    expect(elapsed).toBeLessThan(4_600);
   });
 
   test("a value of 2 s also applies to the virtual IP, so a slow holder that is suspect keeps it", async () => {
