@@ -22,6 +22,12 @@ import type { CheckHistory } from "./repeated-check.js";
 const failureThreshold = 2;
 
 /**
+ * How long a suspect holder's own address may be silent, beyond the check interval. An agent on a
+ * starved host can miss a probe while its proxy is still serving.
+ */
+const maxSuspectSilence: Millis = seconds(1);
+
+/**
  * Takeover delay for each standby that is ranked ahead of this one. It keeps standbys, whose views
  * are not synchronised, from taking the address at the same time.
  */
@@ -81,8 +87,8 @@ type Claimant = LbMember & VirtualIpClaim;
  * The holder keeps the address for as long as it can. Gossip identifies the holder and its
  * successor, while health checks of the address show whether it is served. A false suspicion
  * alone therefore causes no failover, and a dead holder is replaced before gossip declares it dead.
- * Slow checks of the address alone cause none either, because the holder may only be busy: gossip
- * must suspect the holder, or the more patient checks of its own address must fail too.
+ * Slow checks of the address alone cause none either, because the holder may only be busy. Its own
+ * address must fail more patient checks too, or fall silent while gossip suspects it.
  *
  * Each takeover uses a higher term. A holder that sees a newer claim releases the address after a
  * short overlap, so a planned handover briefly has two holders rather than none.
@@ -217,7 +223,7 @@ export class VirtualIpElection {
     if (now < this.#preferredUntil)
       return { state: "taking", term, reason: 'this node was selected with "gossipd lb prefer"' };
     const claimState = now < this.#holdDownUntil() ? "held" : "ready";
-    const vacancy = this.#checkVacancy(input, claimState);
+    const vacancy = this.#checkVacancy(now, input, claimState);
     if (!vacancy.isVacant) {
       this.#vacantSince = undefined;
       return this.#decision(claimState, vacancy.reason);
@@ -246,6 +252,7 @@ export class VirtualIpElection {
 
   /** Checks whether the virtual IP can be taken over, and explains why or why not. */
   #checkVacancy(
+    now: Instant,
     { addressChecks, holderChecks }: ElectionInput,
     claimState: "ready" | "held",
   ): { readonly isVacant: boolean; readonly reason: string } {
@@ -271,9 +278,13 @@ export class VirtualIpElection {
         `${name} is ${suspected ? "suspect" : status}, but the virtual IP is still responding`,
       );
     }
-    if (isSuspectOrDown(holder)) return vacant(`${name} is down`);
-    // Just after a takeover by another standby, the failures are still those of the previous holder.
-    const isHolderFailing = holderChecks.ip === holder.ip && isFailing(holderChecks);
+    // Just after a takeover by another standby, the results are still those of the previous holder.
+    const ownChecks = holderChecks.ip === holder.ip ? holderChecks : undefined;
+    const isHolderFailing = ownChecks !== undefined && isFailing(ownChecks);
+    const silence = now - (ownChecks?.passedAt ?? Number.NEGATIVE_INFINITY);
+    const isSilent = silence > this.#config.checkInterval + maxSuspectSilence;
+    const isDown = status !== "alive" || (suspected && (isSilent || isHolderFailing));
+    if (isDown) return vacant(`${name} is down`);
     if (!isHolderFailing)
       return occupied(`${name} holds the virtual IP, which is slow or unreachable from this node`);
     // Do not take over during hold-down. If only this node cannot reach the holder, the address

@@ -1,4 +1,4 @@
-import type { Millis } from "../../base/units.js";
+import type { Instant, Millis } from "../../base/units.js";
 import type { VirtualIpConfig } from "../config/config.js";
 import type { runHealthCheck } from "../health-check.js";
 
@@ -8,12 +8,15 @@ export interface CheckHistory {
   readonly ip: string | undefined;
   /** Number of consecutive failed checks, or undefined before the first result. */
   readonly failures: number | undefined;
+  /** Time at which a check last passed. */
+  readonly passedAt: Instant | undefined;
 }
 
 export interface RepeatedCheckDeps {
   readonly config: Pick<VirtualIpConfig, "checkPath" | "port">;
   readonly timeout: Millis;
   readonly checkHealth: typeof runHealthCheck;
+  readonly now: () => Instant;
   /** Called when a result changes the number of failures. */
   readonly onChange: () => void;
 }
@@ -32,6 +35,7 @@ const maxChecksInFlight = 20;
 export class RepeatedCheck implements CheckHistory {
   ip: string | undefined;
   failures: number | undefined;
+  passedAt: Instant | undefined;
   readonly #deps: RepeatedCheckDeps;
   readonly #inFlight = new Set<AbortController>();
   /** Number of results that have been recorded. */
@@ -57,8 +61,12 @@ export class RepeatedCheck implements CheckHistory {
     );
     this.#inFlight.delete(controller);
     if (signal.aborted) return;
-    if (result !== undefined) this.#record(0);
-    else if (this.#resultCount === resultCountAtStart) this.#record((this.failures ?? 0) + 1);
+    if (result !== undefined) {
+      this.passedAt = this.#deps.now();
+      this.#record(0);
+    } else if (this.#resultCount === resultCountAtStart) {
+      this.#record((this.failures ?? 0) + 1);
+    }
   }
 
   /** Forgets the results, and cancels the checks in flight. */
@@ -67,6 +75,7 @@ export class RepeatedCheck implements CheckHistory {
     this.#inFlight.clear();
     this.ip = undefined;
     this.failures = undefined;
+    this.passedAt = undefined;
   }
 
   #record(failures: number): void {

@@ -173,9 +173,14 @@ export class VirtualIpController {
   }
 
   #createCheck(defaultTimeout: Millis): RepeatedCheck {
-    const { checkHealth, config } = this.#deps;
-    const timeout = config.checkTimeout ?? defaultTimeout;
-    return new RepeatedCheck({ checkHealth, config, timeout, onChange: () => this.evaluate() });
+    const { checkHealth, config, host } = this.#deps;
+    return new RepeatedCheck({
+      checkHealth,
+      config,
+      timeout: config.checkTimeout ?? defaultTimeout,
+      now: () => host.now(),
+      onChange: () => this.evaluate(),
+    });
   }
 
   #tick(): void {

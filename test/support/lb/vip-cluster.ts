@@ -12,7 +12,7 @@ const virtualAddress = "192.0.2.100";
 
 /** Simulated delays from a crash to suspicion and to failure. */
 export const suspectAfter: Millis = 1_500;
-const failAfter: Millis = 6_000;
+export const failAfter: Millis = 6_000;
 
 const config: VirtualIpConfig = {
   address: `${virtualAddress}/24`,

@@ -2,6 +2,7 @@ import { describe, expect, test } from "vitest";
 import type { Millis } from "../../../../src/base/units.js";
 import {
   createStableCluster,
+  failAfter,
   suspectAfter,
   type VipCluster,
 } from "../../../support/lb/vip-cluster.js";
@@ -54,13 +55,31 @@ describe("with the default check_timeout", () => {
     expect(await timeUntilTakeover(cluster)).toBeLessThan(1_000);
   });
 
-  test("a slow holder loses the virtual IP as soon as gossip suspects it", async () => {
+  test("a slow holder keeps the virtual IP while it is suspect, and loses it once it has failed", async () => {
     const cluster = await createStableCluster();
-    cluster.machine("lb1").responseTime = 4_000;
+    cluster.machine("lb1").responseTime = 600;
     cluster.killAgent("lb1");
     const elapsed = await timeUntilTakeover(cluster);
-    expect(elapsed).toBeGreaterThanOrEqual(suspectAfter);
-    expect(elapsed).toBeLessThan(suspectAfter + 50);
+    expect(elapsed).toBeGreaterThanOrEqual(failAfter);
+    expect(elapsed).toBeLessThan(failAfter + 50);
+  });
+
+  test("a suspect holder loses the virtual IP after a second of silence", async () => {
+    const cluster = await createStableCluster();
+    cluster.killAgent("lb1");
+    await cluster.advance(suspectAfter);
+    cluster.machine("lb1").responseTime = never;
+    const elapsed = await timeUntilTakeover(cluster);
+    expect(elapsed).toBeGreaterThan(1_000);
+    expect(elapsed).toBeLessThan(1_600);
+  });
+
+  test("a suspect holder that refuses connections loses the virtual IP within a second", async () => {
+    const cluster = await createStableCluster();
+    cluster.killAgent("lb1");
+    await cluster.advance(suspectAfter);
+    cluster.machine("lb1").proxyServes = false;
+    expect(await timeUntilTakeover(cluster)).toBeLessThan(1_000);
   });
 
   test("a pending check of the holder does not delay the checks of the virtual IP", async () => {
