@@ -64,13 +64,13 @@ export async function runHealthCheck(
   transport: HealthCheckTransport = plainTcpTransport,
   onConnect?: () => void,
 ): Promise<string | undefined> {
-  const { extended, probe, failOnlyIfRefused = false } = target;
+  const { extended, probe, signal, failOnlyIfRefused = false } = target;
   for (let attempt = 1; ; attempt += 1) {
     const outcome = await attemptCheck(target, transport, onConnect);
     if (typeof outcome === "object") return outcome.fingerprint.slice(0, maxFingerprintLength);
     if (failOnlyIfRefused && outcome !== "refused") return "";
     const isFinal = outcome === "refused" || (outcome === "timeout" && extended !== undefined);
-    if (isFinal || attempt >= probe.tries) return undefined;
+    if (isFinal || signal?.aborted || attempt >= probe.tries) return undefined;
     await new Promise((resolve) => setTimeout(resolve, retryDelay));
   }
 }

@@ -78,9 +78,11 @@ export class HealthChecker implements HealthCheckResults {
   /** Tracked services by health check key, at most {@link maxServices}. */
   readonly #services = new Map<string, CheckedService>();
   readonly #watched = new Set<CheckedService>();
-  readonly #regular: Lane = { queued: new Set(), running: new Set() };
-  /** Extended checks can take many seconds, and must not delay the check of a suspect. */
-  readonly #extended: Lane = { queued: new Set(), running: new Set() };
+  /**
+   * The lane of the regular checks, and one for each of the few timeouts of extended checks. Those can
+   * take many seconds, and must not delay the checks of a suspect.
+   */
+  readonly #lanes = new Map<Millis | "regular", Lane>();
   /** The services whose first check has passed since the last report. They are not checked meanwhile. */
   #unreported: CheckedService[] = [];
 
@@ -136,7 +138,7 @@ export class HealthChecker implements HealthCheckResults {
     let service = this.#services.get(key);
     if (service === undefined) {
       if (this.#services.size >= maxServices) return;
-      const lane = target.extended === undefined ? this.#regular : this.#extended;
+      const lane = this.#getLane(target);
       service = { ...initialCheckState, target, lane, checkedAt: now, nextCheckAt: now };
       this.#services.set(key, service);
     }
@@ -146,6 +148,13 @@ export class HealthChecker implements HealthCheckResults {
     service.streak = 0;
     if (target.extended !== undefined) service.expectedBy = now + target.extended.expectedWithin;
     this.#startCheck(service);
+  }
+
+  #getLane({ extended, probe }: HealthCheckTarget): Lane {
+    const key = extended === undefined ? "regular" : probe.timeout;
+    const lane = this.#lanes.get(key) ?? { queued: new Set(), running: new Set() };
+    this.#lanes.set(key, lane);
+    return lane;
   }
 
   /** Returns true if the service's result is recent enough to use. */
@@ -161,7 +170,7 @@ export class HealthChecker implements HealthCheckResults {
       return;
     }
     running.add(service);
-    if (service.lane === this.#extended) service.abort = new AbortController();
+    if (service.target.extended !== undefined) service.abort = new AbortController();
     const { abort, target } = service;
     const request = abort === undefined ? target : { ...target, signal: abort.signal };
     this.#deps.execute({ do: "probe", args: [request] }, (outcome) =>

@@ -97,7 +97,17 @@ test("removes a suspect within a second beside 60 extended checks, and aborts th
   set(2, never, ready, { suspected: true });
   expect(await rotationAfter(1_000)).toEqual(["web1"]);
   await harness.stop();
-  expect(signals.map(({ aborted }) => aborted)).toEqual(Array(50).fill(true));
+  expect(signals.map(({ aborted }) => aborted)).toEqual(Array(51).fill(true));
+});
+
+test("disputes a failure beside 60 extended checks", async () => {
+  const { rotationAfter, set } = createSite();
+  for (const number of [1, 2]) set(number, 1, ready);
+  await rotationAfter(3_000);
+  for (let number = 10; number < 70; number += 1) set(number, 20_000, slow);
+  await rotationAfter(1_000);
+  set(2, 1, ready, { status: "failed" });
+  expect(await rotationAfter(1_000)).toEqual(["web1", "web2"]);
 });
 
 test("aborts a new server's extended check when its member starts to drain", async () => {
