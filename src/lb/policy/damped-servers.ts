@@ -1,7 +1,7 @@
 import type { Instant } from "../../base/units.js";
 import type { PanicThreshold } from "./panic-threshold.js";
 import { groupByService, type PoolContext, recordActiveSafeguard } from "./pool-context.js";
-import { compareEntriesByKey, type PoolEntry } from "./pool-entries.js";
+import { compareEntriesByKey, isServerFailing, type PoolEntry } from "./pool-entries.js";
 import { isHeld } from "./server-state.js";
 
 /**
@@ -15,7 +15,7 @@ export function selectDampedServers(
   kept: readonly PoolEntry[],
   threshold: PanicThreshold,
 ): ReadonlySet<PoolEntry> {
-  const { candidates, damping, deadlines, now, overrides, pool } = ctx;
+  const { damping, deadlines, now, overrides, pool } = ctx;
   const getEnd = ({ node }: PoolEntry): Instant => damping.suppressedUntil(now, node) ?? now;
   const isFlapping = (entry: PoolEntry): boolean =>
     getEnd(entry) > now && !overrides.isForced(entry.endpoint);
@@ -23,10 +23,8 @@ export function selectDampedServers(
   if (disputed.length === 0 && !checked.some(isFlapping)) return new Set();
   deadlines.push(threshold.nextChange(now));
   // A failing server is no substitute for one that works.
-  const working = checked.filter(
-    ({ endpoint }) => candidates.byKey.get(endpoint.key)?.degradation !== "failing",
-  );
-  const services = groupByService(pool, [...working, ...disputed], ({ endpoint }) => endpoint);
+  const counted = [...checked.filter((entry) => !isServerFailing(entry)), ...disputed];
+  const services = groupByService(pool, counted, ({ endpoint }) => endpoint);
   const damped = services.flatMap((servers) => {
     const share = Math.ceil((pool.dampingKeepShare ?? 0) * servers.length);
     const spare = servers.length - Math.max(share, threshold.valueAt(now));

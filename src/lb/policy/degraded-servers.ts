@@ -1,18 +1,16 @@
-import { type Degradation, selectNeededDegradations } from "../../base/cluster/degraded.js";
+import {
+  type Degradation,
+  getDegradation,
+  selectNeededDegradations,
+} from "../../base/cluster/degraded.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { PoolConfig } from "../config/config.js";
-import type { PoolCandidate, ServiceEndpoint } from "./candidates.js";
+import type { PoolCandidate } from "./candidates.js";
 import { requestLivenessCheck } from "./extended-checks.js";
-import type { InitialCheck } from "./initial-check.js";
 import { groupByService, isBefore, type PoolContext, requestHealthCheck } from "./pool-context.js";
-import { isUp, type ServerState } from "./server-state.js";
-
-/** The parts of a pool's entry that show whether its server can take requests. */
-interface Entry {
-  readonly endpoint: ServiceEndpoint;
-  readonly initialCheck: InitialCheck;
-  readonly state: ServerState;
-}
+import { isServerDown, type PoolEntry, type PoolEntryTable } from "./pool-entries.js";
+import { hasOutlivedMember } from "./server-failure.js";
+import { isUp } from "./server-state.js";
 
 type Condition = Degradation | "ready";
 
@@ -31,18 +29,19 @@ export class DegradedServerTracker {
   select(
     ctx: PoolContext,
     degraded: readonly PoolCandidate[],
-    listEntries: () => readonly Entry[],
+    entries: PoolEntryTable,
   ): ReadonlySet<PoolCandidate> {
     this.#slow.update(ctx, degraded);
     this.#failing.update(ctx, degraded);
     if (degraded.length === 0) return new Set();
-    const working = listWorkingCandidates(ctx, listEntries());
+    const working = listWorkingCandidates(ctx, entries.all());
     const usable = working.filter((candidate) => isFullyUsable(ctx, candidate));
-    const isFailing = ({ degradation }: PoolCandidate): boolean => degradation === "failing";
     // A slow server is better than one that is damped, suspended or disputed. A failing one is not.
-    const late = selectDegradedServers(ctx.pool, usable, this.#slow.getCondition);
+    const late = selectDegradedServers(ctx.pool, usable, this.#slow.getCondition).filter(
+      ({ degradation }) => degradation !== "failing",
+    );
     const lastResort = selectDegradedServers(ctx.pool, working, this.#failing.getCondition);
-    return new Set([...late.filter((it) => !isFailing(it)), ...lastResort.filter(isFailing)]);
+    return new Set([...late, ...lastResort]);
   }
 }
 
@@ -104,18 +103,24 @@ function getCurrentCondition({ degradation }: PoolCandidate): Condition {
  */
 function listWorkingCandidates(
   ctx: PoolContext,
-  entries: readonly Entry[],
+  entries: readonly PoolEntry[],
 ): readonly PoolCandidate[] {
   const unverified = listUnverifiedKeys(ctx, entries);
-  const disputed = new Set(
-    entries.flatMap(({ endpoint, state }) => (state.name === "disputed" ? endpoint.key : [])),
+  const survivors = new Set(
+    entries.filter((entry) => isWorkingSurvivor(ctx, entry)).map(({ endpoint }) => endpoint.key),
   );
   return [...ctx.candidates.byKey.values()].filter((candidate) => {
     if (ctx.overrides.getRemoval(candidate) !== undefined) return false;
-    if (isExempt(ctx, candidate) || disputed.has(candidate.key)) return true;
+    if (isExempt(ctx, candidate) || survivors.has(candidate.key)) return true;
     if (candidate.requestedState !== "ready" || unverified.has(candidate.key)) return false;
     return !candidate.suspected || requestLivenessCheck(ctx, candidate) !== "no";
   });
+}
+
+/** Returns true if a failed member's service still runs, and was not failing when it last reported. */
+function isWorkingSurvivor(ctx: PoolContext, entry: PoolEntry): boolean {
+  if (!isServerDown(entry) || getDegradation(entry.endpoint.tags) === "failing") return false;
+  return hasOutlivedMember(ctx, entry);
 }
 
 /** Returns false if a safeguard may take a working server out of rotation or reduce its weight. */
@@ -132,7 +137,7 @@ function isExempt({ overrides }: PoolContext, candidate: PoolCandidate): boolean
 }
 
 /** Returns the keys of the servers that their initial health check keeps out of rotation. */
-function listUnverifiedKeys(ctx: PoolContext, entries: readonly Entry[]): ReadonlySet<string> {
+function listUnverifiedKeys(ctx: PoolContext, entries: readonly PoolEntry[]): ReadonlySet<string> {
   const up = entries.filter(({ state }) => isUp(state));
   const pending = up.filter(({ endpoint, initialCheck }) => initialCheck.isPending(ctx, endpoint));
   // If no server has passed, the pool uses them all.

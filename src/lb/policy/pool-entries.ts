@@ -1,3 +1,4 @@
+import { getDegradation } from "../../base/cluster/degraded.js";
 import { isObject } from "../../base/json/json-object.js";
 import * as json from "../../base/json/json-schema.js";
 import { compareStrings } from "../../base/text/compare-strings.js";
@@ -10,7 +11,6 @@ import type {
   RequestedServerState,
   ServiceEndpoint,
 } from "./candidates.js";
-import { DegradedServerTracker } from "./degraded-servers.js";
 import { InitialCheck } from "./initial-check.js";
 import { PanicThreshold } from "./panic-threshold.js";
 import { getServerRemovalDelay, type PoolContext } from "./pool-context.js";
@@ -65,6 +65,11 @@ export type DownPoolEntry = PoolEntry & { readonly state: DownState };
 
 export const isServerDown = (entry: PoolEntry): entry is DownPoolEntry => !isUp(entry.state);
 
+/** Returns true if an alive member's server is in the pool only as a last resort. */
+export function isServerFailing({ endpoint, state }: PoolEntry): boolean {
+  return isUp(state) && getDegradation(endpoint.tags) === "failing";
+}
+
 export function compareEntriesByKey(a: PoolEntry, b: PoolEntry): number {
   return compareStrings(a.endpoint.key, b.endpoint.key);
 }
@@ -87,7 +92,6 @@ export class PoolEntryTable {
   wasVerified = true;
   readonly #window: Millis;
   readonly #byKey = new Map<string, PoolEntry>();
-  readonly #degradedServers = new DegradedServerTracker();
   /** True until the first update, while all entries come from the saved state. */
   #isFirstUpdate = true;
 
@@ -129,10 +133,13 @@ export class PoolEntryTable {
   }
 
   /**
-   * Updates the entries from the current candidates. Returns the entries that are leaving
-   * gracefully.
+   * Updates the entries from the current candidates. `selectNeeded` returns the degraded ones to use.
+   * Returns the entries that are leaving gracefully.
    */
-  update(ctx: PoolContext): readonly PoolEntry[] {
+  update(
+    ctx: PoolContext,
+    selectNeeded: (degraded: readonly PoolCandidate[]) => ReadonlySet<PoolCandidate>,
+  ): readonly PoolEntry[] {
     const departing: PoolEntry[] = [];
     const vacated = this.all().filter(({ endpoint }) => !ctx.candidates.byKey.has(endpoint.key));
     for (const entry of vacated)
@@ -150,7 +157,7 @@ export class PoolEntryTable {
       else update(candidate, requested);
     }
     // Degraded servers come last, because whether they are needed depends on the other entries.
-    const needed = this.#degradedServers.select(ctx, degraded, () => this.all());
+    const needed = selectNeeded(degraded);
     for (const candidate of degraded)
       update(candidate, needed.has(candidate) ? "ready" : "starting");
     this.#pruneReleased(ctx);

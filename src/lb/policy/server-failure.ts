@@ -56,6 +56,12 @@ export function hasPassedAllHealthChecks(ctx: PoolContext, entry: DownPoolEntry)
   return checkAddress(ctx, entry) === "service";
 }
 
+/** Returns true if a service passes its checks, and can stay in rotation as disputed or held. */
+export function hasOutlivedMember(ctx: PoolContext, entry: DownPoolEntry): boolean {
+  const canDispute = ctx.now < entry.state.failure.at + ctx.guard.disputeLimit;
+  return (canDispute || !isOut(entry.state)) && hasPassedAllHealthChecks(ctx, entry);
+}
+
 /**
  * Returns true if the reported failure may be a false positive caused by a local partition. The
  * pool keeps such servers in rotation while it is below its panic threshold, so that a gossip

@@ -3,6 +3,7 @@ import { pluralize } from "../../base/text/format-text.js";
 import type { Instant } from "../../base/units.js";
 import { assignAdminStates } from "./admin-states.js";
 import type { ServiceEndpoint } from "./candidates.js";
+import { DegradedServerTracker } from "./degraded-servers.js";
 import {
   isBefore,
   type PoolContext,
@@ -14,6 +15,7 @@ import {
   correlatedFailureWindow,
   type DownPoolEntry,
   isServerDown,
+  isServerFailing,
   type PoolEntry,
   type PoolEntryTable,
 } from "./pool-entries.js";
@@ -35,6 +37,7 @@ import { createServerFailure, isOut, isUp } from "./server-state.js";
  */
 export class SharedPoolPolicy implements PoolPolicy {
   readonly #entries: PoolEntryTable;
+  readonly #degradedServers = new DegradedServerTracker();
   /**
    * Set while the pool is back above its panic threshold but still has held servers. They are
    * removed at `end`, and the timer restarts whenever the server `counts` change.
@@ -49,7 +52,9 @@ export class SharedPoolPolicy implements PoolPolicy {
 
   decide(ctx: PoolContext): boolean {
     const entries = this.#entries;
-    const departing = entries.update(ctx);
+    const departing = entries.update(ctx, (degraded) =>
+      this.#degradedServers.select(ctx, degraded, entries),
+    );
     const { down, present } = this.#classify(ctx, new Set(departing));
     // Remove graceful departures first, so that they do not count towards the panic threshold.
     if (present > 0) this.#keepLastServer(ctx, departing, present);
@@ -134,8 +139,10 @@ export class SharedPoolPolicy implements PoolPolicy {
     const unreleased = [...unconfirmed].filter(({ state }) => !isOut(state)).length;
     // Pass the current pool size, including members that just joined, so that evaluating the same
     // view twice gives the same result.
-    const isPanicking =
-      isolated || present < this.#entries.panicThreshold.valueAt(now, present + unreleased);
+    const threshold = this.#entries.panicThreshold.valueAt(now, present + unreleased);
+    // A failing server is no reason to remove one that may still work.
+    const failing = this.#entries.all().filter(isServerFailing).length;
+    const isPanicking = isolated || present - failing < threshold;
     // Once a dispute ends, the failure is evaluated like a new one.
     const isNew = ({ state }: PoolEntry) => state.name === "failed" || state.name === "disputed";
     const hasNewFailure = [...unconfirmed].some(isNew);

@@ -109,6 +109,22 @@ test.for(["ready", "slow"])(
   },
 );
 
+test("the first server to recover from a stall does not displace one that is still slow", () => {
+  const harness = new PolicyHarness(edgeConfig, members("failing failing"));
+  expect(rotation(harness.setMembers(members("ready slow")))).toBe("1 2");
+  expect(rotation(harness.advance(10_000))).toBe("1");
+});
+
+test.for([
+  ["a configured pool", edgeConfig],
+  ["the handler pool", handlerPool],
+])("in %s, a failing server does not displace unchecked failed members", ([, config]) => {
+  const list = (text) => members(text).map((it) => ({ ...it, gossipPort: 7946 }));
+  const harness = new PolicyHarness(config, list("ready ready failing"));
+  expect(rotation(harness.setMembers(list("failed failed failing")))).toBe("1 2 3");
+  expect(rotation(harness.advance(60_000))).toBe("1 2 3");
+});
+
 test("a new ready server displaces the failing ones at once", () => {
   const harness = new PolicyHarness(edgeConfig, members("failing failing"));
   expect(rotation(harness.setMembers(members("failing failing ready")))).toBe("3");
@@ -189,6 +205,21 @@ describe("with health checks", () => {
       expect(rotation(harness.setMembers(members("failed failing unready")))).toBe(expected);
     },
   );
+
+  test("failing servers return in the decision that ends the only dispute", () => {
+    const harness = startChecked("ready failing failing");
+    expect(rotation(harness.setMembers(members("failed failing failing")))).toBe("1");
+    expect(rotation(harness.advance(400_000))).toBe("1");
+    harness.checkResults.set("10.0.0.1:80", "no");
+    expect(rotation(harness.decide())).toBe("2 3");
+  });
+
+  test("a failing server whose failure is disputed does not displace the others", () => {
+    const harness = startChecked("failing failing");
+    const [first, second] = members("failing failing");
+    harness.setMembers([{ ...first, status: "failed" }, second]);
+    expect(rotation(harness.advance(60_000))).toBe("1 2");
+  });
 
   test("a restart keeps the slow servers without a new check", () => {
     const harness = startChecked("slow slow ready");
