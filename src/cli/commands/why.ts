@@ -1,4 +1,5 @@
 import { formatAddress } from "../../base/cluster/address.js";
+import { getReadiness } from "../../base/cluster/readiness.js";
 import { OperatorError, withErrorPrefixAsync } from "../../base/errors.js";
 import { hours, type Millis } from "../../base/units.js";
 import type { MemberReport } from "../../observe/why/member-report.js";
@@ -19,7 +20,8 @@ export const whyCommand: CliCommand = {
   description:
     "Explains why a member failed, left or was suspected. The command collects the event history " +
     "for NODE from all members, then prints the likely cause and a merged timeline of failed " +
-    "probes, suspicions, recoveries, handler runs and load balancer changes. Times are converted " +
+    "probes, suspicions, recoveries, handler runs and load balancer changes. If NODE is alive but " +
+    "not ready, the command says so first. Times are converted " +
     "to the local clock. Serf agents do not record a history and are listed separately. The exit " +
     "code is 0 if a cause was found or there was no incident, 1 if NODE is unknown or the agent " +
     "cannot be queried, and 2 if the cause is unknown or no member returned a history.",
@@ -80,7 +82,9 @@ async function fetchWhyReport(
     );
   }
   const address = member && formatAddress(member.address);
-  return { node, status: member?.status, address, since, now: Date.now(), collected: responses };
+  const { status, tags } = member ?? {};
+  const readiness = tags && status === "alive" ? getReadiness(tags) : undefined;
+  return { node, status, readiness, address, since, now: Date.now(), collected: responses };
 }
 
 function mentionsNode({ events }: MemberReport, node: string): boolean {

@@ -1,3 +1,4 @@
+import type { Readiness } from "../../base/cluster/readiness.js";
 import { pluralize } from "../../base/text/format-text.js";
 import { formatDuration } from "../../base/time/duration.js";
 import type { Millis } from "../../base/units.js";
@@ -17,11 +18,14 @@ import {
   formatTimestamp,
 } from "../output.js";
 import type { MemberHistoryResponses } from "./collect-reports.js";
+import { explainReadiness } from "./readiness.js";
 
 export interface MemberIncidentReport {
   readonly node: string;
   /** Status according to the local agent, or undefined if it does not know the member. */
   readonly status: string | undefined;
+  /** Undefined unless the member is alive. */
+  readonly readiness?: Readiness | undefined;
   readonly address: string | undefined;
   readonly since: Millis;
   readonly now: WallTime;
@@ -71,6 +75,7 @@ function formatTextReport(
 ) {
   const sections = [
     formatHeadline(report, formatter),
+    ...formatReadiness(report, formatter),
     formatCauses(report, explanation, formatter),
   ];
   if (explanation.rows.length > 0) sections.push(formatTimeline(explanation, formatter, all));
@@ -87,6 +92,7 @@ function formatJsonReport(
   const json = {
     node,
     status: status ?? null,
+    readiness: report.readiness ?? null,
     address: address ?? null,
     now: formatIsoTime(now),
     since: formatIsoTime(now - since),
@@ -124,6 +130,16 @@ function formatHeadline(
   return `${name} (${address ?? "an unknown address"}): ${escapeControlCharacters(status)}`;
 }
 
+/** The event histories cover only the agent, which can be healthy while its application is not. */
+function formatReadiness(
+  { node, readiness = "ready" }: MemberIncidentReport,
+  formatter: ExplanationFormatter,
+): readonly string[] {
+  if (readiness === "ready") return [];
+  const { advice, summary } = explainReadiness(readiness, formatter.name(node));
+  return [`Readiness: ${summary}\n  Next step: ${advice}`];
+}
+
 function formatCauses(
   report: MemberIncidentReport,
   { incidents }: MemberExplanation,
@@ -150,8 +166,15 @@ function formatCauses(
   return lines.map(escapeControlCharacters).join("\n");
 }
 
-function formatNoIncidents({ collected, since, status }: MemberIncidentReport): string {
+function formatNoIncidents({
+  collected,
+  readiness = "ready",
+  since,
+  status,
+}: MemberIncidentReport): string {
   if (collected.reports.length === 0) return "No member responded with an event history.";
+  if (readiness !== "ready")
+    return `Its agent has not failed or been suspected in the last ${formatDuration(since)}.`;
   if (status === "alive" || status === undefined) {
     return `No incidents were recorded in the last ${formatDuration(since)}.`;
   }

@@ -119,6 +119,22 @@ No response from: mute.
     expect(code).toBe(0);
   });
 
+  test.for([
+    [{ state: "starting", degraded: "slow" }, "slow", /is slow.*\n.*"gossipd doctor" on web/],
+    [{ state: "starting", degraded: "failing" }, "failing", /last resort.*\n.*"gossipd doctor"/],
+    [{ state: "starting" }, "unready", /not passing.*\n.*"gossipd doctor"/],
+    [{ state: "maint" }, "maintenance", /in maintenance.*\n.*"gossipd ready"/],
+  ])("names the readiness of a member with the tags %j", async ([tags, readiness, text]) => {
+    const cluster = await FakeCluster.create("a");
+    cluster.agent.api.memberList.push(createMember("web", { tags }));
+    cluster.record("a", 0);
+    const { code, stdout } = await runCliCommand(cluster.agent, "why", "web");
+    expect({ code, stdout }).toEqual({ code: 0, stdout: expect.stringMatching(text) });
+    expect(stdout).not.toContain("No incidents");
+    const json = await runCliCommand(cluster.agent, "why", "web", "-format=json");
+    expect(JSON.parse(json.stdout)).toMatchObject({ readiness });
+  });
+
   test("abbreviates long reporter names in the timeline", async () => {
     const [first = "", second = ""] = ["one", "two"].map(
       (name) => `${name}.production.example.internal`,
