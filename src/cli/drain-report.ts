@@ -71,6 +71,16 @@ export function printDrainResult(
       ? `${escapeControlCharacters(node)} is ${outcome}\n`
       : `Timed out after ${formatDuration(timeout)} waiting for ${unconfirmed.join(", ")}\n`,
   );
+  if (target === "serving" && acks.every(isUnselected)) {
+    terminal.out(
+      `No load balancer reports a pool that selects ${escapeControlCharacters(node)}. Compare its tags in "gossipd members" with the pools' selectors.\n`,
+    );
+  }
+}
+
+/** A pool that selects a member reports it as missing, or gives a reason for leaving it out. */
+function isUnselected({ missing, reason, verdict }: BalancerDrainAck): boolean {
+  return verdict === "out" && !missing && reason === undefined;
 }
 
 /** Names the members whose balancers could not be queried, because their agent is not running. */

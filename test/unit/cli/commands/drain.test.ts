@@ -306,3 +306,14 @@ test("drain exits with 0 after a balancer's warning, and does not claim that req
     stderr: "Warning: edge on lb1: lower the timeout.\n",
   });
 });
+
+test("ready says that no pool selects a member that every balancer reports as out", async () => {
+  const fakeAgent = await startFakeCluster(
+    responseFrom("lb1", drainStatusLine("edge", "out", 0)),
+    done,
+  );
+  expect(await runCliCommand(fakeAgent, "ready", "-timeout=0.3s")).toMatchObject({
+    code: 1,
+    stdout: expect.stringContaining("No load balancer reports a pool that selects web1."),
+  });
+});
