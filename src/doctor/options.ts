@@ -1,5 +1,6 @@
 import type { OperatorError } from "../base/errors.js";
 import type { LbConfig } from "../lb/config/config.js";
+import type { TrafficHeadline } from "../lb/report/headlines.js";
 import type { SeedProbe } from "../observe/reachability.js";
 import type { Environment } from "../system/process-group.js";
 import type { Finding } from "./finding.js";
@@ -25,6 +26,8 @@ export interface DoctorOptions {
 }
 
 export interface DoctorReport {
+  /** Whether the agent's balancers serve traffic, according to the agent. */
+  readonly headlines?: readonly TrafficHeadline[];
   readonly findings: readonly Finding[];
   /** Titles of the checks that timed out and therefore have no findings. */
   readonly cutOff: readonly string[];

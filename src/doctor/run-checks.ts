@@ -1,8 +1,9 @@
 import { formatHostPort } from "../base/cluster/address.js";
+import { groupBy } from "../base/collections.js";
 import { asOperatorErrorOrRethrow, OperatorError } from "../base/errors.js";
 import { resolvesWithin } from "../system/timers.js";
 import { createProxyCheckGroups } from "./balancer/check-groups.js";
-import { checkHandlerPool } from "./balancer/handler-pool.js";
+import { fetchTrafficHeadlines } from "./balancer/traffic.js";
 import { checkKeepalived } from "./balancer/virtual-ip.js";
 import {
   type AgentConnection,
@@ -33,6 +34,7 @@ export async function runDoctorChecks(options: DoctorOptions): Promise<DoctorRep
     options.addressError ?? (await openAgentConnection(options).catch(asOperatorErrorOrRethrow));
   const connection = connectResult instanceof OperatorError ? undefined : connectResult;
   try {
+    const headlines = await fetchTrafficHeadlines(connection);
     const tasks: DoctorCheckGroup[] = [
       [
         "agent configuration",
@@ -44,9 +46,13 @@ export async function runDoctorChecks(options: DoctorOptions): Promise<DoctorRep
     const { cutOff, findings } = await collectFindings(tasks, options.timeout);
     const { host, port } = options.target;
     if (host === defaultRpcAddress.host && port === defaultRpcAddress.port)
-      return { findings, cutOff };
+      return { headlines, findings, cutOff };
     const rpcAddress = formatHostPort(host, port);
-    return { findings: findings.map((finding) => withRpcAddress(finding, rpcAddress)), cutOff };
+    return {
+      headlines,
+      findings: findings.map((finding) => withRpcAddress(finding, rpcAddress)),
+      cutOff,
+    };
   } finally {
     connection?.agent.close();
   }
@@ -70,7 +76,18 @@ async function collectFindings(
     pending.delete(task);
   });
   await resolvesWithin(timeout, Promise.all(completions));
-  return { findings: [...findings], cutOff: [...pending].map(([title]) => title) };
+  return {
+    findings: dropRepeatedDiagnoses(findings),
+    cutOff: [...pending].map(([title]) => title),
+  };
+}
+
+/** The checks of a pool and of its proxy can both report an application. The worse result counts. */
+function dropRepeatedDiagnoses(findings: readonly Finding[]): readonly Finding[] {
+  const groups = groupBy(findings, (it) =>
+    it.check === "application" ? `${it.about} ${it.found}` : it,
+  );
+  return [...groups.values()].map((all) => all.find(({ result }) => result === "fail") ?? all[0]);
 }
 
 function* createCheckTasks(
@@ -101,7 +118,6 @@ function* createCheckTasks(
     "handler runs",
     handlerStates?.flatMap((state) => checkHandlerRuns(state, Date.now())) ?? [],
   ];
-  yield ["handler pool", checkHandlerPool(agentConfig, connection, handlers)];
   if (connection === undefined && agentConfig.isConfigured) {
     if (agentConfig.gossip !== undefined)
       yield ["gossip ports", checkPortsAvailable("gossip", agentConfig.gossip)];

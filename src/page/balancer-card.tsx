@@ -1,7 +1,8 @@
 import type { JSX } from "preact";
 import { useEffect, useRef } from "preact/hooks";
 import { serviceClaimsPool } from "../lb/model/desired-state.js";
-import { summarizeVerdicts } from "../lb/model/verdict.js";
+import { type MemberVerdict, summarizeVerdicts } from "../lb/model/verdict.js";
+import { isAlarm, listTrafficHeadlines, type TrafficHeadline } from "../lb/report/headlines.js";
 import {
   type BalancerStatus,
   formatBalancerCondition,
@@ -36,7 +37,8 @@ export const BalancerCard = memo(function BalancerCard(props: BalancerProps): JS
   const now = useAgentNow();
   const { name, kind, condition, dryRun, file, ok, pools, appliedAt } = balancer;
   const problems = listVerdictsNeedingAttention(balancer);
-  const hasProblem = !ok || problems.length > 0;
+  const alarm = listTrafficHeadlines(balancer).find(isAlarm);
+  const hasProblem = !ok || problems.length > 0 || alarm !== undefined;
   const card = useRef<HTMLDetailsElement>(null);
   const servers = pools.reduce((sum, pool) => sum + pool.servers.length, 0);
   const isSmall = servers > 0 && servers <= maxServersExpanded;
@@ -60,10 +62,11 @@ export const BalancerCard = memo(function BalancerCard(props: BalancerProps): JS
     >
       <summary>
         <h2>Balancer {sanitizeText(name)}</h2>
-        <span class={`pill ${ok ? tone : "bad"}`} data-condition={condition}>
-          {condition === "paused" || !ok || problems.length === 0
-            ? formatBalancerCondition(balancer)
-            : summarizeVerdicts(problems)}
+        <span
+          class={`pill ${ok && alarm?.tone !== "bad" ? tone : "bad"}`}
+          data-condition={condition}
+        >
+          {formatPill(balancer, problems, alarm)}
         </span>
         <small>
           {sanitizeText(kind)}, {pluralize(servers, "server")}
@@ -84,6 +87,16 @@ export const BalancerCard = memo(function BalancerCard(props: BalancerProps): JS
     </details>
   );
 });
+
+function formatPill(
+  balancer: BalancerStatus,
+  problems: readonly MemberVerdict[],
+  alarm: TrafficHeadline | undefined,
+): string {
+  if (balancer.condition === "paused" || !balancer.ok) return formatBalancerCondition(balancer);
+  if (alarm !== undefined) return alarm.state;
+  return problems.length === 0 ? formatBalancerCondition(balancer) : summarizeVerdicts(problems);
+}
 
 /**
  * Returns the colour tone for a balancer's condition. Waiting for a drain or a reload is routine,

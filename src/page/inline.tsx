@@ -60,6 +60,7 @@ const outlines: Partial<Record<DisplayStatus, string>> = {
 const marks: Partial<Record<DisplayStatus, string>> = {
   failed: "M-3,-3L3,3M3,-3L-3,3",
   suspected: "M0,-2.5V1.5M0,4.8V4.81",
+  failing: "M0,-3.2V0.4M0,3.2V3.21",
   slow: "M0,-3.2V0L2.4,1.6",
   unready: "M0,3V-3M-2.6,-0.6L0,-3.2L2.6,-0.6",
   draining: "M0,-3V3M-2.6,0.6L0,3.2L2.6,0.6",

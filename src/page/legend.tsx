@@ -8,6 +8,8 @@ const statusDescriptions: Readonly<Record<DisplayStatus, string>> = {
   suspected:
     "Did not respond to a probe. The member will be marked as failed unless it refutes the suspicion in time.",
   failed: "Stopped responding. By default, agents attempt to reconnect for 24 hours.",
+  failing:
+    "Alive, but its application has stopped passing its readiness checks. It gets traffic only if no server is ready or slow.",
   slow: "Alive, but its application responds late. It gets traffic only if most servers are slow.",
   unready: "Alive, but its application is not passing its readiness checks.",
   draining: "Alive, but receives no new requests. In-flight requests are allowed to complete.",

@@ -1,5 +1,6 @@
 import { type JSX, render } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
+import { isAlarm } from "../lb/report/headlines.js";
 import { BalancerCard } from "./balancer-card.js";
 import { sentenceToPlainText } from "./descriptions.js";
 import { sanitizeText } from "./format.js";
@@ -36,8 +37,8 @@ function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX
       ),
     [watched, lb],
   );
-  const [first] = buildHeadlines(state, members);
-  const headline = sanitizeText(sentenceToPlainText(first?.parts ?? []));
+  const alarm = buildHeadlines(state, members).find(isAlarm);
+  const headline = sanitizeText(sentenceToPlainText(alarm?.parts ?? []));
   const member = selected === undefined ? undefined : watched.get(selected);
   const displayed = members.find(({ name }) => name === selected);
   const status = displayed === undefined ? undefined : getDisplayStatus(displayed);
@@ -67,7 +68,7 @@ function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX
   });
 
   const name = sanitizeText(self?.name ?? "");
-  const isHealthy = first?.tone === "good";
+  const isHealthy = alarm === undefined;
   useEffect(() => {
     if (name !== "") document.title = `${isHealthy ? "" : `${headline} · `}${name} · gossipd`;
   }, [name, isHealthy, headline]);

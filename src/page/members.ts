@@ -1,5 +1,5 @@
-import { getDegradation } from "../base/cluster/degraded.js";
-import { getMemberServiceState, stateTagName } from "../base/cluster/member.js";
+import { stateTagName } from "../base/cluster/member.js";
+import { getReadiness } from "../base/cluster/readiness.js";
 import type { LbStatus } from "../lb/report/status.js";
 import type { MemberInfo } from "../observe/member-info.js";
 
@@ -8,6 +8,7 @@ export const displayStatuses = [
   "alive",
   "failed",
   "suspected",
+  "failing",
   "slow",
   "unready",
   "draining",
@@ -41,12 +42,9 @@ export function getDisplayStatus(member: DisplayMember): DisplayStatus {
   if (status === "failed" || status === "left") return status;
   if (suspectedBy.length > 0) return "suspected";
   if (status === "leaving") return status;
-  const tag = getMemberTag(member, stateTagName);
-  if (tag === undefined) return "alive";
-  const state = getMemberServiceState(new Map([[stateTagName, tag]]));
+  if (getMemberTag(member, stateTagName) === undefined) return "alive";
+  const state = getReadiness(new Map(Object.entries(member.tags)));
   if (state === "ready") return "alive";
-  if (state === "starting")
-    return getDegradation(new Map(Object.entries(member.tags))) === undefined ? "unready" : "slow";
   return state === "draining" && isOut === true ? "out" : state;
 }
 
@@ -60,6 +58,7 @@ export function countByDisplayStatus(members: Iterable<MemberInfo>): Record<Disp
     alive: 0,
     suspected: 0,
     failed: 0,
+    failing: 0,
     slow: 0,
     unready: 0,
     draining: 0,

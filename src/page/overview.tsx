@@ -1,6 +1,12 @@
 import type { JSX } from "preact";
 import { formatVerdict, summarizeVerdicts } from "../lb/model/verdict.js";
-import { groupSlowServers } from "../lb/report/slow-servers.js";
+import { groupUnusedDegradedServers } from "../lb/report/degraded-servers.js";
+import {
+  isAlarm,
+  listTrafficHeadlines,
+  mergeTrafficHeadlines,
+  type TrafficHeadline,
+} from "../lb/report/headlines.js";
 import { listVerdictsNeedingAttention } from "../lb/report/status.js";
 import type { EventHistoryEntry } from "../observe/event-history.js";
 import type { LocalAgentInfo, MemberInfo } from "../observe/member-info.js";
@@ -28,7 +34,10 @@ interface OverviewProps {
   readonly members: readonly MemberInfo[];
 }
 
-const maxHeadlines = 4;
+const maxHeadlines = 5;
+
+/** Maximum number of headlines that say whether traffic is served. */
+const maxTrafficHeadlines = 3;
 
 /** Shows the cluster's current problems, if any, and the agent that reports them. */
 export function ClusterOverview({ state, self, members }: OverviewProps): JSX.Element {
@@ -46,11 +55,17 @@ export function ClusterOverview({ state, self, members }: OverviewProps): JSX.El
   ];
   return (
     <section class="overview" aria-label="Overview">
-      {headlines.slice(0, maxHeadlines).map(({ parts, tone }, index) => {
+      {headlines.slice(0, maxHeadlines).map(({ detail, parts, tone }, index) => {
         const Line = index === 0 ? "h2" : "p";
         return (
           <Line class={`headline ${tone}`}>
             <TextWithMemberLinks parts={parts} />
+            {detail && (
+              <span class="detail">
+                {" "}
+                <TextWithMemberLinks parts={detail} />
+              </span>
+            )}
           </Line>
         );
       })}
@@ -68,8 +83,10 @@ export function ClusterOverview({ state, self, members }: OverviewProps): JSX.El
 
 /** A one-line statement about the cluster's health. */
 interface Headline {
-  readonly tone: "good" | "warn" | "bad";
+  readonly tone: TrafficHeadline["tone"];
   readonly parts: readonly SentencePart[];
+  /** The cause, or what was not checked, which is shown less prominently. */
+  readonly detail?: readonly SentencePart[];
 }
 
 /**
@@ -81,8 +98,8 @@ const handlerFailureWindow = 3_600_000;
 type HeadlineInput = Pick<PageState, "history" | "lb" | "self">;
 
 /**
- * Builds the overview's headlines. Problems come first, ordered by severity, or a single all-clear
- * line if there are none. Planned changes such as drains follow.
+ * Builds the overview's headlines. The first ones say whether the balancers serve traffic. Then come
+ * the problems, ordered by severity, or a single all-clear line if there are none. Planned changes such as drains follow.
  *
  * `now` is on the agent's clock. If it is omitted, the headlines contain no relative times and so
  * do not change between renders.
@@ -117,9 +134,15 @@ export function buildHeadlines(
   if (virtualIpError) add("bad", `Virtual IP ${address}: ${truncateMiddle(virtualIpError, 160)}`);
   for (const balancer of lb?.balancers ?? []) {
     const { name, ok, reason } = balancer;
+    const own = listTrafficHeadlines(balancer);
+    const isExplained = (text: string | null) => own.some(({ detail }) => detail === text);
+    const covered = new Set(own.flatMap(({ nodes }) => nodes));
     const servers = listVerdictsNeedingAttention(balancer);
     const [first] = servers;
     const nodes = formatMemberLinks([...new Set(servers.map(({ node }) => node))]);
+    // What the first headlines have said is not repeated.
+    if (ok ? servers.every(({ node }) => covered.has(node)) : reason && isExplained(reason))
+      continue;
     if (!ok) add("bad", `Balancer ${name}: ${truncateMiddle(reason ?? "sync failed", 160)}`);
     else if (servers.length > 1)
       add("warn", `Balancer ${name} has ${summarizeVerdicts(servers)}: `, ...nodes);
@@ -130,8 +153,8 @@ export function buildHeadlines(
         ...nodes,
         ` is ${truncateMiddle(formatVerdict(first), 160)}`,
       );
-    for (const slow of balancer.pools.flatMap(groupSlowServers))
-      add("warn", `Pool ${slow.pool} has ${slow.summary}: `, ...formatMemberLinks(slow.nodes));
+    for (const { nodes, pool, summary } of balancer.pools.flatMap(groupUnusedDegradedServers))
+      add("warn", `Pool ${pool} has ${summary}: `, ...formatMemberLinks(nodes));
   }
   const suspects = withStatus("suspected");
   const [suspect] = suspects;
@@ -143,7 +166,9 @@ export function buildHeadlines(
   for (const { at, failure, script } of findFailedHandlers(history, now)) {
     add("warn", `Handler ${script} failed${formatWhen(at)}: ${truncateMiddle(failure, 160)}`);
   }
-  if (headlines.length === 0) {
+  const traffic = mergeTrafficHeadlines(lb?.balancers ?? []).slice(0, maxTrafficHeadlines);
+  // A live agent says nothing about its application, so the all-clear would mislead in an outage.
+  if (headlines.length === 0 && !traffic.some(isAlarm)) {
     const live = members.filter(({ status }) => status !== "left" && status !== "leaving").length;
     const isAlone = members.filter(({ status }) => status !== "left").length <= 1;
     const allAlive =
@@ -156,7 +181,15 @@ export function buildHeadlines(
     if (names.length === 0) continue;
     add("good", ...formatMemberLinks(names), ` ${names.length === 1 ? "is" : "are"} ${label}`);
   }
-  return headlines;
+  return [...traffic.map(toHeadline), ...headlines];
+}
+
+function toHeadline({ detail, nodeCount, nodes, summary, tone }: TrafficHeadline): Headline {
+  if (detail === null) return { tone, parts: [summary] };
+  const names =
+    nodeCount > nodes.length ? [`${formatNumber(nodeCount)} members`] : formatMemberLinks(nodes);
+  const members = nodeCount === 0 ? [] : [" (", ...names, ")"];
+  return { tone, parts: [summary], detail: [truncateMiddle(detail, 200), ...members] };
 }
 
 /** The statuses that result from an operator's action, and so are not problems. */

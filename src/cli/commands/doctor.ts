@@ -33,6 +33,7 @@ import {
   formatHandlerStatsKey,
   parseAnyHandlerSpec,
 } from "../../handlers/dispatch/handler-spec.js";
+import { formatTrafficHeadline, type TrafficHeadline } from "../../lb/report/headlines.js";
 import {
   type CliCommand,
   defineFlags,
@@ -50,6 +51,9 @@ import {
 import { agentFlags, inheritedAgentFlagsHelp, toConfigInputs } from "./agent.js";
 
 const defaultTimeout = seconds(30);
+
+/** Maximum number of lines that say whether traffic is served. */
+const maxHeadlines = 8;
 
 const doctorFlags: readonly FlagSpec[] = [
   ...defineFlags({
@@ -227,7 +231,7 @@ export function formatDoctorJson(report: DoctorReport): string {
 }
 
 /**
- * Renders the human-readable report: first the symptoms that clients see, then each problem with
+ * Renders the human-readable report: first whether traffic is served and what clients see, then each problem with
  * its cause and remedy.
  */
 export function formatDoctorText(report: DoctorReport, verbose: boolean): string {
@@ -240,8 +244,21 @@ export function formatDoctorText(report: DoctorReport, verbose: boolean): string
   const roots = failures.filter(({ check }) => check !== "pool");
   const causes = roots.length === 0 ? failures : roots;
   const symptoms = failures.filter((finding) => !causes.includes(finding));
-  const lines = symptoms.map(({ about: subject, found: summary }) => `${subject}: ${summary}`);
-  if (symptoms.length > 0) lines.push("");
+  // The checks know more than the agent, so their failures take precedence over its good news.
+  const headlines = (report.headlines ?? []).filter(
+    ({ tone }) => tone !== "good" || failures.length === 0,
+  );
+  const isProxyChecked = findings.some(
+    ({ check, result }) => check === "proxy-process" && result === "ok",
+  );
+  // The note that the agent does not check the proxy is obsolete if doctor has checked it.
+  const formatHeadline = (headline: TrafficHeadline): string =>
+    headline.tone === "good" && isProxyChecked ? headline.summary : formatTrafficHeadline(headline);
+  const lines = [
+    ...headlines.slice(0, maxHeadlines).map(formatHeadline),
+    ...symptoms.map(({ about: subject, found: summary }) => `${subject}: ${summary}`),
+  ];
+  if (lines.length > 0) lines.push("");
   if (causes.length > 0) {
     const orderNote = causes.length === 1 ? "" : ", most likely root cause first";
     lines.push(`${pluralize(causes.length, "problem")} found${orderNote}:`, "");
@@ -252,6 +269,12 @@ export function formatDoctorText(report: DoctorReport, verbose: boolean): string
   if (warnings.length > 0) {
     lines.push("Warnings:", "");
     for (const finding of warnings) lines.push(...formatFinding(finding, "-"));
+  }
+  // A check that the operator can enable is a gap in the result, unlike one that does not apply.
+  const gaps = withResult("skipped").filter(({ remedy }) => remedy.length > 0);
+  if (gaps.length > 0) {
+    lines.push("Not checked:", "");
+    for (const finding of gaps) lines.push(...formatFinding(finding, "-"));
   }
   for (const check of report.cutOff) lines.push(`Check timed out: ${check}`);
   if (verbose) {

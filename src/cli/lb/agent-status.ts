@@ -1,4 +1,8 @@
-import { describeStatusStaleness, readAgentLbStatus } from "../../lb/report/read-status.js";
+import {
+  describeStatusStaleness,
+  readAgentLbStatus,
+  upgradeLbStatus,
+} from "../../lb/report/read-status.js";
 import type { LbStatus } from "../../lb/report/status.js";
 import type { RpcStats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
@@ -23,7 +27,7 @@ export async function fetchAgentLbStatus(
   if (!stats.has("load_balancer")) return undefined;
   // The status file may be missing or impossible to write, but earlier releases have only that.
   const live = (await agent.askIfSupported("lb-status", {}))?.status;
-  if (live) return { status: live, stale: undefined, isOneShot: false };
+  if (live) return { status: upgradeLbStatus(live), stale: undefined, isOneShot: false };
   const status = readAgentLbStatus(stats);
   return status && assessStoredStatus(status);
 }

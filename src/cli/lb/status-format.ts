@@ -2,8 +2,9 @@ import { formatHostPort } from "../../base/cluster/address.js";
 import { escapeControlCharacters } from "../../base/text/escape-controls.js";
 import { formatTruncatedList, pluralize } from "../../base/text/format-text.js";
 import { formatDuration } from "../../base/time/duration.js";
+import { groupUnusedDegradedServers } from "../../lb/report/degraded-servers.js";
+import { formatTrafficHeadline, mergeTrafficHeadlines } from "../../lb/report/headlines.js";
 import { isBalancerHealthy } from "../../lb/report/read-status.js";
-import { groupSlowServers } from "../../lb/report/slow-servers.js";
 import {
   type BalancerStatus,
   formatBalancerCondition,
@@ -21,7 +22,7 @@ import { renderTable, type TableColumn } from "../live/table.js";
 import { sortUnhealthyFirst } from "../output.js";
 
 /**
- * Renders the human-readable status, unhealthy balancers first. `now` is an ISO timestamp like
+ * Renders the headlines and then the balancers, unhealthy ones first. `now` is an ISO timestamp like
  * {@link LbStatus.at} and is used for relative times. Server tables are shrunk to `width` as far as
  * their addresses allow. An infinite `width` stands for a pipe, which gets the raw states, and
  * the tables after the details. On a terminal, the tables come first.
@@ -33,7 +34,11 @@ export function formatLbStatus(status: LbStatus, now: string, width: number): st
   );
   // Status files written by earlier versions have no `virtualIp` field.
   const { virtualIp } = status as Partial<LbStatus>;
-  return [...(virtualIp ? [formatVirtualIp(virtualIp, now)] : []), ...balancers].join("\n");
+  const headlines = mergeTrafficHeadlines(status.balancers).map(
+    (headline) => `${escapeControlCharacters(formatTrafficHeadline(headline))}\n`,
+  );
+  const sections = [headlines.join(""), virtualIp ? formatVirtualIp(virtualIp, now) : ""];
+  return [...sections.filter((section) => section !== ""), ...balancers].join("\n");
 }
 
 const virtualIpStateLabels = new Map([
@@ -91,8 +96,8 @@ function formatBalancer(balancer: BalancerStatus, now: string, width: number): s
       emptyReason === undefined ? [] : `pool ${pool}: ${emptyReason}`,
     ),
     warning: listWarnings(balancer),
-    slow: balancer.pools
-      .flatMap(groupSlowServers)
+    degraded: balancer.pools
+      .flatMap(groupUnusedDegradedServers)
       .map(({ nodes, pool, summary }) => `pool ${pool}: ${summary} [${formatNodeNames(nodes)}]`),
     waiting: waits,
     pending: listMembersWithoutServer(balancer)

@@ -5,11 +5,13 @@ import {
   escapeControlCharacters,
   escapeControlsAndWhitespace,
 } from "../../base/text/escape-controls.js";
+import { formatTruncatedList } from "../../base/text/format-text.js";
 import {
   type LbStatusResponse,
   parseStatusResponses,
   parseVirtualIpResponse,
 } from "../../lb/cluster/queries.js";
+import { isPossibleOutage, serviceStates } from "../../lb/model/service-health.js";
 import {
   formatStatusAge,
   getStatusFilePath,
@@ -45,7 +47,7 @@ export const lbStatusCommand: CliCommand = {
   name: "lb status",
   usage: "[options]",
   description:
-    "Shows the status of each server, such as serving, pending or out, and each balancer's last sync and next action. Piped output has the desired and live state of each server instead of its status. The exit code is 0 if every balancer is in sync or converging. It is 1 if any balancer has failed, is paused or is retaining failed servers after a mass failure, and 2 if the status is unavailable or stale.",
+    "Shows whether each pool has working servers in rotation, the status of each server, such as serving, pending or out, and each balancer's last sync and next action. Piped output has the desired and live state of each server instead of its status. The exit code is 0 if every balancer is in sync or converging. It is 1 if any balancer has failed, is paused or is retaining failed servers after a mass failure, and 2 if the status is unavailable or stale. A pool without servers does not change the exit code.",
   examples: {
     "Show the status of the local agent's load balancers": "lb status",
     "Summarise all load balancers in the cluster": "lb status -all",
@@ -120,11 +122,13 @@ async function showClusterStatus(args: ParsedArgs, terminal: Terminal): Promise<
     groups.every(({ agrees }) => agrees) &&
     addresses.every(({ holders }) => holders.length === 1);
   const result = { balancers: rows, silent: unresponsive, groups, addresses };
-  print(
-    result,
-    () =>
-      `${formatClusterStatus(rows, groups, unresponsive)}${addresses.map(formatVirtualIpSummary).join("")}`,
-  );
+  const isPiped = (await terminal.screen()) === undefined;
+  print(result, () => {
+    const headlines = formatClusterHeadlines(rows);
+    const details = `${formatClusterStatus(rows, groups, unresponsive)}${addresses.map(formatVirtualIpSummary).join("")}`;
+    // Scripts may expect a healthy cluster's first row on the first line.
+    return isPiped && !rows.some(hasTrafficProblem) ? details + headlines : headlines + details;
+  });
   const isHealthy = ({ condition, holds, ok }: BalancerRow): boolean =>
     ok && holds === 0 && condition !== "paused";
   return isConsistent && rows.every(isHealthy) ? 0 : 1;
@@ -197,6 +201,23 @@ function formatVirtualIpSummary({ address, holders, others }: VirtualIpSummary):
       `, ${escapeControlsAndWhitespace(member)} is ${escapeControlsAndWhitespace(formatVirtualIpState(state))}`,
   );
   return `${escapeControlsAndWhitespace(address)}: held by ${holderNames}${rest.join("")}\n`;
+}
+
+function hasTrafficProblem({ traffic }: BalancerRow): boolean {
+  return traffic !== undefined && (isPossibleOutage(traffic) || traffic === "slow");
+}
+
+/** Renders each distinct headline once, worst first, with the balancers that report it. */
+function formatClusterHeadlines(rows: readonly BalancerRow[]): string {
+  const rank = ({ traffic = "unknown" }: BalancerRow): number => serviceStates.indexOf(traffic);
+  const describe = ({ headline, traffic }: BalancerRow): string =>
+    headline ?? `Traffic is ${traffic ?? "not reported"}; run "gossipd lb status" on that host`;
+  const sorted = rows.toSorted((a, b) => rank(a) - rank(b));
+  const lines = Array.from(groupBy(sorted, describe), ([headline, group]) => {
+    const names = group.map(({ balancer, member }) => `${balancer} on ${member}`);
+    return `${escapeControlCharacters(`${headline} [${formatTruncatedList(names, 3)}]`)}\n`;
+  });
+  return lines.join("");
 }
 
 const hashRemedy =

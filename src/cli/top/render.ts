@@ -1,6 +1,13 @@
 import { pluralize } from "../../base/text/format-text.js";
 import type { Millis } from "../../base/units.js";
 import { summarizeVerdicts } from "../../lb/model/verdict.js";
+import {
+  formatTrafficHeadline,
+  isAlarm,
+  listTrafficHeadlines,
+  mergeTrafficHeadlines,
+  type TrafficHeadline,
+} from "../../lb/report/headlines.js";
 import { formatStatusAge } from "../../lb/report/read-status.js";
 import {
   type BalancerStatus,
@@ -35,8 +42,11 @@ export type MemberSortOrder = (typeof memberSortOrders)[number];
 
 const mebibyte = 1024 * 1024;
 
+/** Maximum number of lines that say whether traffic is served. */
+const maxHeadlines = 3;
+
 /**
- * Renders one frame of `top`: the agent, member counts, up to `maxComponents` balancers and
+ * Renders one frame of `top`: the headlines, the agent, member counts, up to `maxComponents` balancers and
  * handlers, and the member table.
  */
 export function renderDashboardFrame(
@@ -64,7 +74,9 @@ export function renderDashboardFrame(
   ).slice(1);
   const omitted = components.length - maxComponents;
   const [titles = "", ...body] = renderMemberTable(snapshot.members, order, now, width, colorize);
+  const headlines = mergeTrafficHeadlines(balancers ?? []).slice(0, maxHeadlines);
   const header = [
+    ...headlines.map((headline) => renderHeadline(headline, width, colorize)),
     colorize(truncateToWidth(formatAgentLine(snapshot, now), width), "bold"),
     truncateToWidth(formatHealthLine(snapshot), width),
     ...rows,
@@ -73,6 +85,12 @@ export function renderDashboardFrame(
     titles,
   ];
   return { header, body, footer: `q: quit  s: sort (${order})  arrows: scroll` };
+}
+
+function renderHeadline(headline: TrafficHeadline, width: number, colorize: Colorizer): string {
+  const text = truncateToWidth(escapeControlCharacters(formatTrafficHeadline(headline)), width);
+  const styles = { bad: "red", warn: "yellow", good: "green", info: "dim" } as const;
+  return colorize(text, styles[headline.tone]);
 }
 
 const componentColumns = ["", "", "", ""].map((title) => ({ title }));
@@ -163,9 +181,11 @@ function formatHealthLine({ health, members, self }: DashboardSnapshot): string 
 function toBalancerCells(status: BalancerStatus): TableCell[] {
   const { name, ok, pools, reason } = status;
   const servers = [...pools.flatMap((pool) => pool.servers), ...listMembersWithoutServer(status)];
+  // A balancer can be in sync although its pool is down.
+  const okStyle = listTrafficHeadlines(status).some(isAlarm) ? "yellow" : "green";
   return [
     { text: `balancer ${escapeControlsAndWhitespace(name)}` },
-    { text: formatBalancerCondition(status), styles: ok ? ["green"] : ["red"] },
+    { text: formatBalancerCondition(status), styles: [ok ? okStyle : "red"] },
     { text: summarizeVerdicts(servers) },
     { text: escapeControlCharacters(reason ?? ""), styles: ["red"] },
   ];

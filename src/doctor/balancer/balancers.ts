@@ -197,8 +197,7 @@ export function checkReportedBalancerStatus({
   if (!ok) return findings.fail(reason ?? "unhealthy, according to the agent", { remedy });
   if (applied === null || applied !== version) findings.warn(unconfirmedSummary, { remedy });
   if (holds > 0) findings.warn(`${pluralize(holds, "pool")} on hold`, { remedy });
-  if (unserved > 0)
-    findings.warn(`${pluralize(unserved, "member")} not receiving traffic`, { remedy });
+  if (unserved > 0) findings.warn(`${pluralize(unserved, "member")} not in service`, { remedy });
   return findings.okIfNoProblems("healthy, according to the agent");
 }
 

@@ -11,11 +11,12 @@ import { isAgentLocal, isAgentTrusted } from "./agent-trust.js";
 import { checkBalancers, checkReportedBalancerStatus } from "./balancers.js";
 import { listConfigSources } from "./config-sources.js";
 import { checkExternalProxy, findHandlerConfigFiles } from "./external-proxy.js";
+import { checkHandlerPool } from "./handler-pool.js";
 import type { ProxyTaskContext } from "./proxy-task-context.js";
 import type { ServerCheckDeps } from "./server-reachability.js";
 
 /**
- * Creates the check tasks for the built-in balancers and for proxies that are managed by handlers
+ * Creates the check tasks for the built-in balancers, the handler pool and the proxies that are managed by handlers
  * or by hand.
  */
 export function* createProxyCheckGroups(context: ProxyTaskContext): Generator<DoctorCheckGroup> {
@@ -29,10 +30,10 @@ export function* createProxyCheckGroups(context: ProxyTaskContext): Generator<Do
   if (warnings.hasProblems) yield ["load balancer configuration", warnings.all];
   if (lb !== undefined) yield ["load balancer", checkLbConfig(lb, context, deps)];
   const balancers = lb instanceof Error ? undefined : lb?.balancers;
-  for (const file of new Set([
-    ...context.proxyConfigs,
-    ...(lb ? [] : findHandlerConfigFiles(context)),
-  ])) {
+  const files = new Set([...context.proxyConfigs, ...(lb ? [] : findHandlerConfigFiles(context))]);
+  // The pool downgrades the problems of applications, so it must not hide them from the other checks.
+  yield ["handler pool", checkHandlerPool(context, createServerDeps(context), files.size > 0)];
+  for (const file of files) {
     const check = async (): Promise<readonly Finding[]> => {
       const sources = await listConfigSources(file, balancers?.map((it) => it.file) ?? []);
       const results = sources.map((it) =>

@@ -3,7 +3,12 @@ import { handlerBalancerName } from "../../base/cluster/pool-handlers.js";
 import { formatTruncatedList } from "../../base/text/format-text.js";
 import { addHandlerPool } from "../../lb/config/handler-pool-config.js";
 import { toLbMember } from "../../lb/model/membership-view.js";
-import { type BalancerStatus, listMembersWithoutPort } from "../../lb/report/status.js";
+import type { ServiceState } from "../../lb/model/service-health.js";
+import {
+  type BalancerStatus,
+  listMembersWithoutPort,
+  type PoolStatus,
+} from "../../lb/report/status.js";
 import type { AgentConnection } from "../cluster/agent-connection.js";
 import {
   createHostRemediationStep,
@@ -14,18 +19,26 @@ import {
 import type { ConfiguredHandler } from "../handlers/handlers.js";
 import { checkMemberEventCoverage } from "../handlers/member-events.js";
 import { checkUnselectedServices } from "../handlers/unselected-services.js";
-import type { AgentConfigSummary } from "../options.js";
-import { ApplicationProblemCache } from "../peer-client.js";
+import { isAgentLocal } from "./agent-trust.js";
 import { checkReportedBalancerStatus } from "./balancers.js";
+import { checkHandlerPoolServers } from "./handler-pool-servers.js";
 import { checkPool } from "./pools.js";
+import type { ProxyTaskContext } from "./proxy-task-context.js";
+import type { ServerCheckDeps } from "./server-reachability.js";
+import { fetchLbStatus } from "./traffic.js";
 
-/** Checks the handler pool or, if there is none, whether the handlers need one. */
+/**
+ * Checks the handler pool or, if there is none, whether the handlers need one. `isProxyChecked` says
+ * whether other checks examine the proxy and connect to its servers.
+ */
 export async function checkHandlerPool(
-  { hasHandlerPool }: AgentConfigSummary,
-  connection: AgentConnection | undefined,
-  handlers: readonly ConfiguredHandler[],
+  context: ProxyTaskContext,
+  deps: ServerCheckDeps,
+  isProxyChecked: boolean,
 ): Promise<readonly Finding[]> {
-  if (connection === undefined) return hasHandlerPool ? [] : checkMemberEventCoverage(handlers, []);
+  const { agentConfig, connection, handlers } = context;
+  if (connection === undefined)
+    return agentConfig.hasHandlerPool ? [] : checkMemberEventCoverage(handlers, []);
   const { members, peers, self, stats } = connection;
   const others = members.filter(({ name }) => name !== self);
   if (!stats.get("load_balancer")?.has("handler_pool"))
@@ -33,47 +46,73 @@ export async function checkHandlerPool(
   const reported = (await peers.queryBalancerStatus())
     .filter(({ balancer }) => balancer === handlerBalancerName)
     .flatMap(checkReportedBalancerStatus);
-  return [...(await checkPoolMembers(connection, others, handlers)), ...reported];
+  return [
+    ...(await checkPoolMembers(connection, others, handlers, deps, isProxyChecked)),
+    ...reported,
+    ...(isProxyChecked ? [] : reportUncheckedProxy()),
+  ];
 }
 
 /** Returns undefined if the agent has no handler pool. */
-export async function readHandlerPoolStatus({
-  agent,
-  setup,
-}: AgentConnection): Promise<BalancerStatus | undefined> {
-  if (setup?.handlerPool === undefined) return undefined;
-  const { status } = await agent.ask("lb-status", {});
+export async function readHandlerPoolStatus(
+  connection: AgentConnection,
+): Promise<BalancerStatus | undefined> {
+  if (connection.setup?.handlerPool === undefined) return undefined;
+  const status = await fetchLbStatus(connection);
   return status?.balancers.find(({ name }) => name === handlerBalancerName);
 }
 
-/**
- * Runs the checks of any other pool. They fail only if no server is in rotation although other members
- * are alive, because doctor is also used on a balancer that is started before its servers.
- */
+/** Runs the checks of any other pool, and connects to the servers. */
 async function checkPoolMembers(
   connection: AgentConnection,
   others: readonly Member[],
   handlers: readonly ConfiguredHandler[],
+  deps: ServerCheckDeps,
+  isProxyChecked: boolean,
 ): Promise<readonly Finding[]> {
-  const { members, peers, self, setup } = connection;
+  const { members, self, setup } = connection;
   if (setup?.handlerPool === undefined) return [];
   const [balancer] = addHandlerPool(undefined, setup.handlerPool, "").balancers;
   const [pool] = balancer?.pools ?? [];
   const status = await readHandlerPoolStatus(connection);
-  if (pool === undefined || status === undefined || status.version === null) return [];
+  const [poolStatus] = status?.pools ?? [];
+  if (!pool || !status || !poolStatus || status.version === null) return [];
   const health = { isolated: false, awareness: 0 };
   const view = { self, members: members.map(toLbMember), health, joined: true };
-  const applications = new ApplicationProblemCache(peers);
-  const findings = await checkPool(status, pool, status, view, { applications });
-  const hasPeers = others.some((member) => member.status === "alive");
-  const hasServers = status.pools.some(({ servers }) =>
-    servers.some(({ desired }) => desired?.admission === "ready"),
-  );
+  // Another host may be unable to reach servers that the proxy can reach.
+  const canConnect = !isProxyChecked && (await isAgentLocal(setup));
+  const servers = canConnect ? await checkHandlerPoolServers(poolStatus, pool.select, deps) : [];
+  const findings = await checkPool(status, pool, status, view, deps);
   return [
-    ...(hasPeers && !hasServers ? findings : findings.map(downgradeToWarning)),
+    ...servers,
+    ...(isOutage(poolStatus, others, findings) ? findings : findings.map(downgradeToWarning)),
     ...checkPortTags(status),
     ...checkUnselectedServices(pool.select, others, handlers, setup.folder),
   ];
+}
+
+/**
+ * Returns true if the pool's problems are failures, and not warnings. Doctor is also used on a balancer
+ * that is started before its servers, and while a new server is starting.
+ */
+function isOutage(
+  { servers, services = [] }: PoolStatus,
+  others: readonly Member[],
+  findings: readonly Finding[],
+): boolean {
+  const hasState = (state: ServiceState): boolean => services.some((it) => it.state === state);
+  if (hasState("down") || hasState("failing")) return true;
+  if (hasState("unverified") && findings.some(({ check }) => check === "application")) return true;
+  const hasPeers = others.some(({ status }) => status === "alive");
+  return hasPeers && !servers.some(({ desired }) => desired?.admission === "ready");
+}
+
+function reportUncheckedProxy(): readonly Finding[] {
+  const findings = new FindingCollector("proxy-process", "proxy of the handler pool");
+  return findings.skip("not checked, so it may be stopped or have other servers", {
+    remedy: (gossipd) =>
+      `to check HAProxy or nginx, run: ${gossipd("doctor")} -proxy-config PATH, with the file or directory that it loads`,
+  });
 }
 
 /** Only warns, because a script can have a default port. */

@@ -5,14 +5,20 @@ import type { BalancerConfig, PoolConfig } from "../../lb/config/config.js";
 import { describeSelectedTags } from "../../lb/model/empty-pool.js";
 import type { MembershipView } from "../../lb/model/membership-view.js";
 import { matchesSelector } from "../../lb/model/selector.js";
+import { isPossibleOutage } from "../../lb/model/service-health.js";
 import { formatVerdict, summarizeVerdicts } from "../../lb/model/verdict.js";
 import {
   indexMembersByName,
   type PoolCandidate,
   PoolCandidates,
 } from "../../lb/policy/candidates.js";
-import { groupSlowServers } from "../../lb/report/slow-servers.js";
-import { type BalancerStatus, listMembersWithoutServer } from "../../lb/report/status.js";
+import { groupUnusedDegradedServers } from "../../lb/report/degraded-servers.js";
+import { describeServiceState } from "../../lb/report/headlines.js";
+import {
+  type BalancerStatus,
+  listMembersWithoutServer,
+  type ServiceHealth,
+} from "../../lb/report/status.js";
 import {
   createHostRemediationStep,
   type Finding,
@@ -23,6 +29,16 @@ import {
   type RemediationStep,
 } from "../finding.js";
 import type { ServerCheckDeps } from "./server-reachability.js";
+
+const slowServerDetails: FindingDetails = {
+  cause: "a server is slow if its readiness checks succeed only after -check-timeout",
+  remedy: "check the load on the servers, and the services that they depend on",
+};
+
+const failingServerDetails: FindingDetails = {
+  cause: "a server that fails its readiness checks is used only while none is ready or slow",
+  remedy: "check the applications' logs, and the services that they depend on",
+};
 
 const restartRemedy =
   "restart them, for example with docker start, docker compose up -d or systemctl start";
@@ -57,7 +73,13 @@ export async function checkPool(
   if (poolMembers.length === 0 && hasMatches) return findings.all;
   if (poolMembers.length === 0) return explainNoMembers(pool, view, findings);
   const starting = poolMembers.filter(({ requestedState }) => requestedState === "starting");
-  const reports = starting.map(({ node }) => deps.applications.reportOnce(node));
+  // A member that says it is ready may know why the balancer gets no response from it.
+  const unverified = new Set(
+    listServices(pool.name, status).flatMap((it) => (it.state === "unverified" ? it.nodes : [])),
+  );
+  const reports = [...starting, ...ready.filter(({ node }) => unverified.has(node))].map(
+    ({ node }) => deps.applications.reportOnce(node),
+  );
   const applicationFindings = (await Promise.all(reports)).flat();
   const details: FindingDetails =
     ready.length > 0
@@ -77,11 +99,15 @@ export async function checkPool(
 }
 
 function describeState({ degradation, requestedState }: PoolCandidate): string {
-  if (degradation !== undefined) return "slow";
+  if (degradation !== undefined) return degradation === "failing" ? "failing" : "slow";
   return requestedState === "starting" ? "unready" : requestedState;
 }
 
-/** Fails with `details` unless the balancer's verdict for one of the pool's members is "serving". */
+function listServices(pool: string, status: BalancerStatus | undefined): readonly ServiceHealth[] {
+  return status?.pools.find(({ name }) => name === pool)?.services ?? [];
+}
+
+/** Fails with `details` unless the pool has a member that is serving, and no service in an outage. */
 function reportVerdicts(
   pool: string,
   status: BalancerStatus,
@@ -89,23 +115,36 @@ function reportVerdicts(
   findings: FindingCollector,
 ): readonly Finding[] {
   const pools = status.pools.filter(({ name }) => name === pool);
-  for (const { nodes, summary } of pools.flatMap(groupSlowServers)) {
-    findings.warn(`${summary}: ${formatTruncatedList(nodes, 8)}`, {
-      cause: "a server is slow if its readiness checks succeed only after -check-timeout",
-      remedy: "check the load on the servers, and the services that they depend on",
-    });
+  const services = listServices(pool, status);
+  for (const { nodeCount, nodes } of services.filter(({ state }) => state === "slow")) {
+    const summary = `${pluralize(nodeCount, "slow server")} kept in rotation`;
+    findings.warn(`${summary}: ${nodes.join(", ")}`, slowServerDetails);
+  }
+  for (const { kind, nodes, summary } of pools.flatMap(groupUnusedDegradedServers)) {
+    const degraded = kind === "slow" ? slowServerDetails : failingServerDetails;
+    findings.warn(`${summary}: ${formatTruncatedList(nodes, 8)}`, degraded);
   }
   const members = [
     ...pools.flatMap(({ servers }) => servers),
     ...listMembersWithoutServer(status).filter((member) => member.pool === pool),
   ];
-  if (members.some(({ verdict }) => verdict === "serving"))
+  if (members.some(({ verdict }) => verdict === "serving")) {
+    for (const service of services.filter(({ state }) => isPossibleOutage(state)))
+      findings.fail(describeService(service), details);
     return findings.okIfNoProblems(summarizeVerdicts(members));
+  }
+  const failing = services.find(({ state }) => state === "failing");
+  if (failing !== undefined) return findings.fail(describeService(failing), failingServerDetails);
   // The checks of the proxy and the balancer report why nothing is known.
   if (members.every(({ verdict }) => verdict === "unknown"))
     return findings.skip("the balancer does not know whether a member is serving");
   const list = members.map((member) => `${member.node} is ${formatVerdict(member)}`);
   return findings.fail(`no member is serving: ${formatTruncatedList(list, 8)}`, details);
+}
+
+function describeService(service: ServiceHealth): string {
+  const subject = service.label === undefined ? "the pool" : `service ${service.label}`;
+  return `${subject} ${describeServiceState(service)}: ${service.cause}`;
 }
 
 /**

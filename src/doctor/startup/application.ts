@@ -171,8 +171,9 @@ function checkReadiness(state: ApplicationStatus, findings: FindingCollector): r
       remedy: "check its load and the services that it depends on, or raise -check-timeout",
     });
   }
+  const traffic = state.isFailing ? "traffic only as a last resort" : "no traffic";
   return findings.fail(`running but not ready: ${checkError}`, {
-    cause: `the application receives no traffic until its readiness checks pass: ${checkList}`,
+    cause: `the application receives ${traffic} until its readiness checks pass: ${checkList}`,
     remedy: "check the application's logs, or correct the readiness check",
   });
 }

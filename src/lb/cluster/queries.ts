@@ -7,8 +7,10 @@ import type { Bytes, Instant } from "../../base/units.js";
 import type { BalancerGroup } from "../balancer-group.js";
 import type { LbCommand } from "../host.js";
 import { type AdminState, adminStates } from "../model/desired-state.js";
+import { serviceStates } from "../model/service-health.js";
 import { isInService, trafficStates } from "../model/verdict.js";
 import { holdsVirtualIp } from "../model/vip-claim.js";
+import { formatTrafficHeadline, listTrafficHeadlines } from "../report/headlines.js";
 import {
   type BalancerStatus,
   balancerConditions,
@@ -29,6 +31,9 @@ const maxResponseBytes = 1_000;
 
 /** Maximum length of a reason or a warning in `lb-drained`, so that a line with both still fits. */
 const maxDrainTextLength = 400;
+
+/** Maximum length of the headline in an `lb-status` line. */
+const maxHeadlineLength = 200;
 
 /** Allowance for the fields of an `lb-status` line other than its reason. */
 const statusFieldsBytes = 240;
@@ -59,6 +64,10 @@ const statusLine = json.object({
   missing: json.array(json.unknown.transform(String)).orUndefined,
   /** See {@link BalancerStatus.hashLayout}. */
   hashLayout: json.string.orUndefined,
+  /** The state of the service that the balancer's first headline is about. Earlier releases send none. */
+  traffic: json.oneOf(...serviceStates).orUndefined,
+  /** That headline, for display only. It is omitted if it does not fit in the response. */
+  headline: json.string.orUndefined,
   v: json.integer.orUndefined,
 });
 
@@ -139,7 +148,7 @@ function formatDrainResponse(
     ...essentials,
     warning: warning && truncate(warning, minTextLength),
   }));
-  return serializeLines(lines, brief, maxBytes);
+  return serializeLines([lines, brief], maxBytes);
 }
 
 function formatStatusResponse(
@@ -159,8 +168,14 @@ function formatStatusResponse(
   const lineCount = sorted.length + first.length;
   const maxReasonLength = Math.floor(maxBytes / Math.max(1, lineCount)) - statusFieldsBytes;
   const lines = sorted.map((status) => toStatusLine(status, maxReasonLength));
-  const brief = lines.map(({ hashLayout, missing, ...line }) => line);
-  return serializeLines([...first, ...lines], [...first, ...brief], maxBytes);
+  const withoutHeadline = lines.map(({ headline, ...line }) => line);
+  const brief = withoutHeadline.map(({ hashLayout, missing, ...line }) => line);
+  const minimal = brief.map(({ traffic, ...line }) => line);
+  const variants = [lines, withoutHeadline, brief, minimal];
+  return serializeLines(
+    variants.map((variant) => [...first, ...variant]),
+    maxBytes,
+  );
 }
 
 function toStatusLine(status: BalancerStatus, maxReasonLength: number): StatusLine {
@@ -172,6 +187,7 @@ function toStatusLine(status: BalancerStatus, maxReasonLength: number): StatusLi
     const servers = pools.find((candidate) => candidate.name === pool)?.servers ?? [];
     return kind !== "takeover" || !servers.some(({ verdict }) => isInService(verdict));
   });
+  const [headline] = listTrafficHeadlines(status);
   return {
     balancer: name,
     version,
@@ -183,6 +199,10 @@ function toStatusLine(status: BalancerStatus, maxReasonLength: number): StatusLi
     ...(missing.length > 0 && { unserved: missing.length }),
     ...((missing.length > 0 || condition !== "in step") && { missing }),
     ...(status.hashLayout && { hashLayout: status.hashLayout }),
+    ...(headline && {
+      traffic: headline.state,
+      headline: truncate(formatTrafficHeadline(headline), maxHeadlineLength),
+    }),
   };
 }
 
@@ -220,16 +240,13 @@ function getEscapedBytes(text: string): number {
 }
 
 /**
- * Serialises `full` if it fits in a response, and otherwise as many complete lines of `brief` as do.
- * Returns undefined if there are none.
+ * Serialises the first of `variants` that fits in a response, and otherwise as many complete lines of
+ * the last one as do. Returns undefined if there are none.
  */
-function serializeLines(
-  full: ResponseLine[],
-  brief: ResponseLine[],
-  maxBytes: number,
-): string | undefined {
+function serializeLines(variants: readonly ResponseLine[][], maxBytes: number): string | undefined {
   // A JSON array is one byte longer than its elements as lines.
-  const lines = Buffer.byteLength(JSON.stringify(full)) <= maxBytes ? full : brief;
+  const fits = (variant: ResponseLine[]) => Buffer.byteLength(JSON.stringify(variant)) <= maxBytes;
+  const lines = variants.find(fits) ?? variants.at(-1) ?? [];
   let text = "";
   for (const line of lines) {
     const extended = `${text}${JSON.stringify(line)}\n`;

@@ -1,4 +1,4 @@
-import { getDegradation } from "../../base/cluster/degraded.js";
+import { type Degradation, getDegradation } from "../../base/cluster/degraded.js";
 import { getServerKey } from "../../base/cluster/pool-handlers.js";
 import { indexBy, weakMemoize } from "../../base/collections.js";
 import type { Instant } from "../../base/units.js";
@@ -199,17 +199,19 @@ const unreachableCauses: readonly AdminStateCause[] = [
   "held",
 ];
 
+type TaggedServer = Pick<DesiredServer, "cause"> & Partial<Pick<DesiredServer, "tags">>;
+
 /**
- * Returns true if a server's member is degraded. This is not a cause of its own, because earlier
+ * Returns how a server's member is degraded, if it is. This is not a cause of its own, because earlier
  * releases reject a status or a saved state with an unknown cause.
  */
-export function isDegradedServer({
-  cause,
-  tags,
-}: Pick<DesiredServer, "cause"> & Partial<Pick<DesiredServer, "tags">>): boolean {
-  return (
-    tags !== undefined && getDegradation(tags) !== undefined && !unreachableCauses.includes(cause)
-  );
+export function getServerDegradation({ cause, tags }: TaggedServer): Degradation | undefined {
+  const degradation = tags && getDegradation(tags);
+  return degradation && !unreachableCauses.includes(cause) ? degradation : undefined;
+}
+
+export function isDegradedServer(server: TaggedServer): boolean {
+  return getServerDegradation(server) !== undefined;
 }
 
 /** Returns the names of the pools in which at least one server receives traffic. */

@@ -23,14 +23,18 @@ export function findEmptiedService(
   const hasOtherServer = servers.some(
     (other) => other.node !== node && other.tags.get(tag) === service && isUsable(other.node),
   );
-  return hasOtherServer ? undefined : sanitizeLine(`${tag}=${service}`, maxLabelLength);
+  return hasOtherServer ? undefined : formatServiceLabel(tag, service);
+}
+
+export function formatServiceLabel(tag: string, value: string): string {
+  return sanitizeLine(`${tag}=${value}`, maxLabelLength);
 }
 
 /**
  * Returns the tag that distinguishes the services. That is `role`, which scripts get as a field of its
  * own, unless the selector lists the values of another tag instead, as in `app in (shop|blog)`.
  */
-function selectServiceTag({ terms }: TagSelector): string {
+export function selectServiceTag({ terms }: TagSelector): string {
   const required = terms.filter(({ negated }) => !negated);
   if (required.some(({ tag }) => tag === "role")) return "role";
   return required.find(({ values }) => values !== undefined && values.size > 1)?.tag ?? "role";

@@ -1,6 +1,7 @@
 import { formatHostPort } from "../../base/cluster/address.js";
+import type { Degradation } from "../../base/cluster/degraded.js";
 import { describeUnknownState } from "../../base/cluster/member.js";
-import { type AdminStateCause, type DesiredServer, isDegradedServer } from "./desired-state.js";
+import { type AdminStateCause, type DesiredServer, getServerDegradation } from "./desired-state.js";
 import type { LiveServer } from "./live-state.js";
 import { sanitizeLine } from "./validation.js";
 
@@ -11,7 +12,7 @@ import { sanitizeLine } from "./validation.js";
  * - `unknown`: the proxy is unreachable, or it is not known what the proxy has loaded.
  * - `rejected`: the member, its service name or one of its hosts was refused.
  * - `down`: the proxy has loaded the server, but the proxy's own health check fails.
- * - `pending`: the server has yet to enter or leave the rotation.
+ * - `pending`: the server has yet to enter or leave the rotation, or is in it only as a last resort.
  * - `draining`: the server is out of rotation, but it is not safe to stop yet.
  * - `serving`: the server receives requests, and no change in progress removes it.
  * - `standby`: the server is healthy, but another server is the pool's primary.
@@ -83,9 +84,17 @@ const causeDescriptions: Partial<Record<AdminStateCause, string | null>> = {
   failed: "member has failed",
   left: "member has left",
   disputed: "member has failed, but its service responds",
-  held: "removal is on hold",
+  held: "member is not alive, but its removal is on hold",
   rival: "not the primary",
   overridden: "manual override",
+};
+
+const unreadyReason = "application is not passing its readiness checks";
+
+export const degradationReasons: Readonly<Record<Degradation, string>> = {
+  slow: "application is slow",
+  cold: "application is slow",
+  failing: unreadyReason,
 };
 
 /** Returns the verdict for one server. */
@@ -130,13 +139,18 @@ export function formatVerdict({ verdict, reason }: Judgement): string {
 
 /** Counts the servers by verdict, such as `1 pending, 3 serving (2 slow)`. */
 export function summarizeVerdicts(
-  servers: readonly (Pick<Judgement, "verdict"> & { readonly isDegraded?: boolean | undefined })[],
+  servers: readonly (Pick<Judgement, "verdict"> & {
+    readonly isDegraded?: boolean | undefined;
+    readonly isFailing?: boolean | undefined;
+  })[],
 ): string {
   const counts = verdicts.flatMap((name) => {
     const group = servers.filter(({ verdict }) => verdict === name);
     if (group.length === 0) return [];
     const slow = group.filter(({ isDegraded }) => isDegraded).length;
-    return `${group.length} ${name}${slow === 0 ? "" : ` (${slow} slow)`}`;
+    const failing = group.filter(({ isFailing }) => isFailing).length;
+    const notes = [slow > 0 ? `${slow} slow` : [], failing > 0 ? `${failing} failing` : []].flat();
+    return `${group.length} ${name}${notes.length === 0 ? "" : ` (${notes.join(", ")})`}`;
   });
   return counts.join(", ") || "no servers";
 }
@@ -150,10 +164,11 @@ export function explainDelay(
 ): { reason: string; remedy?: string } | undefined {
   if (server.admission === "ready") return undefined;
   const address = formatHostPort(server.ip, server.port);
+  const degradation = getServerDegradation(server);
   switch (server.cause) {
     case "pending":
-      if (isDegradedServer(server))
-        return { reason: `application is slow; waiting for ${address}` };
+      if (degradation !== undefined)
+        return { reason: `${degradationReasons[degradation]}; waiting for ${address}` };
       return {
         reason: `no response from ${address}`,
         remedy:
@@ -166,9 +181,7 @@ export function explainDelay(
       };
     case "starting":
       return {
-        reason: isDegradedServer(server)
-          ? "application is slow"
-          : "application is not passing its readiness checks",
+        reason: degradation === undefined ? unreadyReason : degradationReasons[degradation],
         remedy: 'run "gossipd doctor" on that member',
       };
     case "damped":
@@ -200,6 +213,9 @@ function judgeWantedServer(
     return pending(`weight ${desired.weight} is not applied yet`);
   if (loaded.isMissingInOldWorkers) return pending("old workers without it still accept requests");
   if (isUnverified) return pending(`no response from ${address} yet`);
+  // No deploy may count on such a server. Clients of every release wait while a server is pending.
+  if (desired.cause === "alive" && getServerDegradation(desired) === "failing")
+    return pending(`${unreadyReason}; in rotation only as a last resort`);
   return { verdict: "serving", reason: loaded.isStatic ? "static server" : describeCause(desired) };
 }
 
@@ -221,7 +237,8 @@ function pending(reason: string): Judgement {
 
 function describeCause(server: WantedServer): string | null {
   const { cause, tags } = server;
-  if (cause === "alive" && isDegradedServer(server)) return "application is slow, but needed";
+  const degradation = cause === "alive" ? getServerDegradation(server) : undefined;
+  if (degradation !== undefined) return `${degradationReasons[degradation]}, but needed`;
   const unknownState = cause === "maintenance" && tags && describeUnknownState(tags);
   if (unknownState) return sanitizeLine(unknownState, 200);
   const description = causeDescriptions[cause];

@@ -4,6 +4,7 @@ import type { Instant, Millis } from "../../base/units.js";
 import { type BalancerReconciledEvent, maxMemberNamesPerEvent } from "../../observe/agent-event.js";
 import {
   type DesiredState,
+  getServerDegradation,
   isDegradedServer,
   type MemberRejection,
   serviceClaimsPool,
@@ -17,6 +18,7 @@ import type {
   BalancerCondition,
   BalancerStatus,
   DrainResponse,
+  PoolStatus,
   ReconcileSummary,
 } from "../report/status.js";
 import type { VerdictInputs } from "./pool-judge.js";
@@ -29,6 +31,8 @@ import {
 } from "./reconcile-run.js";
 import { RejectionLogLimiter } from "./rejection-log-limiter.js";
 import { ServerChangeTimes } from "./server-change-times.js";
+import { ServiceLog } from "./service-log.js";
+import { type JudgedService, ServiceTracker } from "./service-tracker.js";
 import { VerdictTable } from "./verdict-table.js";
 
 /**
@@ -45,9 +49,12 @@ const routingFields = ["pool", "ip", "port", "state", "weight"] as const;
 
 /** Reports reconciliation results to the log, the audit log and the status. */
 export class BalancerReporter {
+  /** The job that logs when a service loses or regains its servers. */
+  readonly serviceLog: ServiceLog;
   readonly #ctx: BalancerContext;
   readonly #loop: ReconcileLoop;
   readonly #audit: Pick<AuditLog, "add">;
+  readonly #services: ServiceTracker;
   readonly #changeTimes = new ServerChangeTimes();
   readonly #rejectionLog = new RejectionLogLimiter();
   readonly #waitLog = new RejectionLogLimiter();
@@ -74,6 +81,12 @@ export class BalancerReporter {
     this.#loop = loop;
     this.#audit = audit;
     this.#since = ctx.host.wallClock();
+    this.#services = new ServiceTracker(ctx.config);
+    this.serviceLog = new ServiceLog(ctx, {
+      judge: () => this.#judgeServices(),
+      explain: (service) =>
+        this.#getTable(this.#decidedView).explainService(service, this.#describeObstacle()),
+    });
   }
 
   recordRun(run: ReconcileRecorder, result: ReconcileResult, durationMillis: Millis): void {
@@ -153,7 +166,7 @@ export class BalancerReporter {
       warnOnce(`${pool} ${kind}`, { pool, kind, nodes, reason }, "pool changes on hold");
     for (const { name: pool, emptyReason: reason } of this.#ctx.desired.pools)
       if (reason !== undefined) warnOnce(`${pool} empty`, { pool, reason }, "pool has no members");
-    for (const { message, ...fields } of listSlowServerWarnings(this.#ctx.desired))
+    for (const { message, ...fields } of listDegradedServerWarnings(this.#ctx.desired))
       warnOnce(`${fields.pool} ${message}`, fields, message);
     const { observed } = this.#loop.reconciler.observer;
     if (observed?.error === undefined) this.#fallbacks = observed?.reloadFallbacks;
@@ -169,7 +182,11 @@ export class BalancerReporter {
 
   drainStatus(node: string, view: MembershipView | undefined): DrainResponse {
     const { config, deadlines } = this.#ctx;
-    return { balancer: config.name, node, ...this.#getTable(view).judgeDrain(node, deadlines) };
+    const judged = this.#getTable(view).judgeDrain(node, deadlines);
+    // The verdict says only that a change is outstanding, and not why it stays so.
+    const error = judged.verdict === "pending" ? getResultError(this.#loop.result) : null;
+    const cause = error !== null && { reason: `${judged.reason}; ${error}` };
+    return { balancer: config.name, node, ...judged, ...cause };
   }
 
   /** Whether the proxy has responded to the last observation, or is not expected to have yet. */
@@ -191,7 +208,8 @@ export class BalancerReporter {
     const proxyError = observed?.error;
     const reason = getResultError(result) ?? proxyError ?? null;
     this.recordServerChanges();
-    const { pools, unserved } = this.#getTable(view).judgeAll(this.#changeTimes);
+    const table = this.#getTable(view);
+    const { pools, unserved } = table.judgeAll(this.#changeTimes);
     const next = this.#loop.describeNextAction(host.now());
     const problems = unserved.filter(({ remedy }) => remedy !== undefined);
     const { holds, refused } = reconciler.effectiveDesired;
@@ -224,7 +242,7 @@ export class BalancerReporter {
           .map((item) => `${item.node}: ${item.reason} (${item.remedy})`),
         ...(result?.kind === "confirmed" ? result.waits : []),
       ],
-      pools,
+      pools: this.#addServices(pools, table),
       unserved,
       holds: holds.map((hold) => ({ ...hold, until: this.#toWallClock(hold.until) })),
       refused,
@@ -236,6 +254,30 @@ export class BalancerReporter {
       lingering: observed?.oldWorkers ?? 0,
       counters: { ...counters },
     };
+  }
+
+  #judgeServices(): readonly JudgedService[] {
+    const proxy = this.#loop.reconciler.observer.drainTracker.snapshot();
+    return this.#services.judge({ desired: this.#ctx.desired, proxy, view: this.#decidedView });
+  }
+
+  #addServices(pools: readonly PoolStatus[], table: VerdictTable): readonly PoolStatus[] {
+    const byPool = groupBy(this.#judgeServices(), ({ pool }) => pool);
+    const obstacle = this.#describeObstacle();
+    return pools.map((pool) => {
+      const services = byPool.get(pool.name)?.map((it) => table.explainService(it, obstacle));
+      return services ? { ...pool, services } : pool;
+    });
+  }
+
+  /** Returns why the balancer applies no changes, if it does not. */
+  #describeObstacle(): string | undefined {
+    const { isPaused, reconciler, result } = this.#loop;
+    const error = getResultError(result) ?? reconciler.observer.observed?.error;
+    if (error !== undefined) return error;
+    if (this.#ctx.config.dryRun) return "the balancer is in dry-run mode";
+    if (isPaused) return "the balancer is paused";
+    return this.#ctx.desired.frozen ? "the balancer is warming up" : undefined;
   }
 
   #getTable(view: MembershipView | undefined): VerdictTable {
@@ -315,18 +357,20 @@ function listDelayedMembers({ frozen, pools }: DesiredState): readonly MemberRej
   );
 }
 
-function listSlowServerWarnings({
+/** The degraded servers that a pool uses are logged with the state of their service. */
+function listDegradedServerWarnings({
   frozen,
   pools,
 }: DesiredState): readonly { pool: string; members: readonly string[]; message: string }[] {
   return (frozen ? [] : pools).flatMap(({ name: pool, servers }) => {
-    const byMessage = groupBy(servers.filter(isDegradedServer), ({ admission }) =>
-      admission === "ready"
-        ? "keeping slow servers in rotation"
+    const unused = servers.filter((it) => it.admission !== "ready" && isDegradedServer(it));
+    const byMessage = groupBy(unused, (server) =>
+      getServerDegradation(server) === "failing"
+        ? "failing servers are out of rotation"
         : "slow servers are out of rotation",
     );
-    return Array.from(byMessage, ([message, slow]) => {
-      const members = slow.slice(0, maxMemberNamesPerEvent).map(({ node }) => node);
+    return Array.from(byMessage, ([message, group]) => {
+      const members = group.slice(0, maxMemberNamesPerEvent).map(({ node }) => node);
       return { pool, members, message };
     });
   });

@@ -125,6 +125,7 @@ export class Balancer {
       },
     );
     this.#reporter = new BalancerReporter(this.#ctx, this.#loop, shared.audit);
+    if (shared.mode === "manage") this.#scheduler.add(this.#reporter.serviceLog);
     this.#healthChecker = new HealthChecker({
       now: () => host.now(),
       timers: this.#scheduler,
@@ -269,6 +270,7 @@ export class Balancer {
 
   #onStatusChange(): void {
     this.#reporter.recordServerChanges();
+    this.#reporter.serviceLog.touch();
     this.#shared.onStatusChange();
   }
 

@@ -242,7 +242,7 @@ function countInUse({ live = [] }: ServerFacts): number {
   return live.reduce((sum, { inUse }) => sum + inUse, 0);
 }
 
-const indexMembers = weakMemoize(({ members }: MembershipView) =>
+export const indexMembers = weakMemoize(({ members }: MembershipView) =>
   indexBy(members, ({ name }) => name),
 );
 

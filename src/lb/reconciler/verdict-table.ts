@@ -2,16 +2,22 @@ import { isDrainingOrInMaintenance } from "../../base/cluster/member.js";
 import { groupBy, indexBy } from "../../base/collections.js";
 import { type BalancerConfig, hasServicePort } from "../config/config.js";
 import { getServicePoolName } from "../config/service-pools.js";
-import { type DesiredPool, isDegradedServer, serviceClaimsPool } from "../model/desired-state.js";
+import {
+  type DesiredPool,
+  getServerDegradation,
+  serviceClaimsPool,
+} from "../model/desired-state.js";
 import { findEmptiedService } from "../model/emptied-service.js";
 import { getAddressKey, type LiveServer } from "../model/live-state.js";
 import { matchesSelector } from "../model/selector.js";
 import { sanitizeLine } from "../model/validation.js";
 import { compareBySeverity, type MemberVerdict, trafficStates } from "../model/verdict.js";
-import type { DrainResponse, PoolStatus, ServerStatus } from "../report/status.js";
+import { explainService } from "../report/service-cause.js";
+import type { DrainResponse, PoolStatus, ServerStatus, ServiceHealth } from "../report/status.js";
 import type { DrainDeadlines } from "./drain-deadlines.js";
 import { type JudgedServer, PoolJudge, type Selection, type VerdictInputs } from "./pool-judge.js";
 import type { ServerChangeTimes } from "./server-change-times.js";
+import type { JudgedService } from "./service-tracker.js";
 
 interface Verdicts {
   readonly pools: readonly PoolStatus[];
@@ -30,6 +36,7 @@ export class VerdictTable {
   readonly #config: BalancerConfig;
   readonly #inputs: VerdictInputs;
   readonly #judges: readonly PoolJudge[];
+  readonly #nodesByRole = new Map<PoolJudge, ReadonlyMap<string, readonly string[]>>();
   #verdicts: Verdicts | undefined;
   /** The addresses in the file, which can be megabytes long and rarely changes. */
   #endpoints: ReadonlySet<string> | undefined;
@@ -86,6 +93,23 @@ export class VerdictTable {
       ...(reason !== null && { reason }),
       ...(warning !== undefined && { warning }),
     };
+  }
+
+  /** Combines the state of a service with its cause. Only the members of a service in trouble are judged. */
+  explainService(service: JudgedService, obstacle: string | undefined): ServiceHealth {
+    const judge = this.#judges.find(({ name }) => name === service.pool);
+    const listMembers = () => {
+      if (judge === undefined) return [];
+      const nodes = this.#nodesByRole.get(judge) ?? groupBy(judge.listNodes(), service.getRole);
+      this.#nodesByRole.set(judge, nodes);
+      return (nodes.get(service.role) ?? []).map((node) => {
+        const { judgement, servers } = judge.judgeMember(node);
+        const isWanted = servers.some(({ facts }) => facts.desired?.admission === "ready");
+        return { node, ...judgement, isWanted };
+      });
+    };
+    const emptyReason = judge?.pool.desired?.emptyReason;
+    return explainService(service, { obstacle, emptyReason, listMembers });
   }
 
   /** Names what has no usable server without `node`: the pool, a service of the handler pool, or nothing. */
@@ -145,12 +169,13 @@ export class VerdictTable {
     const [settings] = this.#config.pools;
     const { node, ip, port } = identity;
     const isPortUnknown = settings && desired && !hasServicePort(settings, desired.tags);
+    const degradation = desired && getServerDegradation(desired);
     return {
       node,
       ip,
       port,
       ...(isPortUnknown && { isPortUnknown }),
-      ...(desired && isDegradedServer(desired) && { isDegraded: true }),
+      ...(degradation && (degradation === "failing" ? { isFailing: true } : { isDegraded: true })),
       weight,
       desired: desired ? { admission: desired.admission, cause: desired.cause } : null,
       // The file of a handler pool is unknown, so what the scripts have applied stands for it.

@@ -3,8 +3,10 @@ import { OperatorError, withErrorPrefix } from "../../base/errors.js";
 import { tryParseJson } from "../../base/json/json-object.js";
 import { formatDuration } from "../../base/time/duration.js";
 import { readRegularFile } from "../../system/read-text.js";
+import { classifyServer, judgeService } from "../model/service-health.js";
 import { judgeServer, type MemberVerdict } from "../model/verdict.js";
-import type { BalancerStatus, LbStatus } from "./status.js";
+import { explainService } from "./service-cause.js";
+import { type BalancerStatus, type LbStatus, listMembersWithoutServer } from "./status.js";
 
 /** Returns the path of the status file in a state directory. */
 export function getStatusFilePath(stateDir: string): string {
@@ -48,10 +50,15 @@ function parseLbStatus(text: string): LbStatus {
   if ((status?.format ?? 1) !== 1)
     throw new OperatorError("written by a newer version of gossipd; use that version to read it");
   if (!Array.isArray(status?.balancers)) throw new OperatorError("not a status file");
-  return { ...(status as LbStatus), balancers: status.balancers.map(addMissingVerdicts) };
+  return upgradeLbStatus(status as LbStatus);
 }
 
-/** Adds verdicts to the status of an earlier release, as far as its fields allow. */
+/** Adds what the status of an earlier release lacks, as far as its fields allow. */
+export function upgradeLbStatus(status: LbStatus): LbStatus {
+  const balancers = status.balancers.map(addMissingVerdicts).map(addMissingServices);
+  return { ...status, balancers };
+}
+
 function addMissingVerdicts(balancer: BalancerStatus): BalancerStatus {
   if (Object.hasOwn(balancer, "unserved")) return balancer;
   const { applied, process, refused, version } = balancer;
@@ -72,6 +79,35 @@ function addMissingVerdicts(balancer: BalancerStatus): BalancerStatus {
     return { ...pool, servers };
   });
   return { ...balancer, pools, unserved };
+}
+
+/** An earlier release reports no roles and no static servers, and not whether a pool has had a server. */
+function addMissingServices(balancer: BalancerStatus): BalancerStatus {
+  if (balancer.pools.some(({ services }) => services !== undefined)) return balancer;
+  const { dryRun, holds, process, reason, version } = balancer;
+  const withoutServer = listMembersWithoutServer(balancer);
+  const pools = balancer.pools.map((pool) => {
+    const { emptyReason, name, servers } = pool;
+    const inRotation = servers
+      .filter(({ verdict }) => verdict === "serving")
+      .map(({ desired, isDegraded, node }) => ({
+        node,
+        condition: classifyServer(desired ?? undefined, isDegraded && "slow", false),
+      }));
+    const conditions = inRotation.map(({ condition }) => condition);
+    const hasStaticServers = holds.some((hold) => hold.pool === name && hold.kind === "takeover");
+    if (hasStaticServers && inRotation.length === 0) return pool;
+    const isKnown = process !== null && version !== null && !dryRun;
+    const state = isKnown ? judgeService(conditions, servers.length > 0) : "unknown";
+    const members = [...servers, ...withoutServer.filter((member) => member.pool === name)];
+    const listMembers = () => members.map((member) => ({ ...member, isWanted: true }));
+    const sources = { obstacle: reason ?? undefined, emptyReason, listMembers };
+    return {
+      ...pool,
+      services: [explainService({ label: undefined, state, inRotation }, sources)],
+    };
+  });
+  return { ...balancer, pools };
 }
 
 /** Returns a one-line reason why the status is stale, or undefined if it is current. */

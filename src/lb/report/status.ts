@@ -1,6 +1,7 @@
 import * as json from "../../base/json/json-schema.js";
 import type {} from "../../observe/introspection-methods.js";
 import { adminStateCauses, adminStates, safeguardKinds } from "../model/desired-state.js";
+import { serviceStates } from "../model/service-health.js";
 import {
   type MemberVerdict,
   needsAttention,
@@ -24,6 +25,7 @@ export type BalancerStatus = json.Infer<typeof balancer>;
 export type ReconcileSummary = NonNullable<BalancerStatus["last"]>;
 export type NextBalancerAction = NonNullable<BalancerStatus["next"]>;
 export type PoolStatus = BalancerStatus["pools"][number];
+export type ServiceHealth = json.Infer<typeof service>;
 export type ServerStatus = json.Infer<typeof server>;
 export type DrainResponse = json.Infer<typeof drainResponseSchema> & { readonly verdict: Verdict };
 
@@ -56,6 +58,8 @@ const server = json.component("Server", "The desired and live state of one serve
   isPortUnknown: json.onlyTrue.optional,
   /** Present if the member is not ready only because its application is slow. */
   isDegraded: json.onlyTrue.optional,
+  /** Present if the member fails its readiness checks, but can be used as a last resort. */
+  isFailing: json.onlyTrue.optional,
   weight: json.number,
   desired: json.object({
     admission: json.oneOf(...adminStates),
@@ -75,6 +79,24 @@ const server = json.component("Server", "The desired and live state of one serve
   verdict: json.oneOf(...verdicts),
   reason: json.string.nullable,
 });
+
+const service = json.component(
+  "Service",
+  "Whether the traffic of a pool, or of one role of the handler pool, is served.",
+  {
+    /** Such as `role=api`. Present only if the pool has several services. */
+    label: json.string.optional,
+    state: json.oneOf(...serviceStates),
+    /** Number of servers that the proxy has in rotation, including static ones. */
+    inRotation: json.integer,
+    /** The most common cause of the state, or null if the service is healthy. */
+    cause: json.string.nullable,
+    /** The first of the members to which the cause applies. */
+    nodes: json.strings,
+    /** Number of members to which the cause applies. */
+    nodeCount: json.integer,
+  },
+);
 
 const balancer = json.component("Balancer", "The status of one balancer.", {
   name: json.string,
@@ -140,6 +162,8 @@ const balancer = json.component("Balancer", "The status of one balancer.", {
       name: json.string,
       /** The hosts that are routed to the pool. Present only for the pool of a service. */
       hosts: json.strings.optional,
+      /** Absent in the status of an earlier release, and for a pool that is being removed. */
+      services: json.array(service).optional,
       /** Sorted by node, IP and port. Live servers that are not in the desired state come last. */
       servers: json.array(server),
       /** Number of free slots. */

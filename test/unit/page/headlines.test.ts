@@ -138,3 +138,12 @@ test('lists drained members and members in maintenance below the "All members ar
     "good: c is in maintenance",
   ]);
 });
+
+test.for([
+  ["healthy", ["good: Pool web has 1 server in rotation", "good: All 2 members are alive"]],
+  ["down", ["bad: Pool web has no server in rotation"]],
+])("leads with a pool that is %s, and gives no all-clear in an outage", ([state, expected]) => {
+  const services = [{ state, inRotation: 1, cause: null, nodes: [], nodeCount: 0 }];
+  const pools = [{ name: "web", servers: [], services, free: 0 }];
+  expect(headlines([a, b], [], withBalancer({ pools }))).toEqual(expected);
+});

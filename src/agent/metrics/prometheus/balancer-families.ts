@@ -1,4 +1,5 @@
 import { adminStateCauses, adminStates } from "../../../lb/model/desired-state.js";
+import { serviceStates } from "../../../lb/model/service-health.js";
 import { isInService } from "../../../lb/model/verdict.js";
 import {
   type BalancerStatus,
@@ -42,6 +43,19 @@ const poolFamilies: MetricFamilies<PoolStatus> = {
         servers,
         ({ desired, isDegraded }) => isDegraded && desired?.admission,
       ),
+  },
+  "gossipd_balancer_servers_failing{admission}": {
+    help: "Number of servers in the pool that fail their readiness checks but can be used as a last resort, by admin state. The `admission` label is ready for those that are kept in rotation.",
+    read: ({ servers }) =>
+      countByLabel(
+        adminStates,
+        servers,
+        ({ desired, isFailing }) => isFailing && desired?.admission,
+      ),
+  },
+  "gossipd_balancer_services{state}": {
+    help: "Number of services in the pool, by state: down, unverified, failing, slow, unused, unknown or healthy. Each role of the handler pool is a service, and any other pool is one service.",
+    read: ({ services = [] }) => countByLabel(serviceStates, services, ({ state }) => state),
   },
   "gossipd_balancer_servers_served{state}": {
     help: "Number of servers in the pool as reported by the running proxy, by state.",

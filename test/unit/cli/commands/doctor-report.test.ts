@@ -123,3 +123,12 @@ test("quotes paths and names with a leading dash so that they are not parsed as 
     "web-1",
   ]);
 });
+
+test("doctor leads with the agent's good news only if no check contradicts it", () => {
+  const headlines = [{ tone: "good", summary: "Pool web has 1 server in rotation", detail: null }];
+  const format = (findings) => formatDoctorText({ headlines, findings, cutOff: [] }, false);
+  expect(format(createPassingFindings())).toMatch(
+    /^Pool web has 1 server in rotation\n\nNo problems/,
+  );
+  expect(format(createFailure("backend", "web1"))).toMatch(/^1 problem found/);
+});

@@ -142,7 +142,8 @@ test("top shows each balancer's condition, server count and error", async () => 
   const lbSection = new Map([["load_balancer", new Map([["status_file", file]])]]);
   fakeAgent.api.statsSections = new Map([...fakeAgent.api.statsSections, ...lbSection]);
   const { stdout } = await runCliCommand(fakeAgent, "top");
-  expect(stdout.split("\n").slice(2, 4)).toEqual([
+  expect(stdout).toMatch(/^edge: Pool web has 1 server in rotation\n/);
+  expect(stdout.split("\n").slice(3, 5)).toEqual([
     "balancer inner       failed             no servers                    refused\\x1b[2J",
     "balancer edge        in sync            1 down, 2 pending, 1 serving",
   ]);

@@ -356,6 +356,22 @@ describe("lb status -all", () => {
     return fakeAgent;
   }
 
+  test("leads with an outage, and keeps the rows and the exit code", async () => {
+    const fakeAgent = await startFakeCluster({
+      lb1: statusLine("edge", { traffic: "healthy", headline: "Pool web has 1 server" }),
+      lb2: statusLine("edge", { traffic: "down", headline: "Pool web has no server" }),
+    });
+    expect(await runCliCommand(fakeAgent, "lb", "status", "-all")).toMatchObject({
+      code: 0,
+      stdout: `Pool web has no server [edge on lb2]
+Pool web has 1 server [edge on lb1]
+lb1  edge  wants ${version}  serves ${version}  ok
+lb2  edge  wants ${version}  serves ${version}  ok
+edge: agree, 2 of 2 on ${version}
+`,
+    });
+  });
+
   test("reports agreement when all balancers have applied the same version", async () => {
     const fakeAgent = await startFakeCluster({ lb2: statusLine("edge"), lb1: statusLine("edge") });
     expect(await runCliCommand(fakeAgent, "lb", "status", "-all")).toEqual({
@@ -363,6 +379,7 @@ describe("lb status -all", () => {
       stdout: `lb1  edge  wants ${version}  serves ${version}  ok
 lb2  edge  wants ${version}  serves ${version}  ok
 edge: agree, 2 of 2 on ${version}
+Traffic is not reported; run "gossipd lb status" on that host [edge on lb1, edge on lb2]
 `,
       stderr: "",
     });
@@ -449,6 +466,7 @@ lb2  edge  wants ${otherVersion}  serves ${otherVersion}  ok      2 held
 lb3 did not respond
 api: differ, 1 of 1 on none
 edge: differ, 1 of 2 on ${version}, 1 of 2 on ${otherVersion}
+Traffic is not reported; run "gossipd lb status" on that host [edge on lb1, api on lb1, edge on lb2]
 `,
       stderr: "",
     });

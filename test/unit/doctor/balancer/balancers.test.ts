@@ -91,7 +91,7 @@ test("includes the given -lb file in the suggested command for starting an agent
 
 test.for([
   { changes: { holds: 1 }, warning: "1 pool on hold" },
-  { changes: { unserved: 2 }, warning: "2 members not receiving traffic" },
+  { changes: { unserved: 2 }, warning: "2 members not in service" },
 ])(
   "warns about $warning if only the agent's summary is available",
   async ({ changes, warning }) => {

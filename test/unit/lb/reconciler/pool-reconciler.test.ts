@@ -90,11 +90,11 @@ test("shows an empty pool as in sync only after a script has run, and keeps the 
   const members = [createMember("db1", { tags: { role: "db" } })];
   const status = await setMembers(members);
   expect(status).toMatchObject({ condition: "in step", ok: true, applied: status.version });
-  expect(format(status)).toMatch(/^handlers \(handlers\): nothing applied yet/);
+  expect(format(status)).toMatch(/^handlers \(handlers\): nothing applied yet/m);
   expect(format(status)).toContain("the proxy keeps any servers");
   expect(format(status)).not.toContain("live for");
   reportRun();
-  expect(format(await setMembers(members))).toMatch(/^handlers \(handlers\): in sync/);
+  expect(format(await setMembers(members))).toMatch(/^handlers \(handlers\): in sync/m);
 });
 
 test("does not confirm a version if the handlers get more work while the proxy is observed", async () => {

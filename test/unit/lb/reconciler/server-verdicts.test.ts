@@ -14,7 +14,10 @@ describe("a server in the status", () => {
     const harness = await createSyncedBalancer(["web1"]);
     harness.proxy.server("web1").inUse = 4;
     await harness.host.advance(2_000);
-    expect(harness.status.pools).toEqual([{ name: "web", free: 0, servers: [expect.anything()] }]);
+    const services = [{ state: "healthy", inRotation: 1, cause: null, nodes: [], nodeCount: 0 }];
+    expect(harness.status.pools).toEqual([
+      { name: "web", free: 0, services, servers: [expect.anything()] },
+    ]);
     expect(findServer(harness, "web1")).toEqual({
       ...{ node: "web1", ip: "10.0.0.1", port: 80, weight: 100, inFile: false },
       desired: { admission: "ready", cause: "alive" },

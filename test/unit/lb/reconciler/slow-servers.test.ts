@@ -165,6 +165,8 @@ test("reports whether slow servers are kept in rotation", async () => {
   expect(describe()).not.toContain("starting");
   set(2, 1_200, slow);
   await rotationAfter(5_000);
-  expect(describe()).toContain("pool web: 2 slow servers kept in rotation [web1, web2]");
+  expect(describe()).toContain(
+    "Pool web is using 2 slow servers: application is slow (web1, web2)",
+  );
   expect(summarizeVerdicts(harness.status.pools[0].servers)).toBe("1 pending, 2 serving (2 slow)");
 });

@@ -1,0 +1,23 @@
+import { ignoreOperatorError } from "../../base/errors.js";
+import { mergeTrafficHeadlines, type TrafficHeadline } from "../../lb/report/headlines.js";
+import { upgradeLbStatus } from "../../lb/report/read-status.js";
+import type { LbStatus } from "../../lb/report/status.js";
+import type { AgentConnection } from "../cluster/agent-connection.js";
+
+/** Returns undefined if the agent has no balancer, or does not report its status over RPC. */
+export async function fetchLbStatus({
+  agent,
+  stats,
+}: AgentConnection): Promise<LbStatus | undefined> {
+  if (!stats.has("load_balancer")) return undefined;
+  const status = (await agent.askIfSupported("lb-status", {}))?.status;
+  return status ? upgradeLbStatus(status) : undefined;
+}
+
+/** Returns whether the agent's balancers serve traffic. The checks report an agent that fails. */
+export async function fetchTrafficHeadlines(
+  connection: AgentConnection | undefined,
+): Promise<readonly TrafficHeadline[]> {
+  const status = connection && (await fetchLbStatus(connection).catch(ignoreOperatorError));
+  return mergeTrafficHeadlines(status?.balancers ?? []);
+}

@@ -1,0 +1,94 @@
+// A service is a pool, or one role of the handler pool. This module decides whether a service's
+// traffic is served. The log and all views take their headline from that decision.
+
+import type { Degradation } from "../../base/cluster/degraded.js";
+import { groupBy } from "../../base/collections.js";
+import type { AdminStateCause, DesiredServer } from "./desired-state.js";
+import type { Judgement } from "./verdict.js";
+
+/**
+ * The state of a service, in order of decreasing severity.
+ *
+ * - `down`: it has lost its last server.
+ * - `unverified`: it has servers in rotation, but none of them is known to work.
+ * - `failing`: it uses servers that fail their readiness checks, as a last resort.
+ * - `slow`: it uses servers that respond late.
+ * - `unused`: it has had no server in rotation since the balancer started, which is not an outage.
+ * - `unknown`: the balancer does not know what the proxy serves.
+ * - `healthy`: it has a working server in rotation, and uses no degraded one.
+ */
+export type ServiceState = (typeof serviceStates)[number];
+export const serviceStates = [
+  "down",
+  "unverified",
+  "failing",
+  "slow",
+  "unused",
+  "unknown",
+  "healthy",
+] as const;
+
+/** What is known about a server that the proxy has in rotation. */
+export type ServerCondition = "working" | "slow" | "failing" | "unverified";
+
+/** The reason that most of a service's members share. */
+export interface CommonCause {
+  readonly cause: string;
+  readonly nodes: readonly string[];
+}
+
+/** The causes that cast no doubt on a server for as long as the proxy sends it requests. */
+const workingCauses: readonly AdminStateCause[] = [
+  "alive",
+  "disputed",
+  "overridden",
+  "draining",
+  "maintenance",
+  "rival",
+];
+
+/** Matches the address in a reason, which differs between members that have the same problem. */
+const addressPattern = /\S+:\d+/g;
+
+/**
+ * Classifies a member's server that the proxy has in rotation. `desired` is undefined if the server
+ * should have been removed. `isPoolUnverified` is `DesiredPool.isUnverified`.
+ */
+export function classifyServer(
+  desired: Pick<DesiredServer, "admission" | "cause"> | undefined,
+  degradation: Degradation | undefined,
+  isPoolUnverified: boolean,
+): ServerCondition {
+  if (desired === undefined || !workingCauses.includes(desired.cause)) return "unverified";
+  if (isPoolUnverified && desired.admission === "ready") return "unverified";
+  if (degradation === undefined) return "working";
+  return degradation === "failing" ? "failing" : "slow";
+}
+
+/** Returns the state of a service, given the conditions of the servers that it has in rotation. */
+export function judgeService(
+  inRotation: readonly ServerCondition[],
+  hasHadServer: boolean,
+): ServiceState {
+  if (inRotation.length === 0) return hasHadServer ? "down" : "unused";
+  // A failing server remains beside a working one only by override, or during a drain.
+  const hasWorkingServer = inRotation.includes("working");
+  if (inRotation.includes("failing") && !hasWorkingServer) return "failing";
+  if (inRotation.includes("slow")) return "slow";
+  return hasWorkingServer ? "healthy" : "unverified";
+}
+
+/** Returns true if clients of a service in this state may get errors. */
+export function isPossibleOutage(state: ServiceState): boolean {
+  return state === "down" || state === "unverified" || state === "failing";
+}
+
+/** Returns the most common reason among `members`, or undefined if none has a reason. */
+export function findCommonCause(
+  members: readonly (Pick<Judgement, "reason"> & { readonly node: string })[],
+): CommonCause | undefined {
+  const explained = members.flatMap(({ node, reason }) => (reason ? { node, reason } : []));
+  const groups = groupBy(explained, ({ reason }) => reason.replace(addressPattern, ""));
+  const [largest] = [...groups.values()].sort((a, b) => b.length - a.length);
+  return largest && { cause: largest[0].reason, nodes: largest.map(({ node }) => node) };
+}

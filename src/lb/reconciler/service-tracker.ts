@@ -1,0 +1,143 @@
+import { getServerKey } from "../../base/cluster/pool-handlers.js";
+import { groupBy, weakMemoize } from "../../base/collections.js";
+import { compareStrings } from "../../base/text/compare-strings.js";
+import type { BalancerConfig } from "../config/config.js";
+import {
+  type DesiredPool,
+  getServerDegradation,
+  indexPoolServers,
+} from "../model/desired-state.js";
+import { formatServiceLabel, selectServiceTag } from "../model/emptied-service.js";
+import type { LiveServer } from "../model/live-state.js";
+import { matchesSelector, type TagSelector } from "../model/selector.js";
+import { classifyServer, judgeService } from "../model/service-health.js";
+import type { ServiceFacts } from "../report/service-cause.js";
+import { indexMembers, type VerdictInputs } from "./pool-judge.js";
+
+/** One service and its state. */
+export interface JudgedService extends ServiceFacts {
+  readonly pool: string;
+  /** The value of the tag that identifies the service in the handler pool, or else an empty string. */
+  readonly role: string;
+  /** Returns the role of a member of the pool. */
+  getRole(node: string): string;
+}
+
+type ServiceInputs = Pick<VerdictInputs, "desired" | "proxy" | "view">;
+
+const getLiveServerKey = weakMemoize<LiveServer, string>(getServerKey);
+
+/**
+ * Judges a balancer's services, and remembers which of them have had a server. The log needs this
+ * after every change, so it takes only lookups for each server, and no verdicts.
+ */
+export class ServiceTracker {
+  readonly #config: BalancerConfig;
+  /**
+   * By pool, the roles that have had a server. Bounded by the roles in the member list and in the
+   * selector.
+   */
+  #used: ReadonlyMap<string, ReadonlySet<string>> = new Map();
+  #latest: (ServiceInputs & { readonly services: readonly JudgedService[] }) | undefined;
+
+  constructor(config: BalancerConfig) {
+    this.#config = config;
+  }
+
+  /** Returns the services of all desired pools. */
+  judge({ desired, proxy, view }: ServiceInputs): readonly JudgedService[] {
+    const latest = this.#latest;
+    if (latest?.desired === desired && latest.proxy === proxy && latest.view === view)
+      return latest.services;
+    const live = groupBy((proxy?.servers ?? []).filter(takesRequests), ({ pool }) => pool);
+    const used = new Map<string, ReadonlySet<string>>();
+    const services = desired.pools.flatMap((pool) => {
+      const judged = this.#judgePool(pool, live.get(pool.name) ?? [], { desired, proxy, view });
+      const hasHadServer = ({ role, state }: JudgedService): boolean =>
+        state === "unknown" ? this.#hasHadServer(pool.name, role) : state !== "unused";
+      used.set(pool.name, new Set(judged.filter(hasHadServer).map(({ role }) => role)));
+      return judged;
+    });
+    this.#used = used;
+    this.#latest = { desired, proxy, view, services };
+    return services;
+  }
+
+  #judgePool(
+    pool: DesiredPool,
+    live: readonly LiveServer[],
+    { desired, proxy, view }: ServiceInputs,
+  ): readonly JudgedService[] {
+    const { selector, tag } = this.#findServiceTag() ?? {};
+    const getRole = (tags: ReadonlyMap<string, string> | undefined): string =>
+      (tag && tags?.get(tag)) ?? "";
+    const wanted = indexPoolServers(desired, pool.name);
+    const inRotation = live.map((server) => {
+      const { node } = server;
+      if (node === undefined) return { node, role: "", condition: "working" as const };
+      const entry = wanted.get(getLiveServerKey(server));
+      const degradation = entry && getServerDegradation(entry);
+      const condition = classifyServer(entry, degradation, pool.isUnverified === true);
+      return { node, role: getRole(entry?.tags ?? findTags(view, node)), condition };
+    });
+    const byRole = groupBy(inRotation, ({ role }) => role);
+    const present = new Set(byRole.keys());
+    for (const { cause, tags } of pool.servers) if (cause !== "left") present.add(getRole(tags));
+    const previous = [...(this.#used.get(pool.name) ?? [])];
+    const absent = previous.filter((role) => !present.has(role));
+    // A role whose members have all left is retired, unless the selector names it or it is the last.
+    const expected =
+      present.size > 0 && absent.length > 0 && selector && tag
+        ? listExpectedRoles(selector, tag, view)
+        : undefined;
+    const roles = [...present, ...absent.filter((role) => expected?.has(role) ?? true)];
+    const isKnown = proxy !== undefined && !desired.frozen && !this.#config.dryRun;
+    return (roles.length > 0 ? roles.sort(compareStrings) : [""]).map((role) => {
+      const servers = byRole.get(role) ?? [];
+      const conditions = servers.map(({ condition }) => condition);
+      return {
+        pool: pool.name,
+        role,
+        label: tag && roles.length > 1 ? formatServiceLabel(tag, role) : undefined,
+        state: isKnown ? judgeService(conditions, this.#hasHadServer(pool.name, role)) : "unknown",
+        inRotation: servers,
+        getRole: (node) => (roles.length > 1 ? getRole(findTags(view, node)) : role),
+      };
+    });
+  }
+
+  #hasHadServer(pool: string, role: string): boolean {
+    return this.#used.get(pool)?.has(role) === true;
+  }
+
+  /** Returns undefined unless this is the handler pool, which is its balancer's only pool. */
+  #findServiceTag(): { selector: TagSelector; tag: string } | undefined {
+    const { pools, proxy } = this.#config;
+    const selector = proxy.kind === "handlers" ? pools[0]?.select : undefined;
+    return selector && { selector, tag: selectServiceTag(selector) };
+  }
+}
+
+function takesRequests({ isOnlyInOldWorkers, state, up, weight }: LiveServer): boolean {
+  return state === "ready" && up && weight > 0 && !isOnlyInOldWorkers;
+}
+
+/** Returns the roles that the selector names, and those of the selected members that have not left. */
+function listExpectedRoles(
+  selector: TagSelector,
+  tag: string,
+  view: ServiceInputs["view"],
+): ReadonlySet<string> {
+  const terms = selector.terms.filter((term) => term.tag === tag && !term.negated);
+  const members = (view?.members ?? []).filter(
+    ({ status, tags }) => status !== "left" && matchesSelector(selector, tags),
+  );
+  return new Set([
+    ...terms.flatMap(({ values }) => [...(values ?? [])]),
+    ...members.map(({ tags }) => tags.get(tag) ?? ""),
+  ]);
+}
+
+function findTags(view: ServiceInputs["view"], node: string) {
+  return view && indexMembers(view).get(node)?.tags;
+}

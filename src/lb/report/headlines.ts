@@ -1,0 +1,143 @@
+import { pluralize } from "../../base/text/format-text.js";
+import { isPossibleOutage, type ServiceState, serviceStates } from "../model/service-health.js";
+import type { BalancerStatus, ServiceHealth } from "./status.js";
+
+/** A one-line statement about whether a balancer's traffic is served. */
+export interface TrafficHeadline {
+  readonly state: ServiceState;
+  /** `info` is neither good nor an alarm, as for a pool that has not had a server yet. */
+  readonly tone: "bad" | "warn" | "info" | "good";
+  /** Such as `Pool web has no server in rotation`. */
+  readonly summary: string;
+  /** The most common cause, or what was not checked. */
+  readonly detail: string | null;
+  /** The first of the members to which the cause applies, and the number of all of them. */
+  readonly nodes: readonly string[];
+  readonly nodeCount: number;
+}
+
+type NamedService = ServiceHealth & { readonly pool: string };
+
+/** Maximum number of members that a headline names. */
+const maxNamedMembers = 3;
+
+/** gossipd knows only that the handlers have succeeded. */
+const uncheckedProxyNote = "the proxy itself is not checked";
+
+/**
+ * Returns a headline for each of a balancer's services that is not healthy, worst first, or else one
+ * for all of them. Services that have not had a server yet never hide the ones that are healthy.
+ */
+export function listTrafficHeadlines(balancer: BalancerStatus): readonly TrafficHeadline[] {
+  const services = balancer.pools.flatMap(({ name: pool, services = [] }) =>
+    services.map((service) => ({ ...service, pool })),
+  );
+  const [healthy, ...otherHealthy] = services.filter(({ state }) => state === "healthy");
+  const [unknown, ...otherUnknown] = services.filter(({ state }) => state === "unknown");
+  const others = services.filter(({ state }) => state !== "healthy" && state !== "unknown");
+  const headlines = others.map((service) => describeService(service, balancer));
+  if (unknown) headlines.push(describeUnknown(unknown, otherUnknown.length, balancer));
+  if (healthy && !headlines.some(isAlarm))
+    headlines.push(describeHealthy(healthy, otherHealthy.length, balancer));
+  return headlines.sort(compareHeadlines);
+}
+
+export function isAlarm({ tone }: Pick<TrafficHeadline, "tone">): boolean {
+  return tone === "bad" || tone === "warn";
+}
+
+/** Sorts the alarms first, by severity, and then the good news. */
+export function compareHeadlines(a: TrafficHeadline, b: TrafficHeadline): number {
+  const tones = ["bad", "warn", "good", "info"];
+  return (
+    tones.indexOf(a.tone) - tones.indexOf(b.tone) ||
+    serviceStates.indexOf(a.state) - serviceStates.indexOf(b.state)
+  );
+}
+
+/** Returns the headlines of several balancers, worst first. They name their balancer if necessary. */
+export function mergeTrafficHeadlines(
+  balancers: readonly BalancerStatus[],
+): readonly TrafficHeadline[] {
+  const headlines = balancers.flatMap((balancer) =>
+    listTrafficHeadlines(balancer).map((headline) =>
+      balancers.length === 1
+        ? headline
+        : { ...headline, summary: `${balancer.name}: ${headline.summary}` },
+    ),
+  );
+  return headlines.sort(compareHeadlines);
+}
+
+/** Such as `Pool web has no server in rotation: member has failed (web1, web2)`. */
+export function formatTrafficHeadline(headline: TrafficHeadline): string {
+  const { detail, nodeCount, nodes, summary } = headline;
+  if (detail === null) return summary;
+  if (headline.tone === "good") return `${summary} (${detail})`;
+  const shown = nodes.slice(0, maxNamedMembers);
+  const rest = nodeCount > shown.length ? ` and ${nodeCount - shown.length} more` : "";
+  return `${summary}: ${detail}${shown.length === 0 ? "" : ` (${shown.join(", ")}${rest})`}`;
+}
+
+/** Completes the sentence "The pool ...". */
+export function describeServiceState({ inRotation, nodeCount, state }: ServiceHealth): string {
+  switch (state) {
+    case "down":
+      return "has no server in rotation";
+    case "unverified":
+      return "may be down";
+    case "failing":
+    case "slow":
+      return `is using ${pluralize(nodeCount, `${state} server`)}`;
+    case "unused":
+      return "has no server in rotation yet";
+    case "unknown":
+      return "is in an unknown state";
+    case "healthy":
+      return `has ${pluralize(inRotation, "server")} in rotation`;
+  }
+}
+
+function describeService(service: NamedService, { ok }: BalancerStatus): TrafficHeadline {
+  const { cause: detail, nodeCount, nodes, state } = service;
+  const summary = `${formatSubject(service)} ${describeServiceState(service)}`;
+  const headline = { state, summary, detail, nodes, nodeCount };
+  if (state === "slow") return { ...headline, tone: "warn" };
+  return { ...headline, tone: isPossibleOutage(state) || !ok ? "bad" : "info" };
+}
+
+/** All services of a balancer are unknown for the same reason. */
+function describeUnknown(
+  first: NamedService,
+  others: number,
+  balancer: BalancerStatus,
+): TrafficHeadline {
+  const headline = describeService(first, balancer);
+  if (others === 0) return headline;
+  return { ...headline, summary: `${countServices(others + 1, balancer)} are in an unknown state` };
+}
+
+function describeHealthy(
+  first: NamedService,
+  others: number,
+  balancer: BalancerStatus,
+): TrafficHeadline {
+  const { condition, kind, ok, reason } = balancer;
+  const summary =
+    others === 0
+      ? `${formatSubject(first)} ${describeServiceState(first)}`
+      : `${countServices(others + 1, balancer)} have servers in rotation`;
+  const headline = { state: "healthy", summary, nodes: [], nodeCount: 0 } as const;
+  if (ok && condition !== "paused")
+    return { ...headline, tone: "good", detail: kind === "handlers" ? uncheckedProxyNote : null };
+  const detail = reason ?? "the balancer is paused";
+  return { ...headline, tone: "warn", summary: `${summary}, but changes are not applied`, detail };
+}
+
+function countServices(count: number, { kind }: BalancerStatus): string {
+  return pluralize(count, kind === "handlers" ? "service" : "pool");
+}
+
+function formatSubject({ label, pool }: NamedService): string {
+  return label === undefined ? `Pool ${pool}` : `Service ${label} of pool ${pool}`;
+}

@@ -1,0 +1,79 @@
+import { compareStrings } from "../../base/text/compare-strings.js";
+import {
+  type CommonCause,
+  findCommonCause,
+  type ServerCondition,
+  type ServiceState,
+} from "../model/service-health.js";
+import { degradationReasons, isInService, type MemberVerdict } from "../model/verdict.js";
+import type { ServiceHealth } from "./status.js";
+
+/** A service's state, and the servers from which it was judged. */
+export interface ServiceFacts {
+  /** Such as `role=api`. Undefined if the service is its pool's only one. */
+  readonly label: string | undefined;
+  readonly state: ServiceState;
+  /** The servers that the proxy has in rotation. A static server has no member. */
+  readonly inRotation: readonly {
+    readonly node: string | undefined;
+    readonly condition: ServerCondition;
+  }[];
+}
+
+/** Where to look for the cause of a state. */
+export interface CauseSources {
+  /** Why the balancer applies no changes or does not know the proxy's state, if that is the case. */
+  readonly obstacle: string | undefined;
+  /** Why the pool has no members, if that is known. */
+  readonly emptyReason: string | undefined;
+  /** Returns the verdicts of the service's members. It is not called for a service that works. */
+  listMembers(): readonly (Pick<MemberVerdict, "node" | "reason" | "verdict"> & {
+    /** Whether the policy wants the member in rotation. */
+    readonly isWanted: boolean;
+  })[];
+}
+
+/** Maximum number of members that the status and the log name for a cause. */
+const maxListedMembers = 10;
+
+/** Combines a service's state with its most common cause. */
+export function explainService(service: ServiceFacts, sources: CauseSources): ServiceHealth {
+  const { inRotation, label, state } = service;
+  const { cause = null, nodes = [] } = findCause(service, sources) ?? {};
+  return {
+    ...(label !== undefined && { label }),
+    state,
+    inRotation: inRotation.length,
+    cause,
+    nodes: nodes.slice(0, maxListedMembers),
+    nodeCount: nodes.length,
+  };
+}
+
+function findCause(
+  { inRotation, state }: ServiceFacts,
+  { emptyReason, listMembers, obstacle }: CauseSources,
+): CommonCause | undefined {
+  switch (state) {
+    case "healthy":
+      return undefined;
+    case "unknown":
+      return { cause: obstacle ?? "the proxy has not reported its servers yet", nodes: [] };
+    case "slow":
+    case "failing": {
+      const nodes = inRotation.flatMap((it) => (it.condition === state ? (it.node ?? []) : []));
+      return { cause: degradationReasons[state], nodes: nodes.sort(compareStrings) };
+    }
+    case "unverified":
+    case "down":
+    case "unused": {
+      const members = listMembers();
+      const isBlocked = members.some(({ isWanted, verdict }) => isWanted && !isInService(verdict));
+      // The members of a pool that cannot be updated only say that they are not in rotation yet.
+      if (obstacle !== undefined && isBlocked && state !== "unverified")
+        return { cause: obstacle, nodes: [] };
+      const fallback = state === "unused" ? "no member has joined it" : "no member is left";
+      return findCommonCause(members) ?? { cause: emptyReason ?? fallback, nodes: [] };
+    }
+  }
+}

@@ -1,0 +1,183 @@
+import { describe, expect, test } from "vitest";
+import { handleLbQuery, parseStatusResponses } from "../../../../src/lb/cluster/queries.js";
+import { addHandlerPool } from "../../../../src/lb/config/handler-pool-config.js";
+import { findCommonCause } from "../../../../src/lb/model/service-health.js";
+import { ServiceTracker } from "../../../../src/lb/reconciler/service-tracker.js";
+import {
+  formatTrafficHeadline,
+  listTrafficHeadlines,
+} from "../../../../src/lb/report/headlines.js";
+import { upgradeLbStatus } from "../../../../src/lb/report/read-status.js";
+import { createSyncedBalancer, VirtualBalancer } from "../../../support/lb/virtual-balancer.js";
+
+const unready = "application is not passing its readiness checks";
+
+const toTags = (tags: object) => new Map(Object.entries({ role: "web", ...tags }));
+
+const readHeadlines = (status) =>
+  listTrafficHeadlines(status).map((it) => `${it.tone}: ${formatTrafficHeadline(it)}`);
+
+const readLog = ({ host }: VirtualBalancer) =>
+  host.log.lines
+    .filter(({ message }) => /^pool (has|is|may|no longer)/.test(message))
+    .map(({ level, message }) => `${level}: ${message}`);
+
+describe("a pool", () => {
+  const starting = { state: "starting" };
+  const slow = { ...starting, degraded: "slow" };
+  const failing = { ...starting, degraded: "failing" };
+  const again = "info: pool has a server in rotation again";
+  const recovered = "info: pool no longer uses degraded servers";
+
+  test.for([
+    [[starting, {}, {}], "good: Pool web has 2 servers in rotation", []],
+    [[failing, failing, {}], "good: Pool web has 1 server in rotation", []],
+    [
+      [{ state: "maint" }, starting, starting],
+      `bad: Pool web has no server in rotation: ${unready} (web2, web3)`,
+      ["warn: pool has no server in rotation", again],
+    ],
+    [
+      [slow, slow, failing],
+      "warn: Pool web is using 2 slow servers: application is slow (web1, web2)",
+      ["warn: pool is keeping slow servers in rotation", recovered],
+    ],
+    [
+      [failing, failing, starting],
+      `bad: Pool web is using 2 failing servers: ${unready} (web1, web2)`,
+      ["warn: pool is keeping failing servers in rotation as a last resort", recovered],
+    ],
+  ])("whose servers get the tags %j has the headline %s", async ([tags, headline, log]) => {
+    const names = ["web1", "web2", "web3"];
+    const harness = await createSyncedBalancer(names);
+    const setTags = async (all) => {
+      for (const [index, name] of names.entries())
+        harness.members.set(name, { ...harness.members.get(name), tags: toTags(all[index]) });
+      harness.pushView();
+      await harness.host.advance(15_000);
+    };
+    await setTags(tags);
+    expect(readHeadlines(harness.status)).toEqual([headline]);
+    await setTags([{}, {}, {}]);
+    expect(readHeadlines(harness.status)).toEqual(["good: Pool web has 3 servers in rotation"]);
+    expect(readLog(harness)).toEqual(log);
+  });
+
+  test("that has never had a server raises no alarm", async () => {
+    const harness = new VirtualBalancer();
+    harness.setMember("web1", { tags: toTags(starting) });
+    await harness.host.advance(20_000);
+    expect(readHeadlines(harness.status)).toEqual([
+      `info: Pool web has no server in rotation yet: ${unready} (web1)`,
+    ]);
+    harness.setMember("web1", { tags: toTags({}) });
+    await harness.host.advance(20_000);
+    expect(readLog(harness)).toEqual([]);
+  });
+
+  test("whose proxy cannot be queried is unknown, which does not end or start an outage", async () => {
+    const harness = await createSyncedBalancer(["web1"]);
+    harness.proxy.isDown = true;
+    await harness.host.advance(10_000);
+    expect(readHeadlines(harness.status)).toEqual([
+      `bad: Pool web is in an unknown state: ${harness.status.reason}`,
+    ]);
+    expect(readLog(harness)).toEqual([]);
+  });
+
+  test("keeps a failing server pending although it is in rotation, so that no client counts on it", async () => {
+    const harness = await createSyncedBalancer(["web1"]);
+    harness.setMember("web1", { tags: toTags(failing) });
+    await harness.host.advance(5_000);
+    expect(harness.balancer.drainStatus("web1")).toMatchObject({
+      state: "serving",
+      verdict: "pending",
+      missing: true,
+      reason: `${unready}; in rotation only as a last resort`,
+    });
+    const [server] = harness.status.pools[0].servers;
+    expect(server.isFailing).toBe(true);
+    expect(server).not.toHaveProperty("isDegraded");
+  });
+
+  test("reports its state in the response to lb-status, and omits the text if there is no room", async () => {
+    const harness = await createSyncedBalancer(["web1"]);
+    const group = { status: () => ({ virtualIp: null, balancers: [harness.status] }) };
+    const ask = (capacity) =>
+      parseStatusResponses(
+        Buffer.from(handleLbQuery(group, "lb-status", Buffer.of(), 0, capacity)),
+      );
+    expect(ask(1_000)).toMatchObject([
+      { traffic: "healthy", headline: "Pool web has 1 server in rotation" },
+    ]);
+    expect(ask(140).map(({ headline, traffic }) => [traffic, headline])).toEqual([
+      ["healthy", undefined],
+    ]);
+  });
+
+  test.for([
+    [{}, "good: Pool web has 1 server in rotation"],
+    [slow, "warn: Pool web is using 1 slow server: application is slow (web1)"],
+    [starting, `bad: Pool web has no server in rotation: ${unready} (web1)`],
+  ])("in the status of an earlier release, with the tags %j: %s", async ([tags, headline]) => {
+    const harness = await createSyncedBalancer(["web1"]);
+    harness.setMember("web1", { tags: toTags(tags) });
+    await harness.host.advance(5_000);
+    const pools = harness.status.pools.map(({ services, ...pool }) => pool);
+    const { balancers } = upgradeLbStatus({ balancers: [{ ...harness.status, pools }] });
+    expect(readHeadlines(balancers[0])).toEqual([headline]);
+  });
+});
+
+describe("the roles of a handler pool", () => {
+  /** Returns a function that judges the pool, given each role's only member as `alive`, `starting` or `left`. */
+  function createPool(selector: string) {
+    const [config] = addHandlerPool(undefined, selector, "").balancers;
+    const tracker = new ServiceTracker(config);
+    const [{ name: pool }] = config.pools;
+    return (causes: Record<string, string>) => {
+      const all = Object.entries(causes).map(([role, cause], index) => ({
+        ...{ node: role, ip: `10.0.0.${index}`, port: 80, weight: 1, cause },
+        tags: toTags({ role, tier: "app" }),
+        admission: cause === "alive" ? "ready" : "drain",
+      }));
+      const live = all.filter(({ cause }) => cause === "alive");
+      const services = tracker.judge({
+        desired: { pools: [{ name: pool, servers: all.filter(({ cause }) => cause !== "left") }] },
+        proxy: { servers: live.map((server) => ({ ...server, pool, state: "ready", up: true })) },
+        view: {
+          members: all.map(({ cause, node, tags }) => ({ name: node, status: cause, tags })),
+        },
+      });
+      return services.map(({ label = "pool", state }) => `${label} ${state}`);
+    };
+  }
+
+  test.for([
+    ["role in (web|api)", { api: "starting", web: "alive" }, ["role=api down", "role=web healthy"]],
+    ["role in (web|api)", { api: "left", web: "alive" }, ["role=api down", "role=web healthy"]],
+    ["tier=app", { api: "starting", web: "alive" }, ["role=api down", "role=web healthy"]],
+    ["tier=app", { api: "left", web: "alive" }, ["pool healthy"]],
+    ["tier=app", { api: "left", web: "left" }, ["role=api down", "role=web down"]],
+    [
+      "tier=app",
+      { api: "alive", blog: "starting", web: "alive" },
+      ["role=api healthy", "role=blog unused", "role=web healthy"],
+    ],
+  ])("with the selector %s, the members %j give %j", ([selector, causes, expected]) => {
+    const judge = createPool(selector);
+    judge({ api: "alive", web: "alive" });
+    expect(judge(causes)).toEqual(expected);
+    expect(judge(causes)).toEqual(expected);
+  });
+});
+
+test("members whose reasons differ only in the address have a common cause", () => {
+  const members = [
+    { node: "a", reason: "member has failed" },
+    { node: "b", reason: "no response from 10.0.0.2:80" },
+    { node: "c", reason: "no response from [fd00::3]:80" },
+    { node: "d", reason: null },
+  ];
+  expect(findCommonCause(members)).toEqual({ cause: members[1].reason, nodes: ["b", "c"] });
+});
