@@ -134,3 +134,28 @@ tests:
           - { labels: '{alertname="GossipdReloadsOften", balancer="stuck"}', value: 1 }
           - { labels: '{alertname="GossipdPoolEmpty", balancer="stuck", pool="web"}', value: 1 }
           - { labels: '{alertname="GossipdServersMissing", balancer="stuck", pool="web"}', value: 1 }
+
+  - name: a service without a working server and degraded servers fire alerts, unless they recover
+    interval: 30s
+    input_series:
+      - { series: 'gossipd_balancer_services{job="gossipd", instance="a", balancer="edge", pool="roles", state="down"}', values: "1x30" }
+      - { series: 'gossipd_balancer_servers_served{job="gossipd", instance="a", balancer="edge", pool="roles", state="ready"}', values: "2x30" }
+      - { series: 'gossipd_balancer_services{job="gossipd", instance="a", balancer="edge", pool="loopback", state="unverified"}', values: "1x30" }
+      - { series: 'gossipd_balancer_servers_served{job="gossipd", instance="a", balancer="edge", pool="loopback", state="ready"}', values: "1x30" }
+      - { series: 'gossipd_balancer_services{job="gossipd", instance="a", balancer="edge", pool="empty", state="down"}', values: "1x30" }
+      - { series: 'gossipd_balancer_servers_served{job="gossipd", instance="a", balancer="edge", pool="empty", state="ready"}', values: "0x30" }
+      - { series: 'gossipd_balancer_servers_failing{job="gossipd", instance="a", balancer="edge", pool="stalled", admission="ready"}', values: "2x30" }
+      - { series: 'gossipd_balancer_servers_failing{job="gossipd", instance="a", balancer="edge", pool="one-failing", admission="drain"}', values: "1x30" }
+      - { series: 'gossipd_balancer_servers_degraded{job="gossipd", instance="a", balancer="edge", pool="one-failing", admission="drain"}', values: "0x30" }
+      - { series: 'gossipd_balancer_servers_degraded{job="gossipd", instance="a", balancer="edge", pool="slow", admission="ready"}', values: "3x30" }
+      - { series: 'gossipd_balancer_servers_degraded{job="gossipd", instance="a", balancer="edge", pool="recovers", admission="ready"}', values: "3x4 0x26" }
+    promql_expr_test:
+      - expr: sum by (alertname, pool) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="GossipdServiceDown", pool="roles"}', value: 1 }
+          - { labels: '{alertname="GossipdServiceDown", pool="loopback"}', value: 1 }
+          - { labels: '{alertname="GossipdPoolEmpty", pool="empty"}', value: 1 }
+          - { labels: '{alertname="GossipdUsingFailingServers", pool="stalled"}', value: 1 }
+          - { labels: '{alertname="GossipdServersDegraded", pool="one-failing"}', value: 1 }
+          - { labels: '{alertname="GossipdServersDegraded", pool="slow"}', value: 1 }

@@ -178,6 +178,30 @@ groups:
           summary: "Pool {{ $labels.pool }} of balancer {{ $labels.balancer }} on {{ $labels.instance }} has no ready servers"
           description: "`gossipd lb status` shows why each server is out of rotation."
 
+      - alert: GossipdServiceDown
+        expr: gossipd_balancer_services{state=~"down|unverified"} > 0 unless on (job, instance, balancer, pool) gossipd_balancer_servers_served{state="ready"} == 0
+        for: 30s
+        labels: { severity: page }
+        annotations:
+          summary: "A service in pool {{ $labels.pool }} of balancer {{ $labels.balancer }} on {{ $labels.instance }} has no working server"
+          description: "One role has lost its last server, or no server in rotation is known to work. `gossipd doctor` on the balancer shows the cause."
+
+      - alert: GossipdUsingFailingServers
+        expr: gossipd_balancer_servers_failing{admission="ready"} > 0
+        for: 30s
+        labels: { severity: page }
+        annotations:
+          summary: "Pool {{ $labels.pool }} of balancer {{ $labels.balancer }} on {{ $labels.instance }} uses {{ $value }} failing server(s) as a last resort"
+          description: "No server passes its readiness checks. Look for a shared cause, such as the database. `gossipd doctor` on the balancer shows each check's error."
+
+      - alert: GossipdServersDegraded
+        expr: sum by (job, instance, balancer, pool) (gossipd_balancer_servers_degraded > 0 or gossipd_balancer_servers_failing{admission!="ready"} > 0)
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Pool {{ $labels.pool }} of balancer {{ $labels.balancer }} on {{ $labels.instance }} has slow or failing servers"
+          description: "`gossipd lb status` shows which they are, and whether they are in rotation."
+
       - alert: GossipdServersMissing
         expr: gossipd_balancer_servers_missing > 0
         for: 5m
