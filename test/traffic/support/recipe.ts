@@ -155,8 +155,12 @@ export class Recipe {
     });
   }
 
-  async stop(): Promise<void> {
+  async stopProxy(): Promise<void> {
     await this.#process.stop();
+  }
+
+  async stop(): Promise<void> {
+    await this.stopProxy();
     removeTempDir(this.#root);
   }
 }
