@@ -121,23 +121,33 @@ test("does not share the initial coordinate between clients", () => {
 });
 
 test("keeps the local coordinate valid for arbitrary peer input", () => {
-  const component = fc.oneof(fc.double(), fc.double({ min: -12, max: 12 }));
-  const update = fc.record({
-    vec: fc.array(component, { minLength: 7, maxLength: 9 }),
-    error: component,
-    adjustment: component,
-    height: component,
-    rtt: fc.oneof(fc.double(), fc.double({ min: 0, max: 10_000 })),
-  });
+  const updateOf = (component: fc.Arbitrary<number>, rtt: fc.Arbitrary<number>, spread: number) =>
+    fc.record({
+      vec: fc.array(component, { minLength: 8 - spread, maxLength: 8 + spread }),
+      error: component,
+      adjustment: component,
+      height: component,
+      rtt,
+    });
+  // Nearly all arbitrary updates are rejected, and nearly all arbitrary doubles are close to zero.
+  const plausible = fc.integer({ min: 0, max: 1_000 }).map((value) => value / 1_000);
+  const update = fc.oneof(
+    updateOf(fc.double(), fc.double(), 1),
+    updateOf(fc.oneof(plausible, fc.double({ min: 0, max: 12, noNaN: true })), fc.nat(10_000), 0),
+    updateOf(plausible, fc.double({ min: 0, max: 10_000 }), 0),
+  );
+  let accepted = 0;
   fc.assert(
-    fc.property(fc.array(update, { maxLength: 50 }), (updates) => {
+    fc.property(fc.array(update, { maxLength: 50, size: "max" }), (updates) => {
       const client = new CoordinateClient("self", new SeededRandom(1));
       for (const { rtt, ...other } of updates) {
         client.update("a", other, rtt);
         expect(isValidCoordinate(client.coordinate)).toBe(true);
       }
+      accepted += updates.length - client.counters.rejected;
     }),
   );
+  expect(accepted).toBeGreaterThan(500);
 });
 
 test("estimates the RTT between two members from their latest coordinates", () => {

@@ -294,16 +294,26 @@ describe("key responses", () => {
   });
 
   test("does not throw when a key response contains arbitrary bytes", () => {
+    const valid = encodeSerfMessage({
+      ...response,
+      message: "note",
+      keys: ["a2V5"],
+      primaryKey: "a2V5",
+    });
     const payload = fc.oneof(
+      fc.tuple(fc.nat(valid.length - 1), fc.nat(255)).map(([at, byte]) => valid.with(at, byte)),
       fc.uint8Array({ maxLength: 60 }),
       fc.uint8Array({ maxLength: 60 }).map((rest) => Uint8Array.of(8, ...rest)),
     );
+    let withKeys = 0;
     fc.assert(
       fc.property(payload, (bytes) => {
-        expect(reportForResponse(bytes).numNodes).toBe(2);
+        const report = reportForResponse(bytes);
+        expect(report.numNodes).toBe(2);
+        if (report.keys.size > 0) withKeys += 1;
       }),
-      { numRuns: 40 },
     );
+    expect(withKeys).toBeGreaterThan(0);
   });
 });
 

@@ -154,7 +154,7 @@ test("matches the reference model for any sequence of adds and takes", () => {
     fc.record({ budget: fc.integer({ min: 0, max: 120 }) }),
   );
   fc.assert(
-    fc.property(fc.array(step, { maxLength: 80 }), (steps) => {
+    fc.property(fc.array(step, { maxLength: 80, size: "max" }), (steps) => {
       const queue = createQueue(5);
       const model = new ReferenceQueue();
       let count = 0;

@@ -8,6 +8,8 @@ import {
   stripBom,
 } from "../../../src/system/text-encoding.js";
 
+const boms = fc.constantFrom([], [0xef, 0xbb, 0xbf], [0xff, 0xfe], [0xfe, 0xff]);
+
 const text = '{"node_name": "Zürich 日本 🚦"}\r\n';
 const utf16 = Buffer.from(text, "utf16le");
 
@@ -55,9 +57,9 @@ describe("decodeFileText", () => {
 
   test("returns text or throws OperatorError for arbitrary bytes", () => {
     fc.assert(
-      fc.property(fc.uint8Array({ maxLength: 40 }), (bytes) => {
+      fc.property(boms, fc.uint8Array({ maxLength: 40 }), (bom, bytes) => {
         try {
-          decodeFileText(Buffer.from(bytes));
+          decodeFileText(Buffer.from([...bom, ...bytes]));
         } catch (error) {
           expect(error).toBeInstanceOf(OperatorError);
         }
@@ -67,8 +69,6 @@ describe("decodeFileText", () => {
 });
 
 describe("decodeFileLossless and encodeFileText", () => {
-  const boms = fc.constantFrom([], [0xef, 0xbb, 0xbf], [0xff, 0xfe], [0xfe, 0xff]);
-
   test("round-trips arbitrary bytes exactly", () => {
     fc.assert(
       fc.property(boms, fc.uint8Array({ maxLength: 60 }), (bom, rest) => {

@@ -28,7 +28,9 @@ const captures = loadCaptures();
 const captured = fc.constantFrom(
   ...captures.flatMap((capture) => [unhex(capture.hex), unhex(capture.inner)]),
 );
-const random = fc.uint8Array({ maxLength: 600 }).map((bytes) => Uint8Array.from(bytes));
+const random = fc
+  .uint8Array({ maxLength: 600, size: "max" })
+  .map((bytes) => Uint8Array.from(bytes));
 /** Random bytes with a valid type byte and struct header, so that decoding gets further. */
 const typed = fc
   .tuple(fc.nat(13), fc.constantFrom("", "80", "81", "83", "86", "8b", "93", "96", "c0"), random)

@@ -97,8 +97,10 @@ describe("LZW", () => {
     const repetitive = runs.map((all) =>
       Uint8Array.from(all.flatMap(([byte, count]) => new Array<number>(count).fill(byte))),
     );
+    // About 4,000 bytes of noise take the code through every width and fill the dictionary.
+    const noise = fc.uint8Array({ maxLength: 6_000, size: "max" });
     fc.assert(
-      fc.property(fc.oneof(fc.uint8Array({ maxLength: 3_000 }), repetitive), (plain) => {
+      fc.property(fc.oneof(noise, repetitive), (plain) => {
         expectBytes(lzwDecompress(lzwCompress(plain), plain.length), plain);
       }),
     );

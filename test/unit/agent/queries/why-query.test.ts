@@ -15,6 +15,7 @@ import {
 import type { WhyReportItem } from "../../../../src/observe/why/select-report-items.js";
 import { compressJson, decompressJson } from "../../../../src/rpc/compressed-json.js";
 import { encodeText } from "../../../../src/wire/text.js";
+import { mutatedJson } from "../../../support/arbitraries.js";
 
 const dictionary = encodeText(whyCompressionDictionary);
 
@@ -221,9 +222,26 @@ describe("gossipd-why responses", () => {
     }
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (junk) => {
-        responder.handleRaw(junk);
+        expect(responder.handleRaw(junk)).toBeUndefined();
       }),
     );
+  });
+
+  test("answers a request with arbitrary fields within the size limit, or not at all", () => {
+    const responder = new FakeResponder();
+    responder.record(lost("web"));
+    const requests = [0, 1].map((page) => ({ node: "web", within: 60_000, page }));
+    let answered = 0;
+    fc.assert(
+      fc.property(mutatedJson(...requests), (request) => {
+        const response = responder.handleRaw(encodeText(JSON.stringify(request)));
+        if (response === undefined) return;
+        answered += 1;
+        expect(response.length).toBeLessThan(1_024);
+        expect(parseWhyResponse(decompressJson(response, dictionary), "web", 0)).toBeDefined();
+      }),
+    );
+    expect(answered).toBeGreaterThan(10);
   });
 });
 
@@ -263,12 +281,19 @@ describe("parsing untrusted gossipd-why responses", () => {
         expect(parseWhyResponse(decompressJson(junk, dictionary), "web", 0)).toBeUndefined();
       }),
     );
+    const items = [
+      ["suspected", 1, 5, { by: "b", incarnation: 1, unheard: false }, 2, 3],
+      ["-", "b", 5, "lost", 1],
+      ["+", 5, 0.25],
+    ];
+    const kinds = new Set<string>();
     fc.assert(
-      fc.property(fc.json(), fc.array(fc.array(fc.jsonValue())), (json, items) => {
-        parseWhyResponse(JSON.parse(json), "web", 0);
-        parseWhyResponse({ v: 1, reach: 1, items }, "web", 0);
+      fc.property(fc.oneof(fc.jsonValue(), mutatedJson({ v: 1, reach: 1, items })), (value) => {
+        for (const { kind } of parseWhyResponse(value, "web", 0)?.items ?? []) kinds.add(kind);
       }),
+      { numRuns: 300 },
     );
+    expect(kinds).toEqual(new Set(["fact", "loss", "rtt"]));
   });
 
   test("drops malformed items from a response and keeps the rest", () => {

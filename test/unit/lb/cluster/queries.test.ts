@@ -11,6 +11,7 @@ import {
 import type { LbCommand } from "../../../../src/lb/host.js";
 import type { BalancerStatus, DrainResponse } from "../../../../src/lb/report/status.js";
 import { encodeSerfMessage } from "../../../../src/wire/serf-codec.js";
+import { mutatedJson } from "../../../support/arbitraries.js";
 
 const bytes = (text: string): Buffer => Buffer.from(text);
 
@@ -238,22 +239,36 @@ describe("lb-order", () => {
 
 test("handles arbitrary payloads without throwing or exceeding the response limit", () => {
   const balancers = new FakeLoadBalancer(createStatus("edge"));
-  const keys = fc.constantFrom("kind", "node", "pool", "admission", "for", "balancer", "__proto__");
-  const nearlyValid = fc.dictionary(
-    keys,
-    fc.oneof(fc.constantFrom("accept", "override", "out", "5s"), fc.jsonValue()),
-  );
+  balancers.drainResponses.push({
+    balancer: "edge",
+    node: "",
+    state: "out",
+    verdict: "out",
+    inUse: 0,
+  });
+  const commands = [
+    { kind: "accept", pool: "web" },
+    { kind: "drain", node: "web1", for: "5s" },
+    { kind: "override", node: "web1", admission: "drain", for: "5s" },
+  ];
+  const responses = [balancers.query("lb-drained", "web1"), balancers.query("lb-status", "")];
+  const nearlyValid = mutatedJson(...commands, ...responses.map((text) => JSON.parse(text ?? "")));
   const payload = fc.oneof(
     fc.uint8Array({ maxLength: 200 }).map((raw) => Buffer.from(raw)),
     nearlyValid.map((value) => bytes(JSON.stringify(value))),
   );
+  const parsed = { drains: 0, statuses: 0 };
   fc.assert(
-    fc.property(fc.constantFrom("lb-drained", "lb-status", "lb-order"), payload, (name, raw) => {
-      expect(Buffer.byteLength(balancers.query(name, raw) ?? "")).toBeLessThanOrEqual(1_000);
-      parseDrainResponses(raw);
-      parseStatusResponses(raw);
+    fc.property(payload, (raw) => {
+      for (const name of ["lb-drained", "lb-status", "lb-order"])
+        expect(Buffer.byteLength(balancers.query(name, raw) ?? "")).toBeLessThanOrEqual(1_000);
+      parsed.drains += parseDrainResponses(raw).length;
+      parsed.statuses += parseStatusResponses(raw).length;
     }),
+    { numRuns: 500 },
   );
+  expect(new Set(balancers.commands.map(({ kind }) => kind)).size).toBe(commands.length);
+  expect(Math.min(parsed.drains, parsed.statuses)).toBeGreaterThan(0);
 });
 
 test("every response fits in the size limit with its envelope, for any names and reasons", () => {

@@ -10,6 +10,7 @@ import {
   readLbConfig,
 } from "../../../../src/lb/config/config-file.js";
 import { parseSelector } from "../../../../src/lb/model/selector.js";
+import { mutatedJson } from "../../../support/arbitraries.js";
 import { createTempDir, removeTempDir } from "../../../support/harness/temp-dir.js";
 
 const directory = createTempDir("lb-config");
@@ -563,10 +564,16 @@ describe("decodeLbConfig fuzzing", () => {
   }));
 
   test("returns a configuration or throws OperatorError for arbitrary JSON", () => {
+    const nearlyValid = mutatedJson(
+      configWith({ port: 80, name: "web" }, { governor: { quiet: "1s" } }, { settle_time: "1s" }),
+      configWith({}, { kind: "nginx" }, { virtual_ip: { address: "192.0.2.10/24", port: 80 } }),
+    );
+    let accepted = 0;
     fc.assert(
-      fc.property(fc.oneof(fc.jsonValue(), keyed.value), (value) => {
+      fc.property(fc.oneof(fc.jsonValue(), keyed.value, nearlyValid), (value) => {
         try {
           expect(decode(JSON.parse(JSON.stringify(value))).balancers.length).toBeGreaterThan(0);
+          accepted += 1;
         } catch (error) {
           if (!(error instanceof OperatorError)) throw error;
           for (const line of error.message.split("\n")) {
@@ -577,6 +584,7 @@ describe("decodeLbConfig fuzzing", () => {
       }),
       { numRuns: 500 },
     );
+    expect(accepted).toBeGreaterThan(10);
   });
 
   test("includes the offending key's path in every validation error for a fuzzed pool config", () => {

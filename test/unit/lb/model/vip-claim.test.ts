@@ -27,17 +27,23 @@ test.for([
   expect(parseVipClaim(text)).toBeUndefined();
 });
 
-test("computes a valid next virtual IP election term even if a peer's claim tag is malformed", () => {
+test("computes a valid next virtual IP election term whatever a peer's claim tag contains", () => {
+  const maxTerm = 2 ** 40;
+  const term = fc.oneof(fc.nat(), fc.integer({ min: maxTerm - 1, max: maxTerm + 1 }), fc.string());
+  const state = fc.constantFrom("holds", "yields", "ready", "held", "unfit", "owns");
+  const tag = fc.tuple(state, term).map((fields) => `192.0.2.10 ${fields.join(" ")}`);
+  const parsedTerms = new Set<number>();
   fc.assert(
-    fc.property(fc.string(), (text) => {
-      const term = parseVipClaim(text)?.term ?? 0;
-      expect(
-        parseVipClaim(
-          formatVipClaim({ address: "a", state: "holds", term: getNextElectionTerm([term]) }),
-        ),
-      ).toBeDefined();
+    fc.property(fc.oneof(fc.string(), tag), (text) => {
+      const known = parseVipClaim(text)?.term ?? 0;
+      parsedTerms.add(known);
+      const claim = { address: "a", state: "holds", term: getNextElectionTerm([known]) } as const;
+      expect(parseVipClaim(formatVipClaim(claim))).toEqual(claim);
+      expect(claim.term > known || known === maxTerm).toBe(true);
     }),
+    { numRuns: 500 },
   );
+  expect(parsedTerms).toContain(maxTerm);
   expect(getNextElectionTerm([])).toBe(1);
   expect(getNextElectionTerm([3, 9, 4])).toBe(10);
   expect(getNextElectionTerm([2 ** 40])).toBe(2 ** 40);

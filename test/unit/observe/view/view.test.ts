@@ -13,7 +13,7 @@ import {
   parseMemberListDigestResponse,
   parseMemberListPageResponse,
 } from "../../../../src/observe/view/view-query.js";
-import { anyCharacter } from "../../../support/arbitraries.js";
+import { anyCharacter, mutatedJson } from "../../../support/arbitraries.js";
 
 function entry(name: string, overrides: Partial<MemberDigestEntry> = {}): MemberDigestEntry {
   return {
@@ -180,25 +180,33 @@ describe("member list query", () => {
 
   test("handles malformed member list requests and responses without throwing", () => {
     const view = new MemberListDigest(threeMembers);
+    const requests = [
+      { ask: "digest" },
+      { ask: "buckets" },
+      { ask: "list", buckets: allBuckets },
+    ] as const;
+    const texts = requests.map((request) => encodeMemberListRequest(request));
+    const responses = texts.map((text) => handleMemberListRequest(text, view, 850) ?? "");
+    const nearlyValid = mutatedJson(...[...texts, ...responses].map((text) => JSON.parse(text)));
     const junk = fc.oneof(
       fc.string(),
       fc.json(),
-      fc
-        .record({
-          ask: fc.constantFrom("list", "buckets"),
-          buckets: fc.jsonValue(),
-          after: fc.jsonValue(),
-        })
-        .map((value) => JSON.stringify(value)),
+      nearlyValid.map((value) => JSON.stringify(value)),
     );
+    const parsers = [
+      (text: string) => handleMemberListRequest(text, view, 850),
+      parseMemberListDigestResponse,
+      parseBucketDigestsResponse,
+      parseMemberListPageResponse,
+    ];
+    const accepting = new Set<unknown>();
     fc.assert(
       fc.property(junk, (text) => {
-        handleMemberListRequest(text, view, 850);
-        parseMemberListDigestResponse(text);
-        parseBucketDigestsResponse(text);
-        parseMemberListPageResponse(text);
+        for (const parse of parsers) if (parse(text) !== undefined) accepting.add(parse);
       }),
+      { numRuns: 600 },
     );
+    expect(accepting.size).toBe(parsers.length);
     expect(handleMemberListRequest('{"ask":"everything"}', view, 850)).toBeUndefined();
     expect(
       parseMemberListPageResponse('{"entries":[1,["a"],["a","b","c","d",7]],"more":0}')?.entries,

@@ -194,12 +194,15 @@ test("reports only the first 16 unknown lines", () => {
 });
 
 test("replays arbitrary text without throwing", () => {
-  const text = fc.array(
-    fc.constantFrom("alive: ", "clock: ", "leave", "\n", " ", "a", "1", ":", "."),
-  );
+  const piece = fc.constantFrom("alive: ", "clock: ", "leave", "\n", " ", "a", "1", ":", ".");
+  const line = record.map((entry) => formatSnapshotRecord(entry) ?? "");
+  let withMembers = 0;
   fc.assert(
-    fc.property(text, (pieces) => {
-      expect(() => replaySnapshot(pieces.join(""), false)).not.toThrow();
+    fc.property(fc.array(fc.oneof(piece, line)), (pieces) => {
+      const state = replaySnapshot(pieces.join(""), false);
+      if (formatCompactedSnapshot(state).includes("alive: ")) withMembers += 1;
     }),
+    { numRuns: 300 },
   );
+  expect(withMembers).toBeGreaterThan(10);
 });

@@ -85,8 +85,22 @@ test("keeps the first of two lines with the same name", () => {
 });
 
 test("parseServerLine never throws on arbitrary input", () => {
-  fc.assert(fc.property(fc.string(), (text) => void parseServerLine(`server s01 ${text}`)));
-  fc.assert(fc.property(fc.string(), (text) => void parseServerLine(text)));
+  const word = fc.oneof(
+    fc.constantFrom("weight", "id", "disabled", "check", "5", "0", "999", "#", "(web1)", '"', "\\"),
+    fc.string(),
+  );
+  const address = fc.oneof(fc.constantFrom("10.0.0.1:80", "[fd00::1]:80"), fc.string());
+  const line = fc
+    .tuple(address, fc.array(word))
+    .map(([target, words]) => ["server s01", target, ...words].join(" "));
+  let parsed = 0;
+  fc.assert(
+    fc.property(fc.oneof(fc.string(), line), (text) => {
+      if (parseServerLine(text) !== undefined) parsed += 1;
+    }),
+    { numRuns: 500 },
+  );
+  expect(parsed).toBeGreaterThan(50);
 });
 
 test("stripRuntimeSettingsFromServerLine changes with a server's options but not with its address, weight, state or member", () => {
