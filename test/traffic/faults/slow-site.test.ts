@@ -12,19 +12,22 @@ import { printMeasurement } from "../support/print-measurement.js";
 import { Recipe } from "../support/recipe.js";
 import { buildRelease } from "../support/releases.js";
 
-/** Each request occupies a worker for 2.5 s while the file `slow` exists. */
+/**
+ * Each request occupies a worker for 2.5 s while the file `slow` exists, and waits for as long as the
+ * file `locked` exists.
+ */
 const application = `
 import os, time
 
 def app(environ, start_response):
     if os.path.exists("slow"):
         time.sleep(2.5)
+    while os.path.exists("locked"):
+        time.sleep(0.05)
     body = os.environ["MEMBER"].encode()
     start_response("200 OK", [("Content-Length", str(len(body)))])
     return [body]
 `;
-
-const previousRelease = () => buildRelease("0.7.0-03a01c0");
 
 /** Starts nginx and two Gunicorn servers with four workers each. */
 async function startSite(name, { balancerBin = gossipdBin, serverBin = gossipdBin } = {}) {
@@ -63,17 +66,35 @@ async function startSite(name, { balancerBin = gossipdBin, serverBin = gossipdBi
       .poll(async () => {
         const { stdout } = await cli("lb status", "-format=json");
         const { servers } = JSON.parse(stdout).balancers[0].pools[0];
-        return servers.map(({ isDegraded, verdict }) => (isDegraded ? `${verdict} slow` : verdict));
+        return servers.map(({ isDegraded, isFailing, verdict }) =>
+          [verdict, isDegraded && "slow", isFailing && "failing"].filter(Boolean).join(" "),
+        );
       })
       .toEqual(expected);
-  const setSlow = (isSlow) =>
-    isSlow ? writeFileSync(join(cwd, "slow"), "") : rmSync(join(cwd, "slow"));
+  const createSwitch = (file) => (isOn) =>
+    isOn ? writeFileSync(join(cwd, file), "") : rmSync(join(cwd, file));
+  const [setSlow, setLocked] = ["slow", "locked"].map(createSwitch);
+  const readTags = async (member) =>
+    (await fetchCliMembers(balancer.ip)).find(({ name }) => name === member).tags;
   const servers = [2, 3].map(addServer);
   await waitForServers("serving", "serving");
-  return { addServer, balancer, cli, servers, setSlow, target: recipe.target, waitForServers };
+  const { target } = recipe;
+  return {
+    addServer,
+    balancer,
+    cli,
+    readTags,
+    servers,
+    setLocked,
+    setSlow,
+    target,
+    waitForServers,
+  };
 }
 
-describe.skipIf(missingPrograms("nginx", "gunicorn").length > 0)("a slow database", () => {
+const isUnsupported = missingPrograms("nginx", "gunicorn").length > 0;
+
+describe.skipIf(isUnsupported)("a slow database", () => {
   test.for(["update-nginx.sh", "nginx.sh", "lb-nginx"])(
     "loses no request with the %s recipe, also while a server is replaced",
     async (name) => {
@@ -104,13 +125,47 @@ describe.skipIf(missingPrograms("nginx", "gunicorn").length > 0)("a slow databas
     ["balancerBin", "slow"],
     ["serverBin", undefined],
   ])("takes the servers out until it recovers if %s is 0.7.0", async ([side, tag]) => {
-    const site = await startSite("lb-nginx", { [side]: previousRelease() });
+    const site = await startSite("lb-nginx", { [side]: buildRelease("0.7.0-03a01c0") });
     site.setSlow(true);
     await site.waitForServers("pending", "pending");
-    const members = await fetchCliMembers(site.balancer.ip);
-    const { degraded, state } = members.find(({ name }) => name === "web2").tags;
+    const { degraded, state } = await site.readTags("web2");
     expect({ degraded, state }).toEqual({ degraded: tag, state: "starting" });
     site.setSlow(false);
+    await site.waitForServers("serving", "serving");
+  });
+});
+
+describe.skipIf(isUnsupported)("a locked database", () => {
+  test.for(["update-nginx.sh", "lb-nginx"])("loses no request with the %s recipe", async (name) => {
+    const { cli, readTags, setLocked, target, waitForServers } = await startSite(name);
+    const options = { target, clients: { fresh: 4 }, rate: 10, requestTimeout: 60_000 };
+    const before = startLoad(options);
+    await before.waitForRequests(4);
+    setLocked(true);
+    await waitForServers("serving failing", "serving failing");
+    expect(await readTags("web2")).toMatchObject({ degraded: "failing", state: "starting" });
+
+    // The first clients are all waiting, so only new ones would notice an empty pool.
+    const during = startLoad(options);
+    expect(await cli("wait", "-tag=role=web", "-serving", "-timeout=1s")).toMatchObject({
+      code: 2,
+    });
+    setLocked(false);
+    await waitForServers("serving", "serving");
+    await during.waitForRequests(20);
+    for (const load of [before, during]) expect((await load.stop()).lost).toEqual([]);
+  });
+
+  test.for([
+    ["balancerBin", "failing"],
+    ["serverBin", undefined],
+  ])("takes the servers out until it recovers if %s is 0.8.0", async ([side, tag]) => {
+    const site = await startSite("lb-nginx", { [side]: buildRelease("0.8.0-9e45320") });
+    site.setLocked(true);
+    await site.waitForServers("pending", "pending");
+    const { degraded, state } = await site.readTags("web2");
+    expect({ degraded, state }).toEqual({ degraded: tag, state: "starting" });
+    site.setLocked(false);
     await site.waitForServers("serving", "serving");
   });
 });
