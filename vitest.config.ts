@@ -36,7 +36,7 @@ const compiledSources: Plugin = {
 
 /** Options of every project. */
 const common = {
-  setupFiles: ["test/support/setup/seed.ts"],
+  setupFiles: ["test/support/setup/seed.ts", "test/support/setup/timeout-report.ts"],
   // Timeouts only end a test that hangs. They are far above what a test needs on a loaded machine.
   testTimeout: 240_000,
   hookTimeout: 240_000,
