@@ -4,7 +4,7 @@ import { pause, pollUntil } from "../../../test/support/harness/waiting.js";
 import type { BalancerHost, BalancerPair } from "../../../test/traffic/support/balancer-pair.js";
 import { LoadGenerator } from "../../../test/traffic/support/load-client.js";
 
-export interface Site {
+interface Site {
   readonly pair: BalancerPair;
   readonly holder: BalancerHost;
   /** The epoch times at which a balancer has added the virtual IP. It grows during the incident. */
