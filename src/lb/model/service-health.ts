@@ -28,8 +28,11 @@ export const serviceStates = [
   "healthy",
 ] as const;
 
-/** What is known about a server that the proxy has in rotation. */
-export type ServerCondition = "working" | "slow" | "failing" | "unverified";
+/**
+ * What is known about a server that the proxy has in rotation. A `leaving` one is being removed on
+ * request, and is assumed to work until then.
+ */
+export type ServerCondition = "working" | "leaving" | "slow" | "failing" | "unverified";
 
 /** The reason that most of a service's members share. */
 export interface CommonCause {
@@ -60,7 +63,8 @@ export function classifyServer(
   isPoolUnverified: boolean,
 ): ServerCondition {
   if (desired === undefined || !workingCauses.includes(desired.cause)) return "unverified";
-  if (isPoolUnverified && desired.admission === "ready") return "unverified";
+  if (desired.admission !== "ready") return "leaving";
+  if (isPoolUnverified) return "unverified";
   if (degradation === undefined) return "working";
   return degradation === "failing" ? "failing" : "slow";
 }
@@ -71,11 +75,11 @@ export function judgeService(
   hasHadServer: boolean,
 ): ServiceState {
   if (inRotation.length === 0) return hasHadServer ? "down" : "unused";
-  // A failing server remains beside a working one only by override, or during a drain.
+  // A failing server remains beside a working one only by override.
   const hasWorkingServer = inRotation.includes("working");
   if (inRotation.includes("failing") && !hasWorkingServer) return "failing";
   if (inRotation.includes("slow")) return "slow";
-  return hasWorkingServer ? "healthy" : "unverified";
+  return hasWorkingServer || inRotation.includes("leaving") ? "healthy" : "unverified";
 }
 
 /** Returns true if clients of a service in this state may get errors. */

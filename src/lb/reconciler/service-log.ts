@@ -68,6 +68,9 @@ export class ServiceLog {
     const { state } = service;
     // The balancer logs an unreachable proxy itself, and a reload says nothing about the servers.
     if (state === "unknown" || state === logged.state) return { state: logged.state };
+    // A member that starts to drain no longer says that it is degraded, but it has not recovered.
+    if (state === "healthy" && service.inRotation.every(({ condition }) => condition === "leaving"))
+      return { state: logged.state };
     if (state === "unverified") {
       const { unverifiedSince = now } = logged;
       const warnAt = unverifiedSince + unverifiedGracePeriod;

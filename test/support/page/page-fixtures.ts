@@ -3,6 +3,7 @@ import {
   createBalancerCounters,
   type LbStatus,
   type ServerStatus,
+  ServiceHealth,
 } from "../../../src/lb/report/status.js";
 import type { AgentEvent } from "../../../src/observe/agent-event.js";
 import type { MemberInfo } from "../../../src/observe/member-info.js";
@@ -99,7 +100,8 @@ export function createOutageAgent(count: number): ScriptedAgent {
 }
 
 function makeInSyncLbStatus(now: number, servers: readonly ServerStatus[]): LbStatus {
-  const balancer = makeBalancer(now, { pools: [{ name: "web", free: 5, servers }] });
+  const services = makeServices(servers.filter(({ verdict }) => verdict === "serving").length);
+  const balancer = makeBalancer(now, { pools: [{ name: "web", free: 5, servers, services }] });
   return { ...makeLbStatus(now), balancers: [balancer] };
 }
 
@@ -297,6 +299,7 @@ function makeLbStatus(now: number): LbStatus {
           {
             name: "web",
             free: 5,
+            services: makeServices(2),
             servers: [
               makeServer(now, "web-1", 1, {}),
               makeServer(now, "web-2", 2, {
@@ -315,6 +318,12 @@ function makeLbStatus(now: number): LbStatus {
       }),
     ],
   };
+}
+
+function makeServices(inRotation: number): readonly ServiceHealth[] {
+  const common = { inRotation, nodes: [], nodeCount: 0 };
+  if (inRotation > 0) return [{ ...common, state: "healthy", cause: null }];
+  return [{ ...common, state: "down", cause: "drain requested" }];
 }
 
 /** Builds the status of an in-sync balancer without pools. */

@@ -63,6 +63,18 @@ describe("a pool", () => {
     expect(readLog(harness)).toEqual(log);
   });
 
+  test("whose failing server is drained does not recover while the removal is outstanding", async () => {
+    const harness = await createSyncedBalancer(["web1"]);
+    harness.setMember("web1", { tags: toTags(failing) });
+    await harness.host.advance(5_000);
+    harness.balancer.execute({ kind: "pause" });
+    harness.setMember("web1", { tags: toTags({ state: "draining" }) });
+    await harness.host.advance(5_000);
+    harness.balancer.execute({ kind: "resume" });
+    await harness.host.advance(5_000);
+    expect(readLog(harness).slice(1)).toEqual(["warn: pool has no server in rotation"]);
+  });
+
   test("that has never had a server raises no alarm", async () => {
     const harness = new VirtualBalancer();
     harness.setMember("web1", { tags: toTags(starting) });
