@@ -45,6 +45,7 @@ test("shows a headline for each problem at the top of the page and removes it on
   await expect
     .poll(headlines, { timeout: defaultWaitTimeout })
     .toEqual([
+      "Pool web has 2 servers in rotation",
       expect.stringMatching(/^web-2 failed \d+ (s|min) ago: connection refused$/),
       "Balancer edge: web-3 is pending (member is suspect and 10.0.0.4:8080 is not responding)",
       "web-3 is suspected by edge-1 and db-1",

@@ -3,7 +3,7 @@ import {
   createBalancerCounters,
   type LbStatus,
   type ServerStatus,
-  ServiceHealth,
+  type ServiceHealth,
 } from "../../../src/lb/report/status.js";
 import type { AgentEvent } from "../../../src/observe/agent-event.js";
 import type { MemberInfo } from "../../../src/observe/member-info.js";
@@ -100,7 +100,8 @@ export function createOutageAgent(count: number): ScriptedAgent {
 }
 
 function makeInSyncLbStatus(now: number, servers: readonly ServerStatus[]): LbStatus {
-  const services = makeServices(servers.filter(({ verdict }) => verdict === "serving").length);
+  // A static server carries the traffic while no member does.
+  const services = makeServices(servers.filter(({ verdict }) => verdict === "serving").length || 1);
   const balancer = makeBalancer(now, { pools: [{ name: "web", free: 5, servers, services }] });
   return { ...makeLbStatus(now), balancers: [balancer] };
 }
@@ -321,9 +322,7 @@ function makeLbStatus(now: number): LbStatus {
 }
 
 function makeServices(inRotation: number): readonly ServiceHealth[] {
-  const common = { inRotation, nodes: [], nodeCount: 0 };
-  if (inRotation > 0) return [{ ...common, state: "healthy", cause: null }];
-  return [{ ...common, state: "down", cause: "drain requested" }];
+  return [{ state: "healthy", inRotation, cause: null, nodes: [], nodeCount: 0 }];
 }
 
 /** Builds the status of an in-sync balancer without pools. */
