@@ -29,6 +29,11 @@ def app(environ, start_response):
     return [body]
 `;
 
+function describeServer({ isDegraded, isFailing, served, verdict }) {
+  if (isFailing && served?.state === "ready") return "last resort";
+  return isDegraded ? `${verdict} slow` : verdict;
+}
+
 /** Starts nginx and two Gunicorn servers with four workers each. */
 async function startSite(name, { balancerBin = gossipdBin, serverBin = gossipdBin } = {}) {
   const ip = freshNet();
@@ -66,9 +71,7 @@ async function startSite(name, { balancerBin = gossipdBin, serverBin = gossipdBi
       .poll(async () => {
         const { stdout } = await cli("lb status", "-format=json");
         const { servers } = JSON.parse(stdout).balancers[0].pools[0];
-        return servers.map(({ isDegraded, isFailing, verdict }) =>
-          [verdict, isDegraded && "slow", isFailing && "failing"].filter(Boolean).join(" "),
-        );
+        return servers.map(describeServer);
       })
       .toEqual(expected);
   const createSwitch = (file) => (isOn) =>
@@ -142,7 +145,7 @@ describe.skipIf(isUnsupported)("a locked database", () => {
     const before = startLoad(options);
     await before.waitForRequests(4);
     setLocked(true);
-    await waitForServers("serving failing", "serving failing");
+    await waitForServers("last resort", "last resort");
     expect(await readTags("web2")).toMatchObject({ degraded: "failing", state: "starting" });
 
     // The first clients are all waiting, so only new ones would notice an empty pool.
