@@ -303,7 +303,7 @@ const agentSettings = {
     "Whether to skip the graceful leave and exit immediately on SIGINT (default false).",
   ),
   drainTimeout: limit({ flag: "drain-timeout DURATION", default: 6_000, reloadable: true }).help(
-    'Maximum time for load balancers to drain this member before it leaves (default 6s). A value of 0 disables draining. After this time, or after the pool\'s drain_limit if it is set, a load balancer of -lb closes the remaining connections. A handler pool leaves requests in flight open. Any member that has the "balancer" tag is treated as a load balancer. Not available in Serf.',
+    'Maximum time for load balancers to drain this member before it leaves (default 6s). A value of 0 disables draining. After this time, a handler pool leaves requests in flight open. With -lb, the balancer closes the remaining connections then, or after the pool\'s drain_limit if it is set. Any member that has the "balancer" tag is treated as a load balancer. Not available in Serf.',
   ),
   reconnectInterval: duration({ default: 30_000 }).help(
     "Interval between attempts to reconnect to failed members (default 30s).",
