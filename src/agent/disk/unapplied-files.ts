@@ -9,7 +9,6 @@ import type { Keyring } from "../../wire/keyring.js";
 import type { AgentConfig } from "../config/config.js";
 import { formatConfigSource } from "../config/merge.js";
 import type { Settings } from "../config/settings.js";
-import type { LocalTagStore } from "../member/local-tags.js";
 import { readTagsFile } from "./agent-files.js";
 import { loadKeyring } from "./keyring-file.js";
 
@@ -17,7 +16,10 @@ import { loadKeyring } from "./keyring-file.js";
 export interface RunningState {
   readonly settings: Settings;
   readonly keyring: Keyring | undefined;
-  readonly tags: Pick<LocalTagStore, "listDifferences">;
+  readonly tags: {
+    /** Returns the names of the tags that would change if the agent started with `stored`. */
+    listDifferences(stored: ReadonlyMap<string, string>): readonly string[];
+  };
 }
 
 const maxListedTags = 8;
