@@ -44,7 +44,8 @@ class Site {
     const http = `${network.ip}:7380`;
     const options = { name: "lb", ip: network.ip, args: [...args, `-http-addr=${http}`], env };
     site.balancer = new AgentProcess([...agentCommands.gossipd, "agent"], options);
-    onTestFinished(() => site.balancer.kill());
+    // A killed agent would leave its script running, which writes to the directory that is removed next.
+    onTestFinished(() => site.balancer.stop());
     onTestFailed(() => printMeasurement(site.balancer.combinedOutput.slice(-8_000)));
     await site.balancer.waitUntilStarted();
     site.page = await openPage(browser, `http://${http}/`);

@@ -47,7 +47,7 @@ export function isAlarm({ tone }: Pick<TrafficHeadline, "tone">): boolean {
 }
 
 /** Sorts the alarms first, by severity, and then the good news. */
-export function compareHeadlines(a: TrafficHeadline, b: TrafficHeadline): number {
+function compareHeadlines(a: TrafficHeadline, b: TrafficHeadline): number {
   const tones = ["bad", "warn", "good", "info"];
   return (
     tones.indexOf(a.tone) - tones.indexOf(b.tone) ||
