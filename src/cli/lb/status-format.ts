@@ -2,8 +2,14 @@ import { formatHostPort } from "../../base/cluster/address.js";
 import { escapeControlCharacters } from "../../base/text/escape-controls.js";
 import { formatTruncatedList, pluralize } from "../../base/text/format-text.js";
 import { formatDuration } from "../../base/time/duration.js";
+import { isTrafficProblem } from "../../lb/model/service-health.js";
 import { groupUnusedDegradedServers } from "../../lb/report/degraded-servers.js";
-import { formatTrafficHeadline, mergeTrafficHeadlines } from "../../lb/report/headlines.js";
+import {
+  formatTrafficHeadline,
+  listTrafficHeadlines,
+  mergeTrafficHeadlines,
+  type TrafficHeadline,
+} from "../../lb/report/headlines.js";
 import { isBalancerHealthy } from "../../lb/report/read-status.js";
 import {
   type BalancerStatus,
@@ -29,12 +35,16 @@ import { sortUnhealthyFirst } from "../output.js";
  */
 export function formatLbStatus(status: LbStatus, now: string, width: number): string {
   if (status.balancers.length === 0) return "No balancers are configured.\n";
+  const merged = mergeTrafficHeadlines(status.balancers);
+  // Scripts may read a balancer's condition from the first line, so only a problem displaces it.
+  const hasHeadlines =
+    Number.isFinite(width) || merged.some(({ state }) => isTrafficProblem(state));
   const balancers = sortUnhealthyFirst(status.balancers, isBalancerHealthy).map((balancer) =>
-    formatBalancer(balancer, now, width),
+    formatBalancer(balancer, hasHeadlines ? [] : listTrafficHeadlines(balancer), now, width),
   );
   // Status files written by earlier versions have no `virtualIp` field.
   const { virtualIp } = status as Partial<LbStatus>;
-  const headlines = mergeTrafficHeadlines(status.balancers).map(
+  const headlines = (hasHeadlines ? merged : []).map(
     (headline) => `${escapeControlCharacters(formatTrafficHeadline(headline))}\n`,
   );
   const sections = [headlines.join(""), virtualIp ? formatVirtualIp(virtualIp, now) : ""];
@@ -81,7 +91,12 @@ function formatVirtualIp(status: VirtualIpStatus, now: string): string {
   return `${lines.map(escapeControlCharacters).join("\n")}\n`;
 }
 
-function formatBalancer(balancer: BalancerStatus, now: string, width: number): string {
+function formatBalancer(
+  balancer: BalancerStatus,
+  traffic: readonly TrafficHeadline[],
+  now: string,
+  width: number,
+): string {
   const { name, kind, since, file, dryRun, reason, last, next, waits } = balancer;
   const title = `${name} (${kind}): ${formatBalancerCondition(balancer)} for ${formatTimeSpan(since, now)}${dryRun ? ", dry run" : ""}`;
   const history = formatFields({
@@ -125,13 +140,13 @@ function formatBalancer(balancer: BalancerStatus, now: string, width: number): s
         ? null
         : `${pluralize(balancer.lingering, "old worker")} still running`,
   });
-  const problem = formatFields({ problem: reason });
+  const summary = formatFields({ problem: reason, traffic: traffic.map(formatTrafficHeadline) });
   const totals = formatFields({ totals: formatCounters(balancer) });
   const pools = balancer.pools.flatMap((pool) => formatPool(pool, now, width));
   const sections = Number.isFinite(width)
     ? [pools, notices, history, totals]
     : [history, notices, totals, pools];
-  return `${[title, ...problem, ...sections.flat()].map(escapeControlCharacters).join("\n")}\n`;
+  return `${[title, ...summary, ...sections.flat()].map(escapeControlCharacters).join("\n")}\n`;
 }
 
 function listWarnings(balancer: BalancerStatus): string[] {

@@ -11,7 +11,7 @@ import {
   parseStatusResponses,
   parseVirtualIpResponse,
 } from "../../lb/cluster/queries.js";
-import { isPossibleOutage, serviceStates } from "../../lb/model/service-health.js";
+import { isTrafficProblem, serviceStates } from "../../lb/model/service-health.js";
 import {
   formatStatusAge,
   getStatusFilePath,
@@ -204,7 +204,7 @@ function formatVirtualIpSummary({ address, holders, others }: VirtualIpSummary):
 }
 
 function hasTrafficProblem({ traffic }: BalancerRow): boolean {
-  return traffic !== undefined && (isPossibleOutage(traffic) || traffic === "slow");
+  return traffic !== undefined && isTrafficProblem(traffic);
 }
 
 /** Renders each distinct headline once, worst first, with the balancers that report it. */

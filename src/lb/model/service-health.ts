@@ -87,6 +87,11 @@ export function isPossibleOutage(state: ServiceState): boolean {
   return state === "down" || state === "unverified" || state === "failing";
 }
 
+/** Returns true if clients of a service in this state may get errors or late responses. */
+export function isTrafficProblem(state: ServiceState): boolean {
+  return isPossibleOutage(state) || state === "slow";
+}
+
 /** Returns the most common reason among `members`, or undefined if none has a reason. */
 export function findCommonCause(
   members: readonly (Pick<Judgement, "reason"> & { readonly node: string })[],
