@@ -3,6 +3,7 @@ import { handlerBalancerName } from "../../base/cluster/pool-handlers.js";
 import { formatTruncatedList } from "../../base/text/format-text.js";
 import { addHandlerPool } from "../../lb/config/handler-pool-config.js";
 import { toLbMember } from "../../lb/model/membership-view.js";
+import type { TagSelector } from "../../lb/model/selector.js";
 import type { ServiceState } from "../../lb/model/service-health.js";
 import {
   type BalancerStatus,
@@ -22,6 +23,7 @@ import { checkUnselectedServices } from "../handlers/unselected-services.js";
 import { isAgentLocal } from "./agent-trust.js";
 import { checkReportedBalancerStatus } from "./balancers.js";
 import { checkHandlerPoolServers } from "./handler-pool-servers.js";
+import { isPlannedOutage } from "./planned-outage.js";
 import { checkPool } from "./pools.js";
 import type { ProxyTaskContext } from "./proxy-task-context.js";
 import type { ServerCheckDeps } from "./server-reachability.js";
@@ -85,7 +87,9 @@ async function checkPoolMembers(
   const findings = await checkPool(status, pool, status, view, deps);
   return [
     ...servers,
-    ...(isOutage(poolStatus, others, findings) ? findings : findings.map(downgradeToWarning)),
+    ...(isOutage(poolStatus, pool.select, connection, findings)
+      ? findings
+      : findings.map(downgradeToWarning)),
     ...checkPortTags(status),
     ...checkUnselectedServices(pool.select, others, handlers, setup.folder),
   ];
@@ -93,17 +97,21 @@ async function checkPoolMembers(
 
 /**
  * Returns true if the pool's problems are failures, and not warnings. Doctor is also used on a balancer
- * that is started before its servers, and while a new server is starting.
+ * that is started before its servers, while a new server is starting, and after a role was retired.
  */
 function isOutage(
-  { servers, services = [] }: PoolStatus,
-  others: readonly Member[],
+  pool: PoolStatus,
+  selector: TagSelector,
+  { members, self }: AgentConnection,
   findings: readonly Finding[],
 ): boolean {
+  const { servers, services = [] } = pool;
   const hasState = (state: ServiceState): boolean => services.some((it) => it.state === state);
-  if (hasState("down") || hasState("failing")) return true;
+  const down = services.filter(({ state }) => state === "down");
+  if (down.some((service) => !isPlannedOutage(service, pool, selector, members))) return true;
+  if (hasState("failing")) return true;
   if (hasState("unverified") && findings.some(({ check }) => check === "application")) return true;
-  const hasPeers = others.some(({ status }) => status === "alive");
+  const hasPeers = members.some(({ name, status }) => status === "alive" && name !== self);
   return hasPeers && !servers.some(({ desired }) => desired?.admission === "ready");
 }
 

@@ -228,3 +228,21 @@ test.for([
     expect((await run(lb, "lb", "resume")).stdout).not.toContain("warning");
   },
 );
+
+test("doctor only warns about a role that was drained, and fails for one that is not ready", async ({
+  expect,
+  start,
+}) => {
+  const lb = await start(["-handler-pool=role", "-event-handler=true"], { name: "lb" });
+  const join = (role) => start([`-join=${lb.ip}`, `-tag=role=${role}`], { name: `${role}1` });
+  const [api] = await Promise.all(["api", "web"].map(join));
+  expect((await run(lb, "wait", "-members=2", "-serving")).code).toBe(0);
+  const readFinding = async () => {
+    const { stdout } = await run(lb, "doctor", "-format=json");
+    return JSON.parse(stdout).findings.find(({ found }) => found.includes("service role=api"));
+  };
+  expect((await run(api, "drain", "-timeout=50s")).code).toBe(0);
+  await expect.poll(readFinding).toMatchObject({ result: "warn" });
+  await run(api, "tags", "-set=state=starting");
+  await expect.poll(readFinding).toMatchObject({ result: "fail" });
+});

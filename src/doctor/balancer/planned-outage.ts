@@ -1,0 +1,31 @@
+import { isDrainingOrInMaintenance, type Member } from "../../base/cluster/member.js";
+import { formatServiceLabel, selectServiceTag } from "../../lb/model/emptied-service.js";
+import { matchesSelector, type TagSelector } from "../../lb/model/selector.js";
+import type { PoolStatus, ServiceHealth } from "../../lb/report/status.js";
+
+/**
+ * Returns true if a service of the handler pool is empty on purpose, because each of its members has
+ * left, or was taken out of rotation by an operator.
+ */
+export function isPlannedOutage(
+  { label }: Pick<ServiceHealth, "label">,
+  { servers }: Pick<PoolStatus, "servers">,
+  selector: TagSelector,
+  members: readonly Member[],
+): boolean {
+  const tag = selectServiceTag(selector);
+  const belongsToService = ({ tags }: Member): boolean =>
+    matchesSelector(selector, tags) &&
+    (label === undefined || label === formatServiceLabel(tag, tags.get(tag) ?? ""));
+  const removed = new Set(
+    servers
+      .filter(({ desired }) => desired?.cause === "overridden" || desired?.cause === "draining")
+      .map(({ node }) => node),
+  );
+  const isOutOnPurpose = ({ name, status, tags }: Member): boolean =>
+    status === "left" ||
+    status === "leaving" ||
+    isDrainingOrInMaintenance(tags) ||
+    removed.has(name);
+  return members.filter(belongsToService).every(isOutOnPurpose);
+}
