@@ -100,11 +100,11 @@ class Site {
     const headlines = { page: await this.page.textContent("h2.headline") };
     for (const command of ["lb status", "lb status -all", "top"]) {
       const { stdout } = await this.cli(command);
-      // In a pipe, the rows of `lb status -all` come first unless a pool has lost its servers.
+      // In a pipe, the balancer's own state comes first unless a pool is down or degraded.
       const lines = stdout
         .split("\n")
-        .filter((line) => !/^(lb +handlers|handlers: \w+,)/.test(line));
-      headlines[command] = lines[0];
+        .filter((line) => !/^(lb +handlers|handlers \(handlers\):| +problem )/.test(line));
+      headlines[command] = lines[0].replace(/^ +traffic +/, "");
     }
     return headlines;
   }

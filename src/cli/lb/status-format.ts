@@ -3,7 +3,10 @@ import { escapeControlCharacters } from "../../base/text/escape-controls.js";
 import { formatTruncatedList, pluralize } from "../../base/text/format-text.js";
 import { formatDuration } from "../../base/time/duration.js";
 import { isTrafficProblem } from "../../lb/model/service-health.js";
-import { groupUnusedDegradedServers } from "../../lb/report/degraded-servers.js";
+import {
+  groupUnusedDegradedServers,
+  type UnusedDegradedServers,
+} from "../../lb/report/degraded-servers.js";
 import {
   formatTrafficHeadline,
   listTrafficHeadlines,
@@ -111,9 +114,8 @@ function formatBalancer(
       emptyReason === undefined ? [] : `pool ${pool}: ${emptyReason}`,
     ),
     warning: listWarnings(balancer),
-    degraded: balancer.pools
-      .flatMap(groupUnusedDegradedServers)
-      .map(({ nodes, pool, summary }) => `pool ${pool}: ${summary} [${formatNodeNames(nodes)}]`),
+    slow: listUnusedDegradedServers(balancer, "slow"),
+    failing: listUnusedDegradedServers(balancer, "failing"),
     waiting: waits,
     pending: listMembersWithoutServer(balancer)
       .filter(({ verdict }) => verdict === "pending")
@@ -147,6 +149,16 @@ function formatBalancer(
     ? [pools, notices, history, totals]
     : [history, notices, totals, pools];
   return `${[title, ...summary, ...sections.flat()].map(escapeControlCharacters).join("\n")}\n`;
+}
+
+function listUnusedDegradedServers(
+  { pools }: BalancerStatus,
+  kind: UnusedDegradedServers["kind"],
+): string[] {
+  return pools
+    .flatMap(groupUnusedDegradedServers)
+    .filter((group) => group.kind === kind)
+    .map(({ nodes, pool, summary }) => `pool ${pool}: ${summary} [${formatNodeNames(nodes)}]`);
 }
 
 function listWarnings(balancer: BalancerStatus): string[] {

@@ -125,9 +125,11 @@ async function showClusterStatus(args: ParsedArgs, terminal: Terminal): Promise<
   const isPiped = (await terminal.screen()) === undefined;
   print(result, () => {
     const headlines = formatClusterHeadlines(rows);
-    const details = `${formatClusterStatus(rows, groups, unresponsive)}${addresses.map(formatVirtualIpSummary).join("")}`;
-    // Scripts may expect a healthy cluster's first row on the first line.
-    return isPiped && !rows.some(hasTrafficProblem) ? details + headlines : headlines + details;
+    const table = formatClusterRows(rows, unresponsive);
+    const summaries = [...groups.map(formatAgreement), ...addresses.map(formatVirtualIpSummary)];
+    // Scripts may read a healthy cluster's first row from the first line, and a summary from the last.
+    const start = isPiped && !rows.some(hasTrafficProblem) ? table + headlines : headlines + table;
+    return start + summaries.join("");
   });
   const isHealthy = ({ condition, holds, ok }: BalancerRow): boolean =>
     ok && holds === 0 && condition !== "paused";
@@ -223,11 +225,7 @@ function formatClusterHeadlines(rows: readonly BalancerRow[]): string {
 const hashRemedy =
   ', but they hash the same client to different servers; set "mode": "reload" in each lb.json, which moves clients once, and list any hand-written servers in the same order';
 
-function formatClusterStatus(
-  rows: readonly BalancerRow[],
-  groups: readonly BalancerSummary[],
-  unresponsive: readonly string[],
-): string {
+function formatClusterRows(rows: readonly BalancerRow[], unresponsive: readonly string[]): string {
   const table = rows.map(({ member, balancer, version, applied, ok, holds, reason, condition }) => [
     escapeControlsAndWhitespace(member),
     escapeControlsAndWhitespace(balancer),
@@ -240,13 +238,20 @@ function formatClusterStatus(
   const missing = unresponsive
     .map((member) => `${escapeControlsAndWhitespace(member)} did not respond\n`)
     .join("");
-  const summaries = groups.map(({ balancer, members, serving, agrees, hashesDiffer }) => {
-    const counts = Object.entries(serving).map(
-      ([version, count]) => `${count} of ${members} on ${version}`,
-    );
-    const verdict = agrees ? "agree" : "differ";
-    return `${balancer}: ${verdict}, ${counts.join(", ")}${hashesDiffer ? hashRemedy : ""}`;
-  });
-  const lines = formatColumns(table).replace(/ +$/gm, "");
-  return `${lines}\n${missing}${summaries.map((line) => `${escapeControlCharacters(line)}\n`).join("")}`;
+  return `${formatColumns(table).replace(/ +$/gm, "")}\n${missing}`;
+}
+
+function formatAgreement({
+  balancer,
+  members,
+  serving,
+  agrees,
+  hashesDiffer,
+}: BalancerSummary): string {
+  const counts = Object.entries(serving).map(
+    ([version, count]) => `${count} of ${members} on ${version}`,
+  );
+  const verdict = agrees ? "agree" : "differ";
+  const line = `${balancer}: ${verdict}, ${counts.join(", ")}${hashesDiffer ? hashRemedy : ""}`;
+  return `${escapeControlCharacters(line)}\n`;
 }

@@ -72,7 +72,8 @@ function findCause(
       // The members of a pool that cannot be updated only say that they are not in rotation yet.
       if (obstacle !== undefined && isBlocked && state !== "unverified")
         return { cause: obstacle, nodes: [] };
-      const fallback = state === "unused" ? "no member has joined it" : "no member is left";
+      const fallback =
+        state === "unused" ? "no member has joined it" : "its members have left or failed";
       return findCommonCause(members) ?? { cause: emptyReason ?? fallback, nodes: [] };
     }
   }

@@ -378,8 +378,8 @@ edge: agree, 2 of 2 on ${version}
       code: 0,
       stdout: `lb1  edge  wants ${version}  serves ${version}  ok
 lb2  edge  wants ${version}  serves ${version}  ok
-edge: agree, 2 of 2 on ${version}
 Traffic is not reported; run "gossipd lb status" on that host [edge on lb1, edge on lb2]
+edge: agree, 2 of 2 on ${version}
 `,
       stderr: "",
     });
@@ -464,9 +464,9 @@ Traffic is not reported; run "gossipd lb status" on that host [edge on lb1, edge
 lb1  api   wants ${version}  serves nothing       failed          no\\nsocket
 lb2  edge  wants ${otherVersion}  serves ${otherVersion}  ok      2 held
 lb3 did not respond
+Traffic is not reported; run "gossipd lb status" on that host [edge on lb1, api on lb1, edge on lb2]
 api: differ, 1 of 1 on none
 edge: differ, 1 of 2 on ${version}, 1 of 2 on ${otherVersion}
-Traffic is not reported; run "gossipd lb status" on that host [edge on lb1, api on lb1, edge on lb2]
 `,
       stderr: "",
     });
