@@ -474,7 +474,7 @@ test.for([
     const go = join(directory, "go");
     const trap = `${process.execPath} ${gossipdBin} leave && until test -e ${go}; do sleep 0.05; done && exit 5`;
     const proc = script(`trap '${trap}' TERM; echo trapped; while :; do sleep 0.05; done`, {
-      flags: [`-join=${peerAgent.ip}`, "-stop-timeout=10m"],
+      flags: [`-retry-join=${peerAgent.ip}`, "-stop-timeout=10m"],
       env: { GOSSIPD_LEAVE_ON_TERMINATE: leaveOnTerminate },
     });
     await proc.waitForOutput("trapped\n");
