@@ -68,8 +68,8 @@ export interface HandlerPoolTraits {
   readonly hasFixedLimit: true;
   /** The first check passes if the server accepts a connection, and selects the kind of later ones. */
   readonly detectsProtocol: true;
-  /** The warm-up lasts until every server's first check has a result. */
-  readonly checksDuringWarmUp: true;
+  /** After the warm-up, a server counts as being in rotation until its first check has a result. */
+  readonly assumesServersInProxy: true;
   /** The server of a crashed member is removed even if it is the last, or if the agent is isolated. */
   readonly removesCrashedServers: true;
   /** The tag whose values divide the pool into services. Without it, the pool is one service. */

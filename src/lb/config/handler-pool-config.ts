@@ -15,7 +15,7 @@ const traits: HandlerPoolTraits = {
   // There is no proxy configuration that names the protocol.
   detectsProtocol: true,
   // The proxy's servers cannot be read back, and the first list removes those that it omits.
-  checksDuringWarmUp: true,
+  assumesServersInProxy: true,
   // Scripts expect every departure, as in Serf.
   removesCrashedServers: true,
   // Scripts can maintain one backend for each role.

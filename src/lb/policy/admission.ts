@@ -43,7 +43,9 @@ export function admitServers(ctx: PoolContext, entries: PoolEntryTable): Admissi
   const isPoolSlow = checked.every(({ initialCheck }) => initialCheck.wasExtended);
   const provisional = new Set(
     [...pending].filter(
-      (entry) => !entries.wasVerified && isServingWithoutResult(ctx, entry, isPoolSlow),
+      (entry) =>
+        isServingUnchecked(ctx, entry, entries.wasVerified) &&
+        isAwaitingResult(ctx, entry, isPoolSlow),
     ),
   );
   const mustWait = (entry: PoolEntry): boolean =>
@@ -62,16 +64,21 @@ export function admitServers(ctx: PoolContext, entries: PoolEntryTable): Admissi
   };
 }
 
-/**
- * Returns true if a server is in rotation and its health check has neither passed nor failed. A late
- * response is worth waiting for only if `isPoolSlow`, because the server may also have hung.
- */
-function isServingWithoutResult(
-  ctx: PoolContext,
-  { endpoint, state }: PoolEntry,
-  isPoolSlow: boolean,
+/** Returns true if the proxy may have a server in rotation that has not passed its health check. */
+function isServingUnchecked(
+  { pool }: PoolContext,
+  { state }: PoolEntry,
+  wasVerified: boolean | undefined,
 ): boolean {
-  if (state.name !== "alive") return false;
+  if (wasVerified === undefined) return pool.assumesServersInProxy === true;
+  return !wasVerified && state.name === "alive";
+}
+
+/**
+ * Returns true if a server's health check has neither passed nor failed. A late response is worth
+ * waiting for only if `isPoolSlow`, because the server may also have hung.
+ */
+function isAwaitingResult(ctx: PoolContext, { endpoint }: PoolEntry, isPoolSlow: boolean): boolean {
   return (
     isAwaitingFirstResult(ctx, endpoint) || (isPoolSlow && isAwaitingLateResult(ctx, endpoint))
   );

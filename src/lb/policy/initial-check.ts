@@ -99,15 +99,12 @@ function getFirstCheckTarget(
   return extend(target, lateResponseLimit, lateResponseLimit) ?? target;
 }
 
-/** Requests the first check of every candidate that may enter rotation, and returns those checks. */
-export function requestFirstChecks(ctx: PoolContext): readonly HealthCheckTarget[] {
-  return [...ctx.candidates.byKey.values()].flatMap((candidate) => {
+/** Requests the first check of every candidate that may enter rotation. */
+export function requestFirstChecks(ctx: PoolContext): void {
+  for (const candidate of ctx.candidates.byKey.values()) {
     const mayServe = candidate.requestedState === "ready" || candidate.degradation !== undefined;
-    const target = mayServe ? getFirstCheckTarget(ctx, candidate) : undefined;
-    if (target === undefined) return [];
-    requestHealthCheck(ctx, candidate, target);
-    return target;
-  });
+    if (mayServe) requestHealthCheck(ctx, candidate, getFirstCheckTarget(ctx, candidate));
+  }
 }
 
 export function isAwaitingFirstResult(ctx: PoolContext, endpoint: ServiceEndpoint): boolean {

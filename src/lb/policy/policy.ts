@@ -64,8 +64,6 @@ export class BalancerPolicy {
   /** Time of the latest decision or command. */
   #now: Instant = 0;
   #start: Instant = 0;
-  /** The first health checks whose results the warm-up waits for. */
-  #warmUpChecks: readonly HealthCheckTarget[] = [];
   #wasIsolated = false;
   #reconnectedAt: Instant = Number.NEGATIVE_INFINITY;
 
@@ -96,7 +94,7 @@ export class BalancerPolicy {
     readFile?: () => FileRouting,
   ): PolicyDecision {
     const serviceTable = this.#initialize(now);
-    const written = this.#advanceWarmUp(now, view, healthChecks, readFile);
+    const written = this.#advanceWarmUp(now, view, readFile);
     if (this.#wasIsolated && !view.health.isolated) this.#reconnectedAt = now;
     this.#wasIsolated = view.health.isolated;
     const membersByName = indexMembersByName(view, this.#addressOwners.update(now, view));
@@ -240,13 +238,10 @@ export class BalancerPolicy {
   #advanceWarmUp(
     now: Instant,
     view: MembershipView,
-    healthChecks: HealthCheckResults,
     readFile?: () => FileRouting,
   ): ReadonlyMap<string, readonly FileServer[]> {
     const hadEnded = this.#warmUp.endedAt !== undefined;
-    const isAwaitingChecks = this.#warmUpChecks.some((it) => healthChecks.result(it) === "unknown");
-    this.#warmUpChecks = [];
-    this.#warmUp.update(now, view, isAwaitingChecks);
+    this.#warmUp.update(now, view);
     if (hadEnded || this.#warmUp.endedAt === undefined || readFile === undefined) return new Map();
     const { routes, servers } = readFile();
     const byPool = groupBy(servers, ({ pool }) => pool);
@@ -274,7 +269,8 @@ export class BalancerPolicy {
     const now = this.#start;
     const trial: PoolContext = { ...ctx, now, holds: [], deadlines: [], flapped: new Set() };
     this.#createPool(ctx.pool, now, pool.serialize(now)).decide(trial);
-    if (ctx.pool.checksDuringWarmUp) this.#warmUpChecks = requestFirstChecks(ctx);
+    // The first decision admits the servers without a result, so most should have one by then.
+    if (ctx.pool.assumesServersInProxy) requestFirstChecks(ctx);
     ctx.holds.push(...trial.holds.map((trialHold) => ({ ...trialHold, until: undefined })));
     const reason = "waiting for the agent to join the cluster and for membership to stabilise";
     if (!ctx.holds.some(({ kind }) => kind === "warm-up"))

@@ -88,8 +88,8 @@ export class PoolEntryTable {
   readonly panicThreshold: PanicThreshold;
   /** Keys of the servers in the last decision, including draining servers. */
   listed: ReadonlySet<string> = new Set();
-  /** Whether the pool was verified in the last decision (see `assignAdminStates`). */
-  wasVerified = true;
+  /** Whether the pool was verified in the last decision (see `assignAdminStates`), if there was one. */
+  wasVerified: boolean | undefined;
   readonly #window: Millis;
   readonly #byKey = new Map<string, PoolEntry>();
   /** True until the first update, while all entries come from the saved state. */

@@ -29,19 +29,21 @@ test("checks only the members with a port tag, and admits all members in the fir
 });
 
 test.for([
-  ["its check passes", 3_000, "yes", ["web1", "web2"]],
-  ["its check fails", 3_000, "no", ["web1"]],
-  ["the limit of the warm-up", 9_000, undefined, ["web1"]],
-])("delays the first list for an unchecked server until %s", ([, after, result, expected]) => {
-  const servers = webMembers(2, { tags: { port: "80" } });
-  const harness = new PolicyHarness(config.balancers[0], servers, true);
-  harness.checkResults.set("10.0.0.1:80", "yes");
-  expect(harness.advance(after).desired.frozen).toBe(true);
-  if (result !== undefined) harness.checkResults.set("10.0.0.2:80", result);
-  const decision = harness.advance(result === undefined ? 1_000 : 0);
-  expect(decision.desired.frozen).toBe(false);
-  expect(readyNodes(decision)).toEqual(expected);
-});
+  ["yes", ["web1", "web2"]],
+  ["no", ["web1"]],
+])(
+  "lists an unchecked server at start-up, and after the result %j has %j",
+  ([result, expected]) => {
+    const servers = webMembers(3, { tags: { port: "80" } });
+    const harness = new PolicyHarness(config.balancers[0], servers.slice(0, 2), true);
+    harness.checkResults.set("10.0.0.1:80", "yes");
+    expect(readyNodes(harness.advance(1_000))).toEqual(["web1", "web2"]);
+    // A server that joins later is known not to be in the proxy.
+    expect(readyNodes(harness.setMembers(servers))).toEqual(["web1", "web2"]);
+    harness.checkResults.set("10.0.0.2:80", result);
+    expect(readyNodes(harness.decide())).toEqual(expected);
+  },
+);
 
 test("admits more servers than the default of max_servers, which its user cannot set", () => {
   const many = Array.from({ length: 1_001 }, (_, index) =>
