@@ -14,7 +14,7 @@ const port = 8080;
 const clientCount = 5;
 
 /**
- * Upper bounds in ms, at least three times what `npm run bench -- docker` reports. The bound for a
+ * Upper bounds in ms, with a margin over what `npm run bench -- docker` reports. The bound for a
  * killed balancer is still below the five seconds that a failed probe and a suspicion timeout would take.
  */
 const maxMillis = { webRestart: 5_000, balancerKilled: 4_000, proxyFailed: 8_000 };
