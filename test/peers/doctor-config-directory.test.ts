@@ -15,6 +15,9 @@ import { missingPrograms } from "../support/system/programs.js";
 
 const test = agentTest.skipIf(missingPrograms("haproxy").length > 0);
 
+/** Without a stats socket, doctor identifies HAProxy by its port, so no other test may use this one. */
+const frontendPort = 10_083;
+
 test("checks an HAProxy that loads a directory, given the directory or one of its files", async ({
   directory,
   expect,
@@ -43,7 +46,7 @@ test("checks an HAProxy that loads a directory, given the directory or one of it
   const timeouts = ["connect", "client", "server"].map((name) => `timeout ${name} 5s\n`).join("");
   writeFileSync(
     main,
-    `defaults\n${timeouts}frontend http\nbind ${lb.ip}:8000\ndefault_backend web\n`,
+    `defaults\n${timeouts}frontend http\nbind ${lb.ip}:${frontendPort}\ndefault_backend web\n`,
   );
   writeFileSync(servers, `backend web\nserver shop1 ${lb.ip}:${port}\n`);
   const diagnose = (path: string) => runDoctor([`-rpc-addr=${lb.rpc}`, `-proxy-config=${path}`]);

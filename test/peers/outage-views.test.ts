@@ -220,7 +220,7 @@ const outages: readonly Outage[] = [
       for (const host of site.network.hosts) site.network.killProcesses(host);
     },
     headline:
-      /^Pool web (may be down|has no server in rotation)\W+member (has failed|is not alive)/,
+      /^Pool web (may be down|has no server in rotation)\W+(member has failed|member is not alive|its members have left or failed)/,
     log: /WARN.*pool (may be down|has no server in rotation)/,
     doctor: { code: 1, report: /^Pool web (may be down|has no server in rotation)/ },
   },
@@ -292,7 +292,8 @@ describe.skipIf(missingPrograms("haproxy", "socat", "chromium", "ip").length > 0
         while (isDeploying) {
           for (const line of Object.values(await site.readHeadlines()))
             expect(line).toMatch(healthy);
-          expect(await site.cli("doctor")).toMatchObject({ code: 0 });
+          const { code, stdout } = await site.cli("doctor");
+          expect(code, stdout).toBe(0);
         }
       };
       const stopWatching = () => {

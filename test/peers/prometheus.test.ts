@@ -64,7 +64,8 @@ describe.skipIf(missing.length > 0)(`Prometheus (missing: ${missing.join(", ")})
       config: proxy,
       reload: ["true"],
       line: "server %n %h",
-      pools: [{ members: "role=web", port: 80, include_self: true }],
+      // Nothing listens on the port, so a health check would report an outage.
+      pools: [{ members: "role=web", port: 80, include_self: true, probe: false }],
     };
     const config = join(workDirectory, "agent.json");
     const section = { state_dir: join(workDirectory, "state"), balancers: [balancer] };
