@@ -1,5 +1,9 @@
 import { formatIp, parseIp, unmapIpv4 } from "../base/cluster/address.js";
-import { type Degradation, selectNeededDegradations } from "../base/cluster/degraded.js";
+import {
+  type Degradation,
+  describeDegradation,
+  selectNeededDegradations,
+} from "../base/cluster/degraded.js";
 import { hash32 } from "../base/random.js";
 import type { Bytes } from "../base/units.js";
 import type { LbMember } from "../lb/model/membership-view.js";
@@ -57,10 +61,6 @@ export function evaluateDnsEligibility(
     if (degradation === undefined || needed.includes(degradation)) return result;
     return { ...result, target: undefined, reason: describeDegradation(degradation) };
   });
-}
-
-function describeDegradation(degradation: Degradation): string {
-  return degradation === "failing" ? "failing" : "slow";
 }
 
 /** Derives a member's DNS target from its status and tags. */

@@ -25,6 +25,11 @@ export function getDegradation(tags: ReadonlyMap<string, string>): Degradation |
   return getMemberServiceState(tags) === "starting" ? value : undefined;
 }
 
+/** Returns the term that operators see. A cold server is reported as slow. */
+export function describeDegradation(degradation: Degradation): "slow" | "failing" {
+  return degradation === "failing" ? "failing" : "slow";
+}
+
 /**
  * Returns the kinds of degraded server that a service should use. It uses all servers of those kinds.
  *

@@ -1,4 +1,4 @@
-import { getDegradation } from "./degraded.js";
+import { describeDegradation, getDegradation } from "./degraded.js";
 import { getMemberServiceState } from "./member.js";
 
 /** What an alive member's tags say about its application. */
@@ -9,5 +9,5 @@ export function getReadiness(tags: ReadonlyMap<string, string>): Readiness {
   if (state !== "starting") return state;
   const degradation = getDegradation(tags);
   if (degradation === undefined) return "unready";
-  return degradation === "failing" ? "failing" : "slow";
+  return describeDegradation(degradation);
 }

@@ -1,3 +1,4 @@
+import { describeDegradation } from "../../base/cluster/degraded.js";
 import { describeUnknownState } from "../../base/cluster/member.js";
 import { formatTruncatedList, pluralize } from "../../base/text/format-text.js";
 import { shellQuoteIfNeeded } from "../../base/text/shell-words.js";
@@ -99,7 +100,7 @@ export async function checkPool(
 }
 
 function describeState({ degradation, requestedState }: PoolCandidate): string {
-  if (degradation !== undefined) return degradation === "failing" ? "failing" : "slow";
+  if (degradation !== undefined) return describeDegradation(degradation);
   return requestedState === "starting" ? "unready" : requestedState;
 }
 

@@ -1,7 +1,7 @@
 // A service is a pool, or one role of the handler pool. This module decides whether a service's
 // traffic is served. The log and all views take their headline from that decision.
 
-import type { Degradation } from "../../base/cluster/degraded.js";
+import { type Degradation, describeDegradation } from "../../base/cluster/degraded.js";
 import { groupBy } from "../../base/collections.js";
 import type { AdminStateCause, DesiredServer } from "./desired-state.js";
 import type { Judgement } from "./verdict.js";
@@ -66,7 +66,7 @@ export function classifyServer(
   if (desired.admission !== "ready") return "leaving";
   if (isPoolUnverified) return "unverified";
   if (degradation === undefined) return "working";
-  return degradation === "failing" ? "failing" : "slow";
+  return describeDegradation(degradation);
 }
 
 /** Returns the state of a service, given the conditions of the servers that it has in rotation. */
