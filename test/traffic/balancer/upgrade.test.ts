@@ -59,6 +59,12 @@ function countRequests(release: string): number {
   return release.startsWith("0.1.") ? 355 : 120;
 }
 
+/**
+ * The length of HAProxy's round-robin round, which has 16 requests per unit of weight. The round in
+ * which servers were enabled is uneven, and depends on the order in which the members joined.
+ */
+const roundLength = 16 * 12;
+
 function formatConfig(subject: Subject, directory: string, listen: string, canary: string): string {
   const { directives = "", hasOnlyMasterSocket, isTemplate, kind } = subject;
   const block = isTemplate ? '{% servers "web" %}' : "# gossipd begin web\n# gossipd end web";
@@ -163,7 +169,7 @@ describe.for(releases)("an upgrade from %s", (release) => {
       }
 
       /** Runs a balancer until it is in sync, and returns what its proxies then do. */
-      const observe = async (bin: string) => {
+      const observe = async (bin: string, warmUpRequests: number) => {
         const agent = await startAgent(bin, "lb", 1, { args: [`-lb=${lbFile}`] });
         const env = { SERF_RPC_ADDR: agent.rpc };
         let statuses = [];
@@ -187,6 +193,7 @@ describe.for(releases)("an upgrade from %s", (release) => {
         for (const [index, { config, kind, name }] of balancers.entries()) {
           const isHashed = /uri/.test(subjects[name].directives ?? "");
           const count = isHashed ? 60 : countRequests(release);
+          if (kind === "haproxy" && !isHashed) await sendRequests(listen(index), warmUpRequests);
           const responses = kind === "command" ? [] : await sendRequests(listen(index), count);
           results[name] = {
             file: stripBlockRecords(readFileSync(config, "utf8")).replaceAll(" (gossipd)", ""),
@@ -202,16 +209,19 @@ describe.for(releases)("an upgrade from %s", (release) => {
         return { results, statuses };
       };
 
-      const before = await observe(oldBin);
+      const before = await observe(oldBin, roundLength);
       if (state === "lost") rmSync(join(directory, "state"), { recursive: true });
-      const after = await observe(gossipdBin);
+      // Without a warm-up, so that a share which the upgrade disturbs only briefly is noticed too.
+      const after = await observe(gossipdBin, 0);
       for (const { name } of balancers) {
         const [was, is] = [before.results[name], after.results[name]];
         expect.soft(is.file, name).toBe(was.file);
         expect.soft(Object.keys(is.counts).sort(), name).toEqual(Object.keys(was.counts).sort());
         // HAProxy's first round-robin cycle after a runtime change can be off by a request.
-        for (const [key, count] of Object.entries(was.counts))
-          expect.soft(Math.abs(is.counts[key] - count), `${name}: ${key}`).toBeLessThanOrEqual(2);
+        for (const [key, count] of Object.entries(was.counts)) {
+          const message = `${name}: ${key}: ${count} before, ${is.counts[key]} after`;
+          expect.soft(Math.abs(is.counts[key] - count), message).toBeLessThanOrEqual(2);
+        }
       }
       expect(after.statuses.flatMap(({ holds }) => holds)).toEqual([]);
       for (const status of after.statuses) expect(status).toHaveProperty("reloadFallbacks");
