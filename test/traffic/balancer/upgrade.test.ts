@@ -61,7 +61,8 @@ function countRequests(release: string): number {
 
 /**
  * The length of HAProxy's round-robin round, which has 16 requests per unit of weight. The round in
- * which servers were enabled is uneven, and depends on the order in which the members joined.
+ * which servers were enabled is uneven, and depends on the order in which the members joined. The
+ * larger weights of 0.1 make its round 5,680 requests long, so its warm-up covers only the start.
  */
 const roundLength = 16 * 12;
 
