@@ -6,7 +6,7 @@ import type { CheckFailure, CheckResult, OpenCheck } from "./run-checks.js";
  * - `failing`: the process has been ready, and its HTTP checks now time out without an error. With
  *   `failsOpen`, any failed check counts.
  */
-export type Readiness = "ready" | "slow" | "failing" | "unready";
+export type AppReadiness = "ready" | "slow" | "failing" | "unready";
 
 /**
  * What became of the newest check that has ended. A check that reaches its limit is an `error`.
@@ -35,7 +35,7 @@ export interface ReadinessMonitorDeps {
   /** Whether the member is draining or in maintenance, so that a late response is of no use. */
   isOutOfService(): boolean;
   /** Called whenever the readiness or the reason for it may have changed. */
-  onResult(readiness: Readiness, failure: CheckFailure): void;
+  onResult(readiness: AppReadiness, failure: CheckFailure): void;
 }
 
 /**
@@ -60,7 +60,7 @@ export class ReadinessMonitor {
   readonly #deps: ReadinessMonitorDeps;
   /** The checks that have timed out, and for how long each has postponed the next one. */
   readonly #openChecks = new Map<OpenCheck, Millis>();
-  #readiness: Readiness = "unready";
+  #readiness: AppReadiness = "unready";
   #hasBeenReady = false;
   #failure: CheckFailure;
   /** Number of consecutive timely results that disagree with whether the application is ready. */
@@ -185,7 +185,7 @@ export class ReadinessMonitor {
    * Returns the readiness of an application that is neither ready nor slow. By default, an error is
    * taken at its word, because a check may guard a primary or hand over to a backup server.
    */
-  #classifyFailure(): Readiness {
+  #classifyFailure(): AppReadiness {
     if (!this.#hasBeenReady) return "unready";
     return this.#config.failsOpen || this.#responses.outcome !== "error" ? "failing" : "unready";
   }

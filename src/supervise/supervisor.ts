@@ -4,7 +4,7 @@ import { type Instant, type Millis, seconds } from "../base/units.js";
 import type { ApplicationExit, SupervisedApplication } from "./application.js";
 import { formatExitStatus } from "./application-exit.js";
 import {
-  type Readiness,
+  type AppReadiness,
   type ReadinessConfig,
   ReadinessMonitor,
   type ReadinessMonitorDeps,
@@ -18,7 +18,7 @@ export interface SupervisorDeps extends Omit<ReadinessMonitorDeps, "onResult"> {
   now(): Instant;
   start(): SupervisedApplication;
   /** Called when the application's readiness changes. It is initially unready. */
-  onReadinessChange(readiness: Readiness): void;
+  onReadinessChange(readiness: AppReadiness): void;
   /** Called when the application has exited or was stopped, and will not be restarted. */
   onExit(status: number): void;
 }
@@ -58,7 +58,7 @@ export class Supervisor {
   readonly #backoff: RestartBackoff;
   #application: SupervisedApplication | undefined;
   /** The readiness last reported to the host. */
-  #readiness: Readiness = "unready";
+  #readiness: AppReadiness = "unready";
   #startedAt: Instant = 0;
   /** Cancels whatever is scheduled: the checks, a restart or a warning. */
   #cancelTimer: () => void = () => {};
@@ -166,7 +166,7 @@ export class Supervisor {
     monitor.start();
   }
 
-  #onCheckResult(readiness: Readiness, failure: CheckFailure): void {
+  #onCheckResult(readiness: AppReadiness, failure: CheckFailure): void {
     const isDown = readiness === "unready" || readiness === "failing";
     if (readiness !== this.#readiness) this.#logTransition(readiness, failure);
     else if (isDown && failure !== this.#lastFailure)
@@ -175,7 +175,7 @@ export class Supervisor {
     this.#setReadiness(readiness);
   }
 
-  #logTransition(readiness: Readiness, reason: CheckFailure): void {
+  #logTransition(readiness: AppReadiness, reason: CheckFailure): void {
     const { log } = this.#host;
     const elapsedMs = Math.round(this.#host.now() - this.#startedAt);
     if (readiness === "ready") log.info({ elapsedMs }, "application is ready");
@@ -187,7 +187,7 @@ export class Supervisor {
     else log.warn({ reason }, "application is not ready, and no longer counts as degraded");
   }
 
-  #setReadiness(readiness: Readiness): void {
+  #setReadiness(readiness: AppReadiness): void {
     if (readiness === this.#readiness) return;
     this.#readiness = readiness;
     this.#host.onReadinessChange(readiness);

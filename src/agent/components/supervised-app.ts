@@ -3,7 +3,7 @@ import { createDeferred } from "../../base/deferred.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { ApplicationProcess } from "../../supervise/application.js";
 import { parseReadinessChecks } from "../../supervise/checks.js";
-import type { Readiness } from "../../supervise/readiness-monitor.js";
+import type { AppReadiness } from "../../supervise/readiness-monitor.js";
 import { parseRestartPolicy, parseStopSignal } from "../../supervise/restart-policy.js";
 import { runReadinessChecks } from "../../supervise/run-checks.js";
 import { resolveSocketActivation } from "../../supervise/socket-activation.js";
@@ -113,7 +113,7 @@ export function createSupervisedApp(
 }
 
 /** `hasBeenReady` covers all of the application's processes, so that a restart does not make it cold. */
-function toDegradation(readiness: Readiness, hasBeenReady: boolean): Degradation | undefined {
+function toDegradation(readiness: AppReadiness, hasBeenReady: boolean): Degradation | undefined {
   if (readiness === "slow") return hasBeenReady ? "slow" : "cold";
   return readiness === "failing" ? "failing" : undefined;
 }

@@ -1,8 +1,8 @@
-import type { Readiness } from "../../base/cluster/readiness.js";
+import type { MemberReadiness } from "../../base/cluster/readiness.js";
 
 /** Describes why the member `name` is not ready, and where to look next. */
 export function explainReadiness(
-  readiness: Exclude<Readiness, "ready">,
+  readiness: Exclude<MemberReadiness, "ready">,
   name: string,
 ): { readonly summary: string; readonly advice: string } {
   const diagnose = `Run "gossipd doctor" on ${name} for the check's result, and "gossipd lb status" on a load balancer to see whether it gets traffic.`;

@@ -1,4 +1,4 @@
-import type { Readiness } from "../../base/cluster/readiness.js";
+import type { MemberReadiness } from "../../base/cluster/readiness.js";
 import { pluralize } from "../../base/text/format-text.js";
 import { formatDuration } from "../../base/time/duration.js";
 import type { Millis } from "../../base/units.js";
@@ -25,7 +25,7 @@ export interface MemberIncidentReport {
   /** Status according to the local agent, or undefined if it does not know the member. */
   readonly status: string | undefined;
   /** Undefined unless the member is alive. */
-  readonly readiness?: Readiness | undefined;
+  readonly readiness?: MemberReadiness | undefined;
   readonly address: string | undefined;
   readonly since: Millis;
   readonly now: WallTime;
