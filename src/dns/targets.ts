@@ -13,7 +13,11 @@ import {
   validatePort,
   validateWeight,
 } from "../lb/model/validation.js";
-import { getRequestedState, getUsableDegradation } from "../lb/policy/candidates.js";
+import {
+  getRequestedState,
+  getUsableDegradation,
+  isReadyOrDegraded,
+} from "../lb/policy/candidates.js";
 import { computeSrvWeights } from "./srv-weights.js";
 
 /** An endpoint that a DNS name resolves to. */
@@ -84,7 +88,7 @@ function evaluateMember(member: LbMember, getTargetName: TargetNamer): DnsEligib
   const requestedState = getRequestedState(member, weight);
   const exclude = (reason: string): DnsEligibility => ({ name, target: undefined, reason });
   const degradation = getUsableDegradation(member, weight);
-  if (requestedState !== "ready" && degradation === undefined)
+  if (!isReadyOrDegraded({ requestedState, degradation }))
     return exclude(weight === 0 && requestedState === "draining" ? "weight 0" : requestedState);
   if (errors.length > 0 || ip === undefined) return exclude(errors.join("; "));
   const notes = [

@@ -8,7 +8,11 @@ import type { PoolConfig } from "../../lb/config/config.js";
 import { addHandlerPool } from "../../lb/config/handler-pool-config.js";
 import { toLbMember } from "../../lb/model/membership-view.js";
 import { matchesSelector } from "../../lb/model/selector.js";
-import { indexMembersByName, PoolCandidates } from "../../lb/policy/candidates.js";
+import {
+  indexMembersByName,
+  isReadyOrDegraded,
+  PoolCandidates,
+} from "../../lb/policy/candidates.js";
 import { selectDegradedServers } from "../../lb/policy/degraded-servers.js";
 
 type EventWithMembers = Extract<HandlerEvent, { readonly members: unknown }>;
@@ -64,9 +68,7 @@ export class SimulatedPool {
     const health = { isolated: false, awareness: 0 };
     const view = { self: "", members: members.map(toLbMember), health, joined: true };
     const { byKey, refused } = new PoolCandidates(this.#config, indexMembersByName(view));
-    const usable = [...byKey.values()].filter(
-      ({ degradation, requestedState }) => requestedState === "ready" || degradation !== undefined,
-    );
+    const usable = [...byKey.values()].filter(isReadyOrDegraded);
     const needed = new Set(selectDegradedServers(this.#config, usable));
     const ready = usable.filter((it) => it.requestedState === "ready" || needed.has(it));
     const ips = new Map(ready.map(({ ip, node }) => [node, parseIp(ip) as Bytes]));

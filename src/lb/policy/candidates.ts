@@ -291,7 +291,7 @@ function validateCandidate(
   }
   const requestedState = getRequestedState(member, weight);
   const degradation = exclusive === undefined ? getUsableDegradation(member, weight) : undefined;
-  const canServe = requestedState === "ready" || degradation !== undefined;
+  const canServe = isReadyOrDegraded({ requestedState, degradation });
   const isLocalSuspect =
     member.locallySuspected === true && getHealthCheck(pool, member) !== undefined;
   const candidate = {
@@ -349,4 +349,12 @@ export function getUsableDegradation(
   weight: number,
 ): Degradation | undefined {
   return status === "alive" && weight > 0 ? getDegradation(tags) : undefined;
+}
+
+/** Returns true if a member's own state allows its server to be in rotation. */
+export function isReadyOrDegraded({
+  requestedState,
+  degradation,
+}: Pick<PoolCandidate, "requestedState" | "degradation">): boolean {
+  return requestedState === "ready" || degradation !== undefined;
 }

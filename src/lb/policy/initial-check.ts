@@ -1,7 +1,7 @@
 import { getDegradation, lateResponseLimit } from "../../base/cluster/degraded.js";
 import { stateTagName } from "../../base/cluster/member.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
-import type { ServiceEndpoint } from "./candidates.js";
+import { isReadyOrDegraded, type ServiceEndpoint } from "./candidates.js";
 import type { HealthCheckTarget } from "./decision.js";
 import { extendCheck } from "./extended-checks.js";
 import {
@@ -102,8 +102,8 @@ function getFirstCheckTarget(
 /** Requests the first check of every candidate that may enter rotation. */
 export function requestFirstChecks(ctx: PoolContext): void {
   for (const candidate of ctx.candidates.byKey.values()) {
-    const mayServe = candidate.requestedState === "ready" || candidate.degradation !== undefined;
-    if (mayServe) requestHealthCheck(ctx, candidate, getFirstCheckTarget(ctx, candidate));
+    if (isReadyOrDegraded(candidate))
+      requestHealthCheck(ctx, candidate, getFirstCheckTarget(ctx, candidate));
   }
 }
 
