@@ -129,6 +129,8 @@ export function createAgentContext(
       watch: (names, onChange) => driver.dispatch((at) => serf.watchMembers(at, names, onChange)),
       isSuspected: (name) => serf.isLocallySuspected(name),
     },
+    // The gossip probes measure the members that get no server pings.
+    getRoundTripTime: (name) => serf.getWatchRtt(name) ?? history.getLastRttSample(name)?.rtt,
     poolHandlers: hub.pool,
     onReconciled: (round) => history.record(round),
   });

@@ -31,7 +31,7 @@ export interface FollowedAgent {
 }
 
 export interface BalancerHostOptions
-  extends Pick<LoadBalancerDeps, "log" | "onReconciled" | "poolHandlers">,
+  extends Pick<LoadBalancerDeps, "getRoundTripTime" | "log" | "onReconciled" | "poolHandlers">,
     Partial<Pick<LoadBalancerDeps, "after" | "now">> {
   /** See {@link BalancerGroup.open}. The default is "manage". */
   readonly mode?: "manage" | "read-only";

@@ -4,7 +4,8 @@ import type { Socket } from "node:net";
 import { setImmediate as nextLoopIteration } from "node:timers/promises";
 import { getErrnoCode } from "../base/system-errors.js";
 import type { Millis } from "../base/units.js";
-import { ProbeTimeoutError, probeSocket } from "../system/probe.js";
+import { ProbeTimeoutError, probeSocketInPhases } from "../system/probe.js";
+import { getAttemptTimeouts } from "./check-timeouts.js";
 import type { HealthCheckTarget } from "./policy/decision.js";
 import { SocketWrapper } from "./socket-wrapper.js";
 
@@ -76,10 +77,11 @@ export async function runHealthCheck(
 }
 
 async function attemptCheck(
-  { extended, ip, port, probe, signal }: HealthCheckTarget,
+  target: HealthCheckTarget,
   transport: HealthCheckTransport,
   onConnect: (() => void) | undefined,
 ): Promise<AttemptResult> {
+  const { ip, port, probe, signal } = target;
   // An operator who configures a path other than the default knows that the service speaks HTTP.
   const path = transport.protocol !== undefined && probe.path === "/" ? undefined : probe.path;
   // Import before the timeout starts, because loading the module is slow.
@@ -96,9 +98,8 @@ async function attemptCheck(
   };
   await waitForTurn();
   const address = { host: ip, port, signal };
-  return probeSocket(address, probe.timeout, exchange, extended?.connectTimeout).catch(
-    classifyError,
-  );
+  const timeouts = getAttemptTimeouts(target, transport.tls !== undefined);
+  return probeSocketInPhases(address, timeouts, exchange).catch(classifyError);
 }
 
 /** Resolves when the newest waiting attempt may start. The callers limit how many can wait. */

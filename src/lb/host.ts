@@ -22,6 +22,11 @@ export interface LoadBalancerDeps {
    * Publishes this node's virtual IP claim in its `vip` tag. If absent, the virtual IP is disabled.
    */
   readonly publishClaim?: (text: string) => void;
+  /**
+   * Returns the latest round-trip time to a member, or undefined if it has not been measured yet.
+   * Absent if the agent runs in another process.
+   */
+  readonly getRoundTripTime?: ((node: string) => Millis | undefined) | undefined;
   /** The agent's event handlers. Required if the configuration includes the handler pool. */
   readonly poolHandlers?: PoolHandlers | undefined;
 }

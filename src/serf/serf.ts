@@ -331,6 +331,11 @@ export class Serf {
     return this.#swim.watcher.isSuspected(node);
   }
 
+  /** Returns the latest round-trip time that was measured while `node` was watched. */
+  getWatchRtt(node: string): Millis | undefined {
+    return this.#swim.watcher.getRtt(node);
+  }
+
   /**
    * Returns the suspicions for which {@link isSuspected} is true. The iterable is valid only until
    * the node handles its next input.

@@ -44,7 +44,7 @@ export class Swim {
   readonly nameProbe: Pick<NodeIdentityProbe, "probe">;
   /** Receives connection lifecycle events. Received data goes to {@link receiveStream}. */
   readonly streams: Pick<StreamManager, "accept" | "handleClose" | "handleConnect">;
-  readonly watcher: Pick<MemberWatcher, "isSuspected" | "start" | "watch">;
+  readonly watcher: Pick<MemberWatcher, "getRtt" | "isSuspected" | "start" | "watch">;
   readonly #ctx: SwimContext;
   readonly #gossiper: Gossiper;
   readonly #prober: Prober;

@@ -8,25 +8,45 @@ import { scheduleAfterPoll } from "./timers.js";
 /** A probe has used up all of its time. */
 export class ProbeTimeoutError extends Error {}
 
+/** Separate timeouts for establishing a connection and for using it. */
+export interface PhaseTimeouts {
+  readonly connect: Millis;
+  /** Returns the timeout of the exchange, given the time that it took to connect. */
+  readonly exchange: (connectTime: Millis) => Millis;
+}
+
 /**
- * Connects, runs `exchange` and closes the connection. Rejects with the socket's error, if the
- * connection takes longer than `connectTimeout`, or if the whole probe takes longer than `timeout`.
+ * Connects, runs `exchange` and closes the connection. Rejects with the socket's error, or if the
+ * whole probe takes longer than `timeout`.
  */
 export function probeSocket<T>(
   target: NetConnectOpts,
   timeout: Millis,
   exchange: (socket: Socket) => Promise<T>,
-  connectTimeout?: Millis,
 ): Promise<T> {
   const socket = connect(target);
-  if (connectTimeout !== undefined) {
-    const cancel = scheduleAfterPoll(connectTimeout, () =>
-      socket.destroy(new Error(`not connected after ${formatDuration(connectTimeout)}`)),
-    );
-    socket.once("connect", cancel).once("close", cancel);
-  }
   const result = once(socket, "connect").then(() => exchange(socket));
   return settleAndDestroy(socket, timeout, result);
+}
+
+/** Like {@link probeSocket}. Only the timeout of the exchange is a {@link ProbeTimeoutError}. */
+export async function probeSocketInPhases<T>(
+  target: NetConnectOpts,
+  timeouts: PhaseTimeouts,
+  exchange: (socket: Socket, connectTime: Millis) => Promise<T>,
+): Promise<T> {
+  const socket = connect(target);
+  const startedAt = performance.now();
+  const cancel = scheduleAfterPoll(timeouts.connect, () =>
+    socket.destroy(new Error(`not connected after ${formatDuration(timeouts.connect)}`)),
+  );
+  await once(socket, "connect").finally(cancel);
+  const connectTime = Math.round(performance.now() - startedAt);
+  return await settleAndDestroy(
+    socket,
+    timeouts.exchange(connectTime),
+    exchange(socket, connectTime),
+  );
 }
 
 /** Connects without sending data. Returns the error if the attempt fails or times out. */

@@ -30,7 +30,8 @@ const stopTimeout: Millis = seconds(5);
 
 type LbReloadResult = "unchanged" | "changed" | "rejected";
 
-export interface LbComponentDeps extends Pick<LoadBalancerDeps, "log" | "now" | "onReconciled"> {
+export interface LbComponentDeps
+  extends Pick<LoadBalancerDeps, "getRoundTripTime" | "log" | "now" | "onReconciled"> {
   readonly schedule: typeof scheduleTimeout;
   readonly serf: Pick<
     Serf,

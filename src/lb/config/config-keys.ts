@@ -58,7 +58,7 @@ export const healthCheckConfigSchema = {
   ),
   path: keyWithDefault(urlPathDecoder, "/").describe("Path requested by the HTTP health check."),
   timeout: optionalKey(durationDecoder(10, minutes(1)), `${defaultProbeTimeout}ms`).describe(
-    "Timeout for each attempt. A suspected member whose service does not respond within this time is taken out of rotation. If you set this key, it applies to all other checks too. Otherwise, the service of a failed member has 2s to respond, and a new server has 1s, or 30s if its tags say that it is ready or slow.",
+    "Timeout for each attempt. A suspected member whose service does not respond within this time is taken out of rotation. If you set this key, it applies to all other checks too. Otherwise, the service of a failed member has 2s to respond, and a new server has 1s, or 30s if its tags say that it is ready or slow. An agent adds the round trips to the server to these defaults, but not to a value that you set. `lb watch` and the one-shot commands never add them, so set this key if their servers are distant.",
   ),
   tries: keyWithDefault(integerDecoder("an integer", 1, 10), 2).describe(
     "Number of attempts that must fail before the service is considered down.",

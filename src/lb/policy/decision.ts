@@ -28,6 +28,8 @@ export interface DampedMember {
 export interface HealthCheckTarget {
   /** The pool that the service belongs to or would join, which determines the transport. */
   readonly pool?: string;
+  /** The member that provides the service. */
+  readonly node?: string;
   readonly ip: string;
   readonly port: number;
   readonly probe: HealthCheckConfig;
@@ -40,6 +42,11 @@ export interface HealthCheckTarget {
     /** A shorter timeout for establishing the connection. */
     readonly connectTimeout?: Millis;
   };
+  /**
+   * Returns the round-trip time to the member, or undefined if it has not been measured yet. Without
+   * this function, the timeout includes the round trips.
+   */
+  readonly getRoundTripTime?: () => Millis | undefined;
   /** Fails the check when it is aborted. */
   readonly signal?: AbortSignal;
 }
@@ -55,6 +62,8 @@ export interface HealthCheckResults {
   fingerprint?(target: HealthCheckTarget): string | undefined;
   /** Returns false if the pool's protocol cannot be health-checked. The pool then relies on gossip. */
   canCheck?(pool: string): boolean;
+  /** Returns how much longer than its timeouts a check can take if the server is distant. */
+  getMaxNetworkDelay?(probe: HealthCheckConfig): Millis;
 }
 
 /**

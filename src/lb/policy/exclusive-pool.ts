@@ -5,7 +5,7 @@ import type { PoolConfig } from "../config/config.js";
 import type { PoolCandidate, ServiceEndpoint } from "./candidates.js";
 import {
   addDesiredServer,
-  getHealthCheckTimeout,
+  getResultTimeout,
   getServerRemovalDelay,
   isBefore,
   type PoolContext,
@@ -205,7 +205,7 @@ export class ExclusivePoolPolicy implements PoolPolicy {
     if (state === "vanished" && isBefore(ctx, restoreGraceUntil)) return "held";
     const limit = last.lostAt + guard.disputeLimit;
     if (!failed || pool.probe === undefined || now >= limit) return undefined;
-    const checkDeadline = last.lostAt + getHealthCheckTimeout(pool.probe);
+    const checkDeadline = last.lostAt + getResultTimeout(ctx, pool.probe);
     last.gone = result === "unknown" && now >= checkDeadline;
     if (last.gone) return undefined;
     deadlines.push(result === "yes" ? limit : Math.min(checkDeadline, limit));

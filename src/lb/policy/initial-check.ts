@@ -6,7 +6,7 @@ import type { HealthCheckTarget } from "./decision.js";
 import { extendCheck } from "./extended-checks.js";
 import {
   getHealthCheckTarget,
-  getHealthCheckTimeout,
+  getResultTimeout,
   isBefore,
   type PoolContext,
   requestHealthCheck,
@@ -62,7 +62,7 @@ export class InitialCheck {
     }
     const result = requestHealthCheck(ctx, endpoint, target);
     if (fallback !== undefined) requestHealthCheck(ctx, endpoint, fallback);
-    const timeout = getHealthCheckTimeout(target.probe);
+    const timeout = getResultTimeout(ctx, target.probe);
     if (result === "no" || this.#startedAt === undefined || timeout !== this.#timeout)
       this.#startedAt = ctx.now;
     this.#timeout = timeout;

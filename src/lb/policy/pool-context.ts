@@ -150,7 +150,7 @@ export function getHealthCheckTarget(
   if (probe === undefined) return undefined;
   let target = latestTargets.get(endpoint);
   if (target?.probe !== probe || target.pool !== pool.name) {
-    target = { pool: pool.name, ip: endpoint.ip, port: endpoint.port, probe };
+    target = { pool: pool.name, node: endpoint.node, ip: endpoint.ip, port: endpoint.port, probe };
     latestTargets.set(endpoint, target);
   }
   return target;
@@ -171,6 +171,11 @@ export function requestHealthCheck(
 }
 
 /** Returns how long a pool waits for a health check result before deciding without it. */
+export function getResultTimeout({ healthChecks }: PoolContext, probe: HealthCheckConfig): Millis {
+  return getHealthCheckTimeout(probe) + (healthChecks.getMaxNetworkDelay?.(probe) ?? 0);
+}
+
+/** Returns the time for all attempts of a health check, with a margin. */
 export function getHealthCheckTimeout({ timeout, tries }: HealthCheckConfig): Millis {
   return timeout * tries + 1_000;
 }

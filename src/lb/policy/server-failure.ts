@@ -158,7 +158,12 @@ function checkAddress(
   const port = ctx.candidates.byKey.get(endpoint.key)?.agentPort;
   const { probe } = ctx.pool;
   if (!state.failure.checkFailed || port === undefined || probe === undefined) return "service";
-  const agent = { ip: endpoint.ip, port, probe: { ...probe, path: undefined } };
+  const agent = {
+    node: endpoint.node,
+    ip: endpoint.ip,
+    port,
+    probe: { ...probe, path: undefined },
+  };
   const agentResult = requestHealthCheck(ctx, endpoint, { ...agent, failOnlyIfRefused: true });
   return agentResult === "no" ? "other-service" : "service";
 }

@@ -130,6 +130,7 @@ export class Balancer {
       now: () => host.now(),
       timers: this.#scheduler,
       execute,
+      getRoundTripTime: host.getRoundTripTime,
       canCheck: (pool) => this.#reconciler.canCheck(pool),
       onChange: () => this.#decideSoon("health check changed"),
     });

@@ -1,6 +1,9 @@
 import { type BackoffRange, computeBackoff } from "../../base/time/backoff.js";
 import type { TimerScheduler } from "../../base/time/timers.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
+import { getMaxNetworkDelay } from "../check-timeouts.js";
+import type { HealthCheckConfig } from "../config/config.js";
+import type { LoadBalancerDeps } from "../host.js";
 import {
   getHealthCheckKey,
   type HealthCheckResult,
@@ -43,7 +46,7 @@ interface Lane {
 }
 
 interface CheckedService {
-  readonly target: HealthCheckTarget;
+  target: HealthCheckTarget;
   readonly lane: Lane;
   /** Time after which a missing result no longer counts as pending. */
   expectedBy?: Instant;
@@ -61,7 +64,7 @@ interface CheckedService {
 
 const initialCheckState = { result: "unknown", fingerprint: "", streak: 0 } as const;
 
-export interface HealthCheckerDeps {
+export interface HealthCheckerDeps extends Pick<LoadBalancerDeps, "getRoundTripTime"> {
   now(): Instant;
   readonly timers: TimerScheduler;
   readonly execute: TaskExecutor;
@@ -98,6 +101,10 @@ export class HealthChecker implements HealthCheckResults {
 
   fingerprint(target: HealthCheckTarget): string | undefined {
     return this.#services.get(getHealthCheckKey(target))?.fingerprint;
+  }
+
+  getMaxNetworkDelay(probe: HealthCheckConfig): Millis {
+    return this.#deps.getRoundTripTime === undefined ? 0 : getMaxNetworkDelay(probe);
   }
 
   /** Whether any watched service has no result yet, or one that has not been reported. */
@@ -142,6 +149,8 @@ export class HealthChecker implements HealthCheckResults {
       service = { ...initialCheckState, target, lane, checkedAt: now, nextCheckAt: now };
       this.#services.set(key, service);
     }
+    // Another member may have taken over the address.
+    service.target = target;
     if (this.#watched.has(service)) return;
     if (!this.#isResultValid(service)) service.result = "unknown";
     this.#watched.add(service);
@@ -171,11 +180,17 @@ export class HealthChecker implements HealthCheckResults {
     }
     running.add(service);
     if (service.target.extended !== undefined) service.abort = new AbortController();
-    const { abort, target } = service;
-    const request = abort === undefined ? target : { ...target, signal: abort.signal };
-    this.#deps.execute({ do: "probe", args: [request] }, (outcome) =>
+    this.#deps.execute({ do: "probe", args: [this.#createRequest(service)] }, (outcome) =>
       this.#finishCheck(service, "value" in outcome ? outcome.value : undefined),
     );
+  }
+
+  #createRequest({ abort, target }: CheckedService): HealthCheckTarget {
+    const { getRoundTripTime } = this.#deps;
+    const { node } = target;
+    const request = abort === undefined ? target : { ...target, signal: abort.signal };
+    if (getRoundTripTime === undefined || node === undefined) return request;
+    return { ...request, getRoundTripTime: () => getRoundTripTime(node) };
   }
 
   #finishCheck(service: CheckedService, fingerprint: unknown): void {

@@ -32,7 +32,10 @@ const pausedKey = "paused";
 /** Dependencies that all balancers in a process share. */
 export interface SharedBalancerDeps {
   readonly config: LbConfig;
-  readonly host: Pick<LoadBalancerDeps, "after" | "log" | "onReconciled" | "now" | "wallClock">;
+  readonly host: Pick<
+    LoadBalancerDeps,
+    "getRoundTripTime" | "after" | "log" | "onReconciled" | "now" | "wallClock"
+  >;
   /** In "read-only" mode, the loop changes nothing and starts no jobs by itself. */
   readonly mode: "manage" | "read-only";
   readonly audit: Pick<AuditLog, "add">;

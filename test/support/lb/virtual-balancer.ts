@@ -23,7 +23,8 @@ export interface VirtualBalancerOptions {
   readonly intervals?: Pick<LbConfig, "interval" | "watchInterval">;
   readonly mode?: "manage" | "read-only";
   /** Returns the result of a health check, instead of `unhealthyIps`. */
-  readonly probe?: (target: HealthCheckTarget) => string | undefined;
+  readonly probe?: (target: HealthCheckTarget) => string | undefined | Promise<string | undefined>;
+  readonly getRoundTripTime?: (node: string) => Millis | undefined;
   /** Called for each new balancer instance, to intercept its tasks. */
   readonly wrapExecutor?: (execute: TaskExecutor) => TaskExecutor;
 }
@@ -89,6 +90,7 @@ export class VirtualBalancer {
       now: () => this.host.now(),
       wallClock: () => this.host.wallClock(),
       after: (delay: Millis, run: () => void) => this.host.after(delay, run),
+      getRoundTripTime: this.#options.getRoundTripTime,
       onReconciled: (event: BalancerReconciledEvent) => this.appliedEvents.push(event),
     };
     this.proxy.checkHealth = async (target: HealthCheckTarget) => {

@@ -329,3 +329,21 @@ describe("runHealthCheck", () => {
     expect(await runHealthCheck(realTarget(1, "/"))).toBeUndefined();
   });
 });
+
+test("allows a TLS handshake more than one round trip", async () => {
+  // A server that demands a client certificate passes the check with this alert.
+  const handshakeFailure = Buffer.from("15030300020228", "hex");
+  const server = createTcpServer((socket) => {
+    socket.on("error", () => {}).resume();
+    setTimeout(() => socket.end(handshakeFailure), 1_300);
+  }).listen(0, "127.0.0.1");
+  onTestFinished(() => void server.close());
+  await once(server, "listening");
+  const distant = {
+    ...localTarget((server.address() as AddressInfo).port),
+    probe: { ...probe, path: "/", hasDefaultTimeout: true },
+    getRoundTripTime: () => 1_000,
+  };
+  const transport = { tls: { name: undefined }, proxyHeader: undefined };
+  expect(await runHealthCheck(distant, transport)).toBe("");
+});

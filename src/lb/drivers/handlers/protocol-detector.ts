@@ -41,7 +41,8 @@ export class ProtocolDetector {
     const address = getAddressKey(target);
     if (this.#respondsToHttp.get(address) === true) return;
     this.#respondsToHttp.delete(address);
-    await this.check(target);
+    // Nothing waits for this check, so it can allow for any distance.
+    await this.check({ ...target, getRoundTripTime: () => undefined });
   }
 
   /** Forgets all other addresses, because a different service may start there. */

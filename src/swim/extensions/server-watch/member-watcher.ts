@@ -1,5 +1,5 @@
 import type { CancelTimer } from "../../../base/time/timers.js";
-import type { Instant } from "../../../base/units.js";
+import type { Instant, Millis } from "../../../base/units.js";
 import type { SwimContext } from "../../context.js";
 import { isDeadOrLeft, type SwimMember } from "../../members/member.js";
 import { ConnectionWatcher } from "../crash-detection/connection-watcher.js";
@@ -79,6 +79,11 @@ export class MemberWatcher {
     if (!this.#refusals.has(name) && !this.#pinger.isUnresponsive(name)) return false;
     const member = this.#ctx.members.get(name);
     return this.#watched.has(name) && member !== undefined && !isDeadOrLeft(member);
+  }
+
+  /** Returns the round-trip time of the last ping that `name` acked at its current address. */
+  getRtt(name: string): Millis | undefined {
+    return name === this.#ctx.local.name ? 0 : this.#pinger.getLatestRtt(name);
   }
 
   #handleRefusal(now: Instant, { name }: SwimMember): void {

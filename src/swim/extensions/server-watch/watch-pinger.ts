@@ -68,6 +68,11 @@ export class WatchPinger {
    * pings all targets, because an idle iterator retains each hash table that its map has replaced.
    */
   #rotation: Iterator<PingTarget, undefined> | undefined;
+  /**
+   * The latest round-trip times. An entry lasts as long as a member's record has that address, because
+   * the service of a failed member is still health-checked after the pings have stopped.
+   */
+  readonly #latestRtts = new WeakMap<Address, Millis>();
   #isTicking = false;
   /** The time at which the local process last resumed after a pause. */
   #resumedAt: Instant = Number.NEGATIVE_INFINITY;
@@ -81,6 +86,11 @@ export class WatchPinger {
 
   isUnresponsive(name: string): boolean {
     return this.#targets.get(name)?.isUnresponsive === true;
+  }
+
+  getLatestRtt(name: string): Millis | undefined {
+    const member = this.#ctx.members.get(name);
+    return member && this.#latestRtts.get(member.address);
   }
 
   /** Replaces the watched members. Those that remain keep their state. */
@@ -146,6 +156,7 @@ export class WatchPinger {
 
   #handleAck(now: Instant, target: PingTarget, seq: number, sentAt: Instant): void {
     target.rtt.addSample(now - sentAt);
+    if (target.address !== undefined) this.#latestRtts.set(target.address, now - sentAt);
     this.#forgetPings(target, target.unacked.findIndex((ping) => ping.seq === seq) + 1);
     this.#setUnresponsive(target, false);
     this.#listener.handleAck(target.name);

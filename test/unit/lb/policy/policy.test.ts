@@ -309,7 +309,7 @@ describe("Policy: suspect members", () => {
     const decision = harness.setMembers(suspected(1));
     expect(readyNodes(decision)).toHaveLength(8);
     expect(decision.checkTargets).toEqual([
-      { pool: "web", ip: "10.0.0.1", port: 80, probe: tcpCheck },
+      { pool: "web", node: "web1", ip: "10.0.0.1", port: 80, probe: tcpCheck },
     ]);
     harness.checkResults.set("10.0.0.1:80", "no");
     expect(serverStates(harness.decide())).toContain("web1 drain suspected");
@@ -631,7 +631,7 @@ describe("Policy: health checks", () => {
     const decision = harness.setMembers(withChanges(members, { web1: { status: "failed" } }));
     expect(serverStates(decision)).toContain("web1 drain failed");
     expect(decision.checkTargets).toEqual([
-      { pool: "web", ip: "10.0.0.1", port: 80, probe: tcpCheck },
+      { pool: "web", node: "web1", ip: "10.0.0.1", port: 80, probe: tcpCheck },
     ]);
     setResults(harness, "no", 1, 1);
     expect(serverStates(harness.decide())).toContain("web1 out failed");
