@@ -18,6 +18,7 @@ import type { Coordinate, CoordinateCounters } from "./coordinate.js";
 import type { SerfCounters } from "./counters.js";
 import type { SerfOutput } from "./events.js";
 import { SeedJoiner, type SeedJoinerOptions } from "./extensions/seed-joiner.js";
+import { StateAnnouncer } from "./extensions/state-announcer.js";
 import { broadcastLeave, joinCluster, leaveCluster } from "./join-leave.js";
 import { KeyManager } from "./key-manager.js";
 import {
@@ -67,6 +68,7 @@ export class Serf {
 
   readonly #ctx: SerfContext;
   readonly #keyManager: KeyManager;
+  readonly #stateAnnouncer: StateAnnouncer;
   /**
    * Direct references to the fields of `#ctx` that are used for every packet. Saving the
    * indirection speeds up simulations with thousands of nodes.
@@ -86,6 +88,7 @@ export class Serf {
     this.counters = ctx.counters;
     this.#ctx = ctx;
     this.#keyManager = new KeyManager(ctx);
+    this.#stateAnnouncer = new StateAnnouncer(ctx);
     this.#timers = ctx.timers;
     this.#swim = ctx.swim;
     this.#localState = ctx.localState;
@@ -216,6 +219,7 @@ export class Serf {
   setTags(now: Instant, tags: ReadonlyMap<string, string>, done: CommandCallback): void {
     const { config, localState, swim, timers } = this.#enter(now);
     this.validateTags(tags);
+    this.#stateAnnouncer.handleTagChange(now, localState.tags, tags);
     localState.tags = new Map(tags);
     swim.updateMeta(now, config.broadcastTimeout, (inTime) => {
       const error = inTime ? undefined : "timeout waiting for update broadcast";
