@@ -29,11 +29,14 @@ interface TimedResponse {
 
 export type ReachabilityResponses = ReadonlyMap<string, TimedResponse>;
 
-/** Time allowed for a member to probe an address and respond. */
+/** Time allowed for a member to respond. */
 const queryTimeout = 3_000;
 
+/** Time allowed for a member to probe an address, which takes up to 2.5 s, and respond. */
+const probeQueryTimeout = 4_500;
+
 /** Time allowed for the agent to resolve and probe its seeds. */
-const seedProbeTimeout = 20_000;
+const seedProbeTimeout = 22_000;
 
 /**
  * Maximum number of queries for one member's application problems. Each response holds only a few.
@@ -74,7 +77,7 @@ export class PeerDiagnosticsClient {
   diagnosePath(node: string): Promise<PathDiagnosis | undefined> {
     const path =
       this.#paths.get(node) ??
-      this.#request("reach", { node }).then((answer) =>
+      this.#request("reach", { node }, probeQueryTimeout).then((answer) =>
         answer?.reach ? { ...answer, reach: answer.reach } : undefined,
       );
     this.#paths.set(node, path);
@@ -182,6 +185,7 @@ export class PeerDiagnosticsClient {
     const query = {
       ...createQuery(names, reachabilityQueryName),
       payload: JSON.stringify(request),
+      timeout: request.node === undefined ? queryTimeout : probeQueryTimeout,
     };
     const sentAt = Date.now();
     await queryMembers(this.#agent, query, (reply) => {

@@ -27,11 +27,17 @@ export interface ReachabilityProbeOptions {
   readonly timeout: Millis;
 }
 
-/** Ping timeout, kept short because an operator is waiting for the result. */
-export const reachabilityProbeTimeout: Millis = 900;
+/**
+ * A TCP ping needs two round trips. This allows for a second each, or for 600 ms each and a SYN that
+ * is retransmitted after a second. The `doctor` of earlier releases waits only 3 s for the result.
+ */
+export const reachabilityProbeTimeout: Millis = 2_500;
 
-/** Number of UDP pings, spread evenly over the timeout to tolerate packet loss. */
+/** Number of UDP pings, which are repeated to tolerate packet loss. */
 const udpAttempts = 3;
+
+/** The pings are spread over this share of the timeout, which leaves time for the last one's ack. */
+const udpSendShare = 1 / 3;
 
 /** The result of probing the path to a member. */
 interface NetworkPathProbeResult {
@@ -146,9 +152,12 @@ function pingOverUdp({
         finish(classifySocketError(error));
         return;
       }
+      const sendPeriod = udpSendShare * timeout;
       for (let i = 0; i < udpAttempts; i += 1) {
-        timers.push(setTimeout(send, (i * timeout) / udpAttempts));
+        timers.push(setTimeout(send, (i * sendPeriod) / udpAttempts));
       }
+      // Only silence needs the whole timeout.
+      timers.push(setTimeout(() => errorResult && finish(errorResult), sendPeriod));
     });
   });
 }

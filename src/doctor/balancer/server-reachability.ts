@@ -9,7 +9,7 @@ import {
   type ListeningSocket,
   readListeningSockets,
 } from "../../system/listening-sockets.js";
-import { probeSocket } from "../../system/probe.js";
+import { probeSocketInPhases } from "../../system/probe.js";
 import { isRemoteHost } from "../cluster/loopback.js";
 import {
   createHostRemediationStep,
@@ -49,6 +49,7 @@ export interface ServerCheckDeps {
  */
 const nonTcpAddress = /^(\/|unix:|[\w+]+@)/;
 
+/** Allows for a slow round trip and a SYN that is retransmitted after a second. */
 const dialTimeout = 2_000;
 
 /** Maximum number of concurrent connection attempts. */
@@ -302,13 +303,18 @@ function formatNotListening(port: number): string {
 
 /** Opens a TCP connection without sending data and classifies the result. */
 function dial(host: string, port: number): Promise<DialResult> {
-  const watch = (socket: Socket): Promise<DialResult> =>
+  const watch = (socket: Socket, connectTime: number): Promise<DialResult> =>
     new Promise((resolve) => {
-      setTimeout(() => resolve("answers"), closeDetectionDelay);
+      // A close takes another round trip to arrive.
+      setTimeout(() => resolve("answers"), connectTime + closeDetectionDelay);
       socket.once("data", () => resolve("answers"));
       socket.once("close", () => resolve("closed"));
     });
-  return probeSocket({ host, port }, dialTimeout, watch).catch(classifySocketError);
+  const timeouts = {
+    connect: dialTimeout,
+    exchange: (connectTime: number) => connectTime + dialTimeout,
+  };
+  return probeSocketInPhases({ host, port }, timeouts, watch).catch(classifySocketError);
 }
 
 function suggestRestartOrRemoval(node: string): RemediationStep {

@@ -1,6 +1,6 @@
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
-import { createServer, type Server } from "node:net";
+import { createServer, type Server, Socket } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { createPathProber } from "../../../../src/agent/net/path-check.js";
 import { probeNetworkPath } from "../../../../src/agent/net/reachability-probe.js";
@@ -58,6 +58,16 @@ async function listen(server: Server, ip = "127.0.0.1", port = 0): Promise<numbe
   return typeof address === "object" && address !== null ? address.port : 0;
 }
 
+/** Forwards each connection to a local port, starting after `delay` ms. */
+function createTcpRelay(port: number, delay = 0): Server {
+  return createServer((socket) => {
+    const upstream = new Socket();
+    setTimeout(() => socket.pipe(upstream.connect(port, "127.0.0.1")).pipe(socket), delay);
+    socket.on("error", () => upstream.destroy());
+    upstream.on("error", () => socket.destroy());
+  });
+}
+
 test("gets acks over TCP and UDP from members with and without encryption", async () => {
   const plain = await startMember("plain", "127.0.0.1");
   const encrypted = await startMember("sealed", "127.0.0.1", { keyring: key(1) });
@@ -83,6 +93,13 @@ test("reports that neither TCP nor UDP pings get a reply when the encryption key
   expect(await Promise.all(probes)).toMatchObject([mute, mute, mute]);
 });
 
+test("waits for a TCP ack that takes two round trips of 600 ms", async () => {
+  const member = await startMember("a", "127.0.0.1");
+  const port = await listen(createTcpRelay(member.address.port, 1_200));
+  const { reach } = await prober.probePeer({ ip: member.address.ip, port });
+  expect(reach.tcp).toBe("answers");
+});
+
 test("reports TCP and UDP as refused for a closed port", async () => {
   const port = closedPort;
   const result = await probe({ ip: parseTestIp("127.0.0.1"), port });
@@ -99,13 +116,7 @@ test("reports UDP as silent and TCP as answering when only UDP is dropped", asyn
   const { port } = member.address;
   // TCP is proxied to the member. UDP goes to a socket that never replies, like a firewall that
   // drops packets.
-  const { connect } = await import("node:net");
-  const relay = createServer((socket) => {
-    const upstream = connect(port, "127.0.0.1");
-    socket.pipe(upstream).pipe(socket);
-    socket.on("error", () => upstream.destroy());
-    upstream.on("error", () => socket.destroy());
-  });
+  const relay = createTcpRelay(port);
   const ip = freshIp();
   const relayed = await listen(relay, ip, gossipPort);
   const blackhole = createSocket("udp4").bind(relayed, ip);
