@@ -188,8 +188,9 @@ export class NameConflictResolver {
   }
 
   #probeRemote(now: Instant, { claimants }: Resolution, done: NameProbeCallback): void {
-    const { swim } = this.#ctx;
-    swim.nameProbe.probe(now, swim.local.name, claimants.remote, done);
+    const { config, swim } = this.#ctx;
+    // A node that has just started does not know yet how distant the other one may be.
+    swim.nameProbe.probe(now, swim.local.name, claimants.remote, done, config.timing.probeInterval);
   }
 }
 

@@ -116,13 +116,14 @@ export class Prober {
   }
 
   #handleAck(now: Instant, probe: Probe, payload: Bytes | undefined, from: Address): void {
-    const { config, delegate, host } = this.#ctx;
+    const { config, delegate, host, nameProbe } = this.#ctx;
     const rtt = now - probe.sentAt;
+    const viaRelay = probe.relays.some(({ address }) => isSameAddress(address, from));
+    if (!viaRelay) nameProbe.rttPeak.addSample(rtt);
     if (!probe.indirect && rtt <= config.timing.probeTimeout) {
       host.observe?.({ kind: "acked", node: probe.target.name, rtt });
       delegate.handleRoundTrip(probe.target, rtt, payload);
     } else {
-      const viaRelay = probe.relays.some(({ address }) => isSameAddress(address, from));
       reportProbe(this.#ctx, now, probe, viaRelay ? "helped" : "late");
     }
     this.#finishProbe(now, probe, -1);

@@ -167,14 +167,17 @@ export class Swim {
     joinKnownMember(this.#ctx, now, peer, done);
   }
 
-  /** Calls `onAck` if a node with the peer's name responds at its address within a probe interval. */
+  /**
+   * Calls `onAck` if a node with the peer's name responds at its address. Each of the two round trips
+   * may take a probe interval.
+   */
   pingOverTcp(
     now: Instant,
     { address, name }: Pick<SwimMember, "name" | "address">,
     onAck: (now: Instant) => void,
   ): void {
     const { config, sender, streams } = this.#ctx;
-    const deadline = now + config.timing.probeInterval;
+    const deadline = now + 2 * config.timing.probeInterval;
     streams.dial(address, sender.anonymousPing(0, name), deadline, (time, outcome) => {
       if (outcome.kind === "ack") onAck(time);
     });

@@ -255,7 +255,7 @@ export class NameReclaimer {
     attempt: ReclaimAttempt,
     stalePeers: readonly StalePeer[],
   ): void {
-    const { swim } = this.#ctx;
+    const { config, swim } = this.#ctx;
     const addresses = new Map(stalePeers.map(({ address }) => [formatAddress(address), address]));
     const probed = [...addresses.values()].slice(0, maxProbedAddresses);
     if (attempt.polls > 1) {
@@ -266,14 +266,16 @@ export class NameReclaimer {
     let remaining = probed.length;
     let settled = false;
     for (const address of probed) {
-      swim.nameProbe.probe(now, swim.local.name, address, (time, responded) => {
+      const onResult = (time: Instant, responded: boolean): void => {
         remaining -= 1;
         if (settled) return;
         if (responded) {
           settled = true;
           this.#resolveConflict(time, this.#getOrAddConflict(time, address, attempt));
         } else if (remaining === 0) this.#release(time, attempt, stalePeers);
-      });
+      };
+      // The leave would evict a live node, so it gets as much time as the failure detector allows.
+      swim.nameProbe.probe(now, swim.local.name, address, onResult, config.timing.probeInterval);
     }
   }
 

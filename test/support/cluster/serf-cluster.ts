@@ -292,6 +292,13 @@ export class SerfCluster {
     });
   }
 
+  /** Adds `roundTrip` to the links between two groups of nodes. */
+  separate(near: readonly ClusterNode[], far: readonly ClusterNode[], roundTrip: Millis): void {
+    const toIndex = ({ host }: ClusterNode): number => host.index;
+    const links = { from: near.map(toIndex), to: far.map(toIndex), both: true };
+    this.#world.network.injectFault(this.now, { kind: "delay", extra: roundTrip / 2, ...links });
+  }
+
   healPartition(): void {
     this.partition();
   }

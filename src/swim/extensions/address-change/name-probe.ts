@@ -4,6 +4,10 @@ import type { PingMessage } from "../../../wire/swim-messages.js";
 import { pickRandomAlivePeers, type SwimBaseContext } from "../../base-context.js";
 import type { PacketSender } from "../../transport/packet-sender.js";
 import type { StreamManager } from "../../transport/stream-manager.js";
+import { RttPeak } from "./rtt-peak.js";
+
+/** The factor by which the default timeout exceeds the longest recent round trip. */
+const rttMargin = 1.5;
 
 /**
  * Called exactly once: with true on the first ack, or with false if none arrives in time. `source`
@@ -25,6 +29,8 @@ type NameProbeDeps = SwimBaseContext & {
  * UDP and through `indirectChecks` relays, in case only our own route to the address is broken.
  */
 export class NodeIdentityProbe {
+  /** The failure detector records its round trips here. They show how distant a node may be. */
+  readonly rttPeak = new RttPeak();
   readonly #ctx: NameProbeDeps;
   /**
    * Completion callbacks of the probes in flight, keyed by sequence number. There are at most two
@@ -48,7 +54,7 @@ export class NodeIdentityProbe {
     name: string,
     address: Address,
     done: NameProbeCallback,
-    timeout: Millis = this.#ctx.config.timing.gossipInterval,
+    timeout: Millis = this.#getDefaultTimeout(),
   ): void {
     const { acks, config, host, sender, streams } = this.#ctx;
     const { indirectChecks } = config.timing;
@@ -85,6 +91,12 @@ export class NodeIdentityProbe {
     const { address, name } = this.#ctx.local;
     if (sourceNode !== name || !isSameAddress(address, { ip: sourceIp, port: sourcePort })) return;
     this.#pending.get(seq)?.(now, false);
+  }
+
+  /** A node that has moved waits this long, so the timeout is as short as the network allows. */
+  #getDefaultTimeout(): Millis {
+    const { gossipInterval, probeInterval } = this.#ctx.config.timing;
+    return Math.max(gossipInterval, Math.min(rttMargin * this.rttPeak.value, probeInterval));
   }
 }
 
