@@ -2,6 +2,7 @@ import type { AgentKind } from "../../test/support/harness/agent-process.js";
 import { pause } from "../../test/support/harness/waiting.js";
 import type { Host, Network } from "../../test/traffic/support/network.js";
 import { withCpuLock } from "./cpu-lock.js";
+import type { Impairment } from "./impairments.js";
 import { withNetwork } from "./network.js";
 import type { StartProxy } from "./proxies.js";
 import { ProxyCluster, signalServer } from "./proxy-cluster.js";
@@ -12,6 +13,7 @@ export type Fault = "kill" | "freeze" | "vanish";
 
 export interface RemovalOptions {
   readonly fault: Fault;
+  readonly impair: Impairment;
   readonly startProxy: StartProxy;
   readonly rounds: number;
   readonly kinds: readonly AgentKind[];
@@ -28,7 +30,7 @@ const warmUpMillis = 3_000;
  * implementation has its own cluster, and they take turns.
  */
 export function measureRemoval(options: RemovalOptions, results: Results): Promise<void> {
-  const { fault, kinds, rounds, startProxy } = options;
+  const { fault, impair, kinds, rounds, startProxy } = options;
   // Every round uses a new host, because flap damping would keep a single one out of rotation.
   const hostsPerCluster = permanentHosts + rounds;
   return withNetwork(kinds.length * hostsPerCluster, async (network) => {
@@ -47,7 +49,8 @@ export function measureRemoval(options: RemovalOptions, results: Results): Promi
         }
       }
     };
-    await run([]);
+    const stopImpairment = await impair(network);
+    await run([]).finally(stopImpairment);
   });
 }
 

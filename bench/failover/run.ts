@@ -8,7 +8,8 @@ import { parseInteger } from "../peers/options.js";
 import { countFalseRemovals } from "./false-removals.js";
 import { measureIdleCost } from "./idle-cost.js";
 import {
-  delayPackets,
+  addDistance,
+  addJitter,
   dropPackets,
   type Impairment,
   noImpairment,
@@ -17,7 +18,7 @@ import {
 import { measureLargePool } from "./large-pool.js";
 import { measureMemberFailed } from "./member-failed.js";
 import { type StartProxy, startHaproxy, startNginx } from "./proxies.js";
-import { type Fault, measureRemoval } from "./removal.js";
+import { type Fault, measureRemoval, type RemovalOptions } from "./removal.js";
 import { Results } from "./results.js";
 
 export const failoverUsage = `  failover [--only NAME,...] [--rounds 10] [--minutes 10] [--servers 60]
@@ -47,7 +48,11 @@ const scenarios: Readonly<Record<string, Scenario>> = {
   kill: { title: "HAProxy, server killed", run: removal("kill") },
   vanish: { title: "HAProxy, host vanished", run: removal("vanish") },
   freeze: { title: "HAProxy, host frozen", run: removal("freeze") },
-  nginx: { title: "nginx, host vanished", run: removal("vanish", startNginx) },
+  nginx: { title: "nginx, host vanished", run: removal("vanish", { startProxy: startNginx }) },
+  distant: {
+    title: "HAProxy, host vanished, 250 ms round trip",
+    run: removal("vanish", { impair: addDistance }),
+  },
   "failed-10": {
     title: "member-failed, 10 members",
     run: (settings, results) => measureMemberFailed(10, settings, results),
@@ -59,7 +64,7 @@ const scenarios: Readonly<Record<string, Scenario>> = {
   },
   healthy: { title: "Healthy servers", run: falseRemovals(noImpairment) },
   loss: { title: "Healthy servers, 2% packet loss", run: falseRemovals(dropPackets) },
-  delay: { title: "Healthy servers, 50 ± 20 ms delay", run: falseRemovals(delayPackets) },
+  delay: { title: "Healthy servers, 50 ± 20 ms delay", run: falseRemovals(addJitter) },
   idle: {
     title: "Idle CPU usage and traffic per member",
     run: (settings, results) => measureIdleCost(settings, results),
@@ -132,10 +137,10 @@ function parseOptions(args: readonly string[]): { names: string[]; settings: Set
   return { names, settings };
 }
 
-function removal(fault: Fault, startProxy?: StartProxy): Scenario["run"] {
+function removal(fault: Fault, overrides: Partial<RemovalOptions> = {}): Scenario["run"] {
   return (settings, results) =>
     measureRemoval(
-      { ...settings, fault, startProxy: startProxy ?? settings.startHaproxy },
+      { ...settings, fault, impair: noImpairment, startProxy: settings.startHaproxy, ...overrides },
       results,
     );
 }

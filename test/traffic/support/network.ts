@@ -192,6 +192,12 @@ export class Network {
   }
 }
 
+/** Runs a command on a host, and throws if it fails. */
+export function runOn({ within }: Host, command: readonly string[], input = ""): void {
+  const [program = "", ...args] = [...within, ...command];
+  execFileSync(program, args, { input: `${input}\n` });
+}
+
 /** Runs `ip` commands as a batch, optionally in a namespace, and returns their output. */
 function runIpBatch(commands: readonly string[], name?: string): string {
   const within = name === undefined ? [] : ["-n", name];
