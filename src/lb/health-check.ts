@@ -4,7 +4,7 @@ import type { Socket } from "node:net";
 import { setImmediate as nextLoopIteration } from "node:timers/promises";
 import { getErrnoCode } from "../base/system-errors.js";
 import type { Millis } from "../base/units.js";
-import { ProbeTimeoutError, probeSocketInPhases } from "../system/probe.js";
+import { ProbeTimeoutError, probeSocket } from "../system/probe.js";
 import { getAttemptTimeouts } from "./check-timeouts.js";
 import type { HealthCheckTarget } from "./policy/decision.js";
 import { SocketWrapper } from "./socket-wrapper.js";
@@ -99,7 +99,7 @@ async function attemptCheck(
   await waitForTurn();
   const address = { host: ip, port, signal };
   const timeouts = getAttemptTimeouts(target, transport.tls !== undefined);
-  return probeSocketInPhases(address, timeouts, exchange).catch(classifyError);
+  return probeSocket(address, timeouts, exchange).catch(classifyError);
 }
 
 /** Resolves when the newest waiting attempt may start. The callers limit how many can wait. */

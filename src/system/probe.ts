@@ -16,21 +16,10 @@ export interface PhaseTimeouts {
 }
 
 /**
- * Connects, runs `exchange` and closes the connection. Rejects with the socket's error, or if the
- * whole probe takes longer than `timeout`.
+ * Connects, runs `exchange` and closes the connection. Rejects with the socket's error, or if either
+ * phase takes too long. Only the timeout of the exchange is a {@link ProbeTimeoutError}.
  */
-export function probeSocket<T>(
-  target: NetConnectOpts,
-  timeout: Millis,
-  exchange: (socket: Socket) => Promise<T>,
-): Promise<T> {
-  const socket = connect(target);
-  const result = once(socket, "connect").then(() => exchange(socket));
-  return settleAndDestroy(socket, timeout, result);
-}
-
-/** Like {@link probeSocket}. Only the timeout of the exchange is a {@link ProbeTimeoutError}. */
-export async function probeSocketInPhases<T>(
+export async function probeSocket<T>(
   target: NetConnectOpts,
   timeouts: PhaseTimeouts,
   exchange: (socket: Socket, connectTime: Millis) => Promise<T>,
@@ -51,12 +40,15 @@ export async function probeSocketInPhases<T>(
 
 /** Connects without sending data. Returns the error if the attempt fails or times out. */
 export function tryConnect(target: NetConnectOpts, timeout = maxTimerDelay): Promise<unknown> {
-  return probeSocket(target, timeout, async () => undefined).catch((error: unknown) => error);
+  const socket = connect(target);
+  const connected = once(socket, "connect").then(() => undefined);
+  return settleAndDestroy(socket, timeout, connected).catch((error: unknown) => error);
 }
 
 /**
  * Sends a GET request over a new connection and passes the response to `read`. Redirects are not
- * followed, and TLS certificates are not verified. Rejects like {@link probeSocket}.
+ * followed, and TLS certificates are not verified. Rejects with the request's error or with
+ * {@link ProbeTimeoutError}.
  */
 export async function probeUrl<T>(
   url: string,

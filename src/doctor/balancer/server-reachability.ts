@@ -9,7 +9,7 @@ import {
   type ListeningSocket,
   readListeningSockets,
 } from "../../system/listening-sockets.js";
-import { probeSocketInPhases } from "../../system/probe.js";
+import { probeSocket } from "../../system/probe.js";
 import { isRemoteHost } from "../cluster/loopback.js";
 import {
   createHostRemediationStep,
@@ -314,7 +314,7 @@ function dial(host: string, port: number): Promise<DialResult> {
     connect: dialTimeout,
     exchange: (connectTime: number) => connectTime + dialTimeout,
   };
-  return probeSocketInPhases({ host, port }, timeouts, watch).catch(classifySocketError);
+  return probeSocket({ host, port }, timeouts, watch).catch(classifySocketError);
 }
 
 function suggestRestartOrRemoval(node: string): RemediationStep {

@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { createServer } from "node:net";
 import { setImmediate as nextLoopIteration } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
-import { probeSocketInPhases } from "../../../src/system/probe.js";
+import { probeSocket } from "../../../src/system/probe.js";
 
 async function listen() {
   const server = createServer((socket) => socket.on("error", () => {}).resume());
@@ -17,11 +17,7 @@ test("accepts a connection that was established while the process was blocked", 
   const address = await listen();
   // Timers are the next phase of the event loop, so the overdue ones run before the socket is polled.
   await nextLoopIteration();
-  const result = probeSocketInPhases(
-    address,
-    { connect: 5, exchange: () => 5 },
-    async () => "connected",
-  );
+  const result = probeSocket(address, { connect: 5, exchange: () => 5 }, async () => "connected");
   await new Promise(process.nextTick);
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 50);
   expect(await result).toBe("connected");
@@ -29,12 +25,12 @@ test("accepts a connection that was established while the process was blocked", 
 
 test("fails after the connect timeout if no connection is established", async () => {
   const address = { host: "unanswered.invalid", port: 80, lookup: () => {} };
-  await expect(probeSocketInPhases(address, shortConnect, async () => {})).rejects.toThrow(
+  await expect(probeSocket(address, shortConnect, async () => {})).rejects.toThrow(
     "not connected after 10ms",
   );
 });
 
 test("does not apply the connect timeout to the exchange", async () => {
   const exchange = () => new Promise((resolve) => setTimeout(resolve, 50, "done"));
-  expect(await probeSocketInPhases(await listen(), shortConnect, exchange)).toBe("done");
+  expect(await probeSocket(await listen(), shortConnect, exchange)).toBe("done");
 });
