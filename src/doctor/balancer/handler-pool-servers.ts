@@ -1,6 +1,6 @@
 import { groupBy, indexBy } from "../../base/collections.js";
 import { pluralize } from "../../base/text/format-text.js";
-import { formatServiceLabel, selectServiceTag } from "../../lb/model/emptied-service.js";
+import { formatServiceLabel, selectReportingTag } from "../../lb/model/emptied-service.js";
 import type { TagSelector } from "../../lb/model/selector.js";
 import type { PoolStatus, ServerStatus } from "../../lb/report/status.js";
 import { downgradeToWarning, type Finding, FindingCollector } from "../finding.js";
@@ -23,7 +23,7 @@ export async function checkHandlerPoolServers(
   selector: TagSelector,
   deps: ServerCheckDeps,
 ): Promise<readonly Finding[]> {
-  const tag = selectServiceTag(selector);
+  const tag = selectReportingTag(selector);
   const members = indexBy(deps.members, (member) => member.name);
   const services = groupBy(
     servers.filter(({ desired }) => desired?.admission === "ready"),

@@ -1,5 +1,5 @@
 import { isDrainingOrInMaintenance, type Member } from "../../base/cluster/member.js";
-import { formatServiceLabel, selectServiceTag } from "../../lb/model/emptied-service.js";
+import { formatServiceLabel, selectReportingTag } from "../../lb/model/emptied-service.js";
 import { matchesSelector, type TagSelector } from "../../lb/model/selector.js";
 import type { PoolStatus, ServiceHealth } from "../../lb/report/status.js";
 
@@ -13,7 +13,7 @@ export function isPlannedOutage(
   selector: TagSelector,
   members: readonly Member[],
 ): boolean {
-  const tag = selectServiceTag(selector);
+  const tag = selectReportingTag(selector);
   const belongsToService = ({ tags }: Member): boolean =>
     matchesSelector(selector, tags) &&
     (label === undefined || label === formatServiceLabel(tag, tags.get(tag) ?? ""));

@@ -17,7 +17,7 @@ export function findEmptiedService(
   servers: readonly DesiredServer[],
   isUsable: (node: string) => boolean,
 ): string | undefined {
-  const tag = selectServiceTag(selector);
+  const tag = selectReportingTag(selector);
   const service = servers.find((server) => server.node === node)?.tags.get(tag);
   if (service === undefined) return undefined;
   const hasOtherServer = servers.some(
@@ -31,10 +31,11 @@ export function formatServiceLabel(tag: string, value: string): string {
 }
 
 /**
- * Returns the tag that distinguishes the services. That is `role`, which scripts get as a field of its
- * own, unless the selector lists the values of another tag instead, as in `app in (shop|blog)`.
+ * Returns the tag by which reports group a pool's members into services. That is `role`, which scripts
+ * get as a field of its own, unless the selector lists the values of another tag instead, as in
+ * `app in (shop|blog)`. It has no effect on the rotation, whose safeguards always count by `role`.
  */
-export function selectServiceTag({ terms }: TagSelector): string {
+export function selectReportingTag({ terms }: TagSelector): string {
   const required = terms.filter(({ negated }) => !negated);
   if (required.some(({ tag }) => tag === "role")) return "role";
   return required.find(({ values }) => values !== undefined && values.size > 1)?.tag ?? "role";

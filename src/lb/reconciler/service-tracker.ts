@@ -7,7 +7,7 @@ import {
   getServerDegradation,
   indexPoolServers,
 } from "../model/desired-state.js";
-import { formatServiceLabel, selectServiceTag } from "../model/emptied-service.js";
+import { formatServiceLabel, selectReportingTag } from "../model/emptied-service.js";
 import type { LiveServer } from "../model/live-state.js";
 import { matchesSelector, type TagSelector } from "../model/selector.js";
 import { classifyServer, judgeService } from "../model/service-health.js";
@@ -68,7 +68,7 @@ export class ServiceTracker {
     live: readonly LiveServer[],
     { desired, proxy, view }: ServiceInputs,
   ): readonly JudgedService[] {
-    const { selector, tag } = this.#findServiceTag() ?? {};
+    const { selector, tag } = this.#findReportingTag() ?? {};
     const getRole = (tags: ReadonlyMap<string, string> | undefined): string =>
       (tag && tags?.get(tag)) ?? "";
     const wanted = indexPoolServers(desired, pool.name);
@@ -111,10 +111,10 @@ export class ServiceTracker {
   }
 
   /** Returns undefined unless this is the handler pool, which is its balancer's only pool. */
-  #findServiceTag(): { selector: TagSelector; tag: string } | undefined {
+  #findReportingTag(): { selector: TagSelector; tag: string } | undefined {
     const { pools, proxy } = this.#config;
     const selector = proxy.kind === "handlers" ? pools[0]?.select : undefined;
-    return selector && { selector, tag: selectServiceTag(selector) };
+    return selector && { selector, tag: selectReportingTag(selector) };
   }
 }
 
