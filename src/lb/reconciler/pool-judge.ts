@@ -5,6 +5,7 @@ import {
   type DesiredPool,
   type DesiredServer,
   type DesiredState,
+  getServerDegradation,
   receivesTraffic,
 } from "../model/desired-state.js";
 import type { LiveServer } from "../model/live-state.js";
@@ -52,7 +53,7 @@ export interface PoolMembership {
   readonly isMissing: boolean;
   /** Whether the desired state lists the member, and takes it out of rotation. */
   readonly isRemoved: boolean;
-  /** Whether the member takes the pool's requests or is about to. */
+  /** Whether the member takes the pool's requests or is about to, other than as a last resort. */
   readonly isUsable: boolean;
 }
 
@@ -161,6 +162,7 @@ export class PoolJudge {
       judgement = { verdict: "pending", reason: "a static server still sends it requests" };
     }
     const desired = current?.facts.desired;
+    const isFailing = desired !== undefined && getServerDegradation(desired) === "failing";
     const isExpected =
       (selected !== undefined || desired?.admission === "ready") && desired?.weight !== 0;
     return {
@@ -173,6 +175,7 @@ export class PoolJudge {
       isRemoved: servers.some(({ facts }) => facts.desired && facts.desired.admission !== "ready"),
       isUsable:
         (state === "serving" || desired?.admission === "ready") &&
+        !isFailing &&
         judgement.verdict !== "down" &&
         judgement.verdict !== "standby",
     };

@@ -191,6 +191,19 @@ describe("drain responses", () => {
     expect(emptied).toEqual([undefined, ["web"]]);
   });
 
+  test.for([
+    ["failing", ["web"]],
+    ["slow", undefined],
+  ])("if only a %s server remains, the emptied pools are %j", async ([degraded, emptied]) => {
+    const harness = await createSyncedBalancer(["web1", "web2"]);
+    const tags = new Map(Object.entries({ role: "web", state: "starting", degraded }));
+    harness.setMember("web1", { tags });
+    harness.setMember("web2", draining);
+    await harness.host.advance(5_000);
+    expect(harness.proxy.ready).toEqual(["web1"]);
+    expect(harness.balancer.drainStatus("web2").emptied).toEqual(emptied);
+  });
+
   test("names at most three emptied pools, so that the response fits in a packet", async () => {
     const [pool] = sampleBalancer().pools;
     const pools = ["a", "b", "c", "d"].map((name) => ({ ...pool, name }));
