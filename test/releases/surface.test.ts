@@ -15,12 +15,14 @@ const baseline = join(root, "test/fixtures/baseline");
 let json: JsonSurface;
 let observed: readonly string[];
 let samples: ReadonlyMap<string, unknown>;
+let clusterStatus: string;
 
 beforeAll(async () => {
   json = deriveJsonSurface(root);
   if (!(await hasFullLoopbackRange())) return;
   await withAgent(root, async (agent) => {
     observed = await observeSurface(agent);
+    clusterStatus = (await agent.run(["lb", "status", "-all"], agent.clientEnv)).stdout;
     samples = await sampleJson(agent);
   });
 });
@@ -31,6 +33,13 @@ describe("compatibility baseline", () => {
   test("the current build still supports the released flags, settings, exit codes, RPC, HTTP routes, metrics and handler input", () => {
     requireLoopbackRange();
     expect(findLostLines(join(baseline, "surface.txt"), observed)).toEqual([]);
+  });
+
+  test("piped lb status -all prints only rows and summaries for a healthy cluster", () => {
+    requireLoopbackRange();
+    expect(clusterStatus).toMatch(
+      /^(\S+ +\S+ +wants \w+ +serves \w+ +ok\n)+(\S+: agree, 1 of 1 on \w+\n)+$/,
+    );
   });
 
   test("the current build still has every field and enum value of the released JSON", () => {

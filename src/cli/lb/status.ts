@@ -124,12 +124,11 @@ async function showClusterStatus(args: ParsedArgs, terminal: Terminal): Promise<
   const result = { balancers: rows, silent: unresponsive, groups, addresses };
   const isPiped = (await terminal.screen()) === undefined;
   print(result, () => {
-    const headlines = formatClusterHeadlines(rows);
+    // Monitors expect only rows and summaries from a healthy cluster.
+    const headlines = isPiped && !rows.some(hasTrafficProblem) ? "" : formatClusterHeadlines(rows);
     const table = formatClusterRows(rows, unresponsive);
     const summaries = [...groups.map(formatAgreement), ...addresses.map(formatVirtualIpSummary)];
-    // Scripts may read a healthy cluster's first row from the first line, and a summary from the last.
-    const start = isPiped && !rows.some(hasTrafficProblem) ? table + headlines : headlines + table;
-    return start + summaries.join("");
+    return headlines + table + summaries.join("");
   });
   const isHealthy = ({ condition, holds, ok }: BalancerRow): boolean =>
     ok && holds === 0 && condition !== "paused";

@@ -378,7 +378,6 @@ edge: agree, 2 of 2 on ${version}
       code: 0,
       stdout: `lb1  edge  wants ${version}  serves ${version}  ok
 lb2  edge  wants ${version}  serves ${version}  ok
-Traffic is not reported; run "gossipd lb status" on that host [edge on lb1, edge on lb2]
 edge: agree, 2 of 2 on ${version}
 `,
       stderr: "",
@@ -464,7 +463,6 @@ edge: agree, 2 of 2 on ${version}
 lb1  api   wants ${version}  serves nothing       failed          no\\nsocket
 lb2  edge  wants ${otherVersion}  serves ${otherVersion}  ok      2 held
 lb3 did not respond
-Traffic is not reported; run "gossipd lb status" on that host [edge on lb1, api on lb1, edge on lb2]
 api: differ, 1 of 1 on none
 edge: differ, 1 of 2 on ${version}, 1 of 2 on ${otherVersion}
 `,
