@@ -14,6 +14,7 @@ import type { ReloadResult } from "../observe/introspection-methods.js";
 import type { LeaveKind } from "../serf/snapshot/snapshot-recorder.js";
 import { wasDebuggerOpenedBySignal } from "../system/debug-signals.js";
 import { isInTerminalForeground } from "../system/processes.js";
+import { stopReadingPipes } from "../system/read-text.js";
 import { Agent } from "./agent.js";
 import { getBanner } from "./banner.js";
 import type { SupervisedApp } from "./component.js";
@@ -181,6 +182,7 @@ class AgentRunner implements SignalReceiver {
     const host = { plan, files, logs, title, exit, reload, onRpcListening, app, ownsProcess: true };
     const agent = await withErrorPrefixAsync(failedTo("start"), () => Agent.start(host));
     this.#agent = agent;
+    stopReadingPipes();
     // Honor a signal that arrived while the agent was still starting.
     if (this.#isExiting) return await agent.stop();
     await agent.listen();

@@ -16,6 +16,25 @@ export const maxProxyConfigBytes = 16 * 1_048_576;
 
 const chunkBytes = 65_536;
 
+/** What was read from pipes and devices, by path. Bounded by the paths in the configuration. */
+const pipeContents = new Map<string, Buffer>();
+let mayReadPipes = true;
+
+/**
+ * Makes all later reads of a pipe or device return its earlier contents, or fail if there are none. A
+ * running agent must not wait for a writer, because it would stop acknowledging probes.
+ */
+export function stopReadingPipes(): void {
+  mayReadPipes = false;
+}
+
+/** Returns the paths for which {@link stopReadingPipes} substitutes earlier, non-empty contents. */
+export function listConsumedPipes(): readonly string[] {
+  return [...pipeContents]
+    .filter(([path, bytes]) => bytes.length > 0 && getPathKind(path) === "other")
+    .map(([path]) => path);
+}
+
 /**
  * Reads one of gossipd's input files, which may be a pipe. See {@link decodeFileText} for the
  * accepted encodings.
@@ -78,8 +97,19 @@ export function withFileDescriptor<T>(fd: number, use: (fd: number) => T): T {
  * Reads the bytes of a file, which may be a pipe. Throws in the same way as {@link readTextFile}.
  */
 export function readFileBytes(path: string, maxBytes: number): Buffer {
+  // O_NONBLOCK covers a file that is replaced by a FIFO right after this test.
+  if (getPathKind(path) !== "other")
+    return openAndRead(path, constants.O_RDONLY | constants.O_NONBLOCK, maxBytes);
+  if (mayReadPipes) pipeContents.set(path, openAndRead(path, constants.O_RDONLY, maxBytes));
+  const bytes = pipeContents.get(path);
+  if (bytes === undefined)
+    throw new OperatorError("not a regular file; the agent reads a pipe only at start-up");
+  return bytes;
+}
+
+function openAndRead(path: string, flags: number, maxBytes: number): Buffer {
   try {
-    return withFileDescriptor(openSync(path, "r"), (fd) => readToEnd(fd, maxBytes));
+    return withFileDescriptor(openSync(path, flags), (fd) => readToEnd(fd, maxBytes));
   } catch (error) {
     if (error instanceof OperatorError) throw error;
     throw new OperatorError(formatSystemError(error), { cause: error });

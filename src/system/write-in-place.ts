@@ -1,4 +1,13 @@
-import { constants, fsyncSync, ftruncateSync, openSync, readFileSync, writeSync } from "node:fs";
+import {
+  constants,
+  fstatSync,
+  fsyncSync,
+  ftruncateSync,
+  openSync,
+  readFileSync,
+  writeSync,
+} from "node:fs";
+import { OperatorError } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
 import { withFileDescriptor } from "./read-text.js";
 
@@ -42,10 +51,12 @@ export function planInPlaceWrites(
 
 /**
  * Overwrites or creates a file in place; see {@link planInPlaceWrites}. Throws the underlying
- * system error.
+ * system error, or {@link OperatorError} for a pipe.
  */
 export function writeFileInPlace(path: string, bytes: Bytes): void {
   withFileDescriptor(openSync(path, constants.O_RDWR | constants.O_CREAT), (fd) => {
+    // Reading a FIFO would block.
+    if (fstatSync(fd).isFIFO()) throw new OperatorError("not a regular file");
     const original = readFileSync(fd);
     try {
       overwrite(fd, bytes, original.length);

@@ -40,7 +40,7 @@ export function findUnappliedFiles(requested: AgentConfig, running: RunningState
 }
 
 function checkFile(path: string, compare: () => string | undefined): string | undefined {
-  // A pipe can be read only once, and reading it again could block the agent.
+  // What a pipe will supply at the next start is unknown.
   if (getPathKind(path) === "other") return undefined;
   const result = catchOperatorError(compare);
   if (result instanceof OperatorError)

@@ -1,5 +1,6 @@
 import { execFileSync } from "node:child_process";
 import { existsSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { agentTest } from "../../support/agent/agent-fixture.js";
 import { runCli } from "../../support/agent/agents.js";
@@ -214,6 +215,41 @@ test("logs a changed or invalid keyring file on SIGHUP, and does not read a pipe
   rmSync(path);
   execFileSync("mkfifo", [path]);
   await reloadUntil("configuration is unchanged");
+});
+
+test.for([
+  ["keyring-file", JSON.stringify([newKey])],
+  ["tags-file", '{"role":"web"}'],
+  ["config-file", '{"tags":{"role":"web"}}'],
+])(
+  "reuses what a named pipe supplied as -%s",
+  async ([flag, text], { directory, expect, start }) => {
+    const path = join(directory, "pipe");
+    execFileSync("mkfifo", [path]);
+    const [agent] = await Promise.all([start([`-${flag}=${path}`]), writeFile(path, text)]);
+    const before = await agent.cli(["members"]);
+    expect(await agent.cli(["reload"])).toEqual({
+      code: 0,
+      stdout: "Configuration reloaded\n",
+      stderr: `Warning: ${path} is a pipe, so the reload uses what was read from it at start-up.\n`,
+    });
+    expect(await agent.cli(["members"])).toEqual(before);
+  },
+);
+
+test("refuses a named pipe that it has not read at start-up", async ({
+  directory,
+  expect,
+  start,
+}) => {
+  const agent = await start([writeConfig(directory, {})]);
+  const path = join(directory, "pipe");
+  execFileSync("mkfifo", [path]);
+  writeConfig(directory, { keyring_file: path });
+  expect(await agent.cli(["reload"])).toMatchObject({
+    code: 1,
+    stdout: expect.stringContaining("reads a pipe only at start-up"),
+  });
 });
 
 runTest("requires the RPC token", async ({ expect, script }) => {

@@ -1,7 +1,9 @@
-import { accessSync, constants, readdirSync, readFileSync } from "node:fs";
+import { accessSync, constants, readdirSync } from "node:fs";
 import { join, resolve } from "node:path";
+import { runIgnoringOperatorError } from "../../../../base/errors.js";
 import { getErrnoCode } from "../../../../base/system-errors.js";
 import { trySyscall } from "../../../../system/paths.js";
+import { readRegularFile } from "../../../../system/read-text.js";
 import { ParsedHaproxyConfig } from "./parsed-config.js";
 
 /**
@@ -33,7 +35,9 @@ export function listTlsFiles(text: string): readonly string[] {
     words.filter((_, index) => words[index - 1] === keyword).flatMap(locate);
   const lists = listPaths("crt-list");
   const listed = lists
-    .flatMap((list) => trySyscall(() => readFileSync(list, "utf8"))?.match(/^[^\s#]+/gm) ?? [])
+    .flatMap(
+      (list) => runIgnoringOperatorError(() => readRegularFile(list))?.match(/^[^\s#]+/gm) ?? [],
+    )
     .flatMap(locate);
   // A path is a directory of certificates, or a certificate whose key may be in a file beside it.
   const certificates = [...listPaths("crt"), ...listed].flatMap((path) => [
