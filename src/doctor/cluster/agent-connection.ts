@@ -31,7 +31,7 @@ export async function openAgentConnection({
   const connect = () => RpcClient.connect(target);
   const agent = await connect();
   try {
-    const [members, stats] = await Promise.all([agent.members(), agent.stats()]);
+    const [members, stats] = await Promise.all([agent.gossipMembers(), agent.stats()]);
     // A Serf agent misparses everything after an unknown command, so test for support on a
     // throwaway connection.
     const probeClient = await connect();

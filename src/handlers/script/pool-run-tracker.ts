@@ -4,8 +4,10 @@ import { createDeferred } from "../../base/deferred.js";
 import { type Instant, type Millis, minutes, seconds } from "../../base/units.js";
 import { findClientProcess } from "../../system/client-process.js";
 import {
-  listProcesses,
+  isStillRunning,
+  listPids,
   type ProcessEntry,
+  readProcessEntries,
   readProcessEntrySync,
   readProcessEnvironment,
   ticksPerSecond,
@@ -66,6 +68,11 @@ export class PoolRunTracker {
   readonly #now: () => Instant;
   /** Oldest first. Bounded by the number of concurrent scripts plus {@link maxFinishedRuns}. */
   #runs: TrackedRun[] = [];
+  /**
+   * The latest search for a process that the finished runs have left. If there is none, none can appear
+   * before the next run, so all requests share the result.
+   */
+  #search: Promise<ProcessEntry | undefined> | undefined;
 
   constructor(now: () => Instant) {
     this.#now = now;
@@ -77,6 +84,7 @@ export class PoolRunTracker {
     const run = { event, child, startTicks, rawMembersRead: createDeferred() };
     this.#prune();
     this.#runs.push(run);
+    this.#search = undefined;
     return run;
   }
 
@@ -106,10 +114,26 @@ export class PoolRunTracker {
 
   async #hasBackgroundProcesses(): Promise<boolean> {
     if (this.#runs.length === 0) return false;
-    for (const entry of await listProcesses()) {
-      if ((await this.#findOrigin(entry)) !== undefined) return true;
+    this.#search ??= this.#searchHost();
+    const found = await this.#search;
+    if (found === undefined) return false;
+    // The process may have left children, so the next request searches again.
+    if (!isStillRunning(found)) this.#search = undefined;
+    return true;
+  }
+
+  async #searchHost(): Promise<ProcessEntry | undefined> {
+    const pids = listPids();
+    const found = await this.#findDescendant(pids);
+    // A process can fork and exit before the first pass has reached it.
+    return found ?? (await this.#findDescendant([...listPids()].filter((pid) => !pids.has(pid))));
+  }
+
+  async #findDescendant(pids: Iterable<number>): Promise<ProcessEntry | undefined> {
+    for (const entry of await readProcessEntries(pids)) {
+      if ((await this.#findOrigin(entry)) !== undefined) return entry;
     }
-    return false;
+    return undefined;
   }
 
   /** Returns undefined if the process does not descend from a script. */
