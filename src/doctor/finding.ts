@@ -51,6 +51,8 @@ export interface Finding {
   readonly found: string;
   /** The cause, or null if it is obvious or unknown. */
   readonly cause: string | null;
+  /** The last lines that a failed script printed, if there are several. */
+  readonly output?: readonly string[];
   /** Commands to run or changes to make, one per line. Empty if no action is needed. */
   readonly remedy: readonly string[];
   /** The steps from which `remedy` was formatted. Not part of the JSON report. */
@@ -68,6 +70,7 @@ export type RemediationStep = string | ((gossipd: CommandFormatter) => string);
 
 export interface FindingDetails {
   readonly cause?: string | undefined;
+  readonly output?: readonly string[] | undefined;
   readonly remedy?: RemediationStep | readonly RemediationStep[];
 }
 
@@ -120,9 +123,13 @@ export class FindingCollector {
   }
 
   #createAdder(result: DoctorCheckResult) {
-    return (summary: string, { cause, remedy = [] }: FindingDetails = {}): readonly Finding[] => {
+    return (
+      summary: string,
+      { cause, output, remedy = [] }: FindingDetails = {},
+    ): readonly Finding[] => {
       const base = { check: this.#check, about: this.#subject, result, found: summary };
-      return this.addAll([{ ...base, cause: cause ?? null, ...formatRemedy([remedy].flat()) }]);
+      const evidence = { cause: cause ?? null, ...(output && { output }) };
+      return this.addAll([{ ...base, ...evidence, ...formatRemedy([remedy].flat()) }]);
     };
   }
 }

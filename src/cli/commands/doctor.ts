@@ -296,12 +296,13 @@ export function formatDoctorText(report: DoctorReport, verbose: boolean): string
 }
 
 function formatFinding(
-  { about: subject, found: summary, cause, remedy }: Finding,
+  { about: subject, found: summary, cause, output = [], remedy }: Finding,
   bullet: string,
 ): string[] {
   const indent = " ".repeat(bullet.length + 1);
   const lines = [`${bullet} ${subject}: ${summary}`];
   if (cause !== null) lines.push(`${indent}Cause: ${cause}`);
+  for (const line of output) lines.push(`${indent}     | ${line}`);
   for (const [index, step] of remedy.entries()) {
     lines.push(`${indent}${index === 0 ? "Fix:  " : "      "} ${step}`);
   }

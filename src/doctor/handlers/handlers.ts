@@ -91,6 +91,10 @@ export async function checkHandler(
  */
 const slowRunThreshold = 5_000;
 
+/** How much of the output of a failed run is shown. */
+const maxOutputLines = 6;
+const maxLineLength = 300;
+
 /**
  * Checks a handler's history in the agent's journal for failures, slow runs and missed membership
  * changes.
@@ -116,6 +120,7 @@ export function checkHandlerRuns(state: HandlerStatus, now: number): readonly Fi
     const retryNote = backoff === null ? "" : `; next retry at ${backoff.until}`;
     findings.fail(`the last run (${lastRun.event}) ${describeRunOutcome(lastRun)}${retryNote}`, {
       cause: explainRunFailure(lastRun),
+      output: listLastOutputLines(lastRun),
       remedy: [suggestRunRemedy(lastRun), (gossipd) => `then run: ${rerun(gossipd)}`],
     });
   }
@@ -159,11 +164,18 @@ function describeRunOutcome({ result, failure, tookMillis }: HandlerRun): string
 /** Explains a failed run from its shell exit status and its last line of output. */
 function explainRunFailure({ exitStatus, output }: HandlerRun): string | undefined {
   const lastLine = output.trim().split("\n").at(-1)?.trim() ?? "";
-  const suffix = lastLine === "" ? "" : `: ${lastLine.slice(0, 300)}`;
+  const suffix = lastLine === "" ? "" : `: ${lastLine.slice(0, maxLineLength)}`;
   if (exitStatus === 127) return `a command or file was not found${suffix}`;
   if (exitStatus === 126) return `a file is not executable${suffix}`;
   if (exitStatus === 2 && isShellSyntaxError(lastLine)) return `shell syntax error${suffix}`;
-  return lastLine === "" ? undefined : `last output: ${lastLine.slice(0, 300)}`;
+  return lastLine === "" ? undefined : `last output: ${lastLine.slice(0, maxLineLength)}`;
+}
+
+/** A proxy prints the faulty line of its configuration before its final verdict. */
+function listLastOutputLines({ output }: HandlerRun): readonly string[] | undefined {
+  const lines = output.split("\n").filter((line) => line.trim() !== "");
+  if (lines.length <= 1) return undefined;
+  return lines.slice(-maxOutputLines).map((line) => line.trimEnd().slice(0, maxLineLength));
 }
 
 function suggestRunRemedy({ exitStatus, id, output, result }: HandlerRun): RemediationStep {

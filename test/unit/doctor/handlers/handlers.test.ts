@@ -258,6 +258,13 @@ describe("checkHandlerRuns", () => {
   });
 
   test.for([
+    ["only\n", undefined],
+    ["1\n2\n3\n\n4\r\n5\n6\n7\n", ["2", "3", "4", "5", "6", "7"]],
+  ])("shows the output %j of a failed run as %j", ([output, lines]) => {
+    expect(checkHandlerRuns(withFailedRun({ output }), now)[0].output).toEqual(lines);
+  });
+
+  test.for([
     ["member-leave", "foreground"],
     ["retry:member-join", "foreground"],
     ["state:role=web", "foreground"],
