@@ -1,10 +1,11 @@
 import { dirname } from "node:path";
-import { pluralize } from "../../base/text/format-text.js";
+import { formatTruncatedList, pluralize } from "../../base/text/format-text.js";
 import { shellQuoteIfNeeded } from "../../base/text/shell-words.js";
 import { formatDuration } from "../../base/time/duration.js";
 import type { LbStatusResponse } from "../../lb/cluster/queries.js";
 import type { BalancerConfig, LbConfig } from "../../lb/config/config.js";
 import type { MembershipView } from "../../lb/model/membership-view.js";
+import { formatVerdict } from "../../lb/model/verdict.js";
 import { describeStatusStaleness } from "../../lb/report/read-status.js";
 import {
   type BalancerStatus,
@@ -44,6 +45,8 @@ export interface BalancerCheckContext {
   readonly status: LbStatus | undefined;
   /** Balancer status as reported by the agent. Empty if there is no agent or it reports none. */
   readonly agentStatuses: readonly LbStatusResponse[];
+  /** The full status, if the agent reports it over RPC. */
+  readonly agentDetails?: LbStatus | undefined;
   /** Whether doctor has the same file system view and permissions as the agent. */
   readonly hasAgentAccess: boolean;
   /** Path of the agent's load balancer configuration file, if known. */
@@ -98,7 +101,7 @@ export async function checkBalancers(context: BalancerCheckContext): Promise<rea
     // The file has more detail, but it stops changing if the agent cannot write it.
     const isFileOutdated = isStale || (agentStatus?.ok === false && balancerStatus?.ok === true);
     if (agentStatus !== undefined && (balancerStatus === undefined || isFileOutdated))
-      findings.push(...checkReportedBalancerStatus(agentStatus));
+      findings.push(...checkReportedBalancerStatus(agentStatus, context.agentDetails));
     else if (balancerStatus !== undefined) findings.push(...checkBalancerStatus(balancerStatus));
   }
   return view === undefined ? findings : [...findings, ...checkUnmatchedMembers(config, view)];
@@ -177,17 +180,26 @@ async function checkBalancerProxy(
   return findings.all;
 }
 
-/** Reports the agent's summary of a balancer whose status file is unreadable or outdated. */
-export function checkReportedBalancerStatus({
-  balancer,
-  condition,
-  holds,
-  ok,
-  reason,
-  applied,
-  unserved = 0,
-  version,
-}: LbStatusResponse): readonly Finding[] {
+/**
+ * Reports the agent's summary of a balancer whose status file is unreadable or outdated. The reasons
+ * come from `details`, which `lb watch` and some earlier releases do not supply.
+ */
+export function checkReportedBalancerStatus(
+  summary: LbStatusResponse,
+  details: LbStatus | undefined,
+): readonly Finding[] {
+  const {
+    applied,
+    balancer,
+    condition,
+    holds,
+    missing,
+    ok,
+    reason,
+    unserved = 0,
+    version,
+  } = summary;
+  const status = details?.balancers.find(({ name }) => name === balancer);
   const findings = new FindingCollector("balancer", `balancer ${balancer}`);
   if (condition === "paused") return reportPaused(balancer, findings);
   const remedy = createHostRemediationStep(
@@ -196,9 +208,24 @@ export function checkReportedBalancerStatus({
   );
   if (!ok) return findings.fail(reason ?? "unhealthy, according to the agent", { remedy });
   if (applied === null || applied !== version) findings.warn(unconfirmedSummary, { remedy });
-  if (holds > 0) findings.warn(`${pluralize(holds, "pool")} on hold`, { remedy });
-  if (unserved > 0) findings.warn(`${pluralize(unserved, "member")} not in service`, { remedy });
+  if (holds > 0) {
+    const pools = status?.holds.map(describeHold);
+    findings.warn(appendExamples(`${pluralize(holds, "pool")} on hold`, pools), { remedy });
+  }
+  if (unserved > 0) {
+    const members = status?.unserved.map((member) => `${member.node} is ${formatVerdict(member)}`);
+    const count = `${pluralize(unserved, "member")} not in service`;
+    findings.warn(appendExamples(count, members?.length ? members : missing), { remedy });
+  }
   return findings.okIfNoProblems("healthy, according to the agent");
+}
+
+function describeHold({ nodes, pool, reason }: BalancerStatus["holds"][number]): string {
+  return `${pool} (${appendExamples(reason, nodes)})`;
+}
+
+function appendExamples(text: string, examples: readonly string[] = []): string {
+  return examples.length === 0 ? text : `${text}: ${formatTruncatedList(examples, 5)}`;
 }
 
 const unconfirmedSummary = "the proxy has not confirmed the latest configuration";

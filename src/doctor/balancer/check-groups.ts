@@ -14,6 +14,7 @@ import { checkExternalProxy, findHandlerConfigFiles } from "./external-proxy.js"
 import { checkHandlerPool } from "./handler-pool.js";
 import type { ProxyTaskContext } from "./proxy-task-context.js";
 import type { ServerCheckDeps } from "./server-reachability.js";
+import { fetchLbStatus } from "./traffic.js";
 
 /**
  * Creates the check tasks for the built-in balancers, the handler pool and the proxies that are managed by handlers
@@ -54,13 +55,16 @@ async function checkLbConfig(
   const { members = [], peers, self = "", setup } = connection ?? {};
   const hasBalancers = members.find(({ name }) => name === self)?.tags.has(balancerTagName);
   const agentStatuses = hasBalancers && peers ? await peers.queryBalancerStatus() : [];
+  const agentDetails = connection && (await fetchLbStatus(connection));
   if (config instanceof Error) {
     const findings = new FindingCollector("config", "load balancer configuration");
     if (agentStatuses.length === 0) return findings.fail(config.message);
     // The agent has loaded this file, so skip the check instead of failing it. The file may be
     // unreadable here only because the agent runs on another machine.
     findings.skip(`loaded by the agent, but not readable by gossipd doctor: ${config.message}`);
-    return findings.addAll(agentStatuses.flatMap(checkReportedBalancerStatus));
+    return findings.addAll(
+      agentStatuses.flatMap((it) => checkReportedBalancerStatus(it, agentDetails)),
+    );
   }
   const health = { isolated: false, awareness: 0 };
   const view = connection && { self, members: members.map(toLbMember), health, joined: true };
@@ -75,6 +79,7 @@ async function checkLbConfig(
     deps,
     status,
     agentStatuses,
+    agentDetails,
     hasAgentAccess,
     file: setup?.lbFile,
   });

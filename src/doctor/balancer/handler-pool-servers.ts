@@ -57,7 +57,8 @@ async function checkService(
   if (servers.some(({ isPortUnknown }) => isPortUnknown))
     return results.flat().map(downgradeToWarning);
   const extent = sample.length < servers.length ? ` (${checked} of ${servers.length} checked)` : "";
-  findings.fail(`no server in rotation accepts connections${extent}`);
+  const names = sample.map(({ node }) => node).join(", ");
+  findings.fail(`no server in rotation accepts connections${extent}: ${names}`);
   return findings.addAll(results.flat());
 }
 

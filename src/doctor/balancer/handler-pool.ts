@@ -45,9 +45,10 @@ export async function checkHandlerPool(
   const others = members.filter(({ name }) => name !== self);
   if (!stats.get("load_balancer")?.has("handler_pool"))
     return checkMemberEventCoverage(handlers, others);
+  const details = await fetchLbStatus(connection);
   const reported = (await peers.queryBalancerStatus())
     .filter(({ balancer }) => balancer === handlerBalancerName)
-    .flatMap(checkReportedBalancerStatus);
+    .flatMap((summary) => checkReportedBalancerStatus(summary, details));
   return [
     ...(await checkPoolMembers(connection, others, handlers, deps, isProxyChecked)),
     ...reported,

@@ -14,7 +14,7 @@ import {
   PoolCandidates,
 } from "../../lb/policy/candidates.js";
 import { groupUnusedDegradedServers } from "../../lb/report/degraded-servers.js";
-import { describeServiceState } from "../../lb/report/headlines.js";
+import { describeServiceState, formatAffectedMembers } from "../../lb/report/headlines.js";
 import {
   type BalancerStatus,
   listMembersWithoutServer,
@@ -145,7 +145,7 @@ function reportVerdicts(
 
 function describeService(service: ServiceHealth): string {
   const subject = service.label === undefined ? "the pool" : `service ${service.label}`;
-  return `${subject} ${describeServiceState(service)}: ${service.cause}`;
+  return `${subject} ${describeServiceState(service)}: ${service.cause}${formatAffectedMembers(service)}`;
 }
 
 /**

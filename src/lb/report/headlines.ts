@@ -71,12 +71,20 @@ export function mergeTrafficHeadlines(
 
 /** Such as `Pool web has no server in rotation: member has failed (web1, web2)`. */
 export function formatTrafficHeadline(headline: TrafficHeadline): string {
-  const { detail, nodeCount, nodes, summary } = headline;
+  const { detail, summary } = headline;
   if (detail === null) return summary;
   if (headline.tone === "good") return `${summary} (${detail})`;
+  return `${summary}: ${detail}${formatAffectedMembers(headline)}`;
+}
+
+/** Returns the suffix of a cause, such as ` (web1, web2, web3 and 4 more)`, or an empty string. */
+export function formatAffectedMembers({
+  nodeCount,
+  nodes,
+}: Pick<ServiceHealth, "nodeCount" | "nodes">): string {
   const shown = nodes.slice(0, maxNamedMembers);
   const rest = nodeCount > shown.length ? ` and ${nodeCount - shown.length} more` : "";
-  return `${summary}: ${detail}${shown.length === 0 ? "" : ` (${shown.join(", ")}${rest})`}`;
+  return shown.length === 0 ? "" : ` (${shown.join(", ")}${rest})`;
 }
 
 /** Completes the sentence "The pool ...". */

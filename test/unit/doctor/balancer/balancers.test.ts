@@ -1,6 +1,9 @@
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { checkBalancers } from "../../../../src/doctor/balancer/balancers.js";
+import {
+  checkBalancers,
+  checkReportedBalancerStatus,
+} from "../../../../src/doctor/balancer/balancers.js";
 import { ApplicationProblemCache } from "../../../../src/doctor/peer-client.js";
 import type { LbStatusResponse } from "../../../../src/lb/cluster/queries.js";
 import { readLbConfig } from "../../../../src/lb/config/config-file.js";
@@ -91,6 +94,7 @@ test("includes the given -lb file in the suggested command for starting an agent
 
 test.for([
   { changes: { holds: 1 }, warning: "1 pool on hold" },
+  { changes: { unserved: 1, missing: ["web1"] }, warning: "1 member not in service: web1" },
   { changes: { unserved: 2 }, warning: "2 members not in service" },
 ])(
   "warns about $warning if only the agent's summary is available",
@@ -123,4 +127,19 @@ test.for([
 test("warns about a balancer that was stopped, and fails one that no longer updates its status", async () => {
   expect(await runCheck([], false, createStatus(60_000, true))).toMatch(/^warn.*was stopped/m);
   expect(await runCheck([], false, createStatus(-60_000))).toMatch(/^fail.*not running/m);
+});
+
+test("adds names and reasons to the counts in the agent's summary", () => {
+  const balancer = balancerStatus({
+    name: inSyncStatus.balancer,
+    holds: [{ pool: "web", nodes: ["web2"], reason: "last server" }],
+    unserved: [{ pool: "web", node: "web1", verdict: "pending", reason: "member is flapping" }],
+  });
+  const summary = { ...inSyncStatus, holds: 1, unserved: 1 };
+  expect(
+    summarizeFindings(checkReportedBalancerStatus(summary, { balancers: [balancer] })),
+  ).toEqual([
+    "warn: 1 pool on hold: web (last server: web2)",
+    "warn: 1 member not in service: web1 is pending (member is flapping)",
+  ]);
 });
