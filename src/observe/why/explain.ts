@@ -34,7 +34,7 @@ import type {
   ExplanationFormatter,
 } from "./diagnosis.js";
 import { IncidentEvidence } from "./evidence.js";
-import { findIncidents, type Incident } from "./incident.js";
+import { findIncidents, type Incident, splitAfterLastReturn } from "./incident.js";
 import type { MemberReport } from "./member-report.js";
 import { buildTimeline, type TimelineRow } from "./timeline.js";
 
@@ -86,12 +86,15 @@ export function explainMemberHistory(
   reports: readonly MemberReport[],
   fmt: ExplanationFormatter,
 ): MemberExplanation {
-  const incidents = findIncidents(node, reports)
-    .map((incident) => ({
-      incident,
-      diagnosis: diagnoseIncident(new IncidentEvidence(node, incident, reports), fmt),
-    }))
-    .reverse();
+  const explain = (incident: Incident): readonly ExplainedIncident[] => {
+    const diagnosis = diagnoseIncident(new IncidentEvidence(node, incident, reports), fmt);
+    // A return does not explain why the member is absent again. Other causes, such as packet loss,
+    // account for repeated failures, and need the evidence of all of them.
+    const isReturn = diagnosis.cause === "restarted" || diagnosis.cause === "moved";
+    const parts = isReturn ? splitAfterLastReturn(incident) : undefined;
+    return parts?.flatMap(explain) ?? [{ incident, diagnosis }];
+  };
+  const incidents = findIncidents(node, reports).flatMap(explain).reverse();
   return {
     incidents,
     rows: buildTimeline(reports).filter((row) => isRelevant(row, node, incidents)),

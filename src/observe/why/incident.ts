@@ -86,6 +86,24 @@ export function findIncidents(node: string, reports: readonly MemberReport[]): I
 }
 
 /**
+ * Splits an ongoing incident after the member's last return, if it has been lost again since. Returns
+ * undefined otherwise.
+ */
+export function splitAfterLastReturn(incident: Incident): readonly Incident[] | undefined {
+  const { begin, events, isResolved } = incident;
+  const index = events.findLastIndex((event) => isJoinEvent(event) || event.deed.kind === "moved");
+  const lastReturn = events[index];
+  const later = events.slice(index + 1);
+  const [next] = later;
+  if (isResolved || lastReturn === undefined || next === undefined) return undefined;
+  if (!later.some(({ deed: event }) => suspicionKinds.includes(event.kind))) return undefined;
+  return [
+    { begin, end: lastReturn.until, events: events.slice(0, index + 1), isResolved: true },
+    { ...incident, begin: getEventStartTime(next), events: later },
+  ];
+}
+
+/**
  * Returns the time at which an event began. A stall is recorded when it ends, so its duration is
  * subtracted.
  */

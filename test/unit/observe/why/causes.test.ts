@@ -277,3 +277,17 @@ test("does not diagnose one-way loss from pings in flight when a partition heals
   expect(getCause(lost, lostWithTraffic, rejoined)).toBe("one-way");
   expect(getCause(lost, rejoined, lostWithTraffic)).not.toBe("one-way");
 });
+
+const left = { kind: "gone", node: "web", state: "left", by: "web", why: "told" };
+const killed = { ...left, state: "failed", by: "a", why: "refused" };
+const returned = { kind: "appeared", node: "web", address: "10.0.0.4:7946", before: "left" };
+
+test.for([
+  ["leaves again", [left, returned, left], ["left", "restarted"]],
+  ["is killed", [left, returned, killed], ["process-gone", "restarted"]],
+  ["leaves its new address", [moved("1", "2"), left], ["left", "moved"]],
+  ["restarts again", [left, returned, left, returned], ["restarted"]],
+])("explains the latest change of a member that restarts and %s", ([, events, causes]) => {
+  const { incidents } = explainMemberHistory("web", [report("a", events)], plainFormatter);
+  expect(incidents.map(({ diagnosis }) => diagnosis.cause)).toEqual(causes);
+});
