@@ -159,3 +159,18 @@ tests:
           - { labels: '{alertname="GossipdUsingFailingServers", pool="stalled"}', value: 1 }
           - { labels: '{alertname="GossipdServersDegraded", pool="one-failing"}', value: 1 }
           - { labels: '{alertname="GossipdServersDegraded", pool="slow"}', value: 1 }
+
+  - name: a service that stays unused for five minutes fires an alert, unless its whole pool is empty
+    interval: 30s
+    input_series:
+      - { series: 'gossipd_balancer_services{job="gossipd", instance="a", balancer="edge", pool="roles", state="unused"}', values: "1x30" }
+      - { series: 'gossipd_balancer_servers_served{job="gossipd", instance="a", balancer="edge", pool="roles", state="ready"}', values: "2x30" }
+      - { series: 'gossipd_balancer_services{job="gossipd", instance="a", balancer="edge", pool="starting", state="unused"}', values: "0x3 1x27" }
+      - { series: 'gossipd_balancer_services{job="gossipd", instance="a", balancer="edge", pool="empty", state="unused"}', values: "1x30" }
+      - { series: 'gossipd_balancer_servers_served{job="gossipd", instance="a", balancer="edge", pool="empty", state="ready"}', values: "0x30" }
+    promql_expr_test:
+      - expr: sum by (alertname, pool) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="GossipdServiceUnused", pool="roles"}', value: 1 }
+          - { labels: '{alertname="GossipdPoolEmpty", pool="empty"}', value: 1 }

@@ -186,6 +186,14 @@ groups:
           summary: "A service in pool {{ $labels.pool }} of balancer {{ $labels.balancer }} on {{ $labels.instance }} has no working server"
           description: "One role has lost its last server, or no server in rotation is known to work. `gossipd doctor` on the balancer shows the cause."
 
+      - alert: GossipdServiceUnused
+        expr: gossipd_balancer_services{state="unused"} > 0 unless on (job, instance, balancer, pool) gossipd_balancer_servers_served{state="ready"} == 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "A service in pool {{ $labels.pool }} of balancer {{ $labels.balancer }} on {{ $labels.instance }} has had no server since the agent started"
+          description: "It may have been down before the agent restarted. `gossipd lb status` shows the cause. Remove a retired role from the selector."
+
       - alert: GossipdUsingFailingServers
         expr: gossipd_balancer_servers_failing{admission="ready"} > 0
         for: 30s
