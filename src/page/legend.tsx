@@ -16,7 +16,7 @@ const statusDescriptions: Readonly<Record<DisplayStatus, string>> = {
   out: "All in-flight requests through this agent's load balancers have completed.",
   maintenance: "Alive, but out of rotation until you run gossipd ready.",
   leaving: "In the process of leaving the cluster gracefully.",
-  left: "Left the cluster gracefully.",
+  left: "Left the cluster, because it was shut down or its application exited.",
 };
 
 const shortcuts: readonly (readonly [string, string])[] = [

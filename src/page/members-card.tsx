@@ -14,6 +14,7 @@ import {
   type DisplayStatus,
   emptyMemberSearch,
   isSearchActive,
+  isUndrained,
   type MemberSearch,
 } from "./members.js";
 
@@ -113,7 +114,7 @@ export function MembersCard(props: MembersProps): JSX.Element {
         <MemberList members={matches} self={self.name} selected={selected} isPhone={isPhone} />
       )}
       {matches.length === 0 && <p class="empty-note">No members match the search.</p>}
-      {members.length - counts.left === 1 && (
+      {members.length - counts.left === 1 && !members.some(isUndrained) && (
         <div class="join">
           <h3>Add a second member</h3>
           <CopyableCommand suggestion={suggestJoinCommand(self)} />

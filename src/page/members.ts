@@ -1,3 +1,4 @@
+import { hasLeftUndrained } from "../base/cluster/departure.js";
 import { stateTagName } from "../base/cluster/member.js";
 import { getReadiness } from "../base/cluster/readiness.js";
 import type { LbStatus } from "../lb/report/status.js";
@@ -46,6 +47,11 @@ export function getDisplayStatus(member: DisplayMember): DisplayStatus {
   const state = getReadiness(new Map(Object.entries(member.tags)));
   if (state === "ready") return "alive";
   return state === "draining" && isOut === true ? "out" : state;
+}
+
+export function isUndrained({ status, tags }: MemberInfo): boolean {
+  // Most members are alive, so their tags are not converted.
+  return status !== "alive" && hasLeftUndrained({ status, tags: new Map(Object.entries(tags)) });
 }
 
 /** Returns a tag's value, ignoring inherited properties such as `constructor`. */

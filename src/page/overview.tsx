@@ -1,4 +1,5 @@
 import type { JSX } from "preact";
+import { undrainedDescription } from "../base/cluster/departure.js";
 import { formatVerdict, summarizeVerdicts } from "../lb/model/verdict.js";
 import { groupUnusedDegradedServers } from "../lb/report/degraded-servers.js";
 import {
@@ -25,7 +26,7 @@ import {
 } from "./format.js";
 import { useAgentNow } from "./hooks.js";
 import { TextWithMemberLinks } from "./inline.js";
-import { type DisplayStatus, getDisplayStatus } from "./members.js";
+import { type DisplayStatus, getDisplayStatus, isUndrained } from "./members.js";
 import type { PageState } from "./state.js";
 
 interface OverviewProps {
@@ -176,6 +177,11 @@ export function buildHeadlines(
     if (isAlone) add("good", "This agent is the only live member");
     else if (live > 0) add("good", allAlive);
   }
+  // The traffic headlines raise the alarm if such a departure has emptied a service.
+  const named = new Set(traffic.flatMap(({ nodes }) => nodes));
+  const undrained = members.filter(isUndrained).map(({ name }) => name);
+  if (undrained.some((name) => !named.has(name)))
+    add("info", ...formatMemberLinks(undrained), ` ${undrainedDescription}; read the server's log`);
   for (const [status, label] of plannedStatusLabels) {
     const names = withStatus(status).map(({ name }) => name);
     if (names.length === 0) continue;

@@ -1,4 +1,4 @@
-import { rmSync, writeFileSync } from "node:fs";
+import { appendFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Browser, Page } from "playwright-core";
 import { afterAll, beforeAll, describe, expect, onTestFailed, onTestFinished, test } from "vitest";
@@ -12,15 +12,21 @@ import { Network } from "../traffic/support/network.js";
 import { printMeasurement } from "../traffic/support/print-measurement.js";
 import { Recipe } from "../traffic/support/recipe.js";
 
-/** A web server that fails, stalls or is slow while the file of that name exists. */
+/** A web server that has a fault while a file has its name, or that name followed by the server's number. */
 const application = `
+const has = (fault) => fs.existsSync(fault) || fs.existsSync(fault + process.env.NUMBER);
 http.createServer((_, response) => {
-  if (fs.existsSync("stall")) return;
-  if (fs.existsSync("error")) response.statusCode = 500;
-  setTimeout(() => response.end("hello"), fs.existsSync("slow") ? 1500 : 0);
+  if (has("exit")) process.exit(3);
+  if (has("kill")) process.kill(process.pid, "SIGKILL");
+  if (has("stall")) return;
+  if (has("error")) response.statusCode = 500;
+  setTimeout(() => response.end("hello"), has("slow") ? 1500 : 0);
 }).listen(8080, process.env.LISTEN)`;
 
+type Fault = `${"error" | "stall" | "slow" | "exit" | "kill"}${number | ""}`;
+
 interface ServerOptions {
+  readonly role?: string;
   readonly listen?: string;
   readonly portTag?: string;
   readonly flags?: readonly string[];
@@ -34,13 +40,14 @@ class Site {
   balancer!: AgentProcess;
   page!: Page;
 
-  static async start(browser: Browser): Promise<Site> {
+  static async start(browser: Browser, selector = "role=web"): Promise<Site> {
     const site = new Site();
     const { network, recipe } = site;
     onTestFinished(() => network.remove());
     onTestFinished(() => recipe.stop());
     await recipe.waitUntilStarted();
-    const { args, env } = recipe.agentOptions;
+    const { env } = recipe.agentOptions;
+    const args = recipe.agentOptions.args.map((word) => word.replace("role=web", selector));
     const http = `${network.ip}:7380`;
     const options = { name: "lb", ip: network.ip, args: [...args, `-http-addr=${http}`], env };
     site.balancer = new AgentProcess([...agentCommands.gossipd, "agent"], options);
@@ -54,13 +61,13 @@ class Site {
   }
 
   addServer(number: number, options: ServerOptions = {}): AgentProcess {
-    const { flags = [], listen = "0.0.0.0", portTag = "8080" } = options;
+    const { flags = [], listen = "0.0.0.0", portTag = "8080", role = "web" } = options;
     const server = new AgentProcess([...agentCommands.gossipd, "run"], {
       ...this.network.host(number - 1),
       name: `web${number}`,
       cwd: this.#directory,
-      env: { LISTEN: listen },
-      tags: { role: "web", port: portTag },
+      env: { LISTEN: listen, NUMBER: String(number) },
+      tags: { role, port: portTag },
       join: [this.balancer.gossip],
       args: ["-check-http=8080/", ...flags, "--", process.execPath, "-e", application],
     });
@@ -74,15 +81,23 @@ class Site {
     return servers;
   }
 
+  /** Starts two servers, and waits until the fault has made `count` of them leave. */
+  async crash(fault: Fault, count: number): Promise<void> {
+    await this.serve();
+    this.setFault(fault);
+    const listLeft = async () => (await this.cli("members", "-status=left")).stdout.match(/^web/gm);
+    await expect.poll(listLeft).toHaveLength(count);
+  }
+
   async waitUntilServing(flag: string): Promise<void> {
     expect(await this.cli("wait", "-serving", flag)).toMatchObject({ code: 0 });
   }
 
-  setFault(name: "error" | "stall" | "slow"): void {
+  setFault(name: Fault): void {
     writeFileSync(join(this.#directory, name), "");
   }
 
-  clearFault(name: "error" | "stall" | "slow"): void {
+  clearFault(name: Fault): void {
     rmSync(join(this.#directory, name));
   }
 
@@ -98,12 +113,12 @@ class Site {
   /** Returns what each view says first. */
   async readHeadlines(): Promise<Record<string, string>> {
     const headlines = { page: await this.page.textContent("h2.headline") };
-    for (const command of ["lb status", "lb status -all", "top"]) {
+    for (const command of ["lb status", "top"]) {
       const { stdout } = await this.cli(command);
       // In a pipe, the balancer's own state comes first unless a pool is down or degraded.
       const lines = stdout
         .split("\n")
-        .filter((line) => !/^(lb +handlers|handlers \(handlers\):| +problem )/.test(line));
+        .filter((line) => !/^(handlers \(handlers\):| +problem )/.test(line));
       headlines[command] = lines[0].replace(/^ +traffic +/, "");
     }
     return headlines;
@@ -113,7 +128,16 @@ class Site {
     const line = expect.stringMatching(pattern);
     await expect
       .poll(() => this.readHeadlines())
-      .toEqual({ page: line, "lb status": line, "lb status -all": line, top: line });
+      .toEqual({ page: line, "lb status": line, top: line });
+    await expect.poll(() => this.#readClusterHeadline()).toMatch(pattern);
+  }
+
+  /** In a pipe, the text has a headline only if a pool is down or degraded. */
+  async #readClusterHeadline(): Promise<string> {
+    const { stdout } = await this.cli("lb status -all");
+    const [row] = JSON.parse((await this.cli("lb status -all", "-format=json")).stdout).balancers;
+    const isQuiet = ["healthy", "unused", "unknown"].includes(row.traffic);
+    return isQuiet && /^lb +handlers .*\nhandlers: .*\n$/.test(stdout) ? row.headline : stdout;
   }
 }
 
@@ -128,7 +152,7 @@ interface Outage {
   readonly wait?: RegExp;
   readonly why?: RegExp;
   /** The fault to clear, and the log line that must follow. */
-  readonly recovery?: readonly [fault: "error" | "stall" | "slow", log: RegExp];
+  readonly recovery?: readonly [fault: Fault, log: RegExp];
 }
 
 const healthy = /^Pool web has \d servers? in rotation\W+the proxy itself is not checked/;
@@ -136,7 +160,54 @@ const unready = "application is not passing its readiness checks";
 const usingFailing = new RegExp(`^Pool web is using 2 failing servers\\W+${unready}`);
 const lastResort = /web1: .*not passing its readiness checks; in rotation only as a last resort/;
 
+const crash = {
+  headline: /^Pool web has no server in rotation\W+member left without draining.*read its log/,
+  log: /WARN.*pool has no server in rotation.*left without draining/,
+  doctor: {
+    code: 1,
+    report: /Cause: web1, web2 left without draining.*read the log.*-prune web1/s,
+  },
+  why: /Cause: web1 left without draining.*Read the log of web1/s,
+};
+
 const outages: readonly Outage[] = [
+  {
+    name: "applications that exit",
+    cause: (site) => site.crash("exit", 2),
+    ...crash,
+  },
+  {
+    name: "applications that get SIGKILL",
+    cause: (site) => site.crash("kill", 2),
+    ...crash,
+  },
+  {
+    name: "the crash of one server",
+    cause: (site) => site.crash("exit1", 1),
+    headline: /^Pool web has 1 server in rotation/,
+    log: /WARN.*member left without draining.*web1/,
+    doctor: { code: 0, report: /Warnings:.*web1 left without draining.*read the log/s },
+    why: crash.why,
+  },
+  {
+    name: "failing checks on one server",
+    cause: (site) => site.serve().then(() => site.setFault("error1")),
+    headline: /^Pool web has 1 server in rotation/,
+    log: undefined,
+    doctor: { code: 0, report: new RegExp(`1 member not in service: web1 is pending .${unready}`) },
+    wait: new RegExp(`web1: .*${unready}`),
+    why: /Readiness: Its application is not passing/,
+  },
+  {
+    name: "a typo in haproxy.cfg",
+    cause: async (site) => {
+      appendFileSync(join(site.recipe.agentOptions.env.LB_DIR, "haproxy.cfg"), "  tiemout 5s\n");
+      site.addServer(1);
+    },
+    headline: /^Pool web has no server in rotation yet\W+handler .*update\.sh failed/,
+    log: /ERR.*update\.sh failed/,
+    doctor: { code: 1, report: /\| .*haproxy\.cfg:\d+.*tiemout/ },
+  },
   {
     name: "failing checks",
     cause: (site) => site.serve().then(() => site.setFault("error")),
@@ -256,10 +327,47 @@ describe.skipIf(missingPrograms("haproxy", "socat", "chromium", "ip").length > 0
         expect(wait).toMatchObject({ code: 2, stdout: expect.stringMatching(outage.wait) });
       }
       if (outage.why) expect((await site.cli("why", "web1")).stdout).toMatch(outage.why);
+      expect(await site.page.textContent(".members")).not.toContain("Add a second member");
       if (outage.recovery === undefined) return;
       site.clearFault(outage.recovery[0]);
       await site.expectHeadline(healthy);
       await expect.poll(readLog).toMatch(outage.recovery[1]);
+    });
+
+    test("a crashed role is an outage until its member is pruned", async () => {
+      const site = await Site.start(browser, "role");
+      site.addServer(1, { role: "api" });
+      site.addServer(2);
+      await site.waitUntilServing("-members=2");
+      site.setFault("exit1");
+      await site.expectHeadline(/^Service role=api .* no server in rotation\W+member left without/);
+      const metrics = await fetch(`http://${site.network.ip}:7380/metrics`);
+      expect(await metrics.text()).toMatch(/^gossipd_balancer_services\{.*"down".*\} 1$/m);
+      expect(await site.cli("doctor")).toMatchObject({
+        code: 1,
+        stdout: expect.stringMatching(/Cause: web1 left without draining.*-prune web1/s),
+      });
+      await site.cli("force-leave", "-prune", "web1");
+      await site.expectHeadline(/^Pool \S+ has 1 server in rotation/);
+      expect(await site.cli("doctor")).toMatchObject({ code: 0 });
+    });
+
+    test.for([
+      ["a scale-in", "web"],
+      ["a retired role", "api"],
+    ])("no view raises an alarm after %s", async ([, role]) => {
+      const site = await Site.start(browser, "role");
+      const server = site.addServer(1, { role });
+      site.addServer(2);
+      await site.waitUntilServing("-members=2");
+      await server.stop();
+      await site.expectHeadline(/^Pool \S+ has 1 server in rotation/);
+      const doctor = await site.cli("doctor");
+      expect(doctor.code).toBe(0);
+      const page = await site.page.textContent(".overview");
+      for (const text of [doctor.stdout, page, site.balancer.combinedOutput])
+        expect(text).not.toContain("without draining");
+      expect((await site.cli("why", "web1")).stdout).toContain("left the cluster gracefully");
     });
 
     test("no view raises an alarm before the first server or during a rolling deploy", async () => {

@@ -1,4 +1,5 @@
 import { formatAddress } from "../../base/cluster/address.js";
+import { hasLeftUndrained } from "../../base/cluster/departure.js";
 import { getReadiness } from "../../base/cluster/readiness.js";
 import { OperatorError, withErrorPrefixAsync } from "../../base/errors.js";
 import { hours, type Millis } from "../../base/units.js";
@@ -84,7 +85,17 @@ async function fetchWhyReport(
   const address = member && formatAddress(member.address);
   const { status, tags } = member ?? {};
   const readiness = tags && status === "alive" ? getReadiness(tags) : undefined;
-  return { node, status, readiness, address, since, now: Date.now(), collected: responses };
+  const isUndrained = member !== undefined && hasLeftUndrained(member);
+  return {
+    node,
+    status,
+    readiness,
+    isUndrained,
+    address,
+    since,
+    now: Date.now(),
+    collected: responses,
+  };
 }
 
 function mentionsNode({ events }: MemberReport, node: string): boolean {

@@ -19,6 +19,7 @@ import {
 } from "../output.js";
 import type { MemberHistoryResponses } from "./collect-reports.js";
 import { explainReadiness } from "./readiness.js";
+import { explainUndrained, markLeaveUndrained } from "./undrained.js";
 
 export interface MemberIncidentReport {
   readonly node: string;
@@ -26,6 +27,8 @@ export interface MemberIncidentReport {
   readonly status: string | undefined;
   /** Undefined unless the member is alive. */
   readonly readiness?: MemberReadiness | undefined;
+  /** Whether the member has left without draining. */
+  readonly isUndrained?: boolean;
   readonly address: string | undefined;
   readonly since: Millis;
   readonly now: WallTime;
@@ -58,7 +61,10 @@ export function formatMemberIncidentReport(
           name: escapeControlsAndWhitespace,
           clock: (at) => formatTimestamp(at, now),
         });
-  const explanation = explainMemberHistory(node, collected.reports, formatter);
+  const history = explainMemberHistory(node, collected.reports, formatter);
+  const explanation = report.isUndrained
+    ? markLeaveUndrained(history, formatter.name(node))
+    : history;
   const [newest] = explanation.incidents;
   const render = format === "json" ? formatJsonReport : formatTextReport;
   return {
@@ -146,6 +152,10 @@ function formatCauses(
   formatter: ExplanationFormatter,
 ): string {
   const [newest, ...earlier] = incidents;
+  if (newest === undefined && report.isUndrained) {
+    const { advice, summary } = explainUndrained(formatter.name(report.node));
+    return `Cause: ${summary}\n  Next step: ${advice}\n\n${formatNoIncidents(report)}`;
+  }
   if (newest === undefined) return formatNoIncidents(report);
   const { advice, because: reasons, confidence, summary } = newest.diagnosis;
   const lines = [

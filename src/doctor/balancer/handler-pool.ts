@@ -108,6 +108,7 @@ function isOutage(
 ): boolean {
   const { servers, services = [] } = pool;
   const hasState = (state: ServiceState): boolean => services.some((it) => it.state === state);
+  if (services.some(({ undrained }) => undrained !== undefined)) return true;
   const down = services.filter(({ state }) => state === "down");
   if (down.some((service) => !isPlannedOutage(service, pool, selector, members))) return true;
   if (hasState("failing")) return true;

@@ -5,7 +5,8 @@ import type { PoolStatus, ServiceHealth } from "../../lb/report/status.js";
 
 /**
  * Returns true if a service of the handler pool is empty on purpose, because each of its members has
- * left, or was taken out of rotation by an operator.
+ * left, or was taken out of rotation by an operator. The caller must first rule out a crash, which the
+ * balancer reports as {@link ServiceHealth.undrained}.
  */
 export function isPlannedOutage(
   { label }: Pick<ServiceHealth, "label">,

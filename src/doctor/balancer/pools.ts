@@ -7,6 +7,7 @@ import { describeSelectedTags } from "../../lb/model/empty-pool.js";
 import type { MembershipView } from "../../lb/model/membership-view.js";
 import { matchesSelector } from "../../lb/model/selector.js";
 import { isPossibleOutage } from "../../lb/model/service-health.js";
+import { listUndrainedMembers } from "../../lb/model/undrained-members.js";
 import { formatVerdict, summarizeVerdicts } from "../../lb/model/verdict.js";
 import {
   indexMembersByName,
@@ -30,6 +31,7 @@ import {
   type RemediationStep,
 } from "../finding.js";
 import type { ServerCheckDeps } from "./server-reachability.js";
+import { createUndrainedDetails } from "./undrained-details.js";
 
 const slowServerDetails: FindingDetails = {
   cause: "a server is slow if its readiness checks succeed only after -check-timeout",
@@ -73,6 +75,10 @@ export async function checkPool(
   const hasMatches = refused.length + candidates.refused.length > 0;
   if (poolMembers.length === 0 && hasMatches) return findings.all;
   if (poolMembers.length === 0) return explainNoMembers(pool, view, findings);
+  for (const service of listServices(pool.name, status)) {
+    if (service.undrained !== undefined)
+      findings.fail(describeServiceBriefly(service), createUndrainedDetails(service.undrained));
+  }
   const starting = poolMembers.filter(({ requestedState }) => requestedState === "starting");
   // A member that says it is ready may know why the balancer gets no response from it.
   const unverified = new Set(
@@ -96,7 +102,16 @@ export async function checkPool(
     const states = poolMembers.map((member) => `${member.node} (${describeState(member)})`);
     findings.fail(`no member is ready: ${states.join(", ")}`, details);
   }
+  // A service that such members have emptied is reported as a failure.
+  const reported = listServices(pool.name, status).flatMap(({ undrained = [] }) => undrained);
+  const lost = listUndrainedNames(pool, view).filter((name) => !reported.includes(name));
+  if (lost.length > 0)
+    findings.warn(`has lost ${formatTruncatedList(lost, 8)}`, createUndrainedDetails(lost));
   return [...applicationFindings, ...findings.all];
+}
+
+function listUndrainedNames(pool: PoolConfig, view: MembershipView): readonly string[] {
+  return listUndrainedMembers(pool, view).map(({ name }) => name);
 }
 
 function describeState({ degradation, requestedState }: PoolCandidate): string {
@@ -131,7 +146,7 @@ function reportVerdicts(
   ];
   if (members.some(({ verdict }) => verdict === "serving")) {
     for (const service of services.filter(({ state }) => isPossibleOutage(state)))
-      findings.fail(describeService(service), details);
+      if (service.undrained === undefined) findings.fail(describeService(service), details);
     return findings.okIfNoProblems(summarizeVerdicts(members));
   }
   const failing = services.find(({ state }) => state === "failing");
@@ -144,8 +159,12 @@ function reportVerdicts(
 }
 
 function describeService(service: ServiceHealth): string {
+  return `${describeServiceBriefly(service)}: ${service.cause}${formatAffectedMembers(service)}`;
+}
+
+function describeServiceBriefly(service: ServiceHealth): string {
   const subject = service.label === undefined ? "the pool" : `service ${service.label}`;
-  return `${subject} ${describeServiceState(service)}: ${service.cause}${formatAffectedMembers(service)}`;
+  return `${subject} ${describeServiceState(service)}`;
 }
 
 /**
@@ -202,6 +221,12 @@ function explainNoMembers(
   const leftMembers = view.members.filter(
     (member) => member.status === "left" && matchesSelector(select, member.tags),
   );
+  const undrained = listUndrainedNames(pool, view);
+  if (undrained.length > 0) {
+    const names = new Set([...undrained, ...leftMembers.map(({ name }) => name)]);
+    const summary = `all members have left: ${formatTruncatedList([...names], 8)}`;
+    return findings.fail(summary, createUndrainedDetails(undrained));
+  }
   if (leftMembers.length > 0) {
     return findings.fail(`all members have left: ${formatNameList(leftMembers, 8)}`, {
       cause: "the agents were shut down gracefully",

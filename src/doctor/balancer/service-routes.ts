@@ -9,6 +9,7 @@ import type { BalancerStatus } from "../../lb/report/status.js";
 import { createHostRemediationStep, type Finding, FindingCollector } from "../finding.js";
 import { checkPool } from "./pools.js";
 import type { ServerCheckDeps } from "./server-reachability.js";
+import { createUndrainedDetails } from "./undrained-details.js";
 
 /**
  * Reports the rejected claims of a balancer's services, and checks the pool of each service that
@@ -39,7 +40,13 @@ export async function checkServices(
     else findings.fail(`the service tags of member ${node} were rejected: ${reason}`, { remedy });
   }
   for (const { name, pool } of services.filter((service) => !announced.has(service.name))) {
-    findings.warn(`service ${name} has no alive members`, {
+    const summary = `service ${name} has no alive members`;
+    const [health] = current?.pools.find((it) => it.name === pool)?.services ?? [];
+    if (health?.undrained !== undefined) {
+      findings.fail(summary, createUndrainedDetails(health.undrained));
+      continue;
+    }
+    findings.warn(summary, {
       cause: "a service keeps its host names for guard.window after its last server is removed",
       remedy: (gossipd) => `start its members, or retire it: ${gossipd("lb accept")} -pool ${pool}`,
     });

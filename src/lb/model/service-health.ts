@@ -9,7 +9,7 @@ import type { Judgement } from "./verdict.js";
 /**
  * The state of a service, in order of decreasing severity.
  *
- * - `down`: it has lost its last server.
+ * - `down`: it has lost its last server, or its members have crashed before they could serve.
  * - `unverified`: it has servers in rotation, but none of them is known to work.
  * - `failing`: it uses servers that fail their readiness checks, as a last resort.
  * - `slow`: it uses servers that respond late.

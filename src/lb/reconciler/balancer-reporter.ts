@@ -1,7 +1,9 @@
+import { undrainedDescription } from "../../base/cluster/departure.js";
 import { groupBy } from "../../base/collections.js";
 import { compareStrings } from "../../base/text/compare-strings.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { type BalancerReconciledEvent, maxMemberNamesPerEvent } from "../../observe/agent-event.js";
+import { findPoolConfig } from "../config/service-pools.js";
 import {
   type DesiredState,
   getServerDegradation,
@@ -11,6 +13,7 @@ import {
 } from "../model/desired-state.js";
 import type { LiveServer, ProxyObservation } from "../model/live-state.js";
 import type { MembershipView } from "../model/membership-view.js";
+import { listUndrainedMembers } from "../model/undrained-members.js";
 import { explainDelay } from "../model/verdict.js";
 import type { PolicyDecision } from "../policy/decision.js";
 import type { AuditLog } from "../report/audit-log.js";
@@ -166,6 +169,12 @@ export class BalancerReporter {
       warnOnce(`${pool} ${kind}`, { pool, kind, nodes, reason }, "pool changes on hold");
     for (const { name: pool, emptyReason: reason } of this.#ctx.desired.pools)
       if (reason !== undefined) warnOnce(`${pool} empty`, { pool, reason }, "pool has no members");
+    for (const { name: pool } of this.#ctx.desired.pools) {
+      const undrained = listUndrainedMembers(findPoolConfig(config, pool), this.#decidedView);
+      const message = `member ${undrainedDescription}; read its log`;
+      for (const { name: member } of undrained)
+        warnOnce(`${pool} undrained ${member}`, { pool, member }, message);
+    }
     for (const { message, ...fields } of listDegradedServerWarnings(this.#ctx.desired))
       warnOnce(`${fields.pool} ${message}`, fields, message);
     const { observed } = this.#loop.reconciler.observer;

@@ -2,6 +2,7 @@ import { getServerKey } from "../../base/cluster/pool-handlers.js";
 import { groupBy, weakMemoize } from "../../base/collections.js";
 import { compareStrings } from "../../base/text/compare-strings.js";
 import type { BalancerConfig } from "../config/config.js";
+import { findPoolConfig } from "../config/service-pools.js";
 import {
   type DesiredPool,
   getServerDegradation,
@@ -11,7 +12,9 @@ import { formatServiceLabel, selectReportingTag } from "../model/emptied-service
 import type { LiveServer } from "../model/live-state.js";
 import { matchesSelector, type TagSelector } from "../model/selector.js";
 import { classifyServer, judgeService } from "../model/service-health.js";
+import { listUndrainedMembers } from "../model/undrained-members.js";
 import type { ServiceFacts } from "../report/service-cause.js";
+import { CrashTracker } from "./crash-tracker.js";
 import { indexMembers, type VerdictInputs } from "./pool-judge.js";
 
 /** One service and its state. */
@@ -38,6 +41,8 @@ export class ServiceTracker {
    * selector.
    */
   #used: ReadonlyMap<string, ReadonlySet<string>> = new Map();
+  /** One for each desired pool. */
+  #crashes: ReadonlyMap<string, CrashTracker> = new Map();
   #latest: (ServiceInputs & { readonly services: readonly JudgedService[] }) | undefined;
 
   constructor(config: BalancerConfig) {
@@ -50,6 +55,9 @@ export class ServiceTracker {
     if (latest?.desired === desired && latest.proxy === proxy && latest.view === view)
       return latest.services;
     const live = groupBy((proxy?.servers ?? []).filter(takesRequests), ({ pool }) => pool);
+    this.#crashes = new Map(
+      desired.pools.map(({ name }) => [name, this.#crashes.get(name) ?? new CrashTracker()]),
+    );
     const used = new Map<string, ReadonlySet<string>>();
     const services = desired.pools.flatMap((pool) => {
       const judged = this.#judgePool(pool, live.get(pool.name) ?? [], { desired, proxy, view });
@@ -68,7 +76,7 @@ export class ServiceTracker {
     live: readonly LiveServer[],
     { desired, proxy, view }: ServiceInputs,
   ): readonly JudgedService[] {
-    const { selector, tag } = this.#findReportingTag() ?? {};
+    const tag = this.#findReportingTag()?.tag;
     const getRole = (tags: ReadonlyMap<string, string> | undefined): string =>
       (tag && tags?.get(tag)) ?? "";
     const wanted = indexPoolServers(desired, pool.name);
@@ -81,29 +89,45 @@ export class ServiceTracker {
       return { node, role: getRole(entry?.tags ?? findTags(view, node)), condition };
     });
     const byRole = groupBy(inRotation, ({ role }) => role);
-    const present = new Set(byRole.keys());
+    const undrained = listUndrainedMembers(findPoolConfig(this.#config, pool.name), view);
+    const undrainedByRole = groupBy(undrained, ({ tags }) => getRole(tags));
+    const crashed = this.#crashes.get(pool.name)?.update(undrainedByRole, byRole);
+    const present = new Set([...byRole.keys(), ...(crashed?.keys() ?? [])]);
     for (const { cause, tags } of pool.servers) if (cause !== "left") present.add(getRole(tags));
-    const previous = [...(this.#used.get(pool.name) ?? [])];
-    const absent = previous.filter((role) => !present.has(role));
-    // A role whose members have all left is retired, unless the selector names it or it is the last.
-    const expected =
-      present.size > 0 && absent.length > 0 && selector && tag
-        ? listExpectedRoles(selector, tag, view)
-        : undefined;
-    const roles = [...present, ...absent.filter((role) => expected?.has(role) ?? true)];
+    const roles = this.#listRoles(pool.name, present, view);
     const isKnown = proxy !== undefined && !desired.frozen && !this.#config.dryRun;
     return (roles.length > 0 ? roles.sort(compareStrings) : [""]).map((role) => {
       const servers = byRole.get(role) ?? [];
       const conditions = servers.map(({ condition }) => condition);
+      const hasHadServer = this.#hasHadServer(pool.name, role) || crashed?.has(role) === true;
       return {
         pool: pool.name,
         role,
         label: tag && roles.length > 1 ? formatServiceLabel(tag, role) : undefined,
-        state: isKnown ? judgeService(conditions, this.#hasHadServer(pool.name, role)) : "unknown",
+        state: isKnown ? judgeService(conditions, hasHadServer) : "unknown",
         inRotation: servers,
+        undrained: crashed?.get(role),
         getRole: (node) => (roles.length > 1 ? getRole(findTags(view, node)) : role),
       };
     });
+  }
+
+  /** Adds the roles that should have servers to those that are `present`. */
+  #listRoles(pool: string, present: ReadonlySet<string>, view: ServiceInputs["view"]): string[] {
+    const reporting = this.#findReportingTag();
+    let absent = [...(this.#used.get(pool) ?? [])].filter((role) => !present.has(role));
+    if (reporting === undefined || present.size + absent.length === 0) return [];
+    const { selector, tag } = reporting;
+    // A role whose members have all left is retired, unless the selector names it or it is the last.
+    if (present.size > 0 && absent.length > 0) {
+      const remaining = listRemainingRoles(selector, tag, view);
+      absent = absent.filter((role) => remaining.has(role));
+    }
+    // After a restart, only the selector can show that a role has lost all of its members.
+    const named = selector.terms
+      .filter((term) => term.tag === tag && !term.negated)
+      .flatMap(({ values }) => [...(values ?? [])]);
+    return [...new Set([...present, ...absent, ...named])];
   }
 
   #hasHadServer(pool: string, role: string): boolean {
@@ -122,20 +146,16 @@ function takesRequests({ isOnlyInOldWorkers, state, up, weight }: LiveServer): b
   return state === "ready" && up && weight > 0 && !isOnlyInOldWorkers;
 }
 
-/** Returns the roles that the selector names, and those of the selected members that have not left. */
-function listExpectedRoles(
+/** Returns the roles of the selected members that have not left. */
+function listRemainingRoles(
   selector: TagSelector,
   tag: string,
   view: ServiceInputs["view"],
 ): ReadonlySet<string> {
-  const terms = selector.terms.filter((term) => term.tag === tag && !term.negated);
   const members = (view?.members ?? []).filter(
     ({ status, tags }) => status !== "left" && matchesSelector(selector, tags),
   );
-  return new Set([
-    ...terms.flatMap(({ values }) => [...(values ?? [])]),
-    ...members.map(({ tags }) => tags.get(tag) ?? ""),
-  ]);
+  return new Set(members.map(({ tags }) => tags.get(tag) ?? ""));
 }
 
 function findTags(view: ServiceInputs["view"], node: string) {

@@ -1,11 +1,18 @@
+import { undrainedDescription } from "../../base/cluster/departure.js";
 import { compareStrings } from "../../base/text/compare-strings.js";
 import {
   type CommonCause,
   findCommonCause,
+  isPossibleOutage,
   type ServerCondition,
   type ServiceState,
 } from "../model/service-health.js";
-import { degradationReasons, isInService, type MemberVerdict } from "../model/verdict.js";
+import {
+  degradationReasons,
+  isInService,
+  type MemberVerdict,
+  needsAttention,
+} from "../model/verdict.js";
 import type { ServiceHealth } from "./status.js";
 
 /** A service's state, and the servers from which it was judged. */
@@ -18,6 +25,8 @@ export interface ServiceFacts {
     readonly node: string | undefined;
     readonly condition: ServerCondition;
   }[];
+  /** The members that left without draining, if that has emptied the service. */
+  readonly undrained?: readonly string[] | undefined;
 }
 
 /** Where to look for the cause of a state. */
@@ -36,9 +45,11 @@ export interface CauseSources {
 /** Maximum number of members that the status and the log name for a cause. */
 const maxListedMembers = 10;
 
+const undrainedCause = `member ${undrainedDescription}; read its log, or use "gossipd force-leave -prune" if it is retired`;
+
 /** Combines a service's state with its most common cause. */
 export function explainService(service: ServiceFacts, sources: CauseSources): ServiceHealth {
-  const { inRotation, label, state } = service;
+  const { inRotation, label, state, undrained } = service;
   const { cause = null, nodes = [] } = findCause(service, sources) ?? {};
   return {
     ...(label !== undefined && { label }),
@@ -47,11 +58,13 @@ export function explainService(service: ServiceFacts, sources: CauseSources): Se
     cause,
     nodes: nodes.slice(0, maxListedMembers),
     nodeCount: nodes.length,
+    ...(undrained &&
+      isPossibleOutage(state) && { undrained: undrained.slice(0, maxListedMembers) }),
   };
 }
 
 function findCause(
-  { inRotation, state }: ServiceFacts,
+  { inRotation, state, undrained }: ServiceFacts,
   { emptyReason, listMembers, obstacle }: CauseSources,
 ): CommonCause | undefined {
   switch (state) {
@@ -72,6 +85,14 @@ function findCause(
       // The members of a pool that cannot be updated only say that they are not in rotation yet.
       if (obstacle !== undefined && isBlocked && state !== "unverified")
         return { cause: obstacle, nodes: [] };
+      if (undrained !== undefined) {
+        // Drained members are not the cause, however many there are.
+        const others = members.filter(
+          ({ node, verdict }) => needsAttention(verdict) && !undrained.includes(node),
+        );
+        const departed = undrained.map((node) => ({ node, reason: undrainedCause }));
+        return findCommonCause([...departed, ...others]);
+      }
       const fallback =
         state === "unused" ? "no member has joined it" : "its members have left or failed";
       return findCommonCause(members) ?? { cause: emptyReason ?? fallback, nodes: [] };

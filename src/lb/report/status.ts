@@ -95,6 +95,8 @@ const service = json.component(
     nodes: json.strings,
     /** Number of members to which the cause applies. */
     nodeCount: json.integer,
+    /** The first of the members that left without draining. Present only if that caused an outage. */
+    undrained: json.strings.optional,
   },
 );
 

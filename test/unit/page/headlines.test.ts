@@ -147,3 +147,14 @@ test.for([
   const pools = [{ name: "web", servers: [], services, free: 0 }];
   expect(headlines([a, b], [], withBalancer({ pools }))).toEqual(expected);
 });
+
+test("mentions a member that left without draining, and not one that drained", () => {
+  const leave = (member: MemberInfo, state: string) => ({
+    ...member,
+    status: "left",
+    tags: { state },
+  });
+  expect(headlines([a, leave(b, "ready"), leave(c, "draining")]).slice(1)).toEqual([
+    "info: b left without draining, so the application may have exited; read the server's log",
+  ]);
+});

@@ -116,7 +116,8 @@ export const diagnoseRestartAtNewAddress: RejoinRule = (evidence, fmt, name, dep
 
 /** Matches an agent that restarted at the same address. */
 export const diagnoseRestart: RejoinRule = (evidence, fmt, name, departure) => {
-  const stopReason = departure?.cause === "left" ? "left gracefully" : "was stopped or killed";
+  // The restart has replaced the tags that showed whether the leave was planned.
+  const stopReason = departure?.cause === "left" ? "left the cluster" : "was stopped or killed";
   const result = (
     confidence: DiagnosisRuleResult["confidence"],
     reason: string,

@@ -135,6 +135,17 @@ No response from: mute.
     expect(JSON.parse(json.stdout)).toMatchObject({ readiness });
   });
 
+  test.for([
+    ["ready", 9_000, /Cause: web left without draining.*Read the log of web/s],
+    ["ready", 7_200_000, /Cause: web left without draining.*No incidents/s],
+    ["draining", 9_000, /Cause: web left the cluster gracefully/],
+  ])("explains a member that left with state=%s %d ms ago", async ([state, ago, text]) => {
+    const cluster = await FakeCluster.create("a");
+    cluster.agent.api.memberList.push(createMember("web", { status: "left", tags: { state } }));
+    cluster.record("a", ago, { ...failureEvent("web", "web"), state: "left", why: "told" });
+    expect((await runCliCommand(cluster.agent, "why", "web")).stdout).toMatch(text);
+  });
+
   test("abbreviates long reporter names in the timeline", async () => {
     const [first = "", second = ""] = ["one", "two"].map(
       (name) => `${name}.production.example.internal`,

@@ -75,6 +75,43 @@ describe("a pool", () => {
     expect(readLog(harness).slice(1)).toEqual(["warn: pool has no server in rotation"]);
   });
 
+  test("is down if the proxy has marked its only server down", async () => {
+    const harness = await createSyncedBalancer(["web1"]);
+    harness.proxy.observe = async () => {
+      const observed = harness.proxy.observeNow();
+      return { ...observed, servers: observed.servers.map((server) => ({ ...server, up: false })) };
+    };
+    await harness.host.advance(60_000);
+    expect(harness.status.pools[0].services).toMatchObject([
+      { state: "down", cause: expect.stringContaining("proxy's health check"), nodes: ["web1"] },
+    ]);
+  });
+
+  test.for([
+    [["ready"], undefined],
+    [
+      ["ready", "ready"],
+      ["web1", "web2"],
+    ],
+    [["draining", "ready"], ["web2"]],
+    [["ready", "draining"], undefined],
+    [["draining", "draining"], undefined],
+  ])("whose two servers leave in the states %j blames an outage on %j", async ([states, names]) => {
+    const harness = await createSyncedBalancer(["web1", "web2"]);
+    for (const [index, state] of states.entries()) {
+      for (const status of ["alive", "leaving", "left"]) {
+        harness.setMember(`web${index + 1}`, { status, tags: toTags({ state }) });
+        await harness.host.advance(5_000);
+      }
+    }
+    expect(harness.status.pools[0].services[0].undrained).toEqual(names);
+    expect(/^bad.*without draining/.test(readHeadlines(harness.status)[0])).toBe(
+      names !== undefined,
+    );
+    const logged = harness.host.log.lines.filter(({ message }) => /without draining/.test(message));
+    expect(logged).toHaveLength(states.filter((state) => state === "ready").length);
+  });
+
   test("that has never had a server raises no alarm", async () => {
     const harness = new VirtualBalancer();
     harness.setMember("web1", { tags: toTags(starting) });
@@ -142,15 +179,16 @@ describe("a pool", () => {
 });
 
 describe("the roles of a handler pool", () => {
-  /** Returns a function that judges the pool, given each role's only member as `alive`, `starting` or `left`. */
+  /** Returns a function that judges the pool, given each role's only member as `alive`, `starting`, `left` or `crashed`. */
   function createPool(selector: string) {
     const [config] = addHandlerPool(undefined, selector, "").balancers;
     const tracker = new ServiceTracker(config);
     const [{ name: pool }] = config.pools;
     return (causes: Record<string, string>) => {
       const all = Object.entries(causes).map(([role, cause], index) => ({
-        ...{ node: role, ip: `10.0.0.${index}`, port: 80, weight: 1, cause },
-        tags: toTags({ role, tier: "app" }),
+        ...{ node: role, ip: `10.0.0.${index}`, port: 80, weight: 1 },
+        cause: cause === "crashed" ? "left" : cause,
+        tags: toTags({ role, tier: "app", ...(cause === "crashed" && { state: "ready" }) }),
         admission: cause === "alive" ? "ready" : "drain",
       }));
       const live = all.filter(({ cause }) => cause === "alive");
@@ -170,6 +208,8 @@ describe("the roles of a handler pool", () => {
     ["role in (web|api)", { api: "left", web: "alive" }, ["role=api down", "role=web healthy"]],
     ["tier=app", { api: "starting", web: "alive" }, ["role=api down", "role=web healthy"]],
     ["tier=app", { api: "left", web: "alive" }, ["pool healthy"]],
+    ["tier=app", { api: "crashed", web: "alive" }, ["role=api down", "role=web healthy"]],
+    ["tier=app", { blog: "crashed", web: "alive" }, ["role=blog down", "role=web healthy"]],
     ["tier=app", { api: "left", web: "left" }, ["role=api down", "role=web down"]],
     [
       "tier=app",
@@ -181,6 +221,18 @@ describe("the roles of a handler pool", () => {
     judge({ api: "alive", web: "alive" });
     expect(judge(causes)).toEqual(expected);
     expect(judge(causes)).toEqual(expected);
+  });
+
+  test("a role that the selector names is unused if it has no member after a restart", () => {
+    const judge = createPool("role in (web|api)");
+    expect(judge({})).toEqual(["pool unused"]);
+    expect(judge({ web: "alive" })).toEqual(["role=api unused", "role=web healthy"]);
+  });
+
+  test("a crashed role is retired once its member is pruned", () => {
+    const judge = createPool("role");
+    judge({ api: "crashed", web: "alive" });
+    expect(judge({ web: "alive" })).toEqual(["pool healthy"]);
   });
 });
 
