@@ -60,7 +60,7 @@ interface VerificationResult {
  * Mechanism. We probe the name at both addresses. If the old address responds, nothing changes, and
  * if both respond, it is a name conflict. If the old address does not respond, a newer incarnation
  * is accepted. An older one is accepted if the new address responds, because a restarted Serf agent
- * begins again at incarnation 1. A newer incarnation is also accepted if the new address acks both
+ * begins again at incarnation 1. A newer incarnation is also accepted if either address acks both
  * pings, because there is then only one node.
  *
  * How it can go wrong. A live node that is unreachable for the duration of the probe can lose its
@@ -138,11 +138,15 @@ export class AddressChangeVerifier {
     const addresses = { current: formatAddress(oldAddress), claimed: formatAddress(newAddress) };
     host.log.debug({ member: name, ...addresses }, "verifying member address change");
     const probed = [oldAddress, newAddress];
-    probeNameAtAddresses(this.#nameProbe, now, name, probed, (time, results, [oldAckSource]) => {
+    probeNameAtAddresses(this.#nameProbe, now, name, probed, (time, results, ackSources) => {
+      const [oldAckSource, newAckSource] = ackSources;
       const [oldAcked = false, newResponded] = results;
       const alive = this.#pending.get(name) ?? first;
-      // A node that listens on all of its host's addresses still gets the ping at the old one.
-      const isSameNode = oldAckSource !== undefined && isSameAddress(oldAckSource, alive);
+      // A node that listens on all of its host's addresses still gets the ping at the old one. It
+      // sends both acks from the address that its route to us uses.
+      const isSameNode =
+        (oldAckSource !== undefined && isSameAddress(oldAckSource, alive)) ||
+        (newAckSource !== undefined && isSameAddress(newAckSource, oldAddress));
       const hasMovedWithinHost =
         isSameNode && newResponded && alive.incarnation > member.incarnation;
       const oldResponded = oldAcked && !hasMovedWithinHost;
@@ -153,11 +157,13 @@ export class AddressChangeVerifier {
       if (!isUnchanged || member.state === "left") {
         listener.reevaluate(time, alive);
       } else if (oldResponded) {
-        if (isAtNewAddress) this.#reportConflict(time, member, alive);
+        // A relay does not tell where its ack came from, so it may have been the same node too.
+        const isOtherNode = !isSameNode && !this.#isRelay(oldAckSource, name);
+        if (isAtNewAddress && isOtherNode) this.#reportConflict(time, member, alive);
         else
           host.log.debug(
             { member: name },
-            "ignoring address change; member is only reachable at its current address",
+            "ignoring address change; member still responds at its current address",
           );
       } else if (isAtNewAddress || alive.incarnation > member.incarnation) {
         listener.handleMove(time, member, alive);
@@ -168,6 +174,14 @@ export class AddressChangeVerifier {
         );
       }
     });
+  }
+
+  #isRelay(ackSource: Address | undefined, target: string): boolean {
+    if (ackSource === undefined) return false;
+    return [...this.#ctx.members.all()].some(
+      ({ address, name, state }) =>
+        name !== target && state === "alive" && isSameAddress(address, ackSource),
+    );
   }
 
   #reportConflict(now: Instant, member: ReadonlyMemberRecord, alive: AliveMessage): void {

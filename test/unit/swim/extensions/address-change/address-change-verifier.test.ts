@@ -176,6 +176,20 @@ describe("an alive message with a new address", () => {
     },
   );
 
+  test.for([
+    { source: oldAddress, incarnation: 6, events: ["update m2"] },
+    { source: oldAddress, incarnation: 4, events: [] },
+    { source: from, incarnation: 6, events: [] },
+    { source: newAddress, incarnation: 4, events: [] },
+  ])("is no conflict at incarnation $incarnation if both acks come from $source", (row) => {
+    const bench = setup();
+    bench.receive(from, movedAlive(row.incarnation));
+    const packets = bench.takePackets();
+    for (const seq of [oldAddress, newAddress].flatMap((to) => pingsTo(packets, to)))
+      bench.receive(row.source, { kind: "ack", seq, payload: undefined });
+    expect(bench.delegate.events).toEqual(row.events);
+  });
+
   test("rebroadcasts the alive message only after it is verified", () => {
     const bench = setup();
     bench.receive(from, movedAlive(6));
