@@ -36,7 +36,12 @@ import { createIntrospectionServices } from "./queries/introspection.js";
 import { RemoteControlFilter } from "./queries/remote-control-filter.js";
 
 /** The outputs of the protocol for components that are created after it, because they also drive it. */
-type ProtocolOutputs = EventEmitter<{ ack: []; event: [SerfEvent] }>;
+type ProtocolOutputs = EventEmitter<{
+  ack: [name: string];
+  unackedProbe: [];
+  contact: [Address];
+  event: [SerfEvent];
+}>;
 
 /** The local node, on which every other component depends. */
 interface LocalNode
@@ -63,7 +68,7 @@ export function createAgentContext(
   const node = createLocalNode(host, resources, introspection.history, onMembersChanged);
   const { bound, driver, history, log, loop, maintenance, outputs, serf, tags } = node;
 
-  // Joining the cluster.
+  // The progress of the initial join.
   const joinState = new InitialJoinTracker(
     serf,
     settings,
@@ -73,11 +78,6 @@ export function createAgentContext(
   const recordContact = (): void => {
     if (joinState.recordContact()) onMembersChanged();
   };
-  const contact = (targets: readonly Address[], replay: boolean): Promise<JoinResult> =>
-    new Promise((resolve) => {
-      driver.dispatch((at) => serf.join(at, targets, replay, resolve));
-    });
-  const join = createJoinFunction({ log, bindPort: bound.port, contact });
   const members = () => (joinState.hasJoined ? serf.members() : undefined);
 
   // Consumers of the member list and of events.
@@ -152,7 +152,12 @@ export function createAgentContext(
   const liveSettings = new ReloadableSettings(settings, { hub, log, logs, tags });
   const remoteControl = new RemoteControlFilter({ lbComponent, liveSettings, log, serf });
   serf.setRemoteFilter(remoteControl);
-  const mdns = new MdnsComponent({ live: liveSettings, logs, serf });
+  const mdns = new MdnsComponent({
+    live: liveSettings,
+    logs,
+    serf,
+    onResponder: (address) => outputs.emit("contact", address),
+  });
   const addressMonitor = new AddressMonitor({
     log,
     plan,
@@ -160,8 +165,10 @@ export function createAgentContext(
     serf,
     history,
     seeds: [...settings.startJoin, ...settings.retryJoin],
-    move: (to) => {
-      driver.dispatch((at) => serf.move(at, to));
+    probe: (path) =>
+      new Promise((resolve) => driver.dispatch((at) => serf.probeReturnPath(at, path, resolve))),
+    move: (to, contacts) => {
+      driver.dispatch((at) => serf.move(at, to, contacts));
       mdns.onAddressChanged();
     },
     listen: async (to) =>
@@ -172,10 +179,20 @@ export function createAgentContext(
   const idleGc = ownsProcess
     ? new IdleGcScheduler({ ...v8GcHooks, now: monotonicNow, schedule: scheduleTimeout })
     : undefined;
-  outputs.on("ack", () => {
-    addressMonitor.onAck();
+  outputs.on("ack", (name) => {
+    addressMonitor.onAck(name);
     idleGc?.onAck();
   });
+  outputs.on("unackedProbe", () => addressMonitor.onUnackedProbe());
+  outputs.on("contact", (address) => addressMonitor.onContact(address));
+
+  const contact = async (targets: readonly Address[], replay: boolean): Promise<JoinResult> => {
+    await addressMonitor.prepareJoin(targets);
+    return await new Promise((resolve) => {
+      driver.dispatch((at) => serf.join(at, targets, replay, resolve));
+    });
+  };
+  const join = createJoinFunction({ log, bindPort: bound.port, contact });
 
   return {
     ...host,
@@ -249,8 +266,12 @@ function createLocalNode(
     meter: metrics,
     observe: (observation) => {
       history.observe(observation);
-      if (observation.kind === "acked") outputs.emit("ack");
+      if (observation.kind === "acked") outputs.emit("ack", observation.node);
+      if (observation.kind !== "probe") return;
+      if (observation.outcome === "late") outputs.emit("ack", observation.node);
+      else outputs.emit("unackedProbe");
     },
+    onPushPull: (peer) => outputs.emit("contact", peer),
     onMembersChanged,
     saveKeyring: (keys) => {
       if (settings.keyringFile !== "") saveKeyring(settings.keyringFile, keys);

@@ -17,7 +17,7 @@ import { SnapshotRecorder } from "./snapshot/snapshot-recorder.js";
 import { defaultStateCodec, type SerfStateCodec } from "./state-codec.js";
 
 /** The environment of a Serf node, provided by the agent or the simulator. */
-export interface SerfHost extends Pick<SwimHost, "nonce" | "observe" | "random"> {
+export interface SerfHost extends Pick<SwimHost, "nonce" | "observe" | "onPushPull" | "random"> {
   /**
    * Loggers for the two layers, which Serf users know as the `serf` and `memberlist` components.
    */

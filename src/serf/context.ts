@@ -86,5 +86,6 @@ function createSwimHost(
     onSuspicionChange: () => host.onMembersChanged?.(),
     meter,
     observe: host.observe,
+    onPushPull: host.onPushPull,
   };
 }

@@ -6,6 +6,10 @@ import { compareByName } from "../base/text/compare-strings.js";
 import { scheduleRepeating, type TimerQueue } from "../base/time/timers.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { SwimCounters } from "../swim/counters.js";
+import type {
+  ReturnPath,
+  ReturnPathCallback,
+} from "../swim/extensions/address-change/return-path-probe.js";
 import type { StreamId } from "../swim/host.js";
 import type { JoinResult } from "../swim/join.js";
 import type { SwimMember } from "../swim/members/member.js";
@@ -185,10 +189,18 @@ export class Serf {
 
   /**
    * Changes the advertised address and notifies all members, including Serf agents (see
-   * `NameReclaimer`).
+   * `NameReclaimer`). The nodes at `contacts` are told by push/pull, because they may be
+   * unreachable at the addresses that they advertise.
    */
-  move(now: Instant, address: Address): void {
-    this.#enter(now).swim.self.move(now, address);
+  move(now: Instant, address: Address, contacts: readonly Address[] = []): void {
+    const { swim } = this.#enter(now);
+    swim.self.move(now, address);
+    for (const contact of contacts) swim.pushPull(now, contact);
+  }
+
+  /** Tests whether another node can send packets to one of this host's addresses. */
+  probeReturnPath(now: Instant, path: ReturnPath, done: ReturnPathCallback): void {
+    this.#enter(now).swim.probeReturnPath(now, path, done);
   }
 
   /**

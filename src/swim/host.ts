@@ -55,6 +55,11 @@ export interface SwimHost {
   readonly meter: MetricsRecorder;
   /** Receives failure detector events. Called synchronously while an input is being handled. */
   readonly observe?: ((observation: SwimObservation) => void) | undefined;
+  /**
+   * Called after a successful push/pull, while an input is being handled. `peer` is where the other
+   * node was actually found, which may differ from the address that it advertises.
+   */
+  readonly onPushPull?: ((peer: Address) => void) | undefined;
 }
 
 export type MembershipUpdateSource = "gossip" | "exchange" | "join";

@@ -77,11 +77,11 @@ export class LocalStateBroadcaster {
   }
 
   /**
-   * Changes the advertised address. The old address, which other members still have on record, is
+   * Changes the advertised address. The old address, which any other members still have on record, is
    * handled as a name conflict.
    */
   move(now: Instant, address: Address): void {
-    const { delegate, host, local, neighbours } = this.#ctx;
+    const { delegate, host, local, members, neighbours } = this.#ctx;
     if (this.leaving || isSameAddress(local.address, address)) return;
     const before = this.#aliveMessage();
     local.address = address;
@@ -90,7 +90,8 @@ export class LocalStateBroadcaster {
     const [from, to] = [formatAddress(before), formatAddress(address)];
     host.observe?.({ kind: "moved", node: local.name, from, to, incarnation: local.incarnation });
     delegate.membership.handleUpdate(now, local);
-    this.reportNameConflict(now, { ...before, state: "alive" }, "exchange");
+    if (members.totalCount > 1)
+      this.reportNameConflict(now, { ...before, state: "alive" }, "exchange");
   }
 
   /** Notifies the delegate that a peer lists this node's name with a different address. */

@@ -84,9 +84,8 @@ export class MessageDispatcher implements StreamListener {
   #handlePacket(now: Instant, from: Address, messages: readonly PacketMessage[]): void {
     const [first] = messages;
     if (first === undefined) return;
-    if (first.kind === "ping" && !isPingFor(this.#ctx.local.name, first)) {
-      // The packet is meant for the previous owner of our address. Its piggybacked broadcasts may
-      // belong to another cluster, and an alive message among them would merge the two.
+    if (this.#mayBeFromOtherCluster(first)) {
+      // An alive message among the piggybacked broadcasts would merge the two clusters.
       this.#handlePacketMessage(now, from, first);
       return;
     }
@@ -100,6 +99,12 @@ export class MessageDispatcher implements StreamListener {
     const userMessages = messages.filter((message) => message.kind === "user");
     for (const message of this.#ctx.delegate.sortUserMessages?.(userMessages) ?? userMessages)
       this.#handlePacketMessage(now, from, message);
+  }
+
+  #mayBeFromOtherCluster(first: PacketMessage): boolean {
+    // A ping for another name is meant for the previous owner of our address.
+    if (first.kind === "ping") return !isPingFor(this.#ctx.local.name, first);
+    return first.kind === "ack" && this.#ctx.acks.ignoresPiggyback(first.seq);
   }
 
   #handlePacketMessage(now: Instant, from: Address, message: PacketMessage): void {

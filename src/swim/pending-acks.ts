@@ -11,6 +11,8 @@ export interface AckHandler {
   handleNack?(now: Instant): void;
   /** Called before `handleAck` with the broadcasts that are piggybacked on the ack, if any. */
   handlePiggyback?(broadcasts: readonly PacketMessage[]): void;
+  /** Whether those broadcasts are dropped, because the sender may not be in our cluster. */
+  readonly ignoresPiggyback?: true;
 }
 
 /** Number of recently used sequence numbers for which a late ack is still recognised. */
@@ -19,8 +21,8 @@ const recentSeqCount = 65_536;
 /** Ack handlers for the pings in flight, keyed by sequence number. */
 export class PendingAcks {
   /**
-   * The handlers of the current probe, relayed pings and name probes, all of which are bounded in
-   * number. The caller that registers a handler must unregister it.
+   * The handlers of the current probe, relayed pings, name probes and return path probes, all of which
+   * are bounded in number. The caller that registers a handler must unregister it.
    */
   readonly #handlers = new Map<number, AckHandler>();
   #lastSeq = 0;
@@ -64,6 +66,10 @@ export class PendingAcks {
     this.#handlers
       .get(seq)
       ?.handlePiggyback?.(packet.filter((message) => classifyPacket(message) === "gossip"));
+  }
+
+  ignoresPiggyback(seq: number): boolean {
+    return this.#handlers.get(seq)?.ignoresPiggyback === true;
   }
 
   handleNack(now: Instant, seq: number): void {

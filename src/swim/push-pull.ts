@@ -1,4 +1,10 @@
-import { type Address, bytesEqual, formatAddress, isSameAddress } from "../base/cluster/address.js";
+import {
+  type Address,
+  bytesEqual,
+  formatAddress,
+  isSameAddress,
+  isSameIp,
+} from "../base/cluster/address.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { PushNodeState, PushPullMessage } from "../wire/swim-messages.js";
 import { handleAlive, isValidAliveMessage } from "./alive.js";
@@ -93,7 +99,8 @@ export function startPushPull(
   const isStale = !join && isListStale(ctx, now);
   streams.dial(to, localState(ctx, now, join, isPeer, isStale), deadline, (time, outcome) => {
     const failure = handleResponse(time, outcome);
-    if (failure !== undefined) counters.pushPullsFailed += 1;
+    if (failure === undefined) host.onPushPull?.(to);
+    else counters.pushPullsFailed += 1;
     if (!join) meter.sample("memberlist.pushPullNode", time - now);
     done(time, failure);
   });
@@ -130,9 +137,20 @@ export function handlePushPull(
   // it.
   reply(localState(ctx, now, request.join, isPeer, isListStale(ctx, now)));
   const failure = mergeState(ctx, now, from, request, false);
-  if (failure === undefined) return;
+  if (failure === undefined) {
+    host.onPushPull?.({ ip: from.ip, port: inferSenderPort(from, request) ?? ctx.config.bindPort });
+    return;
+  }
   counters.pushPullsFailed += 1;
   host.log.warn({ from: formatAddress(from) }, `Failed push/pull merge: ${failure}`);
+}
+
+/**
+ * Returns the gossip port of the node that sent a request. If no member advertises the sender's IP,
+ * the first one stands in: gossipd lists itself first, and so does a Serf agent that is alone.
+ */
+function inferSenderPort(from: Address, { members }: PushPullMessage): number | undefined {
+  return (members.find(({ ip }) => isSameIp(ip, from.ip)) ?? members[0])?.port;
 }
 
 /** Merges a peer's state. Returns an error message if the protocol versions are incompatible. */

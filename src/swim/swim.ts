@@ -6,6 +6,11 @@ import type { SwimConfig } from "./config.js";
 import { createSwimContext, type SwimContext } from "./context.js";
 import type { SwimCounters } from "./counters.js";
 import type { NodeIdentityProbe } from "./extensions/address-change/name-probe.js";
+import {
+  probeReturnPath,
+  type ReturnPath,
+  type ReturnPathCallback,
+} from "./extensions/address-change/return-path-probe.js";
 import { MemberWatcher } from "./extensions/server-watch/member-watcher.js";
 import { Gossiper } from "./gossiper.js";
 import type { StreamId, SwimDelegate, SwimHost } from "./host.js";
@@ -181,6 +186,10 @@ export class Swim {
     streams.dial(address, sender.anonymousPing(0, name), deadline, (time, outcome) => {
       if (outcome.kind === "ack") onAck(time);
     });
+  }
+
+  probeReturnPath(now: Instant, path: ReturnPath, done: ReturnPathCallback): void {
+    probeReturnPath(this.#ctx, now, path, done);
   }
 
   /**

@@ -14,8 +14,17 @@ import type { EventHistory } from "../../observe/event-history.js";
 import type { Serf } from "../../serf/serf.js";
 import { scheduleTimeout } from "../../system/timers.js";
 import { AddressSelector } from "./address-selector.js";
+import { type AddressEvent, type AddressState, getNextAddressState } from "./address-state.js";
+import { GuessVerifier, type GuessVerifierDeps } from "./guess-verifier.js";
 import { getInterfaceBindIp } from "./interfaces.js";
-import { type RouteFinder, systemRouteFinder } from "./source-address.js";
+import {
+  findListeningTargets,
+  findRoutes,
+  findSourceAddress,
+  type RouteFinder,
+  resolveSeedAddresses,
+  systemRouteFinder,
+} from "./source-address.js";
 
 /**
  * Time without an ack after which the host's address is checked. It is short enough to notice a
@@ -40,27 +49,15 @@ const pollsBetweenFullChecks = { connected: 10, alone: 60 };
  */
 type Phase = "stopped" | "waiting" | "polling";
 
-/**
- * What is known about an advertise address that the operator has configured.
- *
- * - `external`: the host has not been seen to have it, as is normal behind NAT.
- * - `local`: the host has it, or has lost it and has no other address yet.
- * - `lost`: the host had it, and now has another address instead.
- */
-type AddressState = "external" | "local" | "lost";
+type MonitorEvent = "start" | "poll" | "finish" | "stop";
 
-type MonitorEvent = "start" | "poll" | "finish" | "stop" | "find" | "lose";
+/** Why the address changes: the host's has changed, the seeds have got a route, or a guess was wrong. */
+type MoveReason = "host" | "seeds" | "unreachable";
 
 const phaseTransitions: Transitions<Phase, MonitorEvent> = {
   stopped: { start: "waiting" },
   waiting: { poll: "polling", stop: "stopped" },
   polling: { finish: "waiting", stop: "stopped" },
-};
-
-const addressTransitions: Transitions<AddressState, MonitorEvent> = {
-  external: { find: "local" },
-  local: { lose: "lost" },
-  lost: { find: "local" },
 };
 
 /**
@@ -79,11 +76,12 @@ export interface AddressMonitorDeps {
   readonly plan: AddressPolicy;
   /** The initial bind address. */
   readonly bound: Address;
-  readonly serf: Pick<Serf, "health" | "local" | "members">;
+  readonly serf: Pick<Serf, "health" | "local" | "member" | "members">;
   readonly history: Pick<EventHistory, "record">;
   readonly seeds: readonly string[];
-  /** Advertises a new address to the cluster. */
-  readonly move: (address: Address) => void;
+  /** Advertises a new address to the cluster, and directly to the agents at `contacts`. */
+  readonly move: (address: Address, contacts: readonly Address[]) => void;
+  readonly probe: GuessVerifierDeps["probe"];
   /** Rebinds the gossip sockets to `address`. Rejects with {@link OperatorError} on failure. */
   readonly listen: (address: Address) => Promise<void>;
   readonly routes?: RouteFinder;
@@ -91,9 +89,10 @@ export interface AddressMonitorDeps {
 }
 
 /**
- * Tracks the agent's bind and advertise addresses when the host's address changes, for example
- * through DHCP or a container network change. An automatically chosen address follows the host (see
- * {@link AddressSelector}). An explicitly configured address is kept, and its loss is logged.
+ * Owns the agent's bind and advertise addresses, and the {@link AddressState}. An automatically
+ * chosen address is corrected if it was a wrong guess ({@link GuessVerifier}), and follows the host,
+ * for example through DHCP or a container network change ({@link AddressSelector}). An explicitly
+ * configured address is kept, and its loss is logged.
  *
  * Listing the interfaces takes milliseconds on a container host, so it is the last of three steps.
  * Acks show that the address works. Without them, the monitor polls the source addresses of two
@@ -102,19 +101,28 @@ export interface AddressMonitorDeps {
 export class AddressMonitor {
   readonly #deps: Required<AddressMonitorDeps>;
   readonly #selector: AddressSelector;
+  readonly #verifier: GuessVerifier;
   #phase: Phase = "stopped";
-  #addressState: AddressState = "external";
+  #state: AddressState;
   #bound: Address;
   #pollsSinceFullCheck = 0;
   /** The source addresses of the routes when the interfaces were last listed. */
   #checkedSources: string | undefined;
-  /** The host's address when the advertised one was last lost. */
-  #successor: Address | undefined;
   #cancelPoll: (() => void) | undefined;
 
   constructor(deps: AddressMonitorDeps) {
     this.#deps = { routes: systemRouteFinder, schedule: scheduleTimeout, ...deps };
     this.#selector = new AddressSelector(this.#deps.routes, deps.seeds);
+    this.#verifier = new GuessVerifier({
+      routes: this.#deps.routes,
+      probe: deps.probe,
+      getGuess: () => this.#guess,
+      getPeers: () => this.#peers(),
+      isHostIp: (ip) => this.#selector.isKnownIp(ip),
+      onVerified: (ip, contacts) => this.#adoptVerifiedIp(ip, contacts),
+    });
+    const isGuess = deps.plan.autoSelectsAddress && deps.plan.boundInterface === undefined;
+    this.#state = isGuess ? { name: "guessed" } : { name: "configured", isLocal: false };
     this.#bound = deps.bound;
   }
 
@@ -133,12 +141,12 @@ export class AddressMonitor {
    * Undefined while the host still has the configured address.
    */
   get successor(): Address | undefined {
-    return this.#addressState === "lost" ? this.#successor : undefined;
+    return this.#state.name === "lost" ? this.#state.successor : undefined;
   }
 
   /** Starts polling the host's addresses. */
   start(): void {
-    if (this.#hostHasIp(this.advertised.ip)) this.#dispatch("find");
+    if (this.#hostHasIp(this.advertised.ip)) this.#updateState({ kind: "find" });
     this.#selector.start();
     this.#dispatch("start");
     this.#schedulePoll();
@@ -149,21 +157,58 @@ export class AddressMonitor {
     this.#cancelPoll?.();
   }
 
+  /** Corrects a wrong guess before the agent joins `targets`, so that they never see it. */
+  async prepareJoin(targets: readonly Address[]): Promise<void> {
+    if (this.#guess === undefined) return;
+    const remote = targets.filter(({ ip }) => !this.#selector.isKnownIp(ip));
+    const routes = await findRoutes(remote, this.#deps.routes);
+    const isOnOtherNetwork = (): boolean =>
+      routes.length > 0 && !routes.some(({ source }) => isSameIp(source, this.advertised.ip));
+    if (isOnOtherNetwork()) await this.#followSeeds();
+    // The targets of `join`, `exec=` and mDNS are unknown at start-up, so the guess stays if it works.
+    if (isOnOtherNetwork())
+      await this.#verifier.addContacts(await findListeningTargets(routes, this.#deps.routes));
+  }
+
+  /** Called when another agent was found at `address`, which need not be the one that it advertises. */
+  onContact(address: Address): void {
+    if (this.#guess !== undefined) void this.#verifier.addContacts([address]);
+  }
+
+  /** Called when a probe of the failure detector has brought no direct ack over UDP. */
+  onUnackedProbe(): void {
+    if (this.#guess !== undefined) this.#verifier.recordUnackedProbe();
+  }
+
   /**
-   * Postpones the next poll, because a peer has sent an ack to the advertised address. Serf 0.8 sends
-   * it to the packet's source instead, but its suspicions then degrade the local health.
+   * Confirms a guess and postpones the next poll, because the member `name` has sent an ack to the
+   * advertised address. Serf 0.8 sends it to the packet's source instead, but its suspicions then
+   * degrade the local health.
    */
-  onAck(): void {
-    if (this.#phase !== "waiting" || this.#addressState === "lost") return;
+  onAck(name: string): void {
+    // A verification in progress may show that this member is the only one that reaches the guess.
+    if (this.#guess !== undefined && !this.#verifier.isVerifying && this.#isOnOtherHost(name))
+      this.#updateState({ kind: "reach" });
+    if (this.#phase !== "waiting") return;
     // Only a poll can notice that a lost or former address is back.
-    if (this.#selector.isAddressLost || this.#selector.hasFormerAddress) return;
+    if (this.#state.name === "lost" || this.#selector.hasFormerAddress) return;
     const { routes, serf } = this.#deps;
     if (serf.health(routes.now()).awareness === 0) this.#schedulePoll();
   }
 
+  /** The advertised address, if it is a guess that may still be replaced. */
+  get #guess(): Address | undefined {
+    return this.#state.name === "guessed" && this.#phase !== "stopped"
+      ? this.advertised
+      : undefined;
+  }
+
   #dispatch(event: MonitorEvent): void {
     this.#phase = phaseTransitions[this.#phase][event] ?? this.#phase;
-    this.#addressState = addressTransitions[this.#addressState][event] ?? this.#addressState;
+  }
+
+  #updateState(event: AddressEvent): void {
+    this.#state = getNextAddressState(this.#state, event);
   }
 
   #schedulePoll(): void {
@@ -198,8 +243,10 @@ export class AddressMonitor {
     const situation = peer === undefined && seeds.length === 0 ? "alone" : "connected";
     this.#pollsSinceFullCheck += 1;
     const isDue = this.#pollsSinceFullCheck >= pollsBetweenFullChecks[situation];
+    // The grace period of a lost address ends without a change of the routes.
+    const needsReplacement = plan.autoSelectsAddress && this.#state.name === "lost";
     if (isDue) this.#pollsSinceFullCheck = 0;
-    else if (sources === this.#checkedSources && !this.#selector.isAddressLost) return;
+    else if (sources === this.#checkedSources && !needsReplacement) return;
     this.#checkedSources = undefined;
     if (plan.boundInterface !== undefined) await this.#followInterface(plan.boundInterface);
     else if (plan.autoSelectsAddress) await this.#followHost(isDue, ips);
@@ -214,33 +261,54 @@ export class AddressMonitor {
     await listen(bound);
     this.#bound = bound;
     log.info({}, `Using interface '${name}' address '${formatIp(bound.ip)}'`);
-    if (plan.autoSelectsAddress) this.#advertise(bound.ip);
+    if (plan.autoSelectsAddress) this.#advertise(bound.ip, "host");
   }
 
   async #followHost(mayReselect: boolean, sources: readonly (Bytes | undefined)[]): Promise<void> {
+    const { ip } = this.advertised;
+    const at = this.#deps.routes.now();
+    this.#updateState(this.#hostHasIp(ip) ? { kind: "find" } : { kind: "lose", at });
+    const state = this.#state;
     const chosen = await this.#selector.select({
-      advertised: this.advertised.ip,
+      advertised: ip,
+      state,
       peers: this.#peers(),
-      routeSources: sources.filter((ip) => ip !== undefined),
+      routeSources: sources.filter((source) => source !== undefined),
       mayReselect,
     });
+    // A guess may have been confirmed or replaced during the lookups.
+    if (chosen === undefined || (state.name === "guessed" && this.#state !== state)) return;
     // Automatically chosen addresses use the 16-byte form. See `resolveAdvertisedAddress`.
-    if (chosen !== undefined) this.#advertise(toIpv4MappedIp(chosen));
+    this.#advertise(toIpv4MappedIp(chosen), "host");
+  }
+
+  /** Repeats the choice of start-up, unless a peer already knows the guess. */
+  async #followSeeds(): Promise<void> {
+    const { routes, seeds } = this.#deps;
+    const source = await findSourceAddress(await resolveSeedAddresses(seeds, routes), routes);
+    if (source !== undefined && this.#guess !== undefined && this.#peers().length === 0)
+      this.#advertise(toIpv4MappedIp(source), "seeds");
+  }
+
+  #adoptVerifiedIp(ip: Bytes, contacts: readonly Address[]): void {
+    // Before the first join, nobody needs to be told.
+    this.#advertise(toIpv4MappedIp(ip), "unreachable", this.#peers().length > 0 ? contacts : []);
+    this.#updateState({ kind: "reach" });
   }
 
   async #reportLostAddress(): Promise<void> {
-    const { history, log, serf } = this.#deps;
+    const { history, log, routes, serf } = this.#deps;
     const { ip, port } = this.advertised;
-    if (this.#hostHasIp(ip)) return this.#dispatch("find");
-    if (this.#addressState !== "local") return;
+    if (this.#hostHasIp(ip)) return this.#updateState({ kind: "find" });
+    if (this.#state.name !== "configured" || !this.#state.isLocal) return;
     const replacement = await this.#selector.findCandidate(this.#peers());
     // An address on a link that is down is not listed, but the route to the peers may still use it.
     if (replacement === undefined || isSameIp(replacement, ip)) return;
-    this.#dispatch("lose");
-    this.#successor = { ip: replacement, port };
+    const successor = { ip: replacement, port };
+    this.#updateState({ kind: "lose", at: routes.now(), successor });
     const [advertisedText, successorText] = [
       formatAddress(this.advertised),
-      formatAddress(this.#successor),
+      formatAddress(successor),
     ];
     log.warn(
       { advertised: advertisedText, address: successorText },
@@ -254,18 +322,23 @@ export class AddressMonitor {
     });
   }
 
-  #advertise(ip: Bytes): void {
-    // Do nothing if the monitor was stopped while the poll was in progress.
-    if (this.#phase === "stopped") return;
+  #advertise(ip: Bytes, reason: MoveReason, contacts: readonly Address[] = []): void {
+    // The monitor may have been stopped while the address was being chosen.
+    if (this.#phase === "stopped" || isSameIp(ip, this.advertised.ip)) return;
     const { log, move } = this.#deps;
     const address = { ip, port: this.advertised.port };
-    const [from, to] = [this.advertised, address].map(formatAddress);
-    log.info({}, `Host address changed from ${from} to ${to}; advertising the new address`);
-    move(address);
+    logMove(log, reason, formatAddress(this.advertised), formatAddress(address));
+    this.#updateState({ kind: "move" });
+    move(address, contacts);
   }
 
   #hostHasIp(ip: Bytes): boolean {
     return this.#deps.routes.hostAddresses().some((hostIp) => isSameIp(hostIp, ip));
+  }
+
+  #isOnOtherHost(name: string): boolean {
+    const member = this.#deps.serf.member(name);
+    return member !== undefined && !this.#selector.isKnownIp(member.address.ip);
   }
 
   #peers(): readonly Member[] {
@@ -273,5 +346,21 @@ export class AddressMonitor {
     return serf
       .members()
       .filter((member) => member.name !== serf.local.name && member.status !== "left");
+  }
+}
+
+function logMove(log: StructuredLogger, reason: MoveReason, from: string, to: string): void {
+  switch (reason) {
+    case "host":
+      log.info({}, `Host address changed from ${from} to ${to}; advertising the new address`);
+      return;
+    case "seeds":
+      log.info({ from, to }, "advertising the source address of the route to the seeds");
+      return;
+    case "unreachable":
+      log.warn(
+        { from, to },
+        "other members cannot reach the automatically chosen address, so this agent now advertises one that they can reach; set -advertise to use it from the start",
+      );
   }
 }

@@ -1,12 +1,15 @@
-import { type Address, isSameIp } from "../../base/cluster/address.js";
+import { isSameIp } from "../../base/cluster/address.js";
 import { type IpRange, isIpInRanges } from "../../base/cluster/ip-ranges.js";
 import type { Member } from "../../base/cluster/member.js";
-import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
+import { type Bytes, type Millis, seconds } from "../../base/units.js";
+import type { AddressState } from "./address-state.js";
 import { chooseAdvertiseIp } from "./interfaces.js";
-import { findSourceAddress, isReachableFrom, type RouteFinder } from "./source-address.js";
-
-/** Timeout for resolving seed names. */
-const lookupTimeout: Millis = seconds(1);
+import {
+  findSourceAddress,
+  isReachableFrom,
+  type RouteFinder,
+  resolveSeedAddresses,
+} from "./source-address.js";
 
 /**
  * How long a lost address may take to come back before another network is used. A move runs the
@@ -23,6 +26,7 @@ const maxContacts = 3;
 /** The inputs to one selection. */
 export interface AddressSituation {
   readonly advertised: Bytes;
+  readonly state: AddressState;
   /** The other members that have not left. */
   readonly peers: readonly Member[];
   /** The source addresses of the routes that were just polled. */
@@ -32,7 +36,7 @@ export interface AddressSituation {
 }
 
 /**
- * Decides when an automatically chosen advertise address changes. This is an extension of Serf.
+ * Makes an automatically chosen address follow the host's routes. This is an extension of Serf.
  *
  * Problem. Serf keeps its first address, so a host whose address changes stays failed. But a link
  * that goes down for a moment looks like such a change, because the route to the peers falls back to
@@ -59,22 +63,20 @@ export class AddressSelector {
   #knownSubnets: readonly IpRange[] = [];
   /** The addresses that the agent had to give up, oldest first. Bounded by {@link maxFormerIps}. */
   #formerIps: readonly Bytes[] = [];
-  /** When the host was first seen without the advertised address. */
-  #lostAt: Instant | undefined;
 
   constructor(routes: RouteFinder, seeds: readonly string[]) {
     this.#routes = routes;
     this.#seeds = seeds;
   }
 
-  /** Whether the advertised address is lost, so the result can change even if no route does. */
-  get isAddressLost(): boolean {
-    return this.#lostAt !== undefined;
-  }
-
   /** Whether there is a former address to return to. */
   get hasFormerAddress(): boolean {
     return this.#formerIps.length > 0;
+  }
+
+  /** Whether the host had `ip` when the advertised address was chosen. It lists no interfaces. */
+  isKnownIp(ip: Bytes): boolean {
+    return includesIp(this.#knownIps, ip);
   }
 
   start(): void {
@@ -84,11 +86,9 @@ export class AddressSelector {
 
   /** Returns the address that the caller must advertise, or undefined to keep the current one. */
   async select(situation: AddressSituation): Promise<Bytes | undefined> {
-    const { advertised, mayReselect, peers, routeSources } = situation;
+    const { advertised, peers, routeSources, state } = situation;
     const hostIps = this.#routes.hostAddresses();
-    if (includesIp(hostIps, advertised)) this.#lostAt = undefined;
-    else this.#lostAt ??= this.#routes.now();
-    const mayReplace = this.isAddressLost || (mayReselect && !peers.some(isAlive));
+    const mayReplace = this.#mayReplace(situation);
     // A returning link can have its routes a moment before its addresses are listed.
     const mayReturn = [...hostIps, ...routeSources].some((ip) => includesIp(this.#formerIps, ip));
     if (!mayReplace && !mayReturn) return undefined;
@@ -96,17 +96,15 @@ export class AddressSelector {
     const candidate = await this.findCandidate(peers);
     if (candidate === undefined || isSameIp(candidate, advertised)) return undefined;
     const formerIndex = this.#formerIps.findIndex((ip) => isSameIp(ip, candidate));
-    const staysInSubnet = this.isAddressLost && this.#isInSameSubnet(advertised, candidate);
+    const staysInSubnet = state.name === "lost" && this.#isInSameSubnet(advertised, candidate);
     if (formerIndex >= 0) this.#formerIps = this.#formerIps.slice(0, formerIndex);
     else if (!staysInSubnet) {
-      if (!mayReplace || !(await this.#isReplacement(candidate, peers))) return undefined;
-      // In the remaining case, the address was only a guess from before the seeds had a route.
-      if (this.isAddressLost || peers.length > 0)
+      if (!mayReplace || !(await this.#isReplacement(candidate, situation))) return undefined;
+      if (state.name !== "guessed")
         this.#formerIps = [...this.#formerIps, advertised].slice(0, maxFormerIps);
     }
     this.#knownIps = hostIps;
     this.#knownSubnets = this.#routes.hostSubnets();
-    this.#lostAt = undefined;
     return candidate;
   }
 
@@ -118,8 +116,17 @@ export class AddressSelector {
     if (peers.length === 0 && this.#seeds.length === 0)
       return chooseAdvertiseIp(this.#routes.hostAddresses());
     const targets =
-      peers.length > 0 ? peers.map(({ address }) => address) : await this.#resolveSeeds();
+      peers.length > 0
+        ? peers.map(({ address }) => address)
+        : await resolveSeedAddresses(this.#seeds, this.#routes);
     return await findSourceAddress(targets, this.#routes);
+  }
+
+  #mayReplace({ mayReselect, peers, state }: AddressSituation): boolean {
+    if (state.name === "lost") return true;
+    if (!mayReselect || peers.some(isAlive)) return false;
+    // With no route to follow, an address that has worked would be replaced by a guess.
+    return state.name === "guessed" || peers.length > 0 || this.#seeds.length > 0;
   }
 
   /** Both prefixes must match, because a VPN's wide subnet can contain the uplink's address. */
@@ -130,23 +137,18 @@ export class AddressSelector {
   }
 
   /** Returns false if `candidate` may be only the fallback route during an outage. */
-  async #isReplacement(candidate: Bytes, peers: readonly Member[]): Promise<boolean> {
+  async #isReplacement(candidate: Bytes, { peers, state }: AddressSituation): Promise<boolean> {
     // Without peers, a move causes no event.
-    if (peers.length === 0 || !includesIp(this.#knownIps, candidate)) return true;
-    if (this.#lostAt !== undefined && this.#routes.now() < this.#lostAt + outageGracePeriod)
-      return false;
+    if (peers.length === 0 || !this.isKnownIp(candidate)) return true;
+    if (state.name === "lost" && this.#routes.now() < state.since + outageGracePeriod) return false;
     const aliveFirst = [...peers.filter(isAlive), ...peers.filter((peer) => !isAlive(peer))];
     // The seeds' names lead to the cluster even if all of its members have moved.
-    const seeds = (await this.#resolveSeeds()).filter(({ ip }) => !includesIp(this.#knownIps, ip));
+    const seeds = await resolveSeedAddresses(this.#seeds, this.#routes);
     const contacts = [
       ...aliveFirst.slice(0, maxContacts).map(({ address }) => address),
-      ...seeds.slice(0, maxContacts),
+      ...seeds.filter(({ ip }) => !this.isKnownIp(ip)).slice(0, maxContacts),
     ];
     return await isReachableFrom(candidate, contacts, this.#routes);
-  }
-
-  #resolveSeeds(): Promise<readonly Address[]> {
-    return this.#routes.resolveSeeds(this.#seeds, lookupTimeout);
   }
 }
 

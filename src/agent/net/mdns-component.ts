@@ -20,6 +20,8 @@ export interface MdnsComponentDeps {
   readonly logs: Pick<LogRouter, "forComponent">;
   readonly live: { readonly settings: DiscoverySettings };
   readonly serf: { readonly local: { readonly address: Address } };
+  /** Called with the address from which a member has responded. */
+  readonly onResponder: (address: Address) => void;
 }
 
 /**
@@ -44,7 +46,7 @@ export class MdnsComponent implements AgentComponent {
   }
 
   async listen(): Promise<void> {
-    const { live, logs, serf } = this.#deps;
+    const { live, logs, onResponder, serf } = this.#deps;
     const { discover: cluster, nodeName, ...settings } = live.settings;
     if (cluster === "") return;
     const { startMdnsDiscovery } = await import("./mdns.js");
@@ -60,6 +62,7 @@ export class MdnsComponent implements AgentComponent {
       interface: name,
       ipv4: !settings.mdnsDisableIpv4,
       ipv6: !settings.mdnsDisableIpv6,
+      onResponder,
     });
     if (this.#hasLeft) discovery.close();
     else this.#discovery = discovery;

@@ -3,10 +3,10 @@ import { once } from "node:events";
 import { isIPv6 } from "node:net";
 import { networkInterfaces, platform } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Address, formatAddress, isSameAddress } from "../../base/cluster/address.js";
+import { type Address, formatAddress, isSameAddress, parseIp } from "../../base/cluster/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
-import { type Millis, seconds } from "../../base/units.js";
+import { type Bytes, type Millis, seconds } from "../../base/units.js";
 import { emptyQuestionSection, readDnsHeader, readDnsMessage } from "../../dns/read-message.js";
 import type { DnsRecord } from "../../dns/records.js";
 import { encodeQuestionSection, writeDnsMessage } from "../../dns/write-message.js";
@@ -55,11 +55,13 @@ interface DiscoveryOptions extends MdnsAnnouncement {
    */
   readonly ipv4: boolean;
   readonly ipv6: boolean;
+  /** Called with the source of each response, because the announced address may be a wrong guess. */
+  readonly onResponder?: (address: Address) => void;
 }
 
 type MdnsResponder = ReturnType<typeof createMdnsResponder>;
 
-type RecordsListener = (records: readonly DnsRecord[]) => void;
+type RecordsListener = (records: readonly DnsRecord[], sourceIp?: Bytes) => void;
 
 /**
  * Queries for `service` and passes responses to `onRecords` until the next query. Rejects if the
@@ -85,10 +87,10 @@ export async function startMdnsDiscovery(options: DiscoveryOptions) {
       // other programs that share port 5353.
       const socket = createSocket(link.type);
       querySockets.push(socket);
-      socket.on("message", (packet) => {
+      socket.on("message", (packet, from) => {
         const message =
           readDnsHeader(packet)?.isResponse === true ? readDnsMessage(packet) : undefined;
-        if (message !== undefined) onRecords(message.records);
+        if (message !== undefined) onRecords(message.records, parseIp(from.address));
       });
       await sendQueryOn(socket, link, service, log);
     });
@@ -112,13 +114,14 @@ export async function startMdnsDiscovery(options: DiscoveryOptions) {
  * any other seed.
  */
 export function createMdnsPeerDiscovery(
-  { advertised, cluster }: MdnsAnnouncement,
+  { advertised, cluster, onResponder }: MdnsAnnouncement & Pick<DiscoveryOptions, "onResponder">,
   sendQuery: SendQuery,
 ): PeerDiscoveryFunction {
   const service = getMdnsServiceName(cluster);
   const discovered = new Map<string, Address>();
-  const onRecords: RecordsListener = (records) => {
+  const onRecords: RecordsListener = (records, sourceIp) => {
     for (const address of extractMdnsPeers(records, service)) {
+      if (sourceIp !== undefined) onResponder?.({ ip: sourceIp, port: address.port });
       // Ignore the agent's own response.
       if (isSameAddress(address, advertised) || discovered.size >= maxPeers) continue;
       discovered.set(formatAddress(address), address);

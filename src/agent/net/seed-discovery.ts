@@ -35,8 +35,8 @@ export interface SeedDiscoveryDeps {
   readonly serf: Pick<Serf, "joinSeeds">;
   readonly driver: Pick<SerfDriver, "dispatch">;
   readonly liveSettings: { readonly settings: SeedSettings };
-  /** Provides the bound port, which is the default for seeds that do not specify one. */
-  readonly addressMonitor: Pick<AddressMonitor, "bound">;
+  /** Its bound port is the default for seeds that do not specify one. */
+  readonly addressMonitor: Pick<AddressMonitor, "bound" | "prepareJoin">;
   readonly mdns: Pick<MdnsComponent, "find">;
   /** Called when a seed has responded and all others have been tried once. */
   readonly recordContact: () => void;
@@ -67,6 +67,7 @@ export function startSeedDiscovery(context: SeedDiscoveryDeps): void {
       const result = await find().catch(
         (error: unknown) => asOperatorErrorOrRethrow(error).message,
       );
+      if (typeof result !== "string") await addressMonitor.prepareJoin(result);
       driver.dispatch((now) => done(now, result));
     },
   });

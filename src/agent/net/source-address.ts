@@ -15,8 +15,8 @@ import { getHostAddresses, getHostSubnets } from "./interfaces.js";
 import { resolveJoinTargets } from "./join-targets.js";
 
 /**
- * How long to retry seed names that do not resolve yet, such as those of containers that start
- * together with the agent.
+ * Timeout for resolving seed names. At start-up, names that do not resolve yet are retried for this
+ * long, such as those of containers that start together with the agent.
  */
 const seedLookupTimeout: Millis = seconds(3);
 
@@ -28,6 +28,11 @@ const connectTimeout: Millis = seconds(1);
 
 /** Maximum number of seed addresses to consider. */
 const maxTargets = 16;
+
+interface Route {
+  readonly to: Address;
+  readonly source: Bytes;
+}
 
 /** The network operations needed to choose a source address. Tests inject a fake. */
 export type RouteFinder = typeof systemRouteFinder;
@@ -60,14 +65,7 @@ export async function findSourceAddress(
   targets: readonly Address[],
   finder: RouteFinder,
 ): Promise<Bytes | undefined> {
-  const routes = await Promise.all(
-    targets
-      .slice(0, maxTargets)
-      .map(async (to) => ({ to, source: await finder.getSourceAddress(to) })),
-  );
-  const usable = routes.flatMap(({ source, to }) =>
-    source && isRoutableIp(source) ? { source, to } : [],
-  );
+  const usable = await findRoutes(targets, finder);
   const [first] = usable;
   if (first === undefined) return undefined;
   if (usable.every(({ source }) => isSameIp(source, first.source))) return first.source;
@@ -77,6 +75,36 @@ export async function findSourceAddress(
   }));
   for (const { answer, source } of attempts) if (await answer) return source;
   return first.source;
+}
+
+/** Returns the routes to `targets` whose source address can be advertised. Nothing is sent. */
+export async function findRoutes(
+  targets: readonly Address[],
+  finder: RouteFinder,
+): Promise<readonly Route[]> {
+  const routes = await Promise.all(
+    targets
+      .slice(0, maxTargets)
+      .map(async (to) => ({ to, source: await finder.getSourceAddress(to) })),
+  );
+  return routes.flatMap(({ source, to }) => (source && isRoutableIp(source) ? { source, to } : []));
+}
+
+/** Returns the destinations of `routes` that accept a connection. */
+export async function findListeningTargets(
+  routes: readonly Route[],
+  finder: RouteFinder,
+): Promise<readonly Address[]> {
+  const accepted = await Promise.all(routes.map(({ to }) => finder.canConnect(to, connectTimeout)));
+  return routes.filter((_, index) => accepted[index]).map(({ to }) => to);
+}
+
+/** Resolves the seeds once, with IPv4 addresses first. */
+export function resolveSeedAddresses(
+  seeds: readonly string[],
+  finder: RouteFinder,
+): Promise<readonly Address[]> {
+  return resolveSeedsWithRetry(seeds, finder, false);
 }
 
 /** Returns true if any of `targets` accepts a connection over a route whose source is `source`. */

@@ -71,6 +71,22 @@ export class Network {
     return host;
   }
 
+  /** Connects all hosts to another network, whose addresses start with the three octets of `net`. */
+  addInterface(name: string, net: string): void {
+    this.#addBridge(name);
+    for (const [index, namespace] of this.#namespaces.entries()) {
+      const port = `${name}-${index}`;
+      runIpBatch(
+        [
+          `link add ${port} type veth peer name ${name} netns ${namespace}`,
+          `link set ${port} master ${name} up`,
+        ],
+        this.#switch,
+      );
+      runIpBatch([`addr add ${net}.${index + 1}/24 dev ${name}`, `link set ${name} up`], namespace);
+    }
+  }
+
   /** Sets the host's bridge port up or down. */
   setLink(host: Host, isUp: boolean): void {
     const port = `port${this.hosts.indexOf(host)}`;
@@ -147,6 +163,11 @@ export class Network {
     for (const name of [...this.#namespaces, this.#switch]) spawnSync("ip", ["netns", "del", name]);
   }
 
+  #addBridge(name: string): void {
+    const bridge = [name, "mcast_snooping", "0", "forward_delay", "0"];
+    execFileSync("ip", ["netns", "exec", this.#switch, addBridge, ...bridge]);
+  }
+
   #setUp(): void {
     runIpBatch([this.#switch, ...this.#namespaces].map((name) => `netns add ${name}`));
     const testVeth = this.#testVeth;
@@ -163,8 +184,7 @@ export class Network {
             `link set ${testVeth} up`,
           ]),
     ]);
-    const bridge = ["br0", "mcast_snooping", "0", "forward_delay", "0"];
-    execFileSync("ip", ["netns", "exec", this.#switch, addBridge, ...bridge]);
+    this.#addBridge("br0");
     runIpBatch(
       [
         ...this.#namespaces.flatMap((_, index) => [

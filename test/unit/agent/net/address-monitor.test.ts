@@ -23,6 +23,10 @@ interface Host {
   readonly routes?: Readonly<Record<string, string>>;
   /** The destinations that accept connections. */
   readonly reachable?: readonly string[];
+  /** The local addresses at which the acks of each destination arrive. */
+  readonly acks?: Readonly<Record<string, readonly string[]>>;
+  /** Overrides the source address of those acks. */
+  readonly ackSource?: string;
   readonly peers?: Readonly<Record<string, Member["status"]>>;
   readonly seeds?: readonly string[];
   readonly plan?: Partial<AddressMonitorDeps["plan"]>;
@@ -38,6 +42,7 @@ class Harness {
   host: Host;
   awareness = 0;
   listings = 0;
+  probes = 0;
   timersStarted = 0;
   #now = 0;
   #self: Member;
@@ -60,13 +65,20 @@ class Harness {
           return self();
         },
         health: () => ({ isolated: false, awareness: this.awareness }),
+        member: (name) => member(name, name, "alive"),
         members: () => [
           this.#self,
           ...Object.entries(this.host.peers ?? {}).map(([at, status]) => member(at, at, status)),
         ],
       },
-      move: (to) => {
-        record(this.advertised, to);
+      probe: async ({ replyTo, target }) => {
+        this.probes += 1;
+        const { acks, ackSource = formatAddress(target) } = this.host;
+        const isAcked = acks?.[formatAddress(target)]?.includes(formatIp(replyTo.ip));
+        return isAcked ? address(ackSource) : undefined;
+      },
+      move: (to, contacts) => {
+        record(this.advertised, to, ...contacts);
         this.#self = { ...this.#self, address: to };
       },
       listen: async (to) => record(this.rebound, to),
@@ -109,11 +121,13 @@ class Harness {
   async poll(times = 1): Promise<void> {
     for (let time = 0; time < times; time += 1) {
       this.#run();
-      // The fakes resolve within one event loop iteration.
-      await new Promise((resolve) => setImmediate(resolve));
+      await settle();
     }
   }
 }
+
+/** The fakes resolve within one event loop iteration. */
+const settle = () => new Promise((resolve) => setImmediate(resolve));
 
 function member(name: string, at: string, status: Member["status"]): Member {
   return { ...createMember(name, { status }), address: address(at) };
@@ -212,13 +226,13 @@ test("keeps polling when the host's addresses cannot be read", async () => {
 
 test("postpones the poll on each ack, unless the local health is degraded or it has stopped", () => {
   const harness = new Harness({ addresses: ["10.0.0.1"] });
-  harness.monitor.onAck();
+  harness.monitor.onAck("10.0.0.5:7946");
   expect(harness.timersStarted).toBe(2);
   harness.awareness = 1;
-  harness.monitor.onAck();
+  harness.monitor.onAck("10.0.0.5:7946");
   harness.awareness = 0;
   harness.monitor.stop();
-  harness.monitor.onAck();
+  harness.monitor.onAck("10.0.0.5:7946");
   expect(harness.timersStarted).toBe(2);
 });
 
@@ -228,7 +242,7 @@ test("has a successor and ignores acks only until a lost address returns", async
     harness.host = { addresses: [hostIp] };
     await harness.poll();
     harness.timersStarted = 0;
-    harness.monitor.onAck();
+    harness.monitor.onAck("10.0.0.5:7946");
     return [harness.monitor.successor, harness.timersStarted];
   };
   expect(await observe("10.0.0.9")).toEqual([address("10.0.0.9:7946"), 0]);
@@ -240,7 +254,7 @@ test("starts no timer and advertises nothing after a poll during which it was st
   const harness = new Harness({ addresses: ["10.0.0.1"] });
   harness.host = { addresses: ["10.0.0.9"] };
   const polled = harness.poll();
-  harness.monitor.onAck();
+  harness.monitor.onAck("10.0.0.5:7946");
   harness.monitor.stop();
   await polled;
   expect([harness.advertised, harness.timersStarted]).toEqual([[], 1]);
@@ -304,7 +318,7 @@ describe("a host with a private network and an uplink", () => {
     harness.host = { ...linkDown, reachable: [peer] };
     await harness.poll(5);
     harness.timersStarted = 0;
-    harness.monitor.onAck();
+    harness.monitor.onAck("10.0.0.5:7946");
     expect(harness.timersStarted).toBe(0);
     harness.host = linkUp;
     await harness.poll();
@@ -391,3 +405,88 @@ test.for(["10.0.0.1", "10.5.0.2"])(
     expect(harness.advertised).toEqual([]);
   },
 );
+
+describe("a guessed address on a host with two networks", () => {
+  const [guess, other, peer] = ["10.0.0.1", "10.9.0.1", "10.9.0.5:7946"];
+  const alone: Host = {
+    addresses: [guess, other],
+    routes: { [peer]: other },
+    reachable: [peer],
+    acks: { [peer]: [other] },
+  };
+  const joined: Host = { ...alone, peers: { [peer]: "alive" } };
+  const bothWork = { acks: { [peer]: [guess, other] } };
+
+  async function contact(harness) {
+    harness.monitor.onContact(address(peer));
+    await settle();
+    return harness.advertised;
+  }
+
+  test.for([
+    ["follows the route to a late seed", { ...alone, ...bothWork, seeds: [peer] }, 1],
+    ["is replaced if the target cannot reach it", alone, 1],
+    ["stays if the target reaches it", { ...alone, ...bothWork }, 0],
+    ["ignores a late seed once a peer knows it", { ...joined, ...bothWork, seeds: [peer] }, 0],
+  ])("before a join, %s", async ([, host, moves]) => {
+    const harness = new Harness(host);
+    await harness.monitor.prepareJoin([address(peer)]);
+    expect(harness.advertised).toEqual(Array(moves).fill(`${other}:7946`));
+  });
+
+  test("is corrected towards the contact, and does not return when all peers have left", async () => {
+    const harness = new Harness(joined);
+    await contact(harness);
+    harness.host = alone;
+    await harness.poll(130);
+    expect(harness.advertised).toEqual([`${other}:7946 ${peer}`]);
+    expect(harness.log.messagesAt("warn")).toEqual([expect.stringContaining("-advertise")]);
+  });
+
+  test.for([
+    ["another host", "10.0.0.5:7946", 0],
+    ["this host", `${guess}:7947`, 1],
+  ])("is confirmed only by an ack from another host (sender: %s)", async ([, sender, moves]) => {
+    const harness = new Harness(joined);
+    harness.monitor.onAck(sender);
+    expect(await contact(harness)).toHaveLength(moves);
+  });
+
+  test("is not confirmed by an ack during the verification", async () => {
+    const harness = new Harness(joined);
+    const moves = contact(harness);
+    harness.monitor.onAck("10.0.0.5:7946");
+    expect(await moves).toHaveLength(1);
+  });
+
+  test("is not confirmed by the agent's own acks", async () => {
+    const harness = new Harness({ ...joined, ...bothWork, ackSource: `${guess}:7946` });
+    await contact(harness);
+    harness.host = joined;
+    expect(await contact(harness)).toHaveLength(1);
+  });
+
+  test.for([
+    ["it is configured", { plan: { autoSelectsAddress: false } }],
+    ["it comes from -iface", { plan: { boundInterface: "eth0" } }],
+    ["every route uses it", { routes: {} }],
+  ])("is neither probed nor changed if %s", async ([, host]) => {
+    const harness = new Harness({ ...joined, ...host, seeds: [peer] });
+    await harness.monitor.prepareJoin([address(peer)]);
+    expect([await contact(harness), harness.probes]).toEqual([[], 0]);
+  });
+
+  test("stays while nothing works, and is verified again with backoff", async () => {
+    const harness = new Harness({ ...joined, acks: {} });
+    const failProbe = () => {
+      harness.monitor.onUnackedProbe();
+      return settle();
+    };
+    for (let count = 0; count < 15; count += 1) await failProbe();
+    // Each of four verifications probes two addresses six times.
+    expect([harness.advertised, harness.probes]).toEqual([[], 48]);
+    harness.host = joined;
+    await failProbe();
+    expect(harness.advertised).toEqual([`${other}:7946`]);
+  });
+});
