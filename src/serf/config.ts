@@ -91,6 +91,8 @@ const tuning = {
   replay: false,
   /** Whether the node is configured with `-join` or `-retry-join`. */
   hasSeeds: false,
+  /** Whether the node is configured with `-discover`. */
+  hasDiscovery: false,
   /** Whether to send network coordinates in acks and process those of other members. */
   coordinates: true,
   /** Whether to resolve conflicts over the local name by vote. If false, they are only logged. */

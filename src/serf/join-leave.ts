@@ -77,7 +77,11 @@ export function leaveCluster(
     memberEvents.flush(finishedAt);
     done();
   };
-  broadcastLeave(ctx, now, { node: config.name, prune: false }, (time, intentInTime) => {
+  // Serf does not leave on SIGTERM, so its peers reconnect to it after a restart. A node that cannot
+  // find the cluster by itself asks for the same.
+  const canRejoin = config.hasSeeds || config.hasDiscovery || config.snapshot !== undefined;
+  const reconnect = kind === "restart" && !canRejoin;
+  broadcastLeave(ctx, now, { node: config.name, prune: false, reconnect }, (time, intentInTime) => {
     if (!intentInTime) log.warn({}, "timeout while waiting for graceful leave");
     swim.leave(time, config.broadcastTimeout, (leaveInTime) => {
       if (!leaveInTime) log.warn({}, "timeout waiting for leave broadcast");
@@ -89,16 +93,16 @@ export function leaveCluster(
 }
 
 /**
- * Broadcasts a leave intent for `node`, which may be the local node. `done` is called when the
+ * Broadcasts a leave intent for any member, including the local node. `done` is called when the
  * broadcast finishes, when no peers remain, or at the broadcast timeout.
  *
- * Serf only counts peers that are not leaving, after it has marked `node` as leaving. In a two-node
+ * Serf only counts peers that are not leaving, after it has marked the member as leaving. In a two-node
  * cluster the other member is then never told, and stays in the leaving state forever.
  */
 export function broadcastLeave(
   ctx: SerfContext,
   now: Instant,
-  { node, prune }: Pick<LeaveIntent, "node" | "prune">,
+  request: Omit<LeaveIntent, "kind" | "ltime">,
   done: (now: Instant, inTime: boolean) => void,
 ): void {
   const { broadcasts, clocks, config, membership, localState, swim, timers } = ctx;
@@ -111,7 +115,7 @@ export function broadcastLeave(
   };
   // Defer to a timer, because the queue calls this while it is assembling a packet.
   const onFinished = (): void => timers.at(localState.now, (time) => finish(time, true));
-  const intent: LeaveIntent = { kind: "leave", ltime: clocks.member.time, node, prune };
+  const intent: LeaveIntent = { kind: "leave", ltime: clocks.member.time, ...request };
   const hasPeers = membership.hasActivePeers();
   handleLeaveIntent(ctx, now, intent);
   if (hasPeers) broadcasts.add("intent", encodeSerfMessage(intent), onFinished);

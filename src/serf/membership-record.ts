@@ -24,6 +24,8 @@ export interface MembershipRecord {
   departedAt: Instant | undefined;
   /** Whether the member's latest failure was a crash and not a timeout. */
   hasCrashed?: boolean;
+  /** Whether the member's latest leave intent asked its peers to reconnect to it. */
+  wantsReconnect?: boolean;
   /** A leave reported by a peer that SWIM has yet to confirm or refute. */
   pendingLeave: UnconfirmedLeave | undefined;
   /** Whether a prune is scheduled for this member. */

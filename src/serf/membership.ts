@@ -105,6 +105,20 @@ export class Membership {
     return this.activeCount > 1;
   }
 
+  /** Returns the member if it has failed, or has left and is still to be looked for. */
+  getReconnectTarget(now: Instant, name: string): Member | undefined {
+    const record = this.left.get(name);
+    if (record === undefined) return this.failed.get(name)?.member;
+    const isExpired = now - (record.departedAt ?? now) > this.#ctx.config.reconnectTimeout;
+    return record.wantsReconnect === true && !isExpired ? record.member : undefined;
+  }
+
+  /** Builds an intent for a leave that is already known. It keeps a request to reconnect. */
+  restateLeaveIntent(node: string, ltime: LamportTime): LeaveIntent {
+    const reconnect = this.#records.get(node)?.wantsReconnect;
+    return { kind: "leave", ltime, node, prune: false, reconnect };
+  }
+
   /** Called when SWIM reports that `peer` joined or rejoined. */
   handleJoin(now: Instant, peer: SwimMember): void {
     const existing = this.#getMutable(peer.name);
@@ -166,10 +180,14 @@ export class Membership {
     const isAboutLocalNode = intent.node === this.#ctx.config.name && isActive;
     if (isAboutLocalNode && intent.ltime === existing.statusLtime && intent.ltime > 0)
       return "refute";
+    // For the same reason, a request to reconnect can be new although its time is known.
+    if (intent.reconnect === true && intent.ltime === existing.statusLtime)
+      this.#records.getMutable(intent.node, existing).wantsReconnect = true;
     if (intent.ltime <= existing.statusLtime) return "ignore";
     if (isAboutLocalNode) return "refute";
     const record = this.#records.getMutable(intent.node, existing);
     record.statusLtime = intent.ltime;
+    record.wantsReconnect = intent.reconnect === true;
     if (record.member.status === "alive") {
       this.#setStatus(record, "leaving");
       this.#ctx.notifyMembersChanged();
@@ -315,6 +333,7 @@ export class Membership {
     this.#byStatus[member.status]?.delete(member.name);
     this.#byStatus[status]?.set(member.name, record);
     record.member = { ...member, status };
+    if (status === "alive") record.wantsReconnect = false;
   }
 
   /** Returns a mutable record for the member, or undefined if it is unknown. */

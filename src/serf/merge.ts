@@ -60,7 +60,7 @@ function applyIntents(ctx: SerfContext, now: Instant, remote: SerfPushPull): voi
     const peer = node === self ? undefined : swim.members.get(node);
     if (peer?.state === "suspect" && membership.get(node)?.status === "alive") {
       membership.setPendingLeave(node, { ltime, incarnation: peer.incarnation });
-    } else handleLeaveIntent(ctx, now, { kind: "leave", ltime, node, prune: false });
+    } else handleLeaveIntent(ctx, now, membership.restateLeaveIntent(node, ltime));
   }
   for (const [node, ltime] of remote.statusLtimes) {
     if (left.has(node)) continue;

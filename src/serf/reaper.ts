@@ -4,7 +4,6 @@ import { randomIntBelow } from "../base/random.js";
 import { scheduleRepeating } from "../base/time/timers.js";
 import type { Instant } from "../base/units.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
-import type { LeaveIntent } from "../wire/serf-messages.js";
 import type { SerfContext } from "./context.js";
 
 /**
@@ -32,26 +31,29 @@ export function startReaper(ctx: SerfContext, now: Instant): void {
  * as leaving without knowing it if we received a leave from before its restart, or a force-leave
  * with the same Lamport time as its join.
  */
-function resendLeaveIntent({ clocks, log, swim }: SerfContext, { address, name }: Member): void {
+function resendLeaveIntent(
+  { clocks, log, membership, swim }: SerfContext,
+  { address, name }: Member,
+): void {
   log.debug({ member: name }, "resending leave intent to a member that is still marked as leaving");
-  const { time: ltime } = clocks.member;
-  const intent: LeaveIntent = { kind: "leave", ltime, node: name, prune: false };
+  const intent = membership.restateLeaveIntent(name, clocks.member.time);
   swim.sendUser(address, encodeSerfMessage(intent));
 }
 
 /**
- * Tries to reconnect to a random failed member. The attempt is throttled so that the cluster as a
- * whole tries each failed member about once per interval.
+ * Tries to reconnect to a random member that has failed, or that asked for it when it left. The attempt
+ * is throttled so that the cluster as a whole tries each of them about once per interval.
  */
 function reconnect(ctx: SerfContext, now: Instant): void {
   const { log, membership, random } = ctx;
-  const failed = Array.from(membership.failed.values(), ({ member }) => member);
-  if (failed.length === 0) return;
-  if (random.next() > failed.length / Math.max(1, membership.activeCount)) {
-    log.debug({ failed: failed.length }, "forgoing reconnect for random throttling");
+  const departed = [...membership.failed.keys(), ...membership.left.keys()];
+  const targets = departed.flatMap((name) => membership.getReconnectTarget(now, name) ?? []);
+  if (targets.length === 0) return;
+  if (random.next() > targets.length / Math.max(1, membership.activeCount)) {
+    log.debug({ failed: targets.length }, "forgoing reconnect for random throttling");
     return;
   }
-  const target = failed[randomIntBelow(random, failed.length)] as Member;
+  const target = targets[randomIntBelow(random, targets.length)] as Member;
   const { address, name } = target;
   if (isUsedByActiveMember(ctx, address)) {
     log.debug(

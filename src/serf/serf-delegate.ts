@@ -143,7 +143,9 @@ export class SerfDelegate implements SwimDelegate {
     const { inbox, log, membership, queries, userEvents } = this.#ctx;
     switch (message.kind) {
       case "leave":
-        return handleLeaveIntent(this.#ctx, now, message) ? "intent" : undefined;
+        if (!handleLeaveIntent(this.#ctx, now, message)) return undefined;
+        if (message.reconnect === true) this.#reconnector.startAfterLeave(now, message.node);
+        return "intent";
       case "join":
         return membership.handleJoinIntent(now, message) ? "intent" : undefined;
       case "user-event":

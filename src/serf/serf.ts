@@ -216,7 +216,7 @@ export class Serf {
    * unknown name is not an error.
    */
   forceLeave(now: Instant, node: string, prune: boolean, done: CommandCallback): void {
-    broadcastLeave(this.#enter(now), now, { node, prune }, (_time, inTime) =>
+    broadcastLeave(this.#enter(now), now, { node, prune, reconnect: false }, (_time, inTime) =>
       done(inTime ? undefined : "timed out broadcasting node removal"),
     );
   }

@@ -53,6 +53,9 @@ const leave = new StructLayout({
   ltime: ["LTime", lamportTimeLayout],
   node: ["Node", stringLayout],
   prune: ["Prune", boolLayout],
+  // An extension that asks peers to reconnect to the member as if it had failed. Serf ignores the
+  // field, but keeps it when it rebroadcasts the intent.
+  reconnect: ["Reconnect", { ...createNullableLayout(boolLayout), shouldOmit: (value) => !value }],
 });
 
 export type JoinIntent = DecodedValue<typeof join>;

@@ -152,6 +152,7 @@ export function buildSerfConfig(
     immediateEvents: settings.immediateEvents,
     replay: settings.replayOnJoin,
     hasSeeds: settings.startJoin.length + settings.retryJoin.length > 0,
+    hasDiscovery: settings.discover !== "",
     coordinates: !settings.disableCoordinates,
     nameResolution: !settings.disableNameResolution,
     validateNames: settings.validateNodeNames,

@@ -18,6 +18,7 @@ const maxDuration: Millis = minutes(2);
 /**
  * Reconnects to a member soon after a verdict that ends all traffic to it. This completes two
  * extensions of SWIM: crash detection (see `CrashDetector`) and the isolation check (isolation.ts).
+ * It also applies to a member that asks for it when it leaves, which under Serf would have failed.
  *
  * Problem. Serf keeps probing a killed member for several seconds, and so finds it if it is
  * restarted in that time. A crash verdict ends the probes. Serf also gossips to recently failed
@@ -50,6 +51,13 @@ export class EarlyReconnector {
     this.#schedule(now, name, now);
   }
 
+  /** Starts once the member has had time to broadcast its leave and exit. Until then, it still acks. */
+  startAfterLeave(now: Instant, name: string): void {
+    const { config, timers } = this.#ctx;
+    const exitAt = now + config.timing.probeInterval + config.leavePropagateDelay;
+    timers.at(exitAt, (time) => this.start(time, name, false));
+  }
+
   #schedule(now: Instant, name: string, failedAt: Instant): void {
     const { config, random, timers } = this.#ctx;
     const backoff = Math.max(config.timing.probeTimeout, (now - failedAt) / backoffDivisor);
@@ -60,15 +68,15 @@ export class EarlyReconnector {
   #attempt(now: Instant, name: string, failedAt: Instant): void {
     const { isActive, log, membership, swim } = this.#ctx;
     if (this.#failedAt.get(name) !== failedAt) return;
-    const member = membership.failed.get(name)?.member;
+    const member = membership.getReconnectTarget(now, name);
     const isOver = !isActive() || now - failedAt > maxDuration;
     if (member === undefined || isOver || isUsedByActiveMember(this.#ctx, member.address)) {
       this.#failedAt.delete(name);
       return;
     }
     swim.pingOverTcp(now, member, (time) => {
-      if (!isActive() || !membership.failed.has(name)) return;
-      log.info({ member: name }, "reconnecting to a failed member that responds again");
+      if (!isActive() || membership.getReconnectTarget(time, name) === undefined) return;
+      log.info({ member: name }, "reconnecting to a member that responds again");
       swim.join(time, [member.address], () => {});
     });
     this.#schedule(now, name, failedAt);

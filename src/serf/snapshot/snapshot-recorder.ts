@@ -11,8 +11,8 @@ import {
 } from "./snapshot.js";
 
 /**
- * Whether a node that leaves is expected back, as when its service is restarted. Peers see no
- * difference, but only a permanent leave discards the snapshot.
+ * Whether a node that leaves is expected back, as when its service is restarted. Only a permanent
+ * leave discards the snapshot, and only a restart can ask peers to reconnect.
  */
 export type LeaveKind = "permanent" | "restart";
 

@@ -20,7 +20,7 @@ export function encodeJoinPacket(node: string, { ip, port }: Address): Bytes {
 
 /** Encodes a graceful leave: Serf's leave intent followed by SWIM's dead message. */
 export function encodeLeavePacket(node: string, ltime: number): Bytes {
-  const payload = encodeSerfMessage({ kind: "leave", ltime, node, prune: false });
+  const payload = encodeSerfMessage({ kind: "leave", ltime, node, prune: false, reconnect: false });
   return packCompound([
     encodePacketMessage({ kind: "user", payload }),
     encodePacketMessage({ kind: "dead", node, incarnation: 1, from: node }),

@@ -64,7 +64,13 @@ const payload = fc.option(bytes, { nil: undefined });
 const port = fc.nat(65_535);
 
 const message: fc.Arbitrary<SerfMessage> = fc.oneof(
-  fc.record({ kind: fc.constant("leave" as const), ltime, node: name, prune: fc.boolean() }),
+  fc.record({
+    kind: fc.constant("leave" as const),
+    ltime,
+    node: name,
+    prune: fc.boolean(),
+    reconnect: fc.boolean(),
+  }),
   fc.record({ kind: fc.constant("join" as const), ltime, node: name }),
   fc.record({
     kind: fc.constant("user-event" as const),

@@ -94,7 +94,13 @@ const event = record({ name, payload: optionalBytes, age: fc.option(ltime, { nil
 const slot = record({ ltime, events: fc.array(event, { maxLength: 5 }) });
 
 const plainSerfMessage: fc.Arbitrary<SerfMessage> = fc.oneof(
-  record({ kind: fc.constant("leave"), ltime, node: name, prune: fc.boolean() }),
+  record({
+    kind: fc.constant("leave"),
+    ltime,
+    node: name,
+    prune: fc.boolean(),
+    reconnect: fc.constantFrom(true, undefined),
+  }),
   record({ kind: fc.constant("join"), ltime, node: name }),
   record({
     kind: fc.constant("push-pull"),
