@@ -126,7 +126,7 @@ const agentSettings = {
     "Network interface to bind to. If -bind specifies an address, that address must belong to this interface. Otherwise, the agent binds to the interface's first address, skipping link-local addresses.",
   ),
   advertise: token({ flag: "advertise ADDR", value: "address" }).help(
-    "Address to advertise to other members (default: the bind address and port). If the agent is bound to all addresses, it advertises the local address that it uses to reach the seed nodes. If that address cannot be determined, it advertises a private address.",
+    "Address to advertise to other members (default: the bind address and port). If the agent is bound to all addresses, it advertises the local address that it uses to reach the seed nodes. If that address cannot be determined, it advertises a private address, and corrects it if other members cannot reach it.",
   ),
   configPaths: list({
     flag: "config-file PATH",
