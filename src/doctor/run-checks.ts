@@ -26,7 +26,7 @@ import {
   defaultRpcAddress,
 } from "./options.js";
 import { checkServiceCanStart } from "./startup/agent-start.js";
-import { checkApplication } from "./startup/application.js";
+import { checkApplication, dropForeignPid } from "./startup/application.js";
 
 /** Runs all applicable checks concurrently and collects their findings. */
 export async function runDoctorChecks(options: DoctorOptions): Promise<DoctorReport> {
@@ -101,10 +101,11 @@ function* createCheckTasks(
   // validators.
   const commandEnv = { path: setup?.environment.PATH ?? ownPath, cwd: setup?.folder ?? cwd };
   const handlers = resolveHandlers(agentConfig, connection);
-  if (application !== undefined) {
-    const portTag = members?.find(({ name }) => name === self)?.tags.get("port");
-    const path = setup?.environment.PATH ?? systemSearchPath;
-    yield ["application", checkApplication(application, path, portTag)];
+  if (application !== undefined && setup !== undefined) {
+    const member = members?.find(({ name }) => name === self);
+    const path = setup.environment.PATH ?? systemSearchPath;
+    const status = dropForeignPid(application, setup);
+    yield ["application", status.then((state) => checkApplication(state, path, member))];
   }
   for (const command of services) {
     yield [

@@ -115,6 +115,8 @@ const hostPortStatus = json.object({
   listens: json.oneOf("yes", "loopback", "no", "unknown"),
   /** The host's other listening ports that accept remote connections. */
   others: json.lenientArray(json.integer, 16).orElse([]),
+  /** True if these ports need not be the ones that other hosts connect to. Older agents omit it. */
+  isBehindNat: json.boolean.optional,
 });
 
 /** A problem with a supervised application, including its cause and the commands that fix it. */

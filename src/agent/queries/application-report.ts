@@ -1,3 +1,4 @@
+import type { Member } from "../../base/cluster/member.js";
 import type { Bytes } from "../../base/units.js";
 import type { Finding } from "../../doctor/finding.js";
 import { checkApplication } from "../../doctor/startup/application.js";
@@ -14,12 +15,9 @@ const maxTextLength = 200;
 /** Maximum number of suggested fixes per finding. */
 const maxRemedies = 4;
 
-/**
- * Runs the doctor's checks on the supervised application. `portTag` is the value of the member's
- * `port` tag.
- */
-export function diagnoseApplication(state: ApplicationStatus, portTag: string | undefined) {
-  return checkApplication(state, process.env.PATH ?? defaultSearchPath, portTag);
+/** Runs the doctor's checks on the application that the local member supervises. */
+export function diagnoseApplication(state: ApplicationStatus, member: Member | undefined) {
+  return checkApplication(state, process.env.PATH ?? defaultSearchPath, member);
 }
 
 /**

@@ -64,7 +64,7 @@ export function registerDoctorQueries(
       const { node, port, application: skip } = request;
       const [path, state] = await Promise.all([
         node === undefined ? null : probeMember(node),
-        port === undefined ? null : checkPort(port),
+        port === undefined ? null : checkPort(port, findMember(self)),
       ]);
       const alive = members().filter(({ status }) => status === "alive").length;
       const response: ReachabilityResponse = {
@@ -80,8 +80,12 @@ export function registerDoctorQueries(
     }
   });
 
+  function findMember(node: string): Member | undefined {
+    return members().find(({ name }) => name === node);
+  }
+
   async function probeMember(node: string): Promise<PathDiagnosis | undefined> {
-    const member = members().find(({ name }) => name === node);
+    const member = findMember(node);
     return member && (await prober.probePeer(member.address));
   }
 
@@ -96,10 +100,9 @@ export function registerDoctorQueries(
       () => import("./application-report.js"),
     );
     if (cachedReport === undefined || performance.now() - cachedReport.at > reportTtl) {
-      const localMember = members().find(({ name }) => name === self);
       cachedReport = {
         at: performance.now(),
-        findings: diagnoseApplication(state, localMember?.tags.get("port")),
+        findings: diagnoseApplication(state, findMember(self)),
       };
     }
     const findings = (await cachedReport.findings).slice(0, maxReportedProblems);
@@ -107,9 +110,13 @@ export function registerDoctorQueries(
   }
 }
 
-async function checkPort(port: number): Promise<HostPortStatus> {
+async function checkPort(port: number, member: Member | undefined): Promise<HostPortStatus> {
   const { getPortListenStatus, readListeningSockets } = await lazyImport(
     () => import("../../system/listening-sockets.js"),
   );
-  return getPortListenStatus(await readListeningSockets(), port);
+  const { isServiceBehindNat } = await lazyImport(() => import("../../doctor/cluster/nat.js"));
+  const status = getPortListenStatus(await readListeningSockets(), port);
+  return member !== undefined && isServiceBehindNat(member)
+    ? { ...status, isBehindNat: true }
+    : status;
 }

@@ -2,7 +2,7 @@ import { lookup } from "node:dns/promises";
 import type { Socket } from "node:net";
 import { formatHostPort, formatIp, normalizeIp } from "../../base/cluster/address.js";
 import type { Member } from "../../base/cluster/member.js";
-import { classifySocketError } from "../../observe/reachability.js";
+import { classifySocketError, type HostPortStatus } from "../../observe/reachability.js";
 import {
   filterListenersByIp,
   findSocketOwner,
@@ -129,7 +129,7 @@ async function checkServer(
     });
   }
   const dialResult = await dial(ip, port);
-  const context = { ...shared, ...server, ip, owner: findMemberAt(ip, shared), findings };
+  const context = { ...shared, ...server, ip, owner: findMemberAt(ip, port, shared), findings };
   return reportDialResult(dialResult, context);
 }
 
@@ -142,9 +142,18 @@ function explainUntestable({ host, port }: ConfiguredServer): string | undefined
   return port === 0 ? "the address has no fixed port" : undefined;
 }
 
-/** Returns the member at `ip`, preferring an alive one. */
-function findMemberAt(ip: string, { members }: ServerCheckDeps): ServerOwner | undefined {
-  const matches = members.filter(({ address }) => formatIp(address.ip) === ip);
+/**
+ * Returns the member at `ip`, preferring an alive one. Containers with published ports share their
+ * host's address, so the `port` tag tells them apart.
+ */
+function findMemberAt(
+  ip: string,
+  port: number,
+  { members }: ServerCheckDeps,
+): ServerOwner | undefined {
+  const atIp = members.filter(({ address }) => formatIp(address.ip) === ip);
+  const atPort = atIp.filter(({ tags }) => tags.get("port") === String(port));
+  const matches = atPort.length > 0 ? atPort : atIp;
   const [member = matches[0], second] = matches.filter(({ status }) => status === "alive");
   // If several alive members share the address, the owner is ambiguous.
   return second === undefined ? member : undefined;
@@ -163,7 +172,8 @@ async function reportDialResult(
       return reportRefused(context);
     case "closed":
       return findings.warn("accepts connections but closes them immediately", {
-        cause: "the service may expect a different protocol on this port, such as TLS",
+        cause:
+          "the service may expect a different protocol on this port, such as TLS, or a published port may lead to a container port that has no listener",
       });
     case "silent":
       return findings.fail("connection timed out", {
@@ -193,10 +203,12 @@ async function reportRefused(context: ServerCheckContext): Promise<readonly Find
   const state = node === undefined ? undefined : await context.peers?.queryPortState(node, port);
   if (node !== undefined && state?.listens === "loopback") {
     const summary = `connection refused: the service on ${node} listens on port ${port} on loopback only`;
+    const addresses = state.isBehindNat ? "0.0.0.0" : `0.0.0.0 or ${ip}`;
     return findings.fail(summary, {
-      remedy: createHostRemediationStep(node, `bind the service to 0.0.0.0 or ${ip}`),
+      remedy: createHostRemediationStep(node, `bind the service to ${addresses}`),
     });
   }
+  if (node !== undefined && state?.isBehindNat) return reportRefusedBehindNat(context, node, state);
   if (state?.listens === "yes") {
     const summary = `connection refused, although ${node} reports a listener on port ${port}`;
     return findings.fail(summary, {
@@ -209,6 +221,23 @@ async function reportRefused(context: ServerCheckContext): Promise<readonly Find
       !configuredPorts.has(candidate) && candidate !== owner?.address.port && candidate !== 7_373,
   );
   return reportClosedPort(context, otherPorts.map(String), otherPorts);
+}
+
+/** The member's own ports are not reachable at its address, so none is suggested for its tag. */
+function reportRefusedBehindNat(
+  { findings, location, port }: ServerCheckContext,
+  node: string,
+  { listens, others }: HostPortStatus,
+): readonly Finding[] {
+  const open = listens === "yes" ? [port, ...others] : others;
+  const openNote = open.length === 0 ? "" : `; open ports on ${node}: ${open.join(", ")}`;
+  return findings.fail(`connection refused: port ${port} does not lead to a service on ${node}`, {
+    cause: `${node} is behind NAT, and the port is not published, a firewall is rejecting connections, or the service is not running${openNote}`,
+    remedy: [
+      `publish or forward port ${port} to the service's port (with Docker: -p ${port}:CONTAINER_PORT)`,
+      `or, if the service is published on another port, use that port in ${location}`,
+    ],
+  });
 }
 
 /** For a local address, uses /proc to find other listening ports that may be the service. */

@@ -114,7 +114,11 @@ async function checkPeerAddress(
   return report(`${state}, but its packets are arriving from a different address (${seenAt})`, {
     cause:
       "it is behind NAT, it advertises an address on another network, or its host's address has changed",
-    remedy: createHostRemediationStep(name, `restart the agent with ${seenAt} in -advertise`),
+    remedy: [
+      createHostRemediationStep(name, `restart the agent with ${seenAt} in -advertise`),
+      // NAT chooses the source of outbound packets regardless of the published ports.
+      "or, if it is behind NAT, publish its gossip port for both TCP and UDP, and advertise its host's address with the published port",
+    ],
   });
 }
 
@@ -160,7 +164,11 @@ function describeAddressProblem(
     case "nat":
       return {
         cause: `this agent is behind NAT, for example on a container bridge: ${peer} sees it as ${seenAs}`,
-        remedy: `${restart} (or another address that the members can reach), and publish or forward the gossip port for both TCP and UDP`,
+        // A peer on the same host sees the bridge's gateway, even if the advertised address is right.
+        remedy: [
+          "publish or forward the gossip port for both TCP and UDP",
+          `unless ${advertised} is the published address, ${restart}:PUBLISHED_PORT (or another address of the host that the members can reach)`,
+        ],
       };
     case "other-network":
       return {

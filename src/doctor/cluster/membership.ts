@@ -19,6 +19,7 @@ import { pingOutcomeDescriptions } from "../peer-client.js";
 import { type AddressCheckContext, findAddressProblems } from "./advertised-address.js";
 import { ignoredPingsDetails, isIgnoringPings, keyMismatchDetails } from "./key-mismatch.js";
 import { checkLocalLoopback, getAdvertisedAddress } from "./loopback.js";
+import { suggestPublishing } from "./nat.js";
 import {
   checkPeerSample,
   formatAllowUdpRemedy,
@@ -182,7 +183,10 @@ async function checkFailedMember(
   if (reachability.tcp === "answers") {
     return createFindings("reach").fail("marked as failed; reachable over TCP but not over UDP", {
       cause: udpBlockedCause,
-      remedy: `allow UDP in both directions on ${name}: iptables -I INPUT -p udp --dport ${member.address.port} -j ACCEPT`,
+      remedy: [
+        `allow UDP in both directions on ${name}: iptables -I INPUT -p udp --dport ${member.address.port} -j ACCEPT`,
+        suggestPublishing(member.address.port, "udp"),
+      ],
     });
   }
   const remedy: RemediationStep = (gossipd) =>
@@ -235,7 +239,7 @@ async function checkQueryAcks(
               "the members cannot reach the advertised address, for example because this agent is behind NAT or on a container bridge, or a firewall is dropping UDP packets to it",
             remedy: [
               "behind NAT, restart the agent with the external address and port in -advertise",
-              allowUdp,
+              ...allowUdp,
             ],
           },
     );

@@ -10,6 +10,7 @@ import {
 } from "../finding.js";
 import type { PeerDiagnosticsClient, ReachabilityResponses } from "../peer-client.js";
 import { ignoredPingsDetails, isIgnoringPings, keyMismatchDetails } from "./key-mismatch.js";
+import { suggestPublishing } from "./nat.js";
 
 /** Maximum number of peers to query. A small sample is enough to reveal network problems. */
 const maxQueriedPeers = 16;
@@ -74,7 +75,7 @@ function checkInbound(
       cause: "the address belongs to another host, or a firewall is blocking all traffic",
       remedy: [
         "restart the agent with -advertise set to an address that other members can reach",
-        `or allow TCP and UDP port ${port}`,
+        `or allow TCP and UDP port ${port}, and publish it if the agent is in a container`,
       ],
     });
   }
@@ -92,10 +93,13 @@ function checkInbound(
       cause: refused
         ? "connections are refused; the address may belong to another host"
         : undefined,
-      remedy: createHostRemediationStep(
-        "this host",
-        `iptables -I INPUT -p tcp --dport ${port} -j ACCEPT`,
-      ),
+      remedy: [
+        createHostRemediationStep(
+          "this host",
+          `iptables -I INPUT -p tcp --dport ${port} -j ACCEPT`,
+        ),
+        suggestPublishing(port, "tcp"),
+      ],
     });
   }
   return findings.okIfNoProblems(
@@ -176,9 +180,12 @@ function extractPort(address: string): string {
   return address.slice(address.lastIndexOf(":") + 1);
 }
 
-export function formatAllowUdpRemedy(port: string): RemediationStep {
-  return createHostRemediationStep(
-    "this host",
-    `iptables -I INPUT -p udp --dport ${port} -j ACCEPT (or the equivalent ufw, nftables or cloud firewall rule)`,
-  );
+export function formatAllowUdpRemedy(port: string): readonly RemediationStep[] {
+  return [
+    createHostRemediationStep(
+      "this host",
+      `iptables -I INPUT -p udp --dport ${port} -j ACCEPT (or the equivalent ufw, nftables or cloud firewall rule)`,
+    ),
+    suggestPublishing(port, "udp"),
+  ];
 }

@@ -9,6 +9,7 @@ import {
 import { pingOutcomeDescriptions } from "../peer-client.js";
 import { isLoopbackHost, isRemoteHost, reportLoopbackAgent } from "./loopback.js";
 import type { ClusterCheckContext } from "./membership.js";
+import { suggestPublishing } from "./nat.js";
 import { udpBlockedCause } from "./peer-sample.js";
 
 /** The settings of the agent that would join the seeds. */
@@ -80,17 +81,20 @@ function checkSeedAddress(
         return findings.ok(`an agent responds at ${address} over TCP and UDP`);
       return findings.forSubject(subject, "reach").fail("reachable over TCP but not over UDP", {
         cause: udpBlockedCause,
-        remedy: createHostRemediationStep(
-          "both hosts",
-          `iptables -I INPUT -p udp --dport ${port} -j ACCEPT`,
-        ),
+        remedy: [
+          createHostRemediationStep(
+            "both hosts",
+            `iptables -I INPUT -p udp --dport ${port} -j ACCEPT`,
+          ),
+          suggestPublishing(port, "udp"),
+        ],
       });
     case "mute":
       return reportKeyMismatch(target, agent, findings.forSubject(subject, "keys"));
     case "refused":
       return findings.fail(`connection to ${address} refused`, {
         cause:
-          "no agent is running on that host, or the agent is listening on a different address or port",
+          "no agent is running on that host, the agent is listening on a different address or port, or its container does not publish this port",
         remedy: [
           "start an agent on that host with this address in -bind or -advertise",
           createHostRemediationStep("that host", `ss -ltnp 'sport = :${port}'`),

@@ -1,9 +1,18 @@
 import { basename } from "node:path";
 import { pluralize } from "../../base/text/format-text.js";
 import { parseFirstShellCommand } from "../../base/text/shell-words.js";
-import type { ApplicationReadinessCheck, ApplicationStatus } from "../../observe/agent-setup.js";
+import type {
+  AgentDiagnosticInfo,
+  ApplicationReadinessCheck,
+  ApplicationStatus,
+} from "../../observe/agent-setup.js";
 import { classifyApplicationExit } from "../../supervise/application-exit.js";
-import { getPortListenStatus, listProcessTreeListeners } from "../../system/listening-sockets.js";
+import {
+  getPortListenStatus,
+  type ListeningSocket,
+  listProcessTreeListeners,
+} from "../../system/listening-sockets.js";
+import { isServiceBehindNat, type ServiceMember } from "../cluster/nat.js";
 import type { Finding, RemediationStep } from "../finding.js";
 import {
   downgradeToWarning,
@@ -19,9 +28,13 @@ const checkLogsRemedy = "check the application's output with docker logs or kube
 /**
  * Checks why a supervised application is not receiving requests: missing prerequisites, an exit, or
  * a mismatch between its listening ports and those that readiness checks and balancers use. `path` is
- * the application's PATH, and `portTag` is the member's `port` tag.
+ * the application's PATH, and `member` is the member that supervises it.
  */
-export async function checkApplication(state: ApplicationStatus, path: string, portTag?: string) {
+export async function checkApplication(
+  state: ApplicationStatus,
+  path: string,
+  member?: ServiceMember,
+) {
   const argv = unwrapShellCommand(state.command);
   const subject = `application ${basename(argv[0] || state.command[0] || "?")}`;
   const prerequisites = new FindingCollector("service", subject);
@@ -29,13 +42,26 @@ export async function checkApplication(state: ApplicationStatus, path: string, p
   const runtime = new FindingCollector("application", subject);
   if (state.phase !== "running")
     return [...prerequisites.all, ...reportExit(state, prerequisites.hasProblems, runtime)];
-  await checkListeningPorts(state, parsePortTag(portTag), runtime);
+  await checkListeningPorts(state, member, runtime);
   if (!runtime.hasProblems) checkReadiness(state, runtime);
   // A missing file is only a warning if the application is healthy without it.
   return [
     ...(runtime.hasProblems ? prerequisites.all : prerequisites.all.map(downgradeToWarning)),
     ...runtime.all,
   ];
+}
+
+/**
+ * Removes the application's PID if the agent's own PID is not that of an agent here. Through a published
+ * RPC port, a container's PIDs would lead to the sockets of unrelated processes.
+ */
+export async function dropForeignPid(
+  state: ApplicationStatus,
+  agent: Pick<AgentDiagnosticInfo, "bound" | "pid">,
+): Promise<ApplicationStatus> {
+  const listeners = await listProcessTreeListeners(agent.pid);
+  const isForeign = listeners?.every(({ port }) => !agent.bound.endsWith(`:${port}`));
+  return isForeign ? { ...state, pid: null } : state;
 }
 
 /** Parses a member's `port` tag. Returns undefined if it is not a valid port. */
@@ -77,11 +103,13 @@ function explainExit(lastExit: string): string | undefined {
 
 async function checkListeningPorts(
   state: ApplicationStatus,
-  tag: number | undefined,
+  member: ServiceMember | undefined,
   findings: FindingCollector,
 ) {
   const sockets = state.pid === null ? undefined : await listProcessTreeListeners(state.pid);
   if (sockets === undefined) return;
+  const tag = parsePortTag(member?.tags.get("port"));
+  const isBehindNat = member !== undefined && isServiceBehindNat(member);
   const expectedPorts = new Map<number, string[]>();
   const expectPort = (port: number, source: string) =>
     expectedPorts.set(port, [...(expectedPorts.get(port) ?? []), source]);
@@ -90,8 +118,10 @@ async function checkListeningPorts(
     if (port !== undefined && !state.isReady)
       expectPort(port, `the readiness check ${formatCheck(check)}`);
   }
-  if (tag !== undefined) expectPort(tag, `the member's tag port=${tag}`);
-  const openPorts = [...new Set(sockets.map(({ port }) => port))].sort((a, b) => a - b);
+  // An application without any listener is unreachable, wherever the published port leads.
+  const isTagPublished = isBehindNat && sockets.length > 0;
+  if (tag !== undefined && !isTagPublished) expectPort(tag, `the member's tag port=${tag}`);
+  const openPorts = listPorts(sockets);
   const [firstOpenPort] = openPorts;
   for (const [port, sources] of expectedPorts) {
     const { listens } = getPortListenStatus(sockets, port);
@@ -104,16 +134,61 @@ async function checkListeningPorts(
       });
     } else if (listens === "no") {
       const summary = `listening on port ${openPorts.join(", ")}, but ${expectation}`;
-      findings.fail(summary, explainPortMismatch(firstOpenPort, port, state));
-    } else if (listens === "loopback") {
       findings.fail(
-        `listening on port ${port} on loopback only, so load balancers cannot reach it`,
-        {
-          remedy: "bind the application to 0.0.0.0 or to the member's address",
-        },
+        summary,
+        isBehindNat
+          ? explainCheckMismatchBehindNat(firstOpenPort, port)
+          : explainPortMismatch(firstOpenPort, port, state),
       );
+    } else if (listens === "loopback") {
+      reportLoopbackOnly([port], findings);
     }
   }
+  if (tag !== undefined && isTagPublished && !findings.hasProblems)
+    checkPublishedPort(tag, sockets, findings);
+}
+
+/**
+ * A published port can lead to any listener that is not on loopback. Connecting to it would prove
+ * nothing, because NAT often applies only to packets from outside.
+ */
+function checkPublishedPort(
+  tag: number,
+  sockets: readonly ListeningSocket[],
+  findings: FindingCollector,
+): readonly Finding[] {
+  const ports = listPorts(sockets);
+  const reachable = ports.filter((port) => getPortListenStatus(sockets, port).listens === "yes");
+  if (reachable.length === 0) return reportLoopbackOnly(ports, findings);
+  return findings.skip(
+    `tag port=${tag} not checked: behind NAT, it must be forwarded to port ${reachable.join(" or ")}`,
+    { remedy: "run gossipd doctor on a load balancer, which connects to the published port" },
+  );
+}
+
+function listPorts(sockets: readonly ListeningSocket[]): readonly number[] {
+  return [...new Set(sockets.map(({ port }) => port))].sort((a, b) => a - b);
+}
+
+function reportLoopbackOnly(
+  ports: readonly number[],
+  findings: FindingCollector,
+): readonly Finding[] {
+  return findings.fail(
+    `listening on port ${ports.join(", ")} on loopback only, so load balancers cannot reach it`,
+    { remedy: "bind the application to 0.0.0.0 or, without NAT, to the member's address" },
+  );
+}
+
+function explainCheckMismatchBehindNat(actual: number, expected: number): FindingDetails {
+  return {
+    cause:
+      "the member is behind NAT, where a readiness check needs the application's own port, and the port tag needs the published one",
+    remedy: [
+      `if the published port is forwarded to port ${actual}, use ${actual} in the readiness check`,
+      `otherwise, make the application listen on port ${expected}`,
+    ],
+  };
 }
 
 /**

@@ -114,6 +114,16 @@ test.for([
   expect(formatProblems(await runCheck(ip, closedPort, withWeb1({ status })))).toContain(cause);
 });
 
+test("attributes a server to the member with its port tag if several share the address", async () => {
+  requireLoopbackRange();
+  const members = [
+    withWeb1({ tags: new Map([["port", "8081"]]) }),
+    withWeb1({ name: "web2", status: "failed", tags: new Map([["port", String(closedPort)]]) }),
+  ].flatMap((deps) => deps.members ?? []);
+  const report = formatProblems(await runCheck(ip, closedPort, { members }));
+  expect(report).toContain("the agent on web2 is not running either");
+});
+
 test("reports a member's application problems once and omits the generic troubleshooting hint", async () => {
   requireLoopbackRange();
   const problem = {

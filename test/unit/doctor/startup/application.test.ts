@@ -1,8 +1,13 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { expect, onTestFinished, test } from "vitest";
-import { checkApplication, parsePortTag } from "../../../../src/doctor/startup/application.js";
+import {
+  checkApplication,
+  dropForeignPid,
+  parsePortTag,
+} from "../../../../src/doctor/startup/application.js";
 import type { ApplicationStatus } from "../../../../src/observe/agent-setup.js";
+import { parseTestIp } from "../../../support/agent/loopback-member.js";
 import { closedPort } from "../../../support/system/ports.js";
 import { createSearchPath, formatProblems, summarizeFindings, TestDirectory } from "../helpers.js";
 
@@ -20,9 +25,25 @@ const exitedState: ApplicationStatus = {
   complaint: null,
 };
 
-async function runCheck(overrides: Partial<ApplicationStatus>, port?: number) {
-  const portTag = port?.toString();
-  return await checkApplication({ ...exitedState, ...overrides }, createSearchPath(), portTag);
+interface Addresses {
+  readonly advertised: string;
+  readonly lbAddr?: string;
+}
+
+/** An address that this host does not have. */
+const externalIp = "203.0.113.77";
+const behindNat: Addresses = { advertised: externalIp };
+
+async function runCheck(
+  overrides: Partial<ApplicationStatus>,
+  port?: number,
+  { advertised, lbAddr }: Addresses = { advertised: "127.0.0.1" },
+) {
+  const tags = new Map<string, string>();
+  if (port !== undefined) tags.set("port", String(port));
+  if (lbAddr !== undefined) tags.set("lb_addr", lbAddr);
+  const member = { address: { ip: parseTestIp(advertised), port: 7_946 }, tags };
+  return await checkApplication({ ...exitedState, ...overrides }, createSearchPath(), member);
 }
 
 /** Spawns a process that listens on a free port, and returns that port. */
@@ -97,16 +118,57 @@ test("reports a port mismatch with the config line or argument that causes it", 
   );
 });
 
-test("reports an application that listens only on 127.0.0.1 or on no port", async () => {
+test("reports an application that listens only on 127.0.0.1 or on no port, also behind NAT", async () => {
   const { child, port } = await spawnListener("127.0.0.1");
   const running = { phase: "running" as const, pid: child.pid ?? null };
   expect(formatProblems(await runCheck(running, port))).toContain("on loopback only");
+  expect(formatProblems(await runCheck(running, closedPort, behindNat))).toContain(
+    `port ${port} on loopback only`,
+  );
   const sleeper = spawn("/bin/sleep", ["60"]);
   onTestFinished(() => void sleeper.kill());
   const nowhere = await runCheck({ phase: "running", pid: sleeper.pid ?? null }, 80);
   expect(formatProblems(nowhere)).toContain(
     "running but not listening on any port; the member's tag port=80",
   );
+  expect(await runCheck({ phase: "running", pid: sleeper.pid ?? null }, 80, behindNat)).toEqual(
+    nowhere,
+  );
+});
+
+test.for([
+  [{ advertised: "127.0.0.1" }, ["fail"]],
+  [{ advertised: externalIp, lbAddr: "127.0.0.1" }, ["fail"]],
+  [{ advertised: externalIp }, ["skipped", "ok"]],
+  [{ advertised: "127.0.0.1", lbAddr: externalIp }, ["skipped", "ok"]],
+] as const)(
+  "with %j, a port tag that has no local listener gives %j",
+  async ([addresses, results]) => {
+    const { child } = await spawnListener();
+    const ready = { phase: "running" as const, pid: child.pid ?? null, isReady: true };
+    const findings = await runCheck(ready, closedPort, addresses);
+    expect(findings.map(({ result }) => result)).toEqual(results);
+  },
+);
+
+test("behind NAT, suggests the application's port for the readiness check but not for the tag", async () => {
+  const { child, port } = await spawnListener();
+  const state = {
+    phase: "running" as const,
+    pid: child.pid ?? null,
+    checks: [tcpCheck(closedPort)],
+  };
+  const report = formatProblems(await runCheck(state, closedPort, behindNat));
+  expect(report).toContain(`use ${port} in the readiness check`);
+  expect(report).not.toContain("-set port");
+});
+
+test("ignores the application's PID if the process with the agent's PID lacks the gossip port", async () => {
+  const { child, port } = await spawnListener();
+  const pid = child.pid ?? 0;
+  const state = { ...exitedState, pid };
+  expect((await dropForeignPid(state, { pid, bound: `0.0.0.0:${port}` })).pid).toBe(pid);
+  expect((await dropForeignPid(state, { pid, bound: `0.0.0.0:${closedPort}` })).pid).toBeNull();
 });
 
 test("reports a failing readiness check with its error, and a check that has not run yet as skipped", async () => {

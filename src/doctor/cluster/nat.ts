@@ -1,0 +1,22 @@
+import { formatIp, normalizeIp } from "../../base/cluster/address.js";
+import type { Member } from "../../base/cluster/member.js";
+import { trySyscall } from "../../system/paths.js";
+import { isRemoteHost } from "./loopback.js";
+
+export type ServiceMember = Pick<Member, "address" | "tags">;
+
+/**
+ * Whether load balancers connect to the local member's service at an address that this host does not
+ * have, as with a container's published ports. The `port` tag is then a port of that address, and the
+ * local sockets do not show where it leads.
+ */
+export function isServiceBehindNat({ address, tags }: ServiceMember): boolean {
+  const ip = normalizeIp(tags.get("lb_addr") ?? "") ?? formatIp(address.ip);
+  // A sandbox can forbid listing the interfaces.
+  return trySyscall(() => isRemoteHost(ip)) ?? false;
+}
+
+/** Accompanies a firewall rule, which has no effect on a port that a container's host forwards. */
+export function suggestPublishing(port: number | string, protocol: "tcp" | "udp"): string {
+  return `if port ${port} belongs to a container, publish it instead: -p ${port}:CONTAINER_PORT/${protocol}`;
+}
