@@ -117,7 +117,11 @@ function parseAckAddress(payload: Bytes | undefined): Bytes | undefined {
   return unmapIpv4(Uint8Array.from(payload));
 }
 
-/** Pings over a connected UDP socket, so that the OS reports ICMP port unreachable as an error. */
+/**
+ * Pings from two sockets. Only a connected one gets ICMP port unreachable as an error. Only an
+ * unconnected one accepts an ack from another address, as the gossip socket does. Such acks come from
+ * hosts with several addresses, and from Docker's proxy for published ports.
+ */
 function pingOverUdp({
   address,
   keyring,
@@ -125,7 +129,9 @@ function pingOverUdp({
 }: ReachabilityProbeOptions): Promise<PingOutcome> {
   return new Promise((resolve) => {
     const ip = unmapIpv4(address.ip);
-    const socket = createSocket(ip.length === 4 ? "udp4" : "udp6");
+    const type = ip.length === 4 ? "udp4" : "udp6";
+    const connected = createSocket(type);
+    const unconnected = createSocket(type);
     let ended = false;
     let errorResult: PingOutcome | undefined;
     const timers = [setTimeout(() => finish(errorResult ?? "silent"), timeout)];
@@ -133,7 +139,8 @@ function pingOverUdp({
       if (ended) return;
       ended = true;
       for (const timer of timers) clearTimeout(timer);
-      socket.close();
+      connected.close();
+      unconnected.close();
       resolve(result);
     };
     const message = createPing();
@@ -141,12 +148,18 @@ function pingOverUdp({
     const onError = (error: Error | null): void => {
       if (error !== null) errorResult = classifySocketError(error);
     };
-    const send = () => socket.send(sealPacket(encodePacketMessage(message), sealOptions), onError);
-    socket.on("error", onError);
-    socket.on("message", (packet) => {
-      if (isMatchingAck(packet, message.seq, keyring)) finish("answers");
-    });
-    socket.connect(address.port, formatIp(ip), (error?: Error) => {
+    const send = (): void => {
+      const packet = sealPacket(encodePacketMessage(message), sealOptions);
+      connected.send(packet, onError);
+      unconnected.send(packet, address.port, formatIp(ip), onError);
+    };
+    for (const socket of [connected, unconnected]) {
+      socket.on("error", onError);
+      socket.on("message", (packet) => {
+        if (isMatchingAck(packet, message.seq, keyring)) finish("answers");
+      });
+    }
+    connected.connect(address.port, formatIp(ip), (error?: Error) => {
       if (error !== undefined) {
         // The socket cannot send if `connect` failed.
         finish(classifySocketError(error));

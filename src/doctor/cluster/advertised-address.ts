@@ -166,7 +166,7 @@ function describeAddressProblem(
         cause: `this agent is behind NAT, for example on a container bridge: ${peer} sees it as ${seenAs}`,
         // A peer on the same host sees the bridge's gateway, even if the advertised address is right.
         remedy: [
-          "publish or forward the gossip port for both TCP and UDP",
+          "publish or forward the gossip port for both TCP and UDP, on every member that is behind NAT",
           `unless ${advertised} is the published address, ${restart}:PUBLISHED_PORT (or another address of the host that the members can reach)`,
         ],
       };

@@ -75,6 +75,23 @@ test("gets acks over TCP and UDP from members with and without encryption", asyn
   expect(await probe(encrypted.address, key(1))).toMatchObject({ tcp: "answers", udp: "answers" });
 });
 
+test("accepts a UDP ack from another address than the one that it pinged", async () => {
+  const member = await startMember("a", "127.0.0.1");
+  const published = createSocket("udp4").bind(0, "127.0.0.1");
+  const sockets = [published];
+  onTestFinished(() => {
+    for (const socket of sockets) socket.close();
+  });
+  published.on("message", (ping, client) => {
+    const relay = createSocket("udp4");
+    sockets.push(relay);
+    relay.once("message", (ack) => relay.send(ack, client.port, client.address));
+    relay.send(ping, member.address.port, "127.0.0.1");
+  });
+  await once(published, "listening");
+  expect((await probe({ ...member.address, port: published.address().port })).udp).toBe("answers");
+});
+
 test("reads the local node's externally visible address from the peer's TCP ack", async () => {
   const member = await startMember("a", "127.0.0.1");
   const path = await probeNetworkPath({ address: member.address, keyring: undefined, timeout });
