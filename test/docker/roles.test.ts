@@ -1,5 +1,5 @@
 import { connect } from "node:net";
-import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from "vitest";
+import { afterAll, afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
 import { timeUntil } from "../support/harness/waiting.js";
 import { Database, databaseNodes } from "./roles/database.js";
 import { UploadGenerator, type UploadReport } from "./roles/uploads.js";
@@ -12,9 +12,14 @@ const database = new Database(project);
 /** Uploads per second during a fault. */
 const rate = 20;
 
-beforeAll(async () => {
+/** A failed test can leave a replica that never catches up, so the next test gets a new stack. */
+let needsNewStack = true;
+
+beforeEach(async () => {
+  if (!needsNewStack) return;
   await project.up();
   await waitForRoles();
+  needsNewStack = false;
 });
 
 afterAll(async () => {
@@ -22,7 +27,9 @@ afterAll(async () => {
 });
 
 afterEach(async ({ task }) => {
-  if (task.result?.state === "fail") process.stderr.write(await project.logs(20));
+  if (task.result?.state !== "fail") return;
+  needsNewStack = true;
+  process.stderr.write(await project.logs(20));
 });
 
 test("routes port 5000 to the primary and port 5001 to the replica", async () => {
