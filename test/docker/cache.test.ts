@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from "vitest";
 import { timeUntil } from "../support/harness/waiting.js";
 import { LoadGenerator } from "../traffic/support/load-client.js";
-import { diagnose, extractRemedyCommands, formatFinding } from "./cache/doctor.js";
+import { diagnose, extractRemedyCommands, formatFinding } from "./support/doctor.js";
 import { docker } from "./support/engine.js";
 import { expectRecovered } from "./support/losses.js";
 import { ComposeProject } from "./support/project.js";

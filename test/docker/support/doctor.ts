@@ -1,5 +1,5 @@
 import type { Finding } from "../../../src/doctor/finding.js";
-import type { ComposeProject } from "../support/project.js";
+import type { ComposeProject } from "./project.js";
 
 export interface Diagnosis {
   readonly exitCode: number;
