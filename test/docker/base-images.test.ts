@@ -1,16 +1,14 @@
 // Builds the recipe in the containers guide with each row of its table of base images.
-import { chmodSync } from "node:fs";
-import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
-import { readCodeBlocks, readDocPage, readHereDocument } from "../support/docs/doc-pages.js";
+import { readDocPage } from "../support/docs/doc-pages.js";
 import { timeUntil } from "../support/harness/waiting.js";
-import { tempDir } from "../support/temp-dir.js";
 import { startLoad } from "../traffic/harness/start-load.js";
 import { buildImage } from "./image/hosts.js";
 import { TestContainer } from "./run/container.js";
-import { buildTimeout, docker, gossipdImage } from "./support/engine.js";
+import { buildTimeout, docker } from "./support/engine.js";
 import { buildStandIn, ensureImage } from "./support/setup.js";
+import { readDockerfile } from "./tutorial/images.js";
 
 interface Application {
   readonly from: string;
@@ -48,10 +46,6 @@ const webImage = `${network}-web`;
 const balancerImage = `${network}-balancer`;
 
 const guide = readDocPage("docs/guides/containers.md");
-const readDockerfile = (page: string): string =>
-  readCodeBlocks(page, "dockerfile")
-    .join("")
-    .replaceAll("--from=gossipd", `--from=${gossipdImage}`);
 const recipe = (readDockerfile("README.md") + readDockerfile("docs/guides/containers.md"))
   .split("\n")
   .filter((line) => !line.startsWith("CMD"));
@@ -138,34 +132,6 @@ test.for(rows)(
     );
   },
 );
-
-test("the README's image behind the tutorial's balancer loses no request on docker stop", {
-  timeout: buildTimeout,
-}, async () => {
-  const directory = tempDir({
-    "haproxy.cfg": readHereDocument("docs/tutorial.md", "haproxy.cfg"),
-    "web.cfg": "backend web\n",
-    "update.sh": readHereDocument("docs/tutorial.md", "update.sh"),
-    "reload-haproxy.sh": readDocPage("handlers/reload-haproxy.sh"),
-  });
-  for (const script of ["update.sh", "reload-haproxy.sh"])
-    chmodSync(join(directory, script), 0o755);
-  const { from, line } = applications.node as Application;
-  await ensureImage(from);
-  await buildImage(balancerImage, [readDockerfile("docs/tutorial.md")], directory);
-  await buildImage(webImage, [`FROM ${from}`, line, readDockerfile("README.md")], context);
-  const balancer = await start("balancer", balancerImage);
-  const web1 = await start("web1", webImage);
-  await start("web2", webImage);
-  await balancer.exec("gossipd wait -members 2 -tag role=web -tag state=ready -lb-applied");
-  const target = { host: await balancer.address(), port: 8000 };
-  const load = startLoad({ target, rate: 100, clients: { fresh: 4, kept: 4 } });
-  await timeUntil("web1 serves", () => load.responseCount("web1") > 20);
-
-  await web1.stop();
-  await load.waitForRequests(100);
-  expect((await load.stop()).lost).toEqual([]);
-});
 
 test("names the missing CMD if the Dockerfile relies on the inherited one", async () => {
   await buildImage(webImage, ["FROM haproxy:lts", ...recipe]);

@@ -7,22 +7,24 @@ const stacksDirectory = fileURLToPath(new URL("../../../docker/", import.meta.ur
 export interface ProjectOptions {
   /** Name of the directory under docker/. */
   readonly stack: string;
+  /** The directory of a stack that is not under docker/. */
+  readonly directory?: string;
   /** Compose file in that directory (default docker-compose.yml). */
   readonly file?: string;
   readonly env?: Readonly<Record<string, string>>;
 }
 
-/** One of the Compose stacks in docker/, run under a test-specific project name. */
+/** A Compose stack, by default one in docker/, run under a test-specific project name. */
 export class ComposeProject {
   readonly name: string;
   readonly directory: string;
   readonly #file: string;
   readonly #env: Readonly<Record<string, string>>;
 
-  constructor({ stack, file = "docker-compose.yml", env = {} }: ProjectOptions) {
+  constructor({ stack, directory, file = "docker-compose.yml", env = {} }: ProjectOptions) {
     const variant = file.replace(/^docker-compose|\.ya?ml$/g, "").replace(/\W/g, "");
     this.name = `gossipd-test-${stack}${variant}`;
-    this.directory = join(stacksDirectory, stack);
+    this.directory = directory ?? join(stacksDirectory, stack);
     this.#file = file;
     this.#env = { ...env, GOSSIPD_IMAGE: gossipdImage };
   }
