@@ -16,7 +16,7 @@ jobs:
     timeout-minutes: 10
     container: node:24-bookworm
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       # npm accepts provenance only from the repository that the package names.
       - name: Build the package
         run: |
@@ -32,7 +32,7 @@ jobs:
           gossipd leave
           wait $!
           grep '^release' joined
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: packages-npm
           path: gossipd-*.tgz
@@ -47,7 +47,7 @@ jobs:
     timeout-minutes: 20
     container: node:24-bookworm
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: Check that the tag matches package.json
         run: test "$GITHUB_REF_NAME" = "v$(node -p 'require("./package.json").version')"
       # Debian's mirrors have the source code of the current versions only.
@@ -55,7 +55,7 @@ jobs:
       - run: npm run package
       - run: scripts/package/download-sources.sh dist/release/*.tar.gz
       - run: dpkg --install dist/release/*.deb && gossipd version
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: packages-${{ matrix.runner }}
           path: dist/release/gossipd*
@@ -76,8 +76,8 @@ jobs:
     env:
       ARCH: ${{ matrix.arch }}
     steps:
-      - uses: actions/checkout@v4
-      - uses: docker/login-action@v3
+      - uses: actions/checkout@v7
+      - uses: docker/login-action@v4
         with:
           registry: ghcr.io
           username: ${{ github.actor }}
@@ -97,11 +97,11 @@ jobs:
       contents: write
       packages: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           pattern: packages-*
           merge-multiple: true
-      - uses: docker/login-action@v3
+      - uses: docker/login-action@v4
         with:
           registry: ghcr.io
           username: ${{ github.actor }}
@@ -130,7 +130,7 @@ jobs:
     permissions:
       id-token: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: packages-npm
       - name: Install a version of npm that can stage packages
