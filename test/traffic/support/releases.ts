@@ -4,8 +4,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { packageRoot } from "../../support/harness/agent-process.js";
 
-/** The recorded releases, as `VERSION-COMMIT`. */
-export const releases = readdirSync(join(packageRoot, "test/fixtures/releases"));
+/** The recorded releases, as `VERSION-COMMIT`, in the order of their version numbers. */
+export const releases = readdirSync(join(packageRoot, "test/fixtures/releases")).sort((a, b) =>
+  a.localeCompare(b, "en", { numeric: true }),
+);
 
 /** Builds a release from the repository's history, once per machine. Returns its executable. */
 export function buildRelease(release: string): string {
