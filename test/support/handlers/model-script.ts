@@ -15,20 +15,25 @@ export const serverListFilters = [
   "*",
 ] as const;
 
+/** The server list for each way in which a script can remove a member. */
+interface ServerLists {
+  /** The script deletes every line with the member's name. */
+  byName: string[];
+  /** The script deletes only the exact line, so it ignores a departure whose join it never got. */
+  byLine: string[];
+}
+
 /**
  * Models a typical handler script whose only input is the events it receives. It appends a line on
- * join, deletes the member's lines when the member leaves or fails, and rewrites them on update.
+ * join, deletes it when the member leaves or fails, and rewrites it on update.
  */
 export class ModelScript {
   readonly filter: string;
-  /**
-   * Inconsistent events: a join for a member that is already listed, or a removal that does not
-   * match the listed line.
-   */
+  /** The joins of members that were already listed. */
   readonly violations: string[] = [];
   readonly #filters: ReturnType<typeof parseStreamFilters>;
   readonly #tracksTags: boolean;
-  #lines: string[] = [];
+  readonly #lines: ServerLists = { byName: [], byLine: [] };
 
   constructor(filter: string) {
     this.filter = filter;
@@ -43,26 +48,29 @@ export class ModelScript {
   run({ kind, members }: MemberEvent): void {
     for (const member of members) {
       const line = this.#formatLine(member);
-      const isForMember = (entry: string): boolean => entry.split(" ")[0] === member.name;
-      const before = this.#lines.filter(isForMember);
-      const isActive = kind === "member-join" || kind === "member-update";
-      if (
-        kind === "member-join"
-          ? before.length > 0
-          : !isActive && before.some((entry) => entry !== line)
-      ) {
-        this.violations.push(`${kind} of ${line}, listed as ${before}`);
+      const isForOtherMember = (entry: string): boolean => entry.split(" ")[0] !== member.name;
+      for (const removal of ["byName", "byLine"] as const) {
+        const lines = this.#lines[removal];
+        const others = lines.filter(isForOtherMember);
+        if (kind === "member-join") {
+          if (others.length < lines.length)
+            this.violations.push(`${kind} of ${line} into ${lines}`);
+          lines.push(line);
+        } else if (kind === "member-update") {
+          this.#lines[removal] = [...others, line];
+        } else {
+          this.#lines[removal] =
+            removal === "byName" ? others : lines.filter((entry) => entry !== line);
+        }
       }
-      this.#lines = this.#lines.filter((entry) => !isForMember(entry));
-      if (isActive) this.#lines.push(line);
     }
   }
 
-  get list(): string[] {
-    return this.#lines.toSorted();
+  get lists(): ServerLists {
+    return { byName: this.#lines.byName.toSorted(), byLine: this.#lines.byLine.toSorted() };
   }
 
-  /** Returns the expected value of {@link list} for the given member list. */
+  /** Returns the expected value of both {@link lists} for the given member list. */
   expectedList(members: Iterable<Member>): string[] {
     const active = [...members].filter(({ status }) => status === "alive" || status === "leaving");
     return active.map((member) => this.#formatLine(member)).toSorted();

@@ -123,11 +123,11 @@ describe("member list built from handler events", () => {
         for (const slow of scripts) {
           await slow.finish();
           merged += slow.merged;
-          const { violations, filter, list } = slow.script;
+          const { violations, filter, lists } = slow.script;
           const expected = slow.script.expectedList(serf.members());
-          expect({ filter, list, faults: violations }).toEqual({
+          expect({ filter, lists, faults: violations }).toEqual({
             filter,
-            list: expected,
+            lists: { byName: expected, byLine: expected },
             faults: [],
           });
         }
