@@ -136,14 +136,17 @@ test("servers that were failing a moment ago count towards a slow majority", () 
 });
 
 test.for([
-  ["ready slow", "2"],
-  ["ready failing", "1"],
-])("with the members %j, of which the first is flapping, the pool uses %j", ([text, expected]) => {
+  [["ready slow"], "2"],
+  [["ready failing"], "1"],
+  // The failing server is still in rotation while the other recovers, but is no substitute for it.
+  [["failing failing", "ready failing"], "1 2"],
+])("with the members %j, of which the first is flapping, the pool uses %j", ([steps, expected]) => {
   const config = { ...edgeConfig, damping: { ...edgeConfig.damping, suppress: 1, reuse: 0.1 } };
   const harness = new PolicyHarness(config, members("ready ready"));
   harness.setMembers(members("failed ready"));
   expect(rotation(harness.setMembers(members("ready ready")))).toBe("2");
-  expect(rotation(harness.setMembers(members(text)))).toBe(expected);
+  const decisions = steps.map((text) => harness.setMembers(members(text)));
+  expect(rotation(decisions.at(-1))).toBe(expected);
 });
 
 test("the first cold server to become ready displaces the others at once", () => {
