@@ -29,7 +29,7 @@ const descriptions: Readonly<Record<string, string>> = {
   SERF_MEMBER_PORTS_OMITTED:
     "Number of members omitted from `SERF_MEMBER_PORTS`. Set only if that variable was truncated.",
   SERF_POOL_SERVERS:
-    "All servers that are in rotation, as one `NAME<TAB>ADDRESS<TAB>PORT<TAB>ROLE` line each. The last two fields are tags and may be empty. Set only for the scripts of `-handler-pool`, and [truncated](limits.md#handlers-and-applications) at 127 KiB.",
+    "All servers that are in rotation, as one `NAME<TAB>ADDRESS<TAB>PORT<TAB>ROLE` line each. The last two fields are tags and may be empty. The value is [truncated](limits.md#handlers-and-applications) at 127 KiB.",
   SERF_POOL_SERVERS_OMITTED: "Number of servers omitted from `SERF_POOL_SERVERS`, if any.",
 };
 
@@ -50,10 +50,10 @@ function renderVariables(member: Member): string {
   // There are enough members to truncate SERF_MEMBER_PORTS.
   const members = new Array<Member>(10_000).fill(member);
   const events = Object.entries({
-    "Member events": { kind: "member-join", members, pool: members },
-    "state handlers": { kind: "state", members, pool: members },
-    "User events": { kind: "user", name: "deploy", ltime: 1, pool: members },
-    Queries: { kind: "query", name: "load", ltime: 1, pool: members },
+    "Member events": { kind: "member-join", members },
+    "state handlers": { kind: "state", members },
+    "User events": { kind: "user", name: "deploy", ltime: 1 },
+    Queries: { kind: "query", name: "load", ltime: 1 },
   });
   const self = createMember("lb1", { ip: "10.0.0.1", tags: { name: "" } });
   const inherited = getInheritedEnvironment({}, "127.0.0.1:7373");
@@ -63,6 +63,9 @@ function renderVariables(member: Member): string {
     for (const name of Object.keys(environment))
       usage.set(name, [...(usage.get(name) ?? []), label]);
   }
+  const poolEvent: HandlerEvent = { kind: "member-join", members, pool: members };
+  for (const name of Object.keys(buildHandlerEnvironment(poolEvent, self, inherited)))
+    if (!usage.has(name)) usage.set(name, ["Scripts of `-handler-pool`"]);
   const [actual, described] = [[...usage.keys()].sort(), Object.keys(descriptions).sort()];
   if (actual.join() !== described.join()) {
     throw new Error(`the agent sets [${actual}], but the descriptions cover [${described}]`);
