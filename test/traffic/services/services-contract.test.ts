@@ -12,7 +12,8 @@ import { openRequest, waitForResponse } from "../support/request-host.js";
 import { type ProxyName, proxyNames } from "../support/sample-proxy.js";
 import { type Edge, getServiceHost, ServicesTestbed } from "../support/services-testbed.js";
 import { type WebNode, webPort } from "../support/testbed.js";
-import { canRunSample, echo, openWebSocket, runCli } from "./services-helpers.js";
+import { echo, openWebSocket } from "../support/web-socket.js";
+import { canRunSample, runCli } from "./services-helpers.js";
 
 // Runs the table in docs/guides/services.md. Each row describes what it observes on each proxy, and
 // the description must equal the published cell. All proxies share one cluster, and the rows that

@@ -12,7 +12,8 @@ import { openRequest, requestHost, waitForResponse } from "../support/request-ho
 import { type ProxyName, proxyNames, type SampleOptions } from "../support/sample-proxy.js";
 import { type Edge, getServiceHost, ServicesTestbed } from "../support/services-testbed.js";
 import type { WebNode } from "../support/testbed.js";
-import { canRunSample, echo, openWebSocket, printEdgeLogs, runCli } from "./services-helpers.js";
+import { echo, openWebSocket } from "../support/web-socket.js";
+import { canRunSample, printEdgeLogs, runCli } from "./services-helpers.js";
 
 interface Service {
   readonly name: string;
