@@ -13,6 +13,7 @@ export const recipeNames = [
   "nginx.sh",
   "lb-haproxy",
   "lb-nginx",
+  "lb-nginx-guide",
 ] as const;
 
 export type RecipeName = (typeof recipeNames)[number];
@@ -28,6 +29,15 @@ const port = 8_000;
 
 const haproxyCommand = "haproxy -W -S /run/haproxy-master.sock -p /run/haproxy.pid -f /etc/proxy";
 const nginxCommand = "nginx -e /var/log/nginx/error.log -c /etc/proxy";
+
+/** The guides add a site to a distribution's nginx. This replaces the distribution's main file. */
+const nginxMainFile = `daemon off;
+pid /run/nginx.pid;
+error_log /var/log/nginx/error.log;
+events {}
+http { access_log off; include conf.d/*.conf; }
+`;
+const nginxSiteCommand = "nginx -e /var/log/nginx/error.log -c /etc/nginx/nginx.conf";
 
 const readShippedFile = (path: string): string => readFileSync(join(packageRoot, path), "utf8");
 
@@ -64,15 +74,15 @@ const setups: Readonly<Record<RecipeName, () => Setup>> = {
   },
   "update-nginx.sh"() {
     const guide = readHereDocuments("docs/guides/handlers.md");
-    const site = guide["/etc/nginx/conf.d/web.conf"];
     return {
       files: {
         "update-nginx.sh": guide["update-nginx.sh"] ?? "",
-        "nginx/nginx.conf": `daemon off; pid /run/nginx.pid; events {} http { access_log off; ${site} }`,
+        "nginx/nginx.conf": nginxMainFile,
+        "nginx/conf.d/web.conf": guide["/etc/nginx/conf.d/web.conf"] ?? "",
         "nginx/reload-nginx.sh": readShippedFile("handlers/reload-nginx.sh"),
         "nginx/conf.d/web.servers": "server 127.0.0.1:1 down;\n",
       },
-      proxyCommand: "nginx -e /var/log/nginx/error.log -c /etc/nginx/nginx.conf",
+      proxyCommand: nginxSiteCommand,
       agentFlags: createPoolFlags("member-join,member-leave,member-failed=/etc/update-nginx.sh"),
     };
   },
@@ -102,6 +112,19 @@ const setups: Readonly<Record<RecipeName, () => Setup>> = {
     proxyCommand: nginxCommand,
     agentFlags: ["-lb=/etc/lb.json"],
   }),
+  "lb-nginx-guide"() {
+    const guide = readHereDocuments("docs/guides/nginx.md");
+    const lbFile: object = JSON.parse(guide["/etc/gossipd/lb/lb.json"] ?? "");
+    return {
+      files: {
+        "nginx/nginx.conf": nginxMainFile,
+        "nginx/conf.d/gossipd-web.conf": guide["/etc/nginx/conf.d/gossipd-web.conf"] ?? "",
+        "lb.json": JSON.stringify({ ...lbFile, state_dir: "state" }),
+      },
+      proxyCommand: nginxSiteCommand,
+      agentFlags: ["-lb=/etc/lb.json"],
+    };
+  },
 };
 
 /**
@@ -123,7 +146,7 @@ export class Recipe {
     const relocate = (text: string): string =>
       text
         .replace(/(?<=^|[ "=-])\/(?:etc|run|var)\//g, (path) => this.#root + path)
-        .replace(/(?<=bind |listen |BIND-):?80\b/g, `${ip}:${port}`)
+        .replace(/(?<=bind |listen |BIND-):?80(?:00)?\b/g, `${ip}:${port}`)
         .replace(/127\.0\.0\.1(?=:80(?:00|81))/g, ip);
     for (const directory of ["etc/nginx/conf.d", "run/haproxy", "var/log/nginx"])
       mkdirSync(join(this.#root, directory), { recursive: true });
