@@ -158,8 +158,8 @@ export class AddressChangeVerifier {
         listener.reevaluate(time, alive);
       } else if (oldResponded) {
         // A relay does not tell where its ack came from, so it may have been the same node too.
-        const isOtherNode = !isSameNode && !this.#isRelay(oldAckSource, name);
-        if (isAtNewAddress && isOtherNode) this.#reportConflict(time, member, alive);
+        const isRelayed = ackSources.some((source) => this.#isRelay(source, name));
+        if (isAtNewAddress && !isSameNode && !isRelayed) this.#reportConflict(time, member, alive);
         else
           host.log.debug(
             { member: name },

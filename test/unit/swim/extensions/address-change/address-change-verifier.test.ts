@@ -177,16 +177,18 @@ describe("an alive message with a new address", () => {
   );
 
   test.for([
-    { source: oldAddress, incarnation: 6, events: ["update m2"] },
-    { source: oldAddress, incarnation: 4, events: [] },
-    { source: from, incarnation: 6, events: [] },
-    { source: newAddress, incarnation: 4, events: [] },
-  ])("is no conflict at incarnation $incarnation if both acks come from $source", (row) => {
+    { sources: [oldAddress, oldAddress], incarnation: 6, events: ["update m2"] },
+    { sources: [oldAddress, oldAddress], incarnation: 4, events: [] },
+    { sources: [newAddress, newAddress], incarnation: 4, events: [] },
+    { sources: [from, newAddress], incarnation: 6, events: [] },
+    { sources: [oldAddress, from], incarnation: 4, events: [] },
+  ])("is no conflict at incarnation $incarnation if the acks come from $sources", (row) => {
     const bench = setup();
     bench.receive(from, movedAlive(row.incarnation));
     const packets = bench.takePackets();
-    for (const seq of [oldAddress, newAddress].flatMap((to) => pingsTo(packets, to)))
-      bench.receive(row.source, { kind: "ack", seq, payload: undefined });
+    const seqs = [oldAddress, newAddress].flatMap((to) => pingsTo(packets, to));
+    for (const [index, seq] of seqs.entries())
+      bench.receive(row.sources[index], { kind: "ack", seq, payload: undefined });
     expect(bench.delegate.events).toEqual(row.events);
   });
 
