@@ -21,9 +21,9 @@ import { closeGossipSockets, openGossipSockets } from "./net/sockets.js";
 
 /**
  * Maximum time to wait for an in-flight join before leaving after the application exits. An
- * unresponsive seed can block the join for much longer.
+ * unresponsive seed can block the join for much longer, but a distant one needs two round trips.
  */
-const joinGrace: Millis = seconds(1);
+const joinGrace: Millis = seconds(2);
 
 /**
  * Manages the lifecycle of the local cluster member. The methods must be called in this order:
