@@ -60,7 +60,7 @@ describe.for(seeds(3))("incident diagnosis in a simulated cluster (SEED=%i)", (s
     sim.cluster.run(20_000);
     const diagnosis = sim.diagnose("web");
     expect(diagnosis?.cause).toBe("restarted");
-    expect(diagnosis?.summary).toContain("left gracefully");
+    expect(diagnosis?.summary).toContain("left the cluster, then restarted");
   });
 
   test("diagnoses a restart at a different address", () => {
