@@ -59,3 +59,11 @@ test("only warns about an empty service, and about the absence of any service", 
   ]);
   expect(await runCheck([])).toEqual(['warn: no member matches the selector "public=true"']);
 });
+
+test("fails for a service whose members left without draining", async () => {
+  const services = [{ state: "down", undrained: ["api1"] }];
+  const status = { pools: [{ name: "gossipd_api", hosts: [www], services }], refused: [] };
+  expect(await checkServices(servicesBalancer(), status, status, createView([]), {})).toMatchObject(
+    [{ result: "fail", cause: expect.stringContaining("api1 left without draining") }],
+  );
+});
