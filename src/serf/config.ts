@@ -91,8 +91,8 @@ const tuning = {
   replay: false,
   /** Whether the node is configured with `-join` or `-retry-join`. */
   hasSeeds: false,
-  /** Whether the node is configured with `-discover`. */
-  hasDiscovery: false,
+  /** Whether the node asks its peers to reconnect to it when it leaves for a restart. */
+  requestsReconnect: false,
   /** Whether to send network coordinates in acks and process those of other members. */
   coordinates: true,
   /** Whether to resolve conflicts over the local name by vote. If false, they are only logged. */

@@ -77,10 +77,7 @@ export function leaveCluster(
     memberEvents.flush(finishedAt);
     done();
   };
-  // Serf does not leave on SIGTERM, so its peers reconnect to it after a restart. A node that cannot
-  // find the cluster by itself asks for the same.
-  const canRejoin = config.hasSeeds || config.hasDiscovery || config.snapshot !== undefined;
-  const reconnect = kind === "restart" && !canRejoin;
+  const reconnect = kind === "restart" && config.requestsReconnect;
   broadcastLeave(ctx, now, { node: config.name, prune: false, reconnect }, (time, intentInTime) => {
     if (!intentInTime) log.warn({}, "timeout while waiting for graceful leave");
     swim.leave(time, config.broadcastTimeout, (leaveInTime) => {

@@ -11,6 +11,7 @@ import { readOpenFilesLimit } from "../../system/processes.js";
 import type { AgentConfig } from "../config/config.js";
 import { type DnsServerConfig, parseDnsServerConfig } from "../config/dns-server-config.js";
 import { loadAndCheckLbConfig } from "../config/lb-config.js";
+import type { MergedSettings } from "../config/merge.js";
 import type { Settings } from "../config/settings.js";
 import { checkEncryptionPolicy, createKeyringFromKey } from "../disk/keyring-file.js";
 import { type MetricSinkAddresses, parseMetricSinkAddresses } from "../metrics/metric-servers.js";
@@ -152,11 +153,22 @@ export function buildSerfConfig(
     immediateEvents: settings.immediateEvents,
     replay: settings.replayOnJoin,
     hasSeeds: settings.startJoin.length + settings.retryJoin.length > 0,
-    hasDiscovery: settings.discover !== "",
+    requestsReconnect: needsReconnect(plan.config),
     coordinates: !settings.disableCoordinates,
     nameResolution: !settings.disableNameResolution,
     validateNames: settings.validateNodeNames,
   };
+}
+
+/**
+ * By default, Serf does not leave on SIGTERM, so its peers reconnect to it after a restart. An agent
+ * that cannot find the cluster by itself asks for the same. With an explicit `leave_on_terminate`, it
+ * stays out, as in Serf.
+ */
+export function needsReconnect({ origins, settings }: MergedSettings): boolean {
+  const { discover, leaveOnTerminate, retryJoin, snapshotPath, startJoin } = settings;
+  if (leaveOnTerminate && origins.leaveOnTerminate.kind !== "default") return false;
+  return startJoin.length + retryJoin.length === 0 && discover === "" && snapshotPath === "";
 }
 
 /** Throws {@link OperatorError} if the protocol version is not supported. */

@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
 import { hours, minutes } from "../../../src/base/units.js";
-import { emptySnapshot, SerfCluster } from "../../support/cluster/serf-cluster.js";
+import { SerfCluster } from "../../support/cluster/serf-cluster.js";
 
 /** Starts a cluster of three, from which `db`, on host 1, leaves and exits. */
 function leave(kind, options = {}) {
   const cluster = new SerfCluster();
-  const [db, lb] = cluster.addJoined(["db", "lb", "web"], options);
+  const [db, lb] = cluster.addJoined(["db", "lb", "web"], { requestsReconnect: true, ...options });
   lb.events.length = 0;
   db.serf.leave(cluster.now, () => {}, kind);
   cluster.runUntil(() => db.serf.state === "left", 20_000);
@@ -36,9 +36,7 @@ test("the request to reconnect survives ten minutes of push/pulls", () => {
 
 test.for([
   ["left permanently", "permanent", {}],
-  ["has seeds", "restart", { hasSeeds: true }],
-  ["uses discovery", "restart", { hasDiscovery: true }],
-  ["has a snapshot", "restart", { snapshot: emptySnapshot }],
+  ["has a way back", "restart", { requestsReconnect: false }],
   ["was away for longer than the reconnect timeout", "restart", { reconnectTimeout: 4_000 }],
 ])("nobody looks for a member that %s", ([, kind, options]) => {
   expect(isFound(leave(kind, options).cluster)).toBe(false);
