@@ -14,7 +14,12 @@ import type { EventHistory } from "../../observe/event-history.js";
 import type { Serf } from "../../serf/serf.js";
 import { scheduleTimeout } from "../../system/timers.js";
 import { AddressSelector } from "./address-selector.js";
-import { type AddressEvent, type AddressState, getNextAddressState } from "./address-state.js";
+import {
+  type AddressEvent,
+  type AddressState,
+  getNextAddressState,
+  getReplacedGuess,
+} from "./address-state.js";
 import { GuessVerifier, type GuessVerifierDeps } from "./guess-verifier.js";
 import { getInterfaceBindIp } from "./interfaces.js";
 import {
@@ -116,7 +121,7 @@ export class AddressMonitor {
     this.#verifier = new GuessVerifier({
       routes: this.#deps.routes,
       probe: deps.probe,
-      getGuess: () => this.#guess,
+      getGuess: () => (this.#isProvisional ? this.advertised : undefined),
       getPeers: () => this.#peers(),
       isHostIp: (ip) => this.#selector.isKnownIp(ip),
       onVerified: (ip, contacts) => this.#adoptVerifiedIp(ip, contacts),
@@ -159,7 +164,7 @@ export class AddressMonitor {
 
   /** Corrects a wrong guess before the agent joins `targets`, so that they never see it. */
   async prepareJoin(targets: readonly Address[]): Promise<void> {
-    if (this.#guess === undefined) return;
+    if (this.#state.name !== "guessed") return;
     const remote = targets.filter(({ ip }) => !this.#selector.isKnownIp(ip));
     const routes = await findRoutes(remote, this.#deps.routes);
     const isOnOtherNetwork = (): boolean =>
@@ -172,12 +177,12 @@ export class AddressMonitor {
 
   /** Called when another agent was found at `address`, which need not be the one that it advertises. */
   onContact(address: Address): void {
-    if (this.#guess !== undefined) void this.#verifier.addContacts([address]);
+    if (this.#isProvisional) void this.#verifier.addContacts([address]);
   }
 
   /** Called when a probe of the failure detector has brought no direct ack over UDP. */
   onUnackedProbe(): void {
-    if (this.#guess !== undefined) this.#verifier.recordUnackedProbe();
+    if (this.#state.name === "guessed") this.#verifier.recordUnackedProbe();
   }
 
   /**
@@ -187,7 +192,7 @@ export class AddressMonitor {
    */
   onAck(name: string): void {
     // A verification in progress may show that this member is the only one that reaches the guess.
-    if (this.#guess !== undefined && !this.#verifier.isVerifying && this.#isOnOtherHost(name))
+    if (this.#state.name === "guessed" && !this.#verifier.isVerifying && this.#isOnOtherHost(name))
       this.#updateState({ kind: "reach" });
     if (this.#phase !== "waiting") return;
     // Only a poll can notice that a lost or former address is back.
@@ -196,11 +201,10 @@ export class AddressMonitor {
     if (serf.health(routes.now()).awareness === 0) this.#schedulePoll();
   }
 
-  /** The advertised address, if it is a guess that may still be replaced. */
-  get #guess(): Address | undefined {
-    return this.#state.name === "guessed" && this.#phase !== "stopped"
-      ? this.advertised
-      : undefined;
+  /** Whether a verification could still change the address. */
+  get #isProvisional(): boolean {
+    if (this.#phase === "stopped") return false;
+    return this.#state.name === "guessed" || getReplacedGuess(this.#state) !== undefined;
   }
 
   #dispatch(event: MonitorEvent): void {
@@ -286,14 +290,17 @@ export class AddressMonitor {
   async #followSeeds(): Promise<void> {
     const { routes, seeds } = this.#deps;
     const source = await findSourceAddress(await resolveSeedAddresses(seeds, routes), routes);
-    if (source !== undefined && this.#guess !== undefined && this.#peers().length === 0)
+    if (source !== undefined && this.#state.name === "guessed" && this.#peers().length === 0)
       this.#advertise(toIpv4MappedIp(source), "seeds");
   }
 
   #adoptVerifiedIp(ip: Bytes, contacts: readonly Address[]): void {
-    // Before the first join, nobody needs to be told.
-    this.#advertise(toIpv4MappedIp(ip), "unreachable", this.#peers().length > 0 ? contacts : []);
-    this.#updateState({ kind: "reach" });
+    const replacedGuess = getReplacedGuess(this.#state);
+    if (isSameIp(ip, this.advertised.ip)) this.#updateState({ kind: "reach" });
+    else if (replacedGuess === undefined || isSameIp(ip, replacedGuess)) {
+      // Before the first join, nobody needs to be told.
+      this.#advertise(toIpv4MappedIp(ip), "unreachable", this.#peers().length > 0 ? contacts : []);
+    }
   }
 
   async #reportLostAddress(): Promise<void> {
@@ -328,7 +335,8 @@ export class AddressMonitor {
     const { log, move } = this.#deps;
     const address = { ip, port: this.advertised.port };
     logMove(log, reason, formatAddress(this.advertised), formatAddress(address));
-    this.#updateState({ kind: "move" });
+    const from = this.advertised.ip;
+    this.#updateState(reason === "unreachable" ? { kind: "correct", from } : { kind: "move" });
     move(address, contacts);
   }
 

@@ -1,5 +1,5 @@
 import type { Address } from "../../base/cluster/address.js";
-import type { Instant } from "../../base/units.js";
+import type { Bytes, Instant } from "../../base/units.js";
 
 /** The states of an address that the host has not lost. */
 type HeldAddressState =
@@ -7,8 +7,11 @@ type HeldAddressState =
   | { readonly name: "configured"; readonly isLocal: boolean }
   /** The agent chose it, and no member on another host is known to have reached it. */
   | { readonly name: "guessed" }
-  /** The agent chose it, and a member on another host has sent an ack to it. */
-  | { readonly name: "reached" };
+  /**
+   * The agent chose it, and a member on another host has sent an ack to it. If it has replaced a
+   * guess, the agent may return to that once, because its first contact may have been an outsider.
+   */
+  | { readonly name: "reached"; readonly replacedGuess?: Bytes };
 
 /** What is known about the advertised address. `AddressMonitor` owns the state. */
 export type AddressState =
@@ -30,7 +33,9 @@ export type AddressEvent =
   | { readonly kind: "lose"; readonly at: Instant; readonly successor?: Address }
   /** A member on another host has sent an ack to the address. */
   | { readonly kind: "reach" }
-  /** The agent advertises another address. */
+  /** The agent gives up the address `from` for one that it has verified. */
+  | { readonly kind: "correct"; readonly from: Bytes }
+  /** The agent advertises another address, which it has not verified. */
   | { readonly kind: "move" };
 
 export function getNextAddressState(state: AddressState, event: AddressEvent): AddressState {
@@ -43,8 +48,16 @@ export function getNextAddressState(state: AddressState, event: AddressEvent): A
       return { name: "lost", since: event.at, previous: state, successor: event.successor };
     case "reach":
       return state.name === "guessed" ? { name: "reached" } : state;
+    case "correct":
+      if (state.name !== "guessed") return { name: "reached" };
+      return { name: "reached", replacedGuess: event.from };
     case "move":
       // With `-iface`, the operator's choice also covers the interface's next address.
       return state.name === "configured" ? state : { name: "guessed" };
   }
+}
+
+/** Returns the guess to which the agent may still return. */
+export function getReplacedGuess(state: AddressState): Bytes | undefined {
+  return state.name === "reached" ? state.replacedGuess : undefined;
 }

@@ -30,7 +30,7 @@ interface ProbedAgent extends ReturnPathEvidence {
 
 export interface GuessVerifierDeps {
   readonly routes: RouteFinder;
-  /** Returns the advertised address while it is a guess, and otherwise undefined. */
+  /** Returns the advertised address while it is provisional, and otherwise undefined. */
   readonly getGuess: () => Address | undefined;
   /** Returns the other members that have not left. */
   readonly getPeers: () => readonly Member[];
@@ -52,8 +52,7 @@ export interface GuessVerifierDeps {
  * Mechanism. A contact is an address at which another agent was actually found, whatever it
  * advertises. If the route to a contact or peer has another source address than the guess, these
  * agents are asked for acks at both addresses, and {@link judgeGuess} compares the results. An address
- * is thus only replaced by one that is known to work, so the agent cannot oscillate. A host with one
- * address sends no extra packet.
+ * is thus only replaced by one that is known to work. A host with one address sends no extra packet.
  *
  * How it can go wrong. An address whose network is down during the first contact is replaced. Serf
  * 0.8 sends every ack to the packet's source, and so confirms any guess.
@@ -96,14 +95,19 @@ export class GuessVerifier {
     return this.#verification;
   }
 
-  async #verify(): Promise<void> {
+  async #verify(isRepeat = false): Promise<void> {
     const { getGuess, onVerified } = this.#deps;
     const guess = getGuess();
     if (guess === undefined) return;
-    const agents = await this.#listAgents();
+    const contacts = this.#contacts;
+    const agents = await this.#listAgents(contacts);
     if (agents.every(({ source }) => isSameIp(source, guess.ip))) return;
     await this.#collectAcks(guess, agents);
     const ip = judgeGuess(guess.ip, agents);
+    // An agent that has made contact in the meantime may be the one that cannot reach the guess.
+    const hasNewContact = this.#contacts.some((contact) => !includesAddress(contacts, contact));
+    const isReplaced = ip !== undefined && !isSameIp(ip, guess.ip);
+    if (hasNewContact && !isReplaced && !isRepeat) return await this.#verify(true);
     // The host may have lost the address in the meantime.
     const current = getGuess();
     if (ip === undefined || current === undefined || !isSameAddress(current, guess)) return;
@@ -111,9 +115,8 @@ export class GuessVerifier {
   }
 
   /** Lists the agents on other hosts. The balancers precede other peers, because traffic depends on them. */
-  async #listAgents(): Promise<readonly ProbedAgent[]> {
+  async #listAgents(contacts: readonly Address[]): Promise<readonly ProbedAgent[]> {
     const { getPeers, isHostIp, routes } = this.#deps;
-    const contacts = this.#contacts;
     const peers = getPeers().filter(
       ({ address, status }) => status === "alive" && !isHostIp(address.ip),
     );
@@ -123,7 +126,7 @@ export class GuessVerifier {
     return (await findRoutes(targets, routes)).map(({ source, to }) => ({
       target: to,
       source,
-      isContact: contacts.some((contact) => isSameAddress(contact, to)),
+      isContact: includesAddress(contacts, to),
       acks: [],
     }));
   }
@@ -147,6 +150,10 @@ export class GuessVerifier {
     // their sequence numbers can match.
     if (ackSource !== undefined && !isHostIp(ackSource.ip)) acks.push(replyTo.ip);
   }
+}
+
+function includesAddress(addresses: readonly Address[], wanted: Address): boolean {
+  return addresses.some((address) => isSameAddress(address, wanted));
 }
 
 /** Keeps one item for each key, in the order of the keys' first occurrence. */

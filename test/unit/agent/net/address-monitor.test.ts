@@ -452,6 +452,25 @@ describe("a guessed address on a host with two networks", () => {
     expect(await contact(harness)).toHaveLength(moves);
   });
 
+  test("returns once if the first contact has gone and another reaches only the guess", async () => {
+    const balancer = "10.0.0.5:7946";
+    const harness = new Harness(alone);
+    await contact(harness);
+    harness.host = { ...alone, acks: { [balancer]: [guess] } };
+    harness.monitor.onContact(address(balancer));
+    await settle();
+    harness.host = alone;
+    expect(await contact(harness)).toEqual([`${other}:7946`, `${guess}:7946`]);
+  });
+
+  test("is also verified with a contact that arrives during the verification", async () => {
+    const first = "10.9.0.6:7946";
+    const acks = { ...alone.acks, [first]: [guess, other] };
+    const harness = new Harness({ ...alone, source: other, acks });
+    harness.monitor.onContact(address(first));
+    expect(await contact(harness)).toEqual([`${other}:7946`]);
+  });
+
   test("is not confirmed by an ack during the verification", async () => {
     const harness = new Harness(joined);
     const moves = contact(harness);
