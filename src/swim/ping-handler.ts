@@ -40,7 +40,10 @@ export class PingHandler {
     const replyTo = replyAddress(ping, from);
     const { seq } = ping;
     // A watcher pings so often that piggybacking would use up the transmissions of our broadcasts.
-    if (isWatchPing(ping)) sender.sendBare(replyTo, { kind: "ack", seq, payload: undefined });
+    // A ping that names no node only tests the path, and its sender discards any broadcasts.
+    const isPathTest = ping.node === "" && ping.sourceNode === "";
+    if (isWatchPing(ping) || isPathTest)
+      sender.sendBare(replyTo, { kind: "ack", seq, payload: undefined });
     else sender.sendWithPiggyback(replyTo, { kind: "ack", seq, payload: delegate.ackPayload() });
     this.#reconcileSender(now, ping.sourceNode, replyTo);
   }

@@ -34,3 +34,11 @@ test("gives up after a second", () => {
   expect(results).toEqual([undefined]);
   expect(bench.swim.resourceCounts().pendingAcks).toBe(0);
 });
+
+test("is acked at the given address, without using up the receiver's broadcasts", () => {
+  const receiver = SwimHarness.started();
+  receiver.receive(target, ...startProbe().messages);
+  expect(receiver.takePackets()).toMatchObject([
+    { to: "10.9.0.1:7946", messages: [{ kind: "ack" }] },
+  ]);
+});
