@@ -4,7 +4,7 @@ import type { ServiceEndpoint } from "./candidates.js";
 import type { HealthCheckResult, HealthCheckTarget } from "./decision.js";
 import {
   getHealthCheckTarget,
-  getHealthCheckTimeout,
+  getResultTimeout,
   type PoolContext,
   requestHealthCheck,
 } from "./pool-context.js";
@@ -51,10 +51,11 @@ export function requestLivenessCheck(
 }
 
 /** Returns how long a pool waits for the result of a liveness check before deciding without it. */
-export function getLivenessCheckTimeout({ pool }: PoolContext): Millis {
+export function getLivenessCheckTimeout(ctx: PoolContext): Millis {
+  const { pool } = ctx;
   if (pool.probe === undefined) return 0;
   const extension = isExtensible(pool.probe) ? livenessTimeout : 0;
-  return getHealthCheckTimeout(pool.probe) + extension;
+  return getResultTimeout(ctx, pool.probe) + extension;
 }
 
 function isExtensible({ hasDefaultTimeout, path }: HealthCheckConfig): boolean {

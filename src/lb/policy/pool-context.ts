@@ -172,12 +172,7 @@ export function requestHealthCheck(
 
 /** Returns how long a pool waits for a health check result before deciding without it. */
 export function getResultTimeout({ healthChecks }: PoolContext, probe: HealthCheckConfig): Millis {
-  return getHealthCheckTimeout(probe) + (healthChecks.getMaxNetworkDelay?.(probe) ?? 0);
-}
-
-/** Returns the time for all attempts of a health check, with a margin. */
-export function getHealthCheckTimeout({ timeout, tries }: HealthCheckConfig): Millis {
-  return timeout * tries + 1_000;
+  return probe.timeout * probe.tries + 1_000 + (healthChecks.getMaxNetworkDelay?.(probe) ?? 0);
 }
 
 /**
