@@ -4,6 +4,7 @@ import { isValidIpLength } from "../wire/bytes.js";
 import type { IndirectPingMessage, PingMessage } from "../wire/swim-messages.js";
 import type { SwimContext } from "./context.js";
 import { NameConflictRateLimiter } from "./extensions/address-change/address-change-verifier.js";
+import { isReturnPathPing } from "./extensions/address-change/return-path-probe.js";
 import { isPingFor } from "./extensions/peer-contact.js";
 import { createHoldAckPayload, isWatchPing } from "./extensions/watch-messages.js";
 import { isDeadOrLeft } from "./members/member.js";
@@ -40,9 +41,8 @@ export class PingHandler {
     const replyTo = replyAddress(ping, from);
     const { seq } = ping;
     // A watcher pings so often that piggybacking would use up the transmissions of our broadcasts.
-    // A ping that names no node only tests the path, and its sender discards any broadcasts.
-    const isPathTest = ping.node === "" && ping.sourceNode === "";
-    if (isWatchPing(ping) || isPathTest)
+    // The sender of a return path probe would discard them.
+    if (isWatchPing(ping) || isReturnPathPing(ping))
       sender.sendBare(replyTo, { kind: "ack", seq, payload: undefined });
     else sender.sendWithPiggyback(replyTo, { kind: "ack", seq, payload: delegate.ackPayload() });
     this.#reconcileSender(now, ping.sourceNode, replyTo);

@@ -1,5 +1,6 @@
 import type { Address } from "../../../base/cluster/address.js";
 import { type Instant, type Millis, seconds } from "../../../base/units.js";
+import type { PingMessage } from "../../../wire/swim-messages.js";
 import type { SwimBaseContext } from "../../base-context.js";
 import type { PacketSender } from "../../transport/packet-sender.js";
 
@@ -39,4 +40,8 @@ export function probeReturnPath(
   });
   const source = { sourceIp: replyTo.ip, sourcePort: replyTo.port };
   sender.sendBare(target, { ...sender.anonymousPing(seq, ""), ...source });
+}
+
+export function isReturnPathPing({ node, sourceNode, sourcePort }: PingMessage): boolean {
+  return node === "" && sourceNode === "" && sourcePort > 0;
 }
