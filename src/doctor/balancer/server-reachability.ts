@@ -348,5 +348,5 @@ function dial(host: string, port: number): Promise<DialResult> {
 
 function suggestRestartOrRemoval(node: string): RemediationStep {
   return (gossipd) =>
-    `restart ${node}, or remove it: ${gossipd("force-leave")} ${quotePositionalArgument(node)}`;
+    `restart ${node}, or remove it: ${gossipd("force-leave")} -prune ${quotePositionalArgument(node)}`;
 }

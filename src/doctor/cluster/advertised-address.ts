@@ -69,7 +69,7 @@ function findSharedAddresses({ members }: AddressCheckContext): AddressProblem[]
         remedy: [
           "restart each of these agents with -advertise set to its host's address and published port",
           (gossipd) =>
-            `or, if a member no longer exists, remove it: ${gossipd("force-leave")} NAME`,
+            `or, if a member no longer exists, remove it: ${gossipd("force-leave")} -prune NAME`,
         ],
       },
     );

@@ -97,7 +97,7 @@ function reportReplacedMembers(replaced: readonly Member[]): readonly Finding[] 
       cause:
         "a new container often gets the address of a stopped one; if both are running, they are on different hosts and advertise the same bridge address",
       remedy: (gossipd) =>
-        `remove each member that no longer exists: ${gossipd("force-leave")} ${quotePositionalArgument(first.name)}`,
+        `remove each member that no longer exists: ${gossipd("force-leave")} -prune ${quotePositionalArgument(first.name)}`,
     },
   );
 }
@@ -190,7 +190,7 @@ async function checkFailedMember(
     });
   }
   const remedy: RemediationStep = (gossipd) =>
-    `restart its agent, or remove the member permanently: ${gossipd("force-leave")} ${quotePositionalArgument(name)}`;
+    `restart its agent, or remove the member permanently: ${gossipd("force-leave")} -prune ${quotePositionalArgument(name)}`;
   const isRefused = reachability.tcp === "refused";
   const summary = `marked as failed and not responding (${pingOutcomeDescriptions[reachability.tcp]})`;
   if (isIgnoringPings(reachability)) {

@@ -132,7 +132,7 @@ test("puts -- before a member name that looks like a flag in a suggested command
   const report = formatProblems(
     await runCheck({ name: "-prune", status: "failed", reach: refused }),
   );
-  expect(report).toContain("gossipd force-leave -- -prune");
+  expect(report).toContain("gossipd force-leave -prune -- -prune");
 });
 
 test("prefixes a file name that looks like a flag with ./ in a suggested command", () => {
