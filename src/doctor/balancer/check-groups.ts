@@ -1,5 +1,9 @@
 import { balancerTagName } from "../../base/cluster/member.js";
-import { catchOperatorError, runIgnoringOperatorError } from "../../base/errors.js";
+import {
+  catchOperatorError,
+  ignoreOperatorError,
+  runIgnoringOperatorError,
+} from "../../base/errors.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import { readLbConfig } from "../../lb/config/config-file.js";
 import { toLbMember } from "../../lb/model/membership-view.js";
@@ -55,7 +59,7 @@ async function checkLbConfig(
   const { members = [], peers, self = "", setup } = connection ?? {};
   const hasBalancers = members.find(({ name }) => name === self)?.tags.has(balancerTagName);
   const agentStatuses = hasBalancers && peers ? await peers.queryBalancerStatus() : [];
-  const agentDetails = connection && (await fetchLbStatus(connection));
+  const agentDetails = connection && (await fetchLbStatus(connection).catch(ignoreOperatorError));
   if (config instanceof Error) {
     const findings = new FindingCollector("config", "load balancer configuration");
     if (agentStatuses.length === 0) return findings.fail(config.message);

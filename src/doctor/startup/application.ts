@@ -160,6 +160,12 @@ function checkPublishedPort(
   const ports = listPorts(sockets);
   const reachable = ports.filter((port) => getPortListenStatus(sockets, port).listens === "yes");
   if (reachable.length === 0) return reportLoopbackOnly(ports, findings);
+  // Most ports are published under their own number, and the other listener may only serve metrics.
+  if (getPortListenStatus(sockets, tag).listens === "loopback") {
+    return findings.warn(`listening on port ${tag}, which the port tag names, on loopback only`, {
+      remedy: `bind the application to 0.0.0.0, unless the published port is forwarded to port ${reachable.join(" or ")}`,
+    });
+  }
   return findings.skip(
     `tag port=${tag} not checked: behind NAT, it must be forwarded to port ${reachable.join(" or ")}`,
     { remedy: "run gossipd doctor on a load balancer, which connects to the published port" },
