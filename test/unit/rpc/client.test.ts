@@ -185,7 +185,7 @@ describe("RpcClient.query", () => {
 
   test.for([
     { timeout: undefined, timeouts: { ...shortTimeouts, answer: 10_000 } },
-    { timeout: 1, timeouts: { ...shortTimeouts, cluster: 10_000 } },
+    { timeout: 1, timeouts: { ...shortTimeouts, answer: 2_000, cluster: 10_000 } },
   ])(
     "rejects the done promise with a timeout error if the agent never finishes the query (query timeout: $timeout)",
     async ({ timeout, timeouts }) => {
