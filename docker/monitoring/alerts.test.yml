@@ -40,7 +40,7 @@ tests:
           - exp_labels: { severity: page, job: gossipd }
             exp_annotations:
               summary: 1 member(s) of gossipd failed
-              description: "List them with `gossipd members -status=failed` and inspect one with `gossipd why NODE`. Remove a member that will not return with `gossipd force-leave NODE`."
+              description: "List them with `gossipd members -status=failed` and inspect one with `gossipd why NODE`. Remove a member that will not return with `gossipd force-leave -prune NODE`."
 
   - name: a partition fires an alert, and an agent that has not joined does not count as one
     interval: 30s

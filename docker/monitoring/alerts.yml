@@ -9,7 +9,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $value }} member(s) of {{ $labels.job }} failed"
-          description: "List them with `gossipd members -status=failed` and inspect one with `gossipd why NODE`. Remove a member that will not return with `gossipd force-leave NODE`."
+          description: "List them with `gossipd members -status=failed` and inspect one with `gossipd why NODE`. Remove a member that will not return with `gossipd force-leave -prune NODE`."
 
       - alert: GossipdViewsDiffer
         expr: |
