@@ -14,7 +14,7 @@ import type { ReloadResult } from "../observe/introspection-methods.js";
 import type { LeaveKind } from "../serf/snapshot/snapshot-recorder.js";
 import { wasDebuggerOpenedBySignal } from "../system/debug-signals.js";
 import { isInTerminalForeground } from "../system/processes.js";
-import { stopReadingPipes } from "../system/read-text.js";
+import { resumeReadingPipes, stopReadingPipes } from "../system/read-text.js";
 import { Agent } from "./agent.js";
 import { getBanner } from "./banner.js";
 import type { SupervisedApp } from "./component.js";
@@ -144,6 +144,7 @@ class AgentRunner implements SignalReceiver {
     const outcome = await this.#outcome.promise;
     const agent = this.#agent;
     await agent?.stop();
+    resumeReadingPipes();
     this.#syslog?.close();
     // The status must not depend on whether the signal came just before or after the application.
     if (createApp !== undefined && this.#app === undefined && this.#stoppedBy !== undefined)
@@ -182,9 +183,9 @@ class AgentRunner implements SignalReceiver {
     const host = { plan, files, logs, title, exit, reload, onRpcListening, app, ownsProcess: true };
     const agent = await withErrorPrefixAsync(failedTo("start"), () => Agent.start(host));
     this.#agent = agent;
-    stopReadingPipes();
     // Honor a signal that arrived while the agent was still starting.
     if (this.#isExiting) return await agent.stop();
+    stopReadingPipes();
     await agent.listen();
     // Start-up may not have waited for anything so far. Handle pending signals before the
     // application starts, because it would get a stop signal before it is ready for one.

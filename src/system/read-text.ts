@@ -28,6 +28,12 @@ export function stopReadingPipes(): void {
   mayReadPipes = false;
 }
 
+/** Undoes {@link stopReadingPipes} when the agent has stopped. */
+export function resumeReadingPipes(): void {
+  mayReadPipes = true;
+  pipeContents.clear();
+}
+
 /** Returns the paths for which {@link stopReadingPipes} substitutes earlier, non-empty contents. */
 export function listConsumedPipes(): readonly string[] {
   return [...pipeContents]
