@@ -47,9 +47,14 @@ async function runCheck(
 }
 
 /** Spawns a process that listens on a free port, and returns that port. */
-async function spawnListener(host = "0.0.0.0"): Promise<{ child: ChildProcess; port: number }> {
+async function spawnListener(
+  host = "0.0.0.0",
+  prelude = "",
+): Promise<{ child: ChildProcess; port: number }> {
   const script = `require("net").createServer().listen(0, "${host}", function () { console.log(this.address().port) })`;
-  const child = spawn(process.execPath, ["-e", script], { stdio: ["ignore", "pipe", "inherit"] });
+  const child = spawn(process.execPath, ["-e", prelude + script], {
+    stdio: ["ignore", "pipe", "inherit"],
+  });
   onTestFinished(() => void child.kill());
   const [output] = (await once(child.stdout as NodeJS.ReadableStream, "data")) as [Buffer];
   return { child, port: Number(output) };
@@ -150,6 +155,14 @@ test.for([
     expect(findings.map(({ result }) => result)).toEqual(results);
   },
 );
+
+test("behind NAT, warns if the tag's port is on loopback although another listener is not", async () => {
+  const { child, port } = await spawnListener("127.0.0.1", "net.createServer().listen(0);");
+  const ready = { phase: "running", pid: child.pid, isReady: true };
+  expect(summarizeFindings(await runCheck(ready, port, behindNat))).toContain(
+    `warn: listening on port ${port}, which the port tag names, on loopback only`,
+  );
+});
 
 test("behind NAT, suggests the application's port for the readiness check but not for the tag", async () => {
   const { child, port } = await spawnListener();
