@@ -234,6 +234,56 @@ export const deliveryScenarios: readonly Scenario[] = [
     serf: "join b",
   },
   {
+    title: "a member without seeds is stopped with SIGTERM and restarted",
+    hosts: 2,
+    isSlow: true,
+    extensions: ["Reconnect after a leave"],
+    async run(lab) {
+      await startSeedlessPair(lab);
+      await lab.agent("b").stop();
+      lab.write("b.events");
+      await lab.start("b");
+      await lab.waitForEvents("b", "join a");
+      await lab.send("b", "back");
+      await lab.waitForEvents("a", "user back");
+      await settle(lab, "a");
+      return lab.events("a", / b$/).at(-1);
+    },
+    serf: "join b",
+  },
+  {
+    title: "a member whose first network leads nowhere joins at its address on the second",
+    hosts: 2,
+    isSlow: true,
+    extensions: ["Guess verification"],
+    async run(lab) {
+      lab.network.addInterface("eth1", "10.80.0");
+      lab.network.drop({ from: lab.host("a"), to: lab.host("b") });
+      const handlers = ["member-join=grep ^b | cut -f2 >>addresses"];
+      await lab.start("a", { args: ["-bind=10.80.0.1"], handlers });
+      const setUp = "ip route add default via 10.80.0.254";
+      await lab.start("b", { args: ["-bind=0.0.0.0"], setUp });
+      await lab.cli("b", "join", "10.80.0.1");
+      return await lab.waitForFile("addresses");
+    },
+    serf: ["10.80.0.2"],
+  },
+  {
+    title: "a change of the state tag runs a balancer's handler once",
+    hosts: 2,
+    isSlow: true,
+    extensions: ["State announcements"],
+    async run(lab) {
+      await lab.startCluster("ab", { args: ["-tag=balancer=web"] });
+      await lab.cli("b", "tags", "-set", "state=draining");
+      await lab.waitForEvents("a", "update b");
+      // gossipd repeats the change for 4.5 s. Serf would report it again with any later member event.
+      await pause(8_000);
+      return lab.events("a", / b$/);
+    },
+    serf: ["join b", "update b"],
+  },
+  {
     title: "a member that failed long ago restarts with its first incarnation, and rejoins",
     hosts: 3,
     isSlow: true,
