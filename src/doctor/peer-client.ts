@@ -122,16 +122,10 @@ export class PeerDiagnosticsClient {
     return [...responses.values()].flatMap(parseStatusResponses);
   }
 
-  /** Returns the members that do not ack a ping query. */
+  /** Returns the members that ack neither of two ping queries. An ack is one datagram, which may be lost. */
   async findUnresponsive(members: readonly Member[]): Promise<readonly Member[]> {
-    const acked = new Set<string>();
-    const ping = {
-      name: "_serf_ping",
-      timeout: queryTimeout,
-      awaited: members.map(({ name }) => name),
-    };
-    await queryMembers(this.#agent, ping, ({ from }) => acked.add(from));
-    return members.filter(({ name }) => !acked.has(name));
+    const silent = await this.#findSilent(members);
+    return silent.length === 0 ? silent : await this.#findSilent(silent);
   }
 
   /** Asks the named members to probe the local agent. Serf agents do not respond. */
@@ -162,6 +156,17 @@ export class PeerDiagnosticsClient {
       if (report.faults.length === 0 || problems.length >= report.count) break;
     }
     return problems;
+  }
+
+  async #findSilent(members: readonly Member[]): Promise<readonly Member[]> {
+    const acked = new Set<string>();
+    const ping = {
+      name: "_serf_ping",
+      timeout: queryTimeout,
+      awaited: members.map(({ name }) => name),
+    };
+    await queryMembers(this.#agent, ping, ({ from }) => acked.add(from));
+    return members.filter(({ name }) => !acked.has(name));
   }
 
   /** Sends a topic request to the local agent. Returns undefined if it fails or is unsupported. */
