@@ -2,7 +2,7 @@ import { formatAddress } from "../../base/cluster/address.js";
 import { encryptionNotEnforcedMessage } from "../../base/cluster/key-report.js";
 import type { Member } from "../../base/cluster/member.js";
 import { formatRefusal } from "../../base/cluster/remote-control.js";
-import { asOperatorErrorOrRethrow } from "../../base/errors.js";
+import { asOperatorErrorOrRethrow, ignoreOperatorError } from "../../base/errors.js";
 import { pluralize } from "../../base/text/format-text.js";
 import type { AgentDiagnosticInfo } from "../../observe/agent-setup.js";
 import type { RpcClient } from "../../rpc/client.js";
@@ -52,6 +52,16 @@ export async function checkCluster(context: ClusterCheckContext): Promise<readon
   // On a loopback address every other check fails in a way that looks like a firewall problem.
   const loopback = checkLocalLoopback(self, members, setup?.bound);
   if (loopback.length > 0) return loopback;
+  const findings = await runClusterChecks(context);
+  if (!findings.some(({ result }) => result === "fail")) return findings;
+  // A member that leaves during the checks, as in a rolling deploy, looks unreachable.
+  const current = (await context.agent.gossipMembers().catch(ignoreOperatorError)) ?? members;
+  const checked = new Set(getAlivePeers(context).map(({ name }) => name));
+  const hasPeerLeft = current.some(({ name, status }) => status === "left" && checked.has(name));
+  return hasPeerLeft ? await runClusterChecks({ ...context, members: current }) : findings;
+}
+
+async function runClusterChecks(context: ClusterCheckContext): Promise<readonly Finding[]> {
   const checks = [checkMembership, checkConnectivity, checkKeys];
   return (await Promise.all(checks.map((check) => check(context)))).flat();
 }

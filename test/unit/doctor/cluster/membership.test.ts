@@ -29,6 +29,8 @@ interface Scenario {
   /** Whether web1 has never acked a probe. */
   readonly isNeverAcked?: boolean;
   readonly status?: MemberStatus;
+  /** The status that web1 takes once the members have been listed. */
+  readonly laterStatus?: MemberStatus;
   readonly encrypted?: boolean;
   readonly keys?: Partial<KeyReport>;
   readonly seeds?: readonly string[];
@@ -106,6 +108,8 @@ async function runCheck(scenario: Scenario = {}) {
   try {
     const { encrypted = false, seeds = [], setup } = scenario;
     const members = await agent.members();
+    if (scenario.laterStatus)
+      api.memberList = [members[0], { ...members[1], status: scenario.laterStatus }];
     const peers = new PeerDiagnosticsClient(agent, "self", connect);
     return await checkCluster({ agent, self: "self", members, peers, encrypted, seeds, setup });
   } finally {
@@ -402,4 +406,12 @@ test("only warns about a failed member whose address an alive member has taken o
   );
   expect(summaries.filter((line) => line.startsWith("fail"))).toEqual([]);
   expect(formatProblems(findings)).not.toContain("-advertise");
+});
+
+test.for([
+  ["left", false],
+  ["failed", true],
+])("blames a silent member that has %s during the checks: %s", async ([laterStatus, isBlamed]) => {
+  const findings = await runCheck({ acks: false, response: undefined, laterStatus });
+  expect(findings.some(({ result }) => result === "fail")).toBe(isBlamed);
 });
