@@ -288,7 +288,8 @@ async function checkKeys({
   // A member that refuses to list its keys does so on purpose, and its keys are unknown.
   const failures = [...messages].filter(([name, text]) => text !== formatRefusal(name, "keys"));
   const numRefused = messages.size - failures.length;
-  const numChecked = numNodes - numRefused;
+  // So are those of a member whose response was lost.
+  const numChecked = numResponses - numRefused;
   const unchecked =
     numRefused > 0 ? ` (${numRefused} more not checked because of -remote-control)` : "";
   const partial = [...keys.values()].filter((count) => count < numChecked);

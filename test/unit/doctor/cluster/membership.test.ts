@@ -415,3 +415,11 @@ test.for([
   const findings = await runCheck({ acks: false, response: undefined, laterStatus });
   expect(findings.some(({ result }) => result === "fail")).toBe(isBlamed);
 });
+
+test("only warns if a member's list of keys is lost", async () => {
+  const error = "1/2 nodes reported success";
+  const keys = { error, keys: new Map([["key", 1]]), numNodes: 2, numResponses: 1 };
+  expect(summarizeFindings(await runCheck({ encrypted: true, keys }))).toContain(
+    `warn: some members did not report their keys: ${error}`,
+  );
+});
