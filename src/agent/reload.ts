@@ -2,7 +2,7 @@ import { asOperatorErrorOrRethrow, OperatorError } from "../base/errors.js";
 import type { WarningCallback } from "../base/json/trailing-data.js";
 import { lazyImport } from "../base/lazy-import.js";
 import type { ReloadResult } from "../observe/introspection-methods.js";
-import { listConsumedPipes } from "../system/read-text.js";
+import { refreshPipes } from "../system/read-text.js";
 import { type AgentConfig, type ConfigInputs, loadConfig } from "./config/config.js";
 import { throwConfigError } from "./config/config-errors.js";
 import { loadAndCheckLbConfig } from "./config/lb-config.js";
@@ -50,12 +50,12 @@ export async function reloadAgent(
     output.status("error", message);
   };
   try {
+    for (const path of await refreshPipes())
+      warn(`Warning: ${path} is a pipe with no new data, so the reload uses its earlier contents.`);
     const hasLbChanged =
       requester !== "signal" && (await validateAndReloadLb(context, inputs, warn));
     const config = loadConfig(inputs, throwConfigError, warn);
     for (const warning of config.warnings) warn(warning);
-    for (const path of listConsumedPipes())
-      warn(`Warning: ${path} is a pipe, so the reload uses what was read from it at start-up.`);
     const settingsDiffer = liveSettings.differsFrom(config.settings);
     const { levelError, tagsError } = liveSettings.reload(config);
     if (levelError !== undefined) report(levelError);

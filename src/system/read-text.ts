@@ -1,8 +1,17 @@
-import { closeSync, constants, fstatSync, openSync, readSync } from "node:fs";
+import {
+  closeSync,
+  constants,
+  fstatSync,
+  openSync,
+  readSync,
+  realpathSync,
+  statSync,
+} from "node:fs";
 import { open } from "node:fs/promises";
 import { OperatorError } from "../base/errors.js";
 import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
-import { getPathKind } from "./paths.js";
+import { getPathKind, trySyscall } from "./paths.js";
+import { readPipe } from "./read-pipe.js";
 import { decodeFileLossless, decodeFileText } from "./text-encoding.js";
 
 /**
@@ -15,6 +24,9 @@ const defaultMaxBytes = 1_048_576;
 export const maxProxyConfigBytes = 16 * 1_048_576;
 
 const chunkBytes = 65_536;
+
+/** How long a reload waits for the writer of a pipe, which may be fetching a secret. */
+const pipeTimeoutMs = 10_000;
 
 /** What was read from pipes and devices, by path. Bounded by the paths in the configuration. */
 const pipeContents = new Map<string, Buffer>();
@@ -34,11 +46,29 @@ export function resumeReadingPipes(): void {
   pipeContents.clear();
 }
 
-/** Returns the paths for which {@link stopReadingPipes} substitutes earlier, non-empty contents. */
-export function listConsumedPipes(): readonly string[] {
-  return [...pipeContents]
-    .filter(([path, bytes]) => bytes.length > 0 && getPathKind(path) === "other")
-    .map(([path]) => path);
+/**
+ * Replaces the earlier contents of each pipe that has a writer again. Resolves with the paths that keep
+ * their earlier, non-empty contents. Rejects with {@link OperatorError} if a pipe cannot be read.
+ */
+export async function refreshPipes(): Promise<readonly string[]> {
+  const unchanged: string[] = [];
+  for (const [path, earlier] of pipeContents) {
+    if (getPathKind(path) !== "other") continue;
+    const bytes = await readPipeAgain(path);
+    if (bytes.length > 0) pipeContents.set(path, bytes);
+    else if (earlier.length > 0) unchanged.push(path);
+  }
+  return unchanged;
+}
+
+async function readPipeAgain(path: string): Promise<Buffer> {
+  if (!trySyscall(() => statSync(path))?.isFIFO()) return Buffer.alloc(0);
+  try {
+    return await readPipe(path, defaultMaxBytes, pipeTimeoutMs);
+  } catch (error) {
+    const reason = error instanceof OperatorError ? error.message : formatSystemError(error);
+    throw new OperatorError(`Error reading the pipe ${path}: ${reason}`, { cause: error });
+  }
 }
 
 /**
@@ -104,13 +134,18 @@ export function withFileDescriptor<T>(fd: number, use: (fd: number) => T): T {
  */
 export function readFileBytes(path: string, maxBytes: number): Buffer {
   // O_NONBLOCK covers a file that is replaced by a FIFO right after this test.
-  if (getPathKind(path) !== "other")
+  if (getPathKind(path) !== "other" || isNullDevice(path))
     return openAndRead(path, constants.O_RDONLY | constants.O_NONBLOCK, maxBytes);
   if (mayReadPipes) pipeContents.set(path, openAndRead(path, constants.O_RDONLY, maxBytes));
   const bytes = pipeContents.get(path);
   if (bytes === undefined)
-    throw new OperatorError("not a regular file; the agent reads a pipe only at start-up");
+    throw new OperatorError("not a regular file; restart the agent to read a new pipe");
   return bytes;
+}
+
+/** A link to /dev/null is the usual way to disable a file in a configuration directory. */
+function isNullDevice(path: string): boolean {
+  return trySyscall(() => realpathSync(path)) === "/dev/null";
 }
 
 function openAndRead(path: string, flags: number, maxBytes: number): Buffer {

@@ -1,5 +1,13 @@
 import { execFileSync } from "node:child_process";
-import { existsSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import {
+  closeSync,
+  constants,
+  existsSync,
+  openSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { agentTest } from "../../support/agent/agent-fixture.js";
@@ -231,11 +239,28 @@ test.for([
     expect(await agent.cli(["reload"])).toEqual({
       code: 0,
       stdout: "Configuration reloaded\n",
-      stderr: `Warning: ${path} is a pipe, so the reload uses what was read from it at start-up.\n`,
+      stderr: `Warning: ${path} is a pipe with no new data, so the reload uses its earlier contents.\n`,
     });
     expect(await agent.cli(["members"])).toEqual(before);
   },
 );
+
+test("applies a configuration that was written to its pipe again", async ({
+  directory,
+  expect,
+  onTestFinished,
+  start,
+}) => {
+  const path = join(directory, "pipe");
+  execFileSync("mkfifo", [path]);
+  const [agent] = await Promise.all([start([`-config-file=${path}`]), writeFile(path, "{}")]);
+  // An idle reader keeps the data in the pipe, so that the write is complete before the reload.
+  const reader = openSync(path, constants.O_RDONLY | constants.O_NONBLOCK);
+  onTestFinished(() => closeSync(reader));
+  writeFileSync(path, '{"tags":{"role":"api"}}');
+  expect(await agent.cli(["reload"])).toMatchObject({ code: 0, stderr: "" });
+  expect((await agent.cli(["members"])).stdout).toContain("role=api");
+});
 
 test("refuses a named pipe that it has not read at start-up", async ({
   directory,
@@ -248,7 +273,7 @@ test("refuses a named pipe that it has not read at start-up", async ({
   writeConfig(directory, { keyring_file: path });
   expect(await agent.cli(["reload"])).toMatchObject({
     code: 1,
-    stdout: expect.stringContaining("reads a pipe only at start-up"),
+    stdout: expect.stringContaining("restart the agent to read a new pipe"),
   });
 });
 
