@@ -43,7 +43,7 @@ export function formatLbStatus(status: LbStatus, now: string, width: number): st
   const hasHeadlines =
     Number.isFinite(width) || merged.some(({ state }) => isTrafficProblem(state));
   const balancers = sortUnhealthyFirst(status.balancers, isBalancerHealthy).map((balancer) =>
-    formatBalancer(balancer, hasHeadlines ? [] : listTrafficHeadlines(balancer), now, width),
+    formatBalancer(balancer, hasHeadlines ? [] : listPipedHeadlines(balancer), now, width),
   );
   // Status files written by earlier versions have no `virtualIp` field.
   const { virtualIp } = status as Partial<LbStatus>;
@@ -52,6 +52,13 @@ export function formatLbStatus(status: LbStatus, now: string, width: number): st
   );
   const sections = [headlines.join(""), virtualIp ? formatVirtualIp(virtualIp, now) : ""];
   return [...sections.filter((section) => section !== ""), ...balancers].join("\n");
+}
+
+/** Omits the handler pool's roles that have no members, because monitors expect no line for them. */
+function listPipedHeadlines(balancer: BalancerStatus): readonly TrafficHeadline[] {
+  const headlines = listTrafficHeadlines(balancer);
+  if (balancer.kind !== "handlers" || headlines.length === 1) return headlines;
+  return headlines.filter(({ nodeCount, state }) => state !== "unused" || nodeCount > 0);
 }
 
 const virtualIpStateLabels = new Map([

@@ -94,16 +94,21 @@ export class ServiceTracker {
     const crashed = this.#crashes.get(pool.name)?.update(undrainedByRole, byRole);
     const present = new Set([...byRole.keys(), ...(crashed?.keys() ?? [])]);
     for (const { cause, tags } of pool.servers) if (cause !== "left") present.add(getRole(tags));
-    const roles = this.#listRoles(pool.name, present, view);
+    const known = this.#listRoles(pool.name, present, view).sort(compareStrings);
+    // After a restart, only the selector can show that a role has lost all of its members. Such a role
+    // may also be idle by design, so it changes neither the position nor the label of the others.
+    const idle = this.#listNamedRoles().filter((role) => !known.includes(role));
+    const roles = known.length > 0 ? [...known, ...idle] : [""];
     const isKnown = proxy !== undefined && !desired.frozen && !this.#config.dryRun;
-    return (roles.length > 0 ? roles.sort(compareStrings) : [""]).map((role) => {
+    return roles.map((role) => {
       const servers = byRole.get(role) ?? [];
       const conditions = servers.map(({ condition }) => condition);
       const hasHadServer = this.#hasHadServer(pool.name, role) || crashed?.has(role) === true;
+      const hasLabel = known.length > 1 || idle.includes(role);
       return {
         pool: pool.name,
         role,
-        label: tag && roles.length > 1 ? formatServiceLabel(tag, role) : undefined,
+        label: tag && hasLabel ? formatServiceLabel(tag, role) : undefined,
         state: isKnown ? judgeService(conditions, hasHadServer) : "unknown",
         inRotation: servers,
         undrained: crashed?.get(role),
@@ -116,18 +121,22 @@ export class ServiceTracker {
   #listRoles(pool: string, present: ReadonlySet<string>, view: ServiceInputs["view"]): string[] {
     const reporting = this.#findReportingTag();
     let absent = [...(this.#used.get(pool) ?? [])].filter((role) => !present.has(role));
-    if (reporting === undefined || present.size + absent.length === 0) return [];
+    if (reporting === undefined) return [];
     const { selector, tag } = reporting;
     // A role whose members have all left is retired, unless the selector names it or it is the last.
     if (present.size > 0 && absent.length > 0) {
       const remaining = listRemainingRoles(selector, tag, view);
-      absent = absent.filter((role) => remaining.has(role));
+      const named = this.#listNamedRoles();
+      absent = absent.filter((role) => remaining.has(role) || named.includes(role));
     }
-    // After a restart, only the selector can show that a role has lost all of its members.
-    const named = selector.terms
-      .filter((term) => term.tag === tag && !term.negated)
-      .flatMap(({ values }) => [...(values ?? [])]);
-    return [...new Set([...present, ...absent, ...named])];
+    return [...present, ...absent];
+  }
+
+  /** Returns the roles that the selector names, sorted. */
+  #listNamedRoles(): readonly string[] {
+    const { selector, tag } = this.#findReportingTag() ?? {};
+    const terms = selector?.terms.filter((term) => term.tag === tag && !term.negated) ?? [];
+    return [...new Set(terms.flatMap(({ values }) => [...(values ?? [])]))].sort(compareStrings);
   }
 
   #hasHadServer(pool: string, role: string): boolean {

@@ -84,7 +84,7 @@ const service = json.component(
   "Service",
   "Whether the traffic of a pool, or of one role of the handler pool, is served.",
   {
-    /** Such as `role=api`. Present only if the pool has several services. */
+    /** Such as `role=api`. Absent for the only service of a pool that has had members. */
     label: json.string.optional,
     state: json.oneOf(...serviceStates),
     /** Number of servers that the proxy has in rotation, including static ones. */

@@ -52,6 +52,26 @@ test("confirms a drain only after the handler has succeeded, and writes no file"
   expect(readdirSync(directory)).toEqual(["runs"]);
 });
 
+test("adds no line to piped lb status for a selected role without members", async ({
+  expect,
+  start,
+}) => {
+  const lb = await start(["-handler-pool=role in (canary|web)", "-event-handler=true"], {
+    name: "lb",
+  });
+  await start([`-join=${lb.ip}`, "-tag=role=web"], { name: "web1" });
+  const fetchServices = async () =>
+    JSON.parse((await run(lb, "lb", "status", "-format=json")).stdout).balancers[0].pools[0]
+      ?.services;
+  await expect
+    .poll(fetchServices)
+    .toMatchObject([{ state: "healthy" }, { label: "role=canary", state: "unused" }]);
+  const { stdout } = await run(lb, "lb", "status");
+  expect(stdout.match(/^ *traffic.*/gm)).toEqual([
+    expect.stringMatching(/Pool \S+ has 1 server in rotation/),
+  ]);
+});
+
 test("delivers a departure that it missed while it was down", async ({
   directory,
   expect,

@@ -226,7 +226,7 @@ describe("the roles of a handler pool", () => {
   test("a role that the selector names is unused if it has no member after a restart", () => {
     const judge = createPool("role in (web|api)");
     expect(judge({})).toEqual(["pool unused"]);
-    expect(judge({ web: "alive" })).toEqual(["role=api unused", "role=web healthy"]);
+    expect(judge({ web: "alive" })).toEqual(["pool healthy", "role=api unused"]);
   });
 
   test("a crashed role is retired once its member is pruned", () => {
