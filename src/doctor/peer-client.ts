@@ -18,6 +18,7 @@ import {
 } from "../observe/reachability.js";
 import type { RpcClient } from "../rpc/client.js";
 import { collectQueryResponses, queryMembers } from "../rpc/query-members.js";
+import { resolvesWithin } from "../system/timers.js";
 import { createHostRemediationStep, type Finding, FindingCollector } from "./finding.js";
 
 /** A response, with the local times at which the query was sent and the response was received. */
@@ -31,6 +32,9 @@ export type ReachabilityResponses = ReadonlyMap<string, TimedResponse>;
 
 /** Time allowed for a member to respond. */
 const queryTimeout = 3_000;
+
+/** Delay before the second ping query. Both end at the same time. */
+const pingRetryDelay = 1_000;
 
 /** Time allowed for a member to probe an address, which takes up to 2.5 s, and respond. */
 const probeQueryTimeout = 4_500;
@@ -124,8 +128,15 @@ export class PeerDiagnosticsClient {
 
   /** Returns the members that ack neither of two ping queries. An ack is one datagram, which may be lost. */
   async findUnresponsive(members: readonly Member[]): Promise<readonly Member[]> {
-    const silent = await this.#findSilent(members);
-    return silent.length === 0 ? silent : await this.#findSilent(silent);
+    const silent = new Map(members.map((member) => [member.name, member]));
+    const ping = (timeout: number): Promise<void> => {
+      const query = { name: "_serf_ping", timeout, awaited: [...silent.keys()] };
+      return queryMembers(this.#agent, query, ({ from }) => silent.delete(from));
+    };
+    const first = ping(queryTimeout);
+    await resolvesWithin(pingRetryDelay, first);
+    if (silent.size > 0) await Promise.all([first, ping(queryTimeout - pingRetryDelay)]);
+    return [...silent.values()];
   }
 
   /** Asks the named members to probe the local agent. Serf agents do not respond. */
@@ -158,17 +169,6 @@ export class PeerDiagnosticsClient {
     return problems;
   }
 
-  async #findSilent(members: readonly Member[]): Promise<readonly Member[]> {
-    const acked = new Set<string>();
-    const ping = {
-      name: "_serf_ping",
-      timeout: queryTimeout,
-      awaited: members.map(({ name }) => name),
-    };
-    await queryMembers(this.#agent, ping, ({ from }) => acked.add(from));
-    return members.filter(({ name }) => !acked.has(name));
-  }
-
   /** Sends a topic request to the local agent. Returns undefined if it fails or is unsupported. */
   async #request<Name extends IntrospectionMethodName>(
     topic: Name,
@@ -187,6 +187,8 @@ export class PeerDiagnosticsClient {
     names: readonly string[],
   ): Promise<ReachabilityResponses> {
     const responses = new Map<string, TimedResponse>();
+    // An empty filter would select all members.
+    if (names.length === 0) return responses;
     const query = {
       ...createQuery(names, reachabilityQueryName),
       payload: JSON.stringify(request),

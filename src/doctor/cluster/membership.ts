@@ -85,7 +85,7 @@ async function checkConnectivity(context: ClusterCheckContext): Promise<readonly
     checkFailedMembers(context, failed, isUnexplained),
     reportReplacedMembers([...replaced]),
     checkQueryAcks(context, unresponsive, isUnexplained),
-    checkPeerSample(peers, self, alive, isUnexplained),
+    checkPeerSample(peers, self, { alive, unresponsive }, isUnexplained),
   ]);
   return [...problems.flatMap(({ findings }) => findings), ...others.flat()];
 }

@@ -27,6 +27,12 @@ export const udpBlockedCause =
 
 export type MemberFilter = (member: Member) => boolean;
 
+interface KnownPeers {
+  readonly alive: readonly Member[];
+  /** The alive peers that did not ack a query. */
+  readonly unresponsive: readonly Member[];
+}
+
 /**
  * Checks connectivity in both directions with a sample of the eligible peers, and compares clocks
  * and member counts.
@@ -34,21 +40,21 @@ export type MemberFilter = (member: Member) => boolean;
 export async function checkPeerSample(
   peers: PeerDiagnosticsClient,
   self: string,
-  alivePeers: readonly Member[],
+  known: KnownPeers,
   isEligible: MemberFilter,
 ): Promise<readonly Finding[]> {
-  const sample = alivePeers.filter(isEligible).slice(0, maxQueriedPeers);
+  const sample = known.alive.filter(isEligible).slice(0, maxQueriedPeers);
   if (sample.length === 0) return [];
   const names = sample.map(({ name }) => name);
-  const responses = await peers.queryInboundReachability(names);
+  const responsive = sample.filter((peer) => !known.unresponsive.includes(peer));
+  const responses = await peers.queryInboundReachability(responsive.map(({ name }) => name));
   const inbound = new FindingCollector("reach", "inbound connectivity");
   if (responses.size === 0) {
     return inbound.skip("not checked: no peer responded (Serf agents do not support this check)");
   }
   const outbound = await checkOutbound(peers, names);
-  const alive = alivePeers.length + 1;
   const connectivity = [...checkInbound(self, responses, inbound), ...outbound];
-  return [...connectivity, ...checkClockSkew(responses), ...checkMemberCounts(alive, responses)];
+  return [...connectivity, ...checkClockSkew(responses), ...checkMemberCounts(known, responses)];
 }
 
 function checkInbound(
@@ -155,9 +161,17 @@ function checkClockSkew(responses: ReachabilityResponses): readonly Finding[] {
   return findings.okIfNoProblems(`synchronised with ${pluralize(responses.size, "peer")}`);
 }
 
-function checkMemberCounts(alive: number, responses: ReachabilityResponses): readonly Finding[] {
+function checkMemberCounts(
+  known: KnownPeers,
+  responses: ReachabilityResponses,
+): readonly Finding[] {
   const findings = new FindingCollector("split", "member count");
-  const disagreeing = [...responses].filter(([, { response }]) => response.alive !== alive);
+  const alive = known.alive.length + 1;
+  // The unresponsive members may have been marked as failed while the checks waited for them.
+  const minAlive = alive - known.unresponsive.length;
+  const disagreeing = [...responses].filter(
+    ([, { response }]) => response.alive < minAlive || response.alive > alive,
+  );
   if (disagreeing.length === 0) return findings.ok("peers report the same number of live members");
   const descriptions = disagreeing
     .slice(0, 5)

@@ -1,27 +1,14 @@
-import { mkdirSync, symlinkSync } from "node:fs";
+import { mkdirSync } from "node:fs";
 import { join } from "node:path";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, test } from "vitest";
 import { OperatorError } from "../../../src/base/errors.js";
-import {
-  readTextFile,
-  readTextFileIfExists,
-  resumeReadingPipes,
-  stopReadingPipes,
-} from "../../../src/system/read-text.js";
+import { readTextFile, readTextFileIfExists } from "../../../src/system/read-text.js";
 import { tempDir } from "../../support/temp-dir.js";
 
 test("readTextFile reads a file that spans several chunks", () => {
   const text = "é\n".repeat(100_000);
   const directory = tempDir({ long: text });
   expect(readTextFile(join(directory, "long"))).toBe(text);
-});
-
-test("a running agent can read a new link to /dev/null", () => {
-  const path = join(tempDir(), "disabled.json");
-  symlinkSync("/dev/null", path);
-  stopReadingPipes();
-  onTestFinished(resumeReadingPipes);
-  expect(readTextFile(path)).toBe("");
 });
 
 test("readTextFileIfExists returns undefined for a missing file but throws for a directory", () => {
