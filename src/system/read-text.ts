@@ -1,12 +1,4 @@
-import {
-  closeSync,
-  constants,
-  fstatSync,
-  openSync,
-  readSync,
-  realpathSync,
-  statSync,
-} from "node:fs";
+import { closeSync, constants, fstatSync, openSync, readSync, statSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { OperatorError } from "../base/errors.js";
 import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
@@ -134,18 +126,13 @@ export function withFileDescriptor<T>(fd: number, use: (fd: number) => T): T {
  */
 export function readFileBytes(path: string, maxBytes: number): Buffer {
   // O_NONBLOCK covers a file that is replaced by a FIFO right after this test.
-  if (getPathKind(path) !== "other" || isNullDevice(path))
+  if (getPathKind(path) !== "other")
     return openAndRead(path, constants.O_RDONLY | constants.O_NONBLOCK, maxBytes);
   if (mayReadPipes) pipeContents.set(path, openAndRead(path, constants.O_RDONLY, maxBytes));
   const bytes = pipeContents.get(path);
   if (bytes === undefined)
     throw new OperatorError("not a regular file; restart the agent to read a new pipe");
   return bytes;
-}
-
-/** A link to /dev/null is the usual way to disable a file in a configuration directory. */
-function isNullDevice(path: string): boolean {
-  return trySyscall(() => realpathSync(path)) === "/dev/null";
 }
 
 function openAndRead(path: string, flags: number, maxBytes: number): Buffer {
