@@ -27,7 +27,7 @@ function installLauncher(kind: "npm" | "image", directory: string, name = "gossi
     symlinkSync(gossipdBin, launcher);
     return launcher;
   }
-  // The script replaces bin/gossipd, which needs a compiler. test/packaging/package.gate.test.ts runs the real one.
+  // The script replaces bin/gossipd, which needs a compiler. test/packaging/package.test.ts runs the real one.
   const script = readFileSync(join(packageRoot, "docker/image/gossipd.sh"), "utf8");
   writeFileSync(launcher, `#!/bin/sh\nset -- "$0" "" "$@"\n${script}`, { mode: 0o755 });
   symlinkSync(process.execPath, join(directory, "node"));
