@@ -2,7 +2,7 @@ import { type Degradation, getDegradation } from "../../base/cluster/degraded.js
 import { getServerKey } from "../../base/cluster/pool-handlers.js";
 import { indexBy, weakMemoize } from "../../base/collections.js";
 import type { Instant } from "../../base/units.js";
-import type { LiveServer } from "./live-state.js";
+import { getPoolAddressKey, type LiveServer } from "./live-state.js";
 
 /**
  * Administrative state of a server.
@@ -227,6 +227,29 @@ export function listOfflinePools(
 ): ReadonlySet<string> {
   const online = new Set(live.filter(({ state }) => state === "ready").map(({ pool }) => pool));
   return listServingPools(pools.filter(({ name }) => !online.has(name)));
+}
+
+/**
+ * Like {@link listOfflinePools}, but disregards the servers that only a safeguard holds in rotation.
+ * They may all be down, as after a power cut.
+ */
+export function listPossiblyOfflinePools(
+  pools: readonly DesiredPool[],
+  live: readonly LiveServer[],
+): ReadonlySet<string> {
+  const heldKeys = new Set(
+    pools.flatMap(({ name: pool, servers }) =>
+      servers.filter(isHeldServer).map(({ ip, port }) => getPoolAddressKey({ pool, ip, port })),
+    ),
+  );
+  return listOfflinePools(
+    pools.map((pool) => ({ ...pool, servers: pool.servers.filter((each) => !isHeldServer(each)) })),
+    live.filter((server) => !heldKeys.has(getPoolAddressKey(server))),
+  );
+}
+
+function isHeldServer({ cause }: DesiredServer): boolean {
+  return cause === "held";
 }
 
 /** Returns true if `a` has a more restrictive admin state than `b`. */

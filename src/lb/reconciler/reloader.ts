@@ -1,7 +1,11 @@
 import { OperatorError } from "../../base/errors.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { ConfigRejectedError, ProxyBusyError } from "../drivers/proxy-driver.js";
-import { type DesiredState, listOfflinePools } from "../model/desired-state.js";
+import {
+  type DesiredState,
+  listOfflinePools,
+  listPossiblyOfflinePools,
+} from "../model/desired-state.js";
 import { formatErrorLine } from "../model/validation.js";
 import type { Coroutine } from "./coroutine.js";
 import type { ManagedConfigFile } from "./managed-file.js";
@@ -92,7 +96,10 @@ export class Reloader {
     if (removeBy !== undefined) return throttle.removalDelay(host.now(), removeBy);
     if (plan.reloadWaitsFor !== undefined)
       return { at: host.now() + driverWaitPollInterval, reason: plan.reloadWaitsFor };
-    const offline = new Set(listOfflinePools(desired.pools, observed.servers));
+    const offline = new Set([
+      ...listOfflinePools(desired.pools, observed.servers),
+      ...listPossiblyOfflinePools(desired.pools, observed.servers),
+    ]);
     // A service without a host gets no requests.
     for (const { hosts, pool } of desired.services ?? [])
       if (hosts.length === 0) offline.delete(pool);

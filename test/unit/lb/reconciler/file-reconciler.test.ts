@@ -176,6 +176,23 @@ describe("FileReconciler", () => {
     expect(harness.counters.reloads).toBe(2);
   });
 
+  test.for([
+    { present: "held", added: "alive", kind: "confirmed" },
+    { present: "alive", added: "alive", kind: "waiting" },
+    { present: "held", added: "held", kind: "waiting" },
+  ])(
+    "a second after a reload, adding a server that is $added to ones that are $present is $kind",
+    async ({ present, added, kind }) => {
+      const harness = await createSyncedHarness({}, false);
+      await harness.reconcile(twoServers);
+      await harness.host.advance(1_000);
+      const desired = sampleDesiredState({ web1: "ready", web2: "ready", web3: "ready" });
+      for (const server of desired.pools[0].servers)
+        server.cause = server.node === "web3" ? added : present;
+      expect(await harness.reconcile(desired)).toMatchObject({ kind });
+    },
+  );
+
   test("waits for in-flight requests, then sets the server to maintenance", async () => {
     const harness = await createSyncedHarness();
     harness.proxy.server("web1").inUse = 3;
