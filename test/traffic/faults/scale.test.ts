@@ -80,7 +80,8 @@ describe.skipIf(shouldSkip).for(modes)("scaling under load in %s mode", (mode) =
       const report = load.report();
       printMeasurement(formatLoadReport(report));
       expect(report.lost).toEqual([]);
-      if (!isReloadMode) expect(await testbed.haproxy.master()).toEqual(before);
+      if (!isReloadMode)
+        expect(await testbed.haproxy.master()).toEqual({ ...before, oldWorkers: [] });
     },
     (1 + rounds) * 120_000,
   );
@@ -106,7 +107,8 @@ describe.skipIf(shouldSkip).for(modes)("scaling under load in %s mode", (mode) =
     const report = load.report();
     printMeasurement(`${count} replaced: ${formatLoadReport(report)}`);
     expect(report.lost).toEqual([]);
-    if (!isReloadMode) expect(await testbed.haproxy.master()).toEqual(before);
+    if (!isReloadMode)
+      expect(await testbed.haproxy.master()).toEqual({ ...before, oldWorkers: [] });
   }, 300_000);
 });
 
