@@ -128,6 +128,7 @@ test("calls the lifecycle hooks in order on start, reload, leave and stop", asyn
     companion.start"
   `);
   process.emit("SIGHUP");
+  await new Promise(setImmediate);
   expect(takeCalls()).toMatchInlineSnapshot(`
     "settings.reload
     hub.setHandlers
