@@ -7,7 +7,7 @@ import { getErrnoCode } from "../base/system-errors.js";
 const pollIntervalMs = 1;
 
 /**
- * Reads a FIFO until its writer closes it, without blocking the event loop. Resolves at once with an
+ * Reads a FIFO until its writer closes it, without blocking the event loop. Resolves immediately with an
  * empty buffer if there is no writer.
  *
  * Rejects with the underlying system error, or with {@link OperatorError} if a limit is exceeded.
