@@ -10,7 +10,6 @@ import { shellPath } from "../../system/private-runtime.js";
 import { Subprocess } from "../../system/subprocess.js";
 import { describeSystemError } from "../../system/system-errors.js";
 import { raceTimeout } from "../../system/timers.js";
-import type { AddressMonitor } from "./address-monitor.js";
 import type { SerfDriver } from "./driver.js";
 import {
   type PeerDiscoveryFunction,
@@ -35,8 +34,12 @@ export interface SeedDiscoveryDeps {
   readonly serf: Pick<Serf, "joinSeeds">;
   readonly driver: Pick<SerfDriver, "dispatch">;
   readonly liveSettings: { readonly settings: SeedSettings };
-  /** Its bound port is the default for seeds that do not specify one. */
-  readonly addressMonitor: Pick<AddressMonitor, "bound" | "prepareJoin">;
+  readonly addressMonitor: {
+    /** Its port is the default for seeds that do not specify one. */
+    readonly bound: Address;
+    /** Resolves when the agent has chosen the address that it advertises to these seeds. */
+    prepareJoin(seeds: readonly Address[]): Promise<void>;
+  };
   readonly mdns: Pick<MdnsComponent, "find">;
   /** Called when a seed has responded and all others have been tried once. */
   readonly recordContact: () => void;
