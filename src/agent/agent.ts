@@ -14,10 +14,10 @@ import { createAgentContext } from "./create-context.js";
 import { recoverSnapshot } from "./disk/snapshot-recovery.js";
 import { openMetricSinks } from "./metrics/metric-servers.js";
 import { MetricsAggregator } from "./metrics/metrics.js";
-import { monotonicNow } from "./net/driver.js";
-import type { JoinOutcome } from "./net/join-targets.js";
-import { startSeedDiscovery } from "./net/seed-discovery.js";
-import { closeGossipSockets, openGossipSockets } from "./net/sockets.js";
+import type { JoinOutcome } from "./net/seeds/join-targets.js";
+import { startSeedDiscovery } from "./net/seeds/seed-discovery.js";
+import { monotonicNow } from "./net/sockets/driver.js";
+import { closeGossipSockets, openGossipSockets } from "./net/sockets/sockets.js";
 
 /**
  * Maximum time to wait for an in-flight join before leaving after the application exits. An

@@ -13,7 +13,7 @@ import {
   createAdvertiseAddressCheck,
   createPathProber,
   type PathProber,
-} from "./net/path-check.js";
+} from "./net/diagnosis/path-check.js";
 import { registerDoctorQueries } from "./queries/doctor-queries.js";
 import { registerMembershipViewQueries } from "./queries/view-queries.js";
 import { handleMemberHistoryQuery } from "./queries/why-query.js";

@@ -35,7 +35,7 @@ import { parseLogFormat } from "./log/log-format.js";
 import { getLogSeverity, parseLogLevel } from "./log/log-levels.js";
 import type { LogRouter } from "./log/log-router.js";
 import type { SyslogWriter } from "./log/syslog.js";
-import { formatErrorList } from "./net/join-targets.js";
+import { formatErrorList } from "./net/seeds/join-targets.js";
 import { checkHandlersInBackground } from "./preflight/handler-checks.js";
 import { resolveStartupConfig } from "./preflight/startup-config.js";
 import { reloadAgent } from "./reload.js";

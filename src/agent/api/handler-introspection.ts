@@ -19,7 +19,7 @@ import type { HandlerRerunResult, HandlerStatus } from "../../observe/handler-ru
 import type { IntrospectionMethods } from "../../observe/introspection-methods.js";
 import type { SerfEvent } from "../../serf/events.js";
 import { raceTimeout } from "../../system/timers.js";
-import { monotonicNow } from "../net/driver.js";
+import { monotonicNow } from "../net/sockets/driver.js";
 import type { IntrospectionRouter } from "../queries/introspection.js";
 
 type HandlerTopicDeps = { readonly hub: EventHub } & Pick<HandlerDeps, "members">;

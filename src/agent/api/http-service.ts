@@ -7,8 +7,8 @@ import type { LbComponent } from "../components/lb-component.js";
 import type { ReloadableSettings } from "../config/reloadable-settings.js";
 import type { LogRouter } from "../log/log-router.js";
 import type { MetricSource } from "../metrics/prometheus/metric-family.js";
-import type { ListenAddresses } from "../net/addresses.js";
-import { monotonicNow } from "../net/driver.js";
+import type { ListenAddresses } from "../net/sockets/addresses.js";
+import { monotonicNow } from "../net/sockets/driver.js";
 import type { AgentStartupConfig } from "../preflight/startup-config.js";
 import type { AgentStatusReporter } from "../status/self-status.js";
 

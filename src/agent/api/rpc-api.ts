@@ -16,8 +16,8 @@ import { decodeEncryptionKey } from "../disk/keyring-file.js";
 import type { LogRouter } from "../log/log-router.js";
 import type { LocalTagStore } from "../member/local-tags.js";
 import { createMemberLister } from "../member/member-list.js";
-import { monotonicNow, type SerfDriver } from "../net/driver.js";
-import { formatErrorList, type JoinOutcome } from "../net/join-targets.js";
+import { formatErrorList, type JoinOutcome } from "../net/seeds/join-targets.js";
+import { monotonicNow, type SerfDriver } from "../net/sockets/driver.js";
 import type { IntrospectionRouter } from "../queries/introspection.js";
 
 interface ApiContext {

@@ -13,7 +13,7 @@ import {
   type ListenAddresses,
   splitHostAndRequiredPort,
   toLocalDialAddress,
-} from "../net/addresses.js";
+} from "../net/sockets/addresses.js";
 
 export interface RpcListenerDeps {
   readonly log: StructuredLogger;

@@ -24,8 +24,8 @@ import {
 } from "../config/dns-server-config.js";
 import type { Settings } from "../config/settings.js";
 import { getLbMembers } from "../member/member-list.js";
-import type { DnsServer, DnsStats } from "../net/dns-server.js";
-import { getHostAddresses } from "../net/interfaces.js";
+import type { DnsServer, DnsStats } from "../net/sockets/dns-server.js";
+import { getHostAddresses } from "../net/sockets/interfaces.js";
 
 /** How long the list of this host's addresses is cached. */
 const hostAddressesTtl: Millis = seconds(1);
@@ -70,7 +70,7 @@ export class DnsComponent implements AgentComponent {
   async listen(): Promise<void> {
     const { log, now, plan, schedule } = this.#deps;
     if (plan === undefined) return;
-    const { DnsServer } = await lazyImport(() => import("../net/dns-server.js"));
+    const { DnsServer } = await lazyImport(() => import("../net/sockets/dns-server.js"));
     const { DnsNameIndex } = await lazyImport(() => import("../../dns/name-index.js"));
     const zone = (): DnsZone => this.#buildZone(listener.plan, DnsNameIndex);
     const allows = (ip: Bytes): boolean => this.#isClientAllowed(listener.plan, ip);

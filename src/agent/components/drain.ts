@@ -17,7 +17,7 @@ import { scheduleTimeout } from "../../system/timers.js";
 import type { SupervisedApp } from "../component.js";
 import type { ReloadableSettings } from "../config/reloadable-settings.js";
 import type { LocalTagStore } from "../member/local-tags.js";
-import { monotonicNow } from "../net/driver.js";
+import { monotonicNow } from "../net/sockets/driver.js";
 import type { LbComponent } from "./lb-component.js";
 
 /**

@@ -12,7 +12,7 @@ import { Watchdog } from "../../supervise/watchdog.js";
 import { resolvesWithin, scheduleTimeout } from "../../system/timers.js";
 import type { SupervisedApp } from "../component.js";
 import type { Settings } from "../config/settings.js";
-import { monotonicNow } from "../net/driver.js";
+import { monotonicNow } from "../net/sockets/driver.js";
 
 /** Creates the supervised application. Throws `OperatorError` if the settings are invalid. */
 export type SupervisedAppFactory = (settings: Settings) => SupervisedApp;

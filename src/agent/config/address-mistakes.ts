@@ -8,8 +8,8 @@ import { isUnicastIp, isUnspecifiedIp } from "../../base/cluster/ip-ranges.js";
 import { runIgnoringOperatorError } from "../../base/errors.js";
 import { findMistake, type MistakeRule } from "../../base/input/input-mistakes.js";
 import { isHostLabel, maxDnsNameLength } from "../../base/text/dns-name.js";
-import { splitHostPort } from "../net/addresses.js";
-import { parseSrvName } from "../net/join-targets.js";
+import { parseSrvName } from "../net/seeds/join-targets.js";
+import { splitHostPort } from "../net/sockets/addresses.js";
 
 const listRule: MistakeRule = [
   /[\s,;]/,

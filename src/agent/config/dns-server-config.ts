@@ -4,7 +4,7 @@ import { lazyImport } from "../../base/lazy-import.js";
 import { isHostLabel } from "../../base/text/dns-name.js";
 import type { DnsNamingConfig } from "../../dns/name-index.js";
 import type { TagSelector } from "../../lb/model/selector.js";
-import { parseListenAddress } from "../net/addresses.js";
+import { parseListenAddress } from "../net/sockets/addresses.js";
 import type { Settings } from "./settings.js";
 
 /** The validated DNS server configuration. */

@@ -4,7 +4,7 @@ import { runIgnoringOperatorError } from "../../base/errors.js";
 import { quoteValue } from "../../base/input/input-mistakes.js";
 import { shellQuoteIfNeeded } from "../../base/text/shell-words.js";
 import { getPathKind, trySyscall } from "../../system/paths.js";
-import { defaultGossipPort, parseListenAddress, splitHostPort } from "../net/addresses.js";
+import { defaultGossipPort, parseListenAddress, splitHostPort } from "../net/sockets/addresses.js";
 import type { Settings } from "./settings.js";
 
 /** A TCP listener and the flag that configures it. */

@@ -19,7 +19,7 @@ import { scheduleTimeout } from "../../system/timers.js";
 import { requiresInPlaceWrite } from "../../system/write-in-place.js";
 import { decodeText, encodeText } from "../../wire/text.js";
 import type { Settings } from "../config/settings.js";
-import { monotonicNow } from "../net/driver.js";
+import { monotonicNow } from "../net/sockets/driver.js";
 import {
   nodeSnapshotFileSystem,
   type SnapshotFileSystem,

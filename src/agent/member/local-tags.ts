@@ -4,7 +4,7 @@ import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
 import type { Serf } from "../../serf/serf.js";
 import { tagsEqual } from "../../serf/tags.js";
 import { writeTagsFile } from "../disk/agent-files.js";
-import type { SerfDriver } from "../net/driver.js";
+import type { SerfDriver } from "../net/sockets/driver.js";
 
 type Tags = ReadonlyMap<string, string>;
 

@@ -2,7 +2,7 @@ import type { Instant, Millis } from "../../base/units.js";
 import type { ProcessStalledEvent } from "../../observe/agent-event.js";
 import type { WallTime } from "../../observe/event-history.js";
 import type { EventLoopDelays } from "../../observe/member-info.js";
-import { monotonicNow } from "../net/driver.js";
+import { monotonicNow } from "../net/sockets/driver.js";
 
 /** Minimum interval between samples, unless a sample shows a stall. */
 const minSampleInterval: Millis = 200;

@@ -9,8 +9,8 @@ import { NonBlockingWriter } from "../../system/non-blocking-writer.js";
 import { describeSystemError } from "../../system/system-errors.js";
 import { type ConfigErrorHandler, tryOrReportError } from "../config/config-errors.js";
 import type { Settings } from "../config/settings.js";
-import { splitHostAndRequiredPort } from "../net/addresses.js";
-import { lookupForSocket, lookupPreferIpv4 } from "../net/lookup.js";
+import { splitHostAndRequiredPort } from "../net/sockets/addresses.js";
+import { lookupForSocket, lookupPreferIpv4 } from "../net/sockets/lookup.js";
 import type { MetricSink } from "./metrics.js";
 
 /**

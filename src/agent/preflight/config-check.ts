@@ -28,14 +28,14 @@ import { nodeSnapshotFileSystem, snapshotFileExists } from "../disk/snapshot-dis
 import { parseLogFormat } from "../log/log-format.js";
 import { parseLogLevel, parseSyslogFacility } from "../log/log-levels.js";
 import { parseSinkAddress } from "../metrics/metric-servers.js";
+import { parseJoinTarget, parseSeedCommand } from "../net/seeds/join-targets.js";
 import {
   parseHttpAddress,
   resolveAdvertisedAddress,
   resolveAdvertiseFlag,
   resolveBindAddress,
   splitHostAndRequiredPort,
-} from "../net/addresses.js";
-import { parseJoinTarget, parseSeedCommand } from "../net/join-targets.js";
+} from "../net/sockets/addresses.js";
 import { checkNodeName, checkProtocolVersion, getTimingProfile } from "./startup-config.js";
 
 /** A validation that the agent performs on its settings at startup. */

@@ -15,15 +15,18 @@ import type { MergedSettings } from "../config/merge.js";
 import type { Settings } from "../config/settings.js";
 import { checkEncryptionPolicy, createKeyringFromKey } from "../disk/keyring-file.js";
 import { type MetricSinkAddresses, parseMetricSinkAddresses } from "../metrics/metric-servers.js";
+import { findSourceAddressForSeeds } from "../net/advertise/source-address.js";
+import { getSelfJoinWarnings } from "../net/seeds/join-targets.js";
 import {
   type PartialAdvertiseAddress,
   parseHttpAddress,
   resolveAdvertiseFlag,
   resolveBindAddress,
-} from "../net/addresses.js";
-import { type ConnectionLimits, computeConnectionLimits } from "../net/connection-limits.js";
-import { getSelfJoinWarnings } from "../net/join-targets.js";
-import { findSourceAddressForSeeds } from "../net/source-address.js";
+} from "../net/sockets/addresses.js";
+import {
+  type ConnectionLimits,
+  computeConnectionLimits,
+} from "../net/sockets/connection-limits.js";
 
 /** The resolved configuration that the agent needs before it opens any socket or file. */
 export interface AgentStartupConfig {

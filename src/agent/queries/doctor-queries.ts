@@ -12,7 +12,7 @@ import {
   reachabilityRequestSchema,
 } from "../../observe/reachability.js";
 import { decodeText, encodeText } from "../../wire/text.js";
-import type { PathProber } from "../net/path-check.js";
+import type { PathProber } from "../net/diagnosis/path-check.js";
 import {
   getMaxResponsePayloadBytes,
   type IntrospectionServices,

@@ -16,11 +16,11 @@ import { isRpcExposedWithoutAuth } from "../config/rpc-exposure.js";
 import type { InitialTagsAndKeyring } from "../disk/agent-files.js";
 import type { InitialJoinTracker } from "../member/initial-join-tracker.js";
 import type { EventLoopMonitor } from "../metrics/event-loop-monitor.js";
-import { isOwnAddress } from "../net/address-diagnosis.js";
-import type { AddressMonitor } from "../net/address-monitor.js";
-import type { ListenAddresses } from "../net/addresses.js";
-import { monotonicNow } from "../net/driver.js";
-import { getHostSubnets } from "../net/interfaces.js";
+import type { AddressMonitor } from "../net/advertise/address-monitor.js";
+import { isOwnAddress } from "../net/diagnosis/address-diagnosis.js";
+import type { ListenAddresses } from "../net/sockets/addresses.js";
+import { monotonicNow } from "../net/sockets/driver.js";
+import { getHostSubnets } from "../net/sockets/interfaces.js";
 import type { AgentStartupConfig } from "../preflight/startup-config.js";
 import { createMemberInfoProvider } from "./member-info.js";
 

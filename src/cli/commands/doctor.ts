@@ -2,13 +2,13 @@ import type { ParsedFlag } from "../../agent/config/config.js";
 import { loadLbConfig } from "../../agent/config/lb-config.js";
 import { settingDefinitions } from "../../agent/config/settings.js";
 import { loadKeyring } from "../../agent/disk/keyring-file.js";
+import { probeSeeds } from "../../agent/net/diagnosis/seed-probe.js";
+import { parseSeedCommand } from "../../agent/net/seeds/join-targets.js";
 import {
   defaultGossipPort,
   resolveBindAddress,
   splitHostAndRequiredPort,
-} from "../../agent/net/addresses.js";
-import { parseSeedCommand } from "../../agent/net/join-targets.js";
-import { probeSeeds } from "../../agent/net/seed-probe.js";
+} from "../../agent/net/sockets/addresses.js";
 import { checkConfig } from "../../agent/preflight/config-check.js";
 import { formatIp } from "../../base/cluster/address.js";
 import { groupBy } from "../../base/collections.js";

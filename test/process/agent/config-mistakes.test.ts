@@ -3,7 +3,10 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { defaultSettings } from "../../../src/agent/config/merge.js";
 import { loadInitialTagsAndKeyring } from "../../../src/agent/disk/agent-files.js";
-import { resolveAdvertiseFlag, resolveBindAddress } from "../../../src/agent/net/addresses.js";
+import {
+  resolveAdvertiseFlag,
+  resolveBindAddress,
+} from "../../../src/agent/net/sockets/addresses.js";
 import { formatAddress, parseIp } from "../../../src/base/cluster/address.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import { runCommandLine } from "../../../src/cli/main.js";

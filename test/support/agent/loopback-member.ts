@@ -1,8 +1,8 @@
 import { onTestFinished } from "vitest";
-import { SerfDriver } from "../../../src/agent/net/driver.js";
-import { generateNonce } from "../../../src/agent/net/nonce.js";
-import { type GossipSockets, openGossipSockets } from "../../../src/agent/net/sockets.js";
-import type { TcpLimits } from "../../../src/agent/net/tcp-streams.js";
+import { SerfDriver } from "../../../src/agent/net/sockets/driver.js";
+import { generateNonce } from "../../../src/agent/net/sockets/nonce.js";
+import { type GossipSockets, openGossipSockets } from "../../../src/agent/net/sockets/sockets.js";
+import type { TcpLimits } from "../../../src/agent/net/sockets/tcp-streams.js";
 import { type Address, parseIp, unmapIpv4 } from "../../../src/base/cluster/address.js";
 import type { Bytes, Millis } from "../../../src/base/units.js";
 import { type SerfConfig, serfDefaults } from "../../../src/serf/config.js";

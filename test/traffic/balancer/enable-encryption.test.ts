@@ -2,7 +2,7 @@ import { randomBytes } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { probeNetworkPath } from "../../../src/agent/net/reachability-probe.js";
+import { probeNetworkPath } from "../../../src/agent/net/diagnosis/reachability-probe.js";
 import { Keyring } from "../../../src/wire/keyring.js";
 import { eventually } from "../../support/harness/waiting.js";
 import { missingPrograms } from "../../support/system/programs.js";

@@ -6,8 +6,8 @@ import { ReloadableSettings } from "../../../src/agent/config/reloadable-setting
 import { SnapshotFile } from "../../../src/agent/disk/snapshot-file.js";
 import { MetricsAggregator } from "../../../src/agent/metrics/metrics.js";
 import { MetricsPoller } from "../../../src/agent/metrics/metrics-poller.js";
-import { AddressMonitor } from "../../../src/agent/net/address-monitor.js";
-import { SerfDriver } from "../../../src/agent/net/driver.js";
+import { AddressMonitor } from "../../../src/agent/net/advertise/address-monitor.js";
+import { SerfDriver } from "../../../src/agent/net/sockets/driver.js";
 import { runAgent } from "../../../src/agent/run-agent.js";
 import { AgentStatusReporter } from "../../../src/agent/status/self-status.js";
 import { EventHub } from "../../../src/handlers/dispatch/event-hub.js";

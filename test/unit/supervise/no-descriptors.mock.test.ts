@@ -1,7 +1,7 @@
 import { EventEmitter, once } from "node:events";
 import { afterAll, expect, test, vi } from "vitest";
-import { getHostAddresses } from "../../../src/agent/net/interfaces.js";
-import { DnsLookupSubprocess } from "../../../src/agent/net/lookup.js";
+import { getHostAddresses } from "../../../src/agent/net/sockets/interfaces.js";
+import { DnsLookupSubprocess } from "../../../src/agent/net/sockets/lookup.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import type { VirtualIpConfig } from "../../../src/lb/config/config.js";
 import { runProgram } from "../../../src/lb/drivers/shared/run-program.js";

@@ -8,7 +8,7 @@ import type { HandlerStatus } from "../../../observe/handler-run.js";
 import type { EventLoopDelays } from "../../../observe/member-info.js";
 import type { RpcCounters } from "../../../rpc/host.js";
 import type { Serf } from "../../../serf/serf.js";
-import type { DnsStats } from "../../net/dns-server.js";
+import type { DnsStats } from "../../net/sockets/dns-server.js";
 
 /**
  * A sample value, or nested values keyed by the next label. Booleans are exported as 1 or 0.

@@ -2,7 +2,7 @@ import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { probeSeeds } from "../../../../src/agent/net/seed-probe.js";
+import { probeSeeds } from "../../../../src/agent/net/diagnosis/seed-probe.js";
 import { formatAddress, formatHostPort } from "../../../../src/base/cluster/address.js";
 import { checkSeeds } from "../../../../src/doctor/cluster/seeds.js";
 import { checkPortsAvailable } from "../../../../src/doctor/host/ports.js";

@@ -1,0 +1,82 @@
+import { type NetworkInterfaceInfo, networkInterfaces } from "node:os";
+import { parseIp } from "../../../base/cluster/address.js";
+import {
+  type IpRange,
+  isLinkLocalIp,
+  isPrivateIp,
+  isRoutableIp,
+} from "../../../base/cluster/ip-ranges.js";
+import { getErrorMessage, OperatorError, runIgnoringOperatorError } from "../../../base/errors.js";
+import type { Bytes } from "../../../base/units.js";
+
+/**
+ * Returns the addresses of a network interface. Throws {@link OperatorError} if it does not exist.
+ */
+export function getInterfaceAddresses(name: string): readonly Bytes[] {
+  const addresses = parseInterfaceIps(new Map(Object.entries(readInterfaces())).get(name));
+  if (addresses.length === 0) {
+    throw new OperatorError(
+      `Invalid network interface: route ip+net: no such network interface: '${name}'`,
+    );
+  }
+  return addresses;
+}
+
+/**
+ * Returns the interface's first address that is not link-local. Throws {@link OperatorError} if
+ * there is none.
+ */
+export function getInterfaceBindIp(name: string): Bytes {
+  const ip = getInterfaceAddresses(name).find((candidate) => !isLinkLocalIp(candidate));
+  if (ip !== undefined) return ip;
+  throw new OperatorError(`Failed to find usable address for interface '${name}'`);
+}
+
+/**
+ * Returns the addresses of all interfaces that are up, including loopback, in system order. Throws
+ * {@link OperatorError}.
+ */
+export function getHostAddresses(): readonly Bytes[] {
+  return Object.values(readInterfaces()).flatMap((infos) => parseInterfaceIps(infos));
+}
+
+/**
+ * Like {@link getHostAddresses}, but includes the prefix lengths, and returns an empty list if the
+ * addresses cannot be read.
+ */
+export function getHostSubnets(): readonly IpRange[] {
+  const infos = Object.values(runIgnoringOperatorError(readInterfaces) ?? {}).flat();
+  return infos.flatMap((info) =>
+    parseInterfaceIps(info && [info]).map((ip) => ({
+      ip,
+      bits: Number(info?.cidr?.split("/")[1] ?? 8 * ip.length),
+    })),
+  );
+}
+
+function parseInterfaceIps(infos: readonly NetworkInterfaceInfo[] = []): Bytes[] {
+  return infos.flatMap(({ address }) => parseIp(address.replace(/%.*$/, "")) ?? []);
+}
+
+function readInterfaces(): ReturnType<typeof networkInterfaces> {
+  try {
+    return networkInterfaces();
+  } catch (error) {
+    // Listing interfaces needs a socket, so it fails if we ran out of file descriptors.
+    const reason = `cannot list this host's network addresses: ${getErrorMessage(error)}`;
+    throw new OperatorError(reason, { cause: error });
+  }
+}
+
+/**
+ * Chooses the address to advertise when bound to a wildcard address. Prefers private addresses,
+ * then IPv4 over IPv6, and never picks a loopback or link-local one. Returns undefined if there is
+ * no candidate.
+ *
+ * Serf fails if there is no private address, and may prefer IPv6.
+ */
+export function chooseAdvertiseIp(candidates = getHostAddresses()): Bytes | undefined {
+  const usable = candidates.filter(isRoutableIp);
+  const best = usable.some(isPrivateIp) ? usable.filter(isPrivateIp) : usable;
+  return best.find((ip) => ip.length === 4) ?? best[0];
+}

@@ -1,0 +1,130 @@
+import { createSocket, type Socket, type SocketOptions } from "node:dgram";
+import { once } from "node:events";
+import type { Address } from "../../../base/cluster/address.js";
+import type { StructuredLogger } from "../../../base/log.js";
+import { getErrnoCode } from "../../../base/system-errors.js";
+import type { Bytes } from "../../../base/units.js";
+import { describeSystemError } from "../../../system/system-errors.js";
+import { IpStringCache } from "./ip-string-cache.js";
+import {
+  type BoundAddress,
+  createListenError,
+  type TcpLimits,
+  TcpStreamTransport,
+} from "./tcp-streams.js";
+
+/** Number of ephemeral TCP ports to try until one is also free for UDP. */
+const maxBindAttempts = 10;
+
+export interface GossipSockets {
+  readonly tcp: TcpStreamTransport;
+  readonly udp: UdpSocket;
+}
+
+/**
+ * Opens the TCP and UDP gossip sockets on the same port. Port 0 picks a port that is free for both.
+ * Throws {@link OperatorError}.
+ */
+export async function openGossipSockets(
+  bind: Address,
+  limits: TcpLimits,
+  log: StructuredLogger,
+): Promise<GossipSockets> {
+  for (let attempt = 1; ; attempt += 1) {
+    const tcp = await TcpStreamTransport.listen(bind, limits, log);
+    try {
+      return { tcp, udp: await UdpSocket.bind(tcp.bound, log) };
+    } catch (error) {
+      await tcp.stop();
+      const shouldRetry =
+        bind.port === 0 && getErrnoCode(error) === "EADDRINUSE" && attempt < maxBindAttempts;
+      if (!shouldRetry)
+        throw createListenError("UDP", { ip: bind.ip, port: tcp.bound.port }, error);
+    }
+  }
+}
+
+export async function closeGossipSockets({ tcp, udp }: GossipSockets): Promise<void> {
+  await Promise.all([udp.close(), tcp.stop()]);
+}
+
+/**
+ * Binds a UDP socket to the IP address `host`. DNS lookups are bypassed, so it can only send to IP
+ * addresses. Rejects with the system error.
+ */
+export async function bindUdp(host: string, port: number, options: Partial<SocketOptions> = {}) {
+  const family = host.includes(":") ? 6 : 4;
+  const socket = createSocket({
+    ...options,
+    type: `udp${family}`,
+    lookup: (address, _options, done) => done(null, address, family),
+  });
+  try {
+    // Attach the listener first, because `bind` emits its result synchronously when the lookup is
+    // synchronous.
+    const listening = once(socket, "listening");
+    socket.bind({ address: host, port, exclusive: true });
+    await listening;
+    return socket;
+  } catch (error) {
+    socket.close();
+    throw error;
+  }
+}
+
+/** Requested receive buffer size, large enough to absorb gossip bursts. The OS may grant less. */
+const receiveBufferBytes = 2 * 1_048_576;
+
+/**
+ * The UDP gossip socket. One socket both sends and receives, because peers reply to the source
+ * address.
+ */
+export class UdpSocket {
+  sendErrors = 0;
+  readonly #socket: Socket;
+  readonly #ipCache: IpStringCache;
+  readonly #log: StructuredLogger;
+
+  private constructor(socket: Socket, ipCache: IpStringCache, log: StructuredLogger) {
+    this.#socket = socket;
+    this.#ipCache = ipCache;
+    this.#log = log;
+    socket.on("error", (error) => this.#recordError(error, "UDP socket error"));
+  }
+
+  /** Binds to the same address as the TCP listener. Rejects with the system error. */
+  static async bind({ dual, host, port }: BoundAddress, log: StructuredLogger): Promise<UdpSocket> {
+    const options = { ipv6Only: host.includes(":") && !dual, recvBufferSize: receiveBufferBytes };
+    return new UdpSocket(await bindUdp(host, port, options), new IpStringCache(dual), log);
+  }
+
+  /** Starts passing datagrams to `receive`. Empty datagrams are dropped. */
+  start(receive: (from: Address, payload: Bytes) => void): void {
+    this.#socket.on("message", (payload, { address, port }) => {
+      const from = this.#ipCache.parse(address, port);
+      if (from !== undefined && payload.length > 0) receive(from, payload);
+    });
+  }
+
+  send(to: Address, payload: Bytes): void {
+    try {
+      this.#socket.send(payload, to.port, this.#ipCache.format(to.ip), this.#onSent);
+    } catch (error) {
+      // `send` throws synchronously if a peer advertised an invalid port or address.
+      this.#recordError(error, "failed to send packet");
+    }
+  }
+
+  async close(): Promise<void> {
+    await new Promise<void>((resolve) => this.#socket.close(resolve));
+  }
+
+  readonly #onSent = (error: Error | null): void => {
+    if (error !== null) this.#recordError(error, "failed to send packet");
+  };
+
+  #recordError(error: unknown, message: string): void {
+    this.sendErrors += 1;
+    this.#log.debug({ reason: describeSystemError(error) }, message);
+  }
+}
