@@ -14,7 +14,7 @@ import {
   root,
 } from "../../support/docs/doc-pages.js";
 
-const linkedPages = [...docPages, "CONTRIBUTING.md", "SECURITY.md"];
+const linkedPages = [...docPages, "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"];
 
 /** Returns the page without its fenced code blocks, whose comments would look like headings. */
 function readProse(page: string): string {
