@@ -11,6 +11,21 @@ jobs:
   gate:
     uses: ./.github/workflows/ci.yml
 
+  notes:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    steps:
+      - uses: actions/checkout@v7
+      - name: Take the release notes from CHANGELOG.md
+        run: |
+          base="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME"
+          scripts/release/notes.sh "${GITHUB_REF_NAME#v}" "$base" < CHANGELOG.md > notes.md
+      - uses: actions/upload-artifact@v7
+        with:
+          name: notes
+          path: notes.md
+          if-no-files-found: error
+
   npm-package:
     runs-on: ubuntu-24.04
     timeout-minutes: 10
@@ -62,7 +77,7 @@ jobs:
 
   # This is the first job that pushes anything.
   image:
-    needs: [gate, npm-package, packages]
+    needs: [gate, notes, npm-package, packages]
     strategy:
       matrix:
         include:
@@ -101,6 +116,9 @@ jobs:
         with:
           pattern: packages-*
           merge-multiple: true
+      - uses: actions/download-artifact@v8
+        with:
+          name: notes
       - uses: docker/login-action@v4
         with:
           registry: ghcr.io
@@ -115,8 +133,39 @@ jobs:
           GH_TOKEN: ${{ github.token }}
         run: |
           sha256sum gossipd* > SHA256SUMS
+          prerelease=false
+          if [[ $GITHUB_REF_NAME == *-* ]]; then prerelease=true; fi
           gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --draft --verify-tag \
-            gossipd* SHA256SUMS
+            --prerelease="$prerelease" --notes-file notes.md gossipd* SHA256SUMS
+
+  # Existing installations pull this tag, so it moves only once the release is complete.
+  major-tag:
+    needs: publish
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    permissions:
+      contents: read
+      packages: write
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          # The script compares this release with all other tags.
+          fetch-depth: 0
+      - uses: docker/login-action@v4
+        with:
+          registry: ghcr.io
+          username: ${{ github.actor }}
+          password: ${{ github.token }}
+      - name: Tag the image with the major version
+        run: |
+          image="ghcr.io/${GITHUB_REPOSITORY,,}"
+          version=${GITHUB_REF_NAME#v}
+          major=$(git tag | scripts/release/major-tag.sh "$version")
+          if [ -n "$major" ]; then
+            docker buildx imagetools create -t "$image:$major" "$image:$version"
+          else
+            echo "::notice::The major version's tag stays, because $version is a pre-release or a newer release exists."
+          fi
 
   # This job is last, because a version can be published to npm only once. It only stages the package,
   # and a maintainer approves it. Unlike "npm publish", that also works for a package that does not exist
