@@ -179,7 +179,10 @@ export function buildHeadlines(
   }
   // The traffic headlines raise the alarm if such a departure has emptied a service.
   const named = new Set(traffic.flatMap(({ nodes }) => nodes));
-  const undrained = members.filter(isUndrained).map(({ name }) => name);
+  const unreported = new Set(lb?.balancers.flatMap((it) => it.unreportedDepartures ?? []));
+  const undrained = members
+    .filter((member) => isUndrained(member) && !unreported.has(member.name))
+    .map(({ name }) => name);
   if (undrained.some((name) => !named.has(name)))
     add("info", ...formatMemberLinks(undrained), ` ${undrainedDescription}; read the server's log`);
   for (const [status, label] of plannedStatusLabels) {

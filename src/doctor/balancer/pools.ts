@@ -1,4 +1,5 @@
 import { describeDegradation } from "../../base/cluster/degraded.js";
+import { hasLeftUndrained } from "../../base/cluster/departure.js";
 import { describeUnknownState } from "../../base/cluster/member.js";
 import { formatTruncatedList, pluralize } from "../../base/text/format-text.js";
 import { shellQuoteIfNeeded } from "../../base/text/shell-words.js";
@@ -54,9 +55,10 @@ export async function checkPool(
   balancer: Pick<BalancerConfig, "name">,
   pool: PoolConfig,
   status: BalancerStatus | undefined,
-  view: MembershipView,
+  fullView: MembershipView,
   deps: Pick<ServerCheckDeps, "applications">,
 ): Promise<readonly Finding[]> {
+  const view = omitUnreportedDepartures(fullView, status);
   const findings = new FindingCollector(
     "pool-members",
     `pool ${pool.name} of balancer ${balancer.name}`,
@@ -108,6 +110,16 @@ export async function checkPool(
   if (lost.length > 0)
     findings.warn(`has lost ${formatTruncatedList(lost, 8)}`, createUndrainedDetails(lost));
   return [...applicationFindings, ...findings.all];
+}
+
+/** Only the running balancer knows which members were never ready. */
+function omitUnreportedDepartures(
+  view: MembershipView,
+  status: BalancerStatus | undefined,
+): MembershipView {
+  const unreported = new Set(status?.unreportedDepartures);
+  const members = view.members.filter((it) => !(hasLeftUndrained(it) && unreported.has(it.name)));
+  return { ...view, members };
 }
 
 function listUndrainedNames(pool: PoolConfig, view: MembershipView): readonly string[] {

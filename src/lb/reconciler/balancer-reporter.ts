@@ -35,7 +35,7 @@ import {
 import { RejectionLogLimiter } from "./rejection-log-limiter.js";
 import { ServerChangeTimes } from "./server-change-times.js";
 import { ServiceLog } from "./service-log.js";
-import { type JudgedService, ServiceTracker } from "./service-tracker.js";
+import { type JudgedService, type ServiceInputs, ServiceTracker } from "./service-tracker.js";
 import { VerdictTable } from "./verdict-table.js";
 
 /**
@@ -140,6 +140,7 @@ export class BalancerReporter {
   recordDecision(view: MembershipView, { damped, desired }: PolicyDecision): void {
     const { config, host } = this.#ctx;
     this.#decidedView = view;
+    this.#services.observe(view);
     this.#damped = damped;
     this.#logNewWarnings();
     const delayed = this.#waitLog.selectToLog(host.now(), listDelayedMembers(desired));
@@ -172,8 +173,13 @@ export class BalancerReporter {
     for (const { name: pool } of this.#ctx.desired.pools) {
       const undrained = listUndrainedMembers(findPoolConfig(config, pool), this.#decidedView);
       const message = `member ${undrainedDescription}; read its log`;
-      for (const { name: member } of undrained)
-        warnOnce(`${pool} undrained ${member}`, { pool, member }, message);
+      for (const { name: member } of undrained) {
+        const key = `${pool} undrained ${member}`;
+        // A departure is logged when it happens or not at all, so a later outage does not log old jobs.
+        if (this.#loggedWarnings.has(key) || this.#listUnreportedDepartures().includes(member))
+          current.add(key);
+        else warnOnce(key, { pool, member }, message);
+      }
     }
     for (const { message, ...fields } of listDegradedServerWarnings(this.#ctx.desired))
       warnOnce(`${fields.pool} ${message}`, fields, message);
@@ -219,6 +225,7 @@ export class BalancerReporter {
     this.recordServerChanges();
     const table = this.#getTable(view);
     const { pools, unserved } = table.judgeAll(this.#changeTimes);
+    const unreportedDepartures = this.#listUnreportedDepartures();
     const next = this.#loop.describeNextAction(host.now());
     const problems = unserved.filter(({ remedy }) => remedy !== undefined);
     const { holds, refused } = reconciler.effectiveDesired;
@@ -253,6 +260,7 @@ export class BalancerReporter {
       ],
       pools: this.#addServices(pools, table),
       unserved,
+      ...(unreportedDepartures.length > 0 && { unreportedDepartures }),
       holds: holds.map((hold) => ({ ...hold, until: this.#toWallClock(hold.until) })),
       refused,
       reloadFallbacks: observed?.reloadFallbacks ?? [],
@@ -266,8 +274,16 @@ export class BalancerReporter {
   }
 
   #judgeServices(): readonly JudgedService[] {
+    return this.#services.judge(this.#getServiceInputs());
+  }
+
+  #listUnreportedDepartures(): readonly string[] {
+    return this.#services.listUnreportedDepartures(this.#getServiceInputs());
+  }
+
+  #getServiceInputs(): ServiceInputs {
     const proxy = this.#loop.reconciler.observer.drainTracker.snapshot();
-    return this.#services.judge({ desired: this.#ctx.desired, proxy, view: this.#decidedView });
+    return { desired: this.#ctx.desired, proxy, view: this.#decidedView };
   }
 
   #addServices(pools: readonly PoolStatus[], table: VerdictTable): readonly PoolStatus[] {

@@ -10,10 +10,14 @@ export class CrashTracker {
   /** The undrained members that their service has outlived. Bounded by the member list. */
   #outlived: ReadonlySet<string> = new Set();
 
-  /** Takes one pool's undrained members and servers by role, and returns the roles that have crashed. */
+  /**
+   * Takes one pool's undrained members and servers by role, and returns the roles that have crashed.
+   * The `unreported` members are neither blamed nor named.
+   */
   update(
     undrained: ReadonlyMap<string, readonly { readonly name: string }[]>,
     inRotation: ReadonlyMap<string, ServiceFacts["inRotation"]>,
+    unreported: ReadonlySet<string>,
   ): ReadonlyMap<string, readonly string[]> {
     const outlived = new Set<string>();
     const crashed = new Map<string, readonly string[]>();
@@ -21,8 +25,9 @@ export class CrashTracker {
       const names = members.map(({ name }) => name);
       const hasSurvivor = inRotation.get(role)?.some(isStaying) === true;
       for (const name of names) if (hasSurvivor || this.#outlived.has(name)) outlived.add(name);
+      const reported = names.filter((name) => !unreported.has(name));
       // Servers rarely crash at the same instant, so the earlier ones are named too.
-      if (names.some((name) => !outlived.has(name))) crashed.set(role, names);
+      if (reported.some((name) => !outlived.has(name))) crashed.set(role, reported);
     }
     this.#outlived = outlived;
     return crashed;

@@ -1,3 +1,4 @@
+import { hasLeftUndrained } from "../../base/cluster/departure.js";
 import { getServerKey } from "../../base/cluster/pool-handlers.js";
 import { groupBy, weakMemoize } from "../../base/collections.js";
 import { compareStrings } from "../../base/text/compare-strings.js";
@@ -10,11 +11,13 @@ import {
 } from "../model/desired-state.js";
 import { formatServiceLabel, selectReportingTag } from "../model/emptied-service.js";
 import type { LiveServer } from "../model/live-state.js";
+import type { LbMember, MembershipView } from "../model/membership-view.js";
 import { matchesSelector, type TagSelector } from "../model/selector.js";
 import { classifyServer, judgeService } from "../model/service-health.js";
 import { listUndrainedMembers } from "../model/undrained-members.js";
 import type { ServiceFacts } from "../report/service-cause.js";
 import { CrashTracker } from "./crash-tracker.js";
+import { NeverReadyTracker } from "./never-ready-tracker.js";
 import { indexMembers, type VerdictInputs } from "./pool-judge.js";
 
 /** One service and its state. */
@@ -22,11 +25,13 @@ export interface JudgedService extends ServiceFacts {
   readonly pool: string;
   /** The value of the tag that identifies the service in the handler pool, or else an empty string. */
   readonly role: string;
+  /** The members that left without ever being ready, if they may be why the service is down. */
+  readonly failedStarts: readonly string[];
   /** Returns the role of a member of the pool. */
   getRole(node: string): string;
 }
 
-type ServiceInputs = Pick<VerdictInputs, "desired" | "proxy" | "view">;
+export type ServiceInputs = Pick<VerdictInputs, "desired" | "proxy" | "view">;
 
 const getLiveServerKey = weakMemoize<LiveServer, string>(getServerKey);
 
@@ -43,10 +48,30 @@ export class ServiceTracker {
   #used: ReadonlyMap<string, ReadonlySet<string>> = new Map();
   /** One for each desired pool. */
   #crashes: ReadonlyMap<string, CrashTracker> = new Map();
+  readonly #neverReady = new NeverReadyTracker();
   #latest: (ServiceInputs & { readonly services: readonly JudgedService[] }) | undefined;
 
   constructor(config: BalancerConfig) {
     this.#config = config;
+  }
+
+  /** Must be called with every view on which the balancer acts. */
+  observe(view: MembershipView): void {
+    this.#neverReady.observe(view);
+  }
+
+  /**
+   * Returns the members that left without draining, but that no report mentions. A one-off job looks
+   * like a server that failed to start, so a member that was never ready is reported only while its
+   * service has lost all of its servers.
+   */
+  listUnreportedDepartures(inputs: ServiceInputs): readonly string[] {
+    const names = (inputs.view?.members ?? [])
+      .filter((member) => hasLeftUndrained(member) && this.#neverReady.has(member.name))
+      .map(({ name }) => name);
+    if (names.length === 0) return [];
+    const reported = new Set(this.judge(inputs).flatMap(({ failedStarts }) => failedStarts));
+    return names.filter((name) => !reported.has(name)).sort(compareStrings);
   }
 
   /** Returns the services of all desired pools. */
@@ -89,9 +114,25 @@ export class ServiceTracker {
       return { node, role: getRole(entry?.tags ?? findTags(view, node)), condition };
     });
     const byRole = groupBy(inRotation, ({ role }) => role);
+    const isKnown = proxy !== undefined && !desired.frozen && !this.#config.dryRun;
     const undrained = listUndrainedMembers(findPoolConfig(this.#config, pool.name), view);
     const undrainedByRole = groupBy(undrained, ({ tags }) => getRole(tags));
-    const crashed = this.#crashes.get(pool.name)?.update(undrainedByRole, byRole);
+    const neverReady = undrained.filter(({ name }) => this.#neverReady.has(name));
+    const departed = neverReady.length > 0 ? this.#listDepartedServers(pool.name, view) : [];
+    // A retired role is no longer among the used ones, but its servers are still in the member list.
+    const formerRoles = new Set(departed.map(({ tags }) => getRole(tags)));
+    const hasLostServers = (role: string): boolean =>
+      isKnown &&
+      !byRole.has(role) &&
+      (this.#hasHadServer(pool.name, role) || formerRoles.has(role));
+    const unreported = new Set(
+      neverReady.filter(({ tags }) => !hasLostServers(getRole(tags))).map(({ name }) => name),
+    );
+    const failedStarts = groupBy(
+      neverReady.filter(({ name }) => !unreported.has(name)),
+      ({ tags }) => getRole(tags),
+    );
+    const crashed = this.#crashes.get(pool.name)?.update(undrainedByRole, byRole, unreported);
     const present = new Set([...byRole.keys(), ...(crashed?.keys() ?? [])]);
     for (const { cause, tags } of pool.servers) if (cause !== "left") present.add(getRole(tags));
     const known = this.#listRoles(pool.name, present, view).sort(compareStrings);
@@ -99,7 +140,6 @@ export class ServiceTracker {
     // may also be idle by design, so it changes neither the position nor the label of the others.
     const idle = this.#listNamedRoles().filter((role) => !known.includes(role));
     const roles = known.length > 0 ? [...known, ...idle] : [""];
-    const isKnown = proxy !== undefined && !desired.frozen && !this.#config.dryRun;
     return roles.map((role) => {
       const servers = byRole.get(role) ?? [];
       const conditions = servers.map(({ condition }) => condition);
@@ -112,9 +152,22 @@ export class ServiceTracker {
         state: isKnown ? judgeService(conditions, hasHadServer) : "unknown",
         inRotation: servers,
         undrained: crashed?.get(role),
+        failedStarts: failedStarts.get(role)?.map(({ name }) => name) ?? [],
         getRole: (node) => (roles.length > 1 ? getRole(findTags(view, node)) : role),
       };
     });
+  }
+
+  /** Returns the members of a pool that have left, and may have been ready before. */
+  #listDepartedServers(pool: string, view: ServiceInputs["view"]): readonly LbMember[] {
+    const select = findPoolConfig(this.#config, pool)?.select;
+    if (select === undefined || view === undefined) return [];
+    return view.members.filter(
+      ({ name, status, tags }) =>
+        (status === "left" || status === "leaving") &&
+        !this.#neverReady.has(name) &&
+        matchesSelector(select, tags),
+    );
   }
 
   /** Adds the roles that should have servers to those that are `present`. */

@@ -196,6 +196,11 @@ const balancer = json.component("Balancer", "The status of one balancer.", {
       remedy: json.string.optional,
     }),
   ),
+  /**
+   * The members that left without ever being ready, such as one-off jobs, unless their service has lost
+   * all of its servers. Reports omit them. Absent if there are none.
+   */
+  unreportedDepartures: json.strings.optional,
   refused: json.array(json.object({ pool: json.string, node: json.string, reason: json.string })),
   damped: json.array(
     json.object({ node: json.string, penalty: json.number, until: json.dateTime.nullable }),

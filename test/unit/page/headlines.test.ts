@@ -158,3 +158,10 @@ test("mentions a member that left without draining, and not one that drained", (
     "info: b left without draining, so the application may have exited; read the server's log",
   ]);
 });
+
+test("does not mention a departure that the balancer does not report", () => {
+  const job = { ...b, status: "left", tags: { state: "starting" } };
+  expect(headlines([a, job], [], withBalancer({ unreportedDepartures: ["b"] }))).toEqual([
+    "good: This agent is the only live member",
+  ]);
+});

@@ -43,3 +43,20 @@ test.for<[string, BalancerStatus | undefined, string]>([
     expect(summarizeFindings(findings)).toEqual([expected]);
   },
 );
+
+test.for([
+  [["api1"], [], ["ok: 1 serving", "warn: has lost api2"]],
+  [["api1"], ["api2"], ["ok: 1 serving"]],
+  [[], ["api2"], [expect.stringContaining("no member matches the selector")]],
+])(
+  "beside the servers %j, omits the departures %j that the balancer does not report",
+  async ([servers, unreportedDepartures, expected]) => {
+    const balancer = servicesBalancer();
+    const job = { ...serviceMember("api2", { state: "starting" }), status: "left" };
+    const view = createView([...servers.map((name) => serviceMember(name)), job]);
+    const status = { ...withVerdict("serving"), unreportedDepartures };
+    const deps = { applications: new ApplicationProblemCache(undefined) };
+    const findings = await checkPool(balancer, findPoolConfig(balancer, pool), status, view, deps);
+    expect(summarizeFindings(findings)).toEqual(expected);
+  },
+);

@@ -112,6 +112,64 @@ describe("a pool", () => {
     expect(logged).toHaveLength(states.filter((state) => state === "ready").length);
   });
 
+  describe("with a member that leaves while it is starting", () => {
+    async function pass(harness: VirtualBalancer, name: string, ...steps: [string, object][]) {
+      for (const [status, tags] of steps) {
+        harness.setMember(name, { status, tags: toTags(tags) });
+        await harness.host.advance(15_000);
+      }
+    }
+    const runJob = (harness: VirtualBalancer) =>
+      pass(harness, "web9", ["alive", starting], ["leaving", starting], ["left", starting]);
+    const drain = (harness: VirtualBalancer) =>
+      pass(harness, "web1", ["alive", { state: "draining" }], ["left", { state: "draining" }]);
+    const readReports = ({ host, status }: VirtualBalancer) => ({
+      state: status.pools[0].services[0].state,
+      blamed: status.pools[0].services[0].undrained,
+      unreported: status.unreportedDepartures,
+      logged: host.log.lines.filter(({ message }) => /without draining/.test(message)).length,
+    });
+
+    test("does not report it beside a server, or blame it for a later drain", async () => {
+      const harness = await createSyncedBalancer(["web1"]);
+      await runJob(harness);
+      expect(readReports(harness)).toEqual({ state: "healthy", unreported: ["web9"], logged: 0 });
+      await drain(harness);
+      expect(readReports(harness)).toEqual({ state: "down", logged: 0 });
+    });
+
+    test("does not report it before the first server", async () => {
+      const harness = new VirtualBalancer();
+      await runJob(harness);
+      expect(readReports(harness)).toEqual({ state: "unused", unreported: ["web9"], logged: 0 });
+      await pass(harness, "web1", ["alive", {}]);
+      expect(readReports(harness)).toEqual({ state: "healthy", unreported: ["web9"], logged: 0 });
+      expect(readLog(harness)).toEqual([]);
+    });
+
+    test("reports it after the last server has gone, until a server returns", async () => {
+      const harness = await createSyncedBalancer(["web1"]);
+      await drain(harness);
+      await runJob(harness);
+      expect(readReports(harness)).toEqual({ state: "down", blamed: ["web9"], logged: 1 });
+      await pass(harness, "web1", ["alive", {}]);
+      expect(readReports(harness)).toEqual({ state: "healthy", unreported: ["web9"], logged: 1 });
+    });
+
+    test.for([[{}], [slow], [failing]])("reports it if it once had the tags %j", async ([tags]) => {
+      const harness = await createSyncedBalancer(["web1"]);
+      await pass(harness, "web9", ["alive", starting], ["alive", tags]);
+      await runJob(harness);
+      expect(readReports(harness)).toEqual({ state: "healthy", logged: 1 });
+    });
+
+    test("reports it if it left before the balancer started", async () => {
+      const harness = new VirtualBalancer();
+      await pass(harness, "web9", ["left", starting]);
+      expect(readReports(harness)).toEqual({ state: "down", blamed: ["web9"], logged: 1 });
+    });
+  });
+
   test("that has never had a server raises no alarm", async () => {
     const harness = new VirtualBalancer();
     harness.setMember("web1", { tags: toTags(starting) });
@@ -179,25 +237,37 @@ describe("a pool", () => {
 });
 
 describe("the roles of a handler pool", () => {
-  /** Returns a function that judges the pool, given each role's only member as `alive`, `starting`, `left` or `crashed`. */
+  const stateTags = {
+    crashed: { state: "ready" },
+    starting: { state: "starting" },
+    exited: { state: "starting" },
+  };
+
+  /** Returns a function that judges the pool, given each member as `alive`, `starting`, `left`, `crashed` or `exited` (while starting). A member's role is its name without digits. */
   function createPool(selector: string) {
     const [config] = addHandlerPool(undefined, selector, "").balancers;
     const tracker = new ServiceTracker(config);
     const [{ name: pool }] = config.pools;
     return (causes: Record<string, string>) => {
-      const all = Object.entries(causes).map(([role, cause], index) => ({
-        ...{ node: role, ip: `10.0.0.${index}`, port: 80, weight: 1 },
-        cause: cause === "crashed" ? "left" : cause,
-        tags: toTags({ role, tier: "app", ...(cause === "crashed" && { state: "ready" }) }),
+      const all = Object.entries(causes).map(([node, cause], index) => ({
+        ...{ node, ip: `10.0.0.${index}`, port: 80, weight: 1 },
+        cause: cause === "crashed" || cause === "exited" ? "left" : cause,
+        tags: toTags({ role: node.replace(/\d/, ""), tier: "app", ...stateTags[cause] }),
         admission: cause === "alive" ? "ready" : "drain",
       }));
       const live = all.filter(({ cause }) => cause === "alive");
+      const view = {
+        members: all.map(({ cause, node, tags }) => ({
+          name: node,
+          status: cause === "starting" ? "alive" : cause,
+          tags,
+        })),
+      };
+      tracker.observe(view);
       const services = tracker.judge({
         desired: { pools: [{ name: pool, servers: all.filter(({ cause }) => cause !== "left") }] },
         proxy: { servers: live.map((server) => ({ ...server, pool, state: "ready", up: true })) },
-        view: {
-          members: all.map(({ cause, node, tags }) => ({ name: node, status: cause, tags })),
-        },
+        view,
       });
       return services.map(({ label = "pool", state }) => `${label} ${state}`);
     };
@@ -227,6 +297,23 @@ describe("the roles of a handler pool", () => {
     const judge = createPool("role in (web|api)");
     expect(judge({})).toEqual(["pool unused"]);
     expect(judge({ web: "alive" })).toEqual(["pool healthy", "role=api unused"]);
+  });
+
+  test("a job with a role of its own leaves no service behind", () => {
+    const judge = createPool("role");
+    judge({ jobs: "starting", web: "alive" });
+    expect(judge({ jobs: "exited", web: "alive" })).toEqual(["pool healthy"]);
+  });
+
+  test("a retired role is down if its next server exits before it is ready", () => {
+    const judge = createPool("role");
+    judge({ api1: "alive", web: "alive" });
+    expect(judge({ api1: "left", web: "alive" })).toEqual(["pool healthy"]);
+    judge({ api1: "left", api2: "starting", web: "alive" });
+    expect(judge({ api1: "left", api2: "exited", web: "alive" })).toEqual([
+      "role=api down",
+      "role=web healthy",
+    ]);
   });
 
   test("a crashed role is retired once its member is pruned", () => {

@@ -1,0 +1,37 @@
+import { getReadiness } from "../../base/cluster/readiness.js";
+import type { LbMember, MembershipView } from "../model/membership-view.js";
+import { indexMembers } from "./pool-judge.js";
+
+/**
+ * Remembers the members that were starting when the balancer first saw them, and have not been ready
+ * since. A one-off job under `gossipd run` is such a member, and so is a server that fails to start.
+ *
+ * A member is identified by its name, so a server that has been ready does not count after a restart.
+ */
+export class NeverReadyTracker {
+  /** Bounded by the member list. */
+  #names: ReadonlySet<string> = new Set();
+  #view: MembershipView | undefined;
+
+  has(name: string): boolean {
+    return this.#names.has(name);
+  }
+
+  /** Must be called with every view on which the balancer acts. */
+  observe(view: MembershipView): void {
+    if (view.members === this.#view?.members) return;
+    const members = view.members.filter((member) => this.#isNeverReady(member));
+    this.#names = new Set(members.map(({ name }) => name));
+    this.#view = view;
+  }
+
+  #isNeverReady({ name, status, tags }: LbMember): boolean {
+    const readiness = getReadiness(tags);
+    if (this.#names.has(name))
+      return readiness === "unready" || readiness === "draining" || readiness === "maintenance";
+    if (readiness !== "unready") return false;
+    // Nothing is known about a member that was gone before the balancer started.
+    if (this.#view === undefined) return status === "alive";
+    return !indexMembers(this.#view).has(name);
+  }
+}
