@@ -200,6 +200,52 @@ describe.skipIf(shouldSkip).for(Object.keys(layouts))("a second network that is 
   });
 });
 
+const virtualIp = "10.80.0.100";
+const addVirtualIp = `ip addr add ${virtualIp}/32 dev eth1`;
+
+/**
+ * The ways in which the balancer's host receives the address of the cluster's seed after its agent has
+ * started. The seed is the virtual IP, unless an entry names another.
+ */
+const lateSeeds = {
+  "a virtual IP": { add: addVirtualIp },
+  "a virtual IP with the subnet's prefix": { add: `ip addr add ${virtualIp}/24 dev eth1` },
+  "a labelled virtual IP in another subnet": {
+    seed: "10.84.0.100",
+    add: "ip addr add 10.84.0.100/32 dev eth1 label eth1:1",
+  },
+  "a virtual IP on loopback": { add: `ip addr add ${virtualIp}/32 dev lo` },
+  "a virtual IP on a macvlan": {
+    add: `ip link add link eth1 name vrrp.51 up type macvlan; ip addr add ${virtualIp}/24 dev vrrp.51`,
+  },
+  "a virtual IP from a seed command": { seed: `exec=echo ${virtualIp}`, add: addVirtualIp },
+  "its own address on the cluster's network": {
+    seed: clusterIp("lb"),
+    prepare: "ip addr flush dev eth1",
+    add: `ip addr add ${clusterIp("lb")}/24 dev eth1`,
+  },
+};
+
+describe.skipIf(shouldSkip)("if the seed is an address that the balancer receives late", () => {
+  test.for(Object.keys(lateSeeds))("peers see only its cluster address (%s)", async (kind) => {
+    const { add, prepare = ":", seed = virtualIp } = lateSeeds[kind];
+    const site = new Site("dead");
+    // Without a route to the seed, the agent starts with the wrong guess.
+    site.run("lb", `ip route del default; ip route add unreachable ${virtualIp}; ${prepare}`);
+    await site.start("lb", `-retry-join=${seed}`, "-retry-interval=1s");
+    expect(await site.ask("lb", "members")).toContain(layouts.dead("lb"));
+    site.run("lb", add);
+    await site.expectCluster(clusterIp);
+
+    await site.start("web1", `-join=${clusterIp("lb")}`);
+    await site.expectCluster(clusterIp);
+    expect(site.log("web1").match(/EventMember\w+: lb .*/g)).toEqual([
+      `EventMemberJoin: lb ${clusterIp("lb")}`,
+    ]);
+    expect(site.log("lb")).not.toMatch(correction);
+  });
+});
+
 describe.skipIf(shouldSkip)("if no address can work", () => {
   async function expectWarningAndNoMove(site, warning) {
     await site.start("lb", `-advertise=${clusterIp("lb")}`);

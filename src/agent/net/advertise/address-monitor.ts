@@ -25,7 +25,7 @@ import { GuessVerifier, type GuessVerifierDeps } from "./guess-verifier.js";
 import {
   findListeningTargets,
   findRoutes,
-  findSourceAddress,
+  isLocalRoute,
   type RouteFinder,
   resolveSeedAddresses,
   systemRouteFinder,
@@ -165,14 +165,16 @@ export class AddressMonitor {
   /** Corrects a wrong guess before the agent joins `targets`, so that they never see it. */
   async prepareJoin(targets: readonly Address[]): Promise<void> {
     if (this.#state.name !== "guessed") return;
-    const remote = targets.filter(({ ip }) => !this.#selector.isKnownIp(ip));
-    const routes = await findRoutes(remote, this.#deps.routes);
+    const unknown = targets.filter(({ ip }) => !this.#selector.isKnownIp(ip));
+    const routes = await findRoutes(unknown, this.#deps.routes);
     const isOnOtherNetwork = (): boolean =>
       routes.length > 0 && !routes.some(({ source }) => isSameIp(source, this.advertised.ip));
-    if (isOnOtherNetwork()) await this.#followSeeds();
-    // The targets of `join`, `exec=` and mDNS are unknown at start-up, so the guess stays if it works.
     if (isOnOtherNetwork())
-      await this.#verifier.addContacts(await findListeningTargets(routes, this.#deps.routes));
+      await this.#followSeeds(routes.filter(isLocalRoute).map(({ to }) => to));
+    // The targets of `join`, `exec=` and mDNS are unknown at start-up, so the guess stays if it works.
+    if (!isOnOtherNetwork()) return;
+    const remoteRoutes = routes.filter((route) => !isLocalRoute(route));
+    await this.#verifier.addContacts(await findListeningTargets(remoteRoutes, this.#deps.routes));
   }
 
   /** Called when another agent was found at `address`, which need not be the one that it advertises. */
@@ -286,10 +288,15 @@ export class AddressMonitor {
     this.#advertise(toIpv4MappedIp(chosen), "host");
   }
 
-  /** Repeats the choice of start-up, unless a peer already knows the guess. */
-  async #followSeeds(): Promise<void> {
+  /**
+   * Repeats the choice of start-up, unless a peer already knows the guess. `ownTargets` are the
+   * targets of a join that the host has received since. They count as seeds, because no other agent is
+   * there to verify the guess.
+   */
+  async #followSeeds(ownTargets: readonly Address[]): Promise<void> {
     const { routes, seeds } = this.#deps;
-    const source = await findSourceAddress(await resolveSeedAddresses(seeds, routes), routes);
+    const targets = [...(await resolveSeedAddresses(seeds, routes)), ...ownTargets];
+    const source = await this.#selector.findSource(targets, this.advertised.ip);
     if (source !== undefined && this.#state.name === "guessed" && this.#peers().length === 0)
       this.#advertise(toIpv4MappedIp(source), "seeds");
   }
@@ -308,7 +315,7 @@ export class AddressMonitor {
     const { ip, port } = this.advertised;
     if (this.#hostHasIp(ip)) return this.#updateState({ kind: "find" });
     if (this.#state.name !== "configured" || !this.#state.isLocal) return;
-    const replacement = await this.#selector.findCandidate(this.#peers());
+    const replacement = await this.#selector.findCandidate(this.#peers(), ip);
     // An address on a link that is down is not listed, but the route to the peers may still use it.
     if (replacement === undefined || isSameIp(replacement, ip)) return;
     const successor = { ip: replacement, port };

@@ -1,9 +1,10 @@
-import { isSameIp } from "../../../base/cluster/address.js";
+import { type Address, isSameIp } from "../../../base/cluster/address.js";
 import { type IpRange, isIpInRanges } from "../../../base/cluster/ip-ranges.js";
 import type { Member } from "../../../base/cluster/member.js";
 import { type Bytes, type Millis, seconds } from "../../../base/units.js";
 import { chooseAdvertiseIp } from "../sockets/interfaces.js";
 import type { AddressState } from "./address-state.js";
+import { choosePrimaryIp } from "./primary-address.js";
 import {
   findSourceAddress,
   isReachableFrom,
@@ -93,7 +94,7 @@ export class AddressSelector {
     const mayReturn = [...hostIps, ...routeSources].some((ip) => includesIp(this.#formerIps, ip));
     if (!mayReplace && !mayReturn) return undefined;
 
-    const candidate = await this.findCandidate(peers);
+    const candidate = await this.findCandidate(peers, advertised);
     if (candidate === undefined || isSameIp(candidate, advertised)) return undefined;
     const formerIndex = this.#formerIps.findIndex((ip) => isSameIp(ip, candidate));
     const staysInSubnet = state.name === "lost" && this.#isInSameSubnet(advertised, candidate);
@@ -112,14 +113,24 @@ export class AddressSelector {
    * Returns the source address of the route to the peers or seeds. If there are neither, returns
    * any routable address.
    */
-  async findCandidate(peers: readonly Member[]): Promise<Bytes | undefined> {
+  async findCandidate(peers: readonly Member[], advertised: Bytes): Promise<Bytes | undefined> {
     if (peers.length === 0 && this.#seeds.length === 0)
       return chooseAdvertiseIp(this.#routes.hostAddresses());
     const targets =
       peers.length > 0
         ? peers.map(({ address }) => address)
         : await resolveSeedAddresses(this.#seeds, this.#routes);
-    return await findSourceAddress(targets, this.#routes);
+    return await this.findSource(targets, advertised);
+  }
+
+  /**
+   * Returns the source address of the route to `targets`. If that is itself one of the targets, it may
+   * be a virtual IP, so the primary address of its network is returned instead.
+   */
+  async findSource(targets: readonly Address[], advertised: Bytes): Promise<Bytes | undefined> {
+    const source = await findSourceAddress(targets, this.#routes);
+    if (source === undefined || !targets.some(({ ip }) => isSameIp(ip, source))) return source;
+    return choosePrimaryIp(source, advertised, this.#routes.hostSubnets());
   }
 
   #mayReplace({ mayReselect, peers, state }: AddressSituation): boolean {

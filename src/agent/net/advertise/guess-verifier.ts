@@ -9,7 +9,7 @@ import { balancerTagName, type Member } from "../../../base/cluster/member.js";
 import type { Bytes, Millis } from "../../../base/units.js";
 import type { ReturnPath } from "../../../swim/extensions/address-change/return-path-probe.js";
 import { countAcks, judgeGuess, type ReturnPathEvidence } from "./guess-verdict.js";
-import { findRoutes, type RouteFinder } from "./source-address.js";
+import { findRoutes, isLocalRoute, type RouteFinder } from "./source-address.js";
 
 /** Number of probes of each return path in one verification. */
 const probeCount = 6;
@@ -123,7 +123,11 @@ export class GuessVerifier {
     const balancers = peers.filter(({ tags }) => tags.has(balancerTagName));
     const sample = [...balancers, ...peers].slice(0, maxTargets).map(({ address }) => address);
     const targets = dedupe([...contacts, ...sample], formatAddress).slice(0, maxTargets);
-    return (await findRoutes(targets, routes)).map(({ source, to }) => ({
+    // A contact may be a virtual IP that has since moved to this host, and our own acks prove nothing.
+    const remoteRoutes = (await findRoutes(targets, routes)).filter(
+      (route) => !isLocalRoute(route),
+    );
+    return remoteRoutes.map(({ source, to }) => ({
       target: to,
       source,
       isContact: includesAddress(contacts, to),

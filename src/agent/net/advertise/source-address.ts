@@ -90,6 +90,11 @@ export async function findRoutes(
   return routes.flatMap(({ source, to }) => (source && isRoutableIp(source) ? { source, to } : []));
 }
 
+/** Whether the destination is the route's own source, and so an address that the host has now. */
+export function isLocalRoute({ source, to }: Route): boolean {
+  return isSameIp(source, to.ip);
+}
+
 /** Returns the destinations of `routes` that accept a connection. */
 export async function findListeningTargets(
   routes: readonly Route[],

@@ -9,6 +9,13 @@ import {
 import { getErrorMessage, OperatorError, runIgnoringOperatorError } from "../../../base/errors.js";
 import type { Bytes } from "../../../base/units.js";
 
+/** An address of this host, with its prefix length. */
+export interface HostSubnet extends IpRange {
+  /** The interface, without the label of an alias such as `eth0:1`. */
+  readonly interfaceName: string;
+  readonly isLoopback: boolean;
+}
+
 /**
  * Returns the addresses of a network interface. Throws {@link OperatorError} if it does not exist.
  */
@@ -41,16 +48,20 @@ export function getHostAddresses(): readonly Bytes[] {
 }
 
 /**
- * Like {@link getHostAddresses}, but includes the prefix lengths, and returns an empty list if the
- * addresses cannot be read.
+ * Like {@link getHostAddresses}, but includes the prefix lengths and interfaces, and returns an empty
+ * list if the addresses cannot be read.
  */
-export function getHostSubnets(): readonly IpRange[] {
-  const infos = Object.values(runIgnoringOperatorError(readInterfaces) ?? {}).flat();
-  return infos.flatMap((info) =>
-    parseInterfaceIps(info && [info]).map((ip) => ({
-      ip,
-      bits: Number(info?.cidr?.split("/")[1] ?? 8 * ip.length),
-    })),
+export function getHostSubnets(): readonly HostSubnet[] {
+  const interfaces = Object.entries(runIgnoringOperatorError(readInterfaces) ?? {});
+  return interfaces.flatMap(([label, infos = []]) =>
+    infos.flatMap((info) =>
+      parseInterfaceIps([info]).map((ip) => ({
+        ip,
+        bits: Number(info.cidr?.split("/")[1] ?? 8 * ip.length),
+        interfaceName: label.replace(/:.*$/, ""),
+        isLoopback: info.internal,
+      })),
+    ),
   );
 }
 

@@ -5,7 +5,7 @@ import {
 } from "../../../../../src/agent/net/advertise/address-monitor.js";
 import { type Address, formatAddress, formatIp } from "../../../../../src/base/cluster/address.js";
 import { parseIpRange } from "../../../../../src/base/cluster/ip-ranges.js";
-import type { Member } from "../../../../../src/base/cluster/member.js";
+import { balancerTagName, type Member } from "../../../../../src/base/cluster/member.js";
 import { OperatorError } from "../../../../../src/base/errors.js";
 import { parseTestIp } from "../../../../support/agent/loopback-member.js";
 import { address } from "../../../../support/cluster/swim-host.js";
@@ -17,6 +17,8 @@ interface Host {
   readonly addresses: readonly string[];
   /** The prefix lengths that differ from 24. */
   readonly prefixes?: Readonly<Record<string, number>>;
+  /** The interfaces of the addresses. Any other address has an interface of its own. */
+  readonly interfaces?: Readonly<Record<string, string>>;
   /** Overrides the source address of all routes. */
   readonly source?: string;
   /** The source addresses of the routes to specific destinations. */
@@ -28,6 +30,8 @@ interface Host {
   /** Overrides the source address of those acks. */
   readonly ackSource?: string;
   readonly peers?: Readonly<Record<string, Member["status"]>>;
+  /** The peer that is a load balancer. */
+  readonly balancer?: string;
   readonly seeds?: readonly string[];
   readonly plan?: Partial<AddressMonitorDeps["plan"]>;
 }
@@ -68,7 +72,10 @@ class Harness {
         member: (name) => member(name, name, "alive"),
         members: () => [
           this.#self,
-          ...Object.entries(this.host.peers ?? {}).map(([at, status]) => member(at, at, status)),
+          ...Object.entries(this.host.peers ?? {}).map(([at, status]) => ({
+            ...member(at, at, status),
+            tags: new Map(at === this.host.balancer ? [[balancerTagName, "1"]] : []),
+          })),
         ],
       },
       probe: async ({ replyTo, target }) => {
@@ -95,7 +102,11 @@ class Harness {
           return this.host.addresses.map(parseTestIp);
         },
         hostSubnets: () =>
-          this.host.addresses.map((ip) => parseIpRange(`${ip}/${this.host.prefixes?.[ip] ?? 24}`)),
+          this.host.addresses.map((ip) => ({
+            ...parseIpRange(`${ip}/${this.host.prefixes?.[ip] ?? 24}`),
+            interfaceName: this.host.interfaces?.[ip] ?? ip,
+            isLoopback: false,
+          })),
         resolveSeeds: async (seeds) => seeds.map(address),
         getSourceAddress: async (to) => {
           const { addresses, routes, source } = this.host;
@@ -406,6 +417,59 @@ test.for(["10.0.0.1", "10.5.0.2"])(
   },
 );
 
+describe("an address that the host receives after the start", () => {
+  const [guess, other, late] = ["10.0.0.1", "10.9.0.1", "192.0.2.100"];
+  const target = `${late}:7946`;
+
+  /** Adds the late address to an interface. The agent then reaches itself there. */
+  function receiveAddress(interfaceName: string, host: Partial<Host>): Harness {
+    const harness = new Harness({ addresses: [guess, other], ...host });
+    harness.host = {
+      ...harness.host,
+      addresses: [guess, other, late],
+      interfaces: { [guess]: "eth0", [other]: "eth1", [late]: interfaceName },
+      routes: { [target]: late },
+      reachable: [target],
+      acks: { [target]: [late] },
+    };
+    return harness;
+  }
+
+  describe.for([
+    ["beside the guess", "eth0", []],
+    ["beside another address", "eth1", [`${other}:7946`]],
+    ["alone on its interface", "eth2", [target]],
+  ] as const)("%s", ([, interfaceName, moves]) => {
+    test.for([
+      ["a seed", [target]],
+      ["the target of a join", []],
+    ] as const)("selects the interface's primary address as %s", async ([, seeds]) => {
+      const harness = receiveAddress(interfaceName, { seeds });
+      await harness.monitor.prepareJoin([address(target)]);
+      expect([harness.advertised, harness.probes]).toEqual([moves, 0]);
+    });
+
+    test("selects the interface's primary address in a poll", async () => {
+      const harness = receiveAddress(interfaceName, { seeds: [target] });
+      await harness.poll(30);
+      expect(harness.advertised).toEqual(moves);
+    });
+  });
+
+  test("is not advertised if it is the virtual IP of a peer that has failed", async () => {
+    const harness = receiveAddress("eth0", { peers: { [target]: "failed" } });
+    await harness.poll(30);
+    expect(harness.advertised).toEqual([]);
+  });
+
+  test("is not verified by the agent's own acks", async () => {
+    const harness = receiveAddress("eth0", {});
+    harness.monitor.onContact(address(target));
+    await settle();
+    expect(harness.advertised).toEqual([]);
+  });
+});
+
 describe("a guessed address on a host with two networks", () => {
   const [guess, other, peer] = ["10.0.0.1", "10.9.0.1", "10.9.0.5:7946"];
   const alone: Host = {
@@ -469,6 +533,20 @@ describe("a guessed address on a host with two networks", () => {
     const harness = new Harness({ ...alone, source: other, acks });
     harness.monitor.onContact(address(first));
     expect(await contact(harness)).toEqual([`${other}:7946`]);
+  });
+
+  test("is verified with the balancer, even if more peers precede it than are probed", async () => {
+    const webs = Array.from({ length: 12 }, (_, index) => `10.9.0.${10 + index}:7946`);
+    const harness = new Harness({
+      addresses: [guess, other],
+      source: other,
+      peers: Object.fromEntries([...webs, peer].map((at) => [at, "alive"])),
+      balancer: peer,
+      acks: { ...Object.fromEntries(webs.map((at) => [at, [guess, other]])), [peer]: [other] },
+    });
+    harness.monitor.onUnackedProbe();
+    await settle();
+    expect(harness.advertised).toEqual([`${other}:7946`]);
   });
 
   test("is not confirmed by an ack during the verification", async () => {
