@@ -49,12 +49,16 @@ export function mergeRemoteState(
  * so its leave is skipped. Serf marks it as leaving, and the member cannot refute that because it
  * never receives the intent. If SWIM suspects the member, the outcome of the suspicion decides
  * ({@link Membership.setPendingLeave}).
+ *
+ * A leave that we already know is skipped too. Serf raises the member's time with every push/pull,
+ * so peers whose clock is ahead ignore a later `force-leave` as stale.
  */
 function applyIntents(ctx: SerfContext, now: Instant, remote: SerfPushPull): void {
   const { config, membership, swim } = ctx;
   const self = config.name;
   const left = new Set(remote.leftMembers.filter((node) => !hasRejoined(ctx, node)));
   for (const node of left) {
+    if (membership.left.has(node) || membership.leaving.has(node)) continue;
     const localLtime = membership.statusLtime(node);
     const ltime = inferLeaveLtime(remote.statusLtimes.get(node) ?? 0, localLtime);
     const peer = node === self ? undefined : swim.members.get(node);

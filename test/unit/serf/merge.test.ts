@@ -113,6 +113,25 @@ test("marks a failed member as left if a peer reports that it left", () => {
   expect(local.node.view).toMatchObject({ a: "left" });
 });
 
+test.for([
+  { status: "left", remoteLtime: 6 },
+  { status: "leaving", remoteLtime: 6 },
+  // Serf raises the time with every push/pull.
+  { status: "left", remoteLtime: 40 },
+])(
+  "keeps the time of a member that is $status if a peer reports its leave at $remoteLtime",
+  ({ status, remoteLtime }) => {
+    const local = new SerfHarness();
+    local.receiveAlive("a", 2);
+    local.receiveSerf({ kind: "leave", ltime: 6, node: "a", prune: false });
+    if (status === "left") local.receiveDead("a");
+    const statusLtimes = new Map([["a", remoteLtime]]);
+    local.pushPull(remoteState({ ltime: remoteLtime + 1, statusLtimes, leftMembers: ["a"] }));
+    expect(local.node.view).toMatchObject({ a: status });
+    expect(local.pushPull(remoteState()).statusLtimes.get("a")).toBe(6);
+  },
+);
+
 test("changes a leaving member back to alive only if a peer reports a later status time", () => {
   const local = new SerfHarness();
   local.receiveAlive("a", 2);

@@ -137,7 +137,7 @@ class Throwing extends Serf {
 class GoingSilent extends Serf {
   override drain(): SerfOutput[] {
     const outputs = super.drain();
-    if (this.stats().memberTime <= 4) return outputs;
+    if (this.stats().memberTime <= 3) return outputs;
     return outputs.filter(({ kind }) => kind !== "packet" && kind !== "write");
   }
 }
