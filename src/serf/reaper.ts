@@ -41,13 +41,22 @@ function resendLeaveIntent(
 }
 
 /**
- * Tries to reconnect to a random member that has failed, or that asked for it when it left. The attempt
- * is throttled so that the cluster as a whole tries each of them about once per interval.
+ * Looks for the members that have failed, and for those that asked for it when they left. The two kinds
+ * are drawn separately, because the members of a scale-in would otherwise take most of the attempts
+ * that heal a partition.
  */
 function reconnect(ctx: SerfContext, now: Instant): void {
+  const { membership } = ctx;
+  for (const departed of [membership.failed, membership.left]) {
+    const names = [...departed.keys()];
+    const targets = names.flatMap((name) => membership.getReconnectTarget(now, name) ?? []);
+    reconnectToRandomMember(ctx, now, targets);
+  }
+}
+
+/** The attempt is throttled so that the cluster as a whole tries each target about once per interval. */
+function reconnectToRandomMember(ctx: SerfContext, now: Instant, targets: readonly Member[]): void {
   const { log, membership, random } = ctx;
-  const departed = [...membership.failed.keys(), ...membership.left.keys()];
-  const targets = departed.flatMap((name) => membership.getReconnectTarget(now, name) ?? []);
   if (targets.length === 0) return;
   if (random.next() > targets.length / Math.max(1, membership.activeCount)) {
     log.debug({ failed: targets.length }, "forgoing reconnect for random throttling");

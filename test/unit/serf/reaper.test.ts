@@ -64,6 +64,28 @@ test.for([
   },
 );
 
+test.for([
+  { here: 1, chance: 0.99, tried: ["failed", "left"] },
+  { here: 10, chance: 0.5, tried: ["left"] },
+])(
+  "tries $tried members separately after a scale-in, with $here active members and a random draw of $chance",
+  ({ tried, ...options }) => {
+    const { log, membership, runUntil } = setupReaper({ ...options, failed: 1 });
+    for (let index = 0; index < 50; index += 1) {
+      const worker = createSwimPeer(`worker${index}`, { host: 100 + index });
+      const intent = { kind: "leave", ltime: 3, node: worker.name, prune: false, reconnect: true };
+      membership.handleJoin(0, worker);
+      membership.handleLeaveIntent(0, intent, true);
+      membership.handleLeave(0, worker, "leave");
+    }
+    runUntil(seconds(30));
+    const names = log
+      .messagesAt("info")
+      .flatMap((line) => /reconnect to (\S+)/.exec(line)?.[1] ?? []);
+    expect(names.map((name) => membership.get(name).status)).toEqual(tried);
+  },
+);
+
 test("retries a failed member every 30 s until it is reaped after 24 h", () => {
   const { membership, reconnects, runUntil } = setupReaper({ failed: 1 });
   runUntil(seconds(90));
