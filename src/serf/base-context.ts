@@ -58,6 +58,8 @@ export class LocalNodeState {
   tags: ReadonlyMap<string, string>;
   /** Whether the node has tried to join a cluster, or to rejoin one, and has not succeeded yet. */
   isSeekingCluster = false;
+  /** The members in the snapshot at start-up that have since been seen to leave. */
+  readonly retiredPeers = new Set<string>();
   remoteFilter: RemoteFilter = acceptAll;
   /** The seed joiner, once it has been started. */
   seeds: { onMembersChanged(now: Instant): void } | undefined;

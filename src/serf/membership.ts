@@ -296,8 +296,11 @@ export class Membership {
    * force-leave changed its status.
    */
   #markLeft(now: Instant, record: MembershipRecord, forced = false): void {
+    const { config, localState, memberEvents } = this.#ctx;
+    const { name } = record.member;
+    if (config.snapshot?.alive.has(name) === true) localState.retiredPeers.add(name);
     this.#setStatus(record, "left");
-    this.#ctx.memberEvents.handle(now, { kind: "member-leave", member: record.member, forced });
+    memberEvents.handle(now, { kind: "member-leave", member: record.member, forced });
   }
 
   /**

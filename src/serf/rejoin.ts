@@ -10,7 +10,8 @@ type KnownNode = { readonly name: string; readonly address: Address };
  *
  * Serf tries each member once. We retry after every reconnect interval while the node is alone.
  * Members that never reappear are retried like failed members, because they may be on the other
- * side of a partition that began while we were down.
+ * side of a partition that began while we were down. A member that is seen to leave is not retried,
+ * even after it has been pruned, because its host may be reused in another cluster.
  */
 export function startRejoin(ctx: SerfContext, startedAt: Instant): void {
   const { config, log, membership, localState, random, isActive, swim, timers } = ctx;
@@ -29,8 +30,12 @@ export function startRejoin(ctx: SerfContext, startedAt: Instant): void {
   ctx.firstAttempts.expect("snapshot");
   tryAll(startedAt);
 
+  function listTargets(): KnownNode[] {
+    return targets.filter(({ name }) => !localState.retiredPeers.has(name));
+  }
+
   function tryAll(now: Instant): void {
-    const order = [...targets];
+    const order = listTargets();
     shuffle(random, order);
     tryNext(now, order);
   }
@@ -63,7 +68,7 @@ export function startRejoin(ctx: SerfContext, startedAt: Instant): void {
    */
   function tryMissing(now: Instant): void {
     const isExpired = now - startedAt > config.reconnectTimeout;
-    const missing = isExpired ? [] : targets.filter(({ name }) => !membership.get(name));
+    const missing = isExpired ? [] : listTargets().filter(({ name }) => !membership.get(name));
     const target = missing[randomIntBelow(random, Math.max(1, missing.length))];
     const probability = missing.length / Math.max(1, membership.activeCount);
     if (target === undefined || random.next() > probability) scheduleRetry(now);
