@@ -428,3 +428,18 @@ test.for([
     expect(fixture.events).toEqual(["member-join x", event]);
   },
 );
+
+test("a request to reconnect does not apply to a leave after the member has rejoined", () => {
+  const fixture = new Fixture();
+  const { membership } = fixture;
+  const intent = { kind: "leave", ltime: 3, node: "x", prune: false, reconnect: true };
+  fixture.join(0, "x");
+  membership.handleLeaveIntent(1, intent, true);
+  fixture.markDead(1, "x", "leave");
+  expect(membership.getReconnectTarget(2, "x")?.name).toBe("x");
+  fixture.join(3, "x");
+  // The intent of this leave is lost, so only SWIM reports it.
+  fixture.markDead(4, "x", "leave");
+  expect(fixture.status("x")).toBe("left");
+  expect(membership.getReconnectTarget(5, "x")).toBeUndefined();
+});
