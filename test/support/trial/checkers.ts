@@ -77,12 +77,14 @@ export interface ClusterTotals {
   readonly names: number;
   /** Number of user events and queries ever sent, including Serf's internal ones. */
   readonly messages: number;
+  /** Number of members that a load balancer watches, if the cluster has one. */
+  readonly watched?: number;
 }
 
 /** Checks that tables and queues stay proportional to the number of names and messages. */
 export function checkBounds(
   { name, serf }: CheckedProcess,
-  { messages, names }: ClusterTotals,
+  { messages, names, watched = 0 }: ClusterTotals,
 ): void {
   const { eventQueue, members, queryQueue } = serf.stats();
   const check = (label: string, count: number, limit: number): void => {
@@ -96,8 +98,8 @@ export function checkBounds(
   check("queued events", eventQueue, messages);
   check("queued queries", queryQueue, messages + names);
   const counts = serf.resourceCounts();
-  // Acks awaited for the probe, for relayed pings and for name probes.
-  check("pendingAcks", counts.pendingAcks, 44 + 4 * names);
+  // Acks awaited for the probe, for relayed pings, for name probes and from watched members.
+  check("pendingAcks", counts.pendingAcks, 44 + 4 * names + 12 * watched);
   // Two per address change verification, two for each of 16 name conflict checks, and a few for the
   // local name.
   check("questions", counts.questions, 36 + 2 * names);

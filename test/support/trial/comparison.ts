@@ -12,6 +12,9 @@ const withoutExtensions = {
   immediateEvents: false,
   verifyAddressChanges: false,
   verifyRejoins: false,
+  requestsReconnect: false,
+  watchPings: false,
+  watchConnections: false,
   gossipExtensions: noGossipExtensions,
 } satisfies SimNodeConfig;
 

@@ -1,4 +1,5 @@
-import type { Instant } from "../../../src/base/units.js";
+import type { Instant, Millis } from "../../../src/base/units.js";
+import type { LeaveKind } from "../../../src/serf/snapshot/snapshot-recorder.js";
 import type { NetworkFault } from "../../../src/sim/engine/network.js";
 import type { DiskStateAfterCrash } from "../../../src/sim/engine/virtual-disk.js";
 
@@ -8,7 +9,8 @@ export type RestartMode = "never" | "same" | "elsewhere";
 /** A fault that affects one process. With `hostEnds`, peers do not see their connections reset. */
 type ProcessFault = (
   | Readonly<{ kind: "crash"; disk: DiskStateAfterCrash; hostEnds: boolean; comeback: RestartMode }>
-  | Readonly<{ kind: "leave"; comeback: RestartMode }>
+  /** An agent leaves for a `restart` on SIGTERM. The default is `permanent`, as with `gossipd leave`. */
+  | Readonly<{ kind: "leave"; comeback: RestartMode; leaveKind?: LeaveKind }>
   /** The event loop is paused: nothing is read and no timers run, but the kernel buffers input. */
   | Readonly<{ kind: "pause" }>
   /** The process neither sends nor handles messages, but its timers run. */
@@ -44,6 +46,18 @@ export type TrialStep = Fault & {
   readonly end: Instant;
 };
 
+/** Something that happens to the cluster once it has converged. See {@link OperationRunner}. */
+export type Operation =
+  /** Adds `count` workers without seeds, and stops them with SIGTERM. */
+  | Readonly<{ kind: "scale-in"; count: number }>
+  /** Separates `nodes` from the others, until only the periodic reconnect can reunite them. */
+  | Readonly<{ kind: "long-partition"; nodes: readonly number[] }>
+  /**
+   * Stops `target`, or else a new worker, with SIGTERM. After `delay`, a member runs `force-leave`,
+   * and the host is reused in a second cluster.
+   */
+  | Readonly<{ kind: "retire"; target?: number; delay: Millis; prune: boolean }>;
+
 /** Returns the nodes that `step` affects while it lasts. */
 export function getAffectedNodes(step: TrialStep): readonly number[] {
   if ("from" in step) return [...new Set([...step.from, ...step.to])];
@@ -51,11 +65,16 @@ export function getAffectedNodes(step: TrialStep): readonly number[] {
 }
 
 /** Formats a step as one line, for the trace and failure reports. */
-export function describeStep({ begin, end, kind, ...details }: TrialStep): string {
+export function describeStep({ begin, end, ...details }: TrialStep): string {
   const time = (at: Instant): string => `${(at / 1_000).toFixed(1)}s`;
   const span = end === begin ? time(begin) : `${time(begin)} to ${time(end)}`;
+  return `${span}: ${describeFields(details)}`;
+}
+
+/** Formats an operation, or a step without its times. */
+export function describeFields({ kind, ...details }: Fault | Operation): string {
   const fields = Object.entries(details).map(([key, value]) => `${key} ${formatField(key, value)}`);
-  return `${span}: ${[kind, ...fields].join(", ")}`;
+  return [kind, ...fields].join(", ");
 }
 
 /** Formats a step field, converting node indices to names (0 becomes n1). */

@@ -182,7 +182,7 @@ function getQuietPeriod(timing: TimingProfile): Millis {
 }
 
 /** Tracks which nodes have active faults and when their last fault ended. */
-class FaultTracker {
+export class FaultTracker {
   /** For each node, the number of active faults and the time at which the last one ended. */
   readonly #active = new Map<number, number>();
   readonly #endedAt = new Map<number, Instant>();

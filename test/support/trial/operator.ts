@@ -3,6 +3,7 @@ import type { RandomSource } from "../../../src/base/random.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../../src/base/units.js";
 import type { KeyChangeOperation } from "../../../src/serf/queries/key-query-handler.js";
 import { createDefaultQueryParams } from "../../../src/serf/queries/query-manager.js";
+import type { LeaveKind } from "../../../src/serf/snapshot/snapshot-recorder.js";
 import type { ClusterSimulator, SimNode } from "../../../src/sim/engine/cluster-simulator.js";
 import type { SimProcess } from "../../../src/sim/engine/sim-process.js";
 import type { JoinResult } from "../../../src/swim/join.js";
@@ -71,13 +72,13 @@ export class Operator {
     if (introduced || !remembers) this.#join(process);
   }
 
-  leave(node: SimNode): void {
+  leave(node: SimNode, kind?: LeaveKind): void {
     const { process } = node;
     if (process?.isRunning !== true || this.leaving.has(process)) return;
     this.leaving.add(process);
     // Stop the process only after its remaining outputs have been sent.
     const end = () => this.#world.at(this.#world.now, () => this.#world.crash(node));
-    this.#runCommand(process, "leave", (now, done) => process.serf.leave(now, done), end);
+    this.#runCommand(process, "leave", (now, done) => process.serf.leave(now, done, kind), end);
   }
 
   /** Runs a cluster-wide key operation on `process`. */

@@ -3,7 +3,15 @@ import { type Millis, seconds } from "../../../src/base/units.js";
 import { serfDefaults } from "../../../src/serf/config.js";
 import { defaultNetworkConditions } from "../../../src/sim/engine/network.js";
 import type { Fault, TrialStep } from "./faults.js";
-import { drawFault, drawNode, pick, randomBool, splitNodes, type TrialPlan } from "./plan.js";
+import {
+  drawFault,
+  drawNode,
+  pick,
+  randomBool,
+  splitNodes,
+  type TrialPlan,
+  withOperations,
+} from "./plan.js";
 
 /** Time for the cluster to form before the first fault. */
 const warmUpTime: Millis = seconds(15);
@@ -33,7 +41,7 @@ export function generateOutagePlan(seed: number): TrialPlan {
   steps.push(drawStep(random, { kind: "crash", node, hostEnds, disk: "kept", comeback: "never" }));
   const { coalescePeriod, eventBuffer, reconnectTimeout, tombstoneTimeout, userCoalescePeriod } =
     serfDefaults;
-  return {
+  return withOperations({
     seed,
     comparesExtensions: true,
     profile: "lan",
@@ -48,13 +56,10 @@ export function generateOutagePlan(seed: number): TrialPlan {
       refusals: true,
       isolation: true,
     },
-    nodes: Array.from({ length: size }, () => ({
-      ...drawNode(random, 0),
-      seedless: randomBool(random, 0.3),
-    })),
+    nodes: Array.from({ length: size }, () => drawNode(random, 0)),
     trouble: Math.max(...steps.map(({ end }) => end)),
     steps,
-  };
+  });
 }
 
 function drawStep(random: RandomSource, fault: Fault): TrialStep {

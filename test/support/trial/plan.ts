@@ -2,7 +2,7 @@ import { type RandomSource, randomIntBelow, SeededRandom } from "../../../src/ba
 import { hours, type Instant, type Millis, seconds } from "../../../src/base/units.js";
 import type { AffectedLinks, NetworkConditions } from "../../../src/sim/engine/network.js";
 import type { DiskStateAfterCrash } from "../../../src/sim/engine/virtual-disk.js";
-import type { Fault, TrialStep } from "./faults.js";
+import type { Fault, Operation, TrialStep } from "./faults.js";
 
 /** Everything that determines a simulation run. Plans are saved as JSON fixtures. */
 export interface TrialPlan {
@@ -17,12 +17,14 @@ export interface TrialPlan {
   /** Duration of the fault phase, from the start until all faults heal. */
   readonly trouble: Millis;
   readonly steps: readonly TrialStep[];
+  /** What happens, in order, after the cluster has recovered from the steps. */
+  readonly operations?: readonly Operation[];
 }
 
 /** Settings shared by all members. Older saved plans lack the failure detector extensions. */
 type Settings = ReturnType<typeof drawSettings> & Partial<ReturnType<typeof drawExtensions>>;
 
-interface NodePlan {
+export interface NodePlan {
   readonly startAt: Instant;
   readonly snapshot: boolean;
   /** Whether the node rejoins from its snapshot even after a leave. */
@@ -31,6 +33,8 @@ interface NodePlan {
   readonly introduced: boolean;
   /** If true, the operator joins the node only on its first start. */
   readonly seedless?: boolean;
+  /** Whether the node watches the other members, as a load balancer watches its servers. */
+  readonly isBalancer?: boolean;
   /** Clock speed relative to virtual time; 1 means no drift. */
   readonly rate: number;
   /** Clock reading at the start of the simulation. */
@@ -70,6 +74,9 @@ const largeClusterOdds = 40;
 /** One in this many of the other seeds has a long fault phase, to expose slow effects. */
 const longRunOdds = 12;
 
+/** The probability that a plan has operations, which take several minutes of virtual time. */
+const operationsProbability = 0.2;
+
 /**
  * Generates the plan for a seed. Each seed enables its own subset of step kinds, so that those
  * occur often (swarm testing).
@@ -86,7 +93,7 @@ export function generatePlan(seed: number): TrialPlan {
     .filter((kind) => encrypted || !onlyEncrypted.has(kind));
   const count = kinds.length === 0 ? 0 : 1 + randomIntBelow(random, long ? 20 : 12);
   const drift = randomBool(random, 0.3) ? pick(random, [0.01, 0.01, 0.1]) : 0;
-  return {
+  const plan: TrialPlan = {
     seed,
     profile: pick(random, ["lan", "lan", "lan", "local", "local", "wan"]),
     encrypted,
@@ -107,6 +114,30 @@ export function generatePlan(seed: number): TrialPlan {
       return { ...drawFault(stepRandom, kind, index, size), begin, end };
     }),
   };
+  return large ? plan : withOperations(plan);
+}
+
+/** Adds operations to some plans. They rely on departed members not being reaped meanwhile. */
+export function withOperations(plan: TrialPlan): TrialPlan {
+  const random = new SeededRandom(plan.seed, 0x09e);
+  const { reconnectTimeout, tombstoneTimeout } = plan.settings;
+  const reapsEarly = Math.min(reconnectTimeout, tombstoneTimeout) < hours(1);
+  if (reapsEarly || !randomBool(random, operationsProbability)) return plan;
+  const size = plan.nodes.length;
+  const scaleInAndPartition: Operation[] = [
+    { kind: "scale-in", count: 10 + randomIntBelow(random, 30) },
+    { kind: "long-partition", nodes: splitNodes(random, size)[0] },
+  ];
+  const retirements = Array.from(
+    { length: 1 + randomIntBelow(random, 2) },
+    (): Operation => ({
+      kind: "retire",
+      ...(randomBool(random, 0.4) && { target: randomIntBelow(random, size) }),
+      delay: randomIntBelow(random, seconds(90)),
+      prune: randomBool(random, 0.4),
+    }),
+  );
+  return { ...plan, operations: randomBool(random, 0.5) ? scaleInAndPartition : retirements };
 }
 
 /**
@@ -142,6 +173,8 @@ export function drawNode(random: RandomSource, drift: number): NodePlan {
     snapshot: randomBool(random, 0.5),
     rejoins: randomBool(random, 0.5),
     introduced: randomBool(random, 0.7),
+    seedless: randomBool(random, 0.3),
+    isBalancer: randomBool(random, 0.05),
     rate: drift > 0 ? 1 - drift + 2 * drift * random.next() : 1,
     offset: drift > 0 ? randomIntBelow(random, 1_000_000) : 0,
   };
@@ -176,8 +209,10 @@ export function drawFault(random: RandomSource, kind: Kind, index: number, size:
       return { kind, node, value: `v${index}` };
     case "force-leave":
       return { kind, node, target: randomIntBelow(random, size), prune: randomBool(random, 0.3) };
-    case "leave":
-      return { kind, node, comeback: pick(random, restartModes) };
+    case "leave": {
+      const comeback = pick(random, restartModes);
+      return { kind, node, comeback, leaveKind: pick(random, ["restart", "restart", "permanent"]) };
+    }
     case "crash": {
       const comeback = pick(random, restartModes);
       const disk = pick<DiskStateAfterCrash>(random, ["kept", "torn", "lost"]);

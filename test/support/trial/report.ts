@@ -1,5 +1,5 @@
 import { runPlan } from "./comparison.js";
-import { describeStep } from "./faults.js";
+import { describeFields, describeStep } from "./faults.js";
 import type { TrialPlan } from "./plan.js";
 import type { TrialOutcome } from "./trial.js";
 
@@ -26,7 +26,7 @@ export function formatFailureReport(
   const indices = minimise([...plan.steps.keys()], stillFails);
   const minimal = withSteps(plan, indices);
   const outcome = runPlan(minimal);
-  const { conditions, encrypted, nodes, profile, settings } = plan;
+  const { conditions, encrypted, nodes, operations = [], profile, settings } = plan;
   const parameters = Object.entries({ ...conditions, ...settings }).map(
     ([name, value]) => `${name} ${value}`,
   );
@@ -35,6 +35,7 @@ export function formatFailureReport(
     `  ${nodes.length} members, ${profile}${encrypted ? ", encrypted" : ""}; ${parameters.join(", ")}`,
     `  of ${plan.steps.length} steps these ${indices.length} are enough:`,
     ...minimal.steps.map((step, index) => `  ${indices[index]}: ${describeStep(step)}`),
+    ...operations.map((operation) => `  then: ${describeFields(operation)}`),
     "  what happened last:",
     ...outcome.lines.slice(-shownLines).map((line) => `    ${line}`),
     `  again: npm run sim -- ${planArg} --steps ${indices.join(",") || "none"}`,

@@ -16,6 +16,7 @@ import {
   findUndrainedQueue,
 } from "./convergence.js";
 import {
+  describeFields,
   describeStep,
   getAffectedNodes,
   nodeName,
@@ -24,6 +25,8 @@ import {
 } from "./faults.js";
 import { InvariantMonitor } from "./invariant-monitor.js";
 import { KeyRotator } from "./key-rotation.js";
+import { getMemberConfig } from "./member-config.js";
+import { countAddedNames, OperationRunner } from "./operation-runner.js";
 import { Operator } from "./operator.js";
 import type { TrialPlan } from "./plan.js";
 import { type Revival, RevivalLog } from "./revival-log.js";
@@ -83,7 +86,7 @@ class Trial {
   constructor(plan: TrialPlan, createSerf: NodeStartOptions["createSerf"]) {
     this.#plan = plan;
     this.#createSerf = createSerf;
-    const { conditions, encrypted, profile, seed, settings, steps } = plan;
+    const { conditions, encrypted, operations = [], profile, seed, settings, steps } = plan;
     const timing = timingProfiles[profile];
     const config = { timing, ...settings };
     const world = new ClusterSimulator({ seed, conditions, config, history: this.#trace });
@@ -93,7 +96,9 @@ class Trial {
     // Each restart at a new address sends a few queries about where peers have that member on
     // record.
     const messages = 20 * (steps.length + plan.nodes.length) + countMessages(steps);
-    this.#monitor = new InvariantMonitor(world, timing, { names: plan.nodes.length, messages });
+    const names = plan.nodes.length + countAddedNames(operations);
+    const watched = plan.nodes.some(({ isBalancer }) => isBalancer) ? plan.nodes.length : 0;
+    this.#monitor = new InvariantMonitor(world, timing, { names, messages, watched });
     if (plan.comparesExtensions === true) this.#monitor.revivalLog = new RevivalLog(world);
     world.observer = this.#monitor;
   }
@@ -105,6 +110,7 @@ class Trial {
       this.#schedule();
       this.#runFaultPhase();
       healedAfter = this.#awaitConvergence();
+      this.#runOperations();
     } catch (error) {
       const rule = error instanceof Violation ? error.rule : "nothing throws";
       const stack = error instanceof Violation ? "" : `\n${(error as Error).stack ?? ""}`;
@@ -170,7 +176,7 @@ class Trial {
       case "crash":
         return [() => world.crash(node, step.disk, step.hostEnds), restart(step.comeback)];
       case "leave":
-        return [() => this.#operator.leave(node), restart(step.comeback)];
+        return [() => this.#operator.leave(node, step.leaveKind), restart(step.comeback)];
       case "pause":
         return [() => world.pause(node), () => world.resume(node)];
       case "block":
@@ -206,9 +212,17 @@ class Trial {
       elsewhere,
       clock: { offset, rate },
       createSerf: this.#createSerf,
-      config: { keyring: this.#keys?.createKeyring(node.index) },
+      config: {
+        ...getMemberConfig(plan),
+        ...this.#plan.settings,
+        keyring: this.#keys?.createKeyring(node.index),
+      },
       saveKeyring: (keys) => this.#keys?.save(node.index, keys),
     });
+    if (plan.isBalancer === true) {
+      const names = this.#plan.nodes.map((_, index) => nodeName(index));
+      process.dispatch((now) => process.serf.watchMembers(now, names, () => {}));
+    }
     if (plan.seedless === true && node.startCount > 1) return;
     this.#operator.onProcessStart(process, introduced);
   }
@@ -229,6 +243,32 @@ class Trial {
     for (const node of world.nodes) {
       world.resume(node);
       world.unblock(node);
+    }
+  }
+
+  #runOperations(): void {
+    const world = this.#world;
+    const { operations = [], profile, seed, settings } = this.#plan;
+    const runner = new OperationRunner({
+      world,
+      operator: this.#operator,
+      faults: this.#monitor.faults,
+      random: new SeededRandom(seed, 0xf004),
+      timing: timingProfiles[profile],
+      startWorker: (node) =>
+        world.start(node, {
+          createSerf: this.#createSerf,
+          config: {
+            ...getMemberConfig({ seedless: true, snapshot: false }),
+            ...settings,
+            keyring: this.#keys?.createKeyring(node.index),
+          },
+        }),
+    });
+    for (const operation of operations) {
+      this.#trace.line(world.now, `begins: ${describeFields(operation)}`);
+      runner.run(operation);
+      this.#awaitConvergence();
     }
   }
 

@@ -40,7 +40,7 @@ test.for(seeds(5))("the same seed produces the same trace digest (SEED=%i)", (se
 test("the fault plans generated from 1,000 random seeds match the recorded digest", () => {
   const history = new Trace();
   for (let seed = 0; seed < 1_000; seed += 1) history.line(0, JSON.stringify(generatePlan(seed)));
-  expect(history.digest).toBe("b7e60485701217d2");
+  expect(history.digest).toBe("6c7182937ff93dfb");
 });
 
 // Any change to the protocol's fault-free traffic changes this digest. Update it if the change is
