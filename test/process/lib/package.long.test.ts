@@ -41,7 +41,7 @@ afterAll(() => removeTempDir(tempRoot));
 
 test("the package contains only bundles, type declarations, handlers, docs and licences", () => {
   const allowedPaths =
-    /^(?:LICENSE|(?:README|CONTRIBUTING|SECURITY)\.md|package\.json|bin\/(?:gossipd\.js|package\.json)|handlers\/(?:lb\/|examples\/)?[\w-]+\.(?:sh|cfg|conf|json|md)|handlers\/lb\/services\/\w+\/[\w.-]+\.(?:sh|cfg|conf|json|yml|liquid)|docs\/(?:guides\/|reference\/)?[\w-]+\.md|docs\/images\/[\w-]+\.png|docker\/.+|dist\/bundle\/THIRD-PARTY\.txt|dist\/bundle\/(?:cli|lib)\/[\w.-]+\.c?js(?:\.map)?|dist\/bundle\/simulate\/worker\.js(?:\.map)?|dist\/bundle\/simulate-page\/page\.(?:css|js)|dist\/bundle\/page\/page\.html|dist\/bundle\/gossipd\.1|dist\/bundle\/(?:lib|base|observe)\/[\w-]+\.d\.c?ts)$/;
+    /^(?:LICENSE|(?:README|CHANGELOG|CONTRIBUTING|SECURITY)\.md|package\.json|bin\/(?:gossipd\.js|package\.json)|handlers\/(?:lb\/|examples\/)?[\w-]+\.(?:sh|cfg|conf|json|md)|handlers\/lb\/services\/\w+\/[\w.-]+\.(?:sh|cfg|conf|json|yml|liquid)|docs\/(?:guides\/|reference\/)?[\w-]+\.md|docs\/images\/[\w-]+\.png|docker\/.+|dist\/bundle\/THIRD-PARTY\.txt|dist\/bundle\/(?:cli|lib)\/[\w.-]+\.c?js(?:\.map)?|dist\/bundle\/simulate\/worker\.js(?:\.map)?|dist\/bundle\/simulate-page\/page\.(?:css|js)|dist\/bundle\/page\/page\.html|dist\/bundle\/gossipd\.1|dist\/bundle\/(?:lib|base|observe)\/[\w-]+\.d\.c?ts)$/;
   expect(files.filter((path) => !allowedPaths.test(path))).toEqual([]);
   expect(files).toEqual(
     expect.arrayContaining([
