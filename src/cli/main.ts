@@ -218,6 +218,11 @@ async function printError(error: unknown, command: CliCommand, terminal: Termina
 /** Returns advice on how to fix a flag error, or an empty string if there is none. */
 async function getFlagHint({ hint, unknownFlag }: FlagError, command: CliCommand): Promise<string> {
   if (unknownFlag === undefined) return hint ?? "";
+  if (command.name === "agent") {
+    const { supervisedAppFlags } = await import("./commands/agent.js");
+    if (supervisedAppFlags.some(({ flag }) => flag === unknownFlag))
+      return `-${unknownFlag} applies to an application that the agent starts. Use "gossipd run [options] -- APP".`;
+  }
   const { suggestFlag } = await import("./suggestions.js");
   const suggestion = suggestFlag(
     unknownFlag,

@@ -57,7 +57,7 @@ function describePositionals([first, ...rest]: readonly string[]): string[] {
   const shown = isKey ? "(hidden)" : quoteValue(first.replace(/=.+/s, "=..."));
   const others = rest.length === 0 ? "is" : `and ${pluralize(rest.length, "more argument")} are`;
   return [
-    `the argument ${shown} ${others} ignored; to pass several values, repeat the flag; to set a boolean flag, use -flag or -flag=false`,
+    `the argument ${shown} ${others} ignored; to start an application, use "gossipd run"; to pass several values, repeat the flag; to set a boolean flag, use -flag or -flag=false`,
   ];
 }
 

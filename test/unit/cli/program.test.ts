@@ -76,6 +76,11 @@ test.for([
   ["members -formt=json", "Did you mean -format?\n", "-format"],
   ["agent -config=x", "", undefined],
   ["agent -retryjoin=x", "Did you mean -retry-join?\n", "-retry-join"],
+  [
+    "agent -check-http=8080/",
+    '-check-http applies to an application that the agent starts. Use "gossipd run [options] -- APP".\n',
+    undefined,
+  ],
   ["tags -unset=x", "Did you mean -delete?\n", "-delete"],
   ["keys -uninstall=x", "Did you mean -remove?\n", "-remove"],
   ["members -o=json", "Did you mean -format?\n", "-format"],

@@ -234,6 +234,7 @@ test.for([
 
 test.for([
   [["10.0.0.2", "10.0.0.3"], 'the argument "10.0.0.2" and 1 more argument are ignored'],
+  [["./server"], 'to start an application, use "gossipd run"'],
   [[Buffer.alloc(16).toString("base64")], "the argument (hidden) is ignored"],
 ] as const)("warns about the positional arguments %j", ([positionals, expected]) => {
   expect(loadConfig({ flags: [], positionals, environment: {} }).mistakes).toEqual([
