@@ -75,7 +75,7 @@ const describers: {
     ),
   gone({ by, confirmations, node, state, why: reason }, self) {
     if (state === "left")
-      return describe("Members", "info", [toMemberLink(node), " left"], "Graceful leave");
+      return describe("Members", "info", [toMemberLink(node), " left"], "Announced leave");
     const failed = (...cause: SentencePart[]) =>
       describe("Members", "bad", [toMemberLink(node), " failed"], ...cause);
     if (reason === "refused") return failed("Connection refused; the agent is not running");

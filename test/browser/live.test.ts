@@ -94,7 +94,7 @@ test("the page shows joins, tag changes, graceful leaves and failures (with thei
 
   await web.cli(["leave"]);
   await waitForStatus(page, "web", "left");
-  await waitForTimeline(page, /web left.*Graceful leave/);
+  await waitForTimeline(page, /web left.*Announced leave/);
   expect(getPageViolations(page)).toEqual({ externalRequests: [], errors: [] });
 });
 

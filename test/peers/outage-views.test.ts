@@ -367,7 +367,7 @@ describe.skipIf(missingPrograms("haproxy", "socat", "chromium", "ip").length > 0
       const page = await site.page.textContent(".overview");
       for (const text of [doctor.stdout, page, site.balancer.combinedOutput])
         expect(text).not.toContain("without draining");
-      expect((await site.cli("why", "web1")).stdout).toContain("left the cluster gracefully");
+      expect((await site.cli("why", "web1")).stdout).toContain("web1 left the cluster.");
     });
 
     test("no view raises an alarm before the first server or during a rolling deploy", async () => {

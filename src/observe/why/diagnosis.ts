@@ -4,7 +4,7 @@ import type { IncidentEvidence } from "./evidence.js";
 
 /** The diagnosed cause of an incident. */
 type CauseName =
-  | "left" // The member left gracefully.
+  | "left" // The member announced its leave.
   | "restarted" // The agent restarted at the same address.
   | "moved" // The member's address changed.
   | "contested" // Two agents use the same name.

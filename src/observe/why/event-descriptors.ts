@@ -206,7 +206,7 @@ const descriptors: { readonly [K in AgentEvent["kind"]]: EventDescriptor<AgentEv
   },
   leaving: {
     fields: { node: text },
-    describe: ({ node }, fmt) => `${fmt.name(node)} started a graceful leave`,
+    describe: ({ node }, fmt) => `${fmt.name(node)} started to leave`,
   },
 };
 
@@ -278,7 +278,7 @@ function describeGone(
   fmt: ExplanationFormatter,
 ): string {
   const name = fmt.name(node);
-  if (state === "left") return `${name} left${by === node ? " gracefully" : ""}`;
+  if (state === "left") return `${name} left`;
   const confirmationNote =
     confirmations === 0 ? "" : ` (${pluralize(confirmations, "confirmation")})`;
   if (trigger === "told") return `${name} declared failed by ${fmt.name(by)}`;

@@ -89,7 +89,7 @@ const cases: readonly (readonly [AgentEvent, string])[] = [
   [{ ...gone, why: "refused" }, "web failed: Connection refused; the agent is not running"],
   [{ ...gone, why: "closed" }, "web failed: Connection closed; the agent stopped responding"],
   [{ ...gone, why: "told", by: "db" }, "web failed: Reported by db"],
-  [{ ...gone, state: "left" }, "web left: Graceful leave"],
+  [{ ...gone, state: "left" }, "web left: Announced leave"],
   [
     { kind: "appeared", node: "web", address: "10.0.0.2:7946", incarnation: 1 },
     "web joined: Address 10.0.0.2:7946",

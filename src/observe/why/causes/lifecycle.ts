@@ -141,7 +141,10 @@ export const diagnoseRestart: RejoinRule = (evidence, fmt, name, departure) => {
   return result("likely", `${reporters} saw it rejoin at ${fmt.clock(reappearances[0].at)}`);
 };
 
-/** Matches a graceful leave. */
+/**
+ * Matches a leave that the member announced. It is not called graceful, because `gossipd run` also
+ * leaves when its application crashes.
+ */
 export const diagnoseLeave: DiagnosisRule = (evidence, fmt, name) => {
   const { node } = evidence;
   const observedLeaves = evidence
@@ -154,10 +157,10 @@ export const diagnoseLeave: DiagnosisRule = (evidence, fmt, name) => {
   return {
     cause: "left",
     confidence: "certain",
-    summary: `${name} left the cluster gracefully.`,
+    summary: `${name} left the cluster.`,
     because: [
       observers.size === 0
-        ? `it began a graceful leave at ${fmt.clock(first.at)}`
+        ? `it began to leave at ${fmt.clock(first.at)}`
         : `${fmt.names(observers)} received its leave message at ${fmt.clock(first.at)}`,
     ],
   };

@@ -138,12 +138,14 @@ No response from: mute.
   test.for([
     ["ready", 9_000, /Cause: web left without draining.*Read the log of web/s],
     ["ready", 7_200_000, /Cause: web left without draining.*No incidents/s],
-    ["draining", 9_000, /Cause: web left the cluster gracefully/],
+    ["draining", 9_000, /Cause: web left the cluster\./],
   ])("explains a member that left with state=%s %d ms ago", async ([state, ago, text]) => {
     const cluster = await FakeCluster.create("a");
     cluster.agent.api.memberList.push(createMember("web", { status: "left", tags: { state } }));
     cluster.record("a", ago, { ...failureEvent("web", "web"), state: "left", why: "told" });
-    expect((await runCliCommand(cluster.agent, "why", "web")).stdout).toMatch(text);
+    const { stdout } = await runCliCommand(cluster.agent, "why", "web");
+    expect(stdout).toMatch(text);
+    expect(stdout).not.toContain("graceful");
   });
 
   test("abbreviates long reporter names in the timeline", async () => {
