@@ -44,6 +44,11 @@ export interface LiveServer {
    * because it lacks the service, one of its hosts or all of its current servers.
    */
   readonly isMissingInOldWorkers?: boolean;
+  /**
+   * True if the proxy may still have the server in rotation from before the balancer's restart, and the
+   * handlers have not finished adding it again.
+   */
+  readonly isAwaitingConfirmation?: boolean;
   /** True if the operator wrote the server's line inside the managed block. */
   readonly isStatic?: boolean;
   /** Number of idle keep-alive connections, or undefined if the proxy does not report it. */
@@ -174,6 +179,7 @@ const comparedFields = Object.keys({
   hasUncountedConnections: true,
   isOnlyInOldWorkers: true,
   isMissingInOldWorkers: true,
+  isAwaitingConfirmation: true,
   isStatic: true,
 } satisfies Record<
   Exclude<keyof LiveServer, "idle" | "unchangedFor">,

@@ -140,16 +140,24 @@ export class ServiceTracker {
     // may also be idle by design, so it changes neither the position nor the label of the others.
     const idle = this.#listNamedRoles().filter((role) => !known.includes(role));
     const roles = known.length > 0 ? [...known, ...idle] : [""];
+    const unconfirmedRoles = new Set(
+      (proxy?.servers ?? [])
+        .filter((server) => server.isAwaitingConfirmation && server.pool === pool.name)
+        .map((server) => getRole(wanted.get(getLiveServerKey(server))?.tags)),
+    );
     return roles.map((role) => {
       const servers = byRole.get(role) ?? [];
       const conditions = servers.map(({ condition }) => condition);
       const hasHadServer = this.#hasHadServer(pool.name, role) || crashed?.has(role) === true;
+      const state = judgeService(conditions, hasHadServer);
+      // After a restart, the handlers may remove one server before they have added the others again.
+      const isOutageUncertain = state === "down" && unconfirmedRoles.has(role);
       const hasLabel = known.length > 1 || idle.includes(role);
       return {
         pool: pool.name,
         role,
         label: tag && hasLabel ? formatServiceLabel(tag, role) : undefined,
-        state: isKnown ? judgeService(conditions, hasHadServer) : "unknown",
+        state: isKnown && !isOutageUncertain ? state : "unknown",
         inRotation: servers,
         undrained: crashed?.get(role),
         failedStarts: failedStarts.get(role)?.map(({ name }) => name) ?? [],

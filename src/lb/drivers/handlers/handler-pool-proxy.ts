@@ -93,6 +93,11 @@ export class HandlerPoolProxy {
   #listed: ReadonlyMap<string, MonitoredServer> = new Map();
   #listener: PoolListener | undefined;
   /**
+   * The keys of the servers that the proxy may have from before the start, until their joins have run or
+   * a handler has failed. Without saved servers, these are all servers of the first target.
+   */
+  #unconfirmed: ReadonlySet<string> = new Set();
+  /**
    * By key, the start of the first run for each departure, because any of its runs may reload the
    * proxy. Bounded by the number of listed servers.
    */
@@ -135,8 +140,10 @@ export class HandlerPoolProxy {
       this.#refresh(start);
       onProgress(run);
     };
+    const restored = savedServers.parse(this.#store.read(serversKey)) ?? [];
+    this.#unconfirmed = new Set(restored.map(getServerKey));
     this.#handlers.attach({
-      restored: savedServers.parse(this.#store.read(serversKey)) ?? [],
+      restored,
       selects: (tags) => matchesSelector(select, tags),
       excludes: (tags) =>
         !matchesSelector(
@@ -162,6 +169,8 @@ export class HandlerPoolProxy {
   setTarget(desired: DesiredState): void {
     const previous = this.#target;
     this.#target = indexPoolServers(desired, this.#pool.name);
+    if (previous === undefined && this.#unconfirmed.size === 0)
+      this.#unconfirmed = new Set(this.#target.keys());
     const servers = [...this.#target.values()].map(toTargetServer);
     const isInRotation = (key: string): boolean => this.#target?.get(key)?.admission === "ready";
     for (const key of this.#departures.keys()) if (isInRotation(key)) this.#departures.delete(key);
@@ -249,6 +258,7 @@ export class HandlerPoolProxy {
     if (this.#target === undefined) return;
     const before = this.#listed;
     this.#progress = this.#handlers.readProgress();
+    this.#updateUnconfirmed(this.#progress);
     const listed = new Map<string, MonitoredServer>();
     for (const server of this.#backgroundDrains.awaited) {
       const key = getServerKey(server);
@@ -272,6 +282,14 @@ export class HandlerPoolProxy {
     this.#oldWorkers.recordChange(removed, [...listed.values()], start);
   }
 
+  #updateUnconfirmed({ error, servers }: PoolProgress): void {
+    if (this.#unconfirmed.size === 0) return;
+    const joining = error === undefined ? servers.filter((it) => it.isJoinPending) : [];
+    this.#unconfirmed = new Set(
+      joining.map(getServerKey).filter((key) => this.#unconfirmed.has(key)),
+    );
+  }
+
   /** An unchanged server keeps its identity, which makes observations cheap to compare. */
   #toLiveServer(
     key: string,
@@ -281,11 +299,13 @@ export class HandlerPoolProxy {
   ): MonitoredServer {
     const weight = this.#target?.get(key)?.weight ?? defaultWeight;
     const isPortUnknown = !hasServicePort(this.#pool, tags);
+    const isAwaitingConfirmation = this.#unconfirmed.has(key);
     const known = this.#listed.get(key);
     const isUnchanged =
       known?.state === state &&
       known.weight === weight &&
       known.isPortUnknown === isPortUnknown &&
+      known.isAwaitingConfirmation === isAwaitingConfirmation &&
       known.hasUncountedConnections === hasUncountedConnections;
     if (isUnchanged) return known;
     return {
@@ -300,6 +320,7 @@ export class HandlerPoolProxy {
       inUse: 0,
       hasUncountedConnections,
       isPortUnknown,
+      isAwaitingConfirmation,
     };
   }
 

@@ -1,8 +1,9 @@
-import { expect, test, vi } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import type { PoolHandlers } from "../../../../src/base/cluster/pool-handlers.js";
 import { formatLbStatus } from "../../../../src/cli/lb/status-format.js";
 import { buildHandlerEnvironment } from "../../../../src/handlers/script/handler-input.js";
 import { addHandlerPool } from "../../../../src/lb/config/handler-pool-config.js";
+import { GenericOldWorkers } from "../../../../src/lb/drivers/command/old-workers.js";
 import { HandlerPoolProxy } from "../../../../src/lb/drivers/handlers/handler-pool-proxy.js";
 import { createHandlerPoolExecutor } from "../../../../src/lb/executor.js";
 import { toLbMember } from "../../../../src/lb/model/membership-view.js";
@@ -12,15 +13,19 @@ import { createView } from "../../../support/lb/policy.js";
 import { VirtualHost } from "../../../support/lb/virtual-host.js";
 import { createMember } from "../../../support/members.js";
 
-/** Starts a handler pool without scripts. */
-function startPool(selector = "role") {
+/** Starts a handler pool without scripts. `saved` are the servers from before a restart. */
+function startPool(selector = "role", saved?: readonly object[]) {
   const host = new VirtualHost();
   const lb = addHandlerPool(undefined, selector, "");
   const [config] = lb.balancers;
   let progress = { servers: [], isApplied: true, possiblyKept: [] };
   const attach = vi.fn();
   const handlers = { attach, setTarget() {}, retryNow: vi.fn(), readProgress: () => progress };
-  const stateStore = { read() {}, write() {}, flushSync() {} };
+  const stateStore = {
+    read: (key) => (key === "handler-servers" ? saved : undefined),
+    write() {},
+    flushSync() {},
+  };
   const proxy = new HandlerPoolProxy(config, config.proxy, handlers as PoolHandlers, {
     now: () => host.now(),
     stateStore,
@@ -38,10 +43,11 @@ function startPool(selector = "role") {
     const [controller] = attach.mock.lastCall;
     controller.onRunStart([]).onEnd({ summary: "ran update.sh", isOk: true });
   };
-  const reportPendingRun = () => {
-    progress = { ...progress, isApplied: false };
+  const reportProgress = (change) => {
+    progress = { ...progress, ...change };
     attach.mock.lastCall[0].onChange();
   };
+  const reportPendingRun = () => reportProgress({ isApplied: false });
   return {
     balancer,
     handlers,
@@ -49,6 +55,7 @@ function startPool(selector = "role") {
     log: host.log,
     proxy,
     reportPendingRun,
+    reportProgress,
     reportRun,
     setMembers,
   };
@@ -116,6 +123,44 @@ test("wakes the handlers after a pause, although the target has not changed", as
   expect(handlers.retryNow).not.toHaveBeenCalled();
   balancer.execute({ kind: "resume" });
   expect(handlers.retryNow).toHaveBeenCalledOnce();
+});
+
+describe("after a restart that removes a server in maintenance before it adds another", () => {
+  const tags = { role: "web" };
+  const web1 = { node: "web1", ip: "10.0.0.1", port: 7_946, tags };
+  const web2 = { node: "web2", ip: "10.0.0.2", port: 7_946, tags };
+  const list = (server, isJoinPending: boolean) => ({
+    ...server,
+    tags: new Map(Object.entries(tags)),
+    isJoinPending,
+  });
+  const added = { servers: [list(web1, false)], isApplied: true };
+  const outage = "pool has no server in rotation";
+
+  test.for([
+    ["a saved server is added", [web1, web2], added, []],
+    ["a server is added, and nothing was saved", undefined, added, []],
+    ["the server is new", [web2], added, [outage, "pool has a server in rotation again"]],
+    ["the handler fails", [web1, web2], { error: "exit status 1" }, [outage]],
+    ["the server is removed too", [web1, web2], { servers: [], isApplied: true }, [outage]],
+  ] as const)("logs an outage only if there may be one: %s", async ([, saved, end, expected]) => {
+    // The search for old workers reads /proc, which virtual time does not wait for.
+    const observe = vi.spyOn(GenericOldWorkers.prototype, "observe");
+    observe.mockResolvedValue({ servers: [], oldWorkers: 0 });
+    onTestFinished(() => observe.mockRestore());
+    const { host, log, reportProgress, setMembers } = startPool("role=web", saved);
+    reportProgress({ servers: [list(web1, true), list(web2, false)], isApplied: false });
+    await setMembers([
+      createMember("web1", { ip: web1.ip, tags }),
+      createMember("web2", { ip: web2.ip, tags: { ...tags, state: "maint" } }),
+    ]);
+    for (const progress of [{ servers: [list(web1, true)] }, end]) {
+      reportProgress(progress);
+      await host.advance(2_000);
+    }
+    const messages = log.lines.map(({ message }) => message);
+    expect(messages.filter((message) => message.startsWith("pool has"))).toEqual(expected);
+  });
 });
 
 const [api, web] = [{ role: "api" }, { role: "web" }];

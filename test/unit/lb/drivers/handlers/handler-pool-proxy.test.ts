@@ -71,7 +71,12 @@ test.for(seeds(2))(
       readProgress: () => ({ servers }),
     };
     const deps = { now: () => 0, stateStore: createMemoryStore() };
-    const open = () => new HandlerPoolProxy(config, config.proxy, handlers, deps);
+    const open = () => {
+      const proxy = new HandlerPoolProxy(config, config.proxy, handlers, deps);
+      // The servers of the first target differ from later ones until their joins have run.
+      proxy.setTarget({ pools: [] });
+      return proxy;
+    };
     const observe = (proxy: HandlerPoolProxy) => {
       proxy.setTarget({ pools: [{ name: config.pools[0].name, servers }] });
       return proxy.observe();
