@@ -94,6 +94,8 @@ export interface ApplicationStatus {
    * none.
    */
   readonly lastEnd: string | null;
+  /** Milliseconds since {@link lastEnd}. Undefined if there has been none, and for older agents. */
+  readonly lastEndAge?: number;
   /** Milliseconds until the next restart, or null unless the phase is `waiting`. */
   readonly nextStart: number | null;
   readonly checks: readonly ApplicationReadinessCheck[];

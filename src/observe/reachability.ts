@@ -3,6 +3,7 @@ import { getErrnoCode } from "../base/system-errors.js";
 
 export type PingOutcome = json.Infer<typeof pingOutcome>;
 export type Reachability = json.Infer<typeof reachability>;
+export type AddressFamily = json.Infer<typeof addressFamily>;
 export type HostPortStatus = json.Infer<typeof hostPortStatus>;
 export type ApplicationProblem = json.Infer<typeof applicationProblem>;
 export type ReachabilityRequest = json.Infer<typeof reachabilityRequestSchema>;
@@ -105,6 +106,8 @@ const reachability = json.object({
   udp: pingOutcome,
 });
 
+const addressFamily = json.oneOf("IPv4", "IPv6");
+
 /** The listening state of a TCP port, as reported by the host itself. */
 const hostPortStatus = json.object({
   port: json.integer,
@@ -117,6 +120,8 @@ const hostPortStatus = json.object({
   others: json.lenientArray(json.integer, 16).orElse([]),
   /** True if these ports need not be the ones that other hosts connect to. Older agents omit it. */
   isBehindNat: json.boolean.optional,
+  /** Present if the port's listeners for remote connections have one family. Older agents omit it. */
+  family: addressFamily.optional,
 });
 
 /** A problem with a supervised application, including its cause and the commands that fix it. */

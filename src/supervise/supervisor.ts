@@ -3,6 +3,7 @@ import type { StructuredLogger } from "../base/log.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
 import type { ApplicationExit, SupervisedApplication } from "./application.js";
 import { formatExitStatus } from "./application-exit.js";
+import { findCheckRemedy } from "./check-remedy.js";
 import {
   type AppReadiness,
   type ReadinessConfig,
@@ -67,6 +68,7 @@ export class Supervisor {
   #startCount = 0;
   #isStopping = false;
   #lastExit: ApplicationExit | undefined;
+  #exitedAt: Instant = 0;
   /** Time of the next restart. Only set during backoff. */
   #nextStart: Instant | undefined;
   #status: number | undefined;
@@ -97,6 +99,7 @@ export class Supervisor {
       pid: this.#application?.pid ?? null,
       restarts: Math.max(0, this.#startCount - 1),
       lastEnd: this.#lastExit === undefined ? null : formatExit(this.#lastExit),
+      ...(this.#lastExit && { lastEndAge: Math.round(this.#host.now() - this.#exitedAt) }),
       nextStart: next === undefined ? null : Math.max(0, Math.round(next - this.#host.now())),
       isReady: isRunning && this.#readiness === "ready",
       ...(isRunning && this.#readiness === "slow" && { isDegraded: true as const }),
@@ -170,21 +173,22 @@ export class Supervisor {
     const isDown = readiness === "unready" || readiness === "failing";
     if (readiness !== this.#readiness) this.#logTransition(readiness, failure);
     else if (isDown && failure !== this.#lastFailure)
-      this.#host.log.info({ reason: failure }, "application is not ready yet");
+      this.#host.log.info(describeFailure(failure), "application is not ready yet");
     this.#lastFailure = failure;
     this.#setReadiness(readiness);
   }
 
-  #logTransition(readiness: AppReadiness, reason: CheckFailure): void {
+  #logTransition(readiness: AppReadiness, failure: CheckFailure): void {
     const { log } = this.#host;
+    const fields = describeFailure(failure);
     const elapsedMs = Math.round(this.#host.now() - this.#startedAt);
     if (readiness === "ready") log.info({ elapsedMs }, "application is ready");
     else if (readiness === "slow")
-      log.warn({ reason }, "application is slow; it gets traffic only if most servers are slow");
+      log.warn(fields, "application is slow; it gets traffic only if most servers are slow");
     else if (readiness === "failing")
-      log.warn({ reason }, "application is no longer ready; it gets traffic only as a last resort");
-    else if (this.#readiness === "ready") log.warn({ reason }, "application is no longer ready");
-    else log.warn({ reason }, "application is not ready, and no longer counts as degraded");
+      log.warn(fields, "application is no longer ready; it gets traffic only as a last resort");
+    else if (this.#readiness === "ready") log.warn(fields, "application is no longer ready");
+    else log.warn(fields, "application is not ready, and no longer counts as degraded");
   }
 
   #setReadiness(readiness: AppReadiness): void {
@@ -209,6 +213,7 @@ export class Supervisor {
     this.#application = undefined;
     const status = toShellStatus(exit);
     this.#lastExit = exit;
+    this.#exitedAt = this.#host.now();
     const { log } = this.#host;
     const uptime = Math.round(this.#host.now() - this.#startedAt);
     const exitReason = formatExit(exit);
@@ -246,6 +251,12 @@ export class Supervisor {
     this.#status = this.#lastExit === undefined ? 0 : toShellStatus(this.#lastExit);
     this.#host.onExit(this.#status);
   }
+}
+
+/** Returns the log fields for a failed check. */
+function describeFailure(reason: CheckFailure): { reason: CheckFailure; remedy?: string } {
+  const remedy = findCheckRemedy(reason);
+  return { reason, ...(remedy !== undefined && { remedy }) };
 }
 
 /**

@@ -115,7 +115,12 @@ async function checkPort(port: number, member: Member | undefined): Promise<Host
     () => import("../../system/listening-sockets.js"),
   );
   const { isServiceBehindNat } = await lazyImport(() => import("../../doctor/cluster/nat.js"));
-  const status = getPortListenStatus(await readListeningSockets(), port);
+  const { findListenerFamily } = await lazyImport(
+    () => import("../../doctor/host/address-family.js"),
+  );
+  const listeners = await readListeningSockets();
+  const family = listeners && findListenerFamily(listeners, port);
+  const status = { ...getPortListenStatus(listeners, port), ...(family && { family }) };
   return member !== undefined && isServiceBehindNat(member)
     ? { ...status, isBehindNat: true }
     : status;

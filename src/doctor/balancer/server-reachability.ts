@@ -2,7 +2,11 @@ import { lookup } from "node:dns/promises";
 import type { Socket } from "node:net";
 import { formatHostPort, formatIp, normalizeIp } from "../../base/cluster/address.js";
 import type { Member } from "../../base/cluster/member.js";
-import { classifySocketError, type HostPortStatus } from "../../observe/reachability.js";
+import {
+  type AddressFamily,
+  classifySocketError,
+  type HostPortStatus,
+} from "../../observe/reachability.js";
 import {
   filterListenersByIp,
   findSocketOwner,
@@ -18,6 +22,12 @@ import {
   quotePositionalArgument,
   type RemediationStep,
 } from "../finding.js";
+import {
+  describeRequiredBind,
+  findListenerFamily,
+  getAddressFamily,
+  getWildcardAddress,
+} from "../host/address-family.js";
 import type { ApplicationProblemCache, PeerDiagnosticsClient } from "../peer-client.js";
 import type { LineSource } from "./line-sources.js";
 
@@ -203,17 +213,20 @@ async function reportRefused(context: ServerCheckContext): Promise<readonly Find
   const state = node === undefined ? undefined : await context.peers?.queryPortState(node, port);
   if (node !== undefined && state?.listens === "loopback") {
     const summary = `connection refused: the service on ${node} listens on port ${port} on loopback only`;
-    const addresses = state.isBehindNat ? "0.0.0.0" : `0.0.0.0 or ${ip}`;
+    const wildcard = getWildcardAddress(ip);
+    const addresses = state.isBehindNat ? wildcard : `${wildcard} or ${ip}`;
     return findings.fail(summary, {
       remedy: createHostRemediationStep(node, `bind the service to ${addresses}`),
     });
   }
   if (node !== undefined && state?.isBehindNat) return reportRefusedBehindNat(context, node, state);
+  if (state?.family !== undefined && state.family !== getAddressFamily(ip))
+    return reportOtherFamily(context, state.family);
   if (state?.listens === "yes") {
     const summary = `connection refused, although ${node} reports a listener on port ${port}`;
     return findings.fail(summary, {
       cause: "a firewall is rejecting connections, or the address belongs to another host",
-      remedy: `allow TCP port ${port} on ${node}; list the firewall rules with iptables -S or nft list ruleset`,
+      remedy: suggestAllowing(port, node),
     });
   }
   const otherPorts = (state?.others ?? []).filter(
@@ -221,6 +234,31 @@ async function reportRefused(context: ServerCheckContext): Promise<readonly Find
       !configuredPorts.has(candidate) && candidate !== owner?.address.port && candidate !== 7_373,
   );
   return reportClosedPort(context, otherPorts.map(String), otherPorts);
+}
+
+/** An IPv6 listener usually accepts IPv4 too, so only an IPv4 listener is certain to be the cause. */
+function reportOtherFamily(
+  { findings, host, ip, owner, port }: ServerCheckContext,
+  family: AddressFamily,
+): readonly Finding[] {
+  const server = owner?.name ?? host;
+  const bind = createHostRemediationStep(server, `bind the service to ${describeRequiredBind(ip)}`);
+  if (family === "IPv4") {
+    const summary = `connection refused: the service listens on port ${port} on IPv4 only, but the server has an IPv6 address`;
+    return findings.fail(summary, { remedy: bind });
+  }
+  return findings.fail(
+    `connection refused, although ${server} has an IPv6 listener on port ${port}`,
+    {
+      cause:
+        "the listener does not accept IPv4, a firewall is rejecting connections, or the address belongs to another host",
+      remedy: [bind, `or ${suggestAllowing(port, server)}`],
+    },
+  );
+}
+
+function suggestAllowing(port: number, server: string | undefined): string {
+  return `allow TCP port ${port} on ${server}; list the firewall rules with iptables -S or nft list ruleset`;
 }
 
 /** The member's own ports are not reachable at its address, so none is suggested for its tag. */
@@ -255,9 +293,12 @@ async function reportLocalRefused(
     const alternative = context.isManaged
       ? `set the member's tag lb_addr=${misbound.ip}`
       : `use ${misbound.ip} as the server's address`;
-    const remedy = `bind the service to ${ip} or 0.0.0.0, or ${alternative}`;
+    const remedy = `bind the service to ${ip} or ${getWildcardAddress(ip)}, or ${alternative}`;
     return findings.fail(summary, { remedy });
   }
+  const family = findListenerFamily(listeners, context.port);
+  if (family !== undefined && family !== getAddressFamily(ip))
+    return reportOtherFamily(context, family);
   const candidates = atAddress.filter(
     ({ port }) =>
       !configuredPorts.has(port) &&

@@ -5,15 +5,19 @@ import { isRemoteHost } from "./loopback.js";
 
 export type ServiceMember = Pick<Member, "address" | "tags">;
 
+/** Returns the address at which load balancers connect to a member's service. */
+export function getServiceIp({ address, tags }: ServiceMember): string {
+  return normalizeIp(tags.get("lb_addr") ?? "") ?? formatIp(address.ip);
+}
+
 /**
  * Whether load balancers connect to the local member's service at an address that this host does not
  * have, as with a container's published ports. The `port` tag is then a port of that address, and the
  * local sockets do not show where it leads.
  */
-export function isServiceBehindNat({ address, tags }: ServiceMember): boolean {
-  const ip = normalizeIp(tags.get("lb_addr") ?? "") ?? formatIp(address.ip);
+export function isServiceBehindNat(member: ServiceMember): boolean {
   // A sandbox can forbid listing the interfaces.
-  return trySyscall(() => isRemoteHost(ip)) ?? false;
+  return trySyscall(() => isRemoteHost(getServiceIp(member))) ?? false;
 }
 
 /** Accompanies a firewall rule, which has no effect on a port that a container's host forwards. */

@@ -209,7 +209,7 @@ async function checkServicePort(
   if (listens === "yes") findings.ok(`listening on port ${port}`);
   if (listens === "loopback") {
     findings.warn(`listening on port ${port} on loopback only, so other hosts cannot reach it`, {
-      remedy: "bind the service to 0.0.0.0 or to the address that the load balancer uses",
+      remedy: "bind the service to all interfaces, or to the address that the load balancer uses",
     });
   }
   if (listens === "no") {

@@ -1,18 +1,23 @@
 import { basename } from "node:path";
 import { pluralize } from "../../base/text/format-text.js";
 import { parseFirstShellCommand } from "../../base/text/shell-words.js";
+import { formatDuration } from "../../base/time/duration.js";
+import { hours, type Millis, seconds } from "../../base/units.js";
 import type {
   AgentDiagnosticInfo,
   ApplicationReadinessCheck,
   ApplicationStatus,
 } from "../../observe/agent-setup.js";
+import { classifySocketError } from "../../observe/reachability.js";
 import { classifyApplicationExit } from "../../supervise/application-exit.js";
+import { findCheckRemedy } from "../../supervise/check-remedy.js";
 import {
   getPortListenStatus,
   type ListeningSocket,
   listProcessTreeListeners,
 } from "../../system/listening-sockets.js";
-import { isServiceBehindNat, type ServiceMember } from "../cluster/nat.js";
+import { tryConnect } from "../../system/probe.js";
+import { getServiceIp, isServiceBehindNat, type ServiceMember } from "../cluster/nat.js";
 import type { Finding, RemediationStep } from "../finding.js";
 import {
   downgradeToWarning,
@@ -20,10 +25,21 @@ import {
   type FindingDetails,
   quotePath,
 } from "../finding.js";
+import {
+  describeRequiredBind,
+  findListenerFamily,
+  getAddressFamily,
+  getWildcardAddress,
+} from "../host/address-family.js";
 import { readTextHead } from "../host/paths.js";
 import { checkProgramAndPaths, findConfigFilesInArguments } from "./agent-start.js";
 
 const checkLogsRemedy = "check the application's output with docker logs or kubectl logs";
+
+/** How long after its last exit a restarted application gets a warning. */
+const restartWarningPeriod: Millis = hours(1);
+
+const loopbackConnectTimeout: Millis = seconds(1);
 
 /**
  * Checks why a supervised application is not receiving requests: missing prerequisites, an exit, or
@@ -48,6 +64,7 @@ export async function checkApplication(
   return [
     ...(runtime.hasProblems ? prerequisites.all : prerequisites.all.map(downgradeToWarning)),
     ...runtime.all,
+    ...checkRecentRestart(state, subject),
   ];
 }
 
@@ -93,6 +110,19 @@ function reportExit(
   return findings.fail(summary, { cause: explainExit(lastExit ?? ""), remedy: checkLogsRemedy });
 }
 
+/** An application that keeps crashing is ready most of the time. */
+function checkRecentRestart(
+  { lastEnd: lastExit, lastEndAge: age, restarts }: ApplicationStatus,
+  subject: string,
+): readonly Finding[] {
+  if (lastExit === null || age === undefined || age >= restartWarningPeriod) return [];
+  const ago = formatDuration(seconds(Math.ceil(age / 1_000)));
+  return new FindingCollector("application", subject).warn(
+    `restarted ${pluralize(restarts, "time")} since the agent started; last exit ${ago} ago: ${lastExit}`,
+    { cause: explainExit(lastExit), remedy: checkLogsRemedy },
+  );
+}
+
 function explainExit(lastExit: string): string | undefined {
   const exit = classifyApplicationExit(lastExit);
   if (exit === "killed") {
@@ -110,6 +140,8 @@ async function checkListeningPorts(
   if (sockets === undefined) return;
   const tag = parsePortTag(member?.tags.get("port"));
   const isBehindNat = member !== undefined && isServiceBehindNat(member);
+  const ip = member && getServiceIp(member);
+  const wildcard = ip === undefined ? "all interfaces" : getWildcardAddress(ip);
   const expectedPorts = new Map<number, string[]>();
   const expectPort = (port: number, source: string) =>
     expectedPorts.set(port, [...(expectedPorts.get(port) ?? []), source]);
@@ -141,11 +173,38 @@ async function checkListeningPorts(
           : explainPortMismatch(firstOpenPort, port, state),
       );
     } else if (listens === "loopback") {
-      reportLoopbackOnly([port], findings);
+      reportLoopbackOnly([port], wildcard, findings);
+    } else if (port === tag && ip !== undefined && !isBehindNat) {
+      await checkAddressFamily(ip, port, sockets, findings);
     }
   }
   if (tag !== undefined && isTagPublished && !findings.hasProblems)
-    checkPublishedPort(tag, sockets, findings);
+    checkPublishedPort(tag, sockets, wildcard, findings);
+}
+
+/** Readiness checks use loopback, so they can pass in a family that load balancers do not use. */
+async function checkAddressFamily(
+  ip: string,
+  port: number,
+  sockets: readonly ListeningSocket[],
+  findings: FindingCollector,
+): Promise<void> {
+  const family = findListenerFamily(sockets, port);
+  const required = getAddressFamily(ip);
+  if (family === undefined || family === required) return;
+  if (family === "IPv6" && !(await refusesIpv4(port))) return;
+  findings.fail(
+    `listening on port ${port} on ${family} only, but load balancers connect to the ${required} address ${ip}`,
+    { remedy: `bind the application to ${describeRequiredBind(ip)}` },
+  );
+}
+
+/** Only a connection shows whether a listener on `::` also accepts IPv4. */
+async function refusesIpv4(port: number): Promise<boolean> {
+  const connect = (host: string) => tryConnect({ host, port }, loopbackConnectTimeout);
+  if (classifySocketError(await connect("127.0.0.1")) !== "refused") return false;
+  // The listener may be in another network namespace than this process.
+  return (await connect("::1")) === undefined;
 }
 
 /**
@@ -155,15 +214,16 @@ async function checkListeningPorts(
 function checkPublishedPort(
   tag: number,
   sockets: readonly ListeningSocket[],
+  wildcard: string,
   findings: FindingCollector,
 ): readonly Finding[] {
   const ports = listPorts(sockets);
   const reachable = ports.filter((port) => getPortListenStatus(sockets, port).listens === "yes");
-  if (reachable.length === 0) return reportLoopbackOnly(ports, findings);
+  if (reachable.length === 0) return reportLoopbackOnly(ports, wildcard, findings);
   // Most ports are published under their own number, and the other listener may only serve metrics.
   if (getPortListenStatus(sockets, tag).listens === "loopback") {
     return findings.warn(`listening on port ${tag}, which the port tag names, on loopback only`, {
-      remedy: `bind the application to 0.0.0.0, unless the published port is forwarded to port ${reachable.join(" or ")}`,
+      remedy: `bind the application to ${wildcard}, unless the published port is forwarded to port ${reachable.join(" or ")}`,
     });
   }
   return findings.skip(
@@ -178,11 +238,12 @@ function listPorts(sockets: readonly ListeningSocket[]): readonly number[] {
 
 function reportLoopbackOnly(
   ports: readonly number[],
+  wildcard: string,
   findings: FindingCollector,
 ): readonly Finding[] {
   return findings.fail(
     `listening on port ${ports.join(", ")} on loopback only, so load balancers cannot reach it`,
-    { remedy: "bind the application to 0.0.0.0 or, without NAT, to the member's address" },
+    { remedy: `bind the application to ${wildcard} or, without NAT, to the member's address` },
   );
 }
 
@@ -255,7 +316,8 @@ function checkReadiness(state: ApplicationStatus, findings: FindingCollector): r
   const traffic = state.isFailing ? "traffic only as a last resort" : "no traffic";
   return findings.fail(`running but not ready: ${checkError}`, {
     cause: `the application receives ${traffic} until its readiness checks pass: ${checkList}`,
-    remedy: "check the application's logs, or correct the readiness check",
+    remedy:
+      findCheckRemedy(checkError) ?? "check the application's logs, or correct the readiness check",
   });
 }
 

@@ -148,7 +148,19 @@ test("the supervisor's status includes the application's phase, last exit and ne
   harness.checkFailure = undefined;
   await harness.advance(60);
   const restarted = { phase: "running", restarts: 1, isReady: true, complaint: null };
-  expect(harness.supervisor.state).toMatchObject(restarted);
+  expect(harness.supervisor.state).toMatchObject({ ...restarted, lastEndAge: 100 });
+});
+
+test.for([
+  [429, true],
+  [503, false],
+])("after a check gets status %i, advises on rate limits: %s", async ([status, hasAdvice]) => {
+  const harness = await new Harness("no", { hasChecks: true }).start();
+  harness.checkFailure = `GET http://127.0.0.1:429/: status ${status}`;
+  await harness.advance(10_000);
+  expect(harness.supervisor.state.isReady).toBe(false);
+  const warning = harness.log.lines.find(({ message }) => message.includes("no longer ready"));
+  expect(JSON.stringify(warning).includes("exempt the checked path")).toBe(hasAdvice);
 });
 
 test("reports phase 'ended' when the application exits and is not restarted", async () => {

@@ -1,5 +1,6 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
+import { networkInterfaces } from "node:os";
 import { expect, onTestFinished, test } from "vitest";
 import {
   checkApplication,
@@ -50,8 +51,9 @@ async function runCheck(
 async function spawnListener(
   host = "0.0.0.0",
   prelude = "",
+  ipv6Only = false,
 ): Promise<{ child: ChildProcess; port: number }> {
-  const script = `require("net").createServer().listen(0, "${host}", function () { console.log(this.address().port) })`;
+  const script = `require("net").createServer().listen({ port: 0, host: "${host}", ipv6Only: ${ipv6Only} }, function () { console.log(this.address().port) })`;
   const child = spawn(process.execPath, ["-e", prelude + script], {
     stdio: ["ignore", "pipe", "inherit"],
   });
@@ -174,6 +176,44 @@ test("behind NAT, suggests the application's port for the readiness check but no
   const report = formatProblems(await runCheck(state, closedPort, behindNat));
   expect(report).toContain(`use ${port} in the readiness check`);
   expect(report).not.toContain("-set port");
+});
+
+const hasIpv6Loopback = Object.values(networkInterfaces())
+  .flat()
+  .some((it) => it?.address === "::1");
+
+test.runIf(hasIpv6Loopback).for([
+  ["0.0.0.0", false, "::1", /on IPv4 only, but .* IPv6 address ::1\n.*to :: /s],
+  ["::", true, "127.0.0.1", /on IPv6 only, but .* IPv4 address 127.0.0.1\n.*to 0\.0\.0\.0/s],
+  ["::", false, "127.0.0.1", /^$/],
+  ["::", true, "::1", /^$/],
+  ["0.0.0.0", false, "2001:db8::77", /^$/],
+  ["127.0.0.1", false, "::1", /loopback only.*bind the application to :: or/s],
+  ["127.0.0.1", false, "2001:db8::77", /loopback only.*bind the application to :: or/s],
+] as const)(
+  "compares the family of a listener on %s (IPv6 only: %s) with the service address %s",
+  async ([host, ipv6Only, lbAddr, expected]) => {
+    const { child, port } = await spawnListener(host, "", ipv6Only);
+    const ready = { phase: "running" as const, pid: child.pid ?? null, isReady: true };
+    const findings = await runCheck(ready, port, { advertised: "127.0.0.1", lbAddr });
+    expect(formatProblems(findings)).toMatch(expected);
+  },
+);
+
+test.for([
+  [61_500, ["warn: restarted 3 times since the agent started; last exit 1m2s ago: exit status 1"]],
+  [3_600_000, []],
+  [undefined, []],
+] as const)("for a ready application that exited %s ms ago, adds %j", async ([age, warnings]) => {
+  const findings = await runCheck({ phase: "running", isReady: true, lastEndAge: age });
+  expect(summarizeFindings(findings)).toEqual(["ok: running", ...warnings]);
+});
+
+test("advises exempting the checked path from a rate limit if the check gets a 429", async () => {
+  const complaint = "GET http://127.0.0.1:8080/: status 429";
+  const findings = await runCheck({ phase: "running", complaint });
+  expect(findings).toMatchObject([{ result: "fail" }]);
+  expect(formatProblems(findings)).toContain("exempt the checked path");
 });
 
 test("ignores the application's PID if the process with the agent's PID lacks the gossip port", async () => {

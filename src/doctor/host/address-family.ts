@@ -1,0 +1,33 @@
+import { isIPv6 } from "node:net";
+import type { AddressFamily } from "../../observe/reachability.js";
+import { getPortListenStatus, type ListeningSocket } from "../../system/listening-sockets.js";
+
+export function getAddressFamily(ip: string): AddressFamily {
+  return isIPv6(ip) ? "IPv6" : "IPv4";
+}
+
+/** Returns the wildcard address that a service must bind to in order to be reachable at `ip`. */
+export function getWildcardAddress(ip: string): string {
+  return isIPv6(ip) ? "::" : "0.0.0.0";
+}
+
+/**
+ * Returns the address family of the listeners on `port` that other hosts can reach, or undefined if
+ * there are none or both kinds. A listener on `::` also accepts IPv4 unless it has set `IPV6_V6ONLY`,
+ * which the socket table does not show.
+ */
+export function findListenerFamily(
+  listeners: readonly ListeningSocket[],
+  port: number,
+): AddressFamily | undefined {
+  const reachable = listeners.filter((it) => getPortListenStatus([it], port).listens === "yes");
+  const [family, other] = new Set(reachable.map(({ ip }) => getAddressFamily(ip)));
+  return other === undefined ? family : undefined;
+}
+
+/** Completes "bind the service to ..." for a service that listens in another family than that of `ip`. */
+export function describeRequiredBind(ip: string): string {
+  return isIPv6(ip)
+    ? ":: (written [::] before a port), which accepts IPv6"
+    : "0.0.0.0, which accepts IPv4";
+}
