@@ -1,110 +1,24 @@
-import { once } from "node:events";
-import { createServer, type Server } from "node:http";
-import { setTimeout as sleep } from "node:timers/promises";
-import { describe, expect, onTestFailed, onTestFinished, test } from "vitest";
-import { runCli } from "../../support/agent/agents.js";
-import { AgentProcess, agentCommands } from "../../support/harness/agent-process.js";
-import { freshNet } from "../../support/harness/loopback.js";
+import { describe, expect, test } from "vitest";
 import { eventually } from "../../support/harness/waiting.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import { startLoad } from "../harness/start-load.js";
-import { browserClients } from "../support/load-client.js";
-import { formatLoadReport } from "../support/load-recorder.js";
-import { printMeasurement } from "../support/print-measurement.js";
-import { Recipe, type RecipeName, recipeNames } from "../support/recipe.js";
-import { SlowStartingServer } from "../support/slow-starting-server.js";
+import { recipeNames } from "../support/recipe.js";
+import { expectLosslessDeploys, RecipeSite } from "./recipe-site.js";
 
-/** A recipe's proxy and agent on the first address of a subnet. */
-class Site {
-  readonly ip = freshNet();
-  readonly recipe: Recipe;
-  balancer!: AgentProcess;
+describe.skipIf(missingPrograms("haproxy", "nginx", "socat").length > 0)("the recipes", () => {
+  // readme.gate.test.ts deploys with the README's recipe.
+  test.for(recipeNames.filter((name) => name !== "README"))(
+    "%s loses no request of a browser while its only server is replaced twice",
+    async (name) => {
+      const site = await RecipeSite.start(name);
+      await expectLosslessDeploys(site.recipe, (host) => site.addSupervisedServer(host));
+    },
+  );
 
-  private constructor(name: RecipeName) {
-    this.recipe = new Recipe(name, { ip: this.ip(1), within: [] });
-    onTestFinished(() => this.recipe.stop());
-  }
-
-  static async start(name: RecipeName): Promise<Site> {
-    const site = new Site(name);
-    await site.recipe.waitUntilStarted();
-    site.balancer = await site.#startAgent("lb", 1, site.recipe.agentOptions);
-    onTestFailed(() => printMeasurement(site.balancer.combinedOutput.slice(-8_000)));
-    return site;
-  }
-
-  /** Starts an application under `gossipd run` with its default timeouts. */
-  async addSupervisedServer(host: number): Promise<SlowStartingServer> {
-    const server = new SlowStartingServer({
-      name: `web${host}`,
-      ip: this.ip(host),
-      within: [],
-      seed: this.balancer.gossip,
-      program: agentCommands.gossipd,
-    });
-    onTestFinished(() => server.kill());
-    await this.#waitUntilApplied(server.agent, "-tag=state=ready");
-    return server;
-  }
-
-  /**
-   * Starts an application with a sidecar agent. `/drop` closes the connection without a response, and
-   * `/busy` delays all responses, including those to checks, for four seconds.
-   */
-  async addSidecarServer(host: number): Promise<Server> {
-    let busy: Promise<void> | undefined;
-    const server = createServer(async ({ socket, url }, response) => {
-      if (url === "/busy") busy = sleep(4_000);
-      await busy;
-      if (url === "/drop") socket.destroy();
-      else response.end(`web${host}`);
-    }).listen(8080, this.ip(host));
-    onTestFinished(() => void server.close().closeAllConnections());
-    await once(server, "listening");
-    const options = { tags: { role: "web", port: "8080" }, join: [this.balancer.gossip] };
-    await this.#waitUntilApplied(await this.#startAgent(`web${host}`, host, options));
-    return server;
-  }
-
-  async post(path: string): Promise<number> {
-    const { host, port } = this.recipe.target;
-    return (await fetch(`http://${host}:${port}${path}`, { method: "POST" })).status;
-  }
-
-  #startAgent(name: string, host: number, options: object): Promise<AgentProcess> {
-    const command = [...agentCommands.gossipd, "agent"];
-    const agent = new AgentProcess(command, { ...options, name, ip: this.ip(host) });
-    onTestFinished(() => agent.kill());
-    return agent.waitUntilStarted();
-  }
-
-  async #waitUntilApplied({ name }: AgentProcess, ...flags: readonly string[]): Promise<void> {
-    const args = ["wait", `-name=${name}`, "-lb-applied", `-rpc-addr=${this.balancer.rpc}`];
-    expect(await runCli("gossipd", [...args, ...flags])).toMatchObject({ code: 0 });
-  }
-}
-
-describe.skipIf(missingPrograms("haproxy", "nginx", "socat").length > 0).for(recipeNames)(
-  "the %s recipe",
-  (name) => {
-    test("loses no request of a browser while its only server is replaced twice", async () => {
-      const site = await Site.start(name);
-      let old = await site.addSupervisedServer(2);
-      const clients = { fresh: 2, freshPost: 2, ...browserClients };
-      const load = startLoad({ target: site.recipe.target, clients, rate: 20 });
-      for (const host of [3, 4]) {
-        const next = await site.addSupervisedServer(host);
-        await old.stop();
-        old = next;
-      }
-      await load.waitForBrowsers();
-      const report = await load.stop();
-      printMeasurement(`${name}: ${formatLoadReport(report)}`);
-      expect(report.lost).toEqual([]);
-    });
-
-    test("keeps serving after a dropped request, a busy server and a dead service", async () => {
-      const site = await Site.start(name);
+  test.for(recipeNames)(
+    "%s keeps serving after a dropped request, a busy server and a dead service",
+    async (name) => {
+      const site = await RecipeSite.start(name);
       const [first] = await Promise.all([2, 3].map((host) => site.addSidecarServer(host)));
       const { target } = site.recipe;
       const load = startLoad({ target, clients: { fresh: 4 }, rate: 40, requestTimeout: 30_000 });
@@ -120,6 +34,6 @@ describe.skipIf(missingPrograms("haproxy", "nginx", "socat").length > 0).for(rec
       const afterwards = startLoad({ target, clients: { fresh: 2, freshPost: 2 }, rate: 40 });
       await afterwards.waitForRequests(40);
       expect((await afterwards.stop()).lost).toEqual([]);
-    });
-  },
-);
+    },
+  );
+});

@@ -178,6 +178,11 @@ export class Recipe {
     });
   }
 
+  /** Returns the current content of one of the recipe's files. */
+  readFile(name: string): string {
+    return readFileSync(join(this.#root, "etc", name), "utf8");
+  }
+
   async stopProxy(): Promise<void> {
     await this.#process.stop();
   }
