@@ -1,4 +1,5 @@
 import { execFileSync, spawnSync } from "node:child_process";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { packageRoot } from "../../support/harness/agent-process.js";
 import { timeUntil } from "../../support/harness/waiting.js";
@@ -85,6 +86,27 @@ export class Network {
       );
       runIpBatch([`addr add ${net}.${index + 1}/24 dev ${name}`, `link set ${name} up`], namespace);
     }
+  }
+
+  /**
+   * Replaces the IPv4 addresses of the hosts, and of the test process, with IPv6 addresses. Returns the
+   * hosts with their new addresses.
+   */
+  switchToIpv6(): readonly Host[] {
+    const toIpv6 = (ip: string): string => `fd79:${ip.split(".").slice(1).join(":")}::1`;
+    const getCommands = (ip: string, device: string): readonly string[] => [
+      `addr del ${ip}/24 dev ${device}`,
+      `addr add ${toIpv6(ip)}/48 dev ${device} nodad`,
+    ];
+    if (this.#testVeth !== undefined) {
+      // A container without IPv6 disables it on every new interface.
+      writeFileSync(`/proc/sys/net/ipv6/conf/${this.#testVeth}/disable_ipv6`, "0");
+      runIpBatch(getCommands(this.ip, this.#testVeth));
+    }
+    return this.hosts.map(({ ip, within }, index) => {
+      runIpBatch(getCommands(ip, "eth0"), this.#namespaces[index]);
+      return { ip: toIpv6(ip), within };
+    });
   }
 
   /** Sets the host's bridge port up or down. */

@@ -20,6 +20,11 @@ const application = `const [name, ip] = process.argv.slice(1);
   console.log("application pid", process.pid);
   setTimeout(() => server.listen(8080, ip), 2000);`;
 
+/** Returns the command of that application, which listens on port 8080 of `ip`. */
+export function getApplicationCommand(name: string, ip: string): readonly string[] {
+  return [process.execPath, "-e", application, name, ip];
+}
+
 /** A member with `role=web` whose application starts slowly. */
 export class SlowStartingServer {
   readonly agent: AgentProcess;
@@ -27,7 +32,7 @@ export class SlowStartingServer {
   readonly #application: ManagedProcess | undefined;
 
   constructor({ args = [], program, seed, ...host }: SlowServerOptions) {
-    const command = [process.execPath, "-e", application, host.name, host.ip];
+    const command = getApplicationCommand(host.name, host.ip);
     const options = { ...host, tags: { role: "web", port: "8080" }, join: [seed] };
     if (program === "serf") {
       this.#application = new ManagedProcess(host.name, command, host);
