@@ -91,11 +91,9 @@ export async function expectLosslessDeploys(
   addServer: (host: number) => Promise<{ stop(): Promise<unknown> }>,
 ): Promise<void> {
   let old = await addServer(2);
-  const load = startLoad({
-    target,
-    clients: { fresh: 2, freshPost: 2, ...browserClients },
-    rate: 20,
-  });
+  // The proxies retry a refused connection, so only a slow request shows that a server stopped too early.
+  const clients = { fresh: 2, freshPost: 2, report: 2, ...browserClients };
+  const load = startLoad({ target, clients, rate: 30 });
   for (const host of [3, 4]) {
     const next = await addServer(host);
     await old.stop();
