@@ -1,8 +1,9 @@
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { afterAll, afterEach, beforeAll, expect, onTestFailed, test } from "vitest";
-import { timeUntil } from "../support/harness/waiting.js";
-import { LoadGenerator } from "../traffic/support/load-client.js";
+import { afterAll, afterEach, beforeEach, expect, test } from "vitest";
+import { defaultWaitTimeout, timeUntil } from "../support/harness/waiting.js";
+import { startLoad } from "../traffic/harness/start-load.js";
+import type { LoadGenerator } from "../traffic/support/load-client.js";
 import { AutoscaleStack } from "./autoscale/stack.js";
 import { docker } from "./support/engine.js";
 import { expectRecovered } from "./support/losses.js";
@@ -11,38 +12,44 @@ import { recordResult } from "./support/results.js";
 
 const stack = new AutoscaleStack();
 const { project } = stack;
-const loads: LoadGenerator[] = [];
 
-beforeAll(async () => {
+/** At the sample's threshold of 8 requests in flight per server, 25 to 32 need four servers. */
+const highLoad = 30;
+const lowLoad = 4;
+
+/** A failed test can leave the pool at any size, so the next one gets a new stack. */
+let needsNewStack = true;
+
+beforeEach(async () => {
+  if (!needsNewStack) return;
   await project.up();
   await stack.resolveAddresses();
   await stack.waitUntilReady(2);
+  needsNewStack = false;
 });
+
+afterEach(async ({ task }) => {
+  if (task.result?.state !== "fail") return;
+  needsNewStack = true;
+  process.stderr.write(`${await project.logs()}\n${JSON.stringify(await stack.events())}\n`);
+});
+
 afterAll(async () => await project.down());
 
-afterEach(async () => {
-  await Promise.all(loads.splice(0).map((load) => load.stop()));
-});
-
-/** Each request takes 200 ms, so `rate / 5` requests are in flight at any time. */
-function startRequests(rate: number): LoadGenerator {
-  const load = LoadGenerator.start({ target: stack.service, clients: clientsForRate(rate), rate });
-  loads.push(load);
-  return load;
-}
-
-function clientsForRate(rate: number): { fresh: number; kept: number } {
-  return { fresh: Math.ceil(rate / 2), kept: Math.ceil(rate / 4) };
-}
-
-function printLogsOnFailure(): void {
-  onTestFailed(async () => {
-    process.stderr.write(`${await project.logs()}\n${JSON.stringify(await stack.events())}\n`);
+/**
+ * Starts clients that each send one request at a time, so at most `count` requests are in flight on
+ * any machine. At a fixed rate, that number would rise with the latency, and so would the pool's size.
+ */
+function startClients(count: number): LoadGenerator {
+  return startLoad({
+    target: stack.service,
+    clients: { fresh: count / 2, kept: count / 2 },
+    // HAProxy would keep counting a request that its client has abandoned.
+    requestTimeout: defaultWaitTimeout,
   });
 }
 
 test("the controller API reports pools and servers, and the published ports respond", async () => {
-  printLogsOnFailure();
   expect(await stack.getJson("/")).toMatchObject({ services: [{ name: "web", target: 2 }] });
   expect(await stack.getJson("/status")).toMatchObject({
     ok: true,
@@ -63,8 +70,7 @@ test("the controller API reports pools and servers, and the published ports resp
 });
 
 test("scales up under load without losing requests", async () => {
-  printLogsOnFailure();
-  const load = startRequests(130);
+  const load = startClients(highLoad);
   const startedAt = performance.now();
   await stack.waitUntilReady(4);
   const millis = performance.now() - startedAt;
@@ -75,7 +81,7 @@ test("scales up under load without losing requests", async () => {
   const { lost, total } = await load.stop();
   recordResult({
     stack: "autoscale",
-    scenario: "Load rises to 26 concurrent requests",
+    scenario: `Load rises to ${highLoad} concurrent requests`,
     measured: "until 2 servers have become 4",
     millis,
     requests: { lost: lost.length, total },
@@ -84,8 +90,7 @@ test("scales up under load without losing requests", async () => {
 });
 
 test("replaces a killed container and reuses its name", async () => {
-  printLogsOnFailure();
-  const load = startRequests(130);
+  const load = startClients(highLoad);
   await stack.waitUntilReady(4);
   await load.waitForRequests(150);
   const [victim = ""] = await stack.containers("web-2");
@@ -110,16 +115,14 @@ test("replaces a killed container and reuses its name", async () => {
   });
   // Until the failure is detected, requests on open connections to the container hang. They all fail when
   // its sessions are closed, so a client loses one request at most.
-  const { fresh, kept } = clientsForRate(130);
-  expect(lost.length).toBeLessThanOrEqual(fresh + kept);
+  expect(lost.length).toBeLessThanOrEqual(highLoad);
   expect(
     (await stack.events()).some(({ kind, text }) => kind === "ended" && text.includes("137")),
   ).toBe(true);
 });
 
 test("the pool keeps serving while the controller is down, and the restarted controller adopts its containers", async () => {
-  printLogsOnFailure();
-  const load = startRequests(130);
+  const load = startClients(highLoad);
   await stack.waitUntilReady(4);
   const before = await stack.containers();
   const controller = await project.container("controller");
@@ -153,8 +156,10 @@ test("the pool keeps serving while the controller is down, and the restarted con
 });
 
 test("scales down by draining and then stopping servers, without losing requests", async () => {
-  printLogsOnFailure();
-  const load = startRequests(20);
+  const peak = startClients(highLoad);
+  await stack.waitUntilReady(4);
+  await peak.stop();
+  const load = startClients(lowLoad);
   const startedAt = performance.now();
   await timeUntil("two containers remain", async () => (await stack.containers()).length === 2, {
     interval: 250,
@@ -164,7 +169,7 @@ test("scales down by draining and then stopping servers, without losing requests
   const { lost, total } = await load.stop();
   recordResult({
     stack: "autoscale",
-    scenario: "Load falls to 4 concurrent requests",
+    scenario: `Load falls to ${lowLoad} concurrent requests`,
     measured: "until 4 servers have become 2",
     millis,
     requests: { lost: lost.length, total },
@@ -173,7 +178,6 @@ test("scales down by draining and then stopping servers, without losing requests
 });
 
 test("Prometheus scrapes all targets and every dashboard query returns data", async () => {
-  printLogsOnFailure();
   const dashboard = new URL("../../docker/autoscale/dashboard.json", import.meta.url);
   const { panels } = JSON.parse(readFileSync(dashboard, "utf8")) as {
     panels: { title: string; targets: { expr: string }[] }[];
@@ -187,20 +191,23 @@ test("Prometheus scrapes all targets and every dashboard query returns data", as
     },
     { interval: 500 },
   );
-  const empty: string[] = [];
-  for (const { title, targets } of panels) {
-    for (const { expr } of targets) {
-      const values = await stack.queryPrometheus(expr.replaceAll("$service", "web"));
-      if (values.length === 0) empty.push(`${title}: ${expr}`);
+  // On a new stack, a rate has no value until the second scrape.
+  const findEmptyQueries = async (): Promise<string[]> => {
+    const empty: string[] = [];
+    for (const { title, targets } of panels) {
+      for (const { expr } of targets) {
+        const values = await stack.queryPrometheus(expr.replaceAll("$service", "web"));
+        if (values.length === 0) empty.push(`${title}: ${expr}`);
+      }
     }
-  }
-  expect(empty).toEqual([]);
+    return empty;
+  };
+  await expect.poll(findEmptyQueries, { interval: 500 }).toEqual([]);
   expect(await stack.queryPrometheus("gossipd_balancer_in_step")).toEqual(["1"]);
 });
 
 test("the control plane uses less than 150 MB", async (context) => {
   await requireMemoryController(context);
-  printLogsOnFailure();
   const used = await stack.memoryUsage(["controller", "balancer", "prometheus"]);
   const totalMegabytes = Object.values(used).reduce((sum, megabytes) => sum + megabytes, 0);
   const breakdown = Object.entries(used).map(
