@@ -1,4 +1,5 @@
 import { afterEach, expect, test } from "vitest";
+import { readShellBlock } from "../support/docs/doc-pages.js";
 import { timeUntil } from "../support/harness/waiting.js";
 import { testLab } from "./lab/behaviour.js";
 import { Lab } from "./lab/lab.js";
@@ -6,6 +7,16 @@ import { docker } from "./support/engine.js";
 
 const lab = new Lab({ file: "docker-compose.s6.yml" });
 const template = "/handlers/server.template";
+
+// This comes first because the guide starts from a new stack, and the shared tests scale it.
+test("the containers guide's commands list both web servers and get a response", async () => {
+  const commands = readShellBlock("docs/guides/containers.md", "gossipd members");
+  const output = await lab.project.runCommands(commands);
+  for (const id of await lab.runningContainers()) {
+    expect(output).toMatch(new RegExp(`^${id} .* alive +port=3000,role=web$`, "m"));
+  }
+  expect(output).toContain("Hello from a container");
+});
 
 testLab(lab, "lab (s6)");
 

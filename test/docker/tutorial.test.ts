@@ -1,6 +1,7 @@
 // Runs the README's web image behind the tutorial's balancer image, under Compose.
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import { readShellBlock } from "../support/docs/doc-pages.js";
 import { eventually, timeUntil } from "../support/harness/waiting.js";
 import { startLoad } from "../traffic/harness/start-load.js";
 import { diagnose, formatFinding } from "./support/doctor.js";
@@ -68,6 +69,41 @@ test("a balancer that is recreated from a changed image serves its first request
   expect([response.status, response.headers.get("x-image")]).toEqual([200, "rebuilt"]);
   await waitForServers(project, 2);
   expect(await project.exec("balancer", "ls /tmp")).toContain("rebuilt");
+});
+
+test("a second balancer that is started as in the tutorial serves its first request", async () => {
+  const project = createProject("docker-compose.replicas.yml");
+  await project.up();
+  await waitForServers(project, 1);
+  // The engine may be the developer's own, so every name gets the project's prefix.
+  const second = `${project.name}-balancer2`;
+  const commands = readShellBlock("docs/tutorial.md", "balancer2")
+    .replaceAll("balancer2", second)
+    .replace("--network site", `--network ${project.name}_default`)
+    .replace("site-balancer", balancerImage);
+  onTestFinished(async () => {
+    await docker("rm", "-f", second);
+    await docker("volume", "rm", "-f", second);
+  });
+
+  await project.runCommands(commands);
+  expect((await fetch(`http://${await project.address(second)}:8000/`)).status).toBe(200);
+});
+
+test("a one-off command joins the cluster without being reported, and does not join when run as in the containers guide", async () => {
+  const project = createProject("docker-compose.replicas.yml");
+  await project.up();
+  await waitForServers(project, 1);
+  const command = readShellBlock("docs/guides/containers.md", "migrate.js");
+
+  expect(await project.runCommands(command)).toBe("migrated without an agent\n");
+
+  const withAgent = command.replace("--entrypoint ''", "");
+  expect(await project.runCommands(withAgent)).toContain("migrated in the cluster\n");
+  await project.exec("balancer", "gossipd wait -status left -tag state=starting");
+  await project.exec("balancer", "gossipd wait -lb-applied");
+  const [name] = (await project.exec("balancer", "gossipd members -status left")).split(" ");
+  expect(await project.exec("balancer", "gossipd doctor")).not.toContain(name);
 });
 
 test("without NAT, doctor reports a port tag that differs from the application's port", async () => {

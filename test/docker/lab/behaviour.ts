@@ -1,4 +1,5 @@
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
+import { readShellBlock } from "../../support/docs/doc-pages.js";
 import { timeUntil } from "../../support/harness/waiting.js";
 import type { LoadGenerator } from "../../traffic/support/load-client.js";
 import { formatLoadReport } from "../../traffic/support/load-recorder.js";
@@ -75,6 +76,22 @@ export function testLab(lab: Lab, stack: string): void {
       millis: statsPageMillis,
       targetMillis: 5_000,
     });
+  });
+
+  test("the containers guide's deploy replaces both web servers without losing requests", async () => {
+    const old = await lab.runningContainers();
+    load = lab.startLoad();
+    await load.waitForRequests(100);
+    await lab.project.runCommands(readShellBlock("docs/guides/containers.md", "--scale"));
+    const since = performance.now();
+    await load.waitForRequests(100);
+    const report = await load.stop();
+    printMeasurement(formatLoadReport(report));
+    expect(report.losses).toEqual({});
+    const current = (await lab.project.containers("web")).sort();
+    expect(current).toHaveLength(2);
+    expect(current.filter((id) => old.includes(id))).toEqual([]);
+    expect(load.servedBy(since)).toEqual(current);
   });
 
   test("removes a killed web server from the stats page", async () => {

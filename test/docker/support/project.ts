@@ -37,6 +37,13 @@ export class ComposeProject {
     return await run(program, composeArgs, { cwd: this.directory, env: this.#env, ...timeout });
   }
 
+  /** Runs shell commands from the manual, in which `docker compose` acts on this project. */
+  async runCommands(commands: string): Promise<string> {
+    const script = commands.replaceAll("docker compose", (await findCompose()).join(" "));
+    const env = { ...this.#env, COMPOSE_PROJECT_NAME: this.name, COMPOSE_FILE: this.#file };
+    return await run("sh", ["-ec", `exec </dev/null\n${script}`], { cwd: this.directory, env });
+  }
+
   /** Removes leftovers of an earlier run, then builds and starts the stack. */
   async up(...args: string[]): Promise<void> {
     await this.down();

@@ -18,6 +18,7 @@ export async function buildWebImage(tag: string): Promise<void> {
   const lines = [
     "FROM node:24-bookworm-slim",
     "COPY web.js server.js",
+    "COPY migrate.js .",
     readDockerfile("README.md"),
   ];
   await buildImage(tag, lines, fileURLToPath(new URL("../run", import.meta.url)));

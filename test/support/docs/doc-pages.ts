@@ -27,6 +27,15 @@ export function readCodeBlocks(page: string, language: string): readonly string[
   return Array.from(blocks).flatMap(([, tag, text = ""]) => (tag === language ? [text] : []));
 }
 
+/** Returns the page's only shell block that contains `text`. */
+export function readShellBlock(page: string, text: string): string {
+  const [block, ...others] = readCodeBlocks(page, "sh").filter((block) => block.includes(text));
+  if (block === undefined || others.length > 0) {
+    throw new Error(`${page} must have exactly one shell block that contains "${text}"`);
+  }
+  return block;
+}
+
 /** Returns the text that the page writes to `file` with a quoted here-document. */
 export function readHereDocument(page: string, file: string): string {
   const text = readDocPage(page).split(`cat >${file} <<'EOF'\n`)[1]?.split(/^EOF$/m)[0];

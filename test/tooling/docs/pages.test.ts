@@ -64,6 +64,17 @@ test("the tutorial's haproxy.cfg is the README's, apart from comments and the li
   );
 });
 
+test.for(["docker-compose.s6.yml", "s6/web/services/gossipd/run", "s6/ha/services/gossipd/run"])(
+  "the containers guide prints the lab's %s, apart from a header comment",
+  (file) => {
+    const text = readDocPage(`docker/lab/${file}`).replace(/^(?:# .*\n)+\n/, "");
+    const blocks = ["yaml", "text"].flatMap((language) =>
+      readCodeBlocks("docs/guides/containers.md", language),
+    );
+    expect(blocks).toContain(text);
+  },
+);
+
 test("the index links to every page", () => {
   const index = "docs/README.md";
   const pages = [...docPages.filter((page) => page.startsWith("docs/")), "CONTRIBUTING.md"];
