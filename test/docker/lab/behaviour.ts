@@ -79,6 +79,8 @@ export function testLab(lab: Lab, stack: string): void {
   });
 
   test("the containers guide's deploy replaces both web servers without losing requests", async () => {
+    await lab.scale(2);
+    await lab.waitForStatsPage();
     const old = await lab.runningContainers();
     load = lab.startLoad();
     await load.waitForRequests(100);
