@@ -58,7 +58,7 @@ export class LocalNodeState {
   tags: ReadonlyMap<string, string>;
   /** Whether the node has tried to join a cluster, or to rejoin one, and has not succeeded yet. */
   isSeekingCluster = false;
-  /** The members in the snapshot at start-up that have since been seen to leave. */
+  /** The members in the snapshot at start-up that have since left and not returned. */
   readonly retiredPeers = new Set<string>();
   remoteFilter: RemoteFilter = acceptAll;
   /** The seed joiner, once it has been started. */

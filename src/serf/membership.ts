@@ -125,6 +125,7 @@ export class Membership {
     const record =
       existing === undefined ? this.#addMember(now, peer) : this.#rejoinMember(now, existing, peer);
     if (record === undefined) return;
+    this.#ctx.localState.retiredPeers.delete(peer.name);
     this.#ctx.memberEvents.handle(now, { kind: "member-join", member: record.member });
   }
 

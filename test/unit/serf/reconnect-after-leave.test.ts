@@ -68,6 +68,24 @@ describe.for(seeds(8))("SEED=%i", (seed) => {
     },
   );
 
+  test("a snapshot's member that has left and returned is retried after it has been reaped", () => {
+    const cluster = new SerfCluster({ seed });
+    const options = { reconnectTimeout: seconds(20) };
+    const db = cluster.add("db", options);
+    const snapshot = { ...emptySnapshot, alive: new Map([["db", db.address]]) };
+    const lb = cluster.add("lb", { ...options, snapshot });
+    cluster.run(seconds(5));
+    leaveAndExit(cluster, db, "restart");
+    cluster.join(cluster.add("db", { ...options, host: 1 }), lb);
+    cluster.run(seconds(5));
+    cluster.isolate(lb);
+    cluster.run(minutes(5));
+    expect(lb.view).toEqual({ lb: "alive" });
+    cluster.heal(lb);
+    cluster.run(minutes(1));
+    expect(lb.view.db).toBe("alive");
+  });
+
   test("a node with another name that takes over the address is not joined", () => {
     expect(isFound(leave(seed, "restart").cluster, minutes(3), "stranger")).toBe(false);
   });
