@@ -291,14 +291,17 @@ export class AddressMonitor {
   /**
    * Repeats the choice of start-up, unless a peer already knows the guess. `ownTargets` are the
    * targets of a join that the host has received since. They count as seeds, because no other agent is
-   * there to verify the guess.
+   * there to verify the guess. For the same reason, other agents on this host do not hold the move back.
    */
   async #followSeeds(ownTargets: readonly Address[]): Promise<void> {
     const { routes, seeds } = this.#deps;
     const targets = [...(await resolveSeedAddresses(seeds, routes)), ...ownTargets];
     const source = await this.#selector.findSource(targets, this.advertised.ip);
-    if (source !== undefined && this.#state.name === "guessed" && this.#peers().length === 0)
-      this.#advertise(toIpv4MappedIp(source), "seeds");
+    if (source === undefined || this.#state.name !== "guessed") return;
+    const isGuessInUse = this.#peers().some(
+      ({ name }) => ownTargets.length === 0 || this.#isOnOtherHost(name),
+    );
+    if (!isGuessInUse) this.#advertise(toIpv4MappedIp(source), "seeds");
   }
 
   #adoptVerifiedIp(ip: Bytes, contacts: readonly Address[]): void {
@@ -352,8 +355,9 @@ export class AddressMonitor {
   }
 
   #isOnOtherHost(name: string): boolean {
-    const member = this.#deps.serf.member(name);
-    return member !== undefined && !this.#selector.isKnownIp(member.address.ip);
+    const ip = this.#deps.serf.member(name)?.address.ip;
+    // The interfaces are listed only for an address that the host may have received since.
+    return ip !== undefined && !this.#selector.isKnownIp(ip) && !this.#hostHasIp(ip);
   }
 
   #peers(): readonly Member[] {

@@ -26,10 +26,13 @@ export function choosePrimaryIp(
 
 function sharesNetwork(own: HostSubnet, other: HostSubnet): boolean {
   if (own.ip.length !== other.ip.length) return false;
-  if (own.interfaceName === other.interfaceName) return true;
+  const isInSubnet = isIpInRanges([other], own.ip);
+  // An address that brings a subnet of its own is a second network, which the primary may not reach.
+  if (own.interfaceName === other.interfaceName) return isSingleAddress(own) || isInSubnet;
+  if (own.isTunnel) return false;
   // A virtual IP can have an interface of its own, such as a dummy or the macvlan of keepalived's
   // `use_vmac`. The prefixes are compared because a VPN's wide subnet can contain another network.
-  return isIpInRanges([other], own.ip) && (isSingleAddress(own) || own.bits === other.bits);
+  return isInSubnet && (isSingleAddress(own) || own.bits === other.bits);
 }
 
 function isSingleAddress({ bits, ip }: HostSubnet): boolean {

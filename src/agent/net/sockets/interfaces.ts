@@ -14,6 +14,8 @@ export interface HostSubnet extends IpRange {
   /** The interface, without the label of an alias such as `eth0:1`. */
   readonly interfaceName: string;
   readonly isLoopback: boolean;
+  /** Whether the interface has no hardware address, like that of WireGuard or another VPN. */
+  readonly isTunnel: boolean;
 }
 
 /**
@@ -60,6 +62,7 @@ export function getHostSubnets(): readonly HostSubnet[] {
         bits: Number(info.cidr?.split("/")[1] ?? 8 * ip.length),
         interfaceName: label.replace(/:.*$/, ""),
         isLoopback: info.internal,
+        isTunnel: !info.internal && info.mac === "00:00:00:00:00:00",
       })),
     ),
   );

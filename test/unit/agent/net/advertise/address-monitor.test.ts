@@ -428,6 +428,7 @@ describe("an address that the host receives after the start", () => {
       ...harness.host,
       addresses: [guess, other, late],
       interfaces: { [guess]: "eth0", [other]: "eth1", [late]: interfaceName },
+      prefixes: { [late]: 32 },
       routes: { [target]: late },
       reachable: [target],
       acks: { [target]: [late] },
@@ -461,6 +462,19 @@ describe("an address that the host receives after the start", () => {
     await harness.poll(30);
     expect(harness.advertised).toEqual([]);
   });
+
+  test.for([
+    [`${late}:7947`, [target]],
+    ["10.0.0.2:7946", []],
+  ] as const)(
+    "as a seed, after an ack from a peer at %s, causes the moves %j",
+    async ([at, moves]) => {
+      const harness = receiveAddress("eth2", { seeds: [target], peers: { [at]: "alive" } });
+      harness.monitor.onAck(at);
+      await harness.monitor.prepareJoin([address(target)]);
+      expect(harness.advertised).toEqual(moves);
+    },
+  );
 
   test("is not verified by the agent's own acks", async () => {
     const harness = receiveAddress("eth0", {});

@@ -9,7 +9,8 @@ function parseSubnets(text: string): HostSubnet[] {
   return text.split(", ").map((entry) => {
     const [interfaceName, ip, bits] = entry.split(/[ /]/);
     const isLoopback = interfaceName === "lo";
-    return { ip: parseTestIp(ip), bits: Number(bits), interfaceName, isLoopback };
+    const isTunnel = interfaceName === "wg0";
+    return { ip: parseTestIp(ip), bits: Number(bits), interfaceName, isLoopback, isTunnel };
   });
 }
 
@@ -22,7 +23,9 @@ function choose(seed: string, host: string, advertised = "172.17.0.1"): string |
 test.for([
   ["a single address", "eth0 10.0.0.1/24, eth0 10.0.0.9/32", "10.0.0.1"],
   ["a secondary address", "eth0 10.0.0.1/24, eth0 10.0.0.9/24", "10.0.0.1"],
-  ["outside the interface's subnet", "eth0 192.0.2.1/24, eth0 10.0.0.9/29", "192.0.2.1"],
+  ["a single address in another subnet", "eth0 192.0.2.1/24, eth0 10.0.0.9/32", "192.0.2.1"],
+  ["in a second subnet of the interface", "eth0 192.0.2.1/24, eth0 10.0.0.9/29", "10.0.0.9"],
+  ["a VPN's address within the LAN's subnet", "eth0 10.0.5.1/16, wg0 10.0.0.9/32", "10.0.0.9"],
   ["beside another single address", "eth0 192.0.2.1/32, eth0 10.0.0.9/32", "192.0.2.1"],
   ["older than the interface's lease", "eth0 10.0.0.9/32, eth0 10.0.0.1/24", "10.0.0.1"],
   ["on a macvlan", "eth0 10.0.0.1/24, vrrp.51 10.0.0.9/24", "10.0.0.1"],
@@ -42,6 +45,7 @@ test.for([
 test.for([
   ["eth0 fd00::9/64, eth0 fd00::1/64, eth0 fe80::1/64", "fd00::1"],
   ["eth0 fd00::1/64, vrrp.51 fd00::9/64", "fd00::1"],
+  ["eth0 fd00::9/64, eth0 2001:db8::1/64", "fd00::9"],
   ["eth0 10.0.0.1/24, eth0 fd00::9/64", "fd00::9"],
 ] as const)("a seed fd00::9 on a host with %s selects %s", ([host, expected]) => {
   expect(choose("fd00::9", host)).toBe(expected);
