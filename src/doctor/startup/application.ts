@@ -1,3 +1,4 @@
+import { isIP } from "node:net";
 import { basename } from "node:path";
 import { pluralize } from "../../base/text/format-text.js";
 import { parseFirstShellCommand } from "../../base/text/shell-words.js";
@@ -39,7 +40,7 @@ const checkLogsRemedy = "check the application's output with docker logs or kube
 /** How long after its last exit a restarted application gets a warning. */
 const restartWarningPeriod: Millis = hours(1);
 
-const loopbackConnectTimeout: Millis = seconds(1);
+const localConnectTimeout: Millis = seconds(1);
 
 /**
  * Checks why a supervised application is not receiving requests: missing prerequisites, an exit, or
@@ -174,8 +175,8 @@ async function checkListeningPorts(
       );
     } else if (listens === "loopback") {
       reportLoopbackOnly([port], wildcard, findings);
-    } else if (port === tag && ip !== undefined && !isBehindNat) {
-      await checkAddressFamily(ip, port, sockets, findings);
+    } else if (port === tag && member !== undefined && !isBehindNat) {
+      await checkAddressFamily(member, port, sockets, findings);
     }
   }
   if (tag !== undefined && isTagPublished && !findings.hasProblems)
@@ -184,27 +185,25 @@ async function checkListeningPorts(
 
 /** Readiness checks use loopback, so they can pass in a family that load balancers do not use. */
 async function checkAddressFamily(
-  ip: string,
+  member: ServiceMember,
   port: number,
   sockets: readonly ListeningSocket[],
   findings: FindingCollector,
 ): Promise<void> {
+  const ip = getServiceIp(member);
   const family = findListenerFamily(sockets, port);
   const required = getAddressFamily(ip);
   if (family === undefined || family === required) return;
-  if (family === "IPv6" && !(await refusesIpv4(port))) return;
+  // With `address_tag`, a pool can take the address from any tag.
+  const taggedIps = [...member.tags.values()].filter((value) => isIP(value) !== 0);
+  if (taggedIps.some((tagged) => getAddressFamily(tagged) === family)) return;
+  // A listener on `::` usually accepts IPv4 too, and a sidecar may listen in the other family.
+  const error = await tryConnect({ host: ip, port }, localConnectTimeout);
+  if (classifySocketError(error) !== "refused") return;
   findings.fail(
     `listening on port ${port} on ${family} only, but load balancers connect to the ${required} address ${ip}`,
     { remedy: `bind the application to ${describeRequiredBind(ip)}` },
   );
-}
-
-/** Only a connection shows whether a listener on `::` also accepts IPv4. */
-async function refusesIpv4(port: number): Promise<boolean> {
-  const connect = (host: string) => tryConnect({ host, port }, loopbackConnectTimeout);
-  if (classifySocketError(await connect("127.0.0.1")) !== "refused") return false;
-  // The listener may be in another network namespace than this process.
-  return (await connect("::1")) === undefined;
 }
 
 /**

@@ -1,5 +1,6 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
+import { createServer } from "node:net";
 import { networkInterfaces } from "node:os";
 import { expect, onTestFinished, test } from "vitest";
 import {
@@ -29,6 +30,7 @@ const exitedState: ApplicationStatus = {
 interface Addresses {
   readonly advertised: string;
   readonly lbAddr?: string;
+  readonly otherTags?: Readonly<Record<string, string>>;
 }
 
 /** An address that this host does not have. */
@@ -38,9 +40,9 @@ const behindNat: Addresses = { advertised: externalIp };
 async function runCheck(
   overrides: Partial<ApplicationStatus>,
   port?: number,
-  { advertised, lbAddr }: Addresses = { advertised: "127.0.0.1" },
+  { advertised, lbAddr, otherTags = {} }: Addresses = { advertised: "127.0.0.1" },
 ) {
-  const tags = new Map<string, string>();
+  const tags = new Map(Object.entries(otherTags));
   if (port !== undefined) tags.set("port", String(port));
   if (lbAddr !== undefined) tags.set("lb_addr", lbAddr);
   const member = { address: { ip: parseTestIp(advertised), port: 7_946 }, tags };
@@ -197,6 +199,23 @@ test.runIf(hasIpv6Loopback).for([
     const ready = { phase: "running" as const, pid: child.pid ?? null, isReady: true };
     const findings = await runCheck(ready, port, { advertised: "127.0.0.1", lbAddr });
     expect(formatProblems(findings)).toMatch(expected);
+  },
+);
+
+test.runIf(hasIpv6Loopback).for(["a sidecar listens on IPv6", "a tag has an IPv4 address"])(
+  "accepts an IPv4 listener of an IPv6 member if %s",
+  async (reason) => {
+    const { child, port } = await spawnListener();
+    const hasSidecar = reason.includes("sidecar");
+    if (hasSidecar) {
+      const sidecar = createServer((socket) => socket.destroy()).listen(port, "::1");
+      onTestFinished(() => void sidecar.close());
+      await once(sidecar, "listening");
+    }
+    const ready = { phase: "running" as const, pid: child.pid ?? null, isReady: true };
+    const otherTags = hasSidecar ? {} : { private_ip: "192.0.2.7" };
+    const findings = await runCheck(ready, port, { advertised: "::1", otherTags });
+    expect(formatProblems(findings)).toBe("");
   },
 );
 
