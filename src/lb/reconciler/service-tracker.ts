@@ -143,7 +143,9 @@ export class ServiceTracker {
     const unconfirmedRoles = new Set(
       (proxy?.servers ?? [])
         .filter((server) => server.isAwaitingConfirmation && server.pool === pool.name)
-        .map((server) => getRole(wanted.get(getLiveServerKey(server))?.tags)),
+        .flatMap((server) => wanted.get(getLiveServerKey(server)) ?? [])
+        .filter(({ admission }) => admission === "ready")
+        .map(({ tags }) => getRole(tags)),
     );
     return roles.map((role) => {
       const servers = byRole.get(role) ?? [];

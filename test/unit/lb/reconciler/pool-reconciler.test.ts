@@ -136,6 +136,15 @@ describe("after a restart that removes a server in maintenance before it adds an
   });
   const added = { servers: [list(web1, false)], isApplied: true };
   const outage = "pool has no server in rotation";
+  const inMaintenance = createMember("web2", { ip: web2.ip, tags: { ...tags, state: "maint" } });
+
+  function restartPool(saved?: readonly object[]) {
+    // The search for old workers reads /proc, which virtual time does not wait for.
+    const observe = vi.spyOn(GenericOldWorkers.prototype, "observe");
+    observe.mockResolvedValue({ servers: [], oldWorkers: 0 });
+    onTestFinished(() => observe.mockRestore());
+    return startPool("role=web", saved);
+  }
 
   test.for([
     ["a saved server is added", [web1, web2], added, []],
@@ -144,22 +153,29 @@ describe("after a restart that removes a server in maintenance before it adds an
     ["the handler fails", [web1, web2], { error: "exit status 1" }, [outage]],
     ["the server is removed too", [web1, web2], { servers: [], isApplied: true }, [outage]],
   ] as const)("logs an outage only if there may be one: %s", async ([, saved, end, expected]) => {
-    // The search for old workers reads /proc, which virtual time does not wait for.
-    const observe = vi.spyOn(GenericOldWorkers.prototype, "observe");
-    observe.mockResolvedValue({ servers: [], oldWorkers: 0 });
-    onTestFinished(() => observe.mockRestore());
-    const { host, log, reportProgress, setMembers } = startPool("role=web", saved);
+    const { host, log, reportProgress, setMembers } = restartPool(saved);
     reportProgress({ servers: [list(web1, true), list(web2, false)], isApplied: false });
-    await setMembers([
-      createMember("web1", { ip: web1.ip, tags }),
-      createMember("web2", { ip: web2.ip, tags: { ...tags, state: "maint" } }),
-    ]);
+    await setMembers([createMember("web1", { ip: web1.ip, tags }), inMaintenance]);
     for (const progress of [{ servers: [list(web1, true)] }, end]) {
       reportProgress(progress);
       await host.advance(2_000);
     }
     const messages = log.lines.map(({ message }) => message);
     expect(messages.filter((message) => message.startsWith("pool has"))).toEqual(expected);
+  });
+
+  test("logs an outage if the server stops being ready while its join hangs", async () => {
+    const { host, log, reportProgress, setMembers } = restartPool([web1, web2]);
+    reportProgress({ servers: [list(web1, true), list(web2, false)], isApplied: false });
+    await setMembers([createMember("web1", { ip: web1.ip, tags }), inMaintenance]);
+    reportProgress({ servers: [list(web1, true)] });
+    await host.advance(2_000);
+    const countOutages = () => log.lines.filter(({ message }) => message === outage).length;
+    expect(countOutages()).toBe(0);
+    const starting = { ...tags, state: "starting" };
+    await setMembers([createMember("web1", { ip: web1.ip, tags: starting }), inMaintenance]);
+    await host.advance(2_000);
+    expect(countOutages()).toBe(1);
   });
 });
 
