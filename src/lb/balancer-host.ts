@@ -259,5 +259,6 @@ export class BalancerHost {
 }
 
 function toView(report: AgentReport, joined: boolean): MembershipView {
-  return { self: report.self, members: report.members, health: getAgentHealth(report), joined };
+  const { hasRestarted, members, self } = report;
+  return { self, members, health: getAgentHealth(report), joined, hasRestarted };
 }

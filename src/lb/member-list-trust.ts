@@ -6,7 +6,7 @@ import { matchesSelector } from "./model/selector.js";
 
 /** What an agent reports about its cluster. A Serf agent reports only `self` and `members`. */
 export type AgentReport = Pick<MembershipView, "self" | "members"> &
-  Partial<Pick<MembershipView, "health" | "joined">>;
+  Partial<Pick<MembershipView, "health" | "joined" | "hasRestarted">>;
 
 /** Why a member list may lack servers that are still running. */
 export type MemberListProblem = "not-joined" | "no-peers" | "peers-unreachable";

@@ -35,7 +35,13 @@ export interface LbComponentDeps
   readonly schedule: typeof scheduleTimeout;
   readonly serf: Pick<
     Serf,
-    "health" | "local" | "members" | "isSuspected" | "hasCrashed" | "responseSizeLimit"
+    | "health"
+    | "local"
+    | "members"
+    | "isSuspected"
+    | "hasCrashed"
+    | "hasRestarted"
+    | "responseSizeLimit"
   >;
   /** Returns false while the member list may be incomplete. */
   readonly isJoined: () => boolean;
@@ -290,7 +296,8 @@ export class LbComponent {
       return watcher?.isSuspected(member.name) ? { ...member, locallySuspected: true } : member;
     });
     const health = serf.health(now());
-    const report = { self: serf.local.name, members, health, joined: isJoined() };
+    const { hasRestarted, local } = serf;
+    const report = { self: local.name, members, health, joined: isJoined(), hasRestarted };
     this.#watch(this.#host.selectWatchedMembers(report));
     this.#host.update(report);
   }

@@ -45,6 +45,8 @@ export interface MembershipView {
    * view is incomplete.
    */
   readonly joined: boolean;
+  /** Whether the cluster knew the agent before it started. Undefined over RPC. */
+  readonly hasRestarted?: boolean | undefined;
 }
 
 /**

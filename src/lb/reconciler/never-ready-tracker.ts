@@ -20,7 +20,9 @@ export class NeverReadyTracker {
   /** Must be called with every view on which the balancer acts. */
   observe(view: MembershipView): void {
     if (view.members === this.#view?.members) return;
-    const members = view.members.filter((member) => this.#isNeverReady(member));
+    // The members that the agent finds when it rejoins after a restart may have been ready before.
+    const hasJustRejoined = view.hasRestarted === true && this.#view?.hasRestarted !== true;
+    const members = hasJustRejoined ? [] : view.members.filter((it) => this.#isNeverReady(it));
     this.#names = new Set(members.map(({ name }) => name));
     this.#view = view;
   }

@@ -94,7 +94,9 @@ function findCause(
         return findCommonCause([...departed, ...others]);
       }
       const fallback =
-        state === "unused" ? "no member has joined it" : "its members have left or failed";
+        state === "unused"
+          ? "no member has joined it and become ready"
+          : "its members have left or failed";
       return findCommonCause(members) ?? { cause: emptyReason ?? fallback, nodes: [] };
     }
   }

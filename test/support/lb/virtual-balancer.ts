@@ -52,6 +52,7 @@ export class VirtualBalancer {
   /** The agent's health, as the next view reports it. */
   health = { isolated: false, awareness: 0 };
   joined = true;
+  hasRestarted = false;
   /** The members that the agent has not discovered yet. */
   readonly undiscovered = new Set<string>();
   readonly config: BalancerConfig;
@@ -177,10 +178,10 @@ export class VirtualBalancer {
   }
 
   pushView(): void {
-    const { health, joined } = this;
+    const { hasRestarted, health, joined } = this;
     const members = [...this.members.values()].filter(({ name }) => !this.undiscovered.has(name));
     members.push(...this.bystanders);
-    this.balancer.update({ self: "lb1", members, health, joined }, 0);
+    this.balancer.update({ self: "lb1", members, health, joined, hasRestarted }, 0);
   }
 
   get status(): BalancerStatus {

@@ -163,6 +163,25 @@ describe("a pool", () => {
       expect(readReports(harness)).toEqual({ state: "healthy", logged: 1 });
     });
 
+    test.for([false, true])(
+      "reports it if it was a member at the agent's restart (gossip precedes the join: %s)",
+      async (isGossipFirst) => {
+        const harness = new VirtualBalancer();
+        if (isGossipFirst) await pass(harness, "web9", ["alive", starting]);
+        harness.hasRestarted = true;
+        await runJob(harness);
+        expect(readReports(harness)).toEqual({ state: "down", blamed: ["web9"], logged: 1 });
+      },
+    );
+
+    test("does not report it if it joined after the agent's restart", async () => {
+      const harness = new VirtualBalancer();
+      harness.hasRestarted = true;
+      await pass(harness, "web1", ["alive", {}]);
+      await runJob(harness);
+      expect(readReports(harness)).toEqual({ state: "healthy", unreported: ["web9"], logged: 0 });
+    });
+
     test("reports it if it left before the balancer started", async () => {
       const harness = new VirtualBalancer();
       await pass(harness, "web9", ["left", starting]);
