@@ -138,7 +138,7 @@ jobs:
           gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --draft --verify-tag \
             --prerelease="$prerelease" --notes-file notes.md gossipd* SHA256SUMS
 
-  # Existing installations pull this tag, so it moves only once the release is complete.
+  # Existing installations pull this tag, so it moves only once the draft release exists.
   major-tag:
     needs: publish
     runs-on: ubuntu-24.04
