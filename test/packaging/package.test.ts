@@ -30,6 +30,9 @@ const packager = join(packageRoot, "dist/scripts/package/main.js");
 
 const node = process.execPath;
 
+/** Building the packages takes minutes on a loaded machine. */
+const packagingTimeout = 900_000;
+
 describe.runIf(canRun)("npm run package", () => {
   let work: string;
   let release: string;
@@ -50,7 +53,7 @@ describe.runIf(canRun)("npm run package", () => {
     mkdirSync(join(unpacked, "usr/local"), { recursive: true });
     execFileSync("tar", ["-C", join(unpacked, "usr/local"), "-xzf", findPackage(".tar.gz")]);
     busybox = join(unpacked, home, "lib/busybox");
-  });
+  }, packagingTimeout);
 
   afterAll(() => removeTempDir(work));
 
