@@ -45,6 +45,8 @@ export class Operator {
   readonly sentEvents: SentEvent[] = [];
   readonly #world: ClusterSimulator;
   readonly #random: RandomSource;
+  /** The nodes that others may have as seeds. Workers and the members of other clusters are not. */
+  readonly #seedNames: readonly string[];
   /** Commands that have not completed. */
   readonly #pending = new Set<{ what: string; by: SimProcess; since: Instant }>();
   /**
@@ -54,9 +56,10 @@ export class Operator {
   readonly #joined = new Map<SimProcess, LamportTime>();
   readonly leaving = new Set<SimProcess>();
 
-  constructor(world: ClusterSimulator, random: RandomSource) {
+  constructor(world: ClusterSimulator, random: RandomSource, seedNames: readonly string[]) {
     this.#world = world;
     this.#random = random;
+    this.#seedNames = seedNames;
   }
 
   staying(): SimProcess[] {
@@ -162,7 +165,8 @@ export class Operator {
   /** Retries joining until a seed responds, like `-retry-join`. */
   #join(process: SimProcess): void {
     const { startCount } = this.#world.node(process.node);
-    const peers = this.#world.nodes.filter(({ index }) =>
+    const seeds = this.#world.nodes.filter(({ name }) => this.#seedNames.includes(name));
+    const peers = seeds.filter(({ index }) =>
       startCount === 1 ? index < process.node : index !== process.node,
     );
     if (!process.up || this.leaving.has(process)) return;

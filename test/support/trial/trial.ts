@@ -91,7 +91,8 @@ class Trial {
     const config = { timing, ...settings };
     const world = new ClusterSimulator({ seed, conditions, config, history: this.#trace });
     this.#world = world;
-    this.#operator = new Operator(world, new SeededRandom(seed, 0xf003));
+    const seedNames = plan.nodes.map((_, index) => nodeName(index));
+    this.#operator = new Operator(world, new SeededRandom(seed, 0xf003), seedNames);
     if (encrypted) this.#keys = new KeyRotator(world, this.#operator);
     // Each restart at a new address sends a few queries about where peers have that member on
     // record.
