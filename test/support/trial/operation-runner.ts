@@ -141,21 +141,21 @@ export class OperationRunner {
 
   /**
    * Starts the member in a second cluster. It keeps its name, address and keys, so the clusters stay
-   * apart only if nobody looks for it.
+   * apart only if no former peer reconnects to it.
    */
   #reuseHost(retired: SimProcess, formerPeers: readonly SimProcess[]): void {
     const { operator, startWorker, world } = this.#deps;
-    const stranger = startWorker(world.add(`stranger${world.nodes.length + 1}`));
+    const otherSeed = startWorker(world.add(`other${world.nodes.length + 1}`));
     const reused = startWorker(world.node(retired.node));
-    operator.introduce(reused, stranger);
-    const haveMerged = (): boolean => listViews(formerPeers, [reused, stranger]).includes("alive");
+    operator.introduce(reused, otherSeed);
+    const haveMerged = (): boolean => listViews(formerPeers, [reused, otherSeed]).includes("alive");
     if (this.#runUntil(reuseTime, haveMerged)) {
       throw new Violation(
         "retired members stay out",
-        `${retired.name} was found in the cluster of ${stranger.name}`,
+        `${retired.name} was found in the cluster of ${otherSeed.name}`,
       );
     }
-    for (const { node } of [stranger, reused]) world.crash(world.node(node));
+    for (const { node } of [otherSeed, reused]) world.crash(world.node(node));
   }
 
   #addWorkers(members: readonly SimProcess[], count: number): SimProcess[] {

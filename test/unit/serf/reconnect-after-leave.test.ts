@@ -44,7 +44,7 @@ describe.for(seeds(8))("SEED=%i", (seed) => {
     ["left permanently", "permanent", {}],
     ["has a way back", "restart", { requestsReconnect: false }],
     ["was away for longer than the reconnect timeout", "restart", { reconnectTimeout: 4_000 }],
-  ])("nobody looks for a member that %s", ([, kind, options]) => {
+  ])("does not reconnect to a member that %s", ([, kind, options]) => {
     expect(isFound(leave(seed, kind, options).cluster)).toBe(false);
   });
 
@@ -87,7 +87,7 @@ describe.for(seeds(8))("SEED=%i", (seed) => {
   });
 
   test("a node with another name that takes over the address is not joined", () => {
-    expect(isFound(leave(seed, "restart").cluster, minutes(3), "stranger")).toBe(false);
+    expect(isFound(leave(seed, "restart").cluster, minutes(3), "cache")).toBe(false);
   });
 
   test.for([
