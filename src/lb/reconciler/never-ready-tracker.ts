@@ -1,3 +1,4 @@
+import { hasLeftUndrained } from "../../base/cluster/departure.js";
 import { getReadiness } from "../../base/cluster/readiness.js";
 import type { LbMember, MembershipView } from "../model/membership-view.js";
 import { indexMembers } from "./pool-judge.js";
@@ -11,10 +12,17 @@ import { indexMembers } from "./pool-judge.js";
 export class NeverReadyTracker {
   /** Bounded by the member list. */
   #names: ReadonlySet<string> = new Set();
+  /** The subset of `#names` that has rejoined after a departure. */
+  #rejoined: ReadonlySet<string> = new Set();
   #view: MembershipView | undefined;
 
   has(name: string): boolean {
     return this.#names.has(name);
+  }
+
+  /** Whether a member that was never ready has been started again, as in a crash loop. */
+  hasRejoined(name: string): boolean {
+    return this.#rejoined.has(name);
   }
 
   /** Must be called with every view on which the balancer acts. */
@@ -24,7 +32,14 @@ export class NeverReadyTracker {
     const hasJustRejoined = view.hasRestarted === true && this.#view?.hasRestarted !== true;
     const members = hasJustRejoined ? [] : view.members.filter((it) => this.#isNeverReady(it));
     this.#names = new Set(members.map(({ name }) => name));
+    const rejoined = members.filter((it) => this.hasRejoined(it.name) || this.#isRejoining(it));
+    this.#rejoined = new Set(rejoined.map(({ name }) => name));
     this.#view = view;
+  }
+
+  #isRejoining({ name, status }: LbMember): boolean {
+    const previous = this.#view && indexMembers(this.#view).get(name);
+    return status === "alive" && previous !== undefined && hasLeftUndrained(previous);
   }
 
   #isNeverReady({ name, status, tags }: LbMember): boolean {

@@ -63,7 +63,7 @@ export class ServiceTracker {
   /**
    * Returns the members that left without draining, but that no report mentions. A one-off job looks
    * like a server that failed to start, so a member that was never ready is reported only while its
-   * service has lost all of its servers.
+   * service has no server, and either the service has had one or the member is in a crash loop.
    */
   listUnreportedDepartures(inputs: ServiceInputs): readonly string[] {
     const names = (inputs.view?.members ?? [])
@@ -121,12 +121,15 @@ export class ServiceTracker {
     const departed = neverReady.length > 0 ? this.#listDepartedServers(pool.name, view) : [];
     // A retired role is no longer among the used ones, but its servers are still in the member list.
     const formerRoles = new Set(departed.map(({ tags }) => getRole(tags)));
-    const hasLostServers = (role: string): boolean =>
-      isKnown &&
-      !byRole.has(role) &&
-      (this.#hasHadServer(pool.name, role) || formerRoles.has(role));
+    const isFailedStart = ({ name, tags }: LbMember): boolean => {
+      const role = getRole(tags);
+      if (!isKnown || byRole.has(role)) return false;
+      // A restarted balancer does not know which services have had a server, but it sees a crash loop.
+      if (this.#neverReady.hasRejoined(name)) return true;
+      return this.#hasHadServer(pool.name, role) || formerRoles.has(role);
+    };
     const unreported = new Set(
-      neverReady.filter(({ tags }) => !hasLostServers(getRole(tags))).map(({ name }) => name),
+      neverReady.filter((member) => !isFailedStart(member)).map(({ name }) => name),
     );
     const failedStarts = groupBy(
       neverReady.filter(({ name }) => !unreported.has(name)),

@@ -147,6 +147,24 @@ describe("a pool", () => {
       expect(readLog(harness)).toEqual([]);
     });
 
+    test("reports it before the first server if it is restarted and leaves again", async () => {
+      const harness = new VirtualBalancer();
+      await runJob(harness);
+      await runJob(harness);
+      expect(readReports(harness)).toEqual({ state: "down", blamed: ["web9"], logged: 1 });
+      await pass(harness, "web9", ["alive", starting]);
+      expect(readReports(harness).state).toBe("down");
+      await pass(harness, "web9", ["alive", {}]);
+      expect(readReports(harness)).toEqual({ state: "healthy", logged: 1 });
+    });
+
+    test("does not report it beside a server if it runs twice", async () => {
+      const harness = await createSyncedBalancer(["web1"]);
+      await runJob(harness);
+      await runJob(harness);
+      expect(readReports(harness)).toEqual({ state: "healthy", unreported: ["web9"], logged: 0 });
+    });
+
     test("reports it after the last server has gone, until a server returns", async () => {
       const harness = await createSyncedBalancer(["web1"]);
       await drain(harness);
