@@ -1,9 +1,18 @@
 import { isIPv6 } from "node:net";
+import { parseIp } from "../../base/cluster/address.js";
+import { isRoutableIp } from "../../base/cluster/ip-ranges.js";
 import type { AddressFamily } from "../../observe/reachability.js";
 import { getPortListenStatus, type ListeningSocket } from "../../system/listening-sockets.js";
+import { listLocalIps } from "./ports.js";
 
 export function getAddressFamily(ip: string): AddressFamily {
   return isIPv6(ip) ? "IPv6" : "IPv4";
+}
+
+/** Whether this host has an address of `family` that other hosts may be able to reach. */
+export function hasRoutableIp(family: AddressFamily): boolean {
+  const ips = listLocalIps().filter((ip) => getAddressFamily(ip) === family);
+  return ips.flatMap((ip) => parseIp(ip) ?? []).some(isRoutableIp);
 }
 
 /** Returns the wildcard address that a service must bind to in order to be reachable at `ip`. */

@@ -31,6 +31,7 @@ import {
   findListenerFamily,
   getAddressFamily,
   getWildcardAddress,
+  hasRoutableIp,
 } from "../host/address-family.js";
 import { readTextHead } from "../host/paths.js";
 import { checkProgramAndPaths, findConfigFilesInArguments } from "./agent-start.js";
@@ -200,10 +201,18 @@ async function checkAddressFamily(
   // A listener on `::` usually accepts IPv4 too, and a sidecar may listen in the other family.
   const error = await tryConnect({ host: ip, port }, localConnectTimeout);
   if (classifySocketError(error) !== "refused") return;
-  findings.fail(
-    `listening on port ${port} on ${family} only, but load balancers connect to the ${required} address ${ip}`,
-    { remedy: `bind the application to ${describeRequiredBind(ip)}` },
-  );
+  const listening = `listening on port ${port} on ${family} only`;
+  const remedy = `bind the application to ${describeRequiredBind(ip)}`;
+  // On a dual-stack host, a handler may use the other address, for example through a host name.
+  if (hasRoutableIp(family)) {
+    findings.warn(`${listening}, but the member has the ${required} address ${ip}`, {
+      remedy: `${remedy}, unless load balancers connect to an ${family} address of this host`,
+    });
+  } else {
+    findings.fail(`${listening}, but load balancers connect to the ${required} address ${ip}`, {
+      remedy,
+    });
+  }
 }
 
 /**

@@ -1,0 +1,44 @@
+import { expect, test, vi } from "vitest";
+import { listLocalIps } from "../../../../src/doctor/host/ports.js";
+import { checkApplication } from "../../../../src/doctor/startup/application.js";
+import { createMember } from "../../../support/members.js";
+import { createSearchPath, summarizeFindings } from "../helpers.js";
+
+// The host's addresses cannot be changed without privileges.
+vi.mock("../../../../src/doctor/host/ports.js", async (importOriginal) => ({
+  ...(await importOriginal()),
+  listLocalIps: vi.fn(),
+}));
+vi.mock("../../../../src/system/listening-sockets.js", async (importOriginal) => ({
+  ...(await importOriginal()),
+  listProcessTreeListeners: async () => [{ ip: "0.0.0.0", port: 8_080 }],
+}));
+vi.mock("../../../../src/system/probe.js", async (importOriginal) => ({
+  ...(await importOriginal()),
+  tryConnect: async () => Object.assign(new Error("refused"), { code: "ECONNREFUSED" }),
+}));
+
+const application = {
+  command: [process.execPath],
+  folder: "/",
+  phase: "running",
+  pid: process.pid,
+  restarts: 0,
+  lastEnd: null,
+  checks: [],
+  isReady: true,
+  complaint: null,
+};
+
+test.for([
+  ["no other address", [], "fail"],
+  ["a link-local IPv4 address", ["169.254.7.1"], "fail"],
+  ["a routable IPv4 address", ["10.0.0.1"], "warn"],
+])("an IPv4 listener of an IPv6 member with %s (%j) gets a %s", async ([, ips, result]) => {
+  vi.mocked(listLocalIps).mockReturnValue(["127.0.0.1", "::1", "fd00::1", ...ips]);
+  const member = createMember("web1", { ip: "fd00::1", tags: { port: "8080" } });
+  const findings = await checkApplication(application, createSearchPath(), member);
+  expect(summarizeFindings(findings)).toEqual([
+    expect.stringContaining(`${result}: listening on port 8080 on IPv4 only`),
+  ]);
+});
