@@ -1,19 +1,10 @@
-import { undrainedDescription } from "../../base/cluster/departure.js";
 import { groupBy } from "../../base/collections.js";
 import { compareStrings } from "../../base/text/compare-strings.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { type BalancerReconciledEvent, maxMemberNamesPerEvent } from "../../observe/agent-event.js";
-import { findPoolConfig } from "../config/service-pools.js";
-import {
-  type DesiredState,
-  getServerDegradation,
-  isDegradedServer,
-  type MemberRejection,
-  serviceClaimsPool,
-} from "../model/desired-state.js";
+import type { DesiredState, MemberRejection } from "../model/desired-state.js";
 import type { LiveServer, ProxyObservation } from "../model/live-state.js";
 import type { MembershipView } from "../model/membership-view.js";
-import { listUndrainedMembers } from "../model/undrained-members.js";
 import { explainDelay } from "../model/verdict.js";
 import type { PolicyDecision } from "../policy/decision.js";
 import type { AuditLog } from "../report/audit-log.js";
@@ -37,6 +28,7 @@ import { ServerChangeTimes } from "./server-change-times.js";
 import { ServiceLog } from "./service-log.js";
 import { type JudgedService, type ServiceInputs, ServiceTracker } from "./service-tracker.js";
 import { VerdictTable } from "./verdict-table.js";
+import { WarningLog } from "./warning-log.js";
 
 /**
  * Maximum length of a cause or error in the event history. The log and the status have the full
@@ -59,7 +51,7 @@ export class BalancerReporter {
   readonly #audit: Pick<AuditLog, "add">;
   readonly #services: ServiceTracker;
   readonly #changeTimes = new ServerChangeTimes();
-  readonly #rejectionLog = new RejectionLogLimiter();
+  readonly #warningLog: WarningLog;
   readonly #waitLog = new RejectionLogLimiter();
   #table: VerdictTable | undefined;
   #decidedView: MembershipView | undefined;
@@ -74,10 +66,6 @@ export class BalancerReporter {
   #since: string;
   #last: ReconcileSummary | undefined;
   #appliedAt: string | undefined;
-  /** The fallbacks of the last successful observation, which an outage of the proxy does not end. */
-  #fallbacks: ProxyObservation["reloadFallbacks"];
-  /** Keys of the warnings that are in effect and have been logged. */
-  #loggedWarnings: ReadonlySet<string> = new Set();
 
   constructor(ctx: BalancerContext, loop: ReconcileLoop, audit: Pick<AuditLog, "add">) {
     this.#ctx = ctx;
@@ -85,6 +73,7 @@ export class BalancerReporter {
     this.#audit = audit;
     this.#since = ctx.host.wallClock();
     this.#services = new ServiceTracker(ctx.config);
+    this.#warningLog = new WarningLog(ctx);
     this.serviceLog = new ServiceLog(ctx, {
       judge: () => this.#judgeServices(),
       explain: (service) =>
@@ -157,42 +146,13 @@ export class BalancerReporter {
   }
 
   #logNewWarnings(): void {
-    const { config, host } = this.#ctx;
-    const { name: balancer } = config;
-    const { holds, refused, services } = this.#loop.reconciler.effectiveDesired;
-    const current = new Set<string>();
-    const warnOnce = (key: string, fields: object, message: string): void => {
-      if (!this.#loggedWarnings.has(key)) host.log.warn({ balancer, ...fields }, message);
-      current.add(key);
-    };
-    // Every start begins with a warm-up, which needs no attention.
-    for (const { pool, kind, nodes, reason } of holds.filter(({ kind }) => kind !== "warm-up"))
-      warnOnce(`${pool} ${kind}`, { pool, kind, nodes, reason }, "pool changes on hold");
-    for (const { name: pool, emptyReason: reason } of this.#ctx.desired.pools)
-      if (reason !== undefined) warnOnce(`${pool} empty`, { pool, reason }, "pool has no members");
-    for (const { name: pool } of this.#ctx.desired.pools) {
-      const undrained = listUndrainedMembers(findPoolConfig(config, pool), this.#decidedView);
-      const message = `member ${undrainedDescription}; read its log`;
-      for (const { name: member } of undrained) {
-        const key = `${pool} undrained ${member}`;
-        // A departure is logged when it happens or not at all, so a later outage does not log old jobs.
-        if (this.#loggedWarnings.has(key) || this.#listUnreportedDepartures().includes(member))
-          current.add(key);
-        else warnOnce(key, { pool, member }, message);
-      }
-    }
-    for (const { message, ...fields } of listDegradedServerWarnings(this.#ctx.desired))
-      warnOnce(`${fields.pool} ${message}`, fields, message);
-    const { observed } = this.#loop.reconciler.observer;
-    if (observed?.error === undefined) this.#fallbacks = observed?.reloadFallbacks;
-    for (const fallback of this.#fallbacks ?? [])
-      warnOnce(fallback.pool, fallback, "runtime API cannot update pool; falling back to reloads");
-    this.#loggedWarnings = current;
-    for (const { pool, node, reason } of this.#rejectionLog.selectToLog(host.now(), refused)) {
-      if (services !== undefined && pool === serviceClaimsPool)
-        host.log.warn({ balancer, member: node, reason }, "service claim rejected");
-      else host.log.warn({ balancer, pool, member: node, reason }, "member rejected from pool");
-    }
+    const { effectiveDesired: effective, observer } = this.#loop.reconciler;
+    this.#warningLog.update({
+      effective,
+      observed: observer.observed,
+      view: this.#decidedView,
+      listUnreportedDepartures: () => this.#listUnreportedDepartures(),
+    });
   }
 
   drainStatus(node: string, view: MembershipView | undefined): DrainResponse {
@@ -380,25 +340,6 @@ function listDelayedMembers({ frozen, pools }: DesiredState): readonly MemberRej
       return delay?.remedy === undefined ? [] : { pool, node: server.node, reason: delay.reason };
     }),
   );
-}
-
-/** The degraded servers that a pool uses are logged with the state of their service. */
-function listDegradedServerWarnings({
-  frozen,
-  pools,
-}: DesiredState): readonly { pool: string; members: readonly string[]; message: string }[] {
-  return (frozen ? [] : pools).flatMap(({ name: pool, servers }) => {
-    const unused = servers.filter((it) => it.admission !== "ready" && isDegradedServer(it));
-    const byMessage = groupBy(unused, (server) =>
-      getServerDegradation(server) === "failing"
-        ? "failing servers are out of rotation"
-        : "slow servers are out of rotation",
-    );
-    return Array.from(byMessage, ([message, group]) => {
-      const members = group.slice(0, maxMemberNamesPerEvent).map(({ node }) => node);
-      return { pool, members, message };
-    });
-  });
 }
 
 function toCondition(result: ReconcileResult): BalancerCondition {
