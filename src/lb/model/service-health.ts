@@ -40,6 +40,15 @@ export interface CommonCause {
   readonly nodes: readonly string[];
 }
 
+/** What is known about a member that left without ever being ready, and about its service. */
+export interface NeverReadyDeparture {
+  /** Whether the service is known to have no server in rotation. */
+  readonly isServiceEmpty: boolean;
+  readonly hasHadServer: boolean;
+  /** Whether the member had already left once under the same name. */
+  readonly hasRejoined: boolean;
+}
+
 /** The causes that cast no doubt on a server for as long as the proxy sends it requests. */
 const workingCauses: readonly AdminStateCause[] = [
   "alive",
@@ -100,4 +109,13 @@ export function findCommonCause(
   const groups = groupBy(explained, ({ reason }) => reason.replace(addressPattern, ""));
   const [largest] = [...groups.values()].sort((a, b) => b.length - a.length);
   return largest && { cause: largest[0].reason, nodes: largest.map(({ node }) => node) };
+}
+
+/**
+ * Whether a member that was never ready is reported as a server that failed to start. A one-off job
+ * looks the same, so it is reported only if it may be why its service is down. A restarted balancer does
+ * not know which services have had a server, but it sees a crash loop.
+ */
+export function isFailedStart(departure: NeverReadyDeparture): boolean {
+  return departure.isServiceEmpty && (departure.hasHadServer || departure.hasRejoined);
 }

@@ -13,7 +13,7 @@ import { formatServiceLabel, selectReportingTag } from "../model/emptied-service
 import type { LiveServer } from "../model/live-state.js";
 import type { LbMember, MembershipView } from "../model/membership-view.js";
 import { matchesSelector, type TagSelector } from "../model/selector.js";
-import { classifyServer, judgeService } from "../model/service-health.js";
+import { classifyServer, isFailedStart, judgeService } from "../model/service-health.js";
 import { listUndrainedMembers } from "../model/undrained-members.js";
 import type { ServiceFacts } from "../report/service-cause.js";
 import { CrashTracker } from "./crash-tracker.js";
@@ -60,11 +60,7 @@ export class ServiceTracker {
     this.#neverReady.observe(view);
   }
 
-  /**
-   * Returns the members that left without draining, but that no report mentions. A one-off job looks
-   * like a server that failed to start, so a member that was never ready is reported only while its
-   * service has no server, and either the service has had one or the member is in a crash loop.
-   */
+  /** Returns the members that left without draining, but that may have been one-off jobs. */
   listUnreportedDepartures(inputs: ServiceInputs): readonly string[] {
     const names = (inputs.view?.members ?? [])
       .filter((member) => hasLeftUndrained(member) && this.#neverReady.has(member.name))
@@ -121,20 +117,17 @@ export class ServiceTracker {
     const departed = neverReady.length > 0 ? this.#listDepartedServers(pool.name, view) : [];
     // A retired role is no longer among the used ones, but its servers are still in the member list.
     const formerRoles = new Set(departed.map(({ tags }) => getRole(tags)));
-    const isFailedStart = ({ name, tags }: LbMember): boolean => {
+    const reported = neverReady.filter(({ name, tags }) => {
       const role = getRole(tags);
-      if (!isKnown || byRole.has(role)) return false;
-      // A restarted balancer does not know which services have had a server, but it sees a crash loop.
-      if (this.#neverReady.hasRejoined(name)) return true;
-      return this.#hasHadServer(pool.name, role) || formerRoles.has(role);
-    };
-    const unreported = new Set(
-      neverReady.filter((member) => !isFailedStart(member)).map(({ name }) => name),
-    );
-    const failedStarts = groupBy(
-      neverReady.filter(({ name }) => !unreported.has(name)),
-      ({ tags }) => getRole(tags),
-    );
+      return isFailedStart({
+        isServiceEmpty: isKnown && !byRole.has(role),
+        hasHadServer: this.#hasHadServer(pool.name, role) || formerRoles.has(role),
+        hasRejoined: this.#neverReady.hasRejoined(name),
+      });
+    });
+    const unreported = new Set(neverReady.map(({ name }) => name));
+    for (const { name } of reported) unreported.delete(name);
+    const failedStarts = groupBy(reported, ({ tags }) => getRole(tags));
     const crashed = this.#crashes.get(pool.name)?.update(undrainedByRole, byRole, unreported);
     const present = new Set([...byRole.keys(), ...(crashed?.keys() ?? [])]);
     for (const { cause, tags } of pool.servers) if (cause !== "left") present.add(getRole(tags));
