@@ -9,7 +9,7 @@ cd "$(dirname "$0")/../.."
 releases=(trixie sid)
 traffic=(
   samples/samples haproxy/{start,runtime,rollback.gate,adoption,round-robin,server-state}
-  balancer/{external-reload,blocked-signals.mock,dns} nginx/{driver.gate,drain}
+  balancer/{external-reload,blocked-signals.mock,dns} nginx/{driver,drain}
   services/{service-routes,service-tags.gate} vip/vip
 )
 peers=(address-change starter-scripts)
