@@ -76,7 +76,11 @@ export async function checkPool(
   }
   const hasMatches = refused.length + candidates.refused.length > 0;
   if (poolMembers.length === 0 && hasMatches) return findings.all;
-  if (poolMembers.length === 0) return explainNoMembers(pool, view, findings);
+  if (poolMembers.length === 0) {
+    // If only an unreported member has matched, its exit explains the empty pool, and the tags do not.
+    const hasOtherDepartures = listLeftMembers(pool, view).length > 0;
+    return explainNoMembers(pool, hasOtherDepartures ? view : fullView, findings);
+  }
   for (const service of listServices(pool.name, status)) {
     if (service.undrained !== undefined)
       findings.fail(describeServiceBriefly(service), createUndrainedDetails(service.undrained));
@@ -120,6 +124,10 @@ function omitUnreportedDepartures(
   const unreported = new Set(status?.unreportedDepartures);
   const members = view.members.filter((it) => !(hasLeftUndrained(it) && unreported.has(it.name)));
   return { ...view, members };
+}
+
+function listLeftMembers({ select }: PoolConfig, view: MembershipView): MembershipView["members"] {
+  return view.members.filter((it) => it.status === "left" && matchesSelector(select, it.tags));
 }
 
 function listUndrainedNames(pool: PoolConfig, view: MembershipView): readonly string[] {
@@ -230,9 +238,7 @@ function explainNoMembers(
   findings: FindingCollector,
 ): readonly Finding[] {
   const { select } = pool;
-  const leftMembers = view.members.filter(
-    (member) => member.status === "left" && matchesSelector(select, member.tags),
-  );
+  const leftMembers = listLeftMembers(pool, view);
   const undrained = listUndrainedNames(pool, view);
   if (undrained.length > 0) {
     const names = new Set([...undrained, ...leftMembers.map(({ name }) => name)]);

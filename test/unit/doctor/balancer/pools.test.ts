@@ -47,9 +47,9 @@ test.for<[string, BalancerStatus | undefined, string]>([
 test.for([
   [["api1"], [], ["ok: 1 serving", "warn: has lost api2"]],
   [["api1"], ["api2"], ["ok: 1 serving"]],
-  [[], ["api2"], [expect.stringContaining("no member matches the selector")]],
+  [[], ["api2"], ["fail: all members have left: api2"]],
 ])(
-  "beside the servers %j, omits the departures %j that the balancer does not report",
+  "beside the servers %j, names the unreported departures %j only to explain an empty pool",
   async ([servers, unreportedDepartures, expected]) => {
     const balancer = servicesBalancer();
     const job = { ...serviceMember("api2", { state: "starting" }), status: "left" };
@@ -60,3 +60,15 @@ test.for([
     expect(summarizeFindings(findings)).toEqual(expected);
   },
 );
+
+test("does not blame an unreported departure for a pool whose servers have drained", async () => {
+  const balancer = servicesBalancer();
+  const view = createView([
+    { ...serviceMember("api1", { state: "draining" }), status: "left" },
+    { ...serviceMember("api2", { state: "starting" }), status: "left" },
+  ]);
+  const status = { ...withVerdict("serving"), unreportedDepartures: ["api2"] };
+  const deps = { applications: new ApplicationProblemCache(undefined) };
+  const findings = await checkPool(balancer, findPoolConfig(balancer, pool), status, view, deps);
+  expect(summarizeFindings(findings)).toEqual(["fail: all members have left: api1"]);
+});
