@@ -45,8 +45,12 @@ export interface NeverReadyDeparture {
   /** Whether the service is known to have no server in rotation. */
   readonly isServiceEmpty: boolean;
   readonly hasHadServer: boolean;
+  /** False for a role that only an open selector, such as `role`, has matched. */
+  readonly isServiceConfigured: boolean;
   /** Whether the member had already left once under the same name. */
   readonly hasRejoined: boolean;
+  /** The number of the service's members that left without ever being ready, including this one. */
+  readonly neverReadyCount: number;
 }
 
 /** The causes that cast no doubt on a server for as long as the proxy sends it requests. */
@@ -117,5 +121,8 @@ export function findCommonCause(
  * not know which services have had a server, but it sees a crash loop.
  */
 export function isFailedStart(departure: NeverReadyDeparture): boolean {
-  return departure.isServiceEmpty && (departure.hasHadServer || departure.hasRejoined);
+  if (!departure.isServiceEmpty) return false;
+  if (departure.hasHadServer || departure.hasRejoined) return true;
+  // A scheduler gives each attempt a new name. So do jobs, which may have a role of their own.
+  return departure.isServiceConfigured && departure.neverReadyCount > 1;
 }

@@ -117,12 +117,16 @@ export class ServiceTracker {
     const departed = neverReady.length > 0 ? this.#listDepartedServers(pool.name, view) : [];
     // A retired role is no longer among the used ones, but its servers are still in the member list.
     const formerRoles = new Set(departed.map(({ tags }) => getRole(tags)));
+    const neverReadyByRole = groupBy(neverReady, ({ tags }) => getRole(tags));
+    const namedRoles = this.#listNamedRoles();
     const reported = neverReady.filter(({ name, tags }) => {
       const role = getRole(tags);
       return isFailedStart({
         isServiceEmpty: isKnown && !byRole.has(role),
         hasHadServer: this.#hasHadServer(pool.name, role) || formerRoles.has(role),
+        isServiceConfigured: tag === undefined || namedRoles.includes(role),
         hasRejoined: this.#neverReady.hasRejoined(name),
+        neverReadyCount: neverReadyByRole.get(role)?.length ?? 0,
       });
     });
     const unreported = new Set(neverReady.map(({ name }) => name));
@@ -134,7 +138,7 @@ export class ServiceTracker {
     const known = this.#listRoles(pool.name, present, view).sort(compareStrings);
     // After a restart, only the selector can show that a role has lost all of its members. Such a role
     // may also be idle by design, so it changes neither the position nor the label of the others.
-    const idle = this.#listNamedRoles().filter((role) => !known.includes(role));
+    const idle = namedRoles.filter((role) => !known.includes(role));
     const roles = known.length > 0 ? [...known, ...idle] : [""];
     const unconfirmedRoles = new Set(
       (proxy?.servers ?? [])

@@ -158,6 +158,18 @@ describe("a pool", () => {
       expect(readReports(harness)).toEqual({ state: "healthy", logged: 1 });
     });
 
+    test("reports it before the first server if another one leaves in the same way", async () => {
+      const harness = new VirtualBalancer();
+      await pass(harness, "web8", ["alive", starting], ["left", starting]);
+      await runJob(harness);
+      expect(readReports(harness)).toEqual({ state: "down", blamed: ["web8", "web9"], logged: 1 });
+      await pass(harness, "web1", ["alive", {}]);
+      expect(readReports(harness)).toMatchObject({
+        state: "healthy",
+        unreported: ["web8", "web9"],
+      });
+    });
+
     test("does not report it beside a server if it runs twice", async () => {
       const harness = await createSyncedBalancer(["web1"]);
       await runJob(harness);
@@ -328,6 +340,18 @@ describe("the roles of a handler pool", () => {
     judge({ api: "alive", web: "alive" });
     expect(judge(causes)).toEqual(expected);
     expect(judge(causes)).toEqual(expected);
+  });
+
+  test.for([
+    ["role in (web|api)", ["api1"], ["pool healthy", "role=api unused"]],
+    ["role in (web|api)", ["api1", "api2"], ["role=api down", "role=web healthy"]],
+    ["role", ["api1", "api2"], ["pool healthy"]],
+  ])("with the selector %s, failed first starts of %j give %j", ([selector, names, expected]) => {
+    const judge = createPool(selector);
+    const toMembers = (cause) => Object.fromEntries(names.map((name) => [name, cause]));
+    judge({ web: "alive" });
+    judge({ web: "alive", ...toMembers("starting") });
+    expect(judge({ web: "alive", ...toMembers("exited") })).toEqual(expected);
   });
 
   test("a role that the selector names is unused if it has no member after a restart", () => {
