@@ -16,7 +16,7 @@ import { ConnectionLimiter } from "../../../system/connection-limiter.js";
 import { describeSystemError } from "../../../system/system-errors.js";
 import type { TimeoutScheduler } from "../../../system/timers.js";
 import { IpStringCache } from "./ip-string-cache.js";
-import { bindUdp } from "./sockets.js";
+import { bindUdp, retryOnPortConflict } from "./sockets.js";
 import { listUdpDestinations } from "./udp-destinations.js";
 import { type DatagramHandler, serveDatagrams, WildcardUdpListener } from "./wildcard-udp.js";
 
@@ -93,25 +93,12 @@ export class DnsServer {
     });
   }
 
-  /** Starts listening and resolves with the bound address. Rejects with {@link OperatorError}. */
+  /**
+   * Starts listening and resolves with the bound address. Port 0 picks a port that is free for both
+   * TCP and UDP. Rejects with {@link OperatorError}.
+   */
   async listen({ host, port }: { readonly host: string; readonly port: number }): Promise<string> {
-    try {
-      const server = createServer({ noDelay: true }, (socket) => this.#handleConnection(socket));
-      this.#listeners.push(server);
-      await once(server.listen({ host, port, exclusive: true }), "listening");
-      const { address, port: bound } = server.address() as AddressInfo;
-      server.on("error", this.#logSocketError);
-      this.#listeners.push(await this.#listenOnUdp(address, bound));
-      return formatHostPort(address, bound);
-    } catch (error) {
-      const hint =
-        getErrnoCode(error) === "EACCES"
-          ? "; ports below 1024 require root or CAP_NET_BIND_SERVICE (alternatively, use a higher port such as 8600)"
-          : "";
-      const listenAddress = formatHostPort(host, port);
-      const message = `Error starting DNS listener: listen ${listenAddress}: ${describeSystemError(error)}${hint}`;
-      throw new OperatorError(message, { cause: error, code: classifyListenError(error) });
-    }
+    return await retryOnPortConflict(port, () => this.#openListeners(host, port));
   }
 
   /** Retries the deferred queries, because the member list may now be complete. */
@@ -127,6 +114,27 @@ export class DnsServer {
     await Promise.allSettled(
       this.#listeners.map((listener) => new Promise<void>((done) => listener.close(() => done()))),
     );
+  }
+
+  async #openListeners(host: string, port: number): Promise<string> {
+    const server = createServer({ noDelay: true }, (socket) => this.#handleConnection(socket));
+    this.#listeners.push(server);
+    try {
+      await once(server.listen({ host, port, exclusive: true }), "listening");
+      const { address, port: bound } = server.address() as AddressInfo;
+      server.on("error", this.#logSocketError);
+      this.#listeners.push(await this.#listenOnUdp(address, bound));
+      return formatHostPort(address, bound);
+    } catch (error) {
+      server.close();
+      const hint =
+        getErrnoCode(error) === "EACCES"
+          ? "; ports below 1024 require root or CAP_NET_BIND_SERVICE (alternatively, use a higher port such as 8600)"
+          : "";
+      const listenAddress = formatHostPort(host, port);
+      const message = `Error starting DNS listener: listen ${listenAddress}: ${describeSystemError(error)}${hint}`;
+      throw new OperatorError(message, { cause: error, code: classifyListenError(error) });
+    }
   }
 
   async #listenOnUdp(address: string, port: number) {

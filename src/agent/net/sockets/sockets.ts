@@ -30,22 +30,35 @@ export async function openGossipSockets(
   limits: TcpLimits,
   log: StructuredLogger,
 ): Promise<GossipSockets> {
-  for (let attempt = 1; ; attempt += 1) {
+  return await retryOnPortConflict(bind.port, async () => {
     const tcp = await TcpStreamTransport.listen(bind, limits, log);
     try {
       return { tcp, udp: await UdpSocket.bind(tcp.bound, log) };
     } catch (error) {
       await tcp.stop();
-      const shouldRetry =
-        bind.port === 0 && getErrnoCode(error) === "EADDRINUSE" && attempt < maxBindAttempts;
-      if (!shouldRetry)
-        throw createListenError("UDP", { ip: bind.ip, port: tcp.bound.port }, error);
+      throw createListenError("UDP", { ip: bind.ip, port: tcp.bound.port }, error);
     }
-  }
+  });
 }
 
 export async function closeGossipSockets({ tcp, udp }: GossipSockets): Promise<void> {
   await Promise.all([udp.close(), tcp.stop()]);
+}
+
+/**
+ * Calls `open` again if `port` is 0 and the port that the kernel assigned for TCP is in use for UDP.
+ * `open` must bind both sockets or neither, and reject with an error whose cause is the system error.
+ */
+export async function retryOnPortConflict<T>(port: number, open: () => Promise<T>): Promise<T> {
+  for (let attempt = 1; ; attempt += 1) {
+    try {
+      return await open();
+    } catch (error) {
+      const isConflict = error instanceof Error && getErrnoCode(error.cause) === "EADDRINUSE";
+      const shouldRetry = isConflict && port === 0 && attempt < maxBindAttempts;
+      if (!shouldRetry) throw error;
+    }
+  }
 }
 
 /**

@@ -8,6 +8,7 @@ import { queryTcp, queryUdp, splitAddress } from "../../../../support/dns/client
 import { db1, encodeQuery, web1, web2 } from "../../../../support/dns/query-helpers.js";
 import { eventually } from "../../../../support/harness/waiting.js";
 import { RecordedLog } from "../../../../support/recorded-log.js";
+import { occupyUdpPorts } from "../../../../support/system/udp-conflicts.js";
 
 const domain = "gossipd";
 const naming = { domain, datacenter: "dc1", services: new Map() };
@@ -47,6 +48,14 @@ test("serves UDP and TCP on one port and answers pipelined TCP queries", async (
     "tcp NOERROR": 1,
     "tcp NXDOMAIN": 1,
   });
+});
+
+test("with port 0, releases the TCP ports that are in use for UDP and serves on another", async () => {
+  const conflicting = occupyUdpPorts(2);
+  const { address } = await startServer();
+  expect(conflicting.map(({ listening }) => listening)).toEqual([false, false]);
+  expect((await queryUdp(address, "A web.gossipd")).answers).toHaveLength(2);
+  expect(await queryTcp(address, ["A web.gossipd"])).toMatchObject([{ rcode: "NOERROR" }]);
 });
 
 test("drops a query from source port 0", async () => {

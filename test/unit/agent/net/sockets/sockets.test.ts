@@ -1,0 +1,39 @@
+import { expect, onTestFinished, test } from "vitest";
+import {
+  closeGossipSockets,
+  openGossipSockets,
+} from "../../../../../src/agent/net/sockets/sockets.js";
+import { parseTestIp, tcpLimits } from "../../../../support/agent/loopback-member.js";
+import { freshIp } from "../../../../support/harness/loopback.js";
+import { RecordedLog } from "../../../../support/recorded-log.js";
+import { servicePort } from "../../../../support/system/ports.js";
+import { occupyUdpPorts } from "../../../../support/system/udp-conflicts.js";
+
+async function open(ip: string, port: number) {
+  const sockets = await openGossipSockets(
+    { ip: parseTestIp(ip), port },
+    tcpLimits,
+    new RecordedLog(),
+  );
+  onTestFinished(() => closeGossipSockets(sockets));
+  return sockets;
+}
+
+test("with port 0, releases the TCP ports that are in use for UDP and picks another", async () => {
+  const conflicting = occupyUdpPorts(2);
+  await open("127.0.0.1", 0);
+  expect(conflicting.map(({ listening }) => listening)).toEqual([false, false]);
+});
+
+test("with port 0, gives up after 10 ports that are in use for UDP", async () => {
+  const conflicting = occupyUdpPorts(11);
+  await expect(open("127.0.0.1", 0)).rejects.toThrow(/UDP listener.*address already in use/);
+  expect(conflicting).toHaveLength(10);
+});
+
+test("does not retry a fixed port that is in use for UDP", async () => {
+  const ip = freshIp();
+  const conflicting = occupyUdpPorts(2);
+  await expect(open(ip, servicePort)).rejects.toThrow(/UDP listener.*address already in use/);
+  expect(conflicting).toHaveLength(1);
+});
