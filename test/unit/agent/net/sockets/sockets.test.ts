@@ -1,7 +1,8 @@
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import {
   closeGossipSockets,
   openGossipSockets,
+  retryOnPortConflict,
 } from "../../../../../src/agent/net/sockets/sockets.js";
 import { parseTestIp, tcpLimits } from "../../../../support/agent/loopback-member.js";
 import { freshIp } from "../../../../support/harness/loopback.js";
@@ -36,4 +37,12 @@ test("does not retry a fixed port that is in use for UDP", async () => {
   const conflicting = occupyUdpPorts(2);
   await expect(open(ip, servicePort)).rejects.toThrow(/UDP listener.*address already in use/);
   expect(conflicting).toHaveLength(1);
+});
+
+test("with port 0, does not retry an error other than a port conflict", async () => {
+  const cause = Object.assign(new Error("bind EADDRNOTAVAIL"), { code: "EADDRNOTAVAIL" });
+  const error = new Error("failed to start", { cause });
+  const openSockets = vi.fn(() => Promise.reject(error));
+  await expect(retryOnPortConflict(0, openSockets)).rejects.toBe(error);
+  expect(openSockets).toHaveBeenCalledOnce();
 });
