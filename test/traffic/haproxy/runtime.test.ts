@@ -5,6 +5,7 @@ import { isSuccessReply } from "../../../src/lb/drivers/haproxy/runtime/response
 import { RuntimeSocket } from "../../../src/lb/drivers/haproxy/runtime/sockets.js";
 import type { DesiredServer } from "../../../src/lb/model/desired-state.js";
 import { freshNet } from "../../support/harness/loopback.js";
+import { isStopped } from "../../support/harness/process-state.js";
 import { timeUntil } from "../../support/harness/waiting.js";
 import { missingPrograms } from "../../support/system/programs.js";
 import { desiredServer, SlotRunner, type SlotRunnerOptions } from "../harness/slot-runner.js";
@@ -164,6 +165,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("HAProxy runtime socket",
     const { worker } = await haproxy.master();
     process.kill(worker, "SIGSTOP");
     try {
+      await timeUntil("the worker has stopped", () => isStopped(worker));
       const socket = new RuntimeSocket(haproxy.layout.statsSocket, 200);
       await expect(socket.send(["show info"])).rejects.toThrow("within 200ms");
     } finally {
