@@ -13,7 +13,6 @@ import {
   createBalancerCounters,
   type DrainResponse,
 } from "../report/status.js";
-import { BalancerReporter } from "./balancer-reporter.js";
 import { type Coroutine, startCoroutine } from "./coroutine.js";
 import { DrainDeadlines } from "./drain-deadlines.js";
 import { HealthChecker } from "./health-checker.js";
@@ -22,6 +21,7 @@ import type { BalancerContext } from "./reconcile-run.js";
 import type { Reconciler } from "./reconciler.js";
 import { ReconcilerState } from "./reconciler-state.js";
 import { ReloadThrottle } from "./reload-throttle.js";
+import { BalancerReporter } from "./reporting/balancer-reporter.js";
 import { noDeadline, Scheduler } from "./scheduler.js";
 
 /**

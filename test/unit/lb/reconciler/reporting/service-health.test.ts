@@ -1,14 +1,14 @@
 import { describe, expect, test } from "vitest";
-import { handleLbQuery, parseStatusResponses } from "../../../../src/lb/cluster/queries.js";
-import { addHandlerPool } from "../../../../src/lb/config/handler-pool-config.js";
-import { findCommonCause } from "../../../../src/lb/model/service-health.js";
-import { ServiceTracker } from "../../../../src/lb/reconciler/service-tracker.js";
+import { handleLbQuery, parseStatusResponses } from "../../../../../src/lb/cluster/queries.js";
+import { addHandlerPool } from "../../../../../src/lb/config/handler-pool-config.js";
+import { findCommonCause } from "../../../../../src/lb/model/service-health.js";
+import { ServiceTracker } from "../../../../../src/lb/reconciler/reporting/service-tracker.js";
 import {
   formatTrafficHeadline,
   listTrafficHeadlines,
-} from "../../../../src/lb/report/headlines.js";
-import { upgradeLbStatus } from "../../../../src/lb/report/read-status.js";
-import { createSyncedBalancer, VirtualBalancer } from "../../../support/lb/virtual-balancer.js";
+} from "../../../../../src/lb/report/headlines.js";
+import { upgradeLbStatus } from "../../../../../src/lb/report/read-status.js";
+import { createSyncedBalancer, VirtualBalancer } from "../../../../support/lb/virtual-balancer.js";
 
 const unready = "application is not passing its readiness checks";
 

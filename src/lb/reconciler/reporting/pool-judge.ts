@@ -1,15 +1,15 @@
-import { isDrainingOrInMaintenance } from "../../base/cluster/member.js";
-import { getServerKey } from "../../base/cluster/pool-handlers.js";
-import { groupBy, indexBy, weakMemoize } from "../../base/collections.js";
+import { isDrainingOrInMaintenance } from "../../../base/cluster/member.js";
+import { getServerKey } from "../../../base/cluster/pool-handlers.js";
+import { groupBy, indexBy, weakMemoize } from "../../../base/collections.js";
 import {
   type DesiredPool,
   type DesiredServer,
   type DesiredState,
   getServerDegradation,
   receivesTraffic,
-} from "../model/desired-state.js";
-import type { LiveServer } from "../model/live-state.js";
-import type { LbMember, MembershipView } from "../model/membership-view.js";
+} from "../../model/desired-state.js";
+import type { LiveServer } from "../../model/live-state.js";
+import type { LbMember, MembershipView } from "../../model/membership-view.js";
 import {
   compareBySeverity,
   getTrafficState,
@@ -19,8 +19,8 @@ import {
   type ServerFacts,
   type TrafficState,
   trafficStates,
-} from "../model/verdict.js";
-import type { ProxySnapshot, ServerIdentity } from "./drain-tracker.js";
+} from "../../model/verdict.js";
+import type { ProxySnapshot, ServerIdentity } from "../drain-tracker.js";
 
 /** Everything that the verdicts depend on. Each value is replaced when it changes. */
 export interface VerdictInputs {

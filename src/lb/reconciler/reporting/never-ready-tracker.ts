@@ -1,6 +1,6 @@
-import { hasLeftUndrained } from "../../base/cluster/departure.js";
-import { getReadiness } from "../../base/cluster/readiness.js";
-import type { LbMember, MembershipView } from "../model/membership-view.js";
+import { hasLeftUndrained } from "../../../base/cluster/departure.js";
+import { getReadiness } from "../../../base/cluster/readiness.js";
+import type { LbMember, MembershipView } from "../../model/membership-view.js";
 import { indexMembers } from "./pool-judge.js";
 
 /**

@@ -1,28 +1,31 @@
-import { groupBy } from "../../base/collections.js";
-import { compareStrings } from "../../base/text/compare-strings.js";
-import type { Instant, Millis } from "../../base/units.js";
-import { type BalancerReconciledEvent, maxMemberNamesPerEvent } from "../../observe/agent-event.js";
-import type { DesiredState, MemberRejection } from "../model/desired-state.js";
-import type { LiveServer, ProxyObservation } from "../model/live-state.js";
-import type { MembershipView } from "../model/membership-view.js";
-import { explainDelay } from "../model/verdict.js";
-import type { PolicyDecision } from "../policy/decision.js";
-import type { AuditLog } from "../report/audit-log.js";
+import { groupBy } from "../../../base/collections.js";
+import { compareStrings } from "../../../base/text/compare-strings.js";
+import type { Instant, Millis } from "../../../base/units.js";
+import {
+  type BalancerReconciledEvent,
+  maxMemberNamesPerEvent,
+} from "../../../observe/agent-event.js";
+import type { DesiredState, MemberRejection } from "../../model/desired-state.js";
+import type { LiveServer, ProxyObservation } from "../../model/live-state.js";
+import type { MembershipView } from "../../model/membership-view.js";
+import { explainDelay } from "../../model/verdict.js";
+import type { PolicyDecision } from "../../policy/decision.js";
+import type { AuditLog } from "../../report/audit-log.js";
 import type {
   BalancerCondition,
   BalancerStatus,
   DrainResponse,
   PoolStatus,
   ReconcileSummary,
-} from "../report/status.js";
-import type { VerdictInputs } from "./pool-judge.js";
-import type { ReconcileLoop } from "./reconcile-loop.js";
+} from "../../report/status.js";
+import type { ReconcileLoop } from "../reconcile-loop.js";
 import {
   type BalancerContext,
   getResultError,
   type ReconcileRecorder,
   type ReconcileResult,
-} from "./reconcile-run.js";
+} from "../reconcile-run.js";
+import type { VerdictInputs } from "./pool-judge.js";
 import { RejectionLogLimiter } from "./rejection-log-limiter.js";
 import { ServerChangeTimes } from "./server-change-times.js";
 import { ServiceLog } from "./service-log.js";

@@ -1,7 +1,7 @@
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { PoolJudge } from "../../../../src/lb/reconciler/pool-judge.js";
-import { sampleBalancer } from "../../../support/lb/samples.js";
-import { createSyncedBalancer, VirtualBalancer } from "../../../support/lb/virtual-balancer.js";
+import { PoolJudge } from "../../../../../src/lb/reconciler/reporting/pool-judge.js";
+import { sampleBalancer } from "../../../../support/lb/samples.js";
+import { createSyncedBalancer, VirtualBalancer } from "../../../../support/lb/virtual-balancer.js";
 
 const draining = { tag: ["state", "draining"] } as const;
 

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { randomIntBelow, SeededRandom } from "../../../../src/base/random.js";
-import { ServerChangeTimes } from "../../../../src/lb/reconciler/server-change-times.js";
-import { seeds } from "../../../support/seeds.js";
+import { randomIntBelow, SeededRandom } from "../../../../../src/base/random.js";
+import { ServerChangeTimes } from "../../../../../src/lb/reconciler/reporting/server-change-times.js";
+import { seeds } from "../../../../support/seeds.js";
 
 test.for(seeds(3))(
   "dates each server to the last step in which its state differed (SEED=%i)",

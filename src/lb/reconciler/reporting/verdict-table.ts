@@ -1,20 +1,25 @@
-import { isDrainingOrInMaintenance } from "../../base/cluster/member.js";
-import { groupBy, indexBy } from "../../base/collections.js";
-import { type BalancerConfig, hasServicePort } from "../config/config.js";
-import { getServicePoolName } from "../config/service-pools.js";
+import { isDrainingOrInMaintenance } from "../../../base/cluster/member.js";
+import { groupBy, indexBy } from "../../../base/collections.js";
+import { type BalancerConfig, hasServicePort } from "../../config/config.js";
+import { getServicePoolName } from "../../config/service-pools.js";
 import {
   type DesiredPool,
   getServerDegradation,
   serviceClaimsPool,
-} from "../model/desired-state.js";
-import { findEmptiedService } from "../model/emptied-service.js";
-import { getAddressKey, type LiveServer } from "../model/live-state.js";
-import { matchesSelector } from "../model/selector.js";
-import { sanitizeLine } from "../model/validation.js";
-import { compareBySeverity, type MemberVerdict, trafficStates } from "../model/verdict.js";
-import { explainService } from "../report/service-cause.js";
-import type { DrainResponse, PoolStatus, ServerStatus, ServiceHealth } from "../report/status.js";
-import type { DrainDeadlines } from "./drain-deadlines.js";
+} from "../../model/desired-state.js";
+import { findEmptiedService } from "../../model/emptied-service.js";
+import { getAddressKey, type LiveServer } from "../../model/live-state.js";
+import { matchesSelector } from "../../model/selector.js";
+import { sanitizeLine } from "../../model/validation.js";
+import { compareBySeverity, type MemberVerdict, trafficStates } from "../../model/verdict.js";
+import { explainService } from "../../report/service-cause.js";
+import type {
+  DrainResponse,
+  PoolStatus,
+  ServerStatus,
+  ServiceHealth,
+} from "../../report/status.js";
+import type { DrainDeadlines } from "../drain-deadlines.js";
 import { type JudgedServer, PoolJudge, type Selection, type VerdictInputs } from "./pool-judge.js";
 import type { ServerChangeTimes } from "./server-change-times.js";
 import type { JudgedService } from "./service-tracker.js";

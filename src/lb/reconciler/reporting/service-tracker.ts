@@ -1,21 +1,21 @@
-import { hasLeftUndrained } from "../../base/cluster/departure.js";
-import { getServerKey } from "../../base/cluster/pool-handlers.js";
-import { groupBy, weakMemoize } from "../../base/collections.js";
-import { compareStrings } from "../../base/text/compare-strings.js";
-import type { BalancerConfig } from "../config/config.js";
-import { findPoolConfig } from "../config/service-pools.js";
+import { hasLeftUndrained } from "../../../base/cluster/departure.js";
+import { getServerKey } from "../../../base/cluster/pool-handlers.js";
+import { groupBy, weakMemoize } from "../../../base/collections.js";
+import { compareStrings } from "../../../base/text/compare-strings.js";
+import type { BalancerConfig } from "../../config/config.js";
+import { findPoolConfig } from "../../config/service-pools.js";
 import {
   type DesiredPool,
   getServerDegradation,
   indexPoolServers,
-} from "../model/desired-state.js";
-import { formatServiceLabel, selectReportingTag } from "../model/emptied-service.js";
-import type { LiveServer } from "../model/live-state.js";
-import type { LbMember, MembershipView } from "../model/membership-view.js";
-import { matchesSelector, type TagSelector } from "../model/selector.js";
-import { classifyServer, isFailedStart, judgeService } from "../model/service-health.js";
-import { listUndrainedMembers } from "../model/undrained-members.js";
-import type { ServiceFacts } from "../report/service-cause.js";
+} from "../../model/desired-state.js";
+import { formatServiceLabel, selectReportingTag } from "../../model/emptied-service.js";
+import type { LiveServer } from "../../model/live-state.js";
+import type { LbMember, MembershipView } from "../../model/membership-view.js";
+import { matchesSelector, type TagSelector } from "../../model/selector.js";
+import { classifyServer, isFailedStart, judgeService } from "../../model/service-health.js";
+import { listUndrainedMembers } from "../../model/undrained-members.js";
+import type { ServiceFacts } from "../../report/service-cause.js";
 import { CrashTracker } from "./crash-tracker.js";
 import { NeverReadyTracker } from "./never-ready-tracker.js";
 import { indexMembers, type VerdictInputs } from "./pool-judge.js";

@@ -1,8 +1,8 @@
-import { type Instant, type Millis, seconds } from "../../base/units.js";
-import type { ServiceState } from "../model/service-health.js";
-import type { ServiceHealth } from "../report/status.js";
-import type { BalancerContext } from "./reconcile-run.js";
-import { noDeadline } from "./scheduler.js";
+import { type Instant, type Millis, seconds } from "../../../base/units.js";
+import type { ServiceState } from "../../model/service-health.js";
+import type { ServiceHealth } from "../../report/status.js";
+import type { BalancerContext } from "../reconcile-run.js";
+import { noDeadline } from "../scheduler.js";
 import type { JudgedService } from "./service-tracker.js";
 
 /** Supplies the current services, and the cause of a state once it is to be logged. */

@@ -1,17 +1,17 @@
-import { undrainedDescription } from "../../base/cluster/departure.js";
-import { groupBy } from "../../base/collections.js";
-import { maxMemberNamesPerEvent } from "../../observe/agent-event.js";
-import { findPoolConfig } from "../config/service-pools.js";
+import { undrainedDescription } from "../../../base/cluster/departure.js";
+import { groupBy } from "../../../base/collections.js";
+import { maxMemberNamesPerEvent } from "../../../observe/agent-event.js";
+import { findPoolConfig } from "../../config/service-pools.js";
 import {
   type DesiredState,
   getServerDegradation,
   isDegradedServer,
   serviceClaimsPool,
-} from "../model/desired-state.js";
-import type { ProxyObservation } from "../model/live-state.js";
-import type { MembershipView } from "../model/membership-view.js";
-import { listUndrainedMembers } from "../model/undrained-members.js";
-import type { BalancerContext } from "./reconcile-run.js";
+} from "../../model/desired-state.js";
+import type { ProxyObservation } from "../../model/live-state.js";
+import type { MembershipView } from "../../model/membership-view.js";
+import { listUndrainedMembers } from "../../model/undrained-members.js";
+import type { BalancerContext } from "../reconcile-run.js";
 import { RejectionLogLimiter } from "./rejection-log-limiter.js";
 
 /** The state from which the warnings are derived. */
