@@ -54,6 +54,16 @@ export type BalancerTask = {
   };
 }[keyof BalancerTasks];
 
+/** The tasks that do nothing but write to a disk, and therefore have no timeout. */
+export const diskWriteTasks: ReadonlySet<keyof BalancerTasks> = new Set([
+  "stage",
+  "discard",
+  "write",
+  "confirm",
+  "restore",
+  "keep",
+]);
+
 type TaskOutcome = { readonly value: unknown } | { readonly error: unknown };
 
 /** Runs a task and calls `done` exactly once, asynchronously. */

@@ -253,6 +253,7 @@ export class FileReconciler implements Reconciler {
     observer.drainTracker.recordWrite(rendered);
     const attemptedPlans: string[] = [];
     while (attemptedPlans.length < maxIterations) {
+      if (this.#ctx.state.isObsolete) return this.#postponeConfirmation("a newer config file");
       const update = yield* this.#updater.step(run, planned);
       const { goal, observed, plan } = update;
       const summary = describePlan(plan).join("; ");

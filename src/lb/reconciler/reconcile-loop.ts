@@ -8,7 +8,7 @@ import {
 } from "../model/desired-state.js";
 import type { AuditLog } from "../report/audit-log.js";
 import type { NextBalancerAction } from "../report/status.js";
-import { type Coroutine, startCoroutine, type TaskExecutor } from "./coroutine.js";
+import { type Coroutine, diskWriteTasks, startCoroutine, type TaskExecutor } from "./coroutine.js";
 import {
   type BalancerContext,
   getResultError,
@@ -25,6 +25,9 @@ const minRecheckDelay: Millis = 20;
 
 /** Recheck delay for pending operations if the driver requests none. */
 const defaultRecheckDelay: Millis = 500;
+
+/** Time after which runtime updates no longer wait for a write to the disk. */
+const diskStallThreshold: Millis = 500;
 
 /** State store key that is true while the operator has paused the balancer. */
 const pausedKey = "paused";
@@ -154,7 +157,9 @@ export class ReconcileLoop {
     this.#recheckAt = startedAt + defaultRecheckDelay;
     const execute: TaskExecutor = (task, done) => {
       const start = host.now();
+      const endWatch = diskWriteTasks.has(task.do) ? this.#watchForStall() : undefined;
       this.#ctx.execute(task, (outcome) => {
+        endWatch?.();
         run.recordDuration(task.do, host.now() - start);
         done(outcome);
       });
@@ -177,8 +182,10 @@ export class ReconcileLoop {
     const { result } = this;
     const nextRunAt = this.#ctx.throttle.nextRunAt(now);
     if (this.isPaused) return { what: "none while paused", waitsFor: "gossipd lb resume" };
-    if (this.running.has("reconcile"))
-      return { what: "finish the current sync", waitsFor: "the proxy" };
+    if (this.running.has("reconcile")) {
+      const waitsFor = this.#ctx.state.isIn("stalled") ? "the disk" : "the proxy";
+      return { what: "finish the current sync", waitsFor };
+    }
     if (result?.kind === "waiting")
       return { what: result.action, waitsFor: result.reason, at: result.at };
     if (result?.kind === "failed")
@@ -208,6 +215,18 @@ export class ReconcileLoop {
     );
   }
 
+  /** Lets evictions take over if a write stalls. Returns the function to call when it has ended. */
+  #watchForStall(): () => void {
+    const cancel = this.#shared.host.after(diskStallThreshold, () => {
+      this.#ctx.state.dispatch("stall");
+      this.#evictDeadServers();
+    });
+    return () => {
+      cancel();
+      this.#ctx.state.dispatch("resume");
+    };
+  }
+
   #nextDueAt(now: Instant): Instant {
     if (this.running.has("reconcile")) return this.#recheckAt;
     if (this.isPaused) return this.#driftCheckAt;
@@ -226,7 +245,7 @@ export class ReconcileLoop {
     if (this.running.has("reconcile")) {
       this.#recheckAt = now + defaultRecheckDelay;
       // These phases are slow, and the reconciliation makes no runtime updates during them.
-      if (this.#ctx.state.isIn("validating", "reloading")) this.#evictDeadServers();
+      if (this.#ctx.state.isIn("validating", "reloading", "stalled")) this.#evictDeadServers();
     } else if (isDue(this.#ctx.throttle.nextRunAt(now))) this.reconcile();
     else if (isDue(this.#recheckAt) && last === "failed") {
       // Advance pending drains directly, so that they do not wait for the backoff of a failed

@@ -11,10 +11,12 @@ import type { Coroutine } from "./coroutine.js";
  * - `idle`: no reconciliation is running, and the last one did not fail.
  * - `syncing`: it is rendering, writing or making runtime updates.
  * - `validating` and `reloading`: it is waiting for the proxy, which can be slow.
+ * - `stalled`: it has been waiting for the disk for longer than a healthy one takes.
  * - `recovering`: it has failed, and is making the runtime updates that need no new file.
  * - `failed`: no reconciliation is running, and the last one failed.
  */
-export type Phase = "idle" | "syncing" | "validating" | "reloading" | "recovering" | "failed";
+export type Phase =
+  "idle" | "syncing" | "validating" | "reloading" | "stalled" | "recovering" | "failed";
 
 /**
  * What is known about the proxy.
@@ -28,13 +30,29 @@ export type Phase = "idle" | "syncing" | "validating" | "reloading" | "recoverin
 export type Verification = "verified" | "unverified" | "superseded";
 
 export type ReconcilerEvent =
-  "start" | "validate" | "reload" | "resume" | "fail" | "finish" | "change" | "diverge" | "confirm";
+  | "start"
+  | "validate"
+  | "reload"
+  | "stall"
+  | "resume"
+  | "fail"
+  | "finish"
+  | "change"
+  | "diverge"
+  | "confirm";
 
 const phaseTransitions: Transitions<Phase, ReconcilerEvent> = {
   idle: { start: "syncing" },
-  syncing: { validate: "validating", reload: "reloading", fail: "recovering", finish: "idle" },
+  syncing: {
+    validate: "validating",
+    reload: "reloading",
+    stall: "stalled",
+    fail: "recovering",
+    finish: "idle",
+  },
   validating: { resume: "syncing" },
   reloading: { resume: "syncing" },
+  stalled: { resume: "syncing" },
   recovering: { finish: "failed" },
   failed: { start: "syncing" },
 };
@@ -50,6 +68,19 @@ export class ReconcilerState {
   #phase: Phase = "idle";
   #verification: Verification = "unverified";
   #confirmedVersion: string | undefined;
+  /** Whether the last reconciliation that started has been in the phase `stalled`. */
+  #hasStalled = false;
+  /** Whether an eviction has moved the proxy to a newer state than that reconciliation's. */
+  #isOvertaken = false;
+
+  /**
+   * Whether the reconciliation must leave the proxy alone and start again. A rolling restart can go on
+   * during a stall. The reconciliation would remove the servers that have returned since it started,
+   * and a reload of its file would bring back those that have stopped.
+   */
+  get isObsolete(): boolean {
+    return this.#hasStalled && this.#isOvertaken;
+  }
 
   /** The version of the desired state that the proxy was last confirmed to serve in full. */
   get confirmedVersion(): string | undefined {
@@ -75,6 +106,11 @@ export class ReconcilerState {
     this.dispatch("confirm");
   }
 
+  /** Records that an eviction is changing the proxy. */
+  recordEviction(): void {
+    if (this.#verification === "superseded") this.#isOvertaken = true;
+  }
+
   isIn(...phases: readonly Phase[]): boolean {
     return phases.includes(this.#phase);
   }
@@ -82,6 +118,11 @@ export class ReconcilerState {
   dispatch(event: ReconcilerEvent): void {
     this.#phase = phaseTransitions[this.#phase][event] ?? this.#phase;
     this.#verification = verificationTransitions[this.#verification][event] ?? this.#verification;
+    if (event === "stall") this.#hasStalled = true;
+    if (event === "start") {
+      this.#hasStalled = false;
+      this.#isOvertaken = false;
+    }
   }
 
   /** Runs `operation` in the phase that `event` leads to. */

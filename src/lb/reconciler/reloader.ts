@@ -58,6 +58,7 @@ export class Reloader {
     // Another program may have written the file, in which case it has not been validated yet.
     this.#file.validator.throwIfRejected(text);
     yield* this.#file.validator.validate(text, this.#file.text);
+    if (this.#ctx.state.isObsolete) return undefined;
     run.recordReload(reason);
     host.log.info({ balancer: config.name, reason }, "reloading proxy");
     try {

@@ -55,7 +55,9 @@ export class RuntimeUpdater {
 
   /**
    * Applies the urgent runtime steps immediately, even while a reconciliation is running. During
-   * validation or after a failed reconciliation, applies every step that needs no file change.
+   * validation, during a disk stall or after a failed reconciliation, applies every step that needs no
+   * file change.
+   *
    * Returns the delay after which to recheck the pending drains, if there are any. Never throws.
    */
   *evictDeadServers(run?: ReconcileRecorder): Coroutine<Millis | undefined> {
@@ -74,6 +76,8 @@ export class RuntimeUpdater {
     const { config, host } = this.#ctx;
     try {
       const update = yield* this.#stepLocked(run);
+      // An obsolete reconciliation adds no servers, so drains need not wait for it.
+      if (this.#ctx.state.isObsolete) this.#observer.drainTracker.setPlanned(undefined);
       this.#evictedVersion = update.goal.version;
       return update.plan.recheckAfter;
     } catch (error) {
@@ -116,11 +120,13 @@ export class RuntimeUpdater {
     const goal = planned === undefined ? newest : clampToLatest(planned, newest);
     const plan = this.plan(goal, text, observed);
     const appliesAll =
-      planned !== undefined || this.#ctx.state.isIn("validating", "recovering", "failed");
+      planned !== undefined ||
+      this.#ctx.state.isIn("validating", "stalled", "recovering", "failed");
     const steps = plan.steps.filter(({ urgent }) => urgent || appliesAll);
     this.#closer.track(newest, observed);
     if (steps.length === 0) return { goal, observed, plan: yield* this.#closer.closeOverdue(plan) };
-    const { config, counters } = this.#ctx;
+    const { config, counters, state } = this.#ctx;
+    if (planned === undefined) state.recordEviction();
     yield* this.#observer.drainTracker.trackChange(goal, runBalancerTask("perform", steps));
     counters.runtimeSteps += steps.length;
     counters.urgentSteps += steps.filter(({ urgent }) => urgent).length;

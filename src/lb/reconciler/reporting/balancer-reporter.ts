@@ -279,7 +279,8 @@ export class BalancerReporter {
       reported: observer.observed?.servers,
       proxy: observer.drainTracker.snapshot(),
       isApplied: this.#ctx.state.isApplied(this.#ctx.desired),
-      isFileStuck: this.#ctx.state.isIn("validating") || this.#loop.result?.kind === "failed",
+      isFileStuck:
+        this.#ctx.state.isIn("validating", "stalled") || this.#loop.result?.kind === "failed",
     };
     if (!this.#table?.hasInputs(inputs))
       this.#table = new VerdictTable(this.#ctx.config, inputs, this.#table);

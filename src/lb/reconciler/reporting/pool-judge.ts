@@ -37,7 +37,7 @@ export interface VerdictInputs {
   /** Undefined if the state of the proxy is unknown. */
   readonly proxy: ProxySnapshot | undefined;
   readonly isApplied: boolean;
-  /** Whether the file is being validated or the last reconciliation failed. */
+  /** Whether the file is being validated, its disk is stalled, or the last reconciliation failed. */
   readonly isFileStuck: boolean;
 }
 
