@@ -62,6 +62,8 @@ export class TcpStreamTransport {
   readonly #limiter: ConnectionLimiter<Socket>;
   readonly bound: BoundAddress;
   #handler: TcpStreamCallbacks | undefined;
+  /** The connections that wait for {@link start}, within the limit for the gossip port. */
+  #early: Socket[] | undefined = [];
   #outbound = 0;
 
   private constructor(
@@ -117,9 +119,10 @@ export class TcpStreamTransport {
     throw createListenError("TCP", address, failure);
   }
 
-  /** Starts accepting streams. Connections that arrive earlier are destroyed. */
+  /** Starts accepting streams. That includes those that arrived while the agent was opening its files. */
   start(handler: TcpStreamCallbacks): void {
     this.#handler = handler;
+    this.#releaseEarlyConnections();
   }
 
   /** Held connections may use only half of the limit, which leaves room for probes and joins. */
@@ -167,13 +170,27 @@ export class TcpStreamTransport {
   /** Closes the listener and destroys all connections. */
   async stop(): Promise<void> {
     this.#handler = undefined;
+    this.#releaseEarlyConnections();
     this.#open.clear();
     const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()));
     for (const socket of this.#sockets) socket.destroy();
     await closed;
   }
 
+  #releaseEarlyConnections(): void {
+    const early = this.#early ?? [];
+    this.#early = undefined;
+    // The caller of `start` has yet to start the protocol.
+    queueMicrotask(() => {
+      for (const socket of early) if (!socket.destroyed) this.#accept(socket);
+    });
+  }
+
   #accept(socket: Socket): void {
+    if (this.#early !== undefined && this.#early.length < this.#limits.gossip) {
+      this.#early.push(socket.on("error", () => {}));
+      return;
+    }
     const from = this.#ipCache.parse(socket.remoteAddress ?? "", socket.remotePort ?? 0);
     const stream =
       from !== undefined && this.#limiter.admit(socket) ? this.#handler?.accept(from) : undefined;

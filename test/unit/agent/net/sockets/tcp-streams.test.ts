@@ -78,3 +78,22 @@ test("does not report an undialable address as refused", async () => {
   expect(reason).toContain("dial tcp");
   expect(refused).toBe(false);
 });
+
+test("serves a connection that arrived before it was started", async () => {
+  const address = { ip: parseTestIp("127.0.0.1"), port: 0 };
+  const tcp = await TcpStreamTransport.listen(
+    address,
+    { gossip: 1, dialled: 1 },
+    new RecordedLog(),
+  );
+  onTestFinished(() => tcp.stop());
+  await once(connect(tcp.bound.port, "127.0.0.1").end("early"), "connect");
+  // The second connection exceeds the limit, and its end shows that the first has been accepted.
+  await once(connect(tcp.bound.port, "127.0.0.1").resume(), "close");
+  let received = "";
+  const receive = (_stream, chunk) => {
+    received += chunk;
+  };
+  tcp.start({ accept: () => 1, connected: () => {}, receive, closed: () => {} });
+  await expect.poll(() => received).toBe("early");
+});
