@@ -75,7 +75,11 @@ export class Agent {
     try {
       // Recover the snapshot only after the sockets are bound. If another agent with the same
       // settings is running, the bind fails before we touch the snapshot file that it is using.
-      const snapshot = recoverSnapshot(plan.config.settings, logs.forComponent("serf"), metrics);
+      const snapshot = await recoverSnapshot(
+        plan.config.settings,
+        logs.forComponent("serf"),
+        metrics,
+      );
       cleanups.push({ stop: () => snapshot?.file?.close() });
       const agent = new Agent(host, { sockets, metrics, snapshot });
       cleanups = [...agent.#components];
@@ -167,8 +171,8 @@ export class Agent {
    * application and broadcasts the leave. Concurrent calls share one leave.
    *
    * Resolves with true when the leave has been broadcast or the agent has stopped, and with false
-   * if the broadcast takes longer than `timeout`. The agent keeps serving clients until {@link
-   * stop}.
+   * if the broadcast takes longer than `timeout`. Without a timeout, it also waits until the snapshot
+   * has the leave. The agent keeps serving clients until {@link stop}.
    */
   async leave(timeout?: Millis, kind: LeaveKind = "permanent"): Promise<boolean> {
     this.#readyToLeave ??= this.#drainAndStopApp();
@@ -176,6 +180,7 @@ export class Agent {
     this.#leaveBroadcast ??= this.#broadcastLeave(kind);
     if (timeout !== undefined) return await resolvesWithin(timeout, this.#leaveBroadcast);
     await this.#leaveBroadcast;
+    await this.context.snapshot?.file?.pendingWrite;
     return true;
   }
 
@@ -191,6 +196,7 @@ export class Agent {
     await this.#drainOnce();
     this.#leaveBroadcast ??= this.#broadcastLeave("permanent");
     await this.#leaveBroadcast;
+    await this.context.snapshot?.file?.pendingWrite;
     return { isAwaitingApplication: true, warnings: this.#drain.warnings };
   }
 

@@ -48,6 +48,8 @@ export function createAgentComponents(
     { stop: () => metrics.close() },
     new MetricsPoller({ serf, rpc: rpc.counters, metrics }),
     { stop: () => context.snapshot?.file?.close() },
+    { stop: () => context.flushMemberFiles() },
+    { start: () => hub.journal.open() },
     // Open the load balancer before gossip starts, so that an invalid configuration fails before
     // peers learn of this member.
     { start: () => lbComponent.open(plan.lb) },

@@ -89,6 +89,8 @@ export interface AgentContext extends AgentEmbeddingOptions, AgentResources, Int
   readonly members: () => readonly Member[] | undefined;
   /** Updates the local member's tags and the tags file. */
   readonly tags: LocalTagStore;
+  /** Waits for the pending writes of the tags file, the maintenance marker and the keyring file. */
+  readonly flushMemberFiles: () => Promise<void>;
 
   /** Dispatches Serf events to the log, RPC streams and event handlers. */
   readonly hub: EventHub;

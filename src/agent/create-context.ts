@@ -2,6 +2,7 @@ import { EventEmitter } from "node:events";
 import type { Address } from "../base/cluster/address.js";
 import { isPublicIp } from "../base/cluster/ip-ranges.js";
 import { stateTagName } from "../base/cluster/member.js";
+import { asOperatorErrorOrRethrow } from "../base/errors.js";
 import { encodeBase64 } from "../base/text/base64.js";
 import { EventHub } from "../handlers/dispatch/event-hub.js";
 import { HandlerJournal } from "../handlers/journal/handler-journal.js";
@@ -45,7 +46,10 @@ type ProtocolOutputs = EventEmitter<{
 
 /** The local node, on which every other component depends. */
 interface LocalNode
-  extends Pick<AgentContext, "driver" | "history" | "log" | "loop" | "serf" | "tags"> {
+  extends Pick<
+    AgentContext,
+    "driver" | "flushMemberFiles" | "history" | "log" | "loop" | "serf" | "tags"
+  > {
   /** The gossip address at start-up, with the port that the system assigned. */
   readonly bound: Address;
   readonly maintenance: MaintenanceMarker;
@@ -97,7 +101,8 @@ export function createAgentContext(
         serf.isFailureWithheld(each.name) ? { ...each, status: "alive" } : each,
       ),
     record: (event) => history.record(event),
-    journal: openJournal(host, node),
+    journal: loadJournal(host, node),
+    pendingSnapshotWrite: () => snapshot?.file?.pendingWrite,
     respond,
     handlerTimeout: settings.handlerTimeout,
     hasPool: settings.handlerPool !== "",
@@ -203,6 +208,7 @@ export function createAgentContext(
     driver,
     loop,
     tags,
+    flushMemberFiles: node.flushMemberFiles,
     coordinates: !settings.disableCoordinates,
     joinState,
     recordContact,
@@ -259,6 +265,7 @@ function createLocalNode(
     snapshot: snapshot?.state,
     snapshotWrittenAt: snapshot?.writtenAt,
   });
+  let keyringWrite: Promise<void> | undefined;
   const serf = new Serf(config, {
     random: { next: Math.random },
     logs: { serf: logs.forComponent("serf"), swim: swimLog },
@@ -273,8 +280,13 @@ function createLocalNode(
     },
     onPushPull: (peer) => outputs.emit("contact", peer),
     onMembersChanged,
-    saveKeyring: (keys) => {
-      if (settings.keyringFile !== "") saveKeyring(settings.keyringFile, keys);
+    saveKeyring: (keys, done) => {
+      if (settings.keyringFile === "") return done();
+      keyringWrite = saveKeyring(settings.keyringFile, keys)
+        .catch(asOperatorErrorOrRethrow)
+        .then((error) => {
+          if (!driver.isStopped) driver.dispatch(() => done(error?.message));
+        });
     },
   });
   const loop = new EventLoopMonitor(config.timing.probeTimeout, (stall) => {
@@ -304,7 +316,10 @@ function createLocalNode(
     initial: initialTags,
     onUpdate: (persistent, configuredNow) => maintenance.update(persistent, configuredNow),
   });
-  return { bound, driver, history, log, loop, maintenance, outputs, serf, tags };
+  const flushMemberFiles = async (): Promise<void> => {
+    await Promise.all([tags.flush(), keyringWrite]);
+  };
+  return { bound, driver, flushMemberFiles, history, log, loop, maintenance, outputs, serf, tags };
 }
 
 /** Loads the view only for `-handler-pool`, and at once, before an upgrade can replace its file. */
@@ -320,8 +335,8 @@ function loadPoolView(
   return async (client, filter) => await (await view)(client, filter);
 }
 
-/** Opens the handler journal according to the settings. Throws `OperatorError`. */
-function openJournal(
+/** Loads the handler journal according to the settings. Throws `OperatorError`. */
+function loadJournal(
   { files, plan }: AgentEmbeddingOptions,
   { history, log }: Pick<AgentContext, "history" | "log">,
 ): HandlerJournal {

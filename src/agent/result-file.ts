@@ -1,9 +1,10 @@
+import { CoalescedTask } from "../base/coalesced-task.js";
 import { replaceFile } from "../system/replace-file.js";
-import { wrapSystemError } from "../system/system-errors.js";
+import { wrapSystemErrorAsync } from "../system/system-errors.js";
 import { resultFileEnvVariable } from "./config/environment-layer.js";
 
-/** Reports that the start or a reload has finished, with these errors. Throws `OperatorError`. */
-export type ResultWriter = (errors: readonly string[]) => void;
+/** Reports that the start or a reload has finished, with these errors. Rejects with `OperatorError`. */
+export type ResultWriter = (errors: readonly string[]) => Promise<void>;
 
 /**
  * Creates the writer of the file through which the systemd unit learns that the start or a reload
@@ -20,10 +21,12 @@ export function createResultWriter(env: NodeJS.ProcessEnv): ResultWriter | undef
   // An agent that a handler or the application starts must not report in our place.
   delete env[resultFileEnvVariable];
   if (path === undefined || path === "") return undefined;
+  let text = "";
+  const write = new CoalescedTask(() => replaceFile(path, text, "owner"));
   return (errors) => {
-    const text = errors.map((error) => `${error}\n`).join("");
-    wrapSystemError(`${resultFileEnvVariable}: cannot write ${path}`, () =>
-      replaceFile(path, text, "owner"),
+    text = errors.map((error) => `${error}\n`).join("");
+    return wrapSystemErrorAsync(`${resultFileEnvVariable}: cannot write ${path}`, () =>
+      write.run(),
     );
   };
 }

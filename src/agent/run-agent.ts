@@ -3,7 +3,6 @@ import { setImmediate } from "node:timers/promises";
 import { createDeferred } from "../base/deferred.js";
 import {
   asOperatorErrorOrRethrow,
-  catchOperatorError,
   OperatorError,
   withErrorPrefix,
   withErrorPrefixAsync,
@@ -12,7 +11,9 @@ import type { WarningCallback } from "../base/json/trailing-data.js";
 import { type Millis, seconds } from "../base/units.js";
 import type { ReloadResult } from "../observe/introspection-methods.js";
 import type { LeaveKind } from "../serf/snapshot/snapshot-recorder.js";
+import { waitForBackgroundWriters } from "../system/background-writer.js";
 import { wasDebuggerOpenedBySignal } from "../system/debug-signals.js";
+import { exitAfterFlush, setCrashListener } from "../system/process-exit.js";
 import { isInTerminalForeground } from "../system/processes.js";
 import { resumeReadingPipes, stopReadingPipes } from "../system/read-text.js";
 import { Agent } from "./agent.js";
@@ -59,6 +60,9 @@ type AgentOutcome = "left" | "stopped" | "failed";
 /** Maximum time to wait for the leave broadcast. */
 const leaveTimeout: Millis = seconds(3);
 
+/** The time after which an agent that has crashed, but still waits for its disk, is shut down. */
+const haltTimeout: Millis = 250;
+
 /** The code of the startup error for a gossip or RPC port that is in use, usually by another agent. */
 const portInUseCode = "GOSSIPD_ERR_AGENT_ADDRESS_IN_USE";
 const portInUseHint =
@@ -92,7 +96,10 @@ export async function runAgent(
 ): Promise<number> {
   const runner = new AgentRunner(inputs, terminal);
   const stopListening = listenForSignals(runner, createApp !== undefined);
+  setCrashListener((error) => runner.handleCrash(error));
   const code = await runner.run(createApp);
+  // Without its listener, a repeated signal would end the process before the log is written.
+  await waitForBackgroundWriters();
   stopListening();
   return code;
 }
@@ -198,8 +205,8 @@ class AgentRunner implements SignalReceiver {
     await this.#join(agent, logs);
     if (agent.isLeaving || this.#isExiting) return;
     if (this.#isReloadPending) await this.#reload(agent);
-    this.#writeResult?.([]);
     this.#isUp = true;
+    await this.#writeResult?.([]);
   }
 
   async #join(agent: Agent, logs: LogRouter): Promise<void> {
@@ -271,8 +278,9 @@ class AgentRunner implements SignalReceiver {
     const requester = this.#writeResult === undefined ? "signal" : "service manager";
     const { errors } = await reloadAgent(agent.context, this.#inputs, this.#output, requester);
     if (!this.#isUp) return;
-    const error = catchOperatorError(() => this.#writeResult?.(errors));
-    if (error !== undefined) this.#printError(error.message);
+    await this.#writeResult?.(errors).catch((error: unknown) =>
+      this.#printError(asOperatorErrorOrRethrow(error).message),
+    );
   }
 
   /** The result goes only to the client, because systemd may be waiting for that of another reload. */
@@ -318,8 +326,10 @@ class AgentRunner implements SignalReceiver {
     const action = getSignalAction(signal, agent.context.liveSettings.settings);
     if (action === "reload") void this.#reload(agent);
     // A signal during shutdown forces an immediate exit.
-    else if (this.#isExiting) process.exit(1);
-    else if (this.#isLeaveSignalled) {
+    else if (this.#isExiting) {
+      this.#halt();
+      exitAfterFlush(1);
+    } else if (this.#isLeaveSignalled) {
       this.#app?.kill();
       this.#finish("failed");
     } else if (action === "stop") this.#finish("stopped");
@@ -332,6 +342,23 @@ class AgentRunner implements SignalReceiver {
         signal === "SIGTERM" ? "restart" : "permanent",
       );
     }
+  }
+
+  /** Returns true if the error has been reported. */
+  handleCrash(error: unknown): boolean {
+    this.#output.crash?.(error);
+    this.#halt();
+    return this.#output.crash !== undefined;
+  }
+
+  /**
+   * Prepares for an exit without a shutdown. The process lives until its files are flushed, and must
+   * neither look alive to its peers nor keep changing a proxy if the disk is stalled.
+   */
+  #halt(): void {
+    this.#app?.kill();
+    void this.#agent?.context.driver.stop();
+    setTimeout(() => this.#finish("failed"), haltTimeout);
   }
 
   /**

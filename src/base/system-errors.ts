@@ -59,3 +59,15 @@ export function classifyListenError(error: unknown): OperatorErrorCode {
 export function isUnwritableError(error: unknown): boolean {
   return ["ENOSPC", "EDQUOT", "EROFS", "EACCES", "EPERM"].includes(getErrnoCode(error) ?? "");
 }
+
+/**
+ * Returns a `catch` handler that maps the system error `code` to undefined and rethrows all other
+ * errors.
+ */
+export function ignoreErrorCode(code: string): (error: unknown) => undefined {
+  return (error) => {
+    if (getErrnoCode(error) !== code) throw error;
+  };
+}
+
+export const ignoreMissingFile = ignoreErrorCode("ENOENT");

@@ -1,6 +1,6 @@
 import type { CompletionHint } from "../base/input/completion-hint.js";
 import type { Bytes, Millis } from "../base/units.js";
-import type { DroppedLinesNoticeFormatter } from "../system/non-blocking-writer.js";
+import type { LostLinesFormatter } from "../system/log-file.js";
 import type { Environment } from "../system/process-group.js";
 
 /**
@@ -99,10 +99,10 @@ export interface Terminal {
   err(text: string): void;
   /**
    * Switches stdout and stderr to non-blocking log mode. The process then keeps running if a reader
-   * exits or hangs or the disk fills up, and output that cannot be written is dropped.
+   * exits or hangs or the disk stalls or fills up, and output that cannot be written is dropped.
    * `formatDropNotice` replaces the default notice about dropped lines.
    */
-  enableLogMode(formatDropNotice?: DroppedLinesNoticeFormatter): void;
+  enableLogMode(formatDropNotice?: LostLinesFormatter): void;
   /** Width of the terminal on stderr, or undefined if stderr is not a TTY. */
   readonly stderrColumns: number | undefined;
   /** Whether stdout is a colour-capable TTY and the user has not disabled colours. */

@@ -2,11 +2,11 @@ import { readFileSync } from "node:fs";
 import { basename } from "node:path";
 import { OperatorError } from "../base/errors.js";
 import { formatSystemError, getErrnoCode } from "../base/system-errors.js";
-import type { Millis } from "../base/units.js";
 import { neutralizeDebugSignals } from "../system/debug-signals.js";
 import { FlagError, HelpRequestedError, hasHelpFlag, parseArguments, UsageError } from "./argv.js";
 import type { CliCommand, Terminal } from "./command.js";
 import { restoreLauncherEnvironment } from "./launcher-environment.js";
+import { LogOutput } from "./log-output.js";
 import { escapeControlsAndWhitespace } from "./output.js";
 import { setProcessName } from "./process-name.js";
 import { commandRegistry, formatProgramUsage } from "./registry.js";
@@ -15,12 +15,6 @@ import { StdioWriter, supportsColours } from "./standard-output.js";
 
 /** Serf's exit code for a missing or unknown command. */
 const usageExitCode = 127;
-
-/**
- * Maximum time that the process lingers after the agent stops, for example to flush logs to a
- * stalled reader.
- */
-const exitGracePeriod: Millis = 500;
 
 /** Entry point of the CLI. */
 export async function start(): Promise<void> {
@@ -32,25 +26,25 @@ export async function start(): Promise<void> {
   if (process.pid === 1) (await import("./pid-one.js")).delegatePidOneToInit();
   setProcessName(name);
   restoreLauncherEnvironment(process.env);
+  let log: LogOutput | undefined;
   const err = new StdioWriter(process.stderr, () => {});
   const out = new StdioWriter(process.stdout, (error) => {
+    if (log !== undefined) return;
     // EPIPE is normal when the reader exits early, as in `members | head -1`, so do not report it.
     if (getErrnoCode(error) !== "EPIPE") {
       err.write(`gossipd: cannot write to standard output: ${formatSystemError(error)}\n`);
     }
     process.exit(1);
   });
-  let isLogMode = false;
   const argv = await recoverRawArguments(process.argv.slice(2), (line) => err.write(line));
   process.exitCode = await runCommandLine(argv, {
     program: name === "serf" ? "serf" : "gossipd",
     env: process.env,
-    out: (text) => out.write(text),
-    err: (text) => err.write(text),
+    out: (text) => (log === undefined ? out.write(text) : log.out(text)),
+    err: (text) => (log === undefined ? err.write(text) : log.err(text)),
     enableLogMode: (formatDropNotice) => {
-      isLogMode = true;
-      out.enableLogMode(formatDropNotice);
-      err.enableLogMode(formatDropNotice);
+      log ??= new LogOutput(process.stdout, process.stderr);
+      if (formatDropNotice !== undefined) log.formatNotice = formatDropNotice;
     },
     stderrColumns: process.stderr.isTTY ? process.stderr.columns : undefined,
     useColours: supportsColours(process.stdout.isTTY, process.env),
@@ -58,7 +52,7 @@ export async function start(): Promise<void> {
     onInterrupt: (handler) => void process.on("SIGINT", handler),
     onTerminate: (handler) => void process.on("SIGTERM", handler),
   });
-  if (isLogMode) setTimeout(() => process.exit(), exitGracePeriod).unref();
+  log?.scheduleExit();
 }
 
 /**

@@ -71,6 +71,6 @@ export interface HttpServerDeps {
    * Executes a JSON-encoded balancer command and returns a one-line result. Throws `OperatorError`
    * on failure.
    */
-  runLbCommand(command: string): string;
+  runLbCommand(command: string): string | Promise<string>;
   metrics(): Promise<{ readonly contentType: string; readonly text: string }>;
 }

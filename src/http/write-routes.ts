@@ -128,7 +128,7 @@ export const writeRoutes: readonly HttpRoute[] = [
     async handler(c) {
       const command = await readJsonBodyText(c);
       requireLbStatus(c);
-      return sendJson(c, { done: c.env.server.host.runLbCommand(command) });
+      return sendJson(c, { done: await c.env.server.host.runLbCommand(command) });
     },
   }),
   definePostRoute("/v1/handlers/rerun", "rerunHandler", {

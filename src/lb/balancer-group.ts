@@ -25,7 +25,7 @@ import { ConfigStore } from "./file/config-store.js";
 import { CachedFile } from "./file/disk.js";
 import { type LockOptions, StateDir } from "./file/state-dir.js";
 import { runHealthCheck } from "./health-check.js";
-import type { LbCommand, LoadBalancerDeps, ReconcilePreview } from "./host.js";
+import type { LbCommand, LbResponse, LoadBalancerDeps, ReconcilePreview } from "./host.js";
 import type { MembershipView } from "./model/membership-view.js";
 import { Balancer, type BalancerResources } from "./reconciler/balancer.js";
 import { FileReconciler } from "./reconciler/file-reconciler.js";
@@ -212,7 +212,7 @@ export class BalancerGroup {
   }
 
   /** Executes an operator command and returns a one-line result. Throws OperatorError. */
-  execute(command: LbCommand): string {
+  execute(command: LbCommand): LbResponse {
     if (command.kind === "prefer") return this.#prefer(command.node);
     const targets = this.#balancers.filter(
       ({ config }) => command.balancer === undefined || config.name === command.balancer,
@@ -224,20 +224,26 @@ export class BalancerGroup {
     const responses = targets.map((balancer) =>
       catchOperatorError(() => balancer.execute(command)),
     );
-    const messages = responses.filter((response) => typeof response === "string");
+    const messages = responses.filter(
+      (response): response is LbResponse => !(response instanceof OperatorError),
+    );
     // A command can name a pool that only one balancer has, so fail only if every balancer rejects
     // it.
     if (messages.length === 0) throw responses[0];
-    return messages.join("; ");
+    return Promise.all(messages).then((lines) => lines.join("; "));
   }
 
-  #prefer(node: string | undefined): string {
+  #prefer(node: string | undefined): LbResponse {
     if (this.#virtualIp !== undefined) return this.#virtualIp.prefer(node);
     if (this.#trackFile === undefined) {
       throw new OperatorError("no virtual IP is configured; set virtual_ip or track_file");
     }
     this.#preferred = node;
     this.#updateTrackFile();
+    return this.#trackFile.flush().then(() => this.#describePreference(node));
+  }
+
+  #describePreference(node: string | undefined): string {
     if (node === undefined) return "virtual IP preference cleared";
     return node === this.#view?.self
       ? "taking over the virtual IP"
@@ -292,6 +298,7 @@ export class BalancerGroup {
     await Promise.all([this.#virtualIp, ...this.#balancers].map((component) => component?.stop()));
     await this.#statusFile?.stop(isOneShot);
     await this.#audit?.flush();
+    await this.#trackFile?.flush();
     try {
       await this.#stateDir.close();
     } catch (error) {

@@ -6,7 +6,7 @@ import { BalancerGroup } from "./balancer-group.js";
 import { handleLbQuery, parseLbCommand } from "./cluster/queries.js";
 import type { LbConfig } from "./config/config.js";
 import { listPoolSettings } from "./config/service-pools.js";
-import type { LoadBalancerDeps, ReconcilePreview } from "./host.js";
+import type { LbResponse, LoadBalancerDeps, ReconcilePreview } from "./host.js";
 import {
   type AgentReport,
   findMemberListProblem,
@@ -165,12 +165,12 @@ export class BalancerHost {
   }
 
   /** Returns the response to a load balancing query, or undefined for any other query. */
-  handleQuery(name: string, payload: Bytes, maxBytes: number): string | undefined {
+  handleQuery(name: string, payload: Bytes, maxBytes: number): LbResponse | undefined {
     return handleLbQuery(this.group, name, payload, this.#deps.now(), maxBytes);
   }
 
   /** Executes a JSON-encoded command and returns a one-line summary. Throws `OperatorError`. */
-  runCommand(json: string): string {
+  runCommand(json: string): LbResponse {
     return this.group.execute(parseLbCommand(json, this.#deps.now()));
   }
 

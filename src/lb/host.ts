@@ -64,3 +64,9 @@ export interface ReconcilePreview {
   readonly plan: ProxyPlan;
   readonly observation: ProxyObservation;
 }
+
+/**
+ * The one-line response to a command. A command takes effect at once, but if it changes a file, its
+ * response waits for the write. The promise never rejects.
+ */
+export type LbResponse = string | Promise<string>;

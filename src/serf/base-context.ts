@@ -16,6 +16,8 @@ import type { SnapshotRecord } from "./snapshot/snapshot.js";
 import { SnapshotRecorder } from "./snapshot/snapshot-recorder.js";
 import { defaultStateCodec, type SerfStateCodec } from "./state-codec.js";
 
+type KeyringSaver = (keys: readonly Bytes[], done: (error?: string) => void) => void;
+
 /** The environment of a Serf node, provided by the agent or the simulator. */
 export interface SerfHost extends Pick<SwimHost, "nonce" | "observe" | "onPushPull" | "random"> {
   /**
@@ -23,11 +25,11 @@ export interface SerfHost extends Pick<SwimHost, "nonce" | "observe" | "onPushPu
    */
   readonly logs: { readonly serf: StructuredLogger; readonly swim: StructuredLogger };
   /**
-   * Persists the keyring, primary key first. Without it, key changes are lost on restart. It is
-   * called before a change is acknowledged, and the change is rolled back if it throws {@link
-   * OperatorError}.
+   * Persists the keyring, primary key first. Without it, key changes are lost on restart. A change
+   * takes effect and is acknowledged once the host has called `done` without an error. A later call
+   * of `done` is an input, after which the driver must execute the outputs.
    */
-  readonly saveKeyring?: (keys: readonly Bytes[]) => void;
+  readonly saveKeyring?: KeyringSaver;
   /**
    * Called when the result of {@link Serf.members} or {@link Serf.isSuspected} changes, without
    * waiting for event coalescing. It is called while an input is being handled, so the driver must
@@ -98,7 +100,7 @@ export interface SerfBaseContext {
   /** The SWIM layer. It is created last, so component constructors must not use it. */
   readonly swim: Swim;
   /** Persists the keyring if the host supports that; see {@link SerfHost.saveKeyring}. */
-  readonly saveKeyring: (keys: readonly Bytes[]) => void;
+  readonly saveKeyring: KeyringSaver;
   /** Returns the duration of `count` gossip intervals. */
   readonly gossipIntervals: (count: number) => Millis;
   /** Returns false once this node has started to leave or has lost a name conflict. */
@@ -139,7 +141,7 @@ export function createSerfBaseContext(
     coordinates: new CoordinateClient(name, random),
     recorder: snapshot && new SnapshotRecorder(name, snapshot, clocks.member, record),
     stateCodec: config.stores?.codec ?? defaultStateCodec,
-    saveKeyring: (keys: readonly Bytes[]): void => host.saveKeyring?.(keys),
+    saveKeyring: host.saveKeyring ?? ((_keys, done) => done()),
     gossipIntervals: (count: number): Millis => count * config.timing.gossipInterval,
     isActive: () => localState.state === "alive" && !localState.stopped,
     emit(event: SerfEvent): void {

@@ -1,5 +1,5 @@
 /** A Node.js writable stream, or any other sink whose `write` does not block. */
-export interface NonBlockingSink {
+interface NonBlockingSink {
   /** Amount of data that is buffered and not yet flushed. */
   readonly writableLength: number;
   /** Calls `done` once `text` has been flushed, or with an error if the write failed. */
@@ -10,7 +10,7 @@ export interface NonBlockingSink {
  * Formats a newline-terminated notice that `count` lines were dropped. `error` is the last write
  * error, if any.
  */
-export type DroppedLinesNoticeFormatter = (count: number, error: Error | undefined) => string;
+type DroppedLinesNoticeFormatter = (count: number, error: Error | undefined) => string;
 
 /**
  * Maximum amount of data buffered for a stalled reader, which is enough for a few thousand lines.
@@ -19,7 +19,7 @@ export type DroppedLinesNoticeFormatter = (count: number, error: Error | undefin
 const maxBufferedBytes = 262_144;
 
 /**
- * Writes lines, such as log output, to a stream that may stall, close or run out of disk space. It
+ * Writes lines, such as log output, to a stream that may stall or close. It
  * never blocks or throws, and buffers at most {@link maxBufferedBytes}. Lines that cannot be
  * written are dropped and counted, and a notice precedes the next line that is written.
  */

@@ -1,25 +1,17 @@
 import {
-  fchmodSync,
-  fchownSync,
-  fstatSync,
-  fsyncSync,
   lstatSync,
-  openSync,
   readdirSync,
   readlinkSync,
   realpathSync,
-  renameSync,
-  rmSync,
   type Stats,
-  statSync,
   unlinkSync,
-  writeFileSync,
 } from "node:fs";
+import { open, rename, rm, stat } from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
-import { getErrnoCode } from "../base/system-errors.js";
+import { getErrnoCode, ignoreMissingFile } from "../base/system-errors.js";
 import { trySyscall } from "./paths.js";
-import { withFileDescriptor } from "./read-text.js";
 import { requiresInPlaceWrite, writeFileInPlace } from "./write-in-place.js";
+import { withWriteSlot } from "./write-slots.js";
 
 /**
  * Determines the permissions of a replaced file. `owner` always sets mode 0600. `as before` keeps
@@ -29,46 +21,40 @@ export type FileModePolicy = "owner" | "as before";
 
 /**
  * Atomically replaces a file, following symlinks and preserving its owner. After a crash or a full
- * disk, the file has either the old or the new content. Throws system errors unchanged.
+ * disk, the file has either the old or the new content. Calls for one file must not overlap. Rejects
+ * with system errors unchanged.
  */
-export function replaceFile(path: string, text: string, permissions: FileModePolicy): void {
+export async function replaceFile(
+  path: string,
+  text: string,
+  permissions: FileModePolicy,
+): Promise<void> {
   const target = resolveTarget(path);
-  const existing = statSync(target, { throwIfNoEntry: false });
+  const existing = await stat(target).catch(ignoreMissingFile);
   const mode = permissions === "owner" || existing === undefined ? 0o600 : existing.mode & 0o777;
   try {
-    writeAndRename(target, text, 0o600, (fd) => setAttributesAndSync(fd, mode, existing));
+    await withWriteSlot(target, () => writeAndRename(target, text, mode, existing));
   } catch (error) {
     if (existing === undefined || !requiresInPlaceWrite(getErrnoCode(error))) throw error;
-    writeFileInPlace(target, Buffer.from(text));
+    await writeFileInPlace(target, Buffer.from(text));
     return;
   }
-  // Sync the directory to make the rename durable. This is best effort, because not all file
-  // systems support it.
-  trySyscall(() => withFileDescriptor(openSync(dirname(target), "r"), fsyncSync));
+  await syncDirectory({ open }, dirname(target));
 }
 
 /**
- * Writes a temporary file and renames it to `path`, so that readers never see partial content. The
- * umask applies to `mode`, and a symlink at `path` is replaced. The result may not survive a power
- * loss; use {@link replaceFile} for state. Throws system errors unchanged.
+ * Fsyncs a directory so that a rename survives a crash. This is best effort, because some systems
+ * cannot open or sync directories.
  */
-export function writeAndRename(
+export async function syncDirectory(
+  disk: { readonly open: typeof open },
   path: string,
-  text: string,
-  mode: number,
-  beforeRename?: (fd: number) => void,
-): void {
-  const tempPath = `${path}.${process.pid}.tmp`;
+): Promise<void> {
   try {
-    rmSync(tempPath, { force: true });
-    withFileDescriptor(openSync(tempPath, "wx", mode), (fd) => {
-      writeFileSync(fd, text);
-      beforeRename?.(fd);
-    });
-    renameSync(tempPath, path);
+    const handle = await disk.open(path, "r");
+    await withWriteSlot(`${path}/.`, () => handle.sync().finally(() => handle.close()));
   } catch (error) {
-    rmSync(tempPath, { force: true });
-    throw error;
+    if (getErrnoCode(error) === undefined) throw error;
   }
 }
 
@@ -99,11 +85,29 @@ function resolveTarget(path: string): string {
   }
 }
 
-function setAttributesAndSync(fd: number, mode: number, owner: Stats | undefined): void {
-  const current = fstatSync(fd);
-  if (owner !== undefined && (owner.uid !== current.uid || owner.gid !== current.gid)) {
-    fchownSync(fd, owner.uid, owner.gid);
+async function writeAndRename(
+  path: string,
+  text: string,
+  mode: number,
+  owner: Stats | undefined,
+): Promise<void> {
+  const tempPath = `${path}.${process.pid}.tmp`;
+  try {
+    await rm(tempPath, { force: true });
+    const file = await open(tempPath, "wx", 0o600);
+    try {
+      await file.writeFile(text);
+      const created = await file.stat();
+      if (owner !== undefined && (owner.uid !== created.uid || owner.gid !== created.gid))
+        await file.chown(owner.uid, owner.gid);
+      await file.chmod(mode);
+      await file.sync();
+    } finally {
+      await file.close();
+    }
+    await rename(tempPath, path);
+  } catch (error) {
+    await rm(tempPath, { force: true });
+    throw error;
   }
-  fchmodSync(fd, mode);
-  fsyncSync(fd);
 }

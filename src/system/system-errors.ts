@@ -15,8 +15,21 @@ export function wrapSystemError<T>(prefix: string, fn: () => T): T {
   try {
     return fn();
   } catch (error) {
-    throw new OperatorError(`${prefix}: ${describeSystemError(error)}`, { cause: error });
+    throw toOperatorError(prefix, error);
   }
+}
+
+/** Async version of {@link wrapSystemError}. */
+export async function wrapSystemErrorAsync<T>(prefix: string, fn: () => Promise<T>): Promise<T> {
+  try {
+    return await fn();
+  } catch (error) {
+    throw toOperatorError(prefix, error);
+  }
+}
+
+function toOperatorError(prefix: string, error: unknown): OperatorError {
+  return new OperatorError(`${prefix}: ${describeSystemError(error)}`, { cause: error });
 }
 
 /** Describes a system error or an `OperatorError`. Rethrows any other error. */
@@ -47,11 +60,11 @@ export class DiskErrorTracker {
   }
 
   /** Runs `operation` and returns false if it throws a system error. Rethrows any other error. */
-  attempt(operation: () => void): boolean {
+  async attempt(operation: () => Promise<void>): Promise<boolean> {
     const path = this.#path;
     const { failed, recovered, stillFailing } = this.#messages;
     try {
-      operation();
+      await operation();
     } catch (error) {
       if (getErrnoCode(error) === undefined) throw error;
       const reason = describeSystemError(error);

@@ -1,15 +1,7 @@
-import {
-  constants,
-  fstatSync,
-  fsyncSync,
-  ftruncateSync,
-  openSync,
-  readFileSync,
-  writeSync,
-} from "node:fs";
+import { constants, type FileHandle, open } from "node:fs/promises";
 import { OperatorError } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
-import { withFileDescriptor } from "./read-text.js";
+import { withWriteSlot } from "./write-slots.js";
 
 /**
  * Error codes that mean a file cannot be replaced by a rename: the directory is read-only or not
@@ -50,32 +42,41 @@ export function planInPlaceWrites(
 }
 
 /**
- * Overwrites or creates a file in place; see {@link planInPlaceWrites}. Throws the underlying
+ * Overwrites or creates a file in place; see {@link planInPlaceWrites}. Rejects with the underlying
  * system error, or {@link OperatorError} for a pipe.
  */
-export function writeFileInPlace(path: string, bytes: Bytes): void {
-  withFileDescriptor(openSync(path, constants.O_RDWR | constants.O_CREAT), (fd) => {
-    // Reading a FIFO would block.
-    if (fstatSync(fd).isFIFO()) throw new OperatorError("not a regular file");
-    const original = readFileSync(fd);
+export function writeFileInPlace(path: string, bytes: Bytes): Promise<void> {
+  return withWriteSlot(path, async () => {
+    const file = await open(path, constants.O_RDWR | constants.O_CREAT);
     try {
-      overwrite(fd, bytes, original.length);
-    } catch (error) {
-      overwrite(fd, original, original.length);
-      throw error;
+      // Reading a FIFO would block.
+      if ((await file.stat()).isFIFO()) throw new OperatorError("not a regular file");
+      const original = await file.readFile();
+      await overwrite(file, bytes, original.length).catch(async (error: unknown) => {
+        await overwrite(file, original, original.length);
+        throw error;
+      });
+    } finally {
+      await file.close();
     }
   });
 }
 
-function overwrite(fd: number, bytes: Bytes, oldLength: number): void {
-  for (const write of planInPlaceWrites(bytes, oldLength)) {
-    for (let written = 0; written < write.bytes.length; ) {
-      written += writeSync(fd, write.bytes, written, undefined, write.position + written);
+/** Replaces the contents of an open file of `oldLength` bytes; see {@link planInPlaceWrites}. */
+export async function overwrite(
+  file: FileHandle,
+  content: Bytes,
+  oldLength: number,
+): Promise<void> {
+  for (const { bytes, position } of planInPlaceWrites(content, oldLength)) {
+    for (let offset = 0; offset < bytes.length; ) {
+      offset += (await file.write(bytes, offset, bytes.length - offset, position + offset))
+        .bytesWritten;
     }
-    fsyncSync(fd);
+    await file.sync();
   }
-  ftruncateSync(fd, bytes.length);
-  fsyncSync(fd);
+  await file.truncate(content.length);
+  await file.sync();
 }
 
 function newlines(count: number): Buffer {

@@ -74,11 +74,6 @@ export class Keyring {
     this.#keys = this.#keys.filter((installed) => !bytesEqual(installed, key));
   }
 
-  /** Rolls back to an earlier result of {@link keys}. */
-  restore(keys: readonly Bytes[]): void {
-    this.#keys = keys;
-  }
-
   #has(key: Bytes): boolean {
     return this.#keys.some((installed) => bytesEqual(installed, key));
   }

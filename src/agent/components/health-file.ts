@@ -3,8 +3,8 @@ import { uptime } from "node:os";
 import { type Millis, seconds } from "../../base/units.js";
 import { type AgentHealthInput, evaluateAgentHealth } from "../../observe/health.js";
 import { trySyscall } from "../../system/paths.js";
-import { writeAndRename } from "../../system/replace-file.js";
 import { scheduleTimeout } from "../../system/timers.js";
+import { writeAndRenameSync } from "../../system/write-and-rename.js";
 import type { AgentComponent } from "../component.js";
 import { healthFileEnvVariable } from "../config/environment-layer.js";
 
@@ -109,7 +109,7 @@ class ExpiringFile {
       return;
     }
     this.#close();
-    writeAndRename(this.#path, `${expiry} ${content}`, 0o600);
+    writeAndRenameSync(this.#path, `${expiry} ${content}`, 0o600);
     this.#current = { fd: openSync(this.#path, "r+"), content, digits: expiry.length };
   }
 

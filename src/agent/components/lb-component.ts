@@ -6,7 +6,7 @@ import { type Bytes, type Millis, seconds } from "../../base/units.js";
 import type { PoolSource } from "../../handlers/dispatch/source/pool-source.js";
 import type { BalancerHost } from "../../lb/balancer-host.js";
 import type { LbConfig } from "../../lb/config/config.js";
-import type { LoadBalancerDeps } from "../../lb/host.js";
+import type { LbResponse, LoadBalancerDeps } from "../../lb/host.js";
 import type { LbStatus } from "../../lb/report/status.js";
 import type { Serf } from "../../serf/serf.js";
 import { resolvesWithin, type scheduleTimeout } from "../../system/timers.js";
@@ -134,14 +134,14 @@ export class LbComponent {
    * Returns the response to a load balancing query, or undefined if this agent does not handle the
    * query.
    */
-  handleQuery(name: string, payload: Bytes): string | undefined {
+  handleQuery(name: string, payload: Bytes): LbResponse | undefined {
     const { local, responseSizeLimit } = this.#deps.serf;
     const maxBytes = getResponseCapacityBytes(local.name, responseSizeLimit);
     return this.#getFreshHost()?.handleQuery(name, payload, maxBytes);
   }
 
   /** Executes a JSON-encoded command and returns a one-line summary. Throws `OperatorError`. */
-  runCommand(json: string): string {
+  runCommand(json: string): LbResponse {
     const host = this.#getFreshHost();
     if (host === undefined) throw new OperatorError("no load balancer is configured on this agent");
     return host.runCommand(json);

@@ -6,7 +6,7 @@ import type { WarningCallback } from "../../base/json/trailing-data.js";
 import { sortEntriesByKey } from "../../base/text/compare-strings.js";
 import { readTextFileIfExists } from "../../system/read-text.js";
 import { removeLeftoverTemporaryFiles } from "../../system/replace-file.js";
-import { wrapSystemError } from "../../system/system-errors.js";
+import { wrapSystemError, wrapSystemErrorAsync } from "../../system/system-errors.js";
 import type { Keyring } from "../../wire/keyring.js";
 import type { Settings } from "../config/settings.js";
 import { checkTagsFileConflict } from "../config/tags-file-conflict.js";
@@ -76,9 +76,12 @@ function decodeTags(value: unknown): ReadonlyMap<string, string> {
  * Atomically replaces the tags file, with sorted keys, two-space indentation, no trailing newline
  * and mode 0600. Throws {@link OperatorError}.
  */
-export function writeTagsFile(path: string, tags: ReadonlyMap<string, string>): void {
+export async function writeTagsFile(
+  path: string,
+  tags: ReadonlyMap<string, string>,
+): Promise<void> {
   const value = Object.fromEntries(sortEntriesByKey(tags));
-  wrapSystemError(`Failed to write tags file: open ${path}`, () =>
+  await wrapSystemErrorAsync(`Failed to write tags file: open ${path}`, () =>
     replaceJsonInFile(path, value, "owner"),
   );
 }

@@ -6,7 +6,7 @@ import type { WarningCallback } from "../../base/json/trailing-data.js";
 import { encodeBase64 } from "../../base/text/base64.js";
 import type { Bytes } from "../../base/units.js";
 import { readTextFile } from "../../system/read-text.js";
-import { wrapSystemError } from "../../system/system-errors.js";
+import { wrapSystemError, wrapSystemErrorAsync } from "../../system/system-errors.js";
 import { Keyring } from "../../wire/keyring.js";
 import type { Settings } from "../config/settings.js";
 import { replaceJsonInFile } from "./replace-json.js";
@@ -66,9 +66,11 @@ function readKeys(
  * Atomically replaces the keyring file, with two-space indentation and no trailing newline. A new
  * file gets mode 0600. Throws {@link OperatorError}.
  */
-export function saveKeyring(path: string, keys: readonly Bytes[]): void {
+export async function saveKeyring(path: string, keys: readonly Bytes[]): Promise<void> {
   const errorPrefix = `Failed to write keyring file: open ${path}`;
-  wrapSystemError(errorPrefix, () => replaceJsonInFile(path, keys.map(encodeBase64), "as before"));
+  await wrapSystemErrorAsync(errorPrefix, () =>
+    replaceJsonInFile(path, keys.map(encodeBase64), "as before"),
+  );
 }
 
 /**

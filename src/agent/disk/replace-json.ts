@@ -11,8 +11,16 @@ import { type FileModePolicy, replaceFile } from "../../system/replace-file.js";
  * The agent ignores trailing data, but it may be an operator's only copy of a key. Preserving it
  * also lets the next start warn about it. Throws the underlying system error on failure.
  */
-export function replaceJsonInFile(path: string, value: unknown, permissions: FileModePolicy): void {
-  replaceFile(path, JSON.stringify(value, undefined, 2) + readTrailingData(path), permissions);
+export async function replaceJsonInFile(
+  path: string,
+  value: unknown,
+  permissions: FileModePolicy,
+): Promise<void> {
+  await replaceFile(
+    path,
+    JSON.stringify(value, undefined, 2) + readTrailingData(path),
+    permissions,
+  );
 }
 
 function readTrailingData(path: string): string {

@@ -1,28 +1,11 @@
-import {
-  closeSync,
-  constants,
-  copyFileSync,
-  fchmodSync,
-  fsync,
-  fsyncSync,
-  ftruncateSync,
-  linkSync,
-  lstatSync,
-  openSync,
-  readFileSync,
-  realpathSync,
-  renameSync,
-  rmSync,
-  statSync,
-  writeSync,
-} from "node:fs";
-import { promisify } from "node:util";
+import { constants, lstatSync, readFileSync, realpathSync, statSync } from "node:fs";
+import { copyFile, link, rename, rm } from "node:fs/promises";
 import { OperatorError } from "../../base/errors.js";
 import { getErrnoCode } from "../../base/system-errors.js";
 import type { Bytes } from "../../base/units.js";
+import { type OutputFile, openOutputFile, writeAllBytes } from "../../system/output-file.js";
 import { writeFileInPlace } from "../../system/write-in-place.js";
-
-export type FileDescriptor = number;
+import { withWriteSlot } from "../../system/write-slots.js";
 
 /**
  * The file system operations that the snapshot needs. They throw system errors. Tests substitute an
@@ -47,37 +30,23 @@ export const nodeSnapshotFileSystem = {
   },
   realPath: (path: string): string => realpathSync(path),
   /** Opens a file for appending, creating it with `mode` if it does not exist. */
-  open: (path: string, mode: number): FileDescriptor => openSync(path, "a", mode),
-  /** Creates a new file, removing any existing one. */
-  create(path: string, mode: number): FileDescriptor {
-    rmSync(path, { force: true });
-    const file = openSync(path, "ax", mode);
-    // Set the exact mode regardless of the umask, to match the file being replaced.
-    fchmodSync(file, mode);
-    return file;
-  },
+  open: (path: string, mode: number): Promise<OutputFile> => openOutputFile(path, "a", mode),
+  /** Creates a file that must not exist. */
+  create: (path: string, mode: number): Promise<OutputFile> => openOutputFile(path, "ax", mode),
   getMode: (path: string): number => statSync(path).mode & 0o777,
-  /** Appends to the file and returns the number of bytes written, which is at least one. */
-  write: (file: FileDescriptor, bytes: Bytes): number => writeSync(file, bytes),
-  truncate: (file: FileDescriptor, length: number): void => ftruncateSync(file, length),
-  /** Flushes the file to stable storage synchronously. */
-  syncNow: (file: FileDescriptor): void => fsyncSync(file),
-  /** Flushes the file to stable storage without blocking the event loop. */
-  sync: (file: FileDescriptor): Promise<void> => promisify(fsync)(file),
-  close: (file: FileDescriptor): void => closeSync(file),
-  rename: (from: string, to: string): void => renameSync(from, to),
+  rename: (from: string, to: string): Promise<void> => withWriteSlot(to, () => rename(from, to)),
   /** Overwrites a file in place, for cases where it cannot be replaced by a rename. */
-  rewrite: (path: string, bytes: Bytes): void => writeFileInPlace(path, bytes),
+  rewrite: (path: string, bytes: Bytes): Promise<void> => writeFileInPlace(path, bytes),
   /** Hard-links `from` to `to`, falling back to a copy. `to` must not exist. */
-  duplicate(from: string, to: string): void {
+  async duplicate(from: string, to: string): Promise<void> {
     try {
-      linkSync(from, to);
+      await withWriteSlot(to, () => link(from, to));
     } catch (error) {
       if (getErrnoCode(error) === "EEXIST" || lstatSync(to, { throwIfNoEntry: false })) throw error;
-      copyFileSync(from, to, constants.COPYFILE_EXCL);
+      await withWriteSlot(to, () => copyFile(from, to, constants.COPYFILE_EXCL));
     }
   },
-  remove: (path: string): void => rmSync(path, { force: true }),
+  remove: (path: string): Promise<void> => withWriteSlot(path, () => rm(path, { force: true })),
 };
 
 /**
@@ -91,13 +60,24 @@ export function snapshotFileExists(disk: SnapshotFileSystem, path: string): bool
   return kind === "file";
 }
 
-/** Writes all of `bytes`, continuing after short writes, and returns their length. */
-export function writeAllBytes(
+/** Replaces any file at `path` with one that holds `bytes` on stable storage, and leaves it open. */
+export async function createSyncedFile(
   disk: SnapshotFileSystem,
-  file: FileDescriptor,
+  path: string,
+  mode: number,
   bytes: Bytes,
-): number {
-  let written = 0;
-  while (written < bytes.length) written += disk.write(file, bytes.subarray(written));
-  return bytes.length;
+): Promise<OutputFile> {
+  await disk.remove(path);
+  const file = await disk.create(path, mode);
+  try {
+    // Set the exact mode regardless of the umask, to match the file being replaced.
+    await file.chmod(mode);
+    await writeAllBytes(file, bytes);
+    await file.sync();
+    return file;
+  } catch (error) {
+    await file.close();
+    await disk.remove(path);
+    throw error;
+  }
 }

@@ -9,12 +9,14 @@ import {
   type SnapshotAccumulator,
   type SnapshotRecord,
 } from "../../serf/snapshot/snapshot.js";
-import { trySyscall } from "../../system/paths.js";
+import { BackgroundWriter, type WriteBatch } from "../../system/background-writer.js";
+import { type OutputFile, writeAllBytes } from "../../system/output-file.js";
 import { DiskErrorTracker } from "../../system/system-errors.js";
 import type { TimeoutScheduler } from "../../system/timers.js";
 import { requiresInPlaceWrite } from "../../system/write-in-place.js";
+import { emptyBytes } from "../../wire/bytes.js";
 import { encodeText } from "../../wire/text.js";
-import { type FileDescriptor, type SnapshotFileSystem, writeAllBytes } from "./snapshot-disk.js";
+import { createSyncedFile, type SnapshotFileSystem } from "./snapshot-disk.js";
 
 /** Maximum time for which lines are buffered, so that writes are batched. */
 const flushInterval: Millis = 500;
@@ -23,8 +25,8 @@ const flushInterval: Millis = 500;
 const retryInterval: Millis = seconds(5);
 
 /**
- * Maximum size of the write buffer. If it overflows while the disk is failing, the buffer is
- * dropped and the file must be rewritten.
+ * Maximum size of the lines that wait for a stalled disk, and of those that wait for a retry. Beyond
+ * it, lines are dropped and the file must be rewritten.
  */
 const maxPendingBytes = 1_048_576;
 
@@ -48,7 +50,7 @@ export interface OpenSnapshotState {
   readonly path: string;
   /** The file mode, which compaction preserves. */
   readonly mode: number;
-  file: FileDescriptor;
+  file: OutputFile;
   /** Length of the file up to the end of the last complete line. */
   length: number;
   /** Whether a partial line follows `length` and still has to be truncated. */
@@ -57,22 +59,10 @@ export interface OpenSnapshotState {
   readonly accumulator: SnapshotAccumulator;
 }
 
-/** A compacted file that has not yet replaced the snapshot. */
-interface Compaction {
-  readonly file: FileDescriptor;
-  readonly startedAt: Instant;
-  length: number;
-  /**
-   * Lines appended to the snapshot while the compacted file is being synced. The list grows only
-   * for the duration of one fsync.
-   */
-  readonly backlog: Bytes[];
-}
-
 /**
  * The append-only snapshot file of a running agent, with periodic compaction.
  *
- * Disk errors do not affect the agent, and failed writes are retried later. The file on disk always
+ * Disk errors and stalls do not affect the agent, and failed writes are retried later. The file always
  * reflects a prefix of the recorded history, so gossipd or Serf can read it after a crash at any
  * point. Compaction renames the new file over the old one, whereas Serf removes the old file first.
  */
@@ -81,26 +71,19 @@ export class SnapshotFile {
   readonly #open: OpenSnapshotState;
   readonly #writeErrors: DiskErrorTracker;
   readonly #compactionErrors: DiskErrorTracker;
-  /** Lines not yet written. Bounded by {@link maxPendingBytes} plus one line. */
-  #pending: Bytes[] = [];
-  #pendingBytes = 0;
+  readonly #writer = new BackgroundWriter(maxPendingBytes, (batch) => this.#writeBatch(batch));
+  /** The lines that have left the queue, but are not in the file. */
+  #unwritten: Bytes = emptyBytes;
   /**
    * Whether buffered lines were dropped, so that only a full rewrite can bring the file up to date.
    */
   #needsRewrite = false;
   /** After a failed compaction, the file size above which compaction is retried. */
   #compactionRetryBytes = 0;
-  #compaction: Compaction | undefined;
-  /** Settles when the current compaction has finished. */
-  #compacted: Promise<void> = Promise.resolve();
   #lastWrite: Instant = Number.NEGATIVE_INFINITY;
   #cancelFlush: (() => void) | undefined;
-  /**
-   * Whether the local member's leave has been recorded. Background compaction is disabled
-   * afterwards, because it could drop the leave record.
-   */
+  /** Whether the local member's leave has been recorded. Every later write is synced. */
   #hasLeft = false;
-  #isClosed = false;
 
   /** Takes ownership of `open`. */
   constructor(open: OpenSnapshotState, deps: SnapshotFileDeps) {
@@ -116,23 +99,20 @@ export class SnapshotFile {
     this.#compactionErrors = createTracker("compact");
   }
 
+  /** Resolves when the writes that have been started have succeeded or failed, if there are any. */
+  get pendingWrite(): Promise<void> | undefined {
+    return this.#writer.pendingFlush;
+  }
+
   /**
-   * Appends a record. A leave is synced to disk before this returns. An event clock is written at
-   * once, so that an agent that is killed does not handle the event again. Other records are flushed
-   * within 500 ms.
+   * Appends a record. The write of a leave or an event clock starts at once, so that an agent that is
+   * killed neither rejoins nor handles the event again. Other records are batched for 500 ms.
    */
   append(record: SnapshotRecord): void {
     const line = formatSnapshotRecord(record);
-    if (line === undefined || this.#isClosed) return;
+    if (line === undefined || this.#writer.isClosed) return;
     this.#open.accumulator.add(record);
-    const bytes = encodeText(line);
-    this.#pending.push(bytes);
-    this.#pendingBytes += bytes.length;
-    this.#compaction?.backlog.push(bytes);
-    if (this.#pendingBytes > maxPendingBytes) {
-      this.#clearPending();
-      this.#needsRewrite = true;
-    }
+    this.#writer.append(encodeText(line));
     if (record.kind === "leave") {
       this.#hasLeft = true;
       this.#flush();
@@ -142,20 +122,9 @@ export class SnapshotFile {
 
   /** Flushes pending lines and closes the file. */
   async close(): Promise<void> {
-    this.#isClosed = true;
     this.#cancelFlush?.();
-    this.#flushAndSync();
-    await this.#compacted;
-    this.#deps.disk.close(this.#open.file);
-  }
-
-  #flushAndSync(): void {
-    const { disk } = this.#deps;
-    if (this.#needsRewrite) this.#tryCompaction(() => this.#compactSync());
-    this.#writeErrors.attempt(() => {
-      if (this.#hasPendingLines()) this.#writePending();
-      disk.syncNow(this.#open.file);
-    });
+    await this.#writer.close();
+    await this.#open.file.close();
   }
 
   get #isFailing(): boolean {
@@ -163,7 +132,7 @@ export class SnapshotFile {
   }
 
   #scheduleFlush(): void {
-    if (this.#cancelFlush !== undefined || this.#isClosed) return;
+    if (this.#cancelFlush !== undefined || this.#writer.isClosed) return;
     const { now, schedule } = this.#deps;
     const delay = this.#lastWrite + (this.#isFailing ? retryInterval : flushInterval) - now();
     if (delay <= 0) {
@@ -178,143 +147,54 @@ export class SnapshotFile {
 
   #flush(): void {
     this.#lastWrite = this.#deps.now();
-    if (this.#hasLeft) {
-      this.#flushAndSync();
-    } else {
-      if (this.#hasPendingLines()) this.#writeErrors.attempt(() => this.#writePending());
-      if (this.#isCompactionDue()) this.#compact();
+    void this.#writer.flush();
+  }
+
+  async #writeBatch({ dropped, lines }: WriteBatch): Promise<void> {
+    const bytes = Buffer.concat([this.#unwritten, ...lines]);
+    if (dropped > 0 || bytes.length > maxPendingBytes) this.#needsRewrite = true;
+    this.#unwritten = this.#needsRewrite ? emptyBytes : bytes;
+    const isFinal = this.#hasLeft || this.#writer.isClosed;
+    // The state is captured before any wait, because later records belong to the next batch.
+    const needsCompaction = this.#needsRewrite || (!isFinal && this.#isTooLarge());
+    const compacted = needsCompaction ? this.#encodeCompacted() : undefined;
+    if (this.#unwritten.length > 0 || isFinal) {
+      await this.#writeErrors.attempt(async () => {
+        await this.#appendUnwritten();
+        if (isFinal) await this.#open.file.sync();
+      });
     }
-    if (this.#hasPendingLines() || (this.#needsRewrite && this.#compaction === undefined))
-      this.#scheduleFlush();
+    if (compacted !== undefined) await this.#compact(compacted);
+    if (this.#unwritten.length > 0 || this.#needsRewrite) this.#scheduleFlush();
   }
 
-  /**
-   * Whether there are pending lines that can be appended. After lines were dropped, the file has to
-   * be rewritten instead.
-   */
-  #hasPendingLines(): boolean {
-    return this.#pending.length > 0 && !this.#needsRewrite;
-  }
-
-  #writePending(): void {
-    const { disk } = this.#deps;
-    const bytes = Buffer.concat(this.#pending);
-    this.#truncateTornLine();
+  async #appendUnwritten(): Promise<void> {
+    await this.#truncateTornLine();
     try {
-      writeAllBytes(disk, this.#open.file, bytes);
+      await writeAllBytes(this.#open.file, this.#unwritten);
     } catch (error) {
       this.#open.hasPartialLine = true;
       // The truncate may also fail on a failing disk. It is then retried before the next write.
-      trySyscall(() => this.#truncateTornLine());
+      await this.#truncateTornLine().catch(() => {});
       throw error;
     }
-    this.#open.length += bytes.length;
-    this.#clearPending();
+    this.#open.length += this.#unwritten.length;
+    this.#unwritten = emptyBytes;
   }
 
   /** Removes a partially written line, so that the next line is not appended to it. */
-  #truncateTornLine(): void {
+  async #truncateTornLine(): Promise<void> {
     if (!this.#open.hasPartialLine) return;
-    this.#deps.disk.truncate(this.#open.file, this.#open.length);
+    await this.#open.file.truncate(this.#open.length);
     this.#open.hasPartialLine = false;
   }
 
-  #clearPending(): void {
-    this.#pending = [];
-    this.#pendingBytes = 0;
-  }
-
-  #isCompactionDue(): boolean {
-    if (this.#isClosed || this.#hasLeft || this.#compaction !== undefined) return false;
+  #isTooLarge(): boolean {
     const limit = Math.max(
       getCompactionThresholdBytes(this.#open.accumulator.alive.size),
       this.#compactionRetryBytes,
     );
-    return this.#needsRewrite || this.#open.length > limit;
-  }
-
-  /** Starts a background compaction. The new file replaces the old one once it has been synced. */
-  #compact(): void {
-    const started = this.#tryCompaction(() => {
-      const compaction = this.#writeCompactedFile();
-      this.#compaction = compaction;
-      this.#compacted = this.#deps.disk.sync(compaction.file).then(
-        () => this.#finishCompaction(compaction, undefined),
-        (error: unknown) => this.#finishCompaction(compaction, error),
-      );
-    });
-    if (!started) this.#postponeCompaction();
-  }
-
-  #finishCompaction(compaction: Compaction, error: unknown): void {
-    this.#compaction = undefined;
-    const succeeded = this.#tryCompaction(() => {
-      if (error !== undefined || this.#isClosed || this.#hasLeft) this.#discard(compaction);
-      else this.#commitCompaction(compaction);
-      if (error !== undefined) throw error;
-    });
-    if (!succeeded) this.#postponeCompaction();
-  }
-
-  /**
-   * Runs a compaction step. Falls back to rewriting in place if the file cannot be replaced, for
-   * example because it is a bind mount.
-   */
-  #tryCompaction(operation: () => void): boolean {
-    return this.#compactionErrors.attempt(() => {
-      try {
-        operation();
-      } catch (error) {
-        if (!requiresInPlaceWrite(getErrnoCode(error))) throw error;
-        this.#compactInPlace();
-      }
-    });
-  }
-
-  #compactInPlace(): void {
-    const { disk, meter, now } = this.#deps;
-    const startedAt = now();
-    const bytes = this.#encodeCompacted();
-    disk.rewrite(this.#open.path, bytes);
-    this.#resetAfterCompaction(bytes.length);
-    meter?.sample("serf.snapshot.compact", now() - startedAt);
-  }
-
-  /** Backs off after a failed compaction until the file has doubled in size. */
-  #postponeCompaction(): void {
-    this.#compactionRetryBytes = 2 * this.#open.length;
-    if (this.#needsRewrite) this.#scheduleFlush();
-  }
-
-  /** Compacts synchronously, blocking the event loop. */
-  #compactSync(): void {
-    const compaction = this.#writeCompactedFile();
-    this.#discardOnError(compaction, () => this.#deps.disk.syncNow(compaction.file));
-    this.#commitCompaction(compaction);
-  }
-
-  #writeCompactedFile(): Compaction {
-    const { disk, now } = this.#deps;
-    const startedAt = now();
-    const file = disk.create(getSnapshotCompactionPath(this.#open.path), this.#open.mode);
-    const compaction = { file, startedAt, length: 0, backlog: [] };
-    compaction.length = this.#discardOnError(compaction, () =>
-      writeAllBytes(disk, file, this.#encodeCompacted()),
-    );
-    return compaction;
-  }
-
-  #commitCompaction(compaction: Compaction): void {
-    const { disk, meter, now } = this.#deps;
-    this.#discardOnError(compaction, () => {
-      compaction.length += writeAllBytes(disk, compaction.file, Buffer.concat(compaction.backlog));
-      disk.rename(getSnapshotCompactionPath(this.#open.path), this.#open.path);
-    });
-    const old = this.#open.file;
-    this.#open.file = compaction.file;
-    this.#resetAfterCompaction(compaction.length);
-    disk.close(old);
-    meter?.sample("serf.snapshot.compact", now() - compaction.startedAt);
+    return this.#open.length + this.#unwritten.length > limit;
   }
 
   #encodeCompacted(): Bytes {
@@ -324,29 +204,43 @@ export class SnapshotFile {
   }
 
   /**
-   * Resets the write state after a compaction has produced an up-to-date file of `length` bytes.
+   * Replaces the file's content. Falls back to rewriting in place if the file cannot be replaced, for
+   * example because it is a bind mount. After a failure, it backs off until the file has doubled.
    */
-  #resetAfterCompaction(length: number): void {
-    this.#open.length = length;
+  async #compact(bytes: Bytes): Promise<void> {
+    const { disk, meter, now } = this.#deps;
+    const startedAt = now();
+    const isCompacted = await this.#compactionErrors.attempt(async () => {
+      try {
+        await this.#replaceFile(bytes);
+      } catch (error) {
+        if (!requiresInPlaceWrite(getErrnoCode(error))) throw error;
+        await disk.rewrite(this.#open.path, bytes);
+      }
+    });
+    this.#compactionRetryBytes = isCompacted ? 0 : 2 * (this.#open.length + this.#unwritten.length);
+    if (!isCompacted) return;
+    this.#open.length = bytes.length;
     this.#open.hasPartialLine = false;
+    this.#unwritten = emptyBytes;
     this.#needsRewrite = false;
-    this.#compactionRetryBytes = 0;
-    this.#clearPending();
+    meter?.sample("serf.snapshot.compact", now() - startedAt);
   }
 
-  /** Runs `operation` and discards the compacted file if it throws. */
-  #discardOnError<T>(compaction: Compaction, operation: () => T): T {
+  async #replaceFile(bytes: Bytes): Promise<void> {
+    const { disk } = this.#deps;
+    const { file: oldFile, mode, path } = this.#open;
+    const tempPath = getSnapshotCompactionPath(path);
+    const newFile = await createSyncedFile(disk, tempPath, mode, bytes);
     try {
-      return operation();
+      await disk.rename(tempPath, path);
     } catch (error) {
-      this.#discard(compaction);
+      await newFile.close();
+      await disk.remove(tempPath);
       throw error;
     }
-  }
-
-  #discard({ file }: Compaction): void {
-    const { disk } = this.#deps;
-    disk.close(file);
-    disk.remove(getSnapshotCompactionPath(this.#open.path));
+    this.#open.file = newFile;
+    // An error can only concern the content that has just been replaced.
+    await oldFile.close().catch(() => {});
   }
 }

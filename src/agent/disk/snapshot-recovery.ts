@@ -21,10 +21,10 @@ import { decodeText, encodeText } from "../../wire/text.js";
 import type { Settings } from "../config/settings.js";
 import { monotonicNow } from "../net/sockets/driver.js";
 import {
+  createSyncedFile,
   nodeSnapshotFileSystem,
   type SnapshotFileSystem,
   snapshotFileExists,
-  writeAllBytes,
 } from "./snapshot-disk.js";
 import { getSnapshotCompactionPath, SnapshotFile, type SnapshotFileDeps } from "./snapshot-file.js";
 
@@ -65,11 +65,11 @@ type RecoveryContext = SnapshotFileDeps & { readonly path: string };
  * Opens the configured snapshot, or returns undefined if none is configured. Throws {@link
  * OperatorError}.
  */
-export function recoverSnapshot(
+export async function recoverSnapshot(
   settings: Settings,
   log: StructuredLogger,
   meter: MetricsRecorder,
-): RecoveredSnapshot | undefined {
+): Promise<RecoveredSnapshot | undefined> {
   const { rejoinAfterLeave, snapshotPath } = settings;
   if (snapshotPath === "") return undefined;
   const deps = {
@@ -80,7 +80,7 @@ export function recoverSnapshot(
     schedule: scheduleTimeout,
   };
   const writtenAt = readModificationTime(snapshotPath);
-  return { ...openSnapshot(snapshotPath, rejoinAfterLeave, deps), writtenAt };
+  return { ...(await openSnapshot(snapshotPath, rejoinAfterLeave, deps)), writtenAt };
 }
 
 /** Returns undefined if the file is missing, or if its time is in the future and therefore wrong. */
@@ -99,14 +99,14 @@ function readModificationTime(path: string): Instant | undefined {
  *
  * Throws {@link OperatorError} if `path` is not a regular file or cannot be created.
  */
-export function openSnapshot(
+export async function openSnapshot(
   path: string,
   rejoinAfterLeave: boolean,
   deps: SnapshotFileDeps,
-): RecoveredSnapshot {
+): Promise<RecoveredSnapshot> {
   const { disk, log } = deps;
   const ctx = { ...deps, path };
-  const isNew = prepareSnapshotPath(ctx);
+  const isNew = await prepareSnapshotPath(ctx);
   const content = isNew ? new Uint8Array() : readSnapshot(ctx);
   const bytes = normalizeEditorChanges(content ?? new Uint8Array());
   const end = bytes.lastIndexOf(lineFeed) + 1;
@@ -125,14 +125,14 @@ export function openSnapshot(
   }
   const isTorn = bytes.length > end;
   if (isTorn) log.warn({ path }, "ignoring incomplete last line of snapshot");
-  if (content === undefined && !quarantineSnapshot(ctx)) return { state, file: undefined };
+  if (content === undefined && !(await quarantineSnapshot(ctx))) return { state, file: undefined };
   try {
     const isDamaged = state.unknown.length > 0 || (content !== undefined && bytes !== content);
-    const length = isDamaged ? replaceDamaged(ctx, state) : end;
-    const file = disk.open(path, defaultMode);
+    const length = isDamaged ? await replaceDamaged(ctx, state) : end;
+    const file = await disk.open(path, defaultMode);
     const realPath = disk.realPath(path);
     // Remove any temporary file left by an interrupted compaction.
-    disk.remove(getSnapshotCompactionPath(realPath));
+    await disk.remove(getSnapshotCompactionPath(realPath));
     const tally = new SnapshotAccumulator(rejoinAfterLeave, state);
     const torn = isTorn && !isDamaged;
     const open = {
@@ -159,12 +159,12 @@ export function openSnapshot(
  * Recovers from an interrupted Serf compaction if necessary. Returns true if no snapshot exists
  * yet.
  */
-function prepareSnapshotPath({ disk, log, path }: RecoveryContext): boolean {
+async function prepareSnapshotPath({ disk, log, path }: RecoveryContext): Promise<boolean> {
   try {
     if (snapshotFileExists(disk, path)) return false;
     // Serf may have crashed between removing the old file and renaming the compacted one.
     if (disk.kindOf(getSnapshotCompactionPath(path)) !== "file") return true;
-    disk.rename(getSnapshotCompactionPath(path), path);
+    await disk.rename(getSnapshotCompactionPath(path), path);
     log.warn({ path }, "recovered missing snapshot from an interrupted compaction");
     return false;
   } catch (error) {
@@ -182,10 +182,10 @@ function readSnapshot({ disk, log, path }: RecoveryContext): Bytes | undefined {
 }
 
 /** Renames an unreadable snapshot to make way for a new one. Returns false if the rename fails. */
-function quarantineSnapshot({ disk, log, path }: RecoveryContext): boolean {
+async function quarantineSnapshot({ disk, log, path }: RecoveryContext): Promise<boolean> {
   try {
     const backupPath = findBackupPath(disk, path);
-    disk.rename(path, backupPath);
+    await disk.rename(path, backupPath);
     log.warn(
       { path, backup: backupPath },
       "moved unusable snapshot to a backup file; starting a new snapshot",
@@ -205,38 +205,38 @@ function quarantineSnapshot({ disk, log, path }: RecoveryContext): boolean {
  * Backs up a corrupt snapshot and replaces it with the records that could be read. Returns the new
  * file's length.
  */
-function replaceDamaged(
+async function replaceDamaged(
   { disk, log, path: configuredPath }: RecoveryContext,
   replay: SnapshotReplay,
-): number {
+): Promise<number> {
   const path = disk.realPath(configuredPath);
   const backupPath = findBackupPath(disk, configuredPath);
   const mode = disk.getMode(path);
-  disk.duplicate(path, backupPath);
+  await disk.duplicate(path, backupPath);
   const bytes = encodeText(formatCompactedSnapshot(replay));
-  writeAndSync(disk, getSnapshotCompactionPath(path), mode, bytes);
+  await writeSyncedFile(disk, getSnapshotCompactionPath(path), mode, bytes);
   try {
-    disk.rename(getSnapshotCompactionPath(path), path);
+    await disk.rename(getSnapshotCompactionPath(path), path);
   } catch (error) {
-    disk.remove(getSnapshotCompactionPath(path));
+    await disk.remove(getSnapshotCompactionPath(path));
     if (!requiresInPlaceWrite(getErrnoCode(error))) throw error;
     // The backup may be a hard link to the file that is about to be overwritten, so replace it with
     // a copy.
-    writeAndSync(disk, backupPath, mode, disk.read(path, maxSnapshotBytes));
-    disk.rewrite(path, bytes);
+    await writeSyncedFile(disk, backupPath, mode, disk.read(path, maxSnapshotBytes));
+    await disk.rewrite(path, bytes);
   }
   log.warn({ path, backup: backupPath }, "saved a backup of the corrupt snapshot");
   return bytes.length;
 }
 
-function writeAndSync(disk: SnapshotFileSystem, path: string, mode: number, bytes: Bytes): void {
-  const file = disk.create(path, mode);
-  try {
-    writeAllBytes(disk, file, bytes);
-    disk.syncNow(file);
-  } finally {
-    disk.close(file);
-  }
+async function writeSyncedFile(
+  disk: SnapshotFileSystem,
+  path: string,
+  mode: number,
+  bytes: Bytes,
+): Promise<void> {
+  const file = await createSyncedFile(disk, path, mode, bytes);
+  await file.close();
 }
 
 function findBackupPath(disk: SnapshotFileSystem, path: string): string {

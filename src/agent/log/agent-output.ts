@@ -1,7 +1,6 @@
 import { getErrorMessage } from "../../base/errors.js";
 import type { LogFields } from "../../base/log.js";
-import { formatSystemError } from "../../base/system-errors.js";
-import type { DroppedLinesNoticeFormatter } from "../../system/non-blocking-writer.js";
+import type { LostLinesFormatter } from "../../system/log-file.js";
 import type { LogLevel } from "./log-levels.js";
 import { LogRouter } from "./log-router.js";
 
@@ -17,7 +16,7 @@ export interface AgentTerminal {
    * Sets the formatter for the notice that reports log lines dropped because of a slow reader or a
    * full disk.
    */
-  enableLogMode?(formatDropNotice: DroppedLinesNoticeFormatter): void;
+  enableLogMode?(formatDropNotice: LostLinesFormatter): void;
 }
 
 /** One entry of the start-up banner. */
@@ -44,6 +43,8 @@ export interface AgentStatusPrinter {
   banner(message: string, entries: readonly BannerEntry[]): void;
   /** Prints the metrics dump that SIGUSR1 requests. */
   metrics(dump: string): void;
+  /** Reports an uncaught exception, if the format does not leave that to Node.js. */
+  crash?(error: unknown): void;
 }
 
 /** Creates the default output, which matches Serf's. */
@@ -79,7 +80,7 @@ export function omitProgress(printer: AgentStatusPrinter): AgentStatusPrinter {
 
 /**
  * Creates the output for `-log-format json`, in which every line is a JSON object. That includes
- * the report of a crash, so this also installs a handler for uncaught exceptions.
+ * the report of a crash.
  */
 export async function createJsonStatusPrinter(
   terminal: AgentTerminal,
@@ -90,22 +91,9 @@ export async function createJsonStatusPrinter(
     formatRecord({ time: Date.now(), level, component: "agent", fields, message });
   const status = (level: LogLevel, message: string): void =>
     terminal.out(format(level, message.replace(/^Warning: /, "").trimEnd()));
-  terminal.enableLogMode?.((count, error) => {
-    const reason =
-      error === undefined
-        ? "the process reading the output was too slow"
-        : formatSystemError(error);
-    // A write that failed on a full disk may have left a partial line, so start the notice on a new
-    // line.
-    return (
-      (error === undefined ? "" : "\n") + format("warn", "dropped log lines", { count, reason })
-    );
-  });
-  process.on("uncaughtException", (error: unknown) => {
-    const stack = error instanceof Error ? error.stack : undefined;
-    terminal.out(format("error", "agent crashed", { reason: getErrorMessage(error), stack }));
-    process.exit(1);
-  });
+  terminal.enableLogMode?.((count, reason) =>
+    format("warn", "dropped log lines", { count, reason }),
+  );
   return {
     createLogRouter(level) {
       const logs = new LogRouter(level, (text) => terminal.out(text), formatRecord);
@@ -125,6 +113,10 @@ export async function createJsonStatusPrinter(
     metrics(dump) {
       const lines = dump.split("\n").filter((line) => line !== "");
       terminal.err(format("info", "metrics dump", { lines }));
+    },
+    crash(error) {
+      const stack = error instanceof Error ? error.stack : undefined;
+      terminal.out(format("error", "agent crashed", { reason: getErrorMessage(error), stack }));
     },
   };
 }

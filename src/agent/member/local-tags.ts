@@ -29,9 +29,12 @@ export interface LocalTagStoreDeps {
   readonly defaults: Tags;
   /** The initial persistent tags. */
   readonly initial: Tags;
-  /** Called with the persistent and the configured tags before an update is broadcast. */
-  readonly onUpdate?: (persistent: Tags, configured: Tags) => void;
+  /** Saves an update if there is no tags file. The response waits for it, but the broadcast does not. */
+  readonly onUpdate?: (persistent: Tags, configured: Tags) => Promise<void>;
 }
+
+/** Maximum number of updates that wait for the tags file. */
+const maxQueuedUpdates = 1_024;
 
 /** Manages the local member's tags at runtime and keeps the tags file in sync. */
 export class LocalTagStore {
@@ -39,6 +42,9 @@ export class LocalTagStore {
   #configured: Tags;
   #layers: TagLayers;
   #isStopping = false;
+  /** Resolves when the last update has been saved or has failed. */
+  #lastWrite: Promise<void> | undefined;
+  #queuedUpdates = 0;
 
   constructor(deps: LocalTagStoreDeps) {
     this.#deps = deps;
@@ -68,11 +74,21 @@ export class LocalTagStore {
    * encoded tags are too large, or if the change would return a stopping member to rotation.
    */
   async update(set: Tags, remove: readonly string[]): Promise<void> {
-    const layers = this.#computeUpdate(set, remove);
-    this.#store(layers, this.#deps.file);
+    const { file, onUpdate } = this.#deps;
+    if (file !== "") {
+      await this.#enqueue(() => this.#saveAndStore(set, remove));
+      return await this.#broadcast();
+    }
+    this.#store(this.#computeUpdate(set, remove));
     // The change takes effect even if its broadcast times out.
-    this.#deps.onUpdate?.(layers.persistent, this.#configured);
-    await this.#broadcast();
+    const saved = onUpdate?.(this.#layers.persistent, this.#configured);
+    this.#lastWrite = saved;
+    await this.#broadcast().finally(() => saved);
+  }
+
+  /** Resolves when the updates so far have been saved or have failed. */
+  async flush(): Promise<void> {
+    await this.#lastWrite;
   }
 
   /**
@@ -134,6 +150,38 @@ export class LocalTagStore {
     return [...set.keys(), ...remove].sort();
   }
 
+  /** Runs the updates of the tags file one at a time, so that each builds on the one before it. */
+  async #enqueue(update: () => Promise<void>): Promise<void> {
+    if (this.#queuedUpdates >= maxQueuedUpdates) {
+      throw new OperatorError(
+        `too many updates are waiting for the tags file ${this.#deps.file}; check its disk and try again`,
+      );
+    }
+    this.#queuedUpdates += 1;
+    const result = this.flush().then(update);
+    this.#lastWrite = result.catch(() => {});
+    try {
+      await result;
+    } finally {
+      this.#queuedUpdates -= 1;
+    }
+  }
+
+  /** Writes the file first, so that a write error leaves the tags unchanged. */
+  async #saveAndStore(set: Tags, remove: readonly string[]): Promise<void> {
+    const { file } = this.#deps;
+    const planned = this.#computeUpdate(set, remove);
+    this.#validate(planned);
+    await writeTagsFile(file, planned.persistent);
+    try {
+      // During the write, the readiness may have changed or a shutdown may have begun.
+      this.#store(this.#computeUpdate(set, remove));
+    } catch (error) {
+      await writeTagsFile(file, this.#layers.persistent);
+      throw error;
+    }
+  }
+
   #computeUpdate(set: Tags, remove: readonly string[]): TagLayers {
     const changesState = set.has(stateTagName) || remove.includes(stateTagName);
     if (this.#isStopping && changesState && !isDrainingOrInMaintenance(set)) {
@@ -158,10 +206,8 @@ export class LocalTagStore {
     this.#deps.serf.validateTags(largest);
   }
 
-  #store(layers: TagLayers, file = ""): void {
+  #store(layers: TagLayers): void {
     this.#validate(layers);
-    // Write the file first, so that a write error leaves the tags unchanged.
-    if (file !== "") writeTagsFile(file, layers.persistent);
     this.#layers = layers;
   }
 

@@ -1,9 +1,12 @@
-import { existsSync, rmSync } from "node:fs";
+import { existsSync } from "node:fs";
+import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { getMemberServiceState, stateTagName } from "../../base/cluster/member.js";
+import { CoalescedTask } from "../../base/coalesced-task.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { formatSystemError } from "../../base/system-errors.js";
 import { replaceFile } from "../../system/replace-file.js";
+import { withWriteSlot } from "../../system/write-slots.js";
 import type { Settings } from "../config/settings.js";
 
 type Tags = ReadonlyMap<string, string>;
@@ -23,7 +26,9 @@ export class MaintenanceMarker {
   readonly #hasTagsFile: boolean;
   readonly #path: string | undefined;
   readonly #log: StructuredLogger;
+  readonly #write = new CoalescedTask(() => this.#updateFile());
   #exists: boolean;
+  #shouldExist = false;
   #isConfigured: boolean;
 
   constructor(
@@ -55,16 +60,22 @@ export class MaintenanceMarker {
    * configuration is not stored, so that it ends when it is removed from there. A failure is only
    * logged, because a full disk must not keep a member in or out of rotation.
    */
-  update(tags: Tags, configured: Tags): void {
+  update(tags: Tags, configured: Tags): Promise<void> {
     this.#isConfigured = isInMaintenance(configured);
-    const shouldExist = isInMaintenance(tags) && !this.#isConfigured;
-    if (this.#path === undefined || shouldExist === this.#exists) return;
+    this.#shouldExist = isInMaintenance(tags) && !this.#isConfigured;
+    return this.#write.run();
+  }
+
+  async #updateFile(): Promise<void> {
+    const path = this.#path;
+    const shouldExist = this.#shouldExist;
+    if (path === undefined || shouldExist === this.#exists) return;
     try {
-      if (shouldExist) replaceFile(this.#path, markerText, "owner");
-      else rmSync(this.#path, { force: true });
+      if (shouldExist) await replaceFile(path, markerText, "owner");
+      else await withWriteSlot(path, () => rm(path, { force: true }));
       this.#exists = shouldExist;
     } catch (error) {
-      const fields = { file: this.#path, reason: formatSystemError(error) };
+      const fields = { file: path, reason: formatSystemError(error) };
       this.#log.error(fields, "failed to update the maintenance marker");
     }
   }

@@ -56,7 +56,8 @@ export function createBuiltinQueryHandler(deps: BuiltinQueryDeps): (query: Query
     const response = lbComponent.handleQuery(query.name, query.payload);
     if (response === undefined) return false;
     log.debug({ query: query.name, from: query.from }, "responded to load balancer query");
-    respond(query, response);
+    if (typeof response === "string") respond(query, response);
+    else void response.then((line) => respond(query, line));
     return true;
   };
 

@@ -8,7 +8,7 @@ import { type Instant, type Millis, minutes, seconds } from "../../base/units.js
 import { UntrustedMemberListError } from "../../lb/member-list-trust.js";
 import { getNodeCommand } from "../../system/private-runtime.js";
 import type { Environment } from "../../system/process-group.js";
-import { writeAndRename } from "../../system/replace-file.js";
+import { writeAndRenameSync } from "../../system/write-and-rename.js";
 import { hideNodeOptions } from "../launcher-environment.js";
 
 // No event is fired when a service starts or dies, or when a safeguard expires. As an event handler,
@@ -55,7 +55,7 @@ export function spawnRetryProcess(stateDir: string, env: Environment, log: Struc
   });
   child.on("error", warn).unref();
   try {
-    if (child.pid !== undefined) writeAndRename(getPidFile(stateDir), `${child.pid}\n`, 0o600);
+    if (child.pid !== undefined) writeAndRenameSync(getPidFile(stateDir), `${child.pid}\n`, 0o600);
   } catch (error) {
     warn(error);
   }

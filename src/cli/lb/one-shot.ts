@@ -63,7 +63,7 @@ Some changes cause no event, for example a service that starts late or dies afte
         // one that a concurrent run applied while we were waiting.
         const report = await withAgentConnection(args, terminal, fetchAgentReport);
         // An operator who runs the command may have fixed something, so skip any backoff.
-        if (!isHandler) host.runCommand(JSON.stringify({ kind: "apply" }));
+        if (!isHandler) await host.runCommand(JSON.stringify({ kind: "apply" }));
         const remaining = Math.max(0, deadline - performance.now());
         const results = await host.reconcileOnce(report, Math.min(remaining, limit));
         const dueAt = Math.min(...results.map(({ nextDeadline }) => nextDeadline));

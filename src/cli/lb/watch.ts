@@ -196,7 +196,7 @@ export class LbSidecar implements FollowedAgent {
     if (event.kind !== "query") return;
     // RPC does not report the agent's size limit, so the default is assumed.
     const maxBytes = getResponseCapacityBytes(this.#session?.self ?? "");
-    const response = host.handleQuery(event.name, event.payload, maxBytes);
+    const response = await host.handleQuery(event.name, event.payload, maxBytes);
     if (response === undefined) return;
     await agent.respond(event.id, Buffer.from(response)).catch((error: unknown) => {
       this.#deps.log.warn(

@@ -228,7 +228,7 @@ export class EventHub {
     if (dropped.length > 0)
       log.warn({ waiting: dropped.length }, "dropped queued handler events during shutdown");
     await this.#runner.stop();
-    this.journal.close();
+    await this.journal.close();
   }
 
   #findHandlers({ kind, script }: HandlerId): readonly Handler[] {

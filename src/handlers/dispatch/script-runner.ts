@@ -23,6 +23,7 @@ import {
   ScriptRun,
   slowScriptThreshold,
 } from "../script/script-run.js";
+import { RecordBarrier } from "./record-barrier.js";
 
 /** The agent services that handlers depend on. */
 export interface HandlerDeps {
@@ -53,6 +54,8 @@ export interface HandlerDeps {
   readonly ownsProcess?: boolean | undefined;
   readonly schedule: TimeoutScheduler;
   readonly journal: HandlerJournal;
+  /** Returns the pending write of the snapshot, which has the clock of the latest user event. */
+  readonly pendingSnapshotWrite?: () => Promise<void> | undefined;
   /** Is told about the runs that have a `pool`. */
   readonly poolRuns?: PoolRunTracker | undefined;
 }
@@ -100,11 +103,15 @@ export class ScriptRunner {
   readonly #host: HandlerDeps;
   /** The running scripts. Bounded by the scheduler's concurrency limit. */
   readonly #running = new Set<ScriptRun>();
+  readonly #barrier: RecordBarrier;
+  /** The waits of the scripts that are about to start, with the same bound. */
+  readonly #starting = new Set<Promise<void>>();
   #isStopped = false;
   readonly #stopped = createDeferred();
 
   constructor(host: HandlerDeps) {
     this.#host = host;
+    this.#barrier = new RecordBarrier(host.schedule);
   }
 
   /** Runs a script until it ends or `signal` aborts. Never rejects. */
@@ -117,6 +124,13 @@ export class ScriptRunner {
     const { environment, journal, log, meter, now, schedule, self } = this.#host;
     const { handlerTimeout: timeout } = this.#host;
     const id = journal.recordStart(script, event, origin);
+    const eventClock = event.kind === "user" ? this.#host.pendingSnapshotWrite?.() : undefined;
+    const recorded = this.#barrier.waitFor([journal.pendingWrite, eventClock]);
+    if (recorded !== undefined) {
+      this.#starting.add(recorded);
+      await recorded;
+      this.#starting.delete(recorded);
+    }
     const cancelWarning = schedule(slowScriptThreshold, () =>
       log.warn({}, `Script '${script}' slow, execution exceeding ${slowScriptThreshold / 1_000}s`),
     );
@@ -133,6 +147,7 @@ export class ScriptRunner {
     const poolRun = event.pool && this.#host.poolRuns?.track(event, run.child);
     const startedAt = now();
     const stop = (): void => run.stop(killGrace);
+    if (signal?.aborted) stop();
     signal?.addEventListener("abort", stop);
     const result = await run.result;
     signal?.removeEventListener("abort", stop);
@@ -167,6 +182,7 @@ export class ScriptRunner {
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#stopped.resolve();
+    if (this.#starting.size > 0) await Promise.all(this.#starting);
     if (await this.#waitForRunning(stopGrace)) return;
     for (const run of this.#running) {
       if (this.#host.ownsProcess && run.detach()) {

@@ -126,6 +126,16 @@ export class HandlerJournal {
     this.path = path;
   }
 
+  /** Opens the file for writing, before the first run. See {@link JournalFile.open}. */
+  async open(): Promise<void> {
+    await this.#file?.open();
+  }
+
+  /** See {@link JournalFile.pendingWrite}. */
+  get pendingWrite(): Promise<void> | undefined {
+    return this.#file?.pendingWrite;
+  }
+
   /** Returns all retained runs, oldest first. */
   runs(): readonly RunRecord[] {
     return [...this.#runs.values()];
@@ -280,8 +290,8 @@ export class HandlerJournal {
     };
   }
 
-  close(): void {
-    this.#file?.close();
+  async close(): Promise<void> {
+    await this.#file?.close();
   }
 
   #trackScript(script: string): void {

@@ -1,16 +1,10 @@
-import {
-  appendFileSync,
-  closeSync,
-  constants,
-  copyFileSync,
-  existsSync,
-  openSync,
-  statSync,
-} from "node:fs";
+import { constants, copyFileSync, existsSync, statSync } from "node:fs";
 import { OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { isUnwritableError } from "../../base/system-errors.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
+import { BackgroundWriter, type WriteBatch } from "../../system/background-writer.js";
+import { type OutputFile, openOutputFile, writeAllBytes } from "../../system/output-file.js";
 import { findCorruptFileBackupPath } from "../../system/quarantine.js";
 import { readFileBytes } from "../../system/read-text.js";
 import { replaceFile } from "../../system/replace-file.js";
@@ -31,6 +25,9 @@ const minCompactionBytes = 1_048_576;
 /** Maximum size of a journal that is read. Compaction keeps a real journal far smaller. */
 const maxJournalBytes = 64 * 1_048_576;
 
+/** Maximum size of the lines that wait for the disk. Beyond it, the file is rewritten instead. */
+const maxQueuedBytes = 1_048_576;
+
 /** Delay before retrying a failed write. */
 const retryInterval: Millis = seconds(5);
 
@@ -43,74 +40,91 @@ export interface JournalFileDeps {
 }
 
 /**
- * The handler journal on disk: JSON lines with mode 0600. Lines are written synchronously but not
- * fsynced, so they survive a crash of the agent and only a power failure can lose the last ones.
+ * The handler journal on disk: JSON lines with mode 0600. Lines are written in the background and are
+ * not fsynced, so a power failure can lose the last ones.
  */
 export class JournalFile {
   readonly #deps: JournalFileDeps;
   /** Tracks write errors. While writes are failing, the file is missing lines. */
   readonly #writeErrors: DiskErrorTracker;
-  #fd: number | undefined;
+  readonly #writer = new BackgroundWriter(maxQueuedBytes, (batch) => this.#writeBatch(batch));
+  #file: OutputFile | undefined;
   /** Size of the data appended since the last rewrite. */
   #appendedBytes = 0;
   /** File size immediately after the last rewrite. */
   #baseBytes = 0;
   #retryAt: Instant = 0;
 
-  /**
-   * Compacts the journal file and opens it for appending. A full or read-only disk is treated like a
-   * failed write. Throws {@link OperatorError} on other errors, such as a missing directory.
-   */
   constructor(deps: JournalFileDeps) {
     this.#deps = deps;
     this.#writeErrors = new DiskErrorTracker(deps.log, deps.path, {
       failed: "failed to write handler journal",
       recovered: "resumed writing handler journal",
     });
-    this.#writeErrors.attempt(() => {
+  }
+
+  /** Resolves when the lines appended so far have been written or have failed, if any are pending. */
+  get pendingWrite(): Promise<void> | undefined {
+    return this.#writer.pendingFlush;
+  }
+
+  /**
+   * Compacts the journal file and opens it, which must precede the first {@link append}. A full or
+   * read-only disk is treated like a failed write. Rejects with {@link OperatorError} on other errors,
+   * such as a missing directory.
+   */
+  async open(): Promise<void> {
+    await this.#writeErrors.attempt(async () => {
       try {
-        this.#rewrite();
+        await this.#rewrite();
       } catch (error) {
-        throw requireUnwritable(deps.path, error);
+        throw requireUnwritable(this.#deps.path, error);
       }
     });
   }
 
   /**
-   * Appends a line. Never throws on disk errors. After a failed write, the whole file is rewritten
-   * from memory, which restores the missed lines.
+   * Appends a line. After a failed write, the whole file is rewritten from memory, which restores the
+   * missed lines.
    */
   append(line: string): void {
+    this.#writer.append(Buffer.from(line));
+    void this.#writer.flush();
+  }
+
+  async close(): Promise<void> {
+    await this.#writer.close();
+    await this.#closeFile();
+  }
+
+  async #writeBatch({ dropped, lines }: WriteBatch): Promise<void> {
     const { now } = this.#deps;
-    const needsRewrite = this.#writeErrors.isFailing;
-    if (needsRewrite && now() < this.#retryAt) return;
-    const isWritten = this.#writeErrors.attempt(() => {
-      this.#appendedBytes += line.length;
-      if (needsRewrite || this.#appendedBytes > Math.max(minCompactionBytes, this.#baseBytes))
-        this.#rewrite();
-      else if (this.#fd !== undefined) appendFileSync(this.#fd, line);
+    const { isFailing } = this.#writeErrors;
+    if (isFailing && now() < this.#retryAt && !this.#writer.isClosed) return;
+    const bytes = Buffer.concat(lines);
+    this.#appendedBytes += bytes.length;
+    const isTooLarge = this.#appendedBytes > Math.max(minCompactionBytes, this.#baseBytes);
+    const isWritten = await this.#writeErrors.attempt(async () => {
+      if (isFailing || dropped > 0 || isTooLarge) await this.#rewrite();
+      else if (this.#file !== undefined) await writeAllBytes(this.#file, bytes);
     });
     if (!isWritten) this.#retryAt = now() + retryInterval;
   }
 
-  close(): void {
-    if (this.#writeErrors.isFailing) this.#writeErrors.attempt(() => this.#rewrite());
-    this.#closeFile();
-  }
-
-  #rewrite(): void {
+  async #rewrite(): Promise<void> {
     const { path, serialize } = this.#deps;
     const text = serialize();
-    replaceFile(path, text, "owner");
-    this.#closeFile();
-    this.#fd = openSync(path, "a", 0o600);
+    await replaceFile(path, text, "owner");
+    await this.#closeFile();
+    this.#file = await openOutputFile(path, "a", 0o600);
     this.#baseBytes = text.length;
     this.#appendedBytes = 0;
   }
 
-  #closeFile(): void {
-    if (this.#fd !== undefined) closeSync(this.#fd);
-    this.#fd = undefined;
+  async #closeFile(): Promise<void> {
+    const file = this.#file;
+    this.#file = undefined;
+    await file?.close();
   }
 }
 

@@ -5,7 +5,7 @@ import * as json from "../../base/json/json-schema.js";
 import { parseDuration } from "../../base/time/duration.js";
 import type { Bytes, Instant } from "../../base/units.js";
 import type { BalancerGroup } from "../balancer-group.js";
-import type { LbCommand } from "../host.js";
+import type { LbCommand, LbResponse } from "../host.js";
 import { type AdminState, adminStates } from "../model/desired-state.js";
 import { serviceStates } from "../model/service-health.js";
 import { isInService, trafficStates } from "../model/verdict.js";
@@ -113,7 +113,7 @@ export function handleLbQuery(
   payload: Bytes,
   now: Instant,
   capacityBytes: number,
-): string | undefined {
+): LbResponse | undefined {
   const maxBytes = Math.min(capacityBytes, maxResponseBytes);
   const text = new TextDecoder().decode(payload);
   switch (name) {
@@ -123,6 +123,7 @@ export function handleLbQuery(
       return formatStatusResponse(balancer.status(), maxBytes);
     case "lb-order": {
       const result = executeCommand(balancer, text, now);
+      if (result instanceof Promise) return result.then((line) => truncate(line, maxBytes));
       return result && truncate(result, maxBytes);
     }
     default:
@@ -256,7 +257,7 @@ function serializeLines(variants: readonly ResponseLine[][], maxBytes: number): 
   return text === "" ? undefined : text;
 }
 
-function executeCommand(balancer: QueryTarget, text: string, now: Instant): string | undefined {
+function executeCommand(balancer: QueryTarget, text: string, now: Instant): LbResponse | undefined {
   try {
     const command = parseLbCommand(text, now);
     const { balancer: name } = command;

@@ -1,10 +1,10 @@
 import { join } from "node:path";
 import type { StructuredLogger } from "../../base/log.js";
+import { ignoreMissingFile } from "../../base/system-errors.js";
 import { describeSystemError } from "../../system/system-errors.js";
 import {
   createPrivateDirectory,
   type FileSystemOps,
-  ignoreMissingFile,
   ignoreUnwritable,
   readFileIfExists,
   writePrivateFile,

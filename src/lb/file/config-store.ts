@@ -1,31 +1,32 @@
+import type { FileHandle } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { assert, OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
-import { getErrnoCode } from "../../base/system-errors.js";
+import { getErrnoCode, ignoreMissingFile } from "../../base/system-errors.js";
+import { syncDirectory } from "../../system/replace-file.js";
 import {
   decodeFileLossless,
   encodeFileText,
   type FileEncoding,
 } from "../../system/text-encoding.js";
-import { requiresInPlaceWrite } from "../../system/write-in-place.js";
+import { overwrite, requiresInPlaceWrite } from "../../system/write-in-place.js";
+import { withWriteSlot } from "../../system/write-slots.js";
 import { BackupRing } from "./backup-ring.js";
 import {
   type FileSystemOps,
   getFileVersionToken,
   getTemporaryPath,
-  ignoreMissingFile,
   ignoreUnwritable,
   nodeFileSystem,
   readFileIfExists,
   resolveSymlinks,
-  syncDirectory,
   toFileSystemError,
   writeNewFile,
   writePrivateFile,
 } from "./disk.js";
 import { requireFinishedFile } from "./external-writes.js";
-import { isPartialOverwrite, overwrite } from "./overwrite.js";
+import { isPartialOverwrite } from "./overwrite.js";
 
 export interface ConfigStoreOptions {
   /** The proxy's configuration file. */
@@ -332,24 +333,30 @@ export class ConfigStore {
    * for a later replay.
    */
   async #rewriteInPlace(target: string, bytes: Buffer, before: Buffer): Promise<void> {
-    const file = await this.#disk.open(target, "r+").catch(async (error) => {
+    const file = await this.#openInPlace(target).catch(async (error) => {
       await this.#clearJournal();
       throw error;
     });
     try {
-      await overwrite(file, bytes, before.length);
+      await withWriteSlot(target, () => overwrite(file, bytes, before.length));
     } catch (error) {
-      await overwrite(file, before, before.length).catch((restoreError) => {
-        throw toFileSystemError(
-          `${this.#file} was only partially written; the write will be completed on the next attempt`,
-          restoreError,
-        );
-      });
+      await withWriteSlot(target, () => overwrite(file, before, before.length)).catch(
+        (restoreError) => {
+          throw toFileSystemError(
+            `${this.#file} was only partially written; the write will be completed on the next attempt`,
+            restoreError,
+          );
+        },
+      );
       await this.#clearJournal();
       throw error;
     } finally {
       await file.close();
     }
+  }
+
+  #openInPlace(target: string): Promise<FileHandle> {
+    return withWriteSlot(target, () => this.#disk.open(target, "r+"));
   }
 
   async #clearJournal(): Promise<void> {
@@ -371,8 +378,10 @@ export class ConfigStore {
     if (isDamaged && isPartialOverwrite(onDisk, before, intended)) {
       const torn = join(this.#directory, "torn");
       await writePrivateFile(this.#disk, torn, onDisk);
-      const file = await this.#disk.open(target, "r+");
-      await overwrite(file, intended, onDisk.length).finally(() => file.close());
+      const file = await this.#openInPlace(target);
+      await withWriteSlot(target, () => overwrite(file, intended, onDisk.length)).finally(() =>
+        file.close(),
+      );
       this.recovered = `completed an interrupted write to ${this.#file}; the partial file is saved as ${torn}`;
     }
     await this.#clearJournal();

@@ -1,32 +1,40 @@
-import type { Stats } from "node:fs";
+import type { RmOptions, Stats } from "node:fs";
 import { mkdir, open, readdir, readlink, realpath, rename, rm, stat } from "node:fs/promises";
 import { basename, dirname, resolve } from "node:path";
 import { OperatorError } from "../../base/errors.js";
-import { formatSystemError, getErrnoCode, isUnwritableError } from "../../base/system-errors.js";
+import {
+  formatSystemError,
+  getErrnoCode,
+  ignoreErrorCode,
+  ignoreMissingFile,
+  isUnwritableError,
+} from "../../base/system-errors.js";
+import { syncDirectory } from "../../system/replace-file.js";
 import { decodeFileLossless } from "../../system/text-encoding.js";
+import { withWriteSlot } from "../../system/write-slots.js";
 
 /**
  * The file system operations that the load balancer uses, injectable so that tests can make each
  * one fail. All are asynchronous, because a slow fsync must not stop the agent from acking probes.
+ * The caller of `open` must take a write slot for whatever changes the file.
  */
 export type FileSystemOps = typeof nodeFileSystem;
 
-export const nodeFileSystem = { mkdir, open, readdir, readlink, realpath, rename, rm, stat };
+export const nodeFileSystem = {
+  open,
+  readdir,
+  readlink,
+  realpath,
+  stat,
+  mkdir: (path: string, options: { mode: number }): Promise<void> =>
+    withWriteSlot(path, () => mkdir(path, options)),
+  rename: (from: string, to: string): Promise<void> => withWriteSlot(to, () => rename(from, to)),
+  rm: (path: string, options: Pick<RmOptions, "force">): Promise<void> =>
+    withWriteSlot(path, () => rm(path, options)),
+};
 
 /** Maximum size of any file that this module reads. */
 const maxFileBytes = 16 * 1024 * 1024;
-
-/**
- * Returns a `catch` handler that maps the system error `code` to undefined and rethrows all other
- * errors.
- */
-export function ignoreErrorCode(code: string): (error: unknown) => undefined {
-  return (error) => {
-    if (getErrnoCode(error) !== code) throw error;
-  };
-}
-
-export const ignoreMissingFile = ignoreErrorCode("ENOENT");
 
 /** A `catch` handler that rethrows an error unless {@link isUnwritableError} applies. */
 export function ignoreUnwritable(error: unknown): undefined {
@@ -102,19 +110,21 @@ export async function writeNewFile(
   owner: Pick<Stats, "uid" | "gid"> | undefined,
 ): Promise<boolean> {
   await disk.rm(path, { force: true });
-  const file = await disk.open(path, "wx", 0o600);
-  try {
-    await file.writeFile(bytes);
-    const created = await file.stat();
-    const { uid, gid } = owner ?? created;
-    const changeOwner = () => file.chown(uid, gid).then(() => true, ignoreErrorCode("EPERM"));
-    const owned = (uid === created.uid && gid === created.gid) || (await changeOwner());
-    await file.chmod(mode);
-    await file.sync();
-    return owned === true;
-  } finally {
-    await file.close();
-  }
+  return await withWriteSlot(path, async () => {
+    const file = await disk.open(path, "wx", 0o600);
+    try {
+      await file.writeFile(bytes);
+      const created = await file.stat();
+      const { uid, gid } = owner ?? created;
+      const changeOwner = () => file.chown(uid, gid).then(() => true, ignoreErrorCode("EPERM"));
+      const owned = (uid === created.uid && gid === created.gid) || (await changeOwner());
+      await file.chmod(mode);
+      await file.sync();
+      return owned === true;
+    } finally {
+      await file.close();
+    }
+  });
 }
 
 /**
@@ -154,19 +164,6 @@ export async function renameIntoPlace(
  */
 export function getTemporaryPath(path: string): string {
   return resolve(dirname(path), `.${basename(path)}.tmp`);
-}
-
-/**
- * Fsyncs a directory so that a rename survives a crash. This is best effort, because some systems
- * cannot open or sync directories.
- */
-export async function syncDirectory(disk: FileSystemOps, path: string): Promise<void> {
-  try {
-    const handle = await disk.open(path, "r");
-    await handle.sync().finally(() => handle.close());
-  } catch (error) {
-    if (getErrnoCode(error) === undefined) throw error;
-  }
 }
 
 /** The contents and modification time of a file at the time it was read. */

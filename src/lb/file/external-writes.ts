@@ -1,8 +1,9 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { OperatorError } from "../../base/errors.js";
+import { ignoreMissingFile } from "../../base/system-errors.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { findFileWriter } from "../../system/file-writers.js";
-import { ignoreMissingFile, nodeFileSystem, readFileIfExists } from "./disk.js";
+import { nodeFileSystem, readFileIfExists } from "./disk.js";
 
 /**
  * Time for which a file must be unchanged after another program modified it. This covers writers

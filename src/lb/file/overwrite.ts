@@ -1,25 +1,5 @@
-import type { FileHandle } from "node:fs/promises";
-import { planInPlaceWrites } from "../../system/write-in-place.js";
-
-/** Replaces the contents of an open file of `oldLength` bytes; see {@link planInPlaceWrites}. */
-export async function overwrite(
-  file: FileHandle,
-  content: Buffer,
-  oldLength: number,
-): Promise<void> {
-  for (const { bytes, position } of planInPlaceWrites(content, oldLength)) {
-    for (let offset = 0; offset < bytes.length; ) {
-      offset += (await file.write(bytes, offset, bytes.length - offset, position + offset))
-        .bytesWritten;
-    }
-    await file.sync();
-  }
-  await file.truncate(content.length);
-  await file.sync();
-}
-
 /**
- * Returns true if an interrupted {@link overwrite} of `before` with `intended` can have produced
+ * Returns true if an interrupted `overwrite` of `before` with `intended` can have produced
  * `found`. In that case, each byte comes from one of the two versions, is padding, or is zero
  * because the write never reached the disk.
  */

@@ -1,22 +1,26 @@
 import { constants } from "node:fs";
-import { link, readdir, rm, truncate, writeFile } from "node:fs/promises";
+import { link, readdir, truncate, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { OperatorError } from "../../base/errors.js";
 import { isNonNegativeInteger, tryParseJsonObject } from "../../base/json/json-object.js";
 import type { StructuredLogger } from "../../base/log.js";
-import { getErrnoCode, isUnwritableError } from "../../base/system-errors.js";
+import {
+  getErrnoCode,
+  ignoreErrorCode,
+  ignoreMissingFile,
+  isUnwritableError,
+} from "../../base/system-errors.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { canAccess } from "../../system/paths.js";
 import { isPidRunning } from "../../system/process-group.js";
 import { readProcessIdentity } from "../../system/processes.js";
 import { describeSystemError } from "../../system/system-errors.js";
+import { withWriteSlot } from "../../system/write-slots.js";
 import type { StateStore } from "../model/state-store.js";
 import { computeShortHash } from "../model/text-hash.js";
 import {
   createPrivateDirectory,
-  ignoreErrorCode,
-  ignoreMissingFile,
   nodeFileSystem,
   readFileIfExists,
   toFileSystemError,
@@ -161,16 +165,18 @@ async function lockDirectory(directory: string, deadline: Instant): Promise<() =
     for (let attempt = 0; attempt < maxLockAttempts; attempt += 1) {
       const number = await nextLockNumber(directory, deadline);
       const path = join(directory, `lock-${number}`);
-      await writeFile(tempPath, JSON.stringify({ pid: process.pid, started }), { mode: 0o600 });
-      const isLinked = await link(tempPath, path).then(() => true, ignoreErrorCode("EEXIST"));
+      const isLinked = await withWriteSlot(path, async () => {
+        await writeFile(tempPath, JSON.stringify({ pid: process.pid, started }), { mode: 0o600 });
+        return await link(tempPath, path).then(() => true, ignoreErrorCode("EEXIST"));
+      });
       if (!isLinked) continue;
       const lockNumbers = await listLockNumbers(directory);
       if (Math.max(...lockNumbers) > number) {
-        await rm(path, { force: true });
+        await nodeFileSystem.rm(path, { force: true });
         continue;
       }
       for (const older of lockNumbers.filter((candidate) => candidate < number)) {
-        await rm(join(directory, `lock-${older}`), { force: true });
+        await nodeFileSystem.rm(join(directory, `lock-${older}`), { force: true });
         abandonedLocks.delete(join(directory, `lock-${older}`));
       }
       // Release the lock by emptying the file instead of deleting it, so that its number is never
@@ -178,12 +184,12 @@ async function lockDirectory(directory: string, deadline: Instant): Promise<() =
       abandonedLocks.delete(path);
       return async () => {
         abandonedLocks.add(path);
-        await truncate(path).catch(ignoreMissingFile);
+        await withWriteSlot(path, () => truncate(path)).catch(ignoreMissingFile);
         abandonedLocks.delete(path);
       };
     }
   } finally {
-    await rm(tempPath, { force: true });
+    await nodeFileSystem.rm(tempPath, { force: true });
   }
   throw new OperatorError(
     `cannot lock ${directory}: the lock was repeatedly acquired by other processes`,

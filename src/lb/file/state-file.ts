@@ -1,38 +1,36 @@
-import { renameSync, rmSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";
-import { getErrorMessage } from "../../base/errors.js";
+import { CoalescedTask } from "../../base/coalesced-task.js";
+import { getErrorMessage, OperatorError } from "../../base/errors.js";
 import { isObject } from "../../base/json/json-object.js";
 import { parseFirstJsonValue } from "../../base/json/json-value.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { formatSystemError } from "../../base/system-errors.js";
-import { replaceFile } from "../../system/replace-file.js";
 import type { StateStore } from "../model/state-store.js";
-import { nodeFileSystem, readFileIfExists, toFileSystemError, writePrivateFile } from "./disk.js";
+import { nodeFileSystem, readFileIfExists, writePrivateFile } from "./disk.js";
 
 /** Format version of the state files. Files in any other format are discarded and rebuilt. */
 const format = 1;
 
 /**
- * The only writer of a state file, which never replaces a revision with an older one.
- *
- * Most revisions are written in the background, because a slow fsync must not stall the failure
- * detector. The rename that publishes a revision always runs on the event loop, so it is ordered with
- * respect to {@link flushSync}. A failed background write is logged once until one succeeds.
+ * The only writer of a state file. It writes in the background, one revision at a time. A failed write
+ * is logged once until one succeeds.
  */
 export class StateFile implements StateStore {
-  /** Resolves when no write is in flight. */
-  writing: Promise<void> | undefined;
   readonly #path: string;
   readonly #values: Map<string, unknown>;
   readonly #log: StructuredLogger;
-  #revision = 0;
-  #flushedRevision = 0;
+  readonly #save = new CoalescedTask(() => this.#replace());
   #hasLoggedError = false;
 
   constructor(path: string, values: Map<string, unknown>, log: StructuredLogger) {
     this.#path = path;
     this.#values = values;
     this.#log = log;
+  }
+
+  /** Resolves when the changes so far have been saved or have failed. */
+  get writing(): Promise<unknown> | undefined {
+    return this.#save.pending;
   }
 
   read(key: string): unknown {
@@ -43,42 +41,25 @@ export class StateFile implements StateStore {
   write(key: string, value: unknown): void {
     if (isDeepStrictEqual(this.#values.get(key), value)) return;
     this.#values.set(key, value);
-    this.#revision += 1;
-    this.writing ??= this.#writeUntilCurrent();
+    void this.#save.run();
   }
 
-  flushSync(): void {
+  async flush(): Promise<void> {
+    // A pending write already has every value.
+    const error = await (this.#save.pending ?? this.#save.run());
+    if (error !== undefined) throw error;
+  }
+
+  async #replace(): Promise<OperatorError | undefined> {
     try {
-      replaceFile(this.#path, this.#serialize(), "owner");
-      this.#flushedRevision = this.#revision;
-    } catch (error) {
-      throw toFileSystemError(`cannot write ${this.#path}`, error);
-    }
-  }
-
-  async #writeUntilCurrent(): Promise<void> {
-    let revision: number;
-    do {
-      revision = this.#revision;
-      await this.#save(revision);
-    } while (revision < this.#revision);
-    this.writing = undefined;
-  }
-
-  async #save(revision: number): Promise<void> {
-    const rename: typeof nodeFileSystem.rename = async (from, to) =>
-      revision > this.#flushedRevision ? renameSync(from, to) : rmSync(from);
-    try {
-      await writePrivateFile(
-        { ...nodeFileSystem, rename },
-        this.#path,
-        Buffer.from(this.#serialize()),
-      );
+      await writePrivateFile(nodeFileSystem, this.#path, Buffer.from(this.#serialize()));
       this.#hasLoggedError = false;
+      return undefined;
     } catch (cause) {
       const error = `cannot write ${this.#path}: ${formatSystemError(cause)}`;
       if (!this.#hasLoggedError) this.#log.warn({ error }, "failed to save balancer state");
       this.#hasLoggedError = true;
+      return new OperatorError(error, { cause });
     }
   }
 

@@ -9,8 +9,8 @@ export interface StateStore {
   /** Stores `value`, which must be JSON-serialisable. Never throws. */
   write(key: string, value: unknown): void;
   /**
-   * Saves all values before it returns, if the store saves them in the background. Throws
+   * Resolves when all values are saved, if the store saves them in the background. Rejects with
    * OperatorError if they cannot be saved.
    */
-  flushSync?(): void;
+  flush?(): Promise<void>;
 }

@@ -1,9 +1,9 @@
 import { getMemberServiceState } from "../../base/cluster/member.js";
-import { catchOperatorError } from "../../base/errors.js";
+import { asOperatorErrorOrRethrow } from "../../base/errors.js";
 import { isObject } from "../../base/json/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { BalancerConfig } from "../config/config.js";
-import type { BalancerCommand, ReconcilePreview } from "../host.js";
+import type { BalancerCommand, LbResponse, ReconcilePreview } from "../host.js";
 import type { DesiredState } from "../model/desired-state.js";
 import type { MembershipView } from "../model/membership-view.js";
 import { BalancerPolicy } from "../policy/policy.js";
@@ -145,7 +145,7 @@ export class Balancer {
     this.#decideSoon("membership changed");
   }
 
-  execute(command: BalancerCommand): string {
+  execute(command: BalancerCommand): LbResponse {
     const { name } = this.config;
     switch (command.kind) {
       case "pause":
@@ -157,7 +157,7 @@ export class Balancer {
         const state = isPaused
           ? "paused; no changes will be applied until it is resumed"
           : "resumed";
-        return `${name}: ${state}${this.#saveDecision(isPaused)}`;
+        return this.#saveDecision(`${name}: ${state}`, isPaused);
       }
       case "apply":
         this.#reconciler.clearFailures();
@@ -177,7 +177,7 @@ export class Balancer {
         const { admission, node } = command;
         const drainWarning = admission === "ready" ? this.#warnIfDraining(node) : "";
         this.#writePolicyState();
-        return `${name}: ${message}${drainWarning}${this.#saveDecision(admission !== "none")}`;
+        return this.#saveDecision(`${name}: ${message}${drainWarning}`, admission !== "none");
       }
     }
   }
@@ -283,14 +283,15 @@ export class Balancer {
   }
 
   /**
-   * Saves an operator's decision. Returns a warning to append to the response if a restart will undo it.
+   * Saves an operator's decision. Resolves with `response`, and a warning if a restart will undo it.
    * Without a state directory, that applies only if the decision `differsFromDefault`.
    */
-  #saveDecision(differsFromDefault: boolean): string {
+  async #saveDecision(response: string, differsFromDefault: boolean): Promise<string> {
     if (this.#ctx.stateStore.isVolatile && differsFromDefault)
-      return " (warning: a restart will undo this; to keep it, run the agent with -snapshot)";
-    const error = catchOperatorError(() => this.#ctx.stateStore.flushSync?.());
-    return error === undefined ? "" : ` (warning: a restart will undo this: ${error.message})`;
+      return `${response} (warning: a restart will undo this; to keep it, run the agent with -snapshot)`;
+    const error = await this.#ctx.stateStore.flush?.().catch(asOperatorErrorOrRethrow);
+    if (error === undefined) return response;
+    return `${response} (warning: a restart will undo this: ${error.message})`;
   }
 
   #run<T>(coroutine: Coroutine<T>): Promise<T> {

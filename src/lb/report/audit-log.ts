@@ -2,6 +2,7 @@ import { appendFile, rename, stat } from "node:fs/promises";
 import { getErrorMessage } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import type { Millis } from "../../base/units.js";
+import { withWriteSlot } from "../../system/write-slots.js";
 import type { ReconcileSummary } from "./status.js";
 
 /** Size at which the log is rotated to `audit.jsonl.1`. Only one rotated file is kept. */
@@ -57,9 +58,11 @@ export class AuditLog {
       const lines = this.#pending.join("");
       this.#pending = [];
       try {
-        const { size } = await stat(this.#path).catch(() => ({ size: 0 }));
-        if (size > rotateBytes) await rename(this.#path, `${this.#path}.1`);
-        await appendFile(this.#path, lines, { mode: 0o600 });
+        await withWriteSlot(this.#path, async () => {
+          const { size } = await stat(this.#path).catch(() => ({ size: 0 }));
+          if (size > rotateBytes) await rename(this.#path, `${this.#path}.1`);
+          await appendFile(this.#path, lines, { mode: 0o600 });
+        });
         this.#hasLoggedError = false;
       } catch (error) {
         const fields = { file: this.#path, error: getErrorMessage(error) };

@@ -1,6 +1,8 @@
 import { writeFile } from "node:fs/promises";
+import { CoalescedTask } from "../../base/coalesced-task.js";
 import { getErrorMessage } from "../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
+import { withWriteSlot } from "../../system/write-slots.js";
 import { nodeFileSystem, renameIntoPlace } from "../file/disk.js";
 import type { LoadBalancerDeps } from "../host.js";
 import type { LbStatus } from "./status.js";
@@ -26,7 +28,7 @@ export class StatusFile {
   #writtenAt: Instant = Number.NEGATIVE_INFINITY;
   #due: Instant | undefined;
   #cancelTimer: (() => void) | undefined;
-  #writing: Promise<void> = Promise.resolve();
+  readonly #save = new CoalescedTask(() => this.#replace());
   #isActive = true;
   #isOneShot = false;
   #hasLoggedError = false;
@@ -65,8 +67,7 @@ export class StatusFile {
   async write(): Promise<void> {
     this.#due = undefined;
     this.#writtenAt = this.#host.now();
-    this.#writing = this.#writing.then(() => this.#replace());
-    await this.#writing;
+    await this.#save.run();
   }
 
   /**
@@ -97,7 +98,9 @@ export class StatusFile {
     try {
       // The status is rewritten often and is worthless after a crash, so it is not synced to disk.
       await renameIntoPlace(nodeFileSystem, path, (temporary) =>
-        writeFile(temporary, `${JSON.stringify(this.#status())}\n`, { mode: 0o600 }),
+        withWriteSlot(path, () =>
+          writeFile(temporary, `${JSON.stringify(this.#status())}\n`, { mode: 0o600 }),
+        ),
       );
       this.#hasLoggedError = false;
     } catch (error) {

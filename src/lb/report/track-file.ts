@@ -1,3 +1,4 @@
+import { CoalescedTask } from "../../base/coalesced-task.js";
 import { getErrorMessage } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { writeFileInPlace } from "../../system/write-in-place.js";
@@ -33,6 +34,8 @@ export function computeKeepalivedTrackValue(
 export class KeepalivedTrackFile {
   readonly #path: string;
   readonly #log: StructuredLogger;
+  readonly #save = new CoalescedTask(() => this.#write());
+  #wanted: number | undefined;
   #written: number | undefined;
   #hasLoggedError = false;
 
@@ -42,14 +45,25 @@ export class KeepalivedTrackFile {
   }
 
   /**
-   * Writes `value` if it has changed. Never throws. A failure is logged once and retried on the
+   * Writes `value` in the background if it has changed. A failure is logged once and retried on the
    * next call.
    */
   set(value: number): void {
+    this.#wanted = value;
+    void this.#save.run();
+  }
+
+  /** Resolves when the last value has been written or has failed. */
+  async flush(): Promise<void> {
+    await this.#save.pending;
+  }
+
+  async #write(): Promise<void> {
+    const value = this.#wanted;
     if (value === this.#written) return;
     try {
       // Write in place, because keepalived briefly sees a replaced file as missing.
-      writeFileInPlace(this.#path, Buffer.from(`${value}\n`));
+      await writeFileInPlace(this.#path, Buffer.from(`${value}\n`));
     } catch (error) {
       const fields = { file: this.#path, reason: getErrorMessage(error) };
       if (!this.#hasLoggedError) this.#log.error(fields, "failed to write track file");

@@ -9,7 +9,7 @@ import { encodeSerfMessage } from "../../wire/serf-codec.js";
 import type { ConflictResponseMember, QueryMessage } from "../../wire/serf-messages.js";
 import { decodeText } from "../../wire/text.js";
 import { getResponseSizeLimit } from "../packet-size.js";
-import { handleKeyChange, handleListKeys, keyChangeOperations } from "./key-query-handler.js";
+import { handleListKeys, KeyChangeHandler, keyChangeOperations } from "./key-query-handler.js";
 import { encodeQueryReply, type QueryReplyDeps, sendQueryResponse } from "./query-replies.js";
 
 /** Prefix of Serf's internal queries, which are never delivered to handlers. */
@@ -40,10 +40,12 @@ export function validateUserQuery({ name, payload }: Pick<QueryMessage, "name" |
 /** Responds to Serf's internal queries. */
 export class InternalQueryHandler {
   readonly #ctx: QueryReplyDeps;
+  readonly #keyChanges: KeyChangeHandler;
   #activeVerifications = 0;
 
   constructor(ctx: QueryReplyDeps) {
     this.#ctx = ctx;
+    this.#keyChanges = new KeyChangeHandler(ctx);
   }
 
   /** Handles an internal query. A ping needs no response beyond its ack. */
@@ -62,7 +64,7 @@ export class InternalQueryHandler {
       encodeQueryReply(ctx, query, response).length <= getResponseSizeLimit(config);
     const name = query.name.slice(internalPrefix.length);
     const change = keyChangeOperations.find((candidate) => name === `${candidate}-key`);
-    if (change !== undefined) respond(handleKeyChange(ctx, change, query.payload));
+    if (change !== undefined) this.#keyChanges.handle(change, query.payload, respond);
     else if (name === "list-keys") respond(handleListKeys(ctx, fits));
     else if (name === "conflict")
       this.verifyClaimant(now, query, (address) =>

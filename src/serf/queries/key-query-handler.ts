@@ -1,10 +1,11 @@
 import { encryptionNotEnforcedMessage } from "../../base/cluster/key-report.js";
-import { asOperatorErrorOrRethrow } from "../../base/errors.js";
+import { catchOperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { encodeBase64 } from "../../base/text/base64.js";
 import type { Bytes } from "../../base/units.js";
 import { emptyBytes } from "../../wire/bytes.js";
 import { DecodeError, tryDecode } from "../../wire/errors.js";
+import { Keyring } from "../../wire/keyring.js";
 import { decodeSerfMessage, encodeSerfMessage } from "../../wire/serf-codec.js";
 import type { KeyResponse } from "../../wire/serf-messages.js";
 import type { SerfBaseContext } from "../base-context.js";
@@ -34,35 +35,74 @@ const failureMessages: Readonly<Record<KeyChangeOperation, string>> = {
   remove: "Failed to remove key",
 };
 
+/** Maximum number of changes that wait for the keyring to be saved. */
+const maxQueuedKeyChanges = 64;
+
+interface KeyChange {
+  readonly operation: KeyChangeOperation;
+  readonly key: Bytes;
+  readonly respond: (response: Bytes) => void;
+}
+
 /**
- * Applies a keyring change and returns the encoded response. It reports success only once the
- * change has been persisted. Serf keeps a key that it failed to save, and then loses it on restart.
+ * Applies keyring changes one at a time, each only once it has been persisted. Serf keeps a key that
+ * it failed to save, and then loses it on restart.
  */
-export function handleKeyChange(
-  ctx: SerfBaseContext,
-  change: KeyChangeOperation,
-  request: Bytes | undefined,
-): Bytes {
-  const { config, log } = ctx;
-  const { keyring } = config;
-  const decoded = tryDecode(decodeSerfMessage, request ?? emptyBytes);
-  if (decoded instanceof DecodeError || decoded.kind !== "key-request") {
-    return failureResponse(log, "Failed to decode key request");
+export class KeyChangeHandler {
+  readonly #ctx: SerfBaseContext;
+  /** The first change is being saved. Bounded by {@link maxQueuedKeyChanges}. */
+  readonly #queue: KeyChange[] = [];
+
+  constructor(ctx: SerfBaseContext) {
+    this.#ctx = ctx;
   }
-  if (keyring === undefined)
-    return failureResponse(log, "No keyring to modify (encryption not enabled)");
-  if (!keyring.isEnforced) return failureResponse(log, encryptionNotEnforcedMessage);
-  log.info({}, `Received ${change}-key query`);
-  const previousKeys = keyring.keys();
-  try {
-    keyring[change](decoded.key ?? emptyBytes);
-    ctx.saveKeyring(keyring.keys());
-  } catch (error) {
-    const { message } = asOperatorErrorOrRethrow(error);
-    keyring.restore(previousKeys);
-    return failureResponse(log, message, `${failureMessages[change]}: ${message}`);
+
+  /** Calls `respond` with the encoded response, now or after the keyring has been saved. */
+  handle(
+    operation: KeyChangeOperation,
+    request: Bytes | undefined,
+    respond: KeyChange["respond"],
+  ): void {
+    const { config, log } = this.#ctx;
+    const { keyring } = config;
+    const refuse = (message: string): void => respond(failureResponse(log, message));
+    const decoded = tryDecode(decodeSerfMessage, request ?? emptyBytes);
+    if (decoded instanceof DecodeError || decoded.kind !== "key-request")
+      refuse("Failed to decode key request");
+    else if (keyring === undefined) refuse("No keyring to modify (encryption not enabled)");
+    else if (!keyring.isEnforced) refuse(encryptionNotEnforcedMessage);
+    else if (this.#queue.length >= maxQueuedKeyChanges)
+      refuse("Too many changes are waiting for the keyring file; check its disk and try again");
+    else {
+      log.info({}, `Received ${operation}-key query`);
+      this.#queue.push({ operation, key: Uint8Array.from(decoded.key ?? emptyBytes), respond });
+      if (this.#queue.length === 1) this.#saveNext(keyring);
+    }
   }
-  return encodeSerfMessage({ ...baseResponse, result: true });
+
+  #saveNext(keyring: Keyring): void {
+    const [change] = this.#queue;
+    if (change === undefined) return;
+    const changed = new Keyring(keyring.keys());
+    const refusal = catchOperatorError(() => changed[change.operation](change.key));
+    if (refusal !== undefined) this.#finish(keyring, change, refusal.message);
+    else this.#ctx.saveKeyring(changed.keys(), (error) => this.#finish(keyring, change, error));
+  }
+
+  #finish(
+    keyring: Keyring,
+    { key, operation, respond }: KeyChange,
+    error: string | undefined,
+  ): void {
+    if (error === undefined) {
+      keyring[operation](key);
+      respond(encodeSerfMessage({ ...baseResponse, result: true }));
+    } else {
+      respond(failureResponse(this.#ctx.log, error, `${failureMessages[operation]}: ${error}`));
+    }
+    this.#queue.shift();
+    this.#saveNext(keyring);
+  }
 }
 
 /**

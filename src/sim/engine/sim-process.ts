@@ -1,5 +1,5 @@
 import type { Address } from "../../base/cluster/address.js";
-import { assert } from "../../base/errors.js";
+import { assert, catchOperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import type { RandomSource } from "../../base/random.js";
 import type { TimerCallback } from "../../base/time/timers.js";
@@ -119,7 +119,7 @@ export class SimProcess {
     this.serf = createSerf(config, {
       random,
       logs: { serf: noopLogger, swim: noopLogger },
-      saveKeyring,
+      saveKeyring: (keys, done) => done(catchOperatorError(() => saveKeyring(keys))?.message),
       sendTimers: (timers) => ({
         at: (when, run) =>
           timers.at(when, (now) =>

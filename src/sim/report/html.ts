@@ -1,7 +1,7 @@
 import { accessSync, constants, readFileSync, statSync } from "node:fs";
 import { dirname } from "node:path";
 import { getErrorMessage, OperatorError } from "../../base/errors.js";
-import { writeAndRename } from "../../system/replace-file.js";
+import { writeAndRenameSync } from "../../system/write-and-rename.js";
 import type { DetectionSummary } from "../engine/scenario/summary.js";
 import type { ClusterSizeResult } from "./job.js";
 import { buildPlots, type Plot } from "./plots.js";
@@ -38,7 +38,7 @@ export function createReportWriter(path: string, assets: URL): (report: HtmlRepo
   return (report) => {
     const page = renderPage(report, assets);
     try {
-      writeAndRename(path, page, 0o666);
+      writeAndRenameSync(path, page, 0o666);
     } catch (error) {
       throw toWriteError(error);
     }

@@ -126,22 +126,22 @@ test("the library emits a process warning about trailing data when no logger is 
   });
 });
 
-test("rewriting the keyring file preserves its trailing data without using it", () => {
+test("rewriting the keyring file preserves its trailing data without using it", async () => {
   const keyringFile = join(tempDir(files), "keyring.json");
   const key = Buffer.alloc(16, 3);
-  saveKeyring(keyringFile, [key, Buffer.alloc(16, 4)]);
-  saveKeyring(keyringFile, [key]);
+  await saveKeyring(keyringFile, [key, Buffer.alloc(16, 4)]);
+  await saveKeyring(keyringFile, [key]);
   expect(readFileSync(keyringFile, "utf8")).toBe(
     `[\n  "${key.toString("base64")}"\n]\n["${ignoredKey}"]\n`,
   );
   expect(loadKeyring({ encryptKey: "", keyringFile })?.keys()).toHaveLength(1);
 });
 
-test("rewriting the tags file preserves trailing data that was appended since the last write", () => {
+test("rewriting the tags file preserves trailing data that was appended since the last write", async () => {
   const path = join(tempDir(), "tags.json");
-  writeTagsFile(path, new Map([["role", "web"]]));
+  await writeTagsFile(path, new Map([["role", "web"]]));
   appendFileSync(path, '{"zone": "a"}');
-  writeTagsFile(path, new Map([["role", "db"]]));
+  await writeTagsFile(path, new Map([["role", "db"]]));
   expect(readFileSync(path, "utf8")).toBe('{\n  "role": "db"\n}{"zone": "a"}');
   expect(readTagsFile(path)).toEqual(new Map([["role", "db"]]));
 });

@@ -115,7 +115,7 @@ export class VirtualBalancer {
         if (incarnation === this.#incarnation)
           this.#storedState.set(key, JSON.parse(JSON.stringify(value)));
       },
-      flushSync: () => {
+      flush: async () => {
         if (this.flushError !== undefined) throw new OperatorError(this.flushError);
       },
     };

@@ -1,26 +1,13 @@
-import type { FileDescriptor, SnapshotFileSystem } from "../../../src/agent/disk/snapshot-disk.js";
+import type { SnapshotFileSystem } from "../../../src/agent/disk/snapshot-disk.js";
 import type { Bytes } from "../../../src/base/units.js";
-
-/** Thrown to simulate a process crash during a disk call. */
-export class SimulatedCrash extends Error {}
+import type { OutputFile } from "../../../src/system/output-file.js";
 
 /** Creates an error with a system error code. */
 function systemError(code: string): Error {
   return Object.assign(new Error(code), { code });
 }
 
-/**
- * Wraps `promise` so that a simulated crash in its continuation halts the chain instead of causing
- * an unhandled rejection.
- */
-function haltOnCrash(promise: Promise<void>): Promise<void> {
-  const then = (onFulfilled: () => void, onRejected: (error: unknown) => void): Promise<void> =>
-    promise.then(onFulfilled, onRejected).catch((error: unknown) => {
-      if (error instanceof SimulatedCrash) return new Promise<void>(() => {});
-      throw error;
-    });
-  return Object.assign(Promise.resolve(), { then }) as Promise<void>;
-}
+type DiskCall = keyof SnapshotFileSystem | keyof OutputFile;
 
 interface Inode {
   content: Buffer;
@@ -29,7 +16,7 @@ interface Inode {
   mode: number;
 }
 
-/** An in-memory disk that can inject errors and simulate crashes. */
+/** An in-memory disk that can inject errors and stalls. After a simulated crash, it stops changing. */
 export class MemoryDisk implements SnapshotFileSystem {
   readonly files = new Map<string, Inode>();
   readonly directories = new Set<string>();
@@ -38,10 +25,11 @@ export class MemoryDisk implements SnapshotFileSystem {
   /** Free space in bytes. */
   freeBytes = Number.POSITIVE_INFINITY;
   /** Maps each method that should fail to its error code. */
-  readonly failures = new Map<keyof SnapshotFileSystem, string>();
-  readonly #handles = new Map<FileDescriptor, Inode>();
-  #lastHandle = 2;
-  readonly #syncs: (() => void)[] = [];
+  readonly failures = new Map<DiskCall, string>();
+  /** The calls that wait for {@link resume}. */
+  readonly stalls = new Set<DiskCall>();
+  openHandles = 0;
+  readonly #stalled: (() => void)[] = [];
 
   constructor(files: Readonly<Record<string, string | Bytes>> = {}) {
     for (const [path, text] of Object.entries(files)) {
@@ -66,24 +54,30 @@ export class MemoryDisk implements SnapshotFileSystem {
     return this.files.get(path)?.content.toString("latin1");
   }
 
-  /** Completes all pending asynchronous syncs. */
-  async finishSyncs(): Promise<void> {
-    for (const finish of this.#syncs.splice(0)) finish();
+  /** Ends all stalls. */
+  async resume(): Promise<void> {
+    this.stalls.clear();
+    for (const resume of this.#stalled.splice(0)) resume();
+    await this.settle();
+  }
+
+  /** Waits until every call has finished, unless it is stalled. */
+  async settle(): Promise<void> {
     await new Promise((resolve) => setImmediate(resolve));
   }
 
-  get openHandles(): number {
-    return this.#handles.size;
+  get hasCrashed(): boolean {
+    return this.crashAfter <= 0;
   }
 
   kindOf(path: string): "nothing" | "file" | "directory" {
-    this.#call("kindOf");
+    this.#throwIfFailing("kindOf");
     if (this.directories.has(path)) return "directory";
     return this.files.has(path) ? "file" : "nothing";
   }
 
   read(path: string): Bytes {
-    this.#call("read");
+    this.#throwIfFailing("read");
     return this.#getByPath(path).content;
   }
 
@@ -91,13 +85,13 @@ export class MemoryDisk implements SnapshotFileSystem {
     return path;
   }
 
-  open(path: string, mode: number): FileDescriptor {
-    this.#call("open");
+  async open(path: string, mode: number): Promise<OutputFile> {
+    await this.#call("open");
     return this.#allocateHandle(this.files.get(path) ?? this.#createInode(path, mode));
   }
 
-  create(path: string, mode: number): FileDescriptor {
-    this.#call("create");
+  async create(path: string, mode: number): Promise<OutputFile> {
+    await this.#call("create");
     return this.#allocateHandle(this.#createInode(path, mode));
   }
 
@@ -105,64 +99,16 @@ export class MemoryDisk implements SnapshotFileSystem {
     return this.#getByPath(path).mode;
   }
 
-  /** Performs a short write for anything longer than 8 bytes. */
-  write(file: FileDescriptor, bytes: Bytes): number {
-    this.#call("write");
-    const inode = this.#getByHandle(file);
-    const wanted = bytes.length > 8 ? bytes.length - 3 : bytes.length;
-    const written = Math.min(wanted, this.freeBytes, this.crashAfter);
-    if (this.crashAfter <= 0) throw new SimulatedCrash();
-    if (written === 0) throw systemError("ENOSPC");
-    inode.content = Buffer.concat([inode.content, bytes.subarray(0, written)]);
-    this.freeBytes -= written;
-    this.crashAfter -= written;
-    if (this.crashAfter <= 0) throw new SimulatedCrash();
-    return written;
-  }
-
-  truncate(file: FileDescriptor, length: number): void {
-    this.#call("truncate");
-    const inode = this.#getByHandle(file);
-    this.freeBytes += inode.content.length - length;
-    inode.content = inode.content.subarray(0, length);
-  }
-
-  syncNow(file: FileDescriptor): void {
-    this.#call("syncNow");
-    const inode = this.#getByHandle(file);
-    inode.synced = inode.content;
-  }
-
-  sync(file: FileDescriptor): Promise<void> {
-    this.#call("sync");
-    const inode = this.#getByHandle(file);
-    const promise = new Promise<void>((resolve, reject) => {
-      this.#syncs.push(() => {
-        const code = this.failures.get("sync");
-        inode.synced = inode.content;
-        if (code === undefined) resolve();
-        else reject(systemError(code));
-      });
-    });
-    return haltOnCrash(promise);
-  }
-
-  close(file: FileDescriptor): void {
-    this.#call("close");
-    this.#getByHandle(file);
-    this.#handles.delete(file);
-  }
-
-  rename(from: string, to: string): void {
-    this.#call("rename");
+  async rename(from: string, to: string): Promise<void> {
+    await this.#call("rename");
     const inode = this.#getByPath(from);
-    this.remove(to);
+    this.#unlink(to);
     this.files.delete(from);
     this.files.set(to, inode);
   }
 
-  rewrite(path: string, bytes: Bytes): void {
-    this.#call("rewrite");
+  async rewrite(path: string, bytes: Bytes): Promise<void> {
+    await this.#call("rewrite");
     const inode = this.#getByPath(path);
     const growth = bytes.length - inode.content.length;
     if (growth > this.freeBytes) throw systemError("ENOSPC");
@@ -171,28 +117,38 @@ export class MemoryDisk implements SnapshotFileSystem {
     inode.synced = inode.content;
   }
 
-  duplicate(from: string, to: string): void {
-    this.#call("duplicate");
+  async duplicate(from: string, to: string): Promise<void> {
+    await this.#call("duplicate");
     if (this.files.has(to)) throw systemError("EEXIST");
     this.files.set(to, this.#getByPath(from));
   }
 
-  remove(path: string): void {
+  async remove(path: string): Promise<void> {
+    await this.#call("remove");
+    this.#unlink(path);
+  }
+
+  #unlink(path: string): void {
     const inode = this.files.get(path);
     if (inode === undefined) return;
     this.files.delete(path);
     if (![...this.files.values()].includes(inode)) this.freeBytes += inode.content.length;
   }
 
-  #call(name: keyof SnapshotFileSystem): void {
-    if (this.crashAfter <= 0) throw new SimulatedCrash();
+  async #call(name: DiskCall): Promise<void> {
+    if (this.stalls.has(name)) await new Promise<void>((resume) => this.#stalled.push(resume));
     this.crashAfter -= 1;
+    if (this.hasCrashed) throw systemError("EIO");
+    this.#throwIfFailing(name);
+  }
+
+  #throwIfFailing(name: DiskCall): void {
     const code = this.failures.get(name);
-    if (code !== undefined && name !== "sync") throw systemError(code);
+    if (code !== undefined) throw systemError(code);
   }
 
   #createInode(path: string, mode: number): Inode {
-    this.remove(path);
+    this.#unlink(path);
     const inode = { content: Buffer.alloc(0), synced: Buffer.alloc(0), mode };
     this.files.set(path, inode);
     return inode;
@@ -204,15 +160,47 @@ export class MemoryDisk implements SnapshotFileSystem {
     return inode;
   }
 
-  #allocateHandle(inode: Inode): FileDescriptor {
-    this.#lastHandle += 1;
-    this.#handles.set(this.#lastHandle, inode);
-    return this.#lastHandle;
+  #allocateHandle(inode: Inode): OutputFile {
+    let isOpen = true;
+    this.openHandles += 1;
+    const call = async (name: DiskCall): Promise<void> => {
+      await this.#call(name);
+      if (!isOpen) throw systemError("EBADF");
+    };
+    return {
+      write: async (bytes) => {
+        await call("write");
+        return this.#append(inode, bytes);
+      },
+      truncate: async (length) => {
+        await call("truncate");
+        this.freeBytes += inode.content.length - length;
+        inode.content = inode.content.subarray(0, length);
+      },
+      chmod: async (mode) => {
+        await call("chmod");
+        inode.mode = mode;
+      },
+      sync: async () => {
+        await call("sync");
+        inode.synced = inode.content;
+      },
+      close: async () => {
+        await call("close");
+        isOpen = false;
+        this.openHandles -= 1;
+      },
+    };
   }
 
-  #getByHandle(file: FileDescriptor): Inode {
-    const inode = this.#handles.get(file);
-    if (inode === undefined) throw systemError("EBADF");
-    return inode;
+  /** Performs a short write for anything longer than 8 bytes. */
+  #append(inode: Inode, bytes: Bytes): number {
+    const wanted = bytes.length > 8 ? bytes.length - 3 : bytes.length;
+    const written = Math.min(wanted, this.freeBytes, this.crashAfter);
+    if (written === 0) throw systemError("ENOSPC");
+    inode.content = Buffer.concat([inode.content, bytes.subarray(0, written)]);
+    this.freeBytes -= written;
+    this.crashAfter -= written;
+    return written;
   }
 }

@@ -23,6 +23,7 @@ export async function startKeepalived(
   const path = (suffix: string): string => join(haproxy.layout.directory, `keepalived${suffix}`);
   const track = new KeepalivedTrackFile(path(".track"), silentLog);
   track.set(keepalivedTrackValues.normal);
+  await track.flush();
   const config = renderKeepalivedConfig({
     "/etc/gossipd/check-haproxy.sh": `${samples}/check-haproxy.sh`,
     "/run/haproxy/admin.sock": haproxy.layout.statsSocket,

@@ -29,10 +29,3 @@ test("StdioWriter writes text and bytes to a file, and reports a write error whe
   full.output.write("a text\n");
   expect(full.errors).toEqual(["no space left on device"]);
 });
-
-test("StdioWriter ignores write errors in log mode", () => {
-  const { errors, output } = createOutput("/dev/full");
-  output.enableLogMode();
-  for (let line = 0; line < 3; line += 1) output.write(`${line}\n`);
-  expect(errors).toEqual([]);
-});

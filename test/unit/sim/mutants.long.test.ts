@@ -238,7 +238,7 @@ test.for<{ label: string; serf: (...args: SerfArgs) => Serf; rule: string; text:
     },
     {
       label: "does not persist its keys",
-      serf: (config, host) => new Serf(config, { ...host, saveKeyring: () => {} }),
+      serf: (config, host) => new Serf(config, { ...host, saveKeyring: (_keys, done) => done() }),
       rule: "all agree in the end",
       text: /has the keys k1, on its disk are k0/,
     },

@@ -36,11 +36,11 @@ test("planInPlaceWrites reserves space first and leaves the complete old or new 
 
 test.for(["", "short", "a text that is longer than the one that was there"])(
   "writeFileInPlace replaces the content with %j",
-  (text) => {
+  async (text) => {
     const directory = createTempDir();
     const path = join(directory, "file");
     writeFileSync(path, "what was there before");
-    writeFileInPlace(path, Buffer.from(text));
+    await writeFileInPlace(path, Buffer.from(text));
     expect(readFileSync(path, "utf8")).toBe(text);
     removeTempDir(directory);
   },

@@ -1,6 +1,7 @@
 import { chmod, mkdir, readdir, readFile, symlink } from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
 import { OperatorError } from "../../../base/errors.js";
+import { withWriteSlot } from "../../../system/write-slots.js";
 import { nodeFileSystem, resolveSymlinks, toFileSystemError } from "../../file/disk.js";
 import { describeValidatorContext } from "../shared/process-locator.js";
 import { runProgram } from "../shared/run-program.js";
@@ -45,7 +46,7 @@ async function testStaged(options: NginxValidationOptions): Promise<void> {
   if (isMainFile && root === (await resolvePath(dirname(staged))))
     return await runConfigTest(options, staged);
   await withScratchDirectory(runAs, async (directory) => {
-    const mirror = await mirrorDirectory(root, directory);
+    const mirror = await withWriteSlot(directory, () => mirrorDirectory(root, directory));
     let copies = 0;
     const copy = (text: string | Buffer): Promise<string> =>
       writeScratchFile(join(mirror, `.gossipd-copy-${++copies}`), text, runAs);

@@ -1,7 +1,8 @@
-import { chmod, chown, mkdtemp, rm, writeFile } from "node:fs/promises";
+import { chmod, chown, mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Credentials } from "../../../system/trust.js";
+import { withWriteSlot } from "../../../system/write-slots.js";
 
 /**
  * Calls `use` with a temporary directory for the input of a program that runs as `user`, or as this
@@ -11,12 +12,13 @@ export async function withScratchDirectory<T>(
   user: Credentials | undefined,
   use: (directory: string) => Promise<T>,
 ): Promise<T> {
-  const directory = await mkdtemp(join(tmpdir(), "gossipd-check-"));
+  const prefix = join(tmpdir(), "gossipd-check-");
+  const directory = await withWriteSlot(prefix, () => mkdtemp(prefix));
   try {
-    if (user !== undefined) await chmod(directory, 0o755);
+    if (user !== undefined) await withWriteSlot(directory, () => chmod(directory, 0o755));
     return await use(directory);
   } finally {
-    await rm(directory, { recursive: true, force: true });
+    await withWriteSlot(directory, () => removeDirectory(directory));
   }
 }
 
@@ -26,7 +28,18 @@ export async function writeScratchFile(
   contents: string | Buffer,
   user: Credentials | undefined,
 ): Promise<string> {
-  await writeFile(path, contents, { mode: 0o600, flag: "wx" });
-  if (user !== undefined) await chown(path, user.uid, user.gid);
+  await withWriteSlot(path, async () => {
+    await writeFile(path, contents, { mode: 0o600, flag: "wx" });
+    if (user !== undefined) await chown(path, user.uid, user.gid);
+  });
   return path;
+}
+
+/** Removes one entry at a time. A recursive `rm` alone would occupy every thread of the pool. */
+async function removeDirectory(directory: string): Promise<void> {
+  for (const entry of await readdir(directory, { withFileTypes: true }).catch(() => [])) {
+    const path = join(directory, entry.name);
+    await (entry.isDirectory() ? removeDirectory(path) : rm(path, { force: true }));
+  }
+  await rm(directory, { recursive: true, force: true });
 }

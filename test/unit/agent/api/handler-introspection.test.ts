@@ -265,17 +265,19 @@ describe("handler crash recovery", () => {
    * Writes the journal that an agent leaves behind if it is killed while handling `event`. Returns
    * its path.
    */
-  function writeCrashedJournal(event: ReturnType<typeof memberEvent>): string {
+  async function writeCrashedJournal(event: ReturnType<typeof memberEvent>) {
     const path = join(tempDir(), "journal");
     const now = (): number => 0;
     const journal = new HandlerJournal({ log: createRecordingLog(), now, wallClock: now, path });
+    await journal.open();
     journal.recordStart(script, event, { attempt: 1, cause: "event", again: true });
+    await journal.close();
     return path;
   }
   const failure = () => memberEvent("member-failed", failedMember("x"), failedMember("y"));
 
   test("after a crash, replays an interrupted member-failed event only for members that have not come back", async () => {
-    const path = writeCrashedJournal(failure());
+    const path = await writeCrashedJournal(failure());
     const { request, hub, waitForRuns, setMembers, clearMembers, readOutput } = setUpTopics(
       [`retry:member-failed=${script}`],
       {
@@ -318,7 +320,7 @@ describe("handler crash recovery", () => {
     },
   ])("does not replay an interrupted run $what", async ({ event, handler }) => {
     const { hub, waitForRuns, setMembers } = setUpTopics([handler, "user=true"], {
-      path: writeCrashedJournal(event),
+      path: await writeCrashedJournal(event),
     });
     setMembers(createMember("y"));
     hub.dispatch(userEvent("end"));
@@ -335,7 +337,9 @@ describe("handler crash recovery", () => {
       members: [createMember("x"), createMember("gone")],
       json: false,
     } as const;
+    await before.open();
     before.recordStart(script, old, { attempt: 1, cause: "event", again: true });
+    await before.close();
     const { setMembers, readOutput } = setUpTopics([`state=${script}`], { path });
     setMembers(createMember("new"), createMember("x"));
     await eventually("a run", () => readOutput("in") !== "");

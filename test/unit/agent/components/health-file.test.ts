@@ -120,12 +120,12 @@ test("the health command falls back to querying the agent if the health file is 
   expect(run("health")).toEqual(fallback);
 });
 
-test("stops cleanly and removes its temporary file when another user owns the health file", () => {
+test("stops cleanly and removes its temporary file when another user owns the health file", async () => {
   const { file, path } = setUpHealthFile();
   const foreign = readFileSync(path);
   rmSync(path);
   writeFileSync(path, foreign);
-  asUnprivilegedUser(() => {
+  await asUnprivilegedUser(() => {
     file.listen();
     file.stop();
   });

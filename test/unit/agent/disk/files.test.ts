@@ -12,9 +12,9 @@ import { asUnprivilegedUser } from "../../../support/system/ordinary-user.js";
 import { tempDir } from "../../../support/temp-dir.js";
 
 describe("tags file", () => {
-  test("writes sorted tags with two-space indentation, no trailing newline and mode 0600", () => {
+  test("writes sorted tags with two-space indentation, no trailing newline and mode 0600", async () => {
     const path = join(tempDir(), "tags.json");
-    writeTagsFile(
+    await writeTagsFile(
       path,
       new Map([
         ["b", "2"],
@@ -31,32 +31,32 @@ describe("tags file", () => {
     );
   });
 
-  test("writes to the target of a symlinked tags file and resets the target's mode to 0600", () => {
+  test("writes to the target of a symlinked tags file and resets the target's mode to 0600", async () => {
     const directory = tempDir({ "tags.json": '{"old":"1"}' });
     const path = join(directory, "tags.json");
     const link = join(directory, "link.json");
     chmodSync(path, 0o644);
     symlinkSync(path, link);
-    writeTagsFile(link, new Map());
+    await writeTagsFile(link, new Map());
     expect(readFileSync(path, "utf8")).toBe("{}");
     expect(statSync(path).mode & 0o777).toBe(0o600);
     expect(lstatSync(link).isSymbolicLink()).toBe(true);
     expect(readdirSync(directory).sort()).toEqual(["link.json", "tags.json"]);
   });
 
-  test("rewrites the tags file in place when its directory is read-only", () => {
+  test("rewrites the tags file in place when its directory is read-only", async () => {
     const directory = tempDir({ "tags.json": '{"old":"1"}' });
     const path = join(directory, "tags.json");
     chmodSync(path, 0o666);
     chmodSync(directory, 0o555);
-    asUnprivilegedUser(() => writeTagsFile(path, new Map([["a", "1"]])));
+    await asUnprivilegedUser(() => writeTagsFile(path, new Map([["a", "1"]])));
     expect(readFileSync(path, "utf8")).toBe('{\n  "a": "1"\n}');
     expect(readdirSync(directory)).toEqual(["tags.json"]);
     chmodSync(directory, 0o755);
   });
 
-  test("reports the path when the tags file cannot be written", () => {
-    expect(() => writeTagsFile("/nonexistent/tags.json", new Map())).toThrow(
+  test("reports the path when the tags file cannot be written", async () => {
+    await expect(writeTagsFile("/nonexistent/tags.json", new Map())).rejects.toThrow(
       "Failed to write tags file: open /nonexistent/tags.json: no such file or directory",
     );
   });

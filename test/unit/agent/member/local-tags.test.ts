@@ -1,10 +1,13 @@
 import { existsSync, readFileSync } from "node:fs";
+import fsPromises from "node:fs/promises";
 import { join } from "node:path";
 import { describe, expect, test, vi } from "vitest";
 import { LocalTagStore } from "../../../../src/agent/member/local-tags.js";
+import { createDeferred } from "../../../../src/base/deferred.js";
 import { OperatorError } from "../../../../src/base/errors.js";
 import type { SerfConfig } from "../../../../src/serf/config.js";
 import { startMember } from "../../../support/agent/loopback-member.js";
+import { replaceBuiltin } from "../../../support/system/replace-builtin.js";
 import { tempDir } from "../../../support/temp-dir.js";
 
 type Pairs = Readonly<Record<string, string>>;
@@ -14,11 +17,11 @@ async function setUpTags(
   defaults: Pairs = {},
   initial: Pairs = {},
   config: Partial<SerfConfig> = {},
+  file = join(tempDir(), "tags.json"),
 ) {
   const configured = new Map(Object.entries({ role: "web", ...initial }));
   const { driver, serf } = await startMember("a", "127.0.0.1", { ...config, tags: configured });
   const onUpdate = vi.fn();
-  const file = join(tempDir(), "tags.json");
   const tags = new LocalTagStore({
     serf,
     driver,
@@ -154,7 +157,7 @@ test("does not store tags that exceed the maximum packet size", async () => {
 });
 
 test("reports an update whose broadcast times out", async () => {
-  const { driver, onUpdate, update } = await setUpTags();
+  const { driver, onUpdate, update } = await setUpTags({}, {}, {}, "");
   vi.spyOn(driver, "runCommand").mockRejectedValue(new OperatorError("timeout"));
   await expect(update({ state: "maint" })).rejects.toThrow("timeout");
   expect(onUpdate.mock.lastCall?.[0].get("state")).toBe("maint");
@@ -240,4 +243,56 @@ test("a stopping member refuses only the changes that would return it to rotatio
   await expect(update({}, "state")).rejects.toThrow("shutting down");
   await update({ note: "bye" });
   expect(snapshot().told).toEqual({ role: "web", state: "maint", note: "bye" });
+});
+
+describe("while the disk is slow", () => {
+  /** Runs `action` in the middle of the next write of the tags file. */
+  function duringNextWrite(action) {
+    const { rename } = fsPromises;
+    replaceBuiltin(fsPromises, "rename", rename).mockImplementationOnce(async (from, to) => {
+      await action();
+      await rename(from, to);
+    });
+  }
+
+  test("applies every one of several concurrent updates, except one that fails", async () => {
+    const { snapshot, update } = await setUpTags();
+    duringNextWrite(() => Promise.reject(Object.assign(new Error("EIO"), { code: "EIO" })));
+    const results = await Promise.allSettled(
+      ["x", "y", "z"].map((name) => update({ [name]: "1" })),
+    );
+    expect(results.map(({ status }) => status)).toEqual(["rejected", "fulfilled", "fulfilled"]);
+    const tags = { role: "web", y: "1", z: "1" };
+    expect(snapshot()).toEqual({ told: tags, kept: tags });
+  });
+
+  test("advertises a change of readiness during a write, and keeps it afterwards", async () => {
+    const { setDefaults, snapshot, update } = await setUpTags({ state: "ready" });
+    duringNextWrite(async () => {
+      await setDefaults({ state: "starting" });
+      expect(snapshot().told).toEqual({ role: "web", state: "starting" });
+    });
+    await update({ x: "1" });
+    expect(snapshot().told).toEqual({ role: "web", state: "starting", x: "1" });
+  });
+
+  test("refuses a return to rotation and restores the file if a shutdown begins during the write", async () => {
+    const { snapshot, tags, update } = await setUpTags({}, { state: "maint" });
+    duringNextWrite(() => tags.markStopping());
+    await expect(update({}, "state")).rejects.toThrow("shutting down");
+    const unchanged = { role: "web", state: "maint" };
+    expect(snapshot()).toEqual({ told: unchanged, kept: unchanged });
+  });
+
+  test("without a tags file, advertises maintenance before it is saved and responds afterwards", async () => {
+    const { onUpdate, snapshot, update } = await setUpTags({}, {}, {}, "");
+    const saved = createDeferred();
+    onUpdate.mockReturnValue(saved.promise);
+    const onResponse = vi.fn();
+    const response = update({ state: "maint" }).then(onResponse);
+    await new Promise((resolve) => setImmediate(resolve));
+    expect([snapshot().told.state, onResponse.mock.calls]).toEqual(["maint", []]);
+    saved.resolve();
+    await response;
+  });
 });

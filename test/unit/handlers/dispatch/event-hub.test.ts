@@ -9,7 +9,7 @@ import { createTestHub } from "../../../support/handlers/handler-scripts.js";
 import { eventually } from "../../../support/harness/waiting.js";
 import { createMember } from "../../../support/members.js";
 import { tempDir } from "../../../support/temp-dir.js";
-import { createTestJournal } from "../journal/journal-fixture.js";
+import { openTestJournal } from "../journal/journal-fixture.js";
 
 test("delivers each matching event to a subscriber once, and none after it unsubscribes", () => {
   const { hub } = createTestHub([]);
@@ -171,13 +171,18 @@ describe("rerun", () => {
 describe("after a restart that interrupted a run", () => {
   const failed = createMember("a", { status: "failed" });
 
-  function restart(handlers, event: SerfEvent, members: readonly Member[], later?: SerfEvent) {
+  async function restart(
+    handlers,
+    event: SerfEvent,
+    members: readonly Member[],
+    later?: SerfEvent,
+  ) {
     const path = join(tempDir(), "journal");
-    const previous = createTestJournal({ path });
+    const previous = await openTestJournal({ path });
     previous.begin("true", event, true);
     if (later !== undefined) previous.begin("true", later, true);
-    previous.journal.close();
-    const { journal } = createTestJournal({ path });
+    await previous.journal.close();
+    const { journal } = await openTestJournal({ path });
     const fixture = createTestHub(handlers, { journal, members: () => members });
     fixture.hub.onMembersChanged();
     return fixture;
@@ -185,7 +190,9 @@ describe("after a restart that interrupted a run", () => {
 
   test("replays the event once for a retry: handler", async () => {
     const event = memberEvent("member-failed", failed);
-    const { hub, lines, waitForRuns } = restart(["retry:member-failed=true"], event, [failed]);
+    const { hub, lines, waitForRuns } = await restart(["retry:member-failed=true"], event, [
+      failed,
+    ]);
     await waitForRuns(1);
     hub.onMembersChanged();
     expect(hub.journal.runs().slice(1)).toMatchObject([
@@ -199,7 +206,7 @@ describe("after a restart that interrupted a run", () => {
   test("replays a departure that a later run for another member has passed", async () => {
     const event = memberEvent("member-failed", failed);
     const later = memberEvent("member-join", createMember("b"));
-    const { hub, waitForRuns } = restart(["retry:*=true"], event, [failed], later);
+    const { hub, waitForRuns } = await restart(["retry:*=true"], event, [failed], later);
     await waitForRuns(1);
     expect(hub.journal.runs().slice(2)).toMatchObject([{ cause: "recovery", names: ["a"] }]);
   });
@@ -209,7 +216,9 @@ describe("after a restart that interrupted a run", () => {
     { reason: "was replaced", handlers: ["retry:member-failed=:"] },
     { reason: "has another filter now", handlers: ["retry:user=true", "member-failed=:"] },
   ])("replays nothing if the handler $reason", async ({ handlers }) => {
-    const { advance, hub, log } = restart(handlers, memberEvent("member-failed", failed), [failed]);
+    const { advance, hub, log } = await restart(handlers, memberEvent("member-failed", failed), [
+      failed,
+    ]);
     await advance(0);
     expect(log.lines).toEqual([]);
     expect(hub.journal.runs()).toHaveLength(1);
@@ -217,14 +226,14 @@ describe("after a restart that interrupted a run", () => {
 
   test("does not replay a join, which the new agent delivers anyway", async () => {
     const event = memberEvent("member-join", createMember("a"));
-    const { advance, log } = restart(["retry:member-join=true"], event, [createMember("a")]);
+    const { advance, log } = await restart(["retry:member-join=true"], event, [createMember("a")]);
     await advance(0);
     expect(log.lines).toEqual([]);
   });
 
   test("skips the failure of a member that has rejoined, and logs why", async () => {
     const event = memberEvent("member-failed", failed);
-    const { advance, log } = restart(["retry:*=true"], event, [createMember("a")]);
+    const { advance, log } = await restart(["retry:*=true"], event, [createMember("a")]);
     await advance(0);
     expect(log.lines).toEqual([
       'INFO skipping replay of interrupted handler run {"run":1,"script":"true","reason":"all members in the event have rejoined"}',

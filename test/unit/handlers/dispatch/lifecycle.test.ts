@@ -10,7 +10,7 @@ import {
   VirtualHub,
 } from "../../../support/handlers/virtual-hub.js";
 import { tempDir } from "../../../support/temp-dir.js";
-import { createTestJournal } from "../journal/journal-fixture.js";
+import { openTestJournal } from "../journal/journal-fixture.js";
 
 /* What happens to pending work at a rerun, a reload and a shutdown, and how it is reported. */
 
@@ -192,13 +192,13 @@ describe("a shutdown", () => {
 });
 
 describe("a departure that a crash has interrupted", () => {
-  function restart(options = {}) {
+  async function restart(options = {}) {
     const path = join(tempDir(), "journal");
-    const previous = createTestJournal({ path });
+    const previous = await openTestJournal({ path });
     const [member] = change("leave", "x1").members;
     previous.begin("all", memberEvent("member-leave", { ...member, status: "left" }), true);
-    previous.journal.close();
-    const { journal } = createTestJournal({ path });
+    await previous.journal.close();
+    const { journal } = await openTestJournal({ path });
     onTestFinished(() => journal.close());
     return new VirtualHub(["retry:member-join,member-leave=all", "user=all"], {
       ...options,
@@ -207,7 +207,7 @@ describe("a departure that a crash has interrupted", () => {
   }
 
   test("is replayed before the queued events, such as a join at its address", async () => {
-    const site = restart();
+    const site = await restart();
     site.hub.dispatch(userEvent("1"));
     site.hub.dispatch(change("join", "x2"));
     site.hub.onMembersChanged();
@@ -219,7 +219,7 @@ describe("a departure that a crash has interrupted", () => {
   });
 
   test("is replayed only once the member list is known", async () => {
-    const site = restart();
+    const site = await restart();
     site.members = undefined;
     site.hub.onMembersChanged();
     expect(await site.advance(0)).toEqual([]);
@@ -229,7 +229,7 @@ describe("a departure that a crash has interrupted", () => {
   });
 
   test("is left to a pool's own state", async () => {
-    const site = restart({ restored: [] });
+    const site = await restart({ restored: [] });
     site.hub.onMembersChanged();
     expect(await site.deliver([])).toEqual([]);
   });

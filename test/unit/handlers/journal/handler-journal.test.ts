@@ -7,7 +7,7 @@ import type { HandlerFinishedEvent } from "../../../../src/observe/agent-event.j
 import { memberEvent, query, userEvent } from "../../../support/handlers/handler-events.js";
 import { createMember } from "../../../support/members.js";
 import { tempDir } from "../../../support/temp-dir.js";
-import { createTestJournal } from "./journal-fixture.js";
+import { createTestJournal, openTestJournal } from "./journal-fixture.js";
 
 const joined = (...names: string[]) =>
   memberEvent("member-join", ...names.map((name) => createMember(name)));
@@ -119,9 +119,9 @@ test("keeps the statistics of a handler across a reload unless the reload remove
   expect(["a", "b"].map(countRuns)).toEqual([1, 0]);
 });
 
-test("keeps separate statistics for a script's event and state handlers", () => {
+test("keeps separate statistics for a script's event and state handlers", async () => {
   const path = journalPath();
-  const { begin, end, journal, runs } = createTestJournal({ path });
+  const { begin, end, journal, runs } = await openTestJournal({ path });
   const state = {
     script: "a",
     kind: "state",
@@ -140,19 +140,20 @@ test("keeps separate statistics for a script's event and state handlers", () => 
   expect(journal.getStats({ script: "a", kind: "event" }).counts.runs).toBe(0);
   expect(journal.getStats({ script: "a", kind: "state" }).counts.runs).toBe(1);
   expect(journal.lastSuccess({ script: "a", kind: "event" })).toBeUndefined();
+  await journal.pendingWrite;
   // The later state run must not hide the unfinished event run.
   expect(createTestJournal({ path }).journal.takeUnfinished()).toMatchObject([{ id: 1 }]);
 });
 
 describe("journal redaction", () => {
-  test("redacts secrets in command lines and output and never stores payloads", () => {
+  test("redacts secrets in command lines and output and never stores payloads", async () => {
     const path = journalPath();
-    const { begin, end, journal, runs } = createTestJournal({
+    const { begin, end, journal, runs } = await openTestJournal({
       path,
       secrets: () => ["k3y+/=", "t0ken"],
     });
     end(begin("curl -H t0ken", userEvent("deploy", "payl0ad")), "failed", "key k3y+/= of t0ken\n");
-    journal.close();
+    await journal.close();
     expect(runs()[0]).toMatchObject({ script: "curl -H ***", output: "key *** of ***\n" });
     const text = readFileSync(path, "utf8");
     for (const secret of ["k3y", "t0ken", "payl0ad"]) expect(text).not.toContain(secret);
@@ -161,16 +162,16 @@ describe("journal redaction", () => {
 });
 
 describe("journal file", () => {
-  test("writes the journal with mode 0600 and restores all runs after a restart", () => {
+  test("writes the journal with mode 0600 and restores all runs after a restart", async () => {
     const path = journalPath();
-    const first = createTestJournal({ path });
+    const first = await openTestJournal({ path });
     first.journal.setHandlers([catchAllHandler("a")]);
     first.end(first.begin("a", joined("x", "y")));
     first.end(first.begin("a", failed("x")), "failed", "out\n");
     const before = first.runs();
-    first.journal.close();
+    await first.journal.close();
     expect(statSync(path).mode & 0o777).toBe(0o600);
-    const second = createTestJournal({ path });
+    const second = await openTestJournal({ path });
     expect(second.runs()).toEqual(before);
     second.journal.setHandlers([catchAllHandler("a")]);
     expect(second.begin("a", joined("z"))).toBe(3);
@@ -181,18 +182,20 @@ describe("journal file", () => {
     });
   });
 
-  test("recovers completed runs from a truncated journal and marks a run without an end record as interrupted", () => {
+  test("recovers completed runs from a truncated journal and marks a run without an end record as interrupted", async () => {
     const path = journalPath();
-    const first = createTestJournal({ path });
+    const first = await openTestJournal({ path });
     first.end(first.begin("a", joined("x")));
+    await first.journal.pendingWrite;
     const completeSize = statSync(path).size;
     first.begin("b", failed("y"));
+    await first.journal.pendingWrite;
     const size = statSync(path).size;
     const bytes = readFileSync(path);
     for (const length of [completeSize, completeSize + 1, size - 2, size - 1, size]) {
       writeFileSync(path, bytes);
       truncateSync(path, length);
-      const next = createTestJournal({ path });
+      const next = await openTestJournal({ path });
       const started = length >= size - 1;
       expect(next.summaries(), `${length} of ${size} bytes`).toEqual([
         "1 a member-join x: ok",
@@ -200,46 +203,46 @@ describe("journal file", () => {
       ]);
       expect(next.journal.takeUnfinished().map(({ id }) => id)).toEqual(started ? [2] : []);
       expect(next.begin("c", joined("z"))).toBe(started ? 3 : 2);
-      next.journal.close();
+      await next.journal.close();
     }
   });
 
-  test("continues with the header's ID, and skips the end of an unknown run", () => {
+  test("continues with the header's ID, and skips the end of an unknown run", async () => {
     const path = journalPath();
     writeFileSync(
       path,
       '{"gossipdHandlerJournal":1,"nextId":40}\n{"ended":7,"result":"ok","output":""}\n',
     );
-    const { begin, journal, summaries } = createTestJournal({ path });
+    const { begin, journal, summaries } = await openTestJournal({ path });
     begin("a", joined("x"));
     expect([journal.path, summaries()]).toEqual([path, ["40 a member-join x: running"]]);
   });
 
-  test("writes a join without member details, and nothing after it is closed", () => {
+  test("writes a join without member details, and nothing after it is closed", async () => {
     const path = journalPath();
-    const { begin, end, journal } = createTestJournal({ path });
+    const { begin, end, journal } = await openTestJournal({ path });
     const id = begin("a", joined("x"));
-    journal.close();
+    await journal.close();
     end(id);
     expect(readFileSync(path, "utf8")).toMatch(/"cause":"event","again":false}\n$/);
   });
 
-  test("keeps runs in memory if a journal from a newer release cannot be backed up", () => {
+  test("keeps runs in memory if a journal from a newer release cannot be backed up", async () => {
     // The name of the backup would exceed the limit of 255 bytes.
     const path = join(tempDir(), "j".repeat(250));
     const newer = '{"gossipdHandlerJournal":2}\n';
     writeFileSync(path, newer);
-    const { begin, journal, log } = createTestJournal({ path });
+    const { begin, journal, log } = await openTestJournal({ path });
     begin("a", joined("x"));
     expect([journal.path, readFileSync(path, "utf8")]).toEqual([null, newer]);
     expect(log.lines).toEqual([expect.stringMatching(/^ERR .* could not be backed up/)]);
   });
 
-  test("skips malformed lines", () => {
+  test("skips malformed lines", async () => {
     const path = journalPath();
-    const first = createTestJournal({ path });
+    const first = await openTestJournal({ path });
     first.end(first.begin("a", joined("x")));
-    first.journal.close();
+    await first.journal.close();
     appendFileSync(path, 'null\n[]\n{"run":-1}\n{"ended":"1"}\n{"run":7,"names":[1]}\n\0\0\n"x\n');
     expect(createTestJournal({ path }).summaries()).toEqual(["1 a member-join x: ok"]);
   });
@@ -261,9 +264,9 @@ describe("journal file", () => {
     );
   });
 
-  test("journal compaction preserves unfinished runs and the members already delivered to handlers", () => {
+  test("journal compaction preserves unfinished runs and the members already delivered to handlers", async () => {
     const path = journalPath();
-    const first = createTestJournal({ path });
+    const first = await openTestJournal({ path });
     first.journal.setHandlers([catchAllHandler("a")]);
     first.end(first.begin("a", joined("kept")));
     const output = "x".repeat(2_000);
@@ -271,8 +274,9 @@ describe("journal file", () => {
       first.end(first.begin("a", joined(`n${count % 3}`)), "ok", output);
     }
     first.begin("a", failed("n0"), true);
+    await first.journal.pendingWrite;
     expect(statSync(path).size).toBeLessThan(4 * 1_048_576);
-    const next = createTestJournal({ path });
+    const next = await openTestJournal({ path });
     next.journal.setHandlers([catchAllHandler("a")]);
     expect(next.runs()).toHaveLength(512);
     expect(next.journal.getSeenMembers("a", undefined)?.present).toBe(4);
@@ -282,12 +286,13 @@ describe("journal file", () => {
 });
 
 describe("takeUnfinished", () => {
-  test("returns the last run of each script once, oldest first, but no manual rerun", () => {
+  test("returns the last run of each script once, oldest first, but no manual rerun", async () => {
     const path = journalPath();
-    const first = createTestJournal({ path });
+    const first = await openTestJournal({ path });
     for (const script of ["a", "b", "a"]) first.begin(script, joined("x"));
     first.journal.recordStart("c", joined("x"), { attempt: 1, cause: "rerun", again: false });
-    const { journal } = createTestJournal({ path });
+    await first.journal.pendingWrite;
+    const { journal } = await openTestJournal({ path });
     expect(journal.takeUnfinished().map(({ id }) => id)).toEqual([2, 3]);
     expect(journal.takeUnfinished()).toEqual([]);
   });
@@ -299,11 +304,11 @@ describe("takeUnfinished", () => {
     { what: "a run interrupted by shutdown", again: false, result: "stopped", undone: true },
   ] as const)(
     "takeUnfinished handles $what after a restart (returned: $undone)",
-    ({ again, result, undone }) => {
+    async ({ again, result, undone }) => {
       const path = journalPath();
-      const first = createTestJournal({ path });
+      const first = await openTestJournal({ path });
       first.end(first.begin("a", failed("x"), again), result);
-      first.journal.close();
+      await first.journal.close();
       expect(createTestJournal({ path }).journal.takeUnfinished()).toHaveLength(undone ? 1 : 0);
     },
   );
@@ -354,9 +359,9 @@ test("counts failures, timeouts and retries, and puts a duration on a bound into
   });
 });
 
-test("reports the end of the last successful run, or its start after a restart", () => {
+test("reports the end of the last successful run, or its start after a restart", async () => {
   const path = journalPath();
-  const { begin, clock, end, journal } = createTestJournal({ path });
+  const { begin, clock, end, journal } = await openTestJournal({ path });
   for (const [script, result] of [
     ["a", "ok"],
     ["a", "failed"],
@@ -367,6 +372,7 @@ test("reports the end of the last successful run, or its start after a restart",
     end(id, result);
   }
   expect(journal.lastSuccess(handlerA)).toBe(Date.UTC(2030, 0, 1) + 100);
+  await journal.pendingWrite;
   expect(createTestJournal({ path }).journal.lastSuccess(handlerA)).toBe(Date.UTC(2030, 0, 1));
 });
 

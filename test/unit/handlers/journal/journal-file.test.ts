@@ -7,6 +7,7 @@ import fs, {
   truncateSync,
   writeFileSync,
 } from "node:fs";
+import fsPromises from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { JournalFile, readJournal } from "../../../../src/handlers/journal/journal-file.js";
@@ -14,8 +15,19 @@ import { createRecordingLog } from "../../../support/handlers/handler-events.js"
 import { replaceBuiltin } from "../../../support/system/replace-builtin.js";
 import { tempDir } from "../../../support/temp-dir.js";
 
+async function openJournal(deps) {
+  const file = new JournalFile(deps);
+  await file.open();
+  return file;
+}
+
+async function append(file, line) {
+  file.append(line);
+  await file.pendingWrite;
+}
+
 function failNextAppend(): void {
-  replaceBuiltin(fs, "appendFileSync", fs.appendFileSync).mockImplementationOnce(() => {
+  replaceBuiltin(fs, "write", fs.write).mockImplementationOnce(() => {
     throw Object.assign(new Error("write ENOSPC"), { code: "ENOSPC" });
   });
 }
@@ -25,30 +37,31 @@ test.for([
   { baseBytes: 2_000_000, limit: 2_000_000 },
 ])(
   "compacts a journal of $baseBytes bytes after more than $limit appended bytes",
-  ({ baseBytes, limit }) => {
+  async ({ baseBytes, limit }) => {
     const path = join(tempDir(), "journal");
     const serialize = (): string => "x".repeat(baseBytes);
-    const file = new JournalFile({ path, log: createRecordingLog(), now: () => 0, serialize });
-    const sizes = [limit, 1, 1].map((bytes) => {
-      file.append("y".repeat(bytes));
-      return statSync(path).size - baseBytes;
-    });
-    file.close();
+    const file = await openJournal({ path, log: createRecordingLog(), now: () => 0, serialize });
+    const sizes = [];
+    for (const bytes of [limit, 1, 1]) {
+      await append(file, "y".repeat(bytes));
+      sizes.push(statSync(path).size - baseBytes);
+    }
+    await file.close();
     expect(sizes).toEqual([limit, 0, 1]);
   },
 );
 
 test.for(["ENOSPC", "EROFS", "EACCES"])(
   "opens despite %s, and writes the journal later",
-  (code) => {
+  async (code) => {
     const path = join(tempDir(), "journal");
     const log = createRecordingLog();
-    replaceBuiltin(fs, "renameSync", fs.renameSync).mockImplementationOnce(() => {
+    replaceBuiltin(fsPromises, "rename", fsPromises.rename).mockImplementationOnce(() => {
       throw Object.assign(new Error(code), { code });
     });
-    const file = new JournalFile({ path, log, now: () => 0, serialize: () => "all runs" });
+    const file = await openJournal({ path, log, now: () => 0, serialize: () => "all runs" });
     expect(JSON.stringify(log)).toContain("failed to write handler journal");
-    file.close();
+    await file.close();
     expect(readFileSync(path, "utf8")).toBe("all runs");
   },
 );
@@ -63,36 +76,36 @@ test("continues without a journal that it may not read", () => {
   expect(JSON.stringify(log)).toContain("permission denied");
 });
 
-test("rewrites the journal from memory five seconds after a failed write, and not earlier", () => {
+test("rewrites the journal from memory five seconds after a failed write, and not earlier", async () => {
   const directory = join(tempDir(), "state");
   const path = join(directory, "journal");
   mkdirSync(directory);
   let now = 0;
   let content = "old\n";
   const log = createRecordingLog();
-  const file = new JournalFile({ path, log, now: () => now, serialize: () => content });
+  const file = await openJournal({ path, log, now: () => now, serialize: () => content });
   rmSync(directory, { recursive: true });
   writeFileSync(directory, "");
   // This line is long enough to cause a compaction, which fails.
-  file.append("x".repeat(2_000_000));
+  await append(file, "x".repeat(2_000_000));
   rmSync(directory);
   mkdirSync(directory);
   content = "new\n";
   now = 4_999;
-  file.append("line\n");
+  await append(file, "line\n");
   expect(existsSync(path)).toBe(false);
   now = 5_000;
-  file.append("line\n");
+  await append(file, "line\n");
   expect(readFileSync(path, "utf8")).toBe("new\n");
-  file.close();
+  await file.close();
 });
 
-test("ignores a line that is appended after the journal is closed", () => {
+test("ignores a line that is appended after the journal is closed", async () => {
   const path = join(tempDir(), "journal");
   const log = createRecordingLog();
-  const file = new JournalFile({ path, log, now: () => 0, serialize: () => "head\n" });
-  file.close();
-  file.append("line\n");
+  const file = await openJournal({ path, log, now: () => 0, serialize: () => "head\n" });
+  await file.close();
+  await append(file, "line\n");
   expect([readFileSync(path, "utf8"), log.lines]).toEqual(["head\n", []]);
 });
 
@@ -113,12 +126,12 @@ test.for([
   { isDiskFull: false, expected: "head\nline\n" },
 ])(
   "rewrites the journal on close only after a failed write (disk full: $isDiskFull)",
-  ({ expected, isDiskFull }) => {
+  async ({ expected, isDiskFull }) => {
     const path = join(tempDir(), "journal");
     let content = "head\n";
-    const opened = replaceBuiltin(fs, "openSync", fs.openSync);
-    const closed = replaceBuiltin(fs, "closeSync", fs.closeSync);
-    const file = new JournalFile({
+    const opened = replaceBuiltin(fs, "open", fs.open);
+    const closed = replaceBuiltin(fs, "close", fs.close);
+    const file = await openJournal({
       path,
       log: createRecordingLog(),
       now: () => 0,
@@ -126,8 +139,8 @@ test.for([
     });
     if (isDiskFull) failNextAppend();
     content = "from memory\n";
-    file.append("line\n");
-    file.close();
+    await append(file, "line\n");
+    await file.close();
     expect(closed).toHaveBeenCalledTimes(opened.mock.calls.length);
     expect(readFileSync(path, "utf8")).toBe(expected);
   },
@@ -139,10 +152,10 @@ test("refuses to read a journal of more than 64 MiB", () => {
   expect(() => readJournal(path, createRecordingLog())).toThrow(/large/);
 });
 
-test("restores a line that a full disk rejected when the next line is appended", () => {
+test("restores a line that a full disk rejected when the next line is appended", async () => {
   const path = join(tempDir(), "journal");
   let [now, content] = [0, "head\n"];
-  const file = new JournalFile({
+  const file = await openJournal({
     path,
     log: createRecordingLog(),
     now: () => now,
@@ -151,9 +164,31 @@ test("restores a line that a full disk rejected when the next line is appended",
   failNextAppend();
   for (const line of ["first\n", "second\n"]) {
     content += line;
-    file.append(line);
+    await append(file, line);
     now += 5_000;
   }
   expect(readFileSync(path, "utf8")).toBe("head\nfirst\nsecond\n");
-  file.close();
+  await file.close();
+});
+
+test("has every line once if lines arrive during a compaction and overflow the queue", async () => {
+  const path = join(tempDir(), "journal");
+  let content = `${"x".repeat(3_000_000)}\n`;
+  const file = await openJournal({
+    path,
+    log: createRecordingLog(),
+    now: () => 0,
+    serialize: () => content,
+  });
+  const add = (line) => {
+    content += line;
+    file.append(line);
+  };
+  add("first\n");
+  const firstWrite = file.pendingWrite;
+  for (let index = 0; index < 15; index += 1) add(`${index} ${"x".repeat(100_000)}\n`);
+  await firstWrite;
+  add("last\n");
+  await file.close();
+  expect(readFileSync(path, "utf8") === content).toBe(true);
 });

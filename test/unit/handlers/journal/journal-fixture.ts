@@ -43,3 +43,10 @@ export function createTestJournal(overrides: Partial<HandlerJournalDeps> = {}) {
         ),
   };
 }
+
+/** Like {@link createTestJournal}, for a journal with a file. */
+export async function openTestJournal(overrides: Partial<HandlerJournalDeps>) {
+  const fixture = createTestJournal(overrides);
+  await fixture.journal.open();
+  return fixture;
+}

@@ -121,21 +121,21 @@ test("writes the state file as versioned JSON with mode 0600", async () => {
   expect(statSync(join(path, "edge.json")).mode & 0o777).toBe(0o600);
 });
 
-test("flushSync writes the values before it returns", async () => {
+test("flush writes the values before it resolves", async () => {
   const path = tempDir();
   const store = await (await open(path)).openStore("edge");
   store.write("paused", true);
-  store.flushSync?.();
+  await store.flush?.();
   expect(JSON.parse(readFileSync(join(path, "edge.json"), "utf8")).value).toEqual({ paused: true });
 });
 
-test("a background write that started earlier never undoes flushSync", async () => {
+test("a background write that started earlier never undoes flush", async () => {
   const path = tempDir();
   const dir = await open(path);
   const store = await dir.openStore("edge");
   store.write("paused", false);
   store.write("paused", true);
-  store.flushSync?.();
+  await store.flush?.();
   let isClosed = false;
   const closed = dir.close().then(() => {
     isClosed = true;
@@ -148,9 +148,9 @@ test("a background write that started earlier never undoes flushSync", async () 
   expect(readdirSync(path).filter((name) => name.endsWith(".tmp"))).toEqual([]);
 });
 
-test("flushSync throws if the state cannot be written", async () => {
+test("flush rejects if the state cannot be written", async () => {
   const path = tempDir();
   const store = await (await open(path)).openStore("edge");
   mkdirSync(join(path, "edge.json", "blocker"), { recursive: true });
-  expect(() => store.flushSync?.()).toThrow(`cannot write ${join(path, "edge.json")}`);
+  await expect(store.flush?.()).rejects.toThrow(`cannot write ${join(path, "edge.json")}`);
 });

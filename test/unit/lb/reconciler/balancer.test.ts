@@ -369,7 +369,7 @@ describe("Balancer: operator commands", () => {
   test.for(["pause", "resume"] as const)("warns if %s cannot be saved", async (kind) => {
     const harness = await createSyncedBalancer(["web1"]);
     harness.flushError = "disk full";
-    expect(harness.balancer.execute({ kind })).toContain(
+    expect(await harness.balancer.execute({ kind })).toContain(
       "(warning: a restart will undo this: disk full)",
     );
     expect(harness.status.condition === "paused").toBe(kind === "pause");
@@ -377,14 +377,14 @@ describe("Balancer: operator commands", () => {
 
   test("leaves the proxy unchanged while paused and catches up on resume", async () => {
     const harness = await createSyncedBalancer(["web1", "web2", "web3"]);
-    expect(harness.balancer.execute({ kind: "pause" })).toBe(
+    expect(await harness.balancer.execute({ kind: "pause" })).toBe(
       "edge: paused; no changes will be applied until it is resumed",
     );
     harness.setMember("web2", { status: "failed" });
     await harness.host.advance(60_000);
     expect(harness.proxy.ready).toEqual(["web1", "web2", "web3"]);
     expect(harness.status.condition).toBe("paused");
-    expect(harness.balancer.execute({ kind: "apply" })).toBe(
+    expect(await harness.balancer.execute({ kind: "apply" })).toBe(
       "edge: sync will start when the balancer is resumed",
     );
     harness.balancer.execute({ kind: "resume" });

@@ -24,7 +24,7 @@ function startPool(selector = "role", saved?: readonly object[]) {
   const stateStore = {
     read: (key) => (key === "handler-servers" ? saved : undefined),
     write() {},
-    flushSync() {},
+    async flush() {},
   };
   const proxy = new HandlerPoolProxy(config, config.proxy, handlers as PoolHandlers, {
     now: () => host.now(),

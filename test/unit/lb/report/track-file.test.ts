@@ -24,15 +24,17 @@ test("gives a draining node a keepalived priority between those of a failed bala
   expect(computeKeepalivedTrackValue(false, false, true)).toBe(-254);
 });
 
-test("writes the track file only when the value changes, and retries after a failed write", () => {
+test("writes the track file only when the value changes, and retries after a failed write", async () => {
   const directory = tempDir();
   const log = new RecordedLog();
   const path = join(directory, "run", "address");
   const file = new KeepalivedTrackFile(path, log);
   for (let count = 0; count < 3; count += 1) file.set(0);
+  await file.flush();
   expect(log.lines.map(({ message }) => message)).toEqual(["failed to write track file"]);
   mkdirSync(join(directory, "run"));
   for (const value of [0, 0, -254]) file.set(value);
+  await file.flush();
   expect(readFileSync(path, "utf8")).toBe("-254\n");
   expect(log.lines.filter(({ message }) => message === "track file written")).toHaveLength(2);
 });

@@ -1,8 +1,10 @@
 import { describe, expect, test } from "vitest";
-import { OperatorError } from "../../../../src/base/errors.js";
 import type { Bytes } from "../../../../src/base/units.js";
 import type { SerfContext } from "../../../../src/serf/context.js";
-import { handleKeyChange, handleListKeys } from "../../../../src/serf/queries/key-query-handler.js";
+import {
+  handleListKeys,
+  KeyChangeHandler,
+} from "../../../../src/serf/queries/key-query-handler.js";
 import { Keyring } from "../../../../src/wire/keyring.js";
 import { decodeSerfMessage, encodeSerfMessage } from "../../../../src/wire/serf-codec.js";
 import type { KeyResponse } from "../../../../src/wire/serf-messages.js";
@@ -32,9 +34,9 @@ function setupKeyring(ring: readonly Bytes[], saveError?: string): KeyringFixtur
   const keyring = new Keyring(ring);
   const log = new RecordedLog();
   const saved: (readonly Bytes[])[] = [];
-  const save = (keys: readonly Bytes[]): void => {
-    if (saveError !== undefined) throw new OperatorError(saveError);
-    saved.push(keys);
+  const save = (keys, done) => {
+    if (saveError === undefined) saved.push(keys);
+    done(saveError);
   };
   return {
     parts: createTestSerfContext({ config: { keyring }, log, saveKeyring: save }),
@@ -44,13 +46,20 @@ function setupKeyring(ring: readonly Bytes[], saveError?: string): KeyringFixtur
   };
 }
 
+function handleKeyChange(parts, change, payload) {
+  const responses: Bytes[] = [];
+  new KeyChangeHandler(parts).handle(change, payload, (response) => responses.push(response));
+  expect(responses).toHaveLength(1);
+  return responses[0];
+}
+
 function decode(response: Bytes | undefined): KeyResponse {
   const message = decodeSerfMessage(response ?? new Uint8Array(0));
   if (message.kind !== "key-response") throw new Error(`it is a ${message.kind}`);
   return message;
 }
 
-describe("handleKeyChange", () => {
+describe("KeyChangeHandler", () => {
   test("handles a recorded Serf request and responds with the same bytes as Serf", () => {
     const { parts, keyring } = setupKeyring([oldKey]);
     expect(hex(handleKeyChange(parts, "install", unhex(vector("key_request"))))).toBe(
@@ -71,7 +80,7 @@ describe("handleKeyChange", () => {
     { change: "install", key: createKey(3), text: "Failed to install key" },
     { change: "use", key: newKey, text: "Failed to change primary key" },
     { change: "remove", key: newKey, text: "Failed to remove key" },
-  ] as const)("rolls back $change if the keyring cannot be saved", ({ change, key, text }) => {
+  ] as const)("does not apply $change if the keyring cannot be saved", ({ change, key, text }) => {
     const saveError = "Failed to write keyring file: open /etc/keys: permission denied";
     const { parts, keyring, log } = setupKeyring([oldKey, newKey], saveError);
     const response = decode(handleKeyChange(parts, change, request(key)));
@@ -89,7 +98,50 @@ describe("handleKeyChange", () => {
     expect(saved).toEqual([]);
   });
 
-  test("propagates save errors other than OperatorError", () => {
+  describe("with a slow disk", () => {
+    function setUp() {
+      const keyring = new Keyring([oldKey]);
+      const saves = [];
+      const results: boolean[] = [];
+      const saveKeyring = (keys, done) => saves.push({ keys, done });
+      const handler = new KeyChangeHandler(
+        createTestSerfContext({ config: { keyring }, saveKeyring }),
+      );
+      const change = (operation, key) =>
+        handler.handle(operation, request(key), (response) =>
+          results.push(decode(response).result),
+        );
+      return { change, keyring, results, saves };
+    }
+
+    test("saves one change at a time, and applies and confirms each after its write", () => {
+      const { change, keyring, results, saves } = setUp();
+      change("install", createKey(3));
+      change("install", newKey);
+      change("use", newKey);
+      expect([saves.length, results, keyring.keys()]).toEqual([1, [], [oldKey]]);
+      saves[0].done("input/output error");
+      saves[1].done();
+      expect([results, keyring.keys()]).toEqual([
+        [false, true],
+        [oldKey, newKey],
+      ]);
+      saves[2].done();
+      expect(saves[2].keys).toEqual([newKey, oldKey]);
+      expect([results, keyring.keys()]).toEqual([
+        [false, true, true],
+        [newKey, oldKey],
+      ]);
+    });
+
+    test("refuses a change while 64 are waiting", () => {
+      const { change, results } = setUp();
+      for (let count = 0; count < 65; count += 1) change("install", newKey);
+      expect(results).toEqual([false]);
+    });
+  });
+
+  test("propagates an error that the host throws", () => {
     const keyring = new Keyring([oldKey]);
     const save = (): void => {
       throw new RangeError("unexpected error");
@@ -210,9 +262,8 @@ describe("key queries in a cluster", () => {
     encrypted.add("a", [oldKey]);
     let full = true;
     encrypted.add("b", [oldKey], {
-      saveKeyring: () => {
-        if (full) throw new OperatorError("Failed to write keyring file: no space left on device");
-      },
+      saveKeyring: (_keys, done) =>
+        done(full ? "Failed to write keyring file: no space left on device" : undefined),
     });
     const first = encrypted.runKeyOperation("install", newKey);
     expect(first).toMatchObject({

@@ -2,7 +2,8 @@ import { constants } from "node:fs";
 import { readFile, stat, writeFile } from "node:fs/promises";
 import { getErrorMessage } from "../../../../base/errors.js";
 import type { StructuredLogger } from "../../../../base/log.js";
-import { ignoreMissingFile } from "../../../file/disk.js";
+import { ignoreMissingFile } from "../../../../base/system-errors.js";
+import { withWriteSlot } from "../../../../system/write-slots.js";
 
 // An operator's reload script may save `show servers state` and leave the file behind. Its rows
 // override the config at every later reload or restart, so a slot would get back the port and the
@@ -19,13 +20,52 @@ export function listChangedServers(commands: readonly string[]): readonly string
   return commands.flatMap((it) => /^set server (\S+) (?:addr|state) /.exec(it)?.[1] ?? []);
 }
 
-/** Removes the rows of `servers`, which are named `BACKEND/NAME`. Never throws. */
-export async function dropServerStates(
+/** The removals in progress, by path. Each holds at most the servers of one configuration. */
+const removals = new Map<string, { readonly queued: Set<string>; readonly done: Promise<void> }>();
+
+/**
+ * Removes the rows of `servers`, which are named `BACKEND/NAME`. Never rejects. Calls for one file
+ * can overlap, so the caller need not wait for a stalled disk.
+ */
+export function dropServerStates(
   path: string,
   servers: readonly string[],
   log: StructuredLogger,
 ): Promise<void> {
-  const changed = new Set(servers);
+  const running = removals.get(path);
+  if (running !== undefined) {
+    for (const server of servers) running.queued.add(server);
+    return running.done;
+  }
+  const queued = new Set(servers);
+  const done = dropQueuedRows(path, queued, log);
+  removals.set(path, { queued, done });
+  return done;
+}
+
+/** Resolves when no call of {@link dropServerStates} can overwrite the file any more. */
+export async function waitForDroppedStates(path: string): Promise<void> {
+  await removals.get(path)?.done;
+}
+
+async function dropQueuedRows(
+  path: string,
+  queued: Set<string>,
+  log: StructuredLogger,
+): Promise<void> {
+  do {
+    const servers = new Set(queued);
+    queued.clear();
+    await dropRows(path, servers, log);
+  } while (queued.size > 0);
+  removals.delete(path);
+}
+
+async function dropRows(
+  path: string,
+  changed: ReadonlySet<string>,
+  log: StructuredLogger,
+): Promise<void> {
   const rows = (await readServerStateFile(path)).split("\n");
   const kept = rows.filter((row) => {
     const [, backend, , name] = row.split(" ");
@@ -35,7 +75,7 @@ export async function dropServerStates(
   // Writing in place keeps the file's owner, whose script must be able to write it again.
   const { O_NOFOLLOW, O_NONBLOCK, O_TRUNC, O_WRONLY } = constants;
   const flag = O_WRONLY | O_TRUNC | O_NOFOLLOW | O_NONBLOCK;
-  await writeFile(path, kept.join("\n"), { flag })
+  await withWriteSlot(path, () => writeFile(path, kept.join("\n"), { flag }))
     .catch(ignoreMissingFile)
     .catch((error: unknown) =>
       log.warn(

@@ -29,7 +29,7 @@ import { failureReplies, summarizeHaproxyAlerts } from "../runtime/responses.js"
 import type { PoolPlanInput } from "../runtime/server-slots.js";
 import type { HaproxyMasterState, MasterSocket, RuntimeApi } from "../runtime/sockets.js";
 import type { HaproxyEndpoints } from "./endpoints.js";
-import { dropServerStates } from "./leftover-state-file.js";
+import { dropServerStates, waitForDroppedStates } from "./leftover-state-file.js";
 import { listWorkers } from "./process-table.js";
 import { planReloadHandover } from "./reload-handover.js";
 import {
@@ -103,6 +103,7 @@ export async function prepareAndReload(
     const [states = ""] = (await stats?.send(queries).catch(warnOfLostStates)) ?? [];
     if (stateFile !== undefined) {
       const kept = filterServerStates(states, listServersWithDesiredAdminState(next, pools));
+      await waitForDroppedStates(stateFile);
       await writeServerStateFile(stateFile, original, kept, warnOfLostStates);
     }
     const managed = pools.flatMap(({ backend, lines }) =>

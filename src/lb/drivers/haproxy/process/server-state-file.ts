@@ -1,5 +1,4 @@
 import type { Stats } from "node:fs";
-import { rm } from "node:fs/promises";
 import { normalizeIp } from "../../../../base/cluster/address.js";
 import { getServerKey } from "../../../../base/cluster/pool-handlers.js";
 import {
@@ -211,7 +210,7 @@ export async function clearServerStateFile(
 ): Promise<void> {
   const bytes = await readFileIfExists(nodeFileSystem, path).catch(() => undefined);
   if (bytes !== undefined && ["", noStates].includes(bytes.toString())) return;
-  const remove = (): Promise<void> => rm(path, { force: true });
+  const remove = (): Promise<void> => nodeFileSystem.rm(path, { force: true });
   // On a full disk, the file can only be removed.
   const cleared = original ? replaceStates(path, original, noStates).catch(remove) : remove();
   await cleared.catch((error: unknown) => {

@@ -1,0 +1,67 @@
+import { describe, expect, test, vi } from "vitest";
+import { createDeferred } from "../../../../src/base/deferred.js";
+import { RecordBarrier } from "../../../../src/handlers/dispatch/record-barrier.js";
+import { userEvent } from "../../../support/handlers/handler-events.js";
+import { createTestHub } from "../../../support/handlers/handler-scripts.js";
+import { VirtualHost } from "../../../support/lb/virtual-host.js";
+
+function createBarrier() {
+  const host = new VirtualHost();
+  const barrier = new RecordBarrier((delay, run) => host.after(delay, run));
+  const started = [];
+  const start = async (name, ...writes) => {
+    await barrier.waitFor(writes.map((write) => write.promise));
+    started.push(name);
+  };
+  const startedAfter = async (time) => {
+    await host.advance(time);
+    return started.splice(0);
+  };
+  return { start, startedAfter };
+}
+
+test("starts a script when all its records are written", async () => {
+  const { start, startedAfter } = createBarrier();
+  const [journal, snapshot] = [createDeferred(), createDeferred()];
+  void start("a", journal, snapshot);
+  journal.resolve();
+  expect(await startedAfter(500)).toEqual([]);
+  snapshot.resolve();
+  expect(await startedAfter(1)).toEqual(["a"]);
+});
+
+test("delays scripts for one second per stall", async () => {
+  const { start, startedAfter } = createBarrier();
+  const stalled = createDeferred();
+  void start("a", stalled);
+  expect(await startedAfter(900)).toEqual([]);
+  void start("b", stalled);
+  expect(await startedAfter(101)).toEqual(["a", "b"]);
+  void start("c", createDeferred());
+  expect(await startedAfter(1)).toEqual(["c"]);
+  stalled.resolve();
+  await startedAfter(1);
+  void start("d", createDeferred());
+  expect(await startedAfter(999)).toEqual([]);
+});
+
+describe("in the script runner", () => {
+  test.for(["snapshot", "journal"])(
+    "a user event waits for the %s, and still runs if the agent stops meanwhile",
+    async (file) => {
+      const write = createDeferred();
+      const environment = vi.fn(() => ({}));
+      const pendingSnapshotWrite = () => (file === "snapshot" ? write.promise : undefined);
+      const { hub } = createTestHub(["user=true"], { environment, pendingSnapshotWrite });
+      if (file === "journal")
+        vi.spyOn(hub.journal, "pendingWrite", "get").mockReturnValue(write.promise);
+      hub.dispatch(userEvent("deploy"));
+      await expect.poll(() => hub.journal.runs()).toHaveLength(1);
+      expect(environment).not.toHaveBeenCalled();
+      const stopped = hub.stop();
+      write.resolve();
+      await stopped;
+      expect(hub.journal.runs()[0]?.end?.result).toBe("ok");
+    },
+  );
+});
