@@ -1,4 +1,7 @@
-import { spawnSync } from "node:child_process";
+import { spawn, spawnSync } from "node:child_process";
+import { once } from "node:events";
+import { mkdirSync } from "node:fs";
+import { join } from "node:path";
 import { onTestFinished } from "vitest";
 import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
 
@@ -46,4 +49,40 @@ export function bindMount(source: string, target: string): void {
 export function remount(directory: string, mode: "ro" | "rw"): void {
   if (!run("mount", "-o", `remount,${mode}`, directory))
     throw new Error(`cannot remount ${directory}`);
+}
+
+/** Mounts a new ext4 image for the duration of the test. Unlike a tmpfs, it can be frozen. */
+export function mountImage() {
+  const directory = createTempDir("image");
+  const [image, path] = [join(directory, "image"), join(directory, "disk")];
+  mkdirSync(path);
+  onTestFinished(() => {
+    run("umount", "-l", path);
+    removeTempDir(directory);
+  });
+  if (!run("mkfs.ext4", "-q", image, "32M") || !run("mount", "-o", "loop", image, path))
+    throw new Error("cannot mount a file system image");
+  return { path, whileFrozen: (action: () => Promise<void>) => whileFrozen(path, action) };
+}
+
+/**
+ * Blocks all writes to a file system during `action`. A blocked process cannot be killed, so the thaw
+ * is arranged first, in its own session. It follows when this process closes a pipe or dies, and after
+ * two minutes at the latest.
+ */
+async function whileFrozen(path: string, action: () => Promise<void>): Promise<void> {
+  const thaw = spawn("sh", ["-c", 'timeout 120 cat; fsfreeze -u "$0"', path], {
+    stdio: ["pipe", "ignore", "ignore"],
+    detached: true,
+  });
+  await once(thaw, "spawn");
+  const thawed = once(thaw, "exit");
+  try {
+    if (!run("fsfreeze", "-f", path)) throw new Error(`cannot freeze ${path}`);
+    await action();
+    if (thaw.exitCode !== null) throw new Error("the test outlasted the freeze");
+  } finally {
+    thaw.stdin.end();
+    await thawed;
+  }
 }
