@@ -6,6 +6,7 @@ import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { JoinIntent, LamportTime, LeaveIntent } from "../wire/serf-messages.js";
 import type { SerfContext } from "./context.js";
 import type { JoinMode } from "./extensions/event-cutoff.js";
+import { nextLamportTime } from "./lamport-clock.js";
 import type { LeaveKind } from "./snapshot/snapshot-recorder.js";
 
 /*
@@ -112,6 +113,10 @@ export function broadcastLeave(
   };
   // Defer to a timer, because the queue calls this while it is assembling a packet.
   const onFinished = (): void => timers.at(localState.now, (time) => finish(time, true));
+  // A Serf peer adds one to the time of a left member in a push/pull (serf delegate.go,
+  // MergeRemoteState), and ignores an intent that is not later than that.
+  const leftAt = membership.left.get(request.node)?.statusLtime;
+  if (leftAt !== undefined) clocks.member.witness(nextLamportTime(leftAt));
   const intent: LeaveIntent = { kind: "leave", ltime: clocks.member.time, ...request };
   const hasPeers = membership.hasActivePeers();
   handleLeaveIntent(ctx, now, intent);

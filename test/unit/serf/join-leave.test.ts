@@ -116,7 +116,11 @@ test.for([
     const ctx = createTestSerfContext({
       broadcasts: { add() {} },
       swim: { members: { activeCount } as never },
-      membership: { hasActivePeers: () => true, handleLeaveIntent: () => "rebroadcast" },
+      membership: {
+        left: new Map(),
+        hasActivePeers: () => true,
+        handleLeaveIntent: () => "rebroadcast",
+      },
     });
     const done = vi.fn();
     broadcastLeave(ctx, 0, { node: "a", prune: false }, done);

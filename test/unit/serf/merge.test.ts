@@ -132,6 +132,21 @@ test.for([
   },
 );
 
+test("prunes a left member at a later time than a Serf peer derives from our push/pull", () => {
+  const local = new SerfHarness();
+  local.receiveAlive("serf", 2);
+  local.receiveAlive("a", 3);
+  local.receiveSerf({ kind: "leave", ltime: 6, node: "a", prune: false });
+  local.receiveDead("a");
+  // Serf records this time plus one.
+  expect(local.pushPull(remoteState()).statusLtimes.get("a")).toBe(6);
+  local.serf.forceLeave(local.cluster.now, "a", true, () => {});
+  local.run(500);
+  expect(local.takeSerfSent().map(({ message }) => message)).toContainEqual(
+    expect.objectContaining({ kind: "leave", node: "a", prune: true, ltime: 8 }),
+  );
+});
+
 test("changes a leaving member back to alive only if a peer reports a later status time", () => {
   const local = new SerfHarness();
   local.receiveAlive("a", 2);
