@@ -83,8 +83,7 @@ export class DedupBuffer<T> {
   }
 
   /**
-   * Adds an entry unless it is a duplicate or too old. The clock must already have witnessed
-   * `ltime`.
+   * Adds an entry unless it is a duplicate or too old. The clock must not be behind `ltime`.
    */
   add(ltime: LamportTime, key: string, weight: number, entry: T): DedupResult {
     if (ltime < this.#ignoredBefore) return "ignored";

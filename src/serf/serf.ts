@@ -248,7 +248,7 @@ export class Serf {
   }
 
   /**
-   * Sends a query to all members, including the local node. `listener` is never called
+   * Sends a query, which the local node also receives. `listener` is never called
    * synchronously. Throws {@link OperatorError} if the query is too large or has a reserved name.
    */
   query(now: Instant, params: QueryParams, listener: QueryListener): RunningQuery {

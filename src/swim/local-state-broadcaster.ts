@@ -8,11 +8,14 @@ import {
 import { assert } from "../base/errors.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { emptyBytes } from "../wire/bytes.js";
+import { compoundPartOverheadBytes } from "../wire/compound.js";
 import { maxMetaBytes } from "../wire/limits.js";
+import { encodePacketMessage } from "../wire/packet.js";
 import type { AliveMessage, PushNodeState } from "../wire/swim-messages.js";
 import type { SwimBaseContext } from "./base-context.js";
 import type { MembershipUpdateSource } from "./host.js";
 import type { ReadonlyMemberRecord, SwimMember } from "./members/member.js";
+import { getMaxUserBroadcastBytes } from "./transport/packet-budget.js";
 import type { PacketSender } from "./transport/packet-sender.js";
 
 type LocalMemberDeps = SwimBaseContext & { readonly sender: PacketSender };
@@ -156,6 +159,21 @@ export class LocalStateBroadcaster {
 
   announceTo(names: Iterable<string>): void {
     this.#ctx.sender.sendToEach(this.findPeers(names), this.#aliveMessage());
+  }
+
+  /**
+   * Sends our alive message and a user message in one packet, so that a recipient has our current
+   * metadata when it handles the user message. Returns false, and sends nothing, if the node is
+   * hidden, there are too many recipients, or the messages do not fit in a packet.
+   */
+  announceWithUserMessage(now: Instant, names: readonly string[], payload: Bytes): boolean {
+    const { config, sender } = this.#ctx;
+    if (now < this.hiddenUntil || names.length > maxDirectRecipients) return false;
+    const alive = this.#aliveMessage();
+    const aliveBytes = encodePacketMessage(alive).length + compoundPartOverheadBytes;
+    if (aliveBytes + payload.length > getMaxUserBroadcastBytes(config)) return false;
+    sender.sendToEach(this.findPeers(names), alive, { kind: "user", payload });
+    return true;
   }
 
   /**

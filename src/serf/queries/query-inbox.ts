@@ -66,7 +66,9 @@ export class QueryInbox {
    */
   handle(now: Instant, message: QueryMessage, source: QuerySource = "remote"): boolean {
     const { clocks, counters, meter } = this.#ctx;
-    clocks.query.witness(message.ltime);
+    // Most members never see our direct queries. If each one advanced the clock, the recipients
+    // would get ahead of those members, and eventually drop their queries as too old.
+    if (source === "remote" || isGossiped(message)) clocks.query.witness(message.ltime);
     const dedupResult = this.recent.add(message.ltime, String(message.id), 1, undefined);
     if (dedupResult !== "new") {
       recordDroppedMessage(this.#ctx, "query", message, dedupResult);
@@ -76,7 +78,7 @@ export class QueryInbox {
     meter.count(`serf.queries.${message.name}`);
     if (matchesFilters(this.#ctx, this.#patterns, message.filters))
       this.#handleMatching(now, message, source);
-    return (message.flags & queryFlagNoBroadcast) === 0;
+    return isGossiped(message);
   }
 
   /**
@@ -95,7 +97,9 @@ export class QueryInbox {
 
   #handleMatching(now: Instant, message: QueryMessage, source: QuerySource): void {
     const { localState, log, recorder } = this.#ctx;
-    recorder?.witness("query-clock", message.ltime);
+    // Only gossip can repeat a query after a restart. The time of a direct query is still in use by
+    // other members, so recording it would make the restarted node ignore their next queries.
+    if (isGossiped(message)) recorder?.witness("query-clock", message.ltime);
     const filter = source === "local" ? acceptAll : localState.remoteFilter;
     const decision = filter.judgeQuery(now, message);
     if (decision.kind === "drop") return;
@@ -156,6 +160,10 @@ export function matchesFilters(
     log.warn({}, `failed to compile filter regex (${filter.expr.slice(0, 256)})`);
     return false;
   });
+}
+
+function isGossiped({ flags }: QueryMessage): boolean {
+  return (flags & queryFlagNoBroadcast) === 0;
 }
 
 /** Copies the fields needed to respond, so that they outlive the packet. */

@@ -8,9 +8,11 @@ import {
   type QueryMessage,
   type QueryResponse,
   queryFlagAck,
+  queryFlagNoBroadcast,
 } from "../../wire/serf-messages.js";
 import type { SerfBaseContext } from "../base-context.js";
 import type { BroadcastQueues } from "../broadcast-queues.js";
+import { nextLamportTime } from "../lamport-clock.js";
 import { checkBroadcastSize } from "../packet-size.js";
 import type { QueryInbox } from "./query-inbox.js";
 
@@ -36,6 +38,15 @@ export interface QueryParams {
    * with the cluster size.
    */
   readonly timeout: Millis | undefined;
+  /** If undefined, the query is only gossiped, as in Serf. */
+  readonly direct?: DirectDelivery | undefined;
+}
+
+/** Sends a query straight to some members, which receive the local node's current tags with it. */
+interface DirectDelivery {
+  readonly members: readonly string[];
+  /** Whether to gossip the query as well. One that cannot be sent directly is always gossiped. */
+  readonly isAlsoGossiped: boolean;
 }
 
 /** Returns parameters for an unfiltered query with no acks, no relays and the default timeout. */
@@ -102,7 +113,7 @@ interface ResponseCollector extends RunningQuery {
   readonly capacity: number;
 }
 
-/** Broadcasts outgoing queries and collects their responses until the deadline. */
+/** Sends outgoing queries and collects their responses until the deadline. */
 export class QueryManager {
   readonly #ctx: QueryDeps;
   /**
@@ -110,6 +121,8 @@ export class QueryManager {
    * queries with the same time, which a saturated clock produces, would replace each other.
    */
   readonly #running = new Map<number, ResponseCollector>();
+  /** The Lamport time of the latest query that was not gossiped. */
+  #lastDirectLtime: LamportTime = 0;
 
   constructor(ctx: QueryDeps) {
     this.#ctx = ctx;
@@ -121,12 +134,12 @@ export class QueryManager {
   }
 
   /**
-   * Sends a query to all members, including the local node. `listener` is never called
+   * Sends a query, which the local node also receives. `listener` is never called
    * synchronously. Throws {@link OperatorError} if the query is too large, too many are running, or
    * the local protocol version does not support queries.
    */
   start(now: Instant, params: QueryParams, listener: QueryListener): RunningQuery {
-    const { broadcasts, config, inbox, swim, timers } = this.#ctx;
+    const { config, swim, timers } = this.#ctx;
     if (config.delegateVersion < firstProtocolWithQueries) {
       throw new OperatorError("Feature not supported");
     }
@@ -159,8 +172,7 @@ export class QueryManager {
     };
     this.#running.set(id, collector);
     const cancelTimeout = timers.cancellableAt(deadline, collector.end);
-    inbox.handle(now, message, "local");
-    broadcasts.add("query", encoded);
+    this.#send(now, message, encoded, params.direct);
     return collector;
   }
 
@@ -191,14 +203,32 @@ export class QueryManager {
     }
   }
 
+  #send(now: Instant, message: QueryMessage, encoded: Bytes, direct?: DirectDelivery): void {
+    const { broadcasts, inbox, swim } = this.#ctx;
+    if (direct?.isAlsoGossiped) swim.self.announceWithUserMessage(now, direct.members, encoded);
+    else if (direct && this.#sendWithoutGossip(now, message, direct.members)) return;
+    inbox.handle(now, message, "local");
+    broadcasts.add("query", encoded);
+  }
+
+  /** Returns false if the query cannot be sent directly. */
+  #sendWithoutGossip(now: Instant, query: QueryMessage, members: readonly string[]): boolean {
+    const { inbox, swim } = this.#ctx;
+    const message = { ...query, flags: query.flags | queryFlagNoBroadcast };
+    if (!swim.self.announceWithUserMessage(now, members, encodeSerfMessage(message))) return false;
+    this.#lastDirectLtime = message.ltime;
+    inbox.handle(now, message, "local");
+    return true;
+  }
+
   #createMessage(params: QueryParams): QueryMessage {
-    const { clocks, config, swim } = this.#ctx;
+    const { config, swim } = this.#ctx;
     const { ip, port } = swim.local.address;
     const { gossipInterval } = config.timing;
     const { timeout = 0 } = params;
     return {
       kind: "query",
-      ltime: clocks.query.time,
+      ltime: this.#nextLtime(params),
       id: this.#nextId(),
       ip,
       port,
@@ -213,6 +243,16 @@ export class QueryManager {
       name: params.name,
       payload: params.payload,
     };
+  }
+
+  /**
+   * Direct queries share a Lamport time. A gossiped query gets a later one, because a recipient that
+   * has restarted with the shared time in its snapshot ignores all queries up to that time.
+   */
+  #nextLtime({ direct }: QueryParams): LamportTime {
+    const { time } = this.#ctx.clocks.query;
+    const isGossiped = direct?.isAlsoGossiped ?? true;
+    return isGossiped ? Math.max(time, nextLamportTime(this.#lastDirectLtime)) : time;
   }
 
   #nextId(): number {
