@@ -95,7 +95,7 @@ export class Agent {
   private constructor(host: AgentEmbeddingOptions, resources: AgentResources) {
     this.context = createAgentContext(host, resources, () => this.#notifyMembersChanged());
     this.api = createRpcApi(this.context, () => this.#leaveForClient());
-    this.#drain = new DrainCoordinator(this.context, this.api);
+    this.#drain = new DrainCoordinator(this.context);
     this.#components = createAgentComponents(this.context, this.api, () => this.isLeaving);
     this.#pendingLeaveHooks = this.#components.toReversed();
   }

@@ -16,6 +16,7 @@ import { decodeEncryptionKey } from "../disk/keyring-file.js";
 import type { LogRouter } from "../log/log-router.js";
 import type { LocalTagStore } from "../member/local-tags.js";
 import { createMemberLister } from "../member/member-list.js";
+import { startQuery } from "../member/start-query.js";
 import { formatErrorList, type JoinOutcome } from "../net/seeds/join-targets.js";
 import { monotonicNow, type SerfDriver } from "../net/sockets/driver.js";
 import type { IntrospectionRouter } from "../queries/introspection.js";
@@ -74,20 +75,7 @@ export function createRpcApi(context: ApiContext, leave: RpcApi["leave"]): RpcAp
       driver.dispatch((at) => serf.userEvent(at, name, payload, coalesce));
     },
 
-    query(request, sink) {
-      const { name, payload } = request;
-      log.debug({}, `Requesting query send: ${name}`);
-      const params = { ...request, payload: payload.length === 0 ? undefined : payload };
-      const running = driver.dispatch((at) =>
-        serf.query(at, params, {
-          handleAck: (_, from) => sink({ kind: "ack", from }),
-          handleResponse: (_, from, response) =>
-            sink({ kind: "response", from, payload: response }),
-          handleDone: () => sink({ kind: "done" }),
-        }),
-      );
-      return () => driver.dispatch((at) => running.end(at));
-    },
+    query: (request, sink) => startQuery(context, request, sink),
 
     async keys(operation, text) {
       log.info({}, keyOperationMessages[operation]);

@@ -9,6 +9,7 @@ import { lazyImport } from "../../base/lazy-import.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { BalancerDrainAck } from "../../lb/cluster/balancer-acks.js";
+import type { RoutedDrainQuery } from "../../lb/cluster/shutdown-drain.js";
 import type { RpcApi } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { queryInProcess, queryMembers } from "../../rpc/query-members.js";
@@ -17,7 +18,8 @@ import { scheduleTimeout } from "../../system/timers.js";
 import type { SupervisedApp } from "../component.js";
 import type { ReloadableSettings } from "../config/reloadable-settings.js";
 import type { LocalTagStore } from "../member/local-tags.js";
-import { monotonicNow } from "../net/sockets/driver.js";
+import { startQuery } from "../member/start-query.js";
+import { monotonicNow, type SerfDriver } from "../net/sockets/driver.js";
 import type { LbComponent } from "./lb-component.js";
 
 /**
@@ -28,7 +30,8 @@ const closeTimeout: Millis = seconds(1);
 
 export interface DrainCoordinatorDeps {
   readonly log: StructuredLogger;
-  readonly serf: Pick<Serf, "local" | "members">;
+  readonly serf: Pick<Serf, "local" | "members" | "query">;
+  readonly driver: Pick<SerfDriver, "dispatch">;
   readonly liveSettings: Pick<ReloadableSettings, "settings">;
   readonly tags: Pick<LocalTagStore, "setTransient">;
   readonly lbComponent: Pick<LbComponent, "routesToSelf">;
@@ -47,17 +50,15 @@ export class DrainCoordinator {
   /** Why the drain was not confirmed, for the client that asked the agent to leave. */
   readonly warnings: string[] = [];
   readonly #context: DrainCoordinatorDeps;
-  readonly #api: RpcApi;
   /**
    * The module that waits for balancer acks. It is loaded at startup, because an upgrade replaces
    * the program's files before it asks the old agent to leave.
    */
-  readonly #acknowledgement = lazyImport(() => import("../../lb/cluster/balancer-acks.js"));
+  readonly #acknowledgement = lazyImport(() => import("../../lb/cluster/shutdown-drain.js"));
   #cancelWait: () => void = () => {};
 
-  constructor(context: DrainCoordinatorDeps, api: RpcApi) {
+  constructor(context: DrainCoordinatorDeps) {
     this.#context = context;
-    this.#api = api;
     // Avoid an unhandled rejection if the import fails. The error is logged when a drain needs the
     // module.
     this.#acknowledgement.catch(() => {});
@@ -154,23 +155,34 @@ export class DrainCoordinator {
   }
 
   async #waitForAcks(timeout: Millis): Promise<readonly BalancerDrainAck[]> {
-    const { waitForBalancerDrainAcks } = await this.#acknowledgement;
-    const query: RpcClient["query"] = async (request, sink) => {
-      const running = queryInProcess(this.#api, request, sink);
-      this.#cancelWait = running.stop;
-      return running;
-    };
-    return await waitForBalancerDrainAcks(
-      { node: this.#context.serf.local.name, target: "out", timeout, closeTimeout },
+    const { waitForShutdownDrain } = await this.#acknowledgement;
+    const { serf } = this.#context;
+    return await waitForShutdownDrain(
+      { node: serf.local.name, target: "out", timeout, closeTimeout },
       {
+        memberCount: serf.members().filter(({ status }) => status === "alive").length,
         now: monotonicNow,
         sleep: (delay) =>
           new Promise((resolve) => {
             this.#cancelWait = scheduleTimeout(delay, resolve);
           }),
         balancers: () => this.#findBalancers(),
-        query: (request, onResponse) => queryMembers({ query }, request, onResponse),
+        query: ({ direct, ...request }, onResponse) =>
+          queryMembers(this.#createQueryClient(direct), request, onResponse),
       },
     );
+  }
+
+  /** The RPC API cannot send a query directly, so this client bypasses it. */
+  #createQueryClient(direct: RoutedDrainQuery["direct"]): Pick<RpcClient, "query"> {
+    const query: RpcApi["query"] = (params, sink) =>
+      startQuery(this.#context, { ...params, direct }, sink);
+    return {
+      query: async (params, sink) => {
+        const running = queryInProcess({ query }, params, sink);
+        this.#cancelWait = running.stop;
+        return running;
+      },
+    };
   }
 }

@@ -51,10 +51,10 @@ export interface BalancerDrainAckDeps {
   query(query: DrainQuery, onResponse: (response: DrainQueryResponse) => void): Promise<void>;
 }
 
-type DrainQuery = ReturnType<typeof createDrainQuery>;
+export type DrainQuery = ReturnType<typeof createDrainQuery>;
 
 /** A query response. An ack has no payload. */
-type DrainQueryResponse = { readonly from: string; readonly payload?: Uint8Array };
+export type DrainQueryResponse = { readonly from: string; readonly payload?: Uint8Array };
 
 /**
  * Builds a query to the balancers. It filters by tag, because a list of member names could exceed
@@ -71,7 +71,7 @@ function createDrainQuery(
 
 /**
  * Bounds of the interval between queries. The interval backs off, because every member rebroadcasts
- * each query.
+ * each query that is gossiped.
  */
 const minQueryInterval: Millis = 200;
 const maxQueryInterval: Millis = seconds(1);
