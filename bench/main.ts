@@ -6,6 +6,7 @@ import { benchDns } from "./dns.js";
 import { benchDocker, dockerUsage } from "./docker/run.js";
 import { benchFailover, failoverUsage } from "./failover/run.js";
 import { benchHandlerCost, handlerCostUsage } from "./handlers/cost.js";
+import { benchMassDrain, massDrainUsage } from "./handlers/mass-drain.js";
 import { benchHandlerPool, handlerPoolUsage } from "./handlers/pool.js";
 import { benchPoolGrowth, poolGrowthUsage } from "./handlers/pool-growth.js";
 import { benchHandlers, handlersUsage } from "./handlers/run.js";
@@ -24,7 +25,7 @@ import { benchStorm, stormUsage } from "./storm/run.js";
 const usage = `Usage: npm run bench -- BENCHMARK [OPTIONS]
 
 Benchmarks with real processes:
-${peersUsage}${churnUsage}${costUsage}${failoverUsage}${handlersUsage}${handlerCostUsage}${handlerPoolUsage}${poolGrowthUsage}${overloadUsage}${consulUsage}${idleUsage}${lbUsage}${virtualIpUsage}  lb-idle
+${peersUsage}${churnUsage}${costUsage}${failoverUsage}${handlersUsage}${handlerCostUsage}${handlerPoolUsage}${poolGrowthUsage}${massDrainUsage}${overloadUsage}${consulUsage}${idleUsage}${lbUsage}${virtualIpUsage}  lb-idle
       Measure the CPU usage of an idle load balancer.
   dns
       Measure DNS throughput and CPU usage.
@@ -85,6 +86,9 @@ switch (benchmark) {
     break;
   case "lifeguard":
     await benchLifeguard(args);
+    break;
+  case "mass-drain":
+    await benchMassDrain(args);
     break;
   case "storm":
     process.stdout.write(
