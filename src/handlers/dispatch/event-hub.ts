@@ -11,6 +11,7 @@ import { HandlerJournal } from "../journal/handler-journal.js";
 import { type HandlerId, type RunRecord, rebuildEventForRerun } from "../journal/run-record.js";
 import type { DispatchContext } from "./context.js";
 import { type Delivery, isChange, isPoolChange, type RerunRequest } from "./delivery.js";
+import { type EventSink, EventStreams } from "./event-streams.js";
 import { type Handler, isStateHandler } from "./handler.js";
 import { HandlerSet } from "./handler-set.js";
 import {
@@ -18,8 +19,6 @@ import {
   type ConfiguredScript,
   groupScriptsByFilter,
   listConfiguredScripts,
-  matchesEventFilter,
-  parseStreamFilters,
 } from "./handler-spec.js";
 import { Backlog } from "./queue/backlog.js";
 import { dropCancelledRetries, getRetryTime } from "./schedule/retries.js";
@@ -49,8 +48,6 @@ interface QueueStatus {
   readonly followsPool: boolean;
 }
 
-type EventSink = (event: SerfEvent) => void;
-
 /**
  * Dispatches cluster events to the log, event streams and handlers. A member change reaches a script
  * in five steps:
@@ -69,7 +66,7 @@ export class EventHub {
   readonly journal: HandlerJournal;
   readonly pool: PoolSource | undefined;
   readonly #ctx: DispatchContext & Pick<EventHubOptions, "record">;
-  readonly #sinks = new Set<EventSink>();
+  readonly #streams: EventStreams;
   readonly #memberList: MemberListSource;
   readonly #scheduler: Scheduler;
   readonly #runner: Runner;
@@ -90,6 +87,7 @@ export class EventHub {
       getSource: ({ followsPool }) => (followsPool && this.pool ? this.pool : this.#memberList),
       wake: () => this.#scheduler.wake(),
     };
+    this.#streams = new EventStreams(this.#ctx);
     this.#runner = options.runner ?? new ScriptRunner(this.#ctx);
     this.#scheduler = new Scheduler(this.#ctx, this.#runner);
     this.#memberList = new MemberListSource(this.#ctx);
@@ -106,7 +104,7 @@ export class EventHub {
   dispatch(event: SerfEvent): void {
     this.#ctx.log.info({}, `Received event: ${describeEvent(event)}`);
     if (isMemberEvent(event)) this.#ctx.record?.(toDispatchedEvent(event));
-    for (const sink of this.#sinks) sink(event);
+    this.#streams.publish(event);
     if (this.#isStopped) return;
     // A failure that was withheld enters the state handlers' list only now.
     if (event.kind === "member-failed") this.#memberList.onMembersChanged();
@@ -132,16 +130,11 @@ export class EventHub {
   }
 
   /**
-   * Calls `sink` for every event that matches `filterText`, before any handler runs for it. Returns
-   * an unsubscribe function. Throws `OperatorError` if the filter is invalid.
+   * Calls `sink` for every event that matches `filterText`. Returns an unsubscribe function.
+   * Throws `OperatorError` if the filter is invalid.
    */
   subscribe(filterText: string, sink: EventSink): () => void {
-    const filters = parseStreamFilters(filterText);
-    const filtered: EventSink = (event) => {
-      if (filters.some((filter) => matchesEventFilter(filter, event))) sink(event);
-    };
-    this.#sinks.add(filtered);
-    return () => this.#sinks.delete(filtered);
+    return this.#streams.subscribe(filterText, sink);
   }
 
   /**
@@ -227,7 +220,7 @@ export class EventHub {
     for (const delivery of dropped) backlog.remove(delivery);
     if (dropped.length > 0)
       log.warn({ waiting: dropped.length }, "dropped queued handler events during shutdown");
-    await this.#runner.stop();
+    await Promise.all([this.#runner.stop(), this.#streams.flush()]);
     await this.journal.close();
   }
 

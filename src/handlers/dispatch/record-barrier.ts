@@ -11,7 +11,7 @@ const maxRecordWait: Millis = seconds(1);
  */
 export class RecordBarrier {
   readonly #schedule: TimeoutScheduler;
-  /** Each releases one waiting script. Bounded by the scheduler's concurrency limit. */
+  /** Each releases one waiting script. None is older than {@link maxRecordWait}. */
   readonly #waiting = new Set<() => void>();
   #overdueWrites = 0;
 

@@ -1,7 +1,7 @@
 import { describe, expect, test, vi } from "vitest";
 import { createDeferred } from "../../../../src/base/deferred.js";
 import { RecordBarrier } from "../../../../src/handlers/dispatch/record-barrier.js";
-import { userEvent } from "../../../support/handlers/handler-events.js";
+import { query, userEvent } from "../../../support/handlers/handler-events.js";
 import { createTestHub } from "../../../support/handlers/handler-scripts.js";
 import { VirtualHost } from "../../../support/lb/virtual-host.js";
 
@@ -64,4 +64,19 @@ describe("in the script runner", () => {
       expect(hub.journal.runs()[0]?.end?.result).toBe("ok");
     },
   );
+});
+
+test("a subscriber gets a user event after its clock is written, and later events behind it", async () => {
+  const write = createDeferred();
+  const { hub } = createTestHub([], { pendingSnapshotWrite: () => write.promise });
+  const [all, queries] = [[], []];
+  hub.subscribe("*", ({ kind }) => all.push(kind));
+  hub.subscribe("query", ({ kind }) => queries.push(kind));
+  hub.dispatch(userEvent("deploy"));
+  hub.dispatch(query("load"));
+  expect([all, queries]).toEqual([[], ["query"]]);
+  const stopped = hub.stop();
+  setImmediate(write.resolve);
+  await stopped;
+  expect(all).toEqual(["user", "query"]);
 });

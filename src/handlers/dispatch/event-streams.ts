@@ -1,0 +1,65 @@
+import type { SerfEvent } from "../../serf/events.js";
+import { matchesEventFilter, parseStreamFilters } from "./handler-spec.js";
+import { RecordBarrier } from "./record-barrier.js";
+import type { HandlerDeps } from "./script-runner.js";
+
+export type EventSink = (event: SerfEvent) => void;
+
+type EventStreamDeps = Pick<HandlerDeps, "pendingSnapshotWrite" | "schedule">;
+
+interface Subscription {
+  readonly filters: ReturnType<typeof parseStreamFilters>;
+  readonly sink: EventSink;
+  /** The delivery of the last delayed event. The barrier bounds the delay, and thereby their number. */
+  delayed?: Promise<void> | undefined;
+}
+
+/**
+ * Passes events to clients and library listeners, in order. Like a script, a listener gets a user
+ * event once the snapshot has its clock. One that ends its process would otherwise get the event
+ * again after every restart.
+ */
+export class EventStreams {
+  readonly #deps: EventStreamDeps;
+  readonly #barrier: RecordBarrier;
+  readonly #subscriptions = new Set<Subscription>();
+
+  constructor(deps: EventStreamDeps) {
+    this.#deps = deps;
+    this.#barrier = new RecordBarrier(deps.schedule);
+  }
+
+  /** Returns an unsubscribe function. Throws `OperatorError` if the filter is invalid. */
+  subscribe(filterText: string, sink: EventSink): () => void {
+    const subscription = { filters: parseStreamFilters(filterText), sink };
+    this.#subscriptions.add(subscription);
+    return () => this.#subscriptions.delete(subscription);
+  }
+
+  publish(event: SerfEvent): void {
+    const eventClock = event.kind === "user" ? this.#deps.pendingSnapshotWrite?.() : undefined;
+    for (const subscription of this.#subscriptions) {
+      if (!subscription.filters.some((filter) => matchesEventFilter(filter, event))) continue;
+      const recorded = this.#barrier.waitFor([eventClock]);
+      if (recorded === undefined && subscription.delayed === undefined) subscription.sink(event);
+      else this.#deliverAfter(recorded, subscription, event);
+    }
+  }
+
+  /** Resolves when the delayed events have been delivered. */
+  async flush(): Promise<void> {
+    await Promise.all(Array.from(this.#subscriptions, ({ delayed }) => delayed));
+  }
+
+  #deliverAfter(
+    recorded: Promise<void> | undefined,
+    subscription: Subscription,
+    event: SerfEvent,
+  ): void {
+    const delivery = Promise.all([subscription.delayed, recorded]).then(() => {
+      if (subscription.delayed === delivery) subscription.delayed = undefined;
+      if (this.#subscriptions.has(subscription)) subscription.sink(event);
+    });
+    subscription.delayed = delivery;
+  }
+}
