@@ -3,12 +3,12 @@
  * stalls, and file reads and name lookups need the same pool. A larger pool is no alternative,
  * because libuv aborts if a limit on tasks keeps it from creating every thread.
  */
-import { stat } from "node:fs/promises";
+import { stat, statfs } from "node:fs/promises";
 import { dirname } from "node:path";
 import { setLruEntry } from "../base/collections.js";
 
 /** Identifies a file system (`st_dev`). */
-export type DeviceId = number;
+type DeviceId = number;
 
 /** Admits writes in the order of their arrival, except that a busy device holds up no other. */
 export class WriteSlots {
@@ -57,23 +57,36 @@ export const writeSlots = new WriteSlots(
   Number(process.env.UV_THREADPOOL_SIZE) || defaultThreadPoolSize,
 );
 
+/** The type of a tmpfs in statfs(2). */
+const tmpfsMagic = 0x01021994;
+
 const maxCachedDirectories = 64;
 
-/** The devices of recently used directories. An outdated entry affects only the limit per device. */
-const devices = new Map<string, DeviceId>();
+/** The devices of recently used directories. */
+const devices = new Map<string, DeviceId | "memory">();
 
 /**
  * Runs `write`, which changes `path` or its directory, once a slot is free. It must make one system
  * call at a time, and must not request another slot, which could deadlock.
  */
 export async function withWriteSlot<T>(path: string, write: () => Promise<T>): Promise<T> {
-  return await writeSlots.run(await findDevice(dirname(path)), write);
+  const device = await findDevice(dirname(path));
+  // Memory cannot stall, and keepalived's track file in /run must not wait behind stalled disks.
+  return await (device === "memory" ? write() : writeSlots.run(device, write));
 }
 
-async function findDevice(directory: string): Promise<DeviceId> {
-  const device = devices.get(directory) ?? (await stat(directory).catch(() => undefined))?.dev;
-  // The write reports why the directory is inaccessible.
-  if (device === undefined) return 0;
-  setLruEntry(devices, directory, device, maxCachedDirectories);
-  return device;
+async function findDevice(directory: string): Promise<DeviceId | "memory"> {
+  try {
+    const device = devices.get(directory) ?? (await readDevice(directory));
+    setLruEntry(devices, directory, device, maxCachedDirectories);
+    return device;
+  } catch {
+    // The write reports why the directory is inaccessible.
+    return 0;
+  }
+}
+
+async function readDevice(directory: string): Promise<DeviceId | "memory"> {
+  const { type } = await statfs(directory);
+  return type === tmpfsMagic ? "memory" : (await stat(directory)).dev;
 }
