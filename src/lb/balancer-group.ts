@@ -290,6 +290,12 @@ export class BalancerGroup {
     };
   }
 
+  /** Resolves when no stalled disk would delay {@link stop}. The balancers keep running meanwhile. */
+  async waitForDisks(): Promise<void> {
+    await this.#statusFile?.write();
+    await Promise.all(this.#balancers.map((balancer) => balancer.waitUntilIdle()));
+  }
+
   /**
    * Stops all balancers and waits for running tasks. The proxies keep serving their current
    * configuration. The last status is marked as stale, unless this was a one-shot run.

@@ -1,5 +1,6 @@
 import { join } from "node:path";
 import { getResponseCapacityBytes } from "../../base/cluster/response-size.js";
+import { createDeferred } from "../../base/deferred.js";
 import { asOperatorErrorOrRethrow, OperatorError } from "../../base/errors.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
@@ -62,6 +63,7 @@ export interface LbComponentDeps
  */
 export class LbComponent {
   readonly #deps: LbComponentDeps;
+  readonly #stopRequested = createDeferred();
   /** Exists only while load balancing is configured. */
   #host: BalancerHost | undefined;
   /** Promise chain that serializes configuration reloads. */
@@ -181,6 +183,7 @@ export class LbComponent {
    * the member list is no longer reliable afterwards. Idempotent.
    */
   stop(): Promise<void> {
+    this.#stopRequested.resolve();
     this.#stopped ??= this.#close();
     return this.#stopped;
   }
@@ -225,6 +228,8 @@ export class LbComponent {
 
   async #replace(config: LbConfig | undefined): Promise<void> {
     const previous = this.#host;
+    // Nothing updates the proxy between the two hosts, so that time must not include a stall.
+    await Promise.race([previous?.group.waitForDisks(), this.#stopRequested.promise]);
     if (this.#stopped !== undefined) return;
     const { log } = this.#deps;
     // Stop the old host first, because both use the same state directory and possibly the same

@@ -225,6 +225,11 @@ export class Balancer {
     return await this.#run(this.#reconciler.preview());
   }
 
+  /** Resolves when the running reconciliation, if any, has ended. */
+  async waitUntilIdle(): Promise<void> {
+    await this.#scheduler.waitUntil(noDeadline, () => !this.#loop.running.has("reconcile"));
+  }
+
   async stop(): Promise<void> {
     this.#scheduler.stop();
     this.#healthChecker.stop();
