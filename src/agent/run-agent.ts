@@ -13,7 +13,7 @@ import type { ReloadResult } from "../observe/introspection-methods.js";
 import type { LeaveKind } from "../serf/snapshot/snapshot-recorder.js";
 import { waitForBackgroundWriters } from "../system/background-writer.js";
 import { wasDebuggerOpenedBySignal } from "../system/debug-signals.js";
-import { exitAfterFlush, setCrashListener } from "../system/process-exit.js";
+import { exitAfterFlush, setExitHooks } from "../system/process-exit.js";
 import { isInTerminalForeground } from "../system/processes.js";
 import { resumeReadingPipes, stopReadingPipes } from "../system/read-text.js";
 import { Agent } from "./agent.js";
@@ -60,9 +60,6 @@ type AgentOutcome = "left" | "stopped" | "failed";
 /** Maximum time to wait for the leave broadcast. */
 const leaveTimeout: Millis = seconds(3);
 
-/** The time after which an agent that has crashed, but still waits for its disk, is shut down. */
-const haltTimeout: Millis = 250;
-
 /** The code of the startup error for a gossip or RPC port that is in use, usually by another agent. */
 const portInUseCode = "GOSSIPD_ERR_AGENT_ADDRESS_IN_USE";
 const portInUseHint =
@@ -96,11 +93,12 @@ export async function runAgent(
 ): Promise<number> {
   const runner = new AgentRunner(inputs, terminal);
   const stopListening = listenForSignals(runner, createApp !== undefined);
-  setCrashListener((error) => runner.handleCrash(error));
+  setExitHooks(runner);
   const code = await runner.run(createApp);
   // Without its listener, a repeated signal would end the process before the log is written.
   await waitForBackgroundWriters();
   stopListening();
+  setExitHooks(undefined);
   return code;
 }
 
@@ -118,6 +116,8 @@ class AgentRunner implements SignalReceiver {
   readonly #writeResult = createResultWriter(process.env);
   /** Whether start-up, including the initial join, has succeeded. */
   #isUp = false;
+  /** Whether `Agent.start` has been called. From then on, the first stop signal causes a leave. */
+  #hasBegunStart = false;
   /** Whether SIGHUP arrived before there was an agent to reload. */
   #isReloadPending = false;
   /** Whether the outcome has been decided and shutdown is in progress. */
@@ -188,12 +188,15 @@ class AgentRunner implements SignalReceiver {
     const onRpcListening = (): void => this.#printStatus(`Starting ${title} agent RPC...`);
     const reload = (context: AgentContext) => this.#reloadForClient(context);
     const host = { plan, files, logs, title, exit, reload, onRpcListening, app, ownsProcess: true };
+    this.#hasBegunStart = true;
     const agent = await withErrorPrefixAsync(failedTo("start"), () => Agent.start(host));
     this.#agent = agent;
+    const deferredSignal = this.#stoppedBy;
     // Honor a signal that arrived while the agent was still starting.
     if (this.#isExiting) return await agent.stop();
     stopReadingPipes();
     await agent.listen();
+    if (deferredSignal !== undefined && !this.#isExiting) this.#applySignal(agent, deferredSignal);
     // Start-up may not have waited for anything so far. Handle pending signals before the
     // application starts, because it would get a stop signal before it is ready for one.
     if (app !== undefined) await setImmediate();
@@ -314,22 +317,21 @@ class AgentRunner implements SignalReceiver {
   handleSignal(signal: AgentSignal): void {
     if (signal === "SIGINT" && this.#isDuplicateSigint()) return;
     this.#printStatus(`Caught signal: ${signalNames[signal]}`);
+    const canDefer = this.#hasBegunStart && this.#stoppedBy === undefined;
     if (signal !== "SIGHUP") this.#stoppedBy ??= signal;
-    const agent = this.#agent;
-    if (agent === undefined) {
-      if (signal === "SIGHUP") this.#isReloadPending = true;
-      else this.#finish("failed");
-      return;
-    }
+    if (this.#agent !== undefined) this.#applySignal(this.#agent, signal);
+    else if (signal === "SIGHUP") this.#isReloadPending = true;
+    else if (!canDefer) this.#finish("failed");
+  }
+
+  #applySignal(agent: Agent, signal: AgentSignal): void {
     // Startup may still be in progress. Stop buffering the log so that the shutdown is visible.
     agent.context.logs.open();
     const action = getSignalAction(signal, agent.context.liveSettings.settings);
     if (action === "reload") void this.#reload(agent);
     // A signal during shutdown forces an immediate exit.
-    else if (this.#isExiting) {
-      this.#halt();
-      exitAfterFlush(1);
-    } else if (this.#isLeaveSignalled) {
+    else if (this.#isExiting) exitAfterFlush(1);
+    else if (this.#isLeaveSignalled) {
       this.#app?.kill();
       this.#finish("failed");
     } else if (action === "stop") this.#finish("stopped");
@@ -344,21 +346,14 @@ class AgentRunner implements SignalReceiver {
     }
   }
 
-  /** Returns true if the error has been reported. */
-  handleCrash(error: unknown): boolean {
-    this.#output.crash?.(error);
-    this.#halt();
-    return this.#output.crash !== undefined;
-  }
-
-  /**
-   * Prepares for an exit without a shutdown. The process lives until its files are flushed, and must
-   * neither look alive to its peers nor keep changing a proxy if the disk is stalled.
-   */
-  #halt(): void {
+  /** Makes the agent look dead to its peers, although the process has yet to flush its files. */
+  halt(): void {
     this.#app?.kill();
     void this.#agent?.context.driver.stop();
-    setTimeout(() => this.#finish("failed"), haltTimeout);
+  }
+
+  shutDown(): void {
+    this.#finish("failed");
   }
 
   /**

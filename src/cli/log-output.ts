@@ -1,10 +1,11 @@
 import { fstatSync } from "node:fs";
+import { inspect } from "node:util";
 import { formatSystemError } from "../base/system-errors.js";
 import type { Bytes, Millis } from "../base/units.js";
 import { LogFile, type LostLinesFormatter } from "../system/log-file.js";
 import { NonBlockingWriter } from "../system/non-blocking-writer.js";
 import { toOutputFile } from "../system/output-file.js";
-import { exitAfterFlush, flushOnCrash } from "../system/process-exit.js";
+import { exitAfterFlush, setCrashReporter } from "../system/process-exit.js";
 import { isFileStream, type StandardStream } from "./standard-output.js";
 
 /**
@@ -29,7 +30,7 @@ export class LogOutput {
     this.out = this.#createWriter(stdout);
     // Two queues would reorder the lines of one file.
     this.err = isSameFile(stdout, stderr) ? this.out : this.#createWriter(stderr);
-    flushOnCrash();
+    setCrashReporter((error) => this.err(`${inspect(error)}\n\nNode.js ${process.version}\n`));
   }
 
   /** Ends the process soon, unless it runs out of work first. */

@@ -2,45 +2,44 @@
  * Ends a process that writes in the background. An `exit` listener could not flush its files in
  * order, because only the event loop learns the result of the write in flight.
  */
+import type { Millis } from "../base/units.js";
 import { closeBackgroundWriters } from "./background-writer.js";
 
-/** Returns true if it has reported the error, in which case Node.js does not. */
-type CrashListener = (error: unknown) => boolean;
+/** Time after which an exit counts as delayed. A healthy disk takes less. */
+const exitDelayThreshold: Millis = 250;
 
-let crashListener: CrashListener | undefined;
+/** The command's part in an exit that skips its shutdown. */
+interface ExitHooks {
+  /** Called at once, to stop whatever would produce further records. */
+  halt?(): void;
+  /** Called if a disk delays the exit. The process must not keep changing a proxy meanwhile. */
+  shutDown(): void;
+}
+
+let hooks: ExitHooks | undefined;
+let reportCrash: ((error: unknown) => void) | undefined;
 let isExiting = false;
 
-/** Like `process.exit`, but flushes the background writers first. Only the first exit counts. */
+/** Like `process.exit`, but flushes the background writers first. Only the first call counts. */
 export function exitAfterFlush(code?: number): void {
-  flushAndEnd(() => process.exit(code ?? process.exitCode));
+  if (isExiting) return;
+  isExiting = true;
+  void closeBackgroundWriters().then(() => process.exit(code ?? process.exitCode));
+  setTimeout(() => hooks?.shutDown(), exitDelayThreshold);
+  hooks?.halt?.();
 }
 
-/** Makes an uncaught exception flush the background writers before it ends the process. */
-export function flushOnCrash(): void {
-  process.on("uncaughtException", handleCrash);
+export function setExitHooks(next: ExitHooks | undefined): void {
+  hooks = next;
 }
 
-/** Sets the listener that is called for an uncaught exception, while it can still write to the log. */
-export function setCrashListener(listener: CrashListener): void {
-  crashListener = listener;
+/** Makes an uncaught exception go to `report`, and then end the process with {@link exitAfterFlush}. */
+export function setCrashReporter(report: (error: unknown) => void): void {
+  if (reportCrash === undefined) process.on("uncaughtException", handleCrash);
+  reportCrash = report;
 }
 
 function handleCrash(error: unknown): void {
-  if (isExiting) return;
-  if (crashListener?.(error)) exitAfterFlush(1);
-  else flushAndEnd(() => rethrow(error));
-}
-
-function flushAndEnd(end: () => void): void {
-  if (isExiting) return;
-  isExiting = true;
-  void closeBackgroundWriters().then(end);
-}
-
-/** Lets Node.js print its usual report and exit, even if a preloaded module has its own listener. */
-function rethrow(error: unknown): void {
-  process.removeAllListeners("uncaughtException");
-  process.nextTick(() => {
-    throw error;
-  });
+  reportCrash?.(error);
+  exitAfterFlush(1);
 }

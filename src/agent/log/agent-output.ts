@@ -1,6 +1,7 @@
 import { getErrorMessage } from "../../base/errors.js";
 import type { LogFields } from "../../base/log.js";
 import type { LostLinesFormatter } from "../../system/log-file.js";
+import { setCrashReporter } from "../../system/process-exit.js";
 import type { LogLevel } from "./log-levels.js";
 import { LogRouter } from "./log-router.js";
 
@@ -43,8 +44,6 @@ export interface AgentStatusPrinter {
   banner(message: string, entries: readonly BannerEntry[]): void;
   /** Prints the metrics dump that SIGUSR1 requests. */
   metrics(dump: string): void;
-  /** Reports an uncaught exception, if the format does not leave that to Node.js. */
-  crash?(error: unknown): void;
 }
 
 /** Creates the default output, which matches Serf's. */
@@ -80,7 +79,7 @@ export function omitProgress(printer: AgentStatusPrinter): AgentStatusPrinter {
 
 /**
  * Creates the output for `-log-format json`, in which every line is a JSON object. That includes
- * the report of a crash.
+ * the report of a crash, so this also replaces the crash reporter.
  */
 export async function createJsonStatusPrinter(
   terminal: AgentTerminal,
@@ -94,6 +93,10 @@ export async function createJsonStatusPrinter(
   terminal.enableLogMode?.((count, reason) =>
     format("warn", "dropped log lines", { count, reason }),
   );
+  setCrashReporter((error) => {
+    const stack = error instanceof Error ? error.stack : undefined;
+    terminal.out(format("error", "agent crashed", { reason: getErrorMessage(error), stack }));
+  });
   return {
     createLogRouter(level) {
       const logs = new LogRouter(level, (text) => terminal.out(text), formatRecord);
@@ -113,10 +116,6 @@ export async function createJsonStatusPrinter(
     metrics(dump) {
       const lines = dump.split("\n").filter((line) => line !== "");
       terminal.err(format("info", "metrics dump", { lines }));
-    },
-    crash(error) {
-      const stack = error instanceof Error ? error.stack : undefined;
-      terminal.out(format("error", "agent crashed", { reason: getErrorMessage(error), stack }));
     },
   };
 }

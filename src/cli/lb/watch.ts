@@ -8,6 +8,7 @@ import type { BalancerHost, FollowedAgent } from "../../lb/balancer-host.js";
 import { lbQueryNames } from "../../lb/cluster/queries.js";
 import type { RpcEvent } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
+import { setExitHooks } from "../../system/process-exit.js";
 import { raceTimeout, scheduleTimeout, type TimeoutScheduler } from "../../system/timers.js";
 import type { CliCommand, ParsedArgs, Terminal } from "../command.js";
 import { connectAgentFromFlags, defineFlagsWithRpc } from "../rpc-options.js";
@@ -55,6 +56,7 @@ async function watch(args: ParsedArgs, terminal: Terminal): Promise<number> {
   const stopped = new Promise<void>((resolve) => {
     terminal.onInterrupt(resolve);
     terminal.onTerminate(resolve);
+    setExitHooks({ shutDown: resolve });
   });
   const connect = () => connectAgentFromFlags(args, terminal);
   const sidecar = new LbSidecar({ connect, log, after: scheduleTimeout, pollInterval: poll });

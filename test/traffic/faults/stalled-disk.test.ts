@@ -56,7 +56,8 @@ async function startBalancer(disk) {
   const balancers = [{ config, master_socket: `${run}/master`, pools }];
   writeFileSync(`${run}/lb.json`, JSON.stringify({ state_dir: `${disk}/state`, balancers }));
   const flags = [`-lb=${run}/lb.json`, `-snapshot=${disk}/snapshot`];
-  return await startAgent("lb", disk, flags, { ip, env: { TMPDIR: disk } });
+  const agent = await startAgent("lb", disk, flags, { ip, env: { TMPDIR: disk } });
+  return Object.assign(agent, { config, lbFile: `${run}/lb.json` });
 }
 
 async function startServer(name, lb) {
@@ -67,18 +68,20 @@ async function startServer(name, lb) {
   return { agent, web };
 }
 
+async function startServers(names, lb) {
+  const servers = await Promise.all(names.map((name) => startServer(name, lb)));
+  for (const name of names) await lb.cli("wait", `-name=${name}`, "-serving");
+  await lb.cli("wait", "-lb-applied");
+  return servers;
+}
+
 const cannotRun = !canMount() || missingPrograms("haproxy", "fsfreeze", "mkfs.ext4").length > 0;
 
 describe.skipIf(cannotRun)("with its files on a frozen disk", () => {
   test("a balancer drains servers, keeps the last until its replacement is written, and loses no request", async () => {
     const disk = mountImage();
     const lb = await startBalancer(disk.path);
-    const servers = [];
-    for (const name of ["web1", "web2", "web3"]) {
-      servers.push(await startServer(name, lb));
-      await lb.cli("wait", `-name=${name}`, "-serving");
-    }
-    const last = servers.pop();
+    const [last, ...servers] = await startServers(["web1", "web2", "web3"], lb);
     const load = startLoad({
       target: { host: lb.ip, port: 8000 },
       clients: { fresh: 4, kept: 4 },
@@ -102,6 +105,33 @@ describe.skipIf(cannotRun)("with its files on a frozen disk", () => {
     expect(report.servers).toHaveProperty("new1");
     expect(read(join(disk.path, "haproxy.cfg"))).toContain("new1");
     await lb.waitForLog("EventMemberJoin: new1");
+  });
+
+  test("a balancer keeps draining servers while its own reload waits", async () => {
+    const disk = mountImage();
+    const lb = await startBalancer(disk.path);
+    const [{ agent }] = await startServers(["web1", "web2"], lb);
+    await disk.whileFrozen(async () => {
+      writeFileSync(lb.lbFile, JSON.stringify({ ...JSON.parse(read(lb.lbFile)), interval: "20s" }));
+      lb.signal("SIGHUP");
+      await agent.cli("drain");
+      await lb.cli("wait", "-name=web2", "-serving");
+    });
+    await lb.waitForLog("load balancer configuration applied");
+  });
+
+  test("an agent that is stopped while it opens its snapshot leaves gracefully", async () => {
+    const disk = mountImage();
+    let agent: AgentProcess;
+    await disk.whileFrozen(async () => {
+      const args = [`-snapshot=${disk.path}/snapshot`];
+      agent = new AgentProcess([gossipdBin, "agent"], { name: "a", ip: freshIp(), args });
+      onTestFinished(() => agent.end());
+      await agent.waitFor("starts", () => agent.stdout.includes("Starting"));
+      agent.signal("SIGINT");
+      await agent.waitFor("gets the signal", () => agent.stdout.includes("Caught signal"));
+    });
+    expect(await agent.exited).toBe(0);
   });
 
   test("an agent runs handlers and enters maintenance, but confirms that after the write", async () => {
