@@ -74,7 +74,7 @@ export function queueRepeats(queue: ChangeQueue, finished: ChangeDelivery, now: 
  * pair does, as in `member-join=./reload up` and `member-leave=./reload down`, or each event has a
  * command of its own.
  */
-function mayReloadProxy(handler: Handler, handlers: HandlerSet): boolean {
+export function mayReloadProxy(handler: Handler, handlers: HandlerSet): boolean {
   const { group, script, scriptTakesJoins } = handler;
   if (scriptTakesJoins) return true;
   const takesLeaves = handlers

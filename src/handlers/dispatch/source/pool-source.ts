@@ -29,6 +29,7 @@ import {
 } from "../delivery.js";
 import { type Handler, type HandlerGroup, isStateHandler } from "../handler.js";
 import { type AnyHandlerSpec, isStateHandlerSpec } from "../handler-spec.js";
+import { mayReloadProxy } from "../queue/repeats.js";
 import { mayStartWithUndo } from "../schedule/change-order.js";
 import { retryNow } from "../schedule/retries.js";
 import type { CompletedRun } from "../script-runner.js";
@@ -340,7 +341,8 @@ export class PoolSource implements PoolHandlers, Source {
 
   /**
    * Forgets the servers that the proxy may have kept once they are back or their members are gone. A
-   * script that has seen such a member as alive then gets its departure again.
+   * script that has seen such a member as alive then gets its departure again, if it may update the
+   * proxy. Any other script, such as one that launches a replacement, must run only once.
    */
   #reviewKeptServers(): void {
     if (this.#possiblyKept.size === 0 && this.#failedRepeats.size === 0) return;
@@ -348,13 +350,15 @@ export class PoolSource implements PoolHandlers, Source {
     for (const [key, { node }] of this.#failedRepeats) {
       if (this.rotation.servers.has(key) || !alive.has(node)) this.#failedRepeats.delete(key);
     }
+    const mayUpdateProxy = (handler: Handler): boolean =>
+      isStateHandler(handler) || mayReloadProxy(handler, this.#ctx.handlers);
     for (const [key, { groups, server }] of this.#possiblyKept) {
       if (this.rotation.servers.has(key)) {
         this.#possiblyKept.delete(key);
       } else if (!alive.has(server.node)) {
         this.#possiblyKept.delete(key);
         const departure = this.rotation.toDeparture(server, "possible");
-        this.#queue([departure], ({ group }) => groups.has(group));
+        this.#queue([departure], (handler) => groups.has(handler.group) && mayUpdateProxy(handler));
       }
     }
   }

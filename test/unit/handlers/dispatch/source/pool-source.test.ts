@@ -252,6 +252,18 @@ describe("member handlers", () => {
     expect(site.pool.readProgress().possiblyKept).toEqual([]);
   });
 
+  test.for([
+    [["render", "member-failed=replace"], "render"],
+    [["member-join=add", "member-leave,member-failed=remove", "member-failed=replace"], "remove"],
+  ])("of %j repeat a failure only for the script that may reload", async ([specs, reloader]) => {
+    const site = await createPool(specs, [a, b]);
+    site.script = () => ({ rawMembersRead: Promise.resolve() });
+    expect(await site.deliver([...as("failed", a), b])).toContain("replace member-failed a");
+    site.members[0] = createMember("a", { status: "failed" });
+    site.pool.onMemberEvent([]);
+    expect(await site.advance(5_000)).toEqual([`${reloader} member-failed a`]);
+  });
+
   test("see the whole rotation in the member list, even if every run fails", async () => {
     const site = await createPool(["render"]);
     const lists = new Set();
@@ -421,6 +433,15 @@ describe("a failed departure", () => {
 });
 
 describe("state handlers", () => {
+  test("run again once a member that they may have seen as alive has failed", async () => {
+    const site = await createPool(["state=render"], [a, b]);
+    site.script = () => ({ rawMembersRead: Promise.resolve() });
+    await site.deliver([...as("failed", a), b]);
+    site.members[0] = createMember("a", { status: "failed" });
+    site.pool.onMemberEvent([]);
+    expect(await site.advance(5_000)).toEqual(["render state b"]);
+  });
+
   test("do not start with an empty list, and run once for each new list that matches their filter", async () => {
     const site = new VirtualHub(["state:zone=x=render"], { restored: [] });
     const tags = new Map([["zone", "x"]]);
