@@ -41,6 +41,8 @@ export interface CloseResult {
   readonly failure?: string | undefined;
   /** Set if the drain has ended although the proxy may still send the server a request. */
   readonly warning?: string | undefined;
+  /** True if nothing was closed yet, because the proxy may still retry requests on another server. */
+  readonly isPostponed?: boolean;
 }
 
 /**
@@ -131,7 +133,7 @@ export interface ProxyDriver {
 
   /**
    * Closes the proxy's connections to a server that is out of rotation, including those of old
-   * workers. Unless the result is a failure, later observations no longer list them. Throws
+   * workers. Unless that fails or is postponed, later observations no longer list them. Throws
    * OperatorError if the proxy is unreachable.
    */
   closeConnections(server: LiveServer): Promise<CloseResult>;

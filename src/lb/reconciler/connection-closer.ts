@@ -76,8 +76,8 @@ export class ConnectionCloser {
     let interval = pollInterval;
     for (const drain of this.#drains.values()) {
       if (this.#dueAt(drain) > this.#ctx.host.now()) continue;
-      yield* this.#close(drain);
-      if (drain.error === undefined) interval = verifyDelay;
+      const isClosed = yield* this.#close(drain);
+      if (isClosed) interval = verifyDelay;
     }
     const now = this.#ctx.host.now();
     const waits = [...plan.waits];
@@ -118,18 +118,24 @@ export class ConnectionCloser {
     );
   }
 
-  *#close(drain: ServerDrain): Coroutine<void> {
+  /** Returns false if the attempt has failed, or the driver has postponed it. */
+  *#close(drain: ServerDrain): Coroutine<boolean> {
     const { config, deadlines, desired, host } = this.#ctx;
     const { live, node } = drain.removal;
     const address = formatHostPort(live.ip, live.port);
     const fields = { balancer: config.name, pool: live.pool, member: node, address };
-    drain.firstAttemptAt ??= host.now();
+    const startedAt = host.now();
     let result: CloseResult;
     try {
       result = yield* this.#tracker.trackChange(desired, runBalancerTask("close", live));
     } catch (cause) {
       result = { closed: 0, failure: formatErrorLine(cause) };
     }
+    if (result.isPostponed) {
+      drain.nextAttemptAt = host.now() + pollInterval;
+      return false;
+    }
+    drain.firstAttemptAt ??= startedAt;
     const { failure: error, warning } = result;
     // A connection that is slow to disappear must not be counted again when the close is repeated.
     const connections = result.closed ?? (drain.wasClosed ? 0 : live.inUse);
@@ -142,8 +148,10 @@ export class ConnectionCloser {
     drain.wasClosed ||= error === undefined;
     drain.error = error;
     drain.nextAttemptAt = host.now() + (error === undefined ? repeatDelay : retryDelay);
-    if (connections === 0) return;
-    if (node !== undefined) deadlines.recordClosed(node, connections);
-    host.log.info({ ...fields, connections }, "closed connections to removed server");
+    if (connections > 0) {
+      if (node !== undefined) deadlines.recordClosed(node, connections);
+      host.log.info({ ...fields, connections }, "closed connections to removed server");
+    }
+    return error === undefined;
   }
 }

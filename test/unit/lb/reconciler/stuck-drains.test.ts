@@ -78,6 +78,18 @@ test.for([
   },
 );
 
+test("repeats a postponed close every 250 ms, and counts the connections once it happens", async () => {
+  let result: CloseResult = { closed: 0, isPostponed: true };
+  const { attempts, harness, readLog } = await passDeadline(async () => result);
+  await harness.host.advance(600);
+  expect(readLog()).toEqual([]);
+  result = { closed: undefined };
+  await harness.host.advance(600);
+  // Each attempt falls on the next recheck of the drain, which comes every 20 ms.
+  expect(attempts).toEqual([0, 260, 520, 780]);
+  expect(harness.balancer.drainStatus("web2").closed).toBe(3);
+});
+
 test("retries a failed close after five seconds, and reports the error until it succeeds", async () => {
   let isDenied = true;
   const { attempts, harness, readLog } = await passDeadline(async () => {
