@@ -9,7 +9,8 @@ import { getPoolAddressKey, type LiveServer } from "./live-state.js";
  *
  * A `ready` server receives requests. A server in `drain` receives no new requests and is removed
  * once its in-flight requests finish. A server that is `out` is removed immediately and its
- * sessions are closed, so that they can be retried elsewhere.
+ * sessions are closed, so that they can be retried elsewhere. If it has failed, the driver may
+ * first let the proxy redispatch the requests that are still connecting.
  */
 export type AdminState = (typeof adminStates)[number];
 export const adminStates = ["ready", "drain", "out"] as const;

@@ -7,6 +7,7 @@ import {
 import type { Instant } from "../../../base/units.js";
 import { listProcessTreeListeners } from "../../../system/listening-sockets.js";
 import type { BalancerConfig, HaproxyConfig } from "../../config/config.js";
+import { findPoolConfig } from "../../config/service-pools.js";
 import { CachedFile } from "../../file/disk.js";
 import { rejectStaleMount } from "../../file/file-mounts.js";
 import type { HealthCheckTransport } from "../../health-check.js";
@@ -93,6 +94,8 @@ export class HaproxyDriver implements ProxyDriver {
   #layouts: readonly HaproxyPoolLayout[] = [];
   /** The services that are gone from the file, for as long as a worker may have their backends. */
   #retiredLayouts: readonly HaproxyPoolLayout[] = [];
+  /** The pools of the latest plan. */
+  #plannedPools: readonly PoolPlanInput[] = [];
   /** ID and HAProxy version of the last observed serving process. */
   #process = "";
   #version = "";
@@ -133,6 +136,7 @@ export class HaproxyDriver implements ProxyDriver {
     this.#executor = new RuntimeExecutor({
       log,
       oldWorkers: this.#running.oldWorkers.tracker,
+      readOldWorkerActivity: (server) => this.#running.oldWorkers.readSessionActivity(server),
       findAdminSocket: () => this.#endpoints.findAdminSocket(this.#diskConfig),
     });
   }
@@ -251,7 +255,8 @@ export class HaproxyDriver implements ProxyDriver {
     }
     const config = this.#configs.parse(text);
     this.#running.owners.desired = desired;
-    const plan = this.#planner.plan(now, this.#planPools(config, desired), observed);
+    this.#plannedPools = this.#planPools(config, desired);
+    const plan = this.#planner.plan(now, this.#plannedPools, observed);
     this.#executor.notePlan(observed.process, plan.steps);
     const usable = observed.servers.filter(({ up }) => up);
     const keepsStickTables =
@@ -289,7 +294,8 @@ export class HaproxyDriver implements ProxyDriver {
 
   async closeConnections(server: LiveServer): Promise<CloseResult> {
     const scope = selectCloseScope(this.#config, this.#running.owners.desired, server);
-    return await this.#executor.closeConnections(this.#process, server, scope);
+    const planned = this.#plannedPools.find(({ pool }) => pool === server.pool);
+    return await this.#executor.closeConnections(this.#process, server, scope, planned);
   }
 
   async reload(desired: DesiredState, text: string): Promise<void> {
@@ -354,6 +360,7 @@ export class HaproxyDriver implements ProxyDriver {
         failing: this.#failing.selectNames(location, lines),
         desired: pool,
         exclusive: isExclusivePool(this.#config, pool.name),
+        onSuspect: findPoolConfig(this.#config, pool.name)?.onSuspect,
         behavior: getBackendBehavior(location),
         serverDefaults: getPoolServerDefaults(location),
         mode: this.#modes.select(config, pool.name),

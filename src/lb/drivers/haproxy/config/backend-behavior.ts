@@ -1,4 +1,5 @@
 import { weakMemoize } from "../../../../base/collections.js";
+import type { Millis } from "../../../../base/units.js";
 import { getPoolServerDefaults } from "./declared-servers.js";
 import {
   type ConfigSection,
@@ -25,7 +26,22 @@ export interface BackendBehavior {
   readonly hasDynamicCookies: boolean;
   /** The `balance` algorithm. `roundrobin` is assumed if the config names none. */
   readonly algorithm: string;
+  /**
+   * How long a request tries to connect to a server in maintenance before it is sent to another one.
+   * Undefined if the backend does not redispatch, and infinite if it has no known `timeout connect`.
+   */
+  readonly redispatchAfter: Millis | undefined;
 }
+
+/** The units of HAProxy's time format. */
+const timeUnits: Readonly<Record<string, Millis>> = {
+  us: 0.001,
+  ms: 1,
+  s: 1_000,
+  m: 60_000,
+  h: 3_600_000,
+  d: 86_400_000,
+};
 
 /** Returns the behaviour of the backend that contains a pool. */
 export const getBackendBehavior = weakMemoize((location: PoolLocation): BackendBehavior => {
@@ -35,12 +51,13 @@ export const getBackendBehavior = weakMemoize((location: PoolLocation): BackendB
   const forced = find("force-persist") && "force-persist";
   return {
     isSticky: ["cookie", "stick", "persist", "use-server"].some(find),
-    forcedPersistence: forced ?? (hasPersistOption(location) ? "option persist" : undefined),
+    forcedPersistence: forced ?? (findOption(section, "persist") ? "option persist" : undefined),
     // If the block has no server lines, the options of a server that is being removed are unknown.
     closesSessionsInMaintenance:
       lines.length === 0 || options.some((text) => /\bon-marked-down\s/.test(text)),
     hasDynamicCookies: find("cookie")?.includes("dynamic") === true,
     algorithm: find("balance")?.[1] ?? "roundrobin",
+    redispatchAfter: canRedispatch(section) ? getConnectTimeout(section) : undefined,
   };
 });
 
@@ -88,9 +105,28 @@ export function listRouteTargets(section: ConfigSection): readonly string[] {
   return section.keyword === "listen" ? [section.name, ...targets] : targets;
 }
 
-function hasPersistOption({ section }: PoolLocation): boolean {
-  const last = listScopes(section)
+/** Any interval other than 0 redispatches the next retry if the server is in maintenance. */
+function canRedispatch(section: ConfigSection): boolean {
+  const option = findOption(section, "redispatch");
+  return option !== undefined && option[0] !== "0" && getSetting(section, "retries") !== "0";
+}
+
+function getConnectTimeout(section: ConfigSection): Millis {
+  const value = findLastWords(section, /^timeout connect /)?.[2] ?? "";
+  const [, count = "0", unit = "ms"] = /^(\d+)(us|ms|[smhd])?$/.exec(value) ?? [];
+  const timeout = Number(count) * (timeUnits[unit] ?? 1);
+  return timeout > 0 ? timeout : Number.POSITIVE_INFINITY;
+}
+
+/** Returns the arguments of an `option` directive, or undefined if the option is disabled. */
+function findOption(section: ConfigSection, name: string): readonly string[] | undefined {
+  const words = findLastWords(section, new RegExp(`^(no )?option ${name}( |$)`));
+  return words?.[0] === "option" ? words.slice(2) : undefined;
+}
+
+/** Returns the last matching directive of a section, or else of its `defaults`. */
+function findLastWords(section: ConfigSection, pattern: RegExp): readonly string[] | undefined {
+  return listScopes(section)
     .flatMap(({ directives }) => directives.toReversed())
-    .find(({ words }) => /^(no )?option persist$/.test(words.join(" ")));
-  return last?.words[0] === "option";
+    .find(({ words }) => pattern.test(words.join(" ")))?.words;
 }

@@ -14,7 +14,9 @@ import {
   getShowInfoField,
   parseServerStates,
   parseStatRows,
+  parseUnusedTime,
 } from "../runtime/responses.js";
+import type { SessionActivity } from "../runtime/session-closing.js";
 import { type MasterSocket, WorkerNotFoundError } from "../runtime/sockets.js";
 
 /** What the configuration says about the requests that a worker routes. */
@@ -129,6 +131,17 @@ export class CliOldWorker implements OldWorker {
       servesOnly: (server) =>
         listSessions(server).length >= Math.max(snapshot.sessions.length, clientCount),
     };
+  }
+
+  /** Returns an entry for each of the pool's servers at this address, whose names can differ. */
+  async readSessionActivity({ pool, ip, port }: WorkerServer): Promise<readonly SessionActivity[]> {
+    const backend = this.#routes.getBackend(pool);
+    const commands = (await this.listServers())
+      .filter((server) => server.backend === backend && server.ip === ip && server.port === port)
+      .map(({ backendId, id }) => `show stat ${backendId} 4 ${id}`);
+    return ((await this.#query(commands)) ?? [])
+      .flatMap((response) => parseStatRows(response, ["lastsess"]))
+      .map(({ lastsess }) => ({ unusedFor: parseUnusedTime(lastsess) }));
   }
 
   async close({ pool, name }: WorkerServer, includesClients: boolean): Promise<void> {

@@ -19,6 +19,7 @@ import { hasFreeSlotAddress } from "../config/server-lines.js";
 import type { HaproxyServer } from "../runtime/live-server.js";
 import type { HaproxyPoolLayout } from "../runtime/observe.js";
 import { type BackendServer, getShowInfoField } from "../runtime/responses.js";
+import type { SessionActivity } from "../runtime/session-closing.js";
 import {
   type HaproxyMasterState,
   type MasterSocket,
@@ -114,6 +115,19 @@ export class HaproxyOldWorkers {
     }
     const usage = await this.tracker.inspect(generations, [id], servers);
     return usage.servers.size === 0 ? usage.served : mergeUsage(usage.served, usage.servers);
+  }
+
+  /**
+   * Returns how the old workers behind the master CLI use a server. In the others, gossipd closes
+   * sockets instead of sessions, which does not prevent a redispatch.
+   */
+  async readSessionActivity(server: WorkerServer): Promise<readonly SessionActivity[]> {
+    const activities: SessionActivity[] = [];
+    for (const worker of this.#workers.filter((it) => it instanceof CliOldWorker)) {
+      const reported = await worker.readSessionActivity(server).catch(ignoreOperatorError);
+      activities.push(...(reported ?? []));
+    }
+    return activities;
   }
 
   async #findThroughMaster(current: number, master: MasterSocket, state: HaproxyMasterState) {

@@ -3,6 +3,7 @@ import { groupBy } from "../../../../base/collections.js";
 import { getAddressKey } from "../../../model/live-state.js";
 import { type HaproxyServer, listManagedServers } from "../runtime/live-server.js";
 import { indexMembers, type PoolPlanInput } from "../runtime/server-slots.js";
+import { mayCloseSessions } from "../runtime/session-closing.js";
 
 interface ReloadHandover {
   readonly commands: readonly string[];
@@ -37,8 +38,11 @@ export function planReloadHandover(
       if (server.node === undefined || stays(server)) continue;
       const path = `${pool.backend}/${server.name}`;
       if (server.agent !== undefined) commands.push(`disable agent ${path}`);
-      if (isFailover || members.get(getServerKey(server))?.admission === "out") {
-        commands.push(`set server ${path} state maint`, `shutdown sessions server ${path}`);
+      const member = members.get(getServerKey(server));
+      if (isFailover || member?.admission === "out") {
+        commands.push(`set server ${path} state maint`);
+        if (mayCloseSessions(pool, member, server))
+          commands.push(`shutdown sessions server ${path}`);
         continue;
       }
       const state = pool.behavior?.closesSessionsInMaintenance ? "drain" : "maint";

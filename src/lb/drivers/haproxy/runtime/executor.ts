@@ -18,6 +18,8 @@ import {
   parseHaproxyProcessId,
   parseServerStates,
 } from "./responses.js";
+import type { PoolPlanInput } from "./server-slots.js";
+import { mayCloseSessions, type SessionActivity } from "./session-closing.js";
 import type { RuntimeApi } from "./sockets.js";
 
 /**
@@ -37,6 +39,7 @@ interface Refusal {
 interface ExecutorDeps {
   readonly log: StructuredLogger;
   readonly oldWorkers: Pick<OldWorkerTracker, "close">;
+  readOldWorkerActivity(server: HaproxyServer): Promise<readonly SessionActivity[]>;
   findAdminSocket(): Promise<RuntimeApi>;
 }
 
@@ -91,21 +94,38 @@ export class RuntimeExecutor {
     process: string,
     server: HaproxyServer,
     scope: CloseScope,
+    pool: PoolPlanInput | undefined,
   ): Promise<CloseResult> {
     const { findAdminSocket, oldWorkers } = this.#deps;
     const [current] = toCurrentWorkerServer(server);
+    const mayClose = pool === undefined || (await this.#mayCloseInAllWorkers(pool, server));
     let refusal: Refusal | undefined;
-    if (current !== undefined && (current.state !== "maint" || !isIdle(current))) {
+    if (current !== undefined && (current.state !== "maint" || (mayClose && !isIdle(current)))) {
       const name = `${current.backend ?? current.pool}/${current.name}`;
-      const commands = [`set server ${name} state maint`, `shutdown sessions server ${name}`];
+      const commands = [`set server ${name} state maint`];
+      if (mayClose) commands.push(`shutdown sessions server ${name}`);
       const step = { description: `${name}: close connections`, urgent: true, commands };
       [refusal] = await applyRuntimeSteps(await findAdminSocket(), [step], process);
     }
+    if (!mayClose && refusal !== undefined) return { closed: 0, failure: describeRefusal(refusal) };
+    if (!mayClose) return { closed: 0, isPostponed: true };
     const own = refusal === undefined ? (current?.inUse ?? 0) : 0;
     const old = await oldWorkers.close(server, scope);
     if (refusal !== undefined) return { closed: old.closed, failure: describeRefusal(refusal) };
     const isCounted = old.closed > 0 || server.oldWorkers !== undefined;
     return { ...old, closed: isCounted ? own + old.closed : undefined };
+  }
+
+  async #mayCloseInAllWorkers(pool: PoolPlanInput, server: HaproxyServer): Promise<boolean> {
+    const member = pool.desired.servers.find(
+      ({ ip, port }) => ip === server.ip && port === server.port,
+    );
+    const mayClose = (activity: SessionActivity): boolean =>
+      mayCloseSessions(pool, member, activity);
+    // If even a new session may be closed, an unresponsive old worker must not delay that.
+    if (mayClose({ unusedFor: 0 })) return true;
+    if (!toCurrentWorkerServer(server).every(mayClose)) return false;
+    return (await this.#deps.readOldWorkerActivity(server)).every(mayClose);
   }
 
   /**

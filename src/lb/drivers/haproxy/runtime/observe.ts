@@ -1,4 +1,3 @@
-import { seconds } from "../../../../base/units.js";
 import { compareByPoolAndName, getAddressKey } from "../../../model/live-state.js";
 import { computeShortHash } from "../../../model/text-hash.js";
 import type { ServerLine } from "../config/server-lines.js";
@@ -9,6 +8,7 @@ import {
   parseHaproxyProcessId,
   parseServerStates,
   parseStatRows,
+  parseUnusedTime,
 } from "./responses.js";
 import type { RuntimeSocket } from "./sockets.js";
 
@@ -117,6 +117,6 @@ function parseUsage(
     // `http-reuse never`. Take the maximum, because one counter drops slightly before the other.
     inUse: Math.max(Number(row.scur), Number(row.used_conn_cur)) + Number(row.qcur),
     idle: Number(row.srv_icur),
-    unusedFor: row.lastsess === "-1" ? Number.POSITIVE_INFINITY : seconds(Number(row.lastsess)),
+    unusedFor: parseUnusedTime(row.lastsess),
   };
 }

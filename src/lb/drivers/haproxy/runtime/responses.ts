@@ -3,7 +3,7 @@
 
 import { normalizeIp } from "../../../../base/cluster/address.js";
 import { OperatorError, type OperatorErrorCode } from "../../../../base/errors.js";
-import { seconds } from "../../../../base/units.js";
+import { type Millis, seconds } from "../../../../base/units.js";
 import { sanitizeLine } from "../../../model/validation.js";
 import type { HaproxyServer } from "./live-server.js";
 
@@ -153,6 +153,11 @@ export function parseStatRows<Column extends string>(
   const [header = "", ...lines] = response.split("\n");
   if (!header.startsWith("# ")) return [];
   return pickColumns(lines, header, ",", wanted);
+}
+
+/** Parses the `lastsess` column of `show stat`, which is -1 if the server has never had a session. */
+export function parseUnusedTime(lastsess: string): Millis {
+  return lastsess === "-1" ? Number.POSITIVE_INFINITY : seconds(Number(lastsess));
 }
 
 /** A row's cells by column name. Missing cells are empty strings. */

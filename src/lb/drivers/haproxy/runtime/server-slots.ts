@@ -1,5 +1,6 @@
 import { formatHostPort } from "../../../../base/cluster/address.js";
 import { getServerKey } from "../../../../base/cluster/pool-handlers.js";
+import type { PoolConfig } from "../../../config/config.js";
 import type { DesiredPool, DesiredServer } from "../../../model/desired-state.js";
 import type { BackendBehavior } from "../config/backend-behavior.js";
 import {
@@ -22,6 +23,7 @@ export interface PoolPlanInput extends HaproxyPoolLayout {
   readonly desired: DesiredPool;
   /** Whether at most one server may be ready at a time. */
   readonly exclusive: boolean;
+  readonly onSuspect?: PoolConfig["onSuspect"] | undefined;
   /** The backend's settings. If omitted, it has no persistence. */
   readonly behavior?: BackendBehavior;
   /** The `default-server` options that apply to the servers in the file. */
@@ -47,6 +49,8 @@ export interface ServerSlot {
   readonly path: string;
   /** The server's line in the file, if it has one. */
   readonly line: ServerLine | undefined;
+  /** The entry of that line in the desired state, if it has one. */
+  readonly member: DesiredServer | undefined;
   /**
    * The commands that add the server, if the process does not have it yet. `live` then describes it
    * as it will be once added.
@@ -93,7 +97,18 @@ export function buildServerSlots(
     const matchesFile = line?.ip === live.ip && line.port === live.port;
     const deleteAfterDrain = isDynamic && !matchesFile && !line?.adopted;
     const path = `${pool.backend}/${live.name}`;
-    const slot = { live, path, line, addCommands, deleteAfterDrain, target, ip, port, label };
+    const slot = {
+      live,
+      path,
+      line,
+      member,
+      addCommands,
+      deleteAfterDrain,
+      target,
+      ip,
+      port,
+      label,
+    };
     return mustCloseSessions ? { ...slot, target: { ...target, kind: "out" } } : slot;
   };
   const slots = running.map((server) => toSlot(server));

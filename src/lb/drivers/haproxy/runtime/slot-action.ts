@@ -5,6 +5,7 @@ import { buildAgentHandoverCommands } from "./agent-check.js";
 import { formatSetAddressCommand } from "./executor.js";
 import { isIdle } from "./live-server.js";
 import type { PoolPlanInput, ServerSlot } from "./server-slots.js";
+import { mayCloseSessions } from "./session-closing.js";
 
 /** The kinds of action in execution order. Additions come first, so that a pool is never empty. */
 export const actionOrder = [
@@ -19,8 +20,9 @@ export const actionOrder = [
 
 /**
  * The next action for a slot. `admit` starts sending it traffic, `stop-traffic` stops new requests,
- * and `remove` also closes its sessions. Two actions apply to a server that is already out of
- * rotation: `close-sessions` closes its remaining sessions, and `maintain` makes any other change.
+ * and `remove` also closes its sessions if {@link mayCloseSessions} allows it. Two actions apply to a
+ * server that is already out of rotation: `close-sessions` closes its remaining sessions, and
+ * `maintain` makes any other change.
  */
 export interface SlotAction extends RuntimeStep {
   readonly kind: (typeof actionOrder)[number];
@@ -120,8 +122,10 @@ function planRemoval(pool: PoolPlanInput, slot: ServerSlot, age: Millis): SlotDe
   const reason = target.kind === "ready" ? `moving to ${slot.ip}:${slot.port}` : target.reason;
   const urgent = target.kind !== "ready" && target.urgent;
   const shutdownSessions = `shutdown sessions server ${path}`;
+  const closesSessions = target.kind === "out" && mayCloseSessions(pool, slot.member, live);
   if (live.state !== "maint" && target.kind === "out") {
-    const commands = [`set server ${path} state maint`, shutdownSessions];
+    const commands = [`set server ${path} state maint`];
+    if (closesSessions) commands.push(shutdownSessions);
     return createAction("remove", slot, `out (${label}, ${reason})`, commands, urgent);
   }
   if (live.state === "ready") {
@@ -131,8 +135,7 @@ function planRemoval(pool: PoolPlanInput, slot: ServerSlot, age: Millis): SlotDe
   if (live.state === "drain") return planMaintenance(pool, slot, urgent);
   if (!isIdle(live)) {
     const inFlight = describeInFlight(live);
-    if (target.kind !== "out" || age < shutdownRetryDelay)
-      return { kind: "wait", reason: inFlight };
+    if (!closesSessions || age < shutdownRetryDelay) return { kind: "wait", reason: inFlight };
     const description = `close sessions (${label}, ${inFlight})`;
     return createAction("close-sessions", slot, description, [shutdownSessions]);
   }
