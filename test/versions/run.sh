@@ -8,7 +8,7 @@ cd "$(dirname "$0")/../.."
 . test/versions/releases.sh
 releases=(trixie sid)
 traffic=(
-  samples/samples haproxy/{start,runtime,rollback.gate,adoption,round-robin,server-state}
+  samples/samples haproxy/{start,runtime,rollback.gate,adoption,round-robin,server-state,failed-server}
   balancer/{external-reload,blocked-signals.mock,dns} nginx/{driver,drain}
   services/{service-routes,service-tags.gate} vip/vip
 )
