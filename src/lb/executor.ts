@@ -147,6 +147,7 @@ function createWriteHandlers(
       proxy.perform &&
       (await withTimeout(proxy.perform(steps), proxyTimeout, "runtime update", host)),
     close: createCloser(proxy, host),
+    prepare: async (text) => await proxy.prepareReload?.(text),
     reload: async (desired, text) => {
       const timeout = 2 * reloadTimeout + proxyTimeout;
       await reloads(() => withTimeout(proxy.reload(desired, text), timeout, "reload", host));

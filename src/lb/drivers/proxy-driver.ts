@@ -139,6 +139,12 @@ export interface ProxyDriver {
   closeConnections(server: LiveServer): Promise<CloseResult>;
 
   /**
+   * Waits until the other files that a reload of `text` writes can be written. Drains go on during
+   * this wait, but not during the reload. Never throws.
+   */
+  prepareReload?(text: string): Promise<void>;
+
+  /**
    * Reloads the proxy without dropping connections, and verifies the result from its processes
    * rather than from an exit status.
    *

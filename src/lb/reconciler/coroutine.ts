@@ -13,6 +13,8 @@ export interface BalancerTasks {
   perform(steps: readonly RuntimeStep[]): void;
   /** Closes the connections to a server; see {@link ProxyDriver.closeConnections}. */
   close(server: LiveServer): CloseResult;
+  /** Waits for the disk before a reload; see {@link ProxyDriver.prepareReload}. */
+  prepare(text: string): void;
   /** Reloads the proxy; see {@link ProxyDriver.reload}. */
   reload(desired: DesiredState, text: string): void;
   /** Returns the contents of the config file, or undefined if it does not exist. */
@@ -62,6 +64,7 @@ export const diskWriteTasks: ReadonlySet<keyof BalancerTasks> = new Set([
   "confirm",
   "restore",
   "keep",
+  "prepare",
 ]);
 
 type TaskOutcome = { readonly value: unknown } | { readonly error: unknown };

@@ -220,6 +220,7 @@ export class ReconcileLoop {
     const cancel = this.#shared.host.after(diskStallThreshold, () => {
       this.#ctx.state.dispatch("stall");
       this.#evictDeadServers();
+      this.#shared.onStatusChange();
     });
     return () => {
       cancel();

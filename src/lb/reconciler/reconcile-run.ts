@@ -34,7 +34,13 @@ export interface ReconcilerContext extends BalancerContext {
   /** The driver's methods that do no I/O. `perform` is only tested for presence. */
   readonly proxy: Pick<
     ProxyDriver,
-    "checkTransport" | "listStaticServers" | "perform" | "plan" | "readRouting" | "shape"
+    | "checkTransport"
+    | "listStaticServers"
+    | "perform"
+    | "plan"
+    | "prepareReload"
+    | "readRouting"
+    | "shape"
   >;
 }
 

@@ -7,7 +7,7 @@ import {
   listPossiblyOfflinePools,
 } from "../model/desired-state.js";
 import { formatErrorLine } from "../model/validation.js";
-import type { Coroutine } from "./coroutine.js";
+import { type Coroutine, runBalancerTask } from "./coroutine.js";
 import type { ManagedConfigFile } from "./managed-file.js";
 import type { ReconcileRecorder, ReconcileResult, ReconcilerContext } from "./reconcile-run.js";
 import type { ReloadDelay } from "./reload-throttle.js";
@@ -58,6 +58,7 @@ export class Reloader {
     // Another program may have written the file, in which case it has not been validated yet.
     this.#file.validator.throwIfRejected(text);
     yield* this.#file.validator.validate(text, this.#file.text);
+    if (proxy.prepareReload !== undefined) yield* runBalancerTask("prepare", text);
     if (this.#ctx.state.isObsolete) return undefined;
     run.recordReload(reason);
     host.log.info({ balancer: config.name, reason }, "reloading proxy");

@@ -33,13 +33,14 @@ async function startAgent(name, directory, args = [], { ip = freshIp(), env = {}
   return Object.assign(agent, { cli, readLog, waitForLog });
 }
 
-/** Starts HAProxy and its agent. All that the agent writes is on `disk`. */
-async function startBalancer(disk) {
+/** Starts HAProxy and its agent. By default, all that the agent writes is on `disk`. */
+async function startBalancer(disk, stateFile = `${disk}/servers`) {
   const [ip, run, config] = [freshIp(), tempDir(), join(disk, "haproxy.cfg")];
   writeFileSync(
     config,
-    `global\nmaxconn 200\nstats socket ${run}/admin level admin
+    `global\nmaxconn 200\nserver-state-file ${stateFile}\nstats socket ${run}/admin level admin
     defaults\nmode http\nretries 0\ntimeout connect 5s\ntimeout client 30s\ntimeout server 30s
+    load-server-state-from-file global
     frontend site\nbind ${ip}:8000\ndefault_backend web
     backend web\n# gossipd begin web\n# gossipd end web\n`,
   );
@@ -118,6 +119,19 @@ describe.skipIf(cannotRun)("with its files on a frozen disk", () => {
       await lb.cli("wait", "-name=web2", "-serving");
     });
     await lb.waitForLog("load balancer configuration applied");
+  });
+
+  test("a balancer keeps draining servers while a reload waits for the server state file", async () => {
+    const disk = mountImage();
+    const lb = await startBalancer(tempDir(), `${disk.path}/servers`);
+    const [{ agent }] = await startServers(["web1", "web2"], lb);
+    await disk.whileFrozen(async () => {
+      writeFileSync(lb.config, read(lb.config).replace("client 30s", "client 31s"));
+      await startServer("web3", lb);
+      await expect.poll(() => read(join(lb.config, "../state/status.json"))).toContain("the disk");
+      await agent.cli("drain");
+    });
+    await lb.cli("wait", "-lb-applied");
   });
 
   test("an agent that is stopped while it opens its snapshot leaves gracefully", async () => {

@@ -4,8 +4,9 @@ import {
   ignoreOperatorError,
   runIgnoringOperatorError,
 } from "../../../base/errors.js";
-import type { Instant } from "../../../base/units.js";
+import type { Instant, Millis } from "../../../base/units.js";
 import { listProcessTreeListeners } from "../../../system/listening-sockets.js";
+import { raceTimeout } from "../../../system/timers.js";
 import type { BalancerConfig, HaproxyConfig } from "../../config/config.js";
 import { findPoolConfig } from "../../config/service-pools.js";
 import { CachedFile } from "../../file/disk.js";
@@ -55,6 +56,7 @@ import { HaproxyLaunchWatcher } from "./process/launch-watcher.js";
 import { dropServerStates, listChangedServers } from "./process/leftover-state-file.js";
 import { LoadedConfigTracker } from "./process/loaded-config.js";
 import { prepareAndReload } from "./process/reloader.js";
+import { waitUntilWritable } from "./process/server-state-file.js";
 import { RuntimeExecutor } from "./runtime/executor.js";
 import { FailingServers } from "./runtime/failing-servers.js";
 import { createLineServer, type HaproxyObservation, listSlotUsers } from "./runtime/live-server.js";
@@ -66,6 +68,9 @@ import {
   matchServerLinesToMembers,
 } from "./runtime/pool-layout.js";
 import type { PoolPlanInput } from "./runtime/server-slots.js";
+
+/** Maximum time for which a server state file on a stalled disk delays the next runtime update. */
+const stateFileWait: Millis = 250;
 
 /** Proxy driver for HAProxy, managing one configuration file. */
 export class HaproxyDriver implements ProxyDriver {
@@ -279,7 +284,7 @@ export class HaproxyDriver implements ProxyDriver {
     const failures = await this.#executor.perform(process, steps);
     const changed = listChangedServers(steps.flatMap(({ commands }) => commands));
     for (const path of config ? this.#endpoints.listStateFiles(config) : [])
-      await dropServerStates(path, changed, this.#deps.log);
+      await raceTimeout(stateFileWait, dropServerStates(path, changed, this.#deps.log));
     // A process with an outdated config may reject commands that the new config allows, and the
     // pending reload applies the change anyway.
     if (failures.size === 0 || config === undefined || !this.#loaded.has(process, config)) return;
@@ -296,6 +301,11 @@ export class HaproxyDriver implements ProxyDriver {
     const scope = selectCloseScope(this.#config, this.#running.owners.desired, server);
     const planned = this.#plannedPools.find(({ pool }) => pool === server.pool);
     return await this.#executor.closeConnections(this.#process, server, scope, planned);
+  }
+
+  async prepareReload(text: string): Promise<void> {
+    const stateFile = this.#endpoints.findStateFile(this.#configs.parse(text));
+    if (stateFile !== undefined) await waitUntilWritable(stateFile);
   }
 
   async reload(desired: DesiredState, text: string): Promise<void> {

@@ -2,6 +2,7 @@ import type { Stats } from "node:fs";
 import { normalizeIp } from "../../../../base/cluster/address.js";
 import { getServerKey } from "../../../../base/cluster/pool-handlers.js";
 import {
+  getTemporaryPath,
   nodeFileSystem,
   readFileIfExists,
   renameIntoPlace,
@@ -179,6 +180,13 @@ function computeOverrides(
     case "out":
       return undefined;
   }
+}
+
+/** Waits for the end of a stall of the file's disk. Errors are left to the write that follows. */
+export async function waitUntilWritable(path: string): Promise<void> {
+  const probe = getTemporaryPath(path);
+  await writeNewFile(nodeFileSystem, probe, Buffer.alloc(0), 0o600, undefined).catch(() => {});
+  await nodeFileSystem.rm(probe, { force: true }).catch(() => {});
 }
 
 /**
