@@ -121,10 +121,11 @@ describe.for(["slots", "dynamic", "reload"])("a failed server in %s mode", (mode
   });
 });
 
-testWithHaproxy("redispatches in an old worker without a master socket", async () => {
-  const site = await startSite({ balancer: { mode: "reload", master_socket: undefined } });
+testWithHaproxy("closes all sessions before the reload if there is no master socket", async () => {
+  const balancer = { mode: "reload", master_socket: undefined };
+  const site = await startSite({ balancer, backend: ["timeout connect 1h"] });
   await site.setOthers(site.failed);
-  expect(await site.countLost()).toBe(2);
+  expect(await site.countLost()).toBe(4);
 });
 
 testWithHaproxy("redispatches although a reload adds slots during the delay", async () => {

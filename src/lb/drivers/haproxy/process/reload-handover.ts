@@ -15,10 +15,14 @@ interface ReloadHandover {
  * reload is about to replace, and those that undo this if the reload fails. Once the worker is old,
  * it refuses such commands, but it can still receive requests on the connections that it has.
  * Pools that use the runtime API have already been changed.
+ *
+ * Without a master socket, this is the last chance to close the sessions of a failed server without
+ * privileges, so it is not postponed.
  */
 export function planReloadHandover(
   pools: readonly PoolPlanInput[],
   observed: readonly HaproxyServer[],
+  hasMasterSocket: boolean,
 ): ReloadHandover {
   const reloadPools = pools.filter(({ mode }) => mode === "named");
   const servers = groupBy(listManagedServers(observed, reloadPools), ({ pool }) => pool);
@@ -41,7 +45,7 @@ export function planReloadHandover(
       const member = members.get(getServerKey(server));
       if (isFailover || member?.admission === "out") {
         commands.push(`set server ${path} state maint`);
-        if (mayCloseSessions(pool, member, server))
+        if (!hasMasterSocket || mayCloseSessions(pool, member, server))
           commands.push(`shutdown sessions server ${path}`);
         continue;
       }

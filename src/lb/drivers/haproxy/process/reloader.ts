@@ -97,7 +97,7 @@ export async function prepareAndReload(
   const stateFile = endpoints.findStateFile(next);
   const original = await lstat(stateFile ?? "").catch(() => undefined);
   const unsaved = listBackendsWithoutSavedHealth(next, stateFile).flatMap(listSectionServers);
-  const handover = planReloadHandover(pools, servers);
+  const handover = planReloadHandover(pools, servers, endpoints.master !== undefined);
   try {
     const queries = stateFile === undefined && unsaved.length === 0 ? [] : ["show servers state"];
     const [states = ""] = (await stats?.send(queries).catch(warnOfLostStates)) ?? [];

@@ -85,7 +85,7 @@ test.for([
 ] as const)("before a reload with %j, sends a failed server %j", ([backend, commands]) => {
   const pool = { ...createPool(backend), mode: "named" };
   const servers = [{ ...busy, state: "ready", unusedFor: 0 }, healthy];
-  expect(planReloadHandover([pool], servers)).toEqual({ commands, undo: [] });
+  expect(planReloadHandover([pool], servers, true)).toEqual({ commands, undo: [] });
 });
 
 test.for([
