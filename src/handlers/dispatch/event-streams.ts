@@ -5,7 +5,7 @@ import type { HandlerDeps } from "./script-runner.js";
 
 export type EventSink = (event: SerfEvent) => void;
 
-type EventStreamDeps = Pick<HandlerDeps, "pendingSnapshotWrite" | "schedule">;
+type EventStreamDeps = Pick<HandlerDeps, "ownsProcess" | "pendingSnapshotWrite" | "schedule">;
 
 interface Subscription {
   readonly filters: ReturnType<typeof parseStreamFilters>;
@@ -15,9 +15,10 @@ interface Subscription {
 }
 
 /**
- * Passes events to clients and library listeners, in order. Like a script, a listener gets a user
- * event once the snapshot has its clock. One that ends its process would otherwise get the event
- * again after every restart.
+ * Passes events to clients and library listeners, in order. An embedded agent holds a user event
+ * until the snapshot has its clock, because a listener that ends the process would otherwise get the
+ * event again after every restart. Other agents hold nothing: releasing a burst at once overflows the
+ * buffer of Serf's RPC client.
  */
 export class EventStreams {
   readonly #deps: EventStreamDeps;
@@ -37,7 +38,8 @@ export class EventStreams {
   }
 
   publish(event: SerfEvent): void {
-    const eventClock = event.kind === "user" ? this.#deps.pendingSnapshotWrite?.() : undefined;
+    const { ownsProcess, pendingSnapshotWrite } = this.#deps;
+    const eventClock = event.kind === "user" && !ownsProcess ? pendingSnapshotWrite?.() : undefined;
     for (const subscription of this.#subscriptions) {
       if (!subscription.filters.some((filter) => matchesEventFilter(filter, event))) continue;
       const recorded = this.#barrier.waitFor([eventClock]);

@@ -66,7 +66,7 @@ describe("in the script runner", () => {
   );
 });
 
-test("a subscriber gets a user event after its clock is written, and later events behind it", async () => {
+test("a library listener gets a user event after its clock is written, and later events behind it", async () => {
   const write = createDeferred();
   const { hub } = createTestHub([], { pendingSnapshotWrite: () => write.promise });
   const [all, queries] = [[], []];
@@ -79,4 +79,13 @@ test("a subscriber gets a user event after its clock is written, and later event
   setImmediate(write.resolve);
   await stopped;
   expect(all).toEqual(["user", "query"]);
+});
+
+test("a client of an agent process gets a user event at once", () => {
+  const pendingSnapshotWrite = () => createDeferred().promise;
+  const { hub } = createTestHub([], { ownsProcess: true, pendingSnapshotWrite });
+  const sink = vi.fn();
+  hub.subscribe("*", sink);
+  hub.dispatch(userEvent("deploy"));
+  expect(sink).toHaveBeenCalledOnce();
 });
