@@ -167,14 +167,18 @@ export class BalancerGroup {
 
   /**
    * Reconciles every balancer with `view` once, skipping the warm-up. Resolves when all are in sync
-   * or have failed, or after `timeout`.
+   * or have failed, or after `timeout`. For `willRepeat`, see {@link Balancer.reconcileOnce}.
    */
-  async reconcileOnce(view: MembershipView, timeout: Millis): Promise<readonly OneShotResult[]> {
+  async reconcileOnce(
+    view: MembershipView,
+    timeout: Millis,
+    willRepeat = false,
+  ): Promise<readonly OneShotResult[]> {
     this.#view = view;
     const start = this.#host.now();
     await Promise.all(
       this.#balancers.map(async (balancer) => {
-        await balancer.reconcileOnce(view, start + timeout);
+        await balancer.reconcileOnce(view, start + timeout, willRepeat);
         this.#oneShotDurations.set(balancer, roundMillis(this.#host.now() - start));
       }),
     );

@@ -131,10 +131,11 @@ export class BalancerHost {
   async reconcileOnce(
     report: AgentReport,
     timeout: Millis,
+    willRepeat = false,
   ): ReturnType<BalancerGroup["reconcileOnce"]> {
     const problem = this.#findProblem(report);
     if (problem !== undefined) throw new UntrustedMemberListError(problem);
-    return await this.group.reconcileOnce(toView(report, true), timeout);
+    return await this.group.reconcileOnce(toView(report, true), timeout, willRepeat);
   }
 
   /** See {@link BalancerGroup.preview}. A preview changes nothing, so it accepts any member list. */

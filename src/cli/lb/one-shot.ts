@@ -65,7 +65,7 @@ Some changes cause no event, for example a service that starts late or dies afte
         // An operator who runs the command may have fixed something, so skip any backoff.
         if (!isHandler) await host.runCommand(JSON.stringify({ kind: "apply" }));
         const remaining = Math.max(0, deadline - performance.now());
-        const results = await host.reconcileOnce(report, Math.min(remaining, limit));
+        const results = await host.reconcileOnce(report, Math.min(remaining, limit), isHandler);
         const dueAt = Math.min(...results.map(({ nextDeadline }) => nextDeadline));
         return { results, dueAt, hasFailed: results.some(({ status }) => !status.ok) };
       } finally {

@@ -127,6 +127,8 @@ export interface ProxyPlan {
    * requests in flight`.
    */
   readonly waits: readonly string[];
+  /** Whether every unfinished removal waits for a close that the driver has postponed. */
+  readonly awaitsOnlyPostponedCloses?: boolean | undefined;
   /** Delay after which to check on {@link waits} again. */
   readonly recheckAfter: Millis | undefined;
 }

@@ -190,8 +190,11 @@ export class Balancer {
   /**
    * Resolves when the proxy is in sync with `view`, a reconciliation fails, or `deadline` passes.
    * A paused balancer only observes the proxy.
+   *
+   * If the caller `willRepeat` the sync at {@link nextDeadline}, a postponed close is left to that
+   * sync. An event handler that waited for it would delay the removal of the next server.
    */
-  async reconcileOnce(view: MembershipView, deadline: Instant): Promise<void> {
+  async reconcileOnce(view: MembershipView, deadline: Instant, willRepeat = false): Promise<void> {
     const before = this.#loop.result;
     this.#applyViewNow(view);
     if (this.#loop.isPaused) {
@@ -206,7 +209,8 @@ export class Balancer {
       if (result.kind === "failed") return !isIsolatingChange;
       if (result.kind !== "confirmed") return result.kind === "dry run";
       if (nextTrialAt <= this.#shared.host.now()) return false;
-      return result.waits.length === 0 && this.#isDecided && this.#isApplied;
+      const canFinishLater = willRepeat && result.awaitsOnlyPostponedCloses === true;
+      return (result.waits.length === 0 || canFinishLater) && this.#isDecided && this.#isApplied;
     });
   }
 

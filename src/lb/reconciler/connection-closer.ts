@@ -30,6 +30,8 @@ interface ServerDrain {
   /** When closing the connections was first attempted. */
   firstAttemptAt?: Instant;
   wasClosed: boolean;
+  /** Whether the driver has postponed the last attempt. */
+  isPostponed?: boolean;
   /** The error of the last attempt to close the connections, if it failed. */
   error: string | undefined;
 }
@@ -88,7 +90,8 @@ export class ConnectionCloser {
         waits.push(`${pool}/${name}: cannot close connections: ${drain.error}`);
       delay = Math.min(delay, Math.max(0, this.#dueAt(drain) - now));
     }
-    return { ...plan, waits, recheckAfter: delay };
+    const awaitsOnlyPostponedCloses = [...this.#drains.values()].every((it) => it.isPostponed);
+    return { ...plan, waits, awaitsOnlyPostponedCloses, recheckAfter: delay };
   }
 
   /**
@@ -131,7 +134,8 @@ export class ConnectionCloser {
     } catch (cause) {
       result = { closed: 0, failure: formatErrorLine(cause) };
     }
-    if (result.isPostponed) {
+    drain.isPostponed = result.isPostponed === true;
+    if (drain.isPostponed) {
       drain.nextAttemptAt = host.now() + pollInterval;
       return false;
     }

@@ -293,7 +293,8 @@ export class FileReconciler implements Reconciler {
     if (isComplete) this.#ctx.state.confirm(run.version);
     else this.#ctx.state.dispatch("diverge");
     host.log.debug({ balancer: config.name, version: run.version }, "balancer in sync");
-    return { kind: "confirmed", waits: plan.waits, recheckAfter: plan.recheckAfter };
+    const { awaitsOnlyPostponedCloses, recheckAfter, waits } = plan;
+    return { kind: "confirmed", waits, awaitsOnlyPostponedCloses, recheckAfter };
   }
 
   /**

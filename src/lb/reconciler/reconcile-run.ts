@@ -59,7 +59,10 @@ export type ReconcileResult =
    * The proxy is in sync. {@link waits} lists the operations, such as drains, that are still in
    * progress.
    */
-  | ({ readonly kind: "confirmed" } & Pick<ProxyPlan, "waits" | "recheckAfter">)
+  | ({ readonly kind: "confirmed" } & Pick<
+      ProxyPlan,
+      "waits" | "awaitsOnlyPostponedCloses" | "recheckAfter"
+    >)
   /** A reload is required but throttled, or a reload or a handler is in progress. */
   | ({ readonly kind: "waiting"; readonly action: string } & PostponedReload)
   /** The balancer is in dry-run mode. `action` lists the changes that would be made. */

@@ -127,3 +127,28 @@ test("repeats a failed close as soon as the connections that caused it have ende
   await harness.host.advance(seconds(2));
   expect(attempts).toHaveLength(2);
 });
+
+test.for([true, false])(
+  "a one-shot sync ends before a postponed close only if it will be repeated (%s)",
+  async (willRepeat) => {
+    const { balancer, health, host, members, proxy, unhealthyIps } = await createSyncedBalancer([
+      "web1",
+      "web2",
+      "web3",
+    ]);
+    proxy.closeConnections = async () => ({ closed: 0, isPostponed: true });
+    const plan = proxy.plan.bind(proxy);
+    proxy.plan = (...args) => ({ ...plan(...args), waits: ["1 request in flight"] });
+    proxy.server("web1").inUse = 1;
+    unhealthyIps.add("10.0.0.1");
+    members.set("web1", { ...members.get("web1"), status: "failed" });
+    const view = { self: "lb1", members: [...members.values()], health, joined: true };
+    let hasEnded = false;
+    void balancer.reconcileOnce(view, host.now() + 30_000, willRepeat).then(() => {
+      hasEnded = true;
+    });
+    await host.advance(3_000);
+    expect([hasEnded, proxy.ready]).toEqual([willRepeat, ["web2", "web3"]]);
+    expect(balancer.nextDeadline).toBeLessThan(host.now() + 1_000);
+  },
+);
