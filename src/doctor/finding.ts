@@ -122,6 +122,11 @@ export class FindingCollector {
     return this.all.some(({ result }) => result === "fail" || result === "warn");
   }
 
+  /** Only a failure may skip a later check. A warning would hide it and leave the exit status at 0. */
+  get hasFailures(): boolean {
+    return this.all.some(({ result }) => result === "fail");
+  }
+
   #createAdder(result: DoctorCheckResult) {
     return (
       summary: string,

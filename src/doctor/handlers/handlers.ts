@@ -144,7 +144,7 @@ export function checkHandlerRuns(state: HandlerStatus, now: number): readonly Fi
       ...memberView.unknown.map((name) => `${name} joined`),
       ...memberView.gone.map((name) => `${name} left or failed`),
     ];
-    if (missed.length > 0 && !findings.hasProblems) {
+    if (missed.length > 0 && !findings.hasFailures) {
       findings.warn(`membership changes were not handled successfully: ${missed.join(", ")}`, {
         remedy: rerun,
       });

@@ -59,12 +59,12 @@ export async function checkApplication(
   await checkProgramAndPaths(argv, { path, cwd: state.folder }, prerequisites);
   const runtime = new FindingCollector("application", subject);
   if (state.phase !== "running")
-    return [...prerequisites.all, ...reportExit(state, prerequisites.hasProblems, runtime)];
+    return [...prerequisites.all, ...reportExit(state, prerequisites.hasFailures, runtime)];
   await checkListeningPorts(state, member, runtime);
-  if (!runtime.hasProblems) checkReadiness(state, runtime);
-  // A missing file is only a warning if the application is healthy without it.
+  if (!runtime.hasFailures) checkReadiness(state, runtime);
+  // A missing file is only a warning if the application works without it.
   return [
-    ...(runtime.hasProblems ? prerequisites.all : prerequisites.all.map(downgradeToWarning)),
+    ...(runtime.hasFailures ? prerequisites.all : prerequisites.all.map(downgradeToWarning)),
     ...runtime.all,
     ...checkRecentRestart(state, subject),
   ];
@@ -180,7 +180,7 @@ async function checkListeningPorts(
       await checkAddressFamily(member, port, sockets, findings);
     }
   }
-  if (tag !== undefined && isTagPublished && !findings.hasProblems)
+  if (tag !== undefined && isTagPublished && !findings.hasFailures)
     checkPublishedPort(tag, sockets, wildcard, findings);
 }
 
@@ -305,7 +305,7 @@ function explainPortMismatch(
   return { cause: causes.join("; ") || undefined, remedy };
 }
 
-/** Reports the state of the readiness checks. Called only if no port problem was found. */
+/** Reports the state of the readiness checks. Called only if no port check has failed. */
 function checkReadiness(state: ApplicationStatus, findings: FindingCollector): readonly Finding[] {
   const { checks, complaint: checkError, isReady } = state;
   if (isReady)

@@ -286,5 +286,6 @@ describe("checkHandlerRuns", () => {
     expect(formatProblems(checkHandlerRuns({ ...state, seen }, now))).toContain(
       "web2 joined, old left or failed",
     );
+    expect(formatProblems(checkHandlerRuns({ ...slow, seen }, now))).toContain("web2 joined");
   });
 });

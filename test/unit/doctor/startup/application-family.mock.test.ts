@@ -40,5 +40,33 @@ test.for([
   const findings = await checkApplication(application, createSearchPath(), member);
   expect(summarizeFindings(findings)).toEqual([
     expect.stringContaining(`${result}: listening on port 8080 on IPv4 only`),
+    ...(result === "warn" ? ["ok: running"] : []),
   ]);
 });
+
+test.for([
+  [
+    "a failing check",
+    { isReady: false, complaint: "status 500" },
+    ["fail: running but not ready: status 500"],
+  ],
+  [
+    "a path that it does not need",
+    { command: ["/bin/sleep", "--data-dir", "/nowhere/at/all"] },
+    ["warn: directory does not exist", "ok: running"],
+  ],
+])(
+  "a warning about the family does not change the result for an application with %s",
+  async ([, state, expected]) => {
+    vi.mocked(listLocalIps).mockReturnValue(["fd00::1", "10.0.0.1"]);
+    const member = createMember("web1", { ip: "fd00::1", tags: { port: "8080" } });
+    const findings = await checkApplication(
+      { ...application, ...state },
+      createSearchPath(),
+      member,
+    );
+    expect(summarizeFindings(findings).filter((line) => !/^warn: .*IPv4 only/.test(line))).toEqual(
+      expected,
+    );
+  },
+);
