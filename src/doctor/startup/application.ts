@@ -1,5 +1,6 @@
-import { isIP } from "node:net";
+import { isIP, isIPv6 } from "node:net";
 import { basename } from "node:path";
+import { formatHostPort } from "../../base/cluster/address.js";
 import { pluralize } from "../../base/text/format-text.js";
 import { parseFirstShellCommand } from "../../base/text/shell-words.js";
 import { formatDuration } from "../../base/time/duration.js";
@@ -36,12 +37,19 @@ import {
 import { readTextHead } from "../host/paths.js";
 import { checkProgramAndPaths, findConfigFilesInArguments } from "./agent-start.js";
 
+interface CheckEndpoint {
+  readonly host: string;
+  readonly port: number;
+}
+
 const checkLogsRemedy = "check the application's output with docker logs or kubectl logs";
 
 /** How long after its last exit a restarted application gets a warning. */
 const restartWarningPeriod: Millis = hours(1);
 
 const localConnectTimeout: Millis = seconds(1);
+
+const loopbackHosts: ReadonlySet<string> = new Set(["127.0.0.1", "::1", "localhost"]);
 
 /**
  * Checks why a supervised application is not receiving requests: missing prerequisites, an exit, or
@@ -148,9 +156,11 @@ async function checkListeningPorts(
   const expectPort = (port: number, source: string) =>
     expectedPorts.set(port, [...(expectedPorts.get(port) ?? []), source]);
   for (const check of state.checks) {
-    const port = getLocalCheckPort(check);
-    if (port !== undefined && !state.isReady)
-      expectPort(port, `the readiness check ${formatCheck(check)}`);
+    const endpoint = getCheckEndpoint(check);
+    if (state.isReady || endpoint === undefined || !loopbackHosts.has(endpoint.host)) continue;
+    const source = `the readiness check ${formatCheck(check)}`;
+    expectPort(endpoint.port, source);
+    await checkLoopbackListener(endpoint, source, sockets, findings);
   }
   // An application without any listener is unreachable, wherever the published port leads.
   const isTagPublished = isBehindNat && sockets.length > 0;
@@ -172,7 +182,8 @@ async function checkListeningPorts(
         summary,
         isBehindNat
           ? explainCheckMismatchBehindNat(firstOpenPort, port)
-          : explainPortMismatch(firstOpenPort, port, state),
+          : (explainWrongPortTag(openPorts, port, state) ??
+              explainPortMismatch(firstOpenPort, port, state)),
       );
     } else if (listens === "loopback") {
       reportLoopbackOnly([port], wildcard, findings);
@@ -182,6 +193,35 @@ async function checkListeningPorts(
   }
   if (tag !== undefined && isTagPublished && !findings.hasFailures)
     checkPublishedPort(tag, sockets, wildcard, findings);
+}
+
+/**
+ * Reports a check that connects to loopback although the application listens only on other addresses, as
+ * one does that binds to its host name.
+ */
+async function checkLoopbackListener(
+  endpoint: CheckEndpoint,
+  source: string,
+  sockets: readonly ListeningSocket[],
+  findings: FindingCollector,
+): Promise<void> {
+  const { host, port } = endpoint;
+  const ips = [...new Set(sockets.filter((socket) => socket.port === port).map(({ ip }) => ip))];
+  const [firstIp] = ips;
+  const coversLoopback = ips.some((ip) => loopbackHosts.has(ip) || ip === getWildcardAddress(ip));
+  if (firstIp === undefined || coversLoopback) return;
+  // A sidecar may listen on loopback.
+  if (classifySocketError(await tryConnect(endpoint, localConnectTimeout)) !== "refused") return;
+  const wildcard = [host, ...ips].some(isIPv6) ? "::" : "0.0.0.0";
+  findings.fail(
+    `listening on port ${port} on ${ips.join(", ")} only, but ${source} connects to loopback`,
+    {
+      remedy: [
+        `bind the application to ${wildcard}; if it binds to its host name, as Next.js does, set HOSTNAME=${wildcard}`,
+        `otherwise, use ${formatHostPort(firstIp, port)} in the readiness check`,
+      ],
+    },
+  );
 }
 
 /** Readiness checks use loopback, so they can pass in a family that load balancers do not use. */
@@ -267,6 +307,30 @@ function explainCheckMismatchBehindNat(actual: number, expected: number): Findin
 }
 
 /**
+ * Blames the tag if a readiness check passes on one of the application's ports, because moving the
+ * application would break that check. Returns undefined if there is no such check.
+ */
+function explainWrongPortTag(
+  openPorts: readonly number[],
+  tag: number,
+  { checks, isDegraded, isReady }: ApplicationStatus,
+): FindingDetails | undefined {
+  const passing = isReady || isDegraded ? checks.map(getCheckEndpoint) : [];
+  const port = openPorts.find((open) => passing.some((endpoint) => endpoint?.port === open));
+  if (port === undefined) return undefined;
+  // Some applications serve their health page on a separate port.
+  const condition = openPorts.length > 1 ? `if port ${port} also serves the requests, run: ` : "";
+  return {
+    cause: `a readiness check passes on port ${port}, so the tag is probably wrong`,
+    remedy: [
+      (gossipd) => `${condition}${gossipd("tags")} -set port=${port}`,
+      "correct the tag in the agent's flags, variables or configuration, so that it survives a restart",
+      `if ${tag} is the intended port, make the application listen on it instead, and update the readiness check`,
+    ],
+  };
+}
+
+/**
  * Looks for the origin of a wrong port in the command line and in the configuration files that it
  * names.
  */
@@ -337,8 +401,8 @@ function formatCheck({ kind, target }: ApplicationReadinessCheck): string {
   return kind === "exec" ? "-check-exec" : `-check-${kind} ${target}`;
 }
 
-/** Returns the loopback port that a check connects to, if any. */
-function getLocalCheckPort({ kind, target }: ApplicationReadinessCheck): number | undefined {
-  const match = /^(?:http:\/\/)?(?:127\.0\.0\.1|localhost|\[::1\]|::1):(\d+)(?:\/|$)/.exec(target);
-  return kind === "exec" || match === null ? undefined : Number(match[1]);
+/** Returns the host and port in a check's target, if it has both. */
+function getCheckEndpoint({ kind, target }: ApplicationReadinessCheck): CheckEndpoint | undefined {
+  const [, host, port] = /^(?:https?:\/\/)?\[?([^/\]]+)\]?:(\d+)(?:\/|$)/.exec(target) ?? [];
+  return kind === "exec" || host === undefined ? undefined : { host, port: Number(port) };
 }

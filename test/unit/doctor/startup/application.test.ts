@@ -10,6 +10,7 @@ import {
 } from "../../../../src/doctor/startup/application.js";
 import type { ApplicationStatus } from "../../../../src/observe/agent-setup.js";
 import { parseTestIp } from "../../../support/agent/loopback-member.js";
+import { freshIp } from "../../../support/harness/loopback.js";
 import { closedPort } from "../../../support/system/ports.js";
 import { createSearchPath, formatProblems, summarizeFindings, TestDirectory } from "../helpers.js";
 
@@ -125,6 +126,49 @@ test("reports a port mismatch with the config line or argument that causes it", 
   expect(formatProblems(await runCheck(portInArgs, expectedPort))).toContain(
     `the command line contains "--port ${port}"\nchange ${port} to ${expectedPort} in the command line`,
   );
+});
+
+test.for([
+  ["tcp", "127.0.0.1:PORT", { isReady: true }],
+  ["http", "https://[::1]:PORT/health", { isReady: true }],
+  ["http", "http://web1:PORT/", { isDegraded: true }],
+])(
+  "first suggests correcting the port tag if the %s check %s passes (%j)",
+  async ([kind, target, readiness]) => {
+    const { child, port } = await spawnListener();
+    const checks = [{ kind, target: target.replace("PORT", port) }];
+    const [finding] = await runCheck(
+      { phase: "running", pid: child.pid, checks, ...readiness },
+      closedPort,
+    );
+    expect([finding.result, finding.remedy[0]]).toEqual(["fail", `gossipd tags -set port=${port}`]);
+  },
+);
+
+test("does not assume that the checked port serves requests if the application has another", async () => {
+  const { child, port } = await spawnListener("0.0.0.0", "net.createServer().listen(0);");
+  const state = { phase: "running", pid: child.pid, checks: [tcpCheck(port)], isReady: true };
+  const [{ remedy }] = await runCheck(state, closedPort);
+  expect(remedy[0]).toContain(`if port ${port} also serves the requests`);
+});
+
+test("names the address of an application that a check on loopback cannot reach, unless a sidecar listens there", async () => {
+  const ip = freshIp();
+  const sidecar = createServer((socket) => socket.destroy()).listen(0, "127.0.0.1");
+  onTestFinished(() => void sidecar.close());
+  await once(sidecar, "listening");
+  const { port } = sidecar.address();
+  const { child } = await spawnListener(ip, `net.createServer().listen(${port}, "${ip}");`);
+  const state = { phase: "running", pid: child.pid, checks: [tcpCheck(port)], complaint: "failed" };
+  expect(summarizeFindings(await runCheck(state, port))).toEqual([
+    "fail: running but not ready: failed",
+  ]);
+
+  await once(sidecar.close(), "close");
+  const report = formatProblems(await runCheck(state, port));
+  expect(report).toContain(`listening on port ${port} on ${ip} only`);
+  expect(report).toContain("HOSTNAME=0.0.0.0");
+  expect(report).toContain(`use ${ip}:${port} in the readiness check`);
 });
 
 test("reports an application that listens only on 127.0.0.1 or on no port, also behind NAT", async () => {
