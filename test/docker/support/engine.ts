@@ -54,14 +54,3 @@ export async function run(
 export async function docker(...args: string[]): Promise<string> {
   return (await run("docker", args)).trim();
 }
-
-let composeProgram: Promise<readonly [string, ...string[]]> | undefined;
-
-/** Returns `docker compose` if the plugin is installed, otherwise Debian's `docker-compose`. */
-export function findCompose(): Promise<readonly [string, ...string[]]> {
-  composeProgram ??= docker("compose", "version").then(
-    () => ["docker", "compose"] as const,
-    () => ["docker-compose"] as const,
-  );
-  return composeProgram;
-}

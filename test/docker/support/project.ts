@@ -1,6 +1,7 @@
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { buildTimeout, docker, findCompose, gossipdImage, run } from "./engine.js";
+import { readShellBlock } from "../../support/docs/doc-pages.js";
+import { buildTimeout, docker, gossipdImage, run } from "./engine.js";
 
 const stacksDirectory = fileURLToPath(new URL("../../../docker/", import.meta.url));
 
@@ -31,17 +32,21 @@ export class ComposeProject {
 
   /** Runs `docker compose` for this project and resolves with its stdout. */
   async compose(...args: string[]): Promise<string> {
-    const [program, ...first] = await findCompose();
-    const composeArgs = [...first, "-p", this.name, "-f", this.#file, ...args];
+    const composeArgs = ["compose", "-p", this.name, "-f", this.#file, ...args];
     const timeout = args[0] === "build" ? { timeout: buildTimeout } : {};
-    return await run(program, composeArgs, { cwd: this.directory, env: this.#env, ...timeout });
+    return await run("docker", composeArgs, { cwd: this.directory, env: this.#env, ...timeout });
   }
 
   /** Runs shell commands from the manual, in which `docker compose` acts on this project. */
   async runCommands(commands: string): Promise<string> {
-    const script = commands.replaceAll("docker compose", (await findCompose()).join(" "));
     const env = { ...this.#env, COMPOSE_PROJECT_NAME: this.name, COMPOSE_FILE: this.#file };
-    return await run("sh", ["-ec", `exec </dev/null\n${script}`], { cwd: this.directory, env });
+    return await run("sh", ["-ec", `exec </dev/null\n${commands}`], { cwd: this.directory, env });
+  }
+
+  /** Runs the block of the stack's README that contains `text`, except for building gossipd and `cd`. */
+  async runReadmeBlock(text: string): Promise<string> {
+    const block = readShellBlock(`docker/${basename(this.directory)}/README.md`, text);
+    return await this.runCommands(block.replace(/^(docker build|cd) .*\n/gm, ""));
   }
 
   /** Removes leftovers of an earlier run, then builds and starts the stack. */

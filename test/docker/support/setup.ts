@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { readResults, renderResults } from "../../../bench/docker/results.js";
 import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
-import { baseImages, buildTimeout, docker, findCompose, gossipdImage, run } from "./engine.js";
+import { baseImages, buildTimeout, docker, gossipdImage, run } from "./engine.js";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
 const standInScript = fileURLToPath(new URL("../stand-in.sh", import.meta.url));
@@ -26,8 +26,8 @@ export async function setup(): Promise<() => void> {
     removeTempDir(directory);
   };
   try {
-    const [program, ...first] = await findCompose();
-    await run(program, [...first, "version"]);
+    // Without buildx, Docker would fall back to its legacy builder.
+    for (const plugin of ["compose", "buildx"]) print(`${await docker(plugin, "version")}\n`);
     for (const image of baseImages) await ensureImage(image);
     await timeStep(`build ${gossipdImage}`, () =>
       run("docker", ["build", "--quiet", "-t", gossipdImage, "-f", "docker/Dockerfile", "."], {
