@@ -78,23 +78,28 @@ export function testLab(lab: Lab, stack: string): void {
     });
   });
 
-  test("the containers guide's deploy replaces both web servers without losing requests", async () => {
-    await lab.scale(2);
-    await lab.waitForStatsPage();
-    const old = await lab.runningContainers();
-    load = lab.startLoad();
-    await load.waitForRequests(100);
-    await lab.project.runCommands(readShellBlock("docs/guides/containers.md", "--scale"));
-    const since = performance.now();
-    await load.waitForRequests(100);
-    const report = await load.stop();
-    printMeasurement(formatLoadReport(report));
-    expect(report.losses).toEqual({});
-    const current = (await lab.project.containers("web")).sort();
-    expect(current).toHaveLength(2);
-    expect(current.filter((id) => old.includes(id))).toEqual([]);
-    expect(load.servedBy(since)).toEqual(current);
-  });
+  test.for([0, 1])(
+    "the containers guide's deploy replaces both web servers without losing requests (stopped replicas: %i)",
+    async (stopped) => {
+      await lab.scale(2 + stopped);
+      await lab.waitForStatsPage();
+      const old = await lab.runningContainers();
+      for (const id of old.slice(0, stopped)) await docker("stop", id);
+      await lab.waitForStatsPage();
+      load = lab.startLoad();
+      await load.waitForRequests(100);
+      await lab.project.runCommands(readShellBlock("docs/guides/containers.md", "--scale"));
+      const since = performance.now();
+      await load.waitForRequests(100);
+      const report = await load.stop();
+      printMeasurement(formatLoadReport(report));
+      expect(report.losses).toEqual({});
+      const current = (await lab.project.containers("web")).sort();
+      expect(current).toHaveLength(2);
+      expect(current.filter((id) => old.includes(id))).toEqual([]);
+      expect(load.servedBy(since)).toEqual(current);
+    },
+  );
 
   test("removes a killed web server from the stats page", async () => {
     await lab.scale(3);
