@@ -1,4 +1,4 @@
-import { readFileSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { parseAllDocuments } from "yaml";
 import {
@@ -7,6 +7,7 @@ import {
 } from "../../src/agent/config/environment-layer.js";
 import { parseArguments } from "../../src/cli/argv.js";
 import { commandRegistry } from "../../src/cli/registry.js";
+import { readCodeBlocks } from "../support/docs/doc-pages.js";
 
 const docker = new URL("../../docker/", import.meta.url);
 
@@ -29,6 +30,25 @@ function getPath(value: unknown, ...path: readonly (string | number)[]): unknown
     value,
   );
 }
+
+// Without a limit, HAProxy sizes its tables by the container's open-file limit, which can be a billion.
+describe("HAProxy's connection limit", () => {
+  const configs = ["./", "../handlers/"].flatMap((directory) =>
+    readdirSync(new URL(directory, docker), { recursive: true })
+      .filter((path) => path.endsWith("haproxy.cfg"))
+      .map((path) => directory + path),
+  );
+
+  test.for(configs)("is set in %s", (path) => {
+    expect(readDockerFile(path)).toMatch(/^global\n( .*\n)*? +maxconn \d+/m);
+  });
+
+  test("is set in the tutorial's image", () => {
+    expect(readCodeBlocks("docs/tutorial.md", "dockerfile").join("")).toMatch(
+      /^CMD \["haproxy",.* "-n", "\d+"/m,
+    );
+  });
+});
 
 describe("Kubernetes manifest", () => {
   const documents = parseAllDocuments(readDockerFile("kubernetes/gossipd.yaml"), { strict: true });
