@@ -202,7 +202,12 @@ export class Pool {
         environment: environment.map(([key, value]) => `${key}=${value}`),
         network: composeContext.network,
         memory: service.memory,
-        labels: { ...this.#labels(), "com.docker.compose.oneoff": "False" },
+        labels: {
+          ...this.#labels(),
+          // Compose ignores a container without these labels, even in `down --remove-orphans`.
+          "com.docker.compose.oneoff": "False",
+          "com.docker.compose.config-hash": "autoscale",
+        },
       });
       this.#started += 1;
       this.#logEvent("start", name);
