@@ -193,5 +193,17 @@ jobs:
             registry=$(npm config get registry)
             npm config set "${registry#*:}:_authToken=$NPM_TOKEN"
           fi
-          npm stage publish ./gossipd-*.tgz --provenance --access public
+          # Users of "latest" must get neither a pre-release nor a downgrade.
+          version=${GITHUB_REF_NAME#v}
+          if ! latest=$(npm view gossipd dist-tags.latest 2>view.log); then
+            # The package does not exist before its first release.
+            grep -q E404 view.log || { cat view.log; exit 1; }
+          fi
+          newest=$(printf '%s\n' "${latest%%-*}" "$version" | sort -V | tail -n 1)
+          case $version in
+            *-*) tag=next ;;
+            "$newest") tag=latest ;;
+            *) tag=release-${version%.*} ;;
+          esac
+          npm stage publish ./gossipd-*.tgz --tag "$tag" --provenance --access public
           echo "::notice::The package is staged. To publish it, run npm stage approve with the ID in this job's log."

@@ -40,7 +40,8 @@ export async function buildDeb(runtime: Runtime, directory: string): Promise<str
   writeFile(join(root, "DEBIAN/control"), await renderControl(version, runtime, installedSize));
   await normalizeModes(root);
 
-  const file = join(directory, `gossipd_${version}_${runtime.architecture}.deb`);
+  // The name has no tilde, because GitHub may rename such a file, which would break the checksums.
+  const file = join(directory, `gossipd_${manifest.version}_${runtime.architecture}.deb`);
   // xz would take ten times as long.
   await run("dpkg-deb", ["--root-owner-group", "-Zgzip", "-z6", "--build", root, file]);
   return file;
