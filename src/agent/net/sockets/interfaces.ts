@@ -8,6 +8,7 @@ import {
 } from "../../../base/cluster/ip-ranges.js";
 import { getErrorMessage, OperatorError, runIgnoringOperatorError } from "../../../base/errors.js";
 import type { Bytes } from "../../../base/units.js";
+import { readProcFileSync } from "../../../system/processes.js";
 
 /** An address of this host, with its prefix length. */
 export interface HostSubnet extends IpRange {
@@ -19,16 +20,25 @@ export interface HostSubnet extends IpRange {
 }
 
 /**
- * Returns the addresses of a network interface. Throws {@link OperatorError} if it does not exist.
+ * Returns the addresses of a network interface. Throws {@link OperatorError} if it does not exist
+ * or is not usable.
  */
 export function getInterfaceAddresses(name: string): readonly Bytes[] {
   const addresses = parseInterfaceIps(new Map(Object.entries(readInterfaces())).get(name));
-  if (addresses.length === 0) {
-    throw new OperatorError(
-      `Invalid network interface: route ip+net: no such network interface: '${name}'`,
-    );
-  }
-  return addresses;
+  if (addresses.length > 0) return addresses;
+  const reason = hasInterface(name)
+    ? `'${name}' has no carrier (like a bridge without containers), is down or has no address; bring it up, or replace -iface with -bind ADDRESS`
+    : `route ip+net: no such network interface: '${name}'`;
+  throw new OperatorError(`Invalid network interface: ${reason}`);
+}
+
+/**
+ * Whether Linux has the interface. Unlike Go, Node.js lists only those that are up and have a carrier.
+ * /sys/class/net has more detail, but can belong to another network namespace.
+ */
+function hasInterface(name: string): boolean {
+  const lines = readProcFileSync("self", "net/dev")?.split("\n") ?? [];
+  return lines.some((line) => line.trimStart().startsWith(`${name}:`));
 }
 
 /**

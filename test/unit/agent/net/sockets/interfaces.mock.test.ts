@@ -1,0 +1,22 @@
+import { afterAll, expect, test, vi } from "vitest";
+import { getInterfaceAddresses } from "../../../../../src/agent/net/sockets/interfaces.js";
+
+// Test files share their modules, so the mock needs new copies of them.
+vi.hoisted(() => vi.resetModules());
+afterAll(() => {
+  vi.doUnmock("../../../../../src/system/processes.js");
+  vi.resetModules();
+});
+
+// An interface cannot be created without privileges.
+vi.mock("../../../../../src/system/processes.js", async (importOriginal) => ({
+  ...(await importOriginal()),
+  readProcFileSync: () => "Inter-|   Receive\n face |bytes\n    lo: 100\n idle0: 0\n",
+}));
+
+test.for([
+  ["idle0", /'idle0' has no carrier.*-bind/],
+  ["idle", /no such network interface: 'idle'/],
+])("if only the kernel lists idle0, rejects %s with %s", ([name, error]) => {
+  expect(() => getInterfaceAddresses(name)).toThrow(error);
+});
