@@ -49,7 +49,8 @@ export function judgeMemberCount(
   const criteria = [...tags].map(([key, pattern]) => `tag ${key}=${pattern}`);
   if (name !== "") criteria.unshift(`name ${name}`);
   const ofTotal = isMet && !exactly ? "" : ` of ${expected}`;
-  const noun = expected === 1 || (ofTotal === "" && count === 1) ? "member" : "members";
+  const lastNumber = ofTotal === "" ? count : expected;
+  const noun = lastNumber === 1 ? "member" : "members";
   const filtered = criteria.length === 0 ? "" : ` with ${criteria.join(", ")}`;
   return {
     isMet,

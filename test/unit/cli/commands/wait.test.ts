@@ -38,6 +38,7 @@ describe("wait -members", () => {
     [["-members=2"], 0, "3 members alive\n"],
     [["--members", "3", "--exactly"], 0, "3 of 3 members alive\n"],
     [["-members=2", "-exactly"], 2, "Condition not met: 3 of 2 members alive\n"],
+    [["-tag", "role=web"], 0, "2 members alive with tag role=web\n"],
     [["-members=4"], 2, "Condition not met: 3 of 4 members alive\n"],
     [["-members=2", "-tag", "role=web"], 0, "2 members alive with tag role=web\n"],
     [["-tag", "role=web", "-name=a"], 0, "1 member alive with name a, tag role=web\n"],
