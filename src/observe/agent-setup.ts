@@ -107,4 +107,6 @@ export interface ApplicationStatus {
   readonly isFailing?: true;
   /** One-line error from the latest checks, or null if they passed or have not run yet. */
   readonly complaint: string | null;
+  /** The response status, if that is the reason for {@link complaint}. Undefined for older agents. */
+  readonly httpStatus?: number;
 }
