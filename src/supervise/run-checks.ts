@@ -13,7 +13,13 @@ import { raceTimeout, resolvesWithin } from "../system/timers.js";
 import type { ReadinessCheck } from "./checks.js";
 
 /** The reason why a check failed, or undefined if it passed. */
-export type CheckFailure = string | undefined;
+export type CheckFailure =
+  | {
+      readonly message: string;
+      /** Present if an HTTP check failed because of the response's status. */
+      readonly httpStatus?: number;
+    }
+  | undefined;
 
 /** What is known about one or more checks when they have ended or timed out. */
 export interface CheckResult {
@@ -76,30 +82,37 @@ async function runCheck(
         return { failure: await checkCommand(check.target, timeout, environment) };
     }
   } catch (error) {
-    return { failure: formatSystemError(error) };
+    return { failure: describeError(error) };
   }
 }
 
 async function checkTcp(host: string, port: number, timeout: Millis): Promise<CheckFailure> {
   const failure = await tryConnect({ host, port }, timeout);
-  return failure === undefined ? undefined : `TCP ${host}:${port}: ${formatSystemError(failure)}`;
+  return failure === undefined
+    ? undefined
+    : { message: `TCP ${host}:${port}: ${formatSystemError(failure)}` };
 }
 
 /** Sends a GET request and passes on a 2xx or 3xx status. The request outlives its timeout. */
 async function checkHttp(url: string, timeout: Millis): Promise<CheckResult> {
   const describe = (failure: CheckFailure): CheckFailure =>
-    failure === undefined ? undefined : `GET ${redactUrl(url)}: ${failure}`;
+    failure && { ...failure, message: `GET ${redactUrl(url)}: ${failure.message}` };
   const probe = await startUrlProbe(url, Math.max(timeout, lateResponseLimit), describeStatus);
-  const result = probe.result.catch(formatSystemError).then(describe);
+  const result = probe.result.catch(describeError).then(describe);
   if (await resolvesWithin(timeout, result)) return { failure: await result };
   return {
-    failure: describe(`timed out after ${formatDuration(timeout)}`),
+    failure: describe({ message: `timed out after ${formatDuration(timeout)}` }),
     open: { result, cancel: probe.cancel },
   };
 }
 
 function describeStatus({ statusCode = 0 }: IncomingMessage): CheckFailure {
-  return statusCode >= 200 && statusCode < 400 ? undefined : `status ${statusCode}`;
+  if (statusCode >= 200 && statusCode < 400) return undefined;
+  return { message: `status ${statusCode}`, httpStatus: statusCode };
+}
+
+function describeError(error: unknown): CheckFailure {
+  return { message: formatSystemError(error) };
 }
 
 /**
@@ -127,10 +140,10 @@ async function checkCommand(
     exit === undefined ? `timed out after ${formatDuration(timeout)}` : describeExit(exit);
   if (failure === undefined) return undefined;
   const lastLine = Buffer.from(tail.bytes()).toString().trim().split("\n").at(-1)?.trim();
-  return `${command.slice(0, 100)}: ${lastLine ? `${failure}: ${lastLine}` : failure}`;
+  return { message: `${command.slice(0, 100)}: ${lastLine ? `${failure}: ${lastLine}` : failure}` };
 }
 
-function describeExit({ spawnError: failure, signal, status }: SubprocessExit): CheckFailure {
+function describeExit({ spawnError: failure, signal, status }: SubprocessExit): string | undefined {
   if (failure !== undefined) return formatSystemError(failure);
   if (signal !== null) return `terminated by ${signal}`;
   return status === 0 ? undefined : `exit status ${status}`;

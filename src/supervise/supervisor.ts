@@ -64,7 +64,7 @@ export class Supervisor {
   /** Cancels whatever is scheduled: the checks, a restart or a warning. */
   #cancelTimer: () => void = () => {};
   /** The latest check failure. It is kept so that the same failure is logged only once. */
-  #lastFailure: string | undefined;
+  #lastFailure: CheckFailure;
   #startCount = 0;
   #isStopping = false;
   #lastExit: ApplicationExit | undefined;
@@ -93,6 +93,7 @@ export class Supervisor {
   get state() {
     const isRunning = this.#application !== undefined;
     const next = this.#nextStart;
+    const httpStatus = this.#lastFailure?.httpStatus;
     const idlePhase = next === undefined ? "ended" : "waiting";
     return {
       phase: isRunning ? "running" : idlePhase,
@@ -104,7 +105,8 @@ export class Supervisor {
       isReady: isRunning && this.#readiness === "ready",
       ...(isRunning && this.#readiness === "slow" && { isDegraded: true as const }),
       ...(isRunning && this.#readiness === "failing" && { isFailing: true as const }),
-      complaint: this.#lastFailure ?? null,
+      complaint: this.#lastFailure?.message ?? null,
+      ...(httpStatus !== undefined && { httpStatus }),
     } as const;
   }
 
@@ -172,7 +174,7 @@ export class Supervisor {
   #onCheckResult(readiness: AppReadiness, failure: CheckFailure): void {
     const isDown = readiness === "unready" || readiness === "failing";
     if (readiness !== this.#readiness) this.#logTransition(readiness, failure);
-    else if (isDown && failure !== this.#lastFailure)
+    else if (isDown && failure?.message !== this.#lastFailure?.message)
       this.#host.log.info(describeFailure(failure), "application is not ready yet");
     this.#lastFailure = failure;
     this.#setReadiness(readiness);
@@ -254,9 +256,9 @@ export class Supervisor {
 }
 
 /** Returns the log fields for a failed check. */
-function describeFailure(reason: CheckFailure): { reason: CheckFailure; remedy?: string } {
-  const remedy = findCheckRemedy(reason);
-  return { reason, ...(remedy !== undefined && { remedy }) };
+function describeFailure(failure: CheckFailure): { reason: string | undefined; remedy?: string } {
+  const remedy = findCheckRemedy(failure?.httpStatus);
+  return { reason: failure?.message, ...(remedy !== undefined && { remedy }) };
 }
 
 /**

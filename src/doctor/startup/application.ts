@@ -389,7 +389,8 @@ function checkReadiness(state: ApplicationStatus, findings: FindingCollector): r
   return findings.fail(`running but not ready: ${checkError}`, {
     cause: `the application receives ${traffic} until its readiness checks pass: ${checkList}`,
     remedy:
-      findCheckRemedy(checkError) ?? "check the application's logs, or correct the readiness check",
+      findCheckRemedy(state.httpStatus) ??
+      "check the application's logs, or correct the readiness check",
   });
 }
 

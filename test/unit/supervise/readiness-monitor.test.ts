@@ -7,9 +7,9 @@ afterEach(() => void vi.useRealTimers());
 
 const fast = { latency: 0 };
 const slow = { latency: 1_500 };
-const hung = { latency: 30_000, failure: "timed out after 30s" };
-const refused = { latency: 0, failure: "connection refused" };
-const slowError = { ...slow, failure: "status 503" };
+const hung = { latency: 30_000, failure: { message: "timed out after 30s" } };
+const refused = { latency: 0, failure: { message: "connection refused" } };
+const slowError = { ...slow, failure: { message: "status 503" } };
 
 /**
  * Monitors an application for a minute. `phases` maps times to its behaviour for the checks that start
@@ -31,7 +31,7 @@ async function monitorApplication(phases, overrides = {}) {
       mostRequests = Math.max(mostRequests, requests.add(result).size);
       void result.then(cancel);
       if (await resolvesWithin(config.timeout, result)) return { failure };
-      return { failure: "timed out", open: { result, cancel } };
+      return { failure: { message: "timed out" }, open: { result, cancel } };
     },
     isOutOfService: () => Date.now() >= config.drainedAt,
     onResult: (readiness) => {

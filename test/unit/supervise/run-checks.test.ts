@@ -24,7 +24,7 @@ async function runCheck(
   const environment = { ...process.env, GIVEN: "given" };
   const { failure, open } = await runReadinessChecks([check], timeout, environment);
   open?.cancel();
-  return failure;
+  return failure?.message;
 }
 
 describe("exec checks", () => {
@@ -130,7 +130,7 @@ describe("TCP and HTTP checks", () => {
       { kind: "exec", target: "exit 2" },
     ];
     expect(await runReadinessChecks(checks, defaultTimeout, process.env)).toEqual({
-      failure: "exit 1: exit status 1",
+      failure: { message: "exit 1: exit status 1" },
     });
   });
 });
@@ -144,13 +144,13 @@ describe("an HTTP check that times out", () => {
     const response = once(server, "request").then(([, it]) => it);
     const target = `http://127.0.0.1:${server.address().port}/`;
     const result = await runReadinessChecks([{ kind: "http", target }, ...others], 20, process.env);
-    expect(result.failure).toBe(`GET ${target}: timed out after 20ms`);
+    expect(result.failure.message).toBe(`GET ${target}: timed out after 20ms`);
     return { open: result.open, response };
   }
 
   test.for([
     [200, undefined],
-    [503, expect.stringContaining("status 503")],
+    [503, { message: expect.stringContaining("status 503"), httpStatus: 503 }],
   ])("stays open and reports a late %i", async ([status, failure]) => {
     const { open, response } = await timeOut();
     (await response).writeHead(status).end();
@@ -162,7 +162,7 @@ describe("an HTTP check that times out", () => {
     const closed = once(await response, "close");
     open.cancel();
     await closed;
-    expect(await open.result).not.toContain("timed out");
+    expect((await open.result).message).not.toContain("timed out");
   });
 
   test("does not stay open beside an exec check that has timed out", async () => {

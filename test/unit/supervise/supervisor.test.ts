@@ -53,6 +53,7 @@ class Harness {
   readonly supervisor: Supervisor;
   /** The result of the next checks. Undefined means that they pass. */
   checkFailure: string | undefined | Promise<undefined>;
+  httpStatus: number | undefined;
   checks = 0;
   isStartable = true;
   #now = 0;
@@ -89,7 +90,8 @@ class Harness {
         },
         check: async () => {
           this.checks += 1;
-          return { failure: await this.checkFailure };
+          const message = await this.checkFailure;
+          return { failure: message && { message, httpStatus: this.httpStatus } };
         },
         isOutOfService: () => false,
         onReadinessChange: (readiness) => record(readiness === "unready" ? "starting" : readiness),
@@ -141,6 +143,7 @@ test("the supervisor's status includes the application's phase, last exit and ne
   const running = { phase: "running", pid: 7, restarts: 0, lastEnd: null, nextStart: null };
   const { checkFailure } = harness;
   expect(harness.supervisor.state).toEqual({ ...running, isReady: false, complaint: checkFailure });
+  await harness.advance(500);
   await harness.exit(failed);
   await harness.advance(40);
   const waiting = { phase: "waiting", pid: null, lastEnd: "exit status 1", nextStart: 60 };
@@ -156,9 +159,10 @@ test.for([
   [503, false],
 ])("after a check gets status %i, advises on rate limits: %s", async ([status, hasAdvice]) => {
   const harness = await new Harness("no", { hasChecks: true }).start();
-  harness.checkFailure = `GET http://127.0.0.1:429/: status ${status}`;
+  harness.checkFailure = "rejected";
+  harness.httpStatus = status;
   await harness.advance(10_000);
-  expect(harness.supervisor.state.isReady).toBe(false);
+  expect(harness.supervisor.state).toMatchObject({ isReady: false, httpStatus: status });
   const warning = harness.log.lines.find(({ message }) => message.includes("no longer ready"));
   expect(JSON.stringify(warning).includes("exempt the checked path")).toBe(hasAdvice);
 });

@@ -274,7 +274,7 @@ test.for([
 
 test("advises exempting the checked path from a rate limit if the check gets a 429", async () => {
   const complaint = "GET http://127.0.0.1:8080/: status 429";
-  const findings = await runCheck({ phase: "running", complaint });
+  const findings = await runCheck({ phase: "running", complaint, httpStatus: 429 });
   expect(findings).toMatchObject([{ result: "fail" }]);
   expect(formatProblems(findings)).toContain("exempt the checked path");
 });
