@@ -1,7 +1,7 @@
 // The contract between the two halves of `-handler-pool`. The load balancer decides which servers
 // are in rotation, and the event handlers apply that decision.
 
-import type { Instant } from "../units.js";
+import type { Instant, Millis } from "../units.js";
 
 /** The name of the balancer that runs the handler pool. */
 export const handlerBalancerName = "handlers";
@@ -61,6 +61,7 @@ export interface PoolRunResult {
   /** One line that names the script and its event. */
   readonly summary: string;
   readonly isOk: boolean;
+  readonly duration: Millis;
   readonly background?: BackgroundWork | undefined;
 }
 

@@ -1,6 +1,6 @@
 import type { PoolRunResult } from "../../base/cluster/pool-handlers.js";
 import { InvariantError } from "../../base/errors.js";
-import type { Millis } from "../../base/units.js";
+import type { Instant, Millis } from "../../base/units.js";
 import type { HandlerPoolProxy } from "../drivers/handlers/handler-pool-proxy.js";
 import { planReload } from "../drivers/shared/loaded-servers.js";
 import type { DesiredState } from "../model/desired-state.js";
@@ -38,6 +38,8 @@ export class PoolReconciler implements Reconciler {
   readonly #mutex = new Mutex();
   #target: DesiredState | undefined;
   #unreportedRuns: readonly string[] = [];
+  /** From the first start to the last end of the unreported runs, which can overlap. */
+  #unreportedSpan: { readonly start: Instant; readonly end: Instant } | undefined;
 
   constructor(ctx: BalancerContext, proxy: HandlerPoolProxy) {
     this.#ctx = ctx;
@@ -115,7 +117,10 @@ export class PoolReconciler implements Reconciler {
     const recheckFailureAfter =
       recheckAfter ?? (this.#unreportedRuns.length > 0 ? reloadCheckDelay : undefined);
     run.recordHandlerRuns(this.#unreportedRuns);
+    if (this.#unreportedSpan)
+      run.handlerDuration = this.#unreportedSpan.end - this.#unreportedSpan.start;
     this.#unreportedRuns = [];
+    this.#unreportedSpan = undefined;
     if (reason !== undefined)
       return { kind: "failed", reason, retryAt, recheckAfter: recheckFailureAfter };
     if (run.hasChanges) counters.changes += 1;
@@ -149,6 +154,9 @@ export class PoolReconciler implements Reconciler {
     counters[run.isOk ? "reloads" : "reloadFailures"] += 1;
     if (!run.isOk) counters.failures += 1;
     this.#unreportedRuns = [...this.#unreportedRuns, run.summary].slice(-maxUnreportedRuns);
+    const end = this.#ctx.host.now();
+    const start = Math.min(end - run.duration, this.#unreportedSpan?.start ?? end);
+    this.#unreportedSpan = { start, end };
   }
 
   #setTarget(): void {

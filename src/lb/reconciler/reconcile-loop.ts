@@ -173,7 +173,7 @@ export class ReconcileLoop {
       this.#driftCheckAt = now + config.watchInterval;
       this.#recheckAt = this.#nextRecheck(result);
       this.result = result;
-      this.#onRunEnd(run, result, roundMillis(now - startedAt));
+      this.#onRunEnd(run, result, roundMillis(now - startedAt + run.handlerDuration));
     };
     this.#start("reconcile", this.reconciler.reconcile(run), finish, execute);
   }

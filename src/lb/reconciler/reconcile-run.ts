@@ -96,6 +96,8 @@ export class ReconcileRecorder {
   /** The most disruptive method that was used to update the proxy. */
   updateMethod: ReconcileSummary["way"] = "none";
   rollback: string | undefined;
+  /** Time spent in the handler pool's scripts, which run before the reconciliation that reports them. */
+  handlerDuration: Millis = 0;
 
   constructor(cause: string, version: string) {
     this.cause = cause;

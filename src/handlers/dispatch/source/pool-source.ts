@@ -316,7 +316,7 @@ export class PoolSource implements PoolHandlers, Source {
         controller.onChange();
       });
       const summary = `ran ${getPublicName(this.#ctx, handler.script)} for ${kind}`;
-      observer.onEnd({ summary, isOk, background });
+      observer.onEnd({ summary, isOk, background, duration: this.#ctx.now() - startedAt });
     };
   }
 

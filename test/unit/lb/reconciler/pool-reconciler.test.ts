@@ -39,9 +39,9 @@ function startPool(selector = "role", saved?: readonly object[]) {
     await host.advance(lb.settleLimit);
     return balancer.status();
   };
-  const reportRun = () => {
+  const reportRun = (duration = 0) => {
     const [controller] = attach.mock.lastCall;
-    controller.onRunStart([]).onEnd({ summary: "ran update.sh", isOk: true });
+    controller.onRunStart([]).onEnd({ summary: "ran update.sh", isOk: true, duration });
   };
   const reportProgress = (change) => {
     progress = { ...progress, ...change };
@@ -102,6 +102,20 @@ test("shows an empty pool as in sync only after a script has run, and keeps the 
   expect(format(status)).not.toContain("live for");
   reportRun();
   expect(format(await setMembers(members))).toMatch(/^handlers \(handlers\): in sync/m);
+});
+
+test("includes the scripts in the duration of a change, and counts overlapping runs once", async () => {
+  const { host, log, proxy, reportRun, setMembers } = startPool();
+  // Virtual time would pass while a real observation reads /proc.
+  vi.spyOn(proxy, "observe").mockResolvedValue({ process: "", servers: [], oldWorkers: 0 });
+  await setMembers([createMember("web1", { tags: { role: "web" } })]);
+  for (const durations of [[1_000, 3_000, 2_000], [1_000]]) {
+    await host.advance(10_000);
+    for (const duration of durations) reportRun(duration);
+    await setMembers([createMember("web1", { tags: { role: "web" } })]);
+  }
+  const changes = log.lines.filter(({ message }) => message === "balancer applied a change");
+  expect(changes.map(({ fields }) => fields.durationMillis)).toEqual([3_000, 1_000]);
 });
 
 test("does not confirm a version if the handlers get more work while the proxy is observed", async () => {
