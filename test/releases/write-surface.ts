@@ -5,6 +5,7 @@ import { findCoverageGaps } from "./json/coverage.js";
 import { deriveJsonSurface } from "./json/derive.js";
 import { withAgent } from "./live/agent.js";
 import { observeSurface } from "./live/observe.js";
+import { listShippedPaths } from "./shipped-paths.js";
 
 const [root = "", baseline = ""] = process.argv.slice(2);
 const observed = await withAgent(root, observeSurface);
@@ -14,3 +15,4 @@ if (gaps.length > 0)
   throw new Error(`the release's JSON is not fully covered:\n${gaps.join("\n")}`);
 extendBaseline(join(baseline, "surface.txt"), observed);
 extendBaseline(join(baseline, "json.txt"), json.lines);
+extendBaseline(join(baseline, "paths.txt"), listShippedPaths(root));

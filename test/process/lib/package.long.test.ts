@@ -5,6 +5,7 @@ import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import manifest from "../../../package.json" with { type: "json" };
 import { optionsByName } from "../../../src/lib/embedded.js";
+import { findLostLines } from "../../releases/baseline.js";
 import { readCodeBlocks } from "../../support/docs/doc-pages.js";
 import { createTempDir, removeTempDir } from "../../support/harness/temp-dir.js";
 
@@ -51,6 +52,10 @@ test("the package contains only bundles, type declarations, handlers, docs and l
       "docker/monitoring/alerts.yml",
     ]),
   );
+});
+
+test("the package still has every stable path that a release has shipped", () => {
+  expect(findLostLines(join(root, "test/fixtures/baseline/paths.txt"), files)).toEqual([]);
 });
 
 /**
