@@ -36,7 +36,10 @@ test("stateless-ha serves at its virtual IP", options, async () => {
 
 /** Starts a stack that is removed after the test, and returns the output of the README's commands. */
 async function start(project: ComposeProject): Promise<string> {
-  onTestFinished(() => project.down());
+  onTestFinished(async ({ task }) => {
+    if (task.result?.state === "fail") process.stderr.write(await project.logs(20));
+    await project.down();
+  });
   await project.down();
   // An uncached build can take longer than a block of commands may.
   await project.compose("build", "--quiet");

@@ -1,7 +1,7 @@
 import { timeUntil } from "../../support/harness/waiting.js";
 import { browserClients, LoadGenerator } from "../../traffic/support/load-client.js";
 import { docker } from "../support/engine.js";
-import { ComposeProject } from "../support/project.js";
+import { ComposeProject, replicaFilter } from "../support/project.js";
 
 export interface LabOptions {
   /** Name of the Compose file. */
@@ -66,6 +66,7 @@ export class Lab {
       ...["ps", "--format", "{{.ID}}"],
       ...["--filter", `label=com.docker.compose.project=${this.project.name}`],
       ...["--filter", "label=com.docker.compose.service=web"],
+      ...["--filter", replicaFilter],
     );
     return lines
       .split("\n")

@@ -5,6 +5,12 @@ import { buildTimeout, docker, gossipdImage, run } from "./engine.js";
 
 const stacksDirectory = fileURLToPath(new URL("../../../docker/", import.meta.url));
 
+/**
+ * Selects the replicas of services. Compose also puts the project and service labels on the images that
+ * it builds, so a container that `docker run` starts from one has them too.
+ */
+export const replicaFilter = "label=com.docker.compose.oneoff=False";
+
 export interface ProjectOptions {
   /** Name of the directory under docker/. */
   readonly stack: string;
@@ -69,6 +75,7 @@ export class ComposeProject {
     const filters = [
       `label=com.docker.compose.project=${this.name}`,
       `label=com.docker.compose.service=${service}`,
+      replicaFilter,
     ];
     const lines = await docker(
       ...["ps", "-a", "--format", format],
