@@ -1,14 +1,24 @@
 import {
+  closeSync,
+  fchmod,
+  fchown,
+  fstatSync,
+  fsync,
   lstatSync,
+  open,
+  openSync,
   readdirSync,
   readlinkSync,
   realpathSync,
   type Stats,
+  statSync,
   unlinkSync,
+  writeFile,
 } from "node:fs";
-import { open, rename, rm, stat } from "node:fs/promises";
+import { rename, rm } from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
-import { getErrnoCode, ignoreMissingFile } from "../base/system-errors.js";
+import { promisify } from "node:util";
+import { getErrnoCode } from "../base/system-errors.js";
 import { trySyscall } from "./paths.js";
 import { requiresInPlaceWrite, writeFileInPlace } from "./write-in-place.js";
 import { withWriteSlot } from "./write-slots.js";
@@ -23,6 +33,9 @@ export type FileModePolicy = "owner" | "as before";
  * Atomically replaces a file, following symlinks and preserving its owner. After a crash or a full
  * disk, the file has either the old or the new content. Calls for one file must not overlap. Rejects
  * with system errors unchanged.
+ *
+ * Only the calls that write go through the thread pool, and only if they are needed. On a starved host,
+ * each round trip waits for a time slice, and a key query must be answered before its deadline.
  */
 export async function replaceFile(
   path: string,
@@ -30,7 +43,7 @@ export async function replaceFile(
   permissions: FileModePolicy,
 ): Promise<void> {
   const target = resolveTarget(path);
-  const existing = await stat(target).catch(ignoreMissingFile);
+  const existing = statSync(target, { throwIfNoEntry: false });
   const mode = permissions === "owner" || existing === undefined ? 0o600 : existing.mode & 0o777;
   try {
     await withWriteSlot(target, () => writeAndRename(target, text, mode, existing));
@@ -39,23 +52,9 @@ export async function replaceFile(
     await writeFileInPlace(target, Buffer.from(text));
     return;
   }
-  await syncDirectory({ open }, dirname(target));
-}
-
-/**
- * Fsyncs a directory so that a rename survives a crash. This is best effort, because some systems
- * cannot open or sync directories.
- */
-export async function syncDirectory(
-  disk: { readonly open: typeof open },
-  path: string,
-): Promise<void> {
-  try {
-    const handle = await disk.open(path, "r");
-    await withWriteSlot(`${path}/.`, () => handle.sync().finally(() => handle.close()));
-  } catch (error) {
-    if (getErrnoCode(error) === undefined) throw error;
-  }
+  // Sync the directory to make the rename durable. This is best effort, because not all file
+  // systems support it.
+  await withWriteSlot(target, () => syncParentDirectory(target)).catch(() => {});
 }
 
 /**
@@ -93,21 +92,30 @@ async function writeAndRename(
 ): Promise<void> {
   const tempPath = `${path}.${process.pid}.tmp`;
   try {
-    await rm(tempPath, { force: true });
-    const file = await open(tempPath, "wx", 0o600);
+    if (lstatSync(tempPath, { throwIfNoEntry: false })) await rm(tempPath, { force: true });
+    const fd = await promisify(open)(tempPath, "wx", 0o600);
     try {
-      await file.writeFile(text);
-      const created = await file.stat();
-      if (owner !== undefined && (owner.uid !== created.uid || owner.gid !== created.gid))
-        await file.chown(owner.uid, owner.gid);
-      await file.chmod(mode);
-      await file.sync();
+      await promisify(writeFile)(fd, text);
+      await setAttributes(fd, mode, owner);
+      await promisify(fsync)(fd);
     } finally {
-      await file.close();
+      closeSync(fd);
     }
     await rename(tempPath, path);
   } catch (error) {
     await rm(tempPath, { force: true });
     throw error;
   }
+}
+
+async function setAttributes(fd: number, mode: number, owner: Stats | undefined): Promise<void> {
+  const current = fstatSync(fd);
+  if (owner !== undefined && (owner.uid !== current.uid || owner.gid !== current.gid))
+    await promisify(fchown)(fd, owner.uid, owner.gid);
+  if ((current.mode & 0o777) !== mode) await promisify(fchmod)(fd, mode);
+}
+
+async function syncParentDirectory(path: string): Promise<void> {
+  const fd = openSync(dirname(path), "r");
+  await promisify(fsync)(fd).finally(() => closeSync(fd));
 }

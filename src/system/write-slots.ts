@@ -87,6 +87,6 @@ async function findDevice(directory: string): Promise<DeviceId | "memory"> {
 }
 
 async function readDevice(directory: string): Promise<DeviceId | "memory"> {
-  const { type } = await statfs(directory);
-  return type === tmpfsMagic ? "memory" : (await stat(directory)).dev;
+  const [{ type }, { dev }] = await Promise.all([statfs(directory), stat(directory)]);
+  return type === tmpfsMagic ? "memory" : dev;
 }

@@ -4,7 +4,6 @@ import { isDeepStrictEqual } from "node:util";
 import { assert, OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { getErrnoCode, ignoreMissingFile } from "../../base/system-errors.js";
-import { syncDirectory } from "../../system/replace-file.js";
 import {
   decodeFileLossless,
   encodeFileText,
@@ -21,6 +20,7 @@ import {
   nodeFileSystem,
   readFileIfExists,
   resolveSymlinks,
+  syncDirectory,
   toFileSystemError,
   writeNewFile,
   writePrivateFile,

@@ -9,7 +9,6 @@ import {
   ignoreMissingFile,
   isUnwritableError,
 } from "../../base/system-errors.js";
-import { syncDirectory } from "../../system/replace-file.js";
 import { decodeFileLossless } from "../../system/text-encoding.js";
 import { withWriteSlot } from "../../system/write-slots.js";
 
@@ -164,6 +163,19 @@ export async function renameIntoPlace(
  */
 export function getTemporaryPath(path: string): string {
   return resolve(dirname(path), `.${basename(path)}.tmp`);
+}
+
+/**
+ * Fsyncs a directory so that a rename survives a crash. This is best effort, because some systems
+ * cannot open or sync directories.
+ */
+export async function syncDirectory(disk: FileSystemOps, path: string): Promise<void> {
+  try {
+    const handle = await disk.open(path, "r");
+    await withWriteSlot(`${path}/.`, () => handle.sync().finally(() => handle.close()));
+  } catch (error) {
+    if (getErrnoCode(error) === undefined) throw error;
+  }
 }
 
 /** The contents and modification time of a file at the time it was read. */

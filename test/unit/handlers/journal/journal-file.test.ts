@@ -129,8 +129,10 @@ test.for([
   async ({ expected, isDiskFull }) => {
     const path = join(tempDir(), "journal");
     let content = "head\n";
-    const opened = replaceBuiltin(fs, "open", fs.open);
-    const closed = replaceBuiltin(fs, "close", fs.close);
+    const spyOn = (name) => [name, `${name}Sync`].map((each) => replaceBuiltin(fs, each, fs[each]));
+    const countCalls = (spies) => spies.flatMap(({ mock }) => mock.calls).length;
+    const opened = spyOn("open");
+    const closed = spyOn("close");
     const file = await openJournal({
       path,
       log: createRecordingLog(),
@@ -141,7 +143,7 @@ test.for([
     content = "from memory\n";
     await append(file, "line\n");
     await file.close();
-    expect(closed).toHaveBeenCalledTimes(opened.mock.calls.length);
+    expect(countCalls(closed)).toBe(countCalls(opened));
     expect(readFileSync(path, "utf8")).toBe(expected);
   },
 );
