@@ -284,6 +284,28 @@ export const deliveryScenarios: readonly Scenario[] = [
     serf: ["join b", "update b"],
   },
   {
+    title: "a balancer handles a leave and the next query once in a cluster of 20",
+    hosts: 20,
+    isSlow: true,
+    extensions: ["Direct drain queries"],
+    async run(lab) {
+      const drained = JSON.stringify({ balancer: "web", node: "t", state: "out", inUse: 0 });
+      const handlers = [
+        `member-leave,query:load=${recorder}`,
+        `query:lb-drained=echo '${drained}'`,
+      ];
+      await lab.start("a", { args: ["-tag=balancer=web"], handlers });
+      for (const name of "bcdefghijklmnopqrst") await lab.join(name, { handlers: [] });
+      await lab.cli("t", "leave");
+      await lab.waitForEvents("a", "leave t");
+      // This member has not seen the drain's queries, so its query can have their Lamport time.
+      await lab.cli("s", "query", "load", "now");
+      await lab.waitForEvents("a", "query now");
+      return lab.events("a");
+    },
+    serf: ["leave t", "query now"],
+  },
+  {
     title: "a member that failed long ago restarts with its first incarnation, and rejoins",
     hosts: 3,
     isSlow: true,
