@@ -64,7 +64,8 @@ export function leaveCluster(
   done: () => void,
   kind: LeaveKind,
 ): void {
-  const { config, log, memberEvents, localState, recorder, swim, timers, userEvents } = ctx;
+  const { config, log, memberEvents, localState, queries, recorder, swim, timers, userEvents } =
+    ctx;
   if (localState.state === "leaving") throw new OperatorError("Leave already in progress");
   if (localState.state === "left") {
     done();
@@ -72,6 +73,7 @@ export function leaveCluster(
   }
   localState.state = "leaving";
   recorder?.recordLeave(kind);
+  queries.gossipDirectLtime(now);
   const finish = (finishedAt: Instant): void => {
     localState.state = "left";
     userEvents.coalescer.flush(finishedAt);

@@ -15,6 +15,9 @@ import { encodeQueryReply, type QueryReplyDeps, sendQueryResponse } from "./quer
 /** Prefix of Serf's internal queries, which are never delivered to handlers. */
 const internalPrefix = "_serf_";
 
+/** The internal query that has no effect. */
+export const pingQueryName = `${internalPrefix}ping`;
+
 /**
  * Maximum number of concurrent address verifications. Further conflict queries are answered from
  * the member list.
@@ -31,7 +34,7 @@ export function isInternalQuery(name: string): boolean {
  */
 export function validateUserQuery({ name, payload }: Pick<QueryMessage, "name" | "payload">): void {
   if (!isInternalQuery(name)) return;
-  const isPing = name === `${internalPrefix}ping`;
+  const isPing = name === pingQueryName;
   // Serf 0.9.4 treats an empty payload as no payload.
   if (isPing && (payload === undefined || payload.length === 0)) return;
   throw new OperatorError(`Queries cannot contain the '${internalPrefix}' prefix`);

@@ -2,6 +2,7 @@ import { OperatorError } from "../../base/errors.js";
 import { randomIntBelow } from "../../base/random.js";
 import type { Bytes, Instant, Millis } from "../../base/units.js";
 import { computeQueryTimeout } from "../../swim/scaling.js";
+import { emptyBytes } from "../../wire/bytes.js";
 import { encodeQueryFilter, encodeSerfMessage } from "../../wire/serf-codec.js";
 import {
   type LamportTime,
@@ -14,6 +15,7 @@ import type { SerfBaseContext } from "../base-context.js";
 import type { BroadcastQueues } from "../broadcast-queues.js";
 import { nextLamportTime } from "../lamport-clock.js";
 import { checkBroadcastSize } from "../packet-size.js";
+import { pingQueryName } from "./internal-queries.js";
 import type { QueryInbox } from "./query-inbox.js";
 
 type QueryDeps = SerfBaseContext & {
@@ -201,6 +203,26 @@ export class QueryManager {
       if (isAck) collector.listener.handleAck?.(now, from);
       else collector.listener.handleResponse(now, from, Uint8Array.from(reply.payload ?? []));
     }
+  }
+
+  /**
+   * Moves the query clock of all members past our direct queries, unless a gossiped query has already
+   * done so. Serf records the time of a direct query in its snapshot, and after a restart it would
+   * ignore the next query of a member that still uses that time.
+   *
+   * The ping matches no peer. Its id is fixed, so the pings of members that leave together are
+   * duplicates, and each peer rebroadcasts only one for each Lamport time.
+   */
+  gossipDirectLtime(now: Instant): void {
+    const { clocks, config } = this.#ctx;
+    const ltime = this.#lastDirectLtime;
+    if (ltime < clocks.query.time) return;
+    const params = {
+      ...createDefaultQueryParams(pingQueryName, emptyBytes),
+      filterNodes: [config.name],
+    };
+    const ping = { ...this.#createMessage(params), ltime, id: 0 };
+    this.#send(now, ping, encodeSerfMessage(ping));
   }
 
   #send(now: Instant, message: QueryMessage, encoded: Bytes, direct?: DirectDelivery): void {

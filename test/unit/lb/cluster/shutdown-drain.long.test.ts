@@ -8,6 +8,9 @@ test.for(seeds)("confirms the drains of 100 of 200 members within 3 s (seed %i)"
   const outcomes = await site.shutDown(site.servers.slice(0, 100));
   expect(outcomes.filter(({ isConfirmed, took }) => isConfirmed && took < 3_000)).toHaveLength(100);
   expect(site.bystander.serf.counters.queries).toBe(0);
+  site.world.run(15_000);
+  // The pings of the 100 leaves are duplicates of each other.
+  expect(site.bystander.serf.counters.queries).toBe(1);
 });
 
 test.for(seeds)("confirms them despite losing one packet in 20 (seed %i)", async (seed) => {

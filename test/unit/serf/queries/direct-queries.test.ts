@@ -42,6 +42,26 @@ describe("sending a direct query", () => {
   });
 
   test.for([
+    { history: "no query", gossiped: [], times: [] },
+    { history: "a direct query", gossiped: [false], times: [1] },
+    { history: "a direct and a gossiped query", gossiped: [false, true], times: [] },
+  ])("after $history, a leave gossips pings at the times $times", ({ gossiped, times }) => {
+    const local = startSender();
+    for (const isAlsoGossiped of gossiped)
+      startRecordedQuery(local.cluster, local.node, {
+        ...params,
+        direct: { ...direct, isAlsoGossiped },
+      });
+    local.serf.leave(local.cluster.now, () => {});
+    local.run(1_000);
+    const pings = local
+      .takeSerfSent()
+      .map(({ message }) => message as QueryMessage)
+      .filter(({ name }) => name === "_serf_ping");
+    expect(new Set(pings.map(({ ltime }) => ltime))).toEqual(new Set(times));
+  });
+
+  test.for([
     { reason: "does not fit beside the tags", overrides: { payload: new Uint8Array(850) } },
     {
       reason: "has too many recipients",
