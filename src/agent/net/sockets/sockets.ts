@@ -1,4 +1,4 @@
-import { createSocket, type Socket, type SocketOptions } from "node:dgram";
+import { createSocket, type RemoteInfo, type Socket, type SocketOptions } from "node:dgram";
 import { once } from "node:events";
 import type { Address } from "../../../base/cluster/address.js";
 import type { StructuredLogger } from "../../../base/log.js";
@@ -88,6 +88,11 @@ export async function bindUdp(host: string, port: number, options: Partial<Socke
 /** Requested receive buffer size, large enough to absorb gossip bursts. The OS may grant less. */
 const receiveBufferBytes = 2 * 1_048_576;
 
+/** Maximum number of datagrams that are held during start-up. Further ones are dropped. */
+const maxEarlyDatagrams = 128;
+
+type DatagramListener = (payload: Bytes, sender: RemoteInfo) => void;
+
 /**
  * The UDP gossip socket. One socket both sends and receives, because peers reply to the source
  * address.
@@ -97,11 +102,14 @@ export class UdpSocket {
   readonly #socket: Socket;
   readonly #ipCache: IpStringCache;
   readonly #log: StructuredLogger;
+  /** The datagrams that wait for {@link start}. */
+  readonly #early: Parameters<DatagramListener>[] = [];
 
   private constructor(socket: Socket, ipCache: IpStringCache, log: StructuredLogger) {
     this.#socket = socket;
     this.#ipCache = ipCache;
     this.#log = log;
+    socket.on("message", this.#hold);
     socket.on("error", (error) => this.#recordError(error, "UDP socket error"));
   }
 
@@ -111,11 +119,19 @@ export class UdpSocket {
     return new UdpSocket(await bindUdp(host, port, options), new IpStringCache(dual), log);
   }
 
-  /** Starts passing datagrams to `receive`. Empty datagrams are dropped. */
+  /**
+   * Starts passing datagrams to `receive`, including those that arrived while the agent was opening its
+   * files. Empty datagrams are dropped.
+   */
   start(receive: (from: Address, payload: Bytes) => void): void {
-    this.#socket.on("message", (payload, { address, port }) => {
+    const deliver: DatagramListener = (payload, { address, port }) => {
       const from = this.#ipCache.parse(address, port);
       if (from !== undefined && payload.length > 0) receive(from, payload);
+    };
+    // The caller has yet to start the protocol and the components that consume its events.
+    setImmediate(() => {
+      this.#socket.off("message", this.#hold).on("message", deliver);
+      for (let next = this.#early.shift(); next; next = this.#early.shift()) deliver(...next);
     });
   }
 
@@ -129,8 +145,13 @@ export class UdpSocket {
   }
 
   async close(): Promise<void> {
+    this.#early.length = 0;
     await new Promise<void>((resolve) => this.#socket.close(resolve));
   }
+
+  readonly #hold: DatagramListener = (payload, sender) => {
+    if (this.#early.length < maxEarlyDatagrams) this.#early.push([payload, sender]);
+  };
 
   readonly #onSent = (error: Error | null): void => {
     if (error !== null) this.#recordError(error, "failed to send packet");

@@ -1,5 +1,6 @@
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
 import { UdpSocket } from "../../../../../src/agent/net/sockets/sockets.js";
 import { type Address, formatAddress, formatIp } from "../../../../../src/base/cluster/address.js";
@@ -61,4 +62,45 @@ test("counts send errors and logs them at debug level", async () => {
   socket.send({ ip: parseTestIp("127.0.0.1"), port: 9 }, new Uint8Array(70_000));
   await eventually("all three are counted", () => socket.sendErrors === 3, { interval: 5 });
   expect(log.messagesAt("debug")).toEqual(Array(3).fill("failed to send packet"));
+});
+
+/** Returns a socket that has read `texts`, but has not been started. */
+async function receiveBeforeStart(texts: readonly string[]): Promise<UdpSocket> {
+  const socket = await UdpSocket.bind(
+    { host: "127.0.0.1", port: 0, dual: false },
+    new RecordedLog(),
+  );
+  const peer = createSocket("udp4").bind(0, "127.0.0.1");
+  onTestFinished(() => void peer.close());
+  await once(peer, "listening");
+  socket.send({ ip: parseTestIp("127.0.0.1"), port: peer.address().port }, Uint8Array.of(1));
+  const [, { port }] = await once(peer, "message");
+  for (const text of texts) {
+    peer.send(text, port, "127.0.0.1");
+    // The event loop reads both sockets in the same turn.
+    peer.send(text, peer.address().port, "127.0.0.1");
+    await once(peer, "message");
+    await nextTurn();
+  }
+  return socket;
+}
+
+test("delivers the first 128 datagrams that arrived before it was started, in order", async () => {
+  const texts = Array.from({ length: 140 }, (_, index) => String(index));
+  const socket = await receiveBeforeStart(texts);
+  onTestFinished(() => socket.close());
+  const received: string[] = [];
+  socket.start((_from, payload) => received.push(String(payload)));
+  expect(received).toEqual([]);
+  await nextTurn();
+  expect(received).toEqual(texts.slice(0, 128));
+});
+
+test("does not deliver an early datagram after it has been closed", async () => {
+  const socket = await receiveBeforeStart(["early"]);
+  const received: string[] = [];
+  socket.start((_from, payload) => received.push(String(payload)));
+  await socket.close();
+  await nextTurn();
+  expect(received).toEqual([]);
 });
