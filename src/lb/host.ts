@@ -66,7 +66,7 @@ export interface ReconcilePreview {
 }
 
 /**
- * The one-line response to a command. A command takes effect at once, but if it changes a file, its
+ * The one-line response to a command. A command takes effect immediately, but if it changes a file, its
  * response waits for the write. The promise never rejects.
  */
 export type LbResponse = string | Promise<string>;

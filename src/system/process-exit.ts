@@ -10,7 +10,7 @@ const exitDelayThreshold: Millis = 250;
 
 /** The command's part in an exit that skips its shutdown. */
 interface ExitHooks {
-  /** Called at once, to stop whatever would produce further records. */
+  /** Called immediately, to stop whatever would produce further records. */
   halt?(): void;
   /** Called if a disk delays the exit. The process must not keep changing a proxy meanwhile. */
   shutDown(): void;

@@ -105,7 +105,7 @@ export class SnapshotFile {
   }
 
   /**
-   * Appends a record. The write of a leave or an event clock starts at once, so that an agent that is
+   * Appends a record. The write of a leave or an event clock starts immediately, so that an agent that is
    * killed neither rejoins nor handles the event again. Other records are batched for 500 ms.
    */
   append(record: SnapshotRecord): void {

@@ -19,7 +19,7 @@ export class RecordBarrier {
     this.#schedule = schedule;
   }
 
-  /** Returns undefined if the script can start at once. */
+  /** Returns undefined if the script can start immediately. */
   waitFor(writes: readonly (Promise<void> | undefined)[]): Promise<void> | undefined {
     if (this.#overdueWrites > 0 || writes.every((write) => write === undefined)) return undefined;
     return new Promise((release) => void this.#watch(Promise.all(writes), release));
