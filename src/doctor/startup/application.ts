@@ -1,55 +1,20 @@
-import { isIP, isIPv6 } from "node:net";
 import { basename } from "node:path";
-import { formatHostPort } from "../../base/cluster/address.js";
 import { pluralize } from "../../base/text/format-text.js";
-import { parseFirstShellCommand } from "../../base/text/shell-words.js";
 import { formatDuration } from "../../base/time/duration.js";
 import { hours, type Millis, seconds } from "../../base/units.js";
-import type {
-  AgentDiagnosticInfo,
-  ApplicationReadinessCheck,
-  ApplicationStatus,
-} from "../../observe/agent-setup.js";
-import { classifySocketError } from "../../observe/reachability.js";
+import type { AgentDiagnosticInfo, ApplicationStatus } from "../../observe/agent-setup.js";
 import { classifyApplicationExit } from "../../supervise/application-exit.js";
 import { findCheckRemedy } from "../../supervise/check-remedy.js";
-import {
-  getPortListenStatus,
-  type ListeningSocket,
-  listProcessTreeListeners,
-} from "../../system/listening-sockets.js";
-import { tryConnect } from "../../system/probe.js";
-import { getServiceIp, isServiceBehindNat, type ServiceMember } from "../cluster/nat.js";
-import type { Finding, RemediationStep } from "../finding.js";
-import {
-  downgradeToWarning,
-  FindingCollector,
-  type FindingDetails,
-  quotePath,
-} from "../finding.js";
-import {
-  describeRequiredBind,
-  findListenerFamily,
-  getAddressFamily,
-  getWildcardAddress,
-  hasRoutableIp,
-} from "../host/address-family.js";
-import { readTextHead } from "../host/paths.js";
-import { checkProgramAndPaths, findConfigFilesInArguments } from "./agent-start.js";
-
-interface CheckEndpoint {
-  readonly host: string;
-  readonly port: number;
-}
-
-const checkLogsRemedy = "check the application's output with docker logs or kubectl logs";
+import { listProcessTreeListeners } from "../../system/listening-sockets.js";
+import type { ServiceMember } from "../cluster/nat.js";
+import type { Finding } from "../finding.js";
+import { downgradeToWarning, FindingCollector } from "../finding.js";
+import { checkProgramAndPaths } from "./agent-start.js";
+import { checkListeningPorts } from "./application-ports.js";
+import { checkLogsRemedy, formatCheck, unwrapShellCommand } from "./application-text.js";
 
 /** How long after its last exit a restarted application gets a warning. */
 const restartWarningPeriod: Millis = hours(1);
-
-const localConnectTimeout: Millis = seconds(1);
-
-const loopbackHosts: ReadonlySet<string> = new Set(["127.0.0.1", "::1", "localhost"]);
 
 /**
  * Checks why a supervised application is not receiving requests: missing prerequisites, an exit, or
@@ -91,19 +56,6 @@ export async function dropForeignPid(
   return isForeign ? { ...state, pid: null } : state;
 }
 
-/** Parses a member's `port` tag. Returns undefined if it is not a valid port. */
-export function parsePortTag(text: string | undefined): number | undefined {
-  const port = /^\d{1,5}$/.test(text ?? "") ? Number(text) : 0;
-  return port > 0 && port < 65_536 ? port : undefined;
-}
-
-/** Returns the application's argv, unwrapping `sh -c` if present. */
-function unwrapShellCommand(command: readonly string[]): readonly string[] {
-  const [program = "", flag = "", script] = command;
-  const isShell = /^(sh|bash|dash|ash)$/.test(basename(program)) && /^-\w*c$/.test(flag);
-  return isShell && script !== undefined ? parseFirstShellCommand(script).literalWords : command;
-}
-
 function reportExit(
   state: ApplicationStatus,
   isExplained: boolean,
@@ -141,234 +93,6 @@ function explainExit(lastExit: string): string | undefined {
   return exit === "crashed" ? "the process crashed" : undefined;
 }
 
-async function checkListeningPorts(
-  state: ApplicationStatus,
-  member: ServiceMember | undefined,
-  findings: FindingCollector,
-) {
-  const sockets = state.pid === null ? undefined : await listProcessTreeListeners(state.pid);
-  if (sockets === undefined) return;
-  const tag = parsePortTag(member?.tags.get("port"));
-  const isBehindNat = member !== undefined && isServiceBehindNat(member);
-  const ip = member && getServiceIp(member);
-  const wildcard = ip === undefined ? "all interfaces" : getWildcardAddress(ip);
-  const expectedPorts = new Map<number, string[]>();
-  const expectPort = (port: number, source: string) =>
-    expectedPorts.set(port, [...(expectedPorts.get(port) ?? []), source]);
-  for (const check of state.checks) {
-    const endpoint = getCheckEndpoint(check);
-    if (state.isReady || endpoint === undefined || !loopbackHosts.has(endpoint.host)) continue;
-    const source = `the readiness check ${formatCheck(check)}`;
-    expectPort(endpoint.port, source);
-    await checkLoopbackListener(endpoint, source, sockets, findings);
-  }
-  // An application without any listener is unreachable, wherever the published port leads.
-  const isTagPublished = isBehindNat && sockets.length > 0;
-  if (tag !== undefined && !isTagPublished) expectPort(tag, `the member's tag port=${tag}`);
-  const openPorts = listPorts(sockets);
-  const [firstOpenPort] = openPorts;
-  for (const [port, sources] of expectedPorts) {
-    const { listens } = getPortListenStatus(sockets, port);
-    const expectation = `${sources.join(" and ")} ${sources.length === 1 ? "expects" : "expect"} port ${port}`;
-    if (firstOpenPort === undefined) {
-      const cause = "the application is still starting, is hung, or failed to bind its port";
-      findings.fail(`running but not listening on any port; ${expectation}`, {
-        cause,
-        remedy: checkLogsRemedy,
-      });
-    } else if (listens === "no") {
-      const summary = `listening on port ${openPorts.join(", ")}, but ${expectation}`;
-      findings.fail(
-        summary,
-        isBehindNat
-          ? explainCheckMismatchBehindNat(firstOpenPort, port)
-          : (explainWrongPortTag(openPorts, port, state) ??
-              explainPortMismatch(firstOpenPort, port, state)),
-      );
-    } else if (listens === "loopback") {
-      reportLoopbackOnly([port], wildcard, findings);
-    } else if (port === tag && member !== undefined && !isBehindNat) {
-      await checkAddressFamily(member, port, sockets, findings);
-    }
-  }
-  if (tag !== undefined && isTagPublished && !findings.hasFailures)
-    checkPublishedPort(tag, sockets, wildcard, findings);
-}
-
-/**
- * Reports a check that connects to loopback although the application listens only on other addresses, as
- * one does that binds to its host name.
- */
-async function checkLoopbackListener(
-  endpoint: CheckEndpoint,
-  source: string,
-  sockets: readonly ListeningSocket[],
-  findings: FindingCollector,
-): Promise<void> {
-  const { host, port } = endpoint;
-  const ips = [...new Set(sockets.filter((socket) => socket.port === port).map(({ ip }) => ip))];
-  const [firstIp] = ips;
-  const coversLoopback = ips.some((ip) => loopbackHosts.has(ip) || ip === getWildcardAddress(ip));
-  if (firstIp === undefined || coversLoopback) return;
-  // A sidecar may listen on loopback.
-  if (classifySocketError(await tryConnect(endpoint, localConnectTimeout)) !== "refused") return;
-  const wildcard = [host, ...ips].some(isIPv6) ? "::" : "0.0.0.0";
-  findings.fail(
-    `listening on port ${port} on ${ips.join(", ")} only, but ${source} connects to loopback`,
-    {
-      remedy: [
-        `bind the application to ${wildcard}; if it binds to its host name, as Next.js does, set HOSTNAME=${wildcard}`,
-        `otherwise, use ${formatHostPort(firstIp, port)} in the readiness check`,
-      ],
-    },
-  );
-}
-
-/** Readiness checks use loopback, so they can pass in a family that load balancers do not use. */
-async function checkAddressFamily(
-  member: ServiceMember,
-  port: number,
-  sockets: readonly ListeningSocket[],
-  findings: FindingCollector,
-): Promise<void> {
-  const ip = getServiceIp(member);
-  const family = findListenerFamily(sockets, port);
-  const required = getAddressFamily(ip);
-  if (family === undefined || family === required) return;
-  // With `address_tag`, a pool can take the address from any tag.
-  const taggedIps = [...member.tags.values()].filter((value) => isIP(value) !== 0);
-  if (taggedIps.some((tagged) => getAddressFamily(tagged) === family)) return;
-  // A listener on `::` usually accepts IPv4 too, and a sidecar may listen in the other family.
-  const error = await tryConnect({ host: ip, port }, localConnectTimeout);
-  if (classifySocketError(error) !== "refused") return;
-  const listening = `listening on port ${port} on ${family} only`;
-  const remedy = `bind the application to ${describeRequiredBind(ip)}`;
-  // On a dual-stack host, a handler may use the other address, for example through a host name.
-  if (hasRoutableIp(family)) {
-    findings.warn(`${listening}, but the member has the ${required} address ${ip}`, {
-      remedy: `${remedy}, unless load balancers connect to an ${family} address of this host`,
-    });
-  } else {
-    findings.fail(`${listening}, but load balancers connect to the ${required} address ${ip}`, {
-      remedy,
-    });
-  }
-}
-
-/**
- * A published port can lead to any listener that is not on loopback. Connecting to it would prove
- * nothing, because NAT often applies only to packets from outside.
- */
-function checkPublishedPort(
-  tag: number,
-  sockets: readonly ListeningSocket[],
-  wildcard: string,
-  findings: FindingCollector,
-): readonly Finding[] {
-  const ports = listPorts(sockets);
-  const reachable = ports.filter((port) => getPortListenStatus(sockets, port).listens === "yes");
-  if (reachable.length === 0) return reportLoopbackOnly(ports, wildcard, findings);
-  // Most ports are published under their own number, and the other listener may only serve metrics.
-  if (getPortListenStatus(sockets, tag).listens === "loopback") {
-    return findings.warn(`listening on port ${tag}, which the port tag names, on loopback only`, {
-      remedy: `bind the application to ${wildcard}, unless the published port is forwarded to port ${reachable.join(" or ")}`,
-    });
-  }
-  return findings.skip(
-    `tag port=${tag} not checked: behind NAT, it must be forwarded to port ${reachable.join(" or ")}`,
-    { remedy: "run gossipd doctor on a load balancer, which connects to the published port" },
-  );
-}
-
-function listPorts(sockets: readonly ListeningSocket[]): readonly number[] {
-  return [...new Set(sockets.map(({ port }) => port))].sort((a, b) => a - b);
-}
-
-function reportLoopbackOnly(
-  ports: readonly number[],
-  wildcard: string,
-  findings: FindingCollector,
-): readonly Finding[] {
-  return findings.fail(
-    `listening on port ${ports.join(", ")} on loopback only, so load balancers cannot reach it`,
-    { remedy: `bind the application to ${wildcard} or, without NAT, to the member's address` },
-  );
-}
-
-function explainCheckMismatchBehindNat(actual: number, expected: number): FindingDetails {
-  return {
-    cause:
-      "the member is behind NAT, where a readiness check needs the application's own port, and the port tag needs the published one",
-    remedy: [
-      `if the published port is forwarded to port ${actual}, use ${actual} in the readiness check`,
-      `otherwise, make the application listen on port ${expected}`,
-    ],
-  };
-}
-
-/**
- * Blames the tag if a readiness check passes on one of the application's ports, because moving the
- * application would break that check. Returns undefined if there is no such check.
- */
-function explainWrongPortTag(
-  openPorts: readonly number[],
-  tag: number,
-  { checks, isDegraded, isReady }: ApplicationStatus,
-): FindingDetails | undefined {
-  const passing = isReady || isDegraded ? checks.map(getCheckEndpoint) : [];
-  const port = openPorts.find((open) => passing.some((endpoint) => endpoint?.port === open));
-  if (port === undefined) return undefined;
-  // Some applications serve their health page on a separate port.
-  const condition = openPorts.length > 1 ? `if port ${port} also serves the requests, run: ` : "";
-  return {
-    cause: `a readiness check passes on port ${port}, so the tag is probably wrong`,
-    remedy: [
-      (gossipd) => `${condition}${gossipd("tags")} -set port=${port}`,
-      "correct the tag in the agent's flags, variables or configuration, so that it survives a restart",
-      `if ${tag} is the intended port, make the application listen on it instead, and update the readiness check`,
-    ],
-  };
-}
-
-/**
- * Looks for the origin of a wrong port in the command line and in the configuration files that it
- * names.
- */
-function explainPortMismatch(
-  actual: number,
-  expected: number,
-  state: ApplicationStatus,
-): FindingDetails {
-  const argv = unwrapShellCommand(state.command);
-  const portPattern = new RegExp(`(?<![\\d.])${actual}(?![\\d.])`);
-  const causes: string[] = [];
-  const remedy: RemediationStep[] = [];
-  const argIndex = argv.findIndex((arg, index) => index > 0 && portPattern.test(arg));
-  if (argIndex > 0) {
-    causes.push(`the command line contains "${argv.slice(argIndex - 1, argIndex + 1).join(" ")}"`);
-    remedy.push(`change ${actual} to ${expected} in the command line`);
-  }
-  for (const config of findConfigFilesInArguments(argv.slice(1), state.folder)) {
-    const lines = readTextHead(config).split("\n");
-    const lineIndex = lines.findIndex(
-      (line) => /port|listen|bind|addr/i.test(line) && portPattern.test(line),
-    );
-    if (lineIndex < 0) continue;
-    causes.push(
-      `line ${lineIndex + 1} of ${config} contains "${(lines[lineIndex] ?? "").trim().slice(0, 60)}"`,
-    );
-    remedy.push(`sed -i '${lineIndex + 1}s/${actual}/${expected}/' ${quotePath(config)}`);
-  }
-  remedy.push(
-    state.restart === "always"
-      ? `kill ${state.pid}   # the agent restarts the application`
-      : 'restart "gossipd run", or the service or container that runs it',
-    (gossipd) =>
-      `if ${actual} is the intended port, update the readiness check instead and run: ${gossipd("tags")} -set port=${actual}`,
-  );
-  return { cause: causes.join("; ") || undefined, remedy };
-}
-
 /** Reports the state of the readiness checks. Called only if no port check has failed. */
 function checkReadiness(state: ApplicationStatus, findings: FindingCollector): readonly Finding[] {
   const { checks, complaint: checkError, isReady } = state;
@@ -392,18 +116,4 @@ function checkReadiness(state: ApplicationStatus, findings: FindingCollector): r
       findCheckRemedy(state.httpStatus) ??
       "check the application's logs, or correct the readiness check",
   });
-}
-
-/**
- * Formats a check as its flag. The command of an exec check is omitted, because it may contain a
- * password and findings are sent to other members.
- */
-function formatCheck({ kind, target }: ApplicationReadinessCheck): string {
-  return kind === "exec" ? "-check-exec" : `-check-${kind} ${target}`;
-}
-
-/** Returns the host and port in a check's target, if it has both. */
-function getCheckEndpoint({ kind, target }: ApplicationReadinessCheck): CheckEndpoint | undefined {
-  const [, host, port] = /^(?:https?:\/\/)?\[?([^/\]]+)\]?:(\d+)(?:\/|$)/.exec(target) ?? [];
-  return kind === "exec" || host === undefined ? undefined : { host, port: Number(port) };
 }

@@ -3,11 +3,8 @@ import { once } from "node:events";
 import { createServer } from "node:net";
 import { networkInterfaces } from "node:os";
 import { expect, onTestFinished, test } from "vitest";
-import {
-  checkApplication,
-  dropForeignPid,
-  parsePortTag,
-} from "../../../../src/doctor/startup/application.js";
+import { checkApplication, dropForeignPid } from "../../../../src/doctor/startup/application.js";
+import { parsePortTag } from "../../../../src/doctor/startup/application-ports.js";
 import type { ApplicationStatus } from "../../../../src/observe/agent-setup.js";
 import { parseTestIp } from "../../../support/agent/loopback-member.js";
 import { freshIp } from "../../../support/harness/loopback.js";
