@@ -57,7 +57,8 @@ export async function checkListeningPorts(
     const endpoint = getCheckEndpoint(check);
     if (state.isReady || endpoint === undefined || !loopbackHosts.has(endpoint.host)) continue;
     const source = `the readiness check ${formatCheck(check)}`;
-    expectPort(endpoint.port, source);
+    // TLS is often terminated by another process.
+    if (!check.target.startsWith("https:")) expectPort(endpoint.port, source);
     await checkLoopbackListener(endpoint, source, sockets, findings);
   }
   // An application without any listener is unreachable, wherever the published port leads.
@@ -84,7 +85,8 @@ export async function checkListeningPorts(
               explainPortMismatch(firstOpenPort, port, state)),
       );
     } else if (listens === "loopback") {
-      reportLoopbackOnly([port], wildcard, findings);
+      // A port that only a readiness check uses can be private.
+      if (tag === undefined || port === tag) reportLoopbackOnly([port], wildcard, findings);
     } else if (port === tag && member !== undefined && !isBehindNat) {
       await checkAddressFamily(member, port, sockets, findings);
     }

@@ -8,7 +8,7 @@ import { parsePortTag } from "../../../../src/doctor/startup/application-ports.j
 import type { ApplicationStatus } from "../../../../src/observe/agent-setup.js";
 import { parseTestIp } from "../../../support/agent/loopback-member.js";
 import { freshIp } from "../../../support/harness/loopback.js";
-import { closedPort } from "../../../support/system/ports.js";
+import { closedPort, servicePort } from "../../../support/system/ports.js";
 import { createSearchPath, formatProblems, summarizeFindings, TestDirectory } from "../helpers.js";
 
 const exitedState: ApplicationStatus = {
@@ -149,6 +149,28 @@ test("does not assume that the checked port serves requests if the application h
   expect(remedy[0]).toContain(`if port ${port} also serves the requests`);
 });
 
+test.for(["http", "https"])("accepts a private port for a slow %s check", async (scheme) => {
+  const ip = freshIp();
+  const { child, port } = await spawnListener(
+    "127.0.0.1",
+    `net.createServer().listen(${servicePort}, "${ip}");`,
+  );
+  const checks = [{ kind: "http", target: `${scheme}://127.0.0.1:${port}/` }];
+  const state = { phase: "running", pid: child.pid, checks, isDegraded: true, complaint: "late" };
+  expect(summarizeFindings(await runCheck(state, servicePort))).toEqual([
+    "warn: running but slow: late",
+  ]);
+});
+
+test("does not expect the application to listen on the port of an HTTPS check", async () => {
+  const { child, port } = await spawnListener();
+  const checks = [{ kind: "http", target: `https://127.0.0.1:${closedPort}/` }];
+  const state = { phase: "running", pid: child.pid, checks, complaint: "status 503" };
+  expect(summarizeFindings(await runCheck(state, port))).toEqual([
+    "fail: running but not ready: status 503",
+  ]);
+});
+
 test("names the address of an application that a check on loopback cannot reach, unless a sidecar listens there", async () => {
   const ip = freshIp();
   const sidecar = createServer((socket) => socket.destroy()).listen(0, "127.0.0.1");
@@ -269,12 +291,17 @@ test.for([
   expect(summarizeFindings(findings)).toEqual(["ok: running", ...warnings]);
 });
 
-test("advises exempting the checked path from a rate limit if the check gets a 429", async () => {
-  const complaint = "GET http://127.0.0.1:8080/: status 429";
-  const findings = await runCheck({ phase: "running", complaint, httpStatus: 429 });
-  expect(findings).toMatchObject([{ result: "fail" }]);
-  expect(formatProblems(findings)).toContain("exempt the checked path");
-});
+test.for([
+  { agent: "a current agent", failure: { complaint: "rejected", httpStatus: 429 } },
+  { agent: "1.0.0", failure: { complaint: "GET http://127.0.0.1:8080/: status 429" } },
+])(
+  "advises exempting the checked path from a rate limit if $agent reports a 429",
+  async ({ failure }) => {
+    const findings = await runCheck({ phase: "running", ...failure });
+    expect(findings).toMatchObject([{ result: "fail" }]);
+    expect(formatProblems(findings)).toContain("exempt the checked path");
+  },
+);
 
 test("ignores the application's PID if the process with the agent's PID lacks the gossip port", async () => {
   const { child, port } = await spawnListener();
