@@ -15,6 +15,10 @@ import { noDeadline } from "./scheduler.js";
 /** Maximum number of runs that are kept until a reconciliation reports them. */
 const maxUnreportedRuns = 20;
 
+interface EndedRun extends Pick<PoolRunResult, "summary" | "duration"> {
+  readonly endedAt: Instant;
+}
+
 /** How soon after a failed run the proxy is observed again, to see whether it has reloaded. */
 const reloadCheckDelay: Millis = 500;
 
@@ -37,9 +41,7 @@ export class PoolReconciler implements Reconciler {
   readonly #closer: ConnectionCloser;
   readonly #mutex = new Mutex();
   #target: DesiredState | undefined;
-  #unreportedRuns: readonly string[] = [];
-  /** From the first start to the last end of the unreported runs, which can overlap. */
-  #unreportedSpan: { readonly start: Instant; readonly end: Instant } | undefined;
+  #unreportedRuns: readonly EndedRun[] = [];
 
   constructor(ctx: BalancerContext, proxy: HandlerPoolProxy) {
     this.#ctx = ctx;
@@ -116,11 +118,9 @@ export class PoolReconciler implements Reconciler {
     }
     const recheckFailureAfter =
       recheckAfter ?? (this.#unreportedRuns.length > 0 ? reloadCheckDelay : undefined);
-    run.recordHandlerRuns(this.#unreportedRuns);
-    if (this.#unreportedSpan)
-      run.handlerDuration = this.#unreportedSpan.end - this.#unreportedSpan.start;
+    run.recordHandlerRuns(this.#unreportedRuns.map(({ summary }) => summary));
+    run.handlerDuration = computeBusyTime(this.#unreportedRuns);
     this.#unreportedRuns = [];
-    this.#unreportedSpan = undefined;
     if (reason !== undefined)
       return { kind: "failed", reason, retryAt, recheckAfter: recheckFailureAfter };
     if (run.hasChanges) counters.changes += 1;
@@ -153,10 +153,8 @@ export class PoolReconciler implements Reconciler {
     // Released metrics and JSON fields count the runs as reloads.
     counters[run.isOk ? "reloads" : "reloadFailures"] += 1;
     if (!run.isOk) counters.failures += 1;
-    this.#unreportedRuns = [...this.#unreportedRuns, run.summary].slice(-maxUnreportedRuns);
-    const end = this.#ctx.host.now();
-    const start = Math.min(end - run.duration, this.#unreportedSpan?.start ?? end);
-    this.#unreportedSpan = { start, end };
+    const ended = { summary: run.summary, duration: run.duration, endedAt: this.#ctx.host.now() };
+    this.#unreportedRuns = [...this.#unreportedRuns, ended].slice(-maxUnreportedRuns);
   }
 
   #setTarget(): void {
@@ -191,4 +189,16 @@ export class PoolReconciler implements Reconciler {
     const draining = observed.servers.filter((it) => it.inUse > 0 || it.hasUncountedConnections);
     return yield* this.#closer.closeOverdue(planReload(undefined, draining));
   }
+}
+
+/** Returns for how long at least one script was running. `runs` must be in the order of their ends. */
+function computeBusyTime(runs: readonly EndedRun[]): Millis {
+  let total = 0;
+  let countedFrom = Number.POSITIVE_INFINITY;
+  for (const { duration, endedAt } of runs.toReversed()) {
+    const startedAt = endedAt - duration;
+    total += Math.max(0, Math.min(endedAt, countedFrom) - startedAt);
+    countedFrom = Math.min(countedFrom, startedAt);
+  }
+  return total;
 }

@@ -118,6 +118,21 @@ test("includes the scripts in the duration of a change, and counts overlapping r
   expect(changes.map(({ fields }) => fields.durationMillis)).toEqual([3_000, 1_000]);
 });
 
+test("excludes the time between two runs from the duration of a change", async () => {
+  const { host, log, proxy, reportRun, setMembers } = startPool();
+  vi.spyOn(proxy, "observe").mockResolvedValue({ process: "", servers: [], oldWorkers: 0 });
+  const members = [createMember("web1", { tags: { role: "web" } })];
+  await setMembers(members);
+  const earlier = host.now() - 20_000;
+  const now = vi.spyOn(host, "now").mockReturnValue(earlier);
+  reportRun(2_000);
+  now.mockRestore();
+  reportRun(1_000);
+  await setMembers(members);
+  const change = log.lines.find(({ message }) => message === "balancer applied a change");
+  expect(change.fields.durationMillis).toBe(3_000);
+});
+
 test("does not confirm a version if the handlers get more work while the proxy is observed", async () => {
   const { balancer, host, proxy, reportPendingRun, setMembers } = startPool();
   const { applied, version } = await setMembers([createMember("web1", { tags: { role: "web" } })]);
