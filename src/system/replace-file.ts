@@ -11,14 +11,13 @@ import {
   readlinkSync,
   realpathSync,
   type Stats,
-  statSync,
   unlinkSync,
   writeFile,
 } from "node:fs";
-import { rename, rm } from "node:fs/promises";
+import { rename, rm, stat } from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
 import { promisify } from "node:util";
-import { getErrnoCode } from "../base/system-errors.js";
+import { getErrnoCode, ignoreErrorCode, ignoreMissingFile } from "../base/system-errors.js";
 import { trySyscall } from "./paths.js";
 import { requiresInPlaceWrite, writeFileInPlace } from "./write-in-place.js";
 import { withWriteSlot } from "./write-slots.js";
@@ -34,7 +33,7 @@ export type FileModePolicy = "owner" | "as before";
  * disk, the file has either the old or the new content. Calls for one file must not overlap. Rejects
  * with system errors unchanged.
  *
- * Only the calls that write go through the thread pool, and only if they are needed. On a starved host,
+ * Only the calls that can wait for the disk go through the thread pool. On a starved host,
  * each round trip waits for a time slice, and a key query must be answered before its deadline.
  */
 export async function replaceFile(
@@ -42,8 +41,10 @@ export async function replaceFile(
   text: string,
   permissions: FileModePolicy,
 ): Promise<void> {
+  // Looking up an uncached name takes the directory's lock, which a stalled writer may hold. This call
+  // also caches the names that `resolveTarget` looks up.
+  const existing = await withWriteSlot(path, () => stat(path)).catch(ignoreMissingFile);
   const target = resolveTarget(path);
-  const existing = statSync(target, { throwIfNoEntry: false });
   const mode = permissions === "owner" || existing === undefined ? 0o600 : existing.mode & 0o777;
   try {
     await withWriteSlot(target, () => writeAndRename(target, text, mode, existing));
@@ -92,8 +93,7 @@ async function writeAndRename(
 ): Promise<void> {
   const tempPath = `${path}.${process.pid}.tmp`;
   try {
-    if (lstatSync(tempPath, { throwIfNoEntry: false })) await rm(tempPath, { force: true });
-    const fd = await promisify(open)(tempPath, "wx", 0o600);
+    const fd = await createTemporaryFile(tempPath);
     try {
       await promisify(writeFile)(fd, text);
       await setAttributes(fd, mode, owner);
@@ -106,6 +106,15 @@ async function writeAndRename(
     await rm(tempPath, { force: true });
     throw error;
   }
+}
+
+/** Replaces a file that an earlier process with the same PID has left behind. */
+async function createTemporaryFile(path: string): Promise<number> {
+  const create = (): Promise<number> => promisify(open)(path, "wx", 0o600);
+  const fd = await create().catch(ignoreErrorCode("EEXIST"));
+  if (fd !== undefined) return fd;
+  await rm(path, { force: true });
+  return await create();
 }
 
 async function setAttributes(fd: number, mode: number, owner: Stats | undefined): Promise<void> {
