@@ -79,7 +79,7 @@ describe.skipIf(shouldSkip).for(modes)("scaling under load in %s mode", (mode) =
       }
       const report = load.report();
       printMeasurement(formatLoadReport(report));
-      expect(report.lost).toEqual([]);
+      expect(report.lost, formatBalancerLog(testbed)).toEqual([]);
       if (!isReloadMode)
         expect(await testbed.haproxy.master()).toEqual({ ...before, oldWorkers: [] });
     },
@@ -106,11 +106,16 @@ describe.skipIf(shouldSkip).for(modes)("scaling under load in %s mode", (mode) =
     }
     const report = load.report();
     printMeasurement(`${count} replaced: ${formatLoadReport(report)}`);
-    expect(report.lost).toEqual([]);
+    expect(report.lost, formatBalancerLog(testbed)).toEqual([]);
     if (!isReloadMode)
       expect(await testbed.haproxy.master()).toEqual({ ...before, oldWorkers: [] });
   }, 300_000);
 });
+
+/** The log shows whether a request was lost because a slow reload used up the drain timeout. */
+function formatBalancerLog({ balancer }: Testbed): string {
+  return balancer.combinedOutput.replace(/^.*\[DEBUG\].*\n/gm, "");
+}
 
 /** Polls until the file matches the live state, because a change may still be in progress. */
 async function fileEqualsRuntime(testbed: Testbed): Promise<true> {
