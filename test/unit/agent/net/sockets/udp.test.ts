@@ -64,8 +64,8 @@ test("counts send errors and logs them at debug level", async () => {
   expect(log.messagesAt("debug")).toEqual(Array(3).fill("failed to send packet"));
 });
 
-/** Returns a socket that has read `texts`, but has not been started. */
-async function receiveBeforeStart(texts: readonly string[]): Promise<UdpSocket> {
+/** Returns a socket that has read `payloads`, but has not been started. */
+async function receiveBeforeStart(payloads: readonly string[]): Promise<UdpSocket> {
   const socket = await UdpSocket.bind(
     { host: "127.0.0.1", port: 0, dual: false },
     new RecordedLog(),
@@ -75,10 +75,10 @@ async function receiveBeforeStart(texts: readonly string[]): Promise<UdpSocket> 
   await once(peer, "listening");
   socket.send({ ip: parseTestIp("127.0.0.1"), port: peer.address().port }, Uint8Array.of(1));
   const [, { port }] = await once(peer, "message");
-  for (const text of texts) {
-    peer.send(text, port, "127.0.0.1");
+  for (const payload of payloads) {
+    peer.send(payload, port, "127.0.0.1");
     // The event loop reads both sockets in the same turn.
-    peer.send(text, peer.address().port, "127.0.0.1");
+    peer.send(payload, peer.address().port, "127.0.0.1");
     await once(peer, "message");
     await nextTurn();
   }
@@ -86,14 +86,14 @@ async function receiveBeforeStart(texts: readonly string[]): Promise<UdpSocket> 
 }
 
 test("delivers the first 128 datagrams that arrived before it was started, in order", async () => {
-  const texts = Array.from({ length: 140 }, (_, index) => String(index));
-  const socket = await receiveBeforeStart(texts);
+  const payloads = Array.from({ length: 140 }, (_, index) => String(index));
+  const socket = await receiveBeforeStart(payloads);
   onTestFinished(() => socket.close());
   const received: string[] = [];
   socket.start((_from, payload) => received.push(String(payload)));
   expect(received).toEqual([]);
   await nextTurn();
-  expect(received).toEqual(texts.slice(0, 128));
+  expect(received).toEqual(payloads.slice(0, 128));
 });
 
 test("does not deliver an early datagram after it has been closed", async () => {
