@@ -108,8 +108,8 @@ describe.skipIf(missingPrograms("serf").length > 0)("a node that restarts at a n
     return (await peer.members()).find((entry) => entry.name === name);
   }
 
-  async function waitForMember(name: string, status: string, address: string) {
-    for (const peer of peers) {
+  async function waitForMember(name: string, status: string, address: string, observers = peers) {
+    for (const peer of observers) {
       let seen: CliMember | undefined;
       await eventually(
         `${peer.name} shows ${name} ${status} at ${address}`,
@@ -217,7 +217,10 @@ describe.skipIf(missingPrograms("serf").length > 0)("a node that restarts at a n
       moments.map(async (moment, index): Promise<Round> => {
         const name = `serf-${index + 1}`;
         const restarted = await restartAtNewAddress("serf", name, moment);
-        return { kind: "serf", moment, outcome: await observeOutcome(restarted) };
+        const outcome = await observeOutcome(restarted);
+        // An agent that its peers have not accepted misses their gossip, which disturbs later tests.
+        await restarted.end();
+        return { kind: "serf", moment, outcome };
       }),
     );
     rounds.push(...results);
@@ -288,7 +291,9 @@ describe.skipIf(missingPrograms("serf").length > 0)("a node that restarts at a n
       async (row) => {
         const name = `${row.elder}-${row.newcomer}`;
         const original = await start(row.elder, name, [`-join=${firstPeer()}`]);
-        await waitForMember(name, "alive", original.ip);
+        // The agents of earlier tests also vote, for whichever address they learn first.
+        const voters = allStarted.filter(({ isRunning }) => isRunning);
+        await waitForMember(name, "alive", original.ip, voters);
         for (const peer of peers) {
           await eventually(
             `${peer.name} reports ${name}`,
