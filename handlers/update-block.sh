@@ -127,17 +127,20 @@ reload_master() {
   done
   before=" $(list_children "$master")"
   kill -s "$3" "$master" || exit 2
-  idle=0 loading=
+  idle=0 has_forked=false
   while [ $((idle += 1)) -le 80 ] && [ $((total += 1)) -le 6000 ]; do
     sleep 0.05
     kill -0 "$master" 2>/dev/null || die "process $master in $1 exited during the reload"
-    is_ready "$master" "$3" || idle=0
-    for worker in $(list_children "$master"); do
-      case $before in *" $worker "*) continue ;; *) ;; esac
-      if is_ready "$worker" "$3"; then return; else idle=0 loading=$worker; fi
+    # From HAProxy 3.1, the new worker loads the configuration, and exits if that fails. The master
+    # may then keep the signal blocked.
+    is_ready "$master" "$3" || $has_forked || idle=0
+    master_name=$name
+    for child in $(list_children "$master"); do
+      case $before in *" $child "*) continue ;; *) ;; esac
+      # The master also forks other programs, for example for Lua's os.execute.
+      if is_ready "$child" "$3" && [ "$name" = "$master_name" ]; then return; fi
+      if [ "$name" = "$master_name" ]; then idle=0 has_forked=true; fi
     done
-    # From HAProxy 3.1, the new worker loads the configuration, and exits if that fails.
-    [ -z "$loading" ] || kill -0 "$loading" 2>/dev/null || break
   done
   die "process $master in $1 started no new worker after SIG$3; check the proxy's log"
 }

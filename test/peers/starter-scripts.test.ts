@@ -76,6 +76,12 @@ class StarterSandbox extends Sandbox {
     await eventually("HAProxy is loading", () => existsSync(loading));
   }
 
+  /** Makes HAProxy start short-lived child processes whenever it loads its configuration. */
+  runCommandsOnLoad(): void {
+    this.write("commands.lua", 'for _ = 1, 10 do os.execute("sleep 0.05; true") end');
+    this.write("lua.cfg", `global\n  lua-load "${this.path("commands.lua")}"\n`);
+  }
+
   /** Occupies a port that a new listener needs, which `haproxy -c` does not notice. */
   async breakReloads(): Promise<void> {
     const occupant = createServer().listen(8404, this.target.host);
@@ -146,6 +152,20 @@ describe.skipIf(isMissingPrograms).for(["LB_DIR", "HAPROXY_CFG"])(
       renameSync(sandbox.path("stats.cfg"), sandbox.path("stats.disabled"));
       expect(await sandbox.handle(remove, name, ip)).toMatchObject(success);
       await waitUntilServedBy(sandbox.target, ["503"]);
+    });
+
+    test("do not mistake a command that the configuration runs for a new worker", async () => {
+      const sandbox = new StarterSandbox(layout);
+      await sandbox.start();
+      sandbox.runCommandsOnLoad();
+      const { name, ip = "", tags } = await startWebMember("web1");
+      expect(await sandbox.handle(add, name, ip, tags?.port)).toMatchObject(success);
+      await waitUntilServedBy(sandbox.target, [name]);
+      await sandbox.breakReloads();
+      expect(await sandbox.handle(remove, name, ip)).toMatchObject({
+        status: 1,
+        stderr: expect.stringMatching(/rejected the reload|no new worker/),
+      });
     });
 
     test("succeed only once the change is live, while another tool also reloads", async () => {
