@@ -116,7 +116,8 @@ is_ready() {
 }
 
 # Sends the signal to the process that print_master selects, and succeeds once a new worker is ready.
-# It gives up after 4 seconds in which the proxy loads nothing, or after 5 minutes in total.
+# It gives up after 4 seconds in which the proxy loads nothing, or after 5 minutes in total. Both limits
+# count polls, so they are longer on a busy host.
 reload_master() {
   master=$(print_master "$@") || exit
   # A reload in progress may have read the previous file, so its workers must not count as new.
@@ -131,16 +132,20 @@ reload_master() {
   while [ $((idle += 1)) -le 80 ] && [ $((total += 1)) -le 6000 ]; do
     sleep 0.05
     kill -0 "$master" 2>/dev/null || die "process $master in $1 exited during the reload"
-    # From HAProxy 3.1, the new worker loads the configuration, and exits if that fails. The master
-    # may then keep the signal blocked.
-    is_ready "$master" "$3" || $has_forked || idle=0
+    is_ready "$master" "$3" && is_loading=false || is_loading=true
     master_name=$name
     for child in $(list_children "$master"); do
       case $before in *" $child "*) continue ;; *) ;; esac
       # The master also forks other programs, for example for Lua's os.execute.
       if is_ready "$child" "$3" && [ "$name" = "$master_name" ]; then return; fi
-      if [ "$name" = "$master_name" ]; then idle=0 has_forked=true; fi
+      if [ "$name" = "$master_name" ]; then idle=0 has_forked=true is_loading=true; fi
     done
+    if $has_forked; then
+      # From HAProxy 3.1, the new worker loads the configuration, and exits if that fails.
+      $is_loading || break
+    elif $is_loading; then
+      idle=0
+    fi
   done
   die "process $master in $1 started no new worker after SIG$3; check the proxy's log"
 }
