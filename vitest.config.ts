@@ -46,7 +46,11 @@ const common = {
 /** Options of the projects that import the compiler's output. */
 const compiled = {
   ...common,
-  setupFiles: [...common.setupFiles, "test/support/setup/loopback-skip.ts"],
+  setupFiles: [
+    "test/support/setup/mock-isolation.ts",
+    ...common.setupFiles,
+    "test/support/setup/loopback-skip.ts",
+  ],
   // build.ts recompiles what has changed, for a test file that is run by hand.
   globalSetup: ["test/support/setup/build.ts", "test/support/setup/loopback-notice.ts"],
   server: { deps: { external: [/\/dist\//] } },
