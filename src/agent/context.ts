@@ -17,6 +17,7 @@ import type { InitialJoinTracker } from "./member/initial-join-tracker.js";
 import type { LocalTagStore } from "./member/local-tags.js";
 import type { EventLoopMonitor } from "./metrics/event-loop-monitor.js";
 import type { MetricsAggregator } from "./metrics/metrics.js";
+import type { StarvationDetector } from "./metrics/starvation-detector.js";
 import type { AddressMonitor } from "./net/advertise/address-monitor.js";
 import type { JoinOutcome } from "./net/seeds/join-targets.js";
 import type { MdnsComponent } from "./net/seeds/mdns-component.js";
@@ -66,6 +67,7 @@ export interface AgentContext extends AgentEmbeddingOptions, AgentResources, Int
   readonly driver: SerfDriver;
   /** Measures how late the timer of `driver` fires. */
   readonly loop: EventLoopMonitor;
+  readonly starvation: StarvationDetector;
   /** Whether network coordinates are enabled. */
   readonly coordinates: boolean;
   /** The current settings. Unlike `plan.config.settings`, they reflect configuration reloads. */

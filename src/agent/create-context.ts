@@ -24,6 +24,7 @@ import { InitialJoinTracker } from "./member/initial-join-tracker.js";
 import { LocalTagStore, mergeTagLayers } from "./member/local-tags.js";
 import { MaintenanceMarker } from "./member/maintenance-marker.js";
 import { EventLoopMonitor } from "./metrics/event-loop-monitor.js";
+import { StarvationDetector } from "./metrics/starvation-detector.js";
 import { AddressMonitor } from "./net/advertise/address-monitor.js";
 import { createJoinFunction } from "./net/seeds/join-targets.js";
 import { MdnsComponent } from "./net/seeds/mdns-component.js";
@@ -48,7 +49,7 @@ type ProtocolOutputs = EventEmitter<{
 interface LocalNode
   extends Pick<
     AgentContext,
-    "driver" | "flushMemberFiles" | "history" | "log" | "loop" | "serf" | "tags"
+    "driver" | "flushMemberFiles" | "history" | "log" | "loop" | "serf" | "starvation" | "tags"
   > {
   /** The gossip address at start-up, with the port that the system assigned. */
   readonly bound: Address;
@@ -207,6 +208,7 @@ export function createAgentContext(
     serf,
     driver,
     loop,
+    starvation: node.starvation,
     tags,
     flushMemberFiles: node.flushMemberFiles,
     coordinates: !settings.disableCoordinates,
@@ -289,8 +291,11 @@ function createLocalNode(
         });
     },
   });
+  const hasApplication = app !== undefined;
+  const starvation = new StarvationDetector({ log, now: monotonicNow, hasApplication });
   const loop = new EventLoopMonitor(config.timing.probeTimeout, (stall) => {
     history.record({ kind: "stalled", node: serf.local.name, ...stall });
+    starvation.recordStall(stall);
   });
   const driver = new SerfDriver(serf, {
     ...sockets,
@@ -319,7 +324,19 @@ function createLocalNode(
   const flushMemberFiles = async (): Promise<void> => {
     await Promise.all([tags.flush(), keyringWrite]);
   };
-  return { bound, driver, flushMemberFiles, history, log, loop, maintenance, outputs, serf, tags };
+  return {
+    bound,
+    driver,
+    flushMemberFiles,
+    history,
+    log,
+    loop,
+    maintenance,
+    outputs,
+    serf,
+    starvation,
+    tags,
+  };
 }
 
 /** Loads the view only for `-handler-pool`, and at once, before an upgrade can replace its file. */

@@ -1,3 +1,5 @@
+import type { Starvation } from "./starvation.js";
+
 /**
  * The parts of an agent's configuration that `gossipd doctor` checks. Never contains keys or
  * tokens.
@@ -37,6 +39,8 @@ export interface AgentDiagnosticInfo {
   readonly lbFile: string | null;
   /** Warnings about configuration input that is ignored or misread. Undefined for older agents. */
   readonly configWarnings?: readonly string[];
+  /** Present if stalls have recurred in the last ten minutes. Undefined for older agents. */
+  readonly starvation?: Starvation;
   /** Working directory of the handlers. */
   readonly folder: string;
   /** The values of {@link reportedEnvVars} that handlers inherit. */

@@ -16,6 +16,7 @@ import { isRpcExposedWithoutAuth } from "../config/rpc-exposure.js";
 import type { InitialTagsAndKeyring } from "../disk/agent-files.js";
 import type { InitialJoinTracker } from "../member/initial-join-tracker.js";
 import type { EventLoopMonitor } from "../metrics/event-loop-monitor.js";
+import type { StarvationDetector } from "../metrics/starvation-detector.js";
 import type { AddressMonitor } from "../net/advertise/address-monitor.js";
 import { isOwnAddress } from "../net/diagnosis/address-diagnosis.js";
 import type { ListenAddresses } from "../net/sockets/addresses.js";
@@ -30,6 +31,7 @@ const maxAddressConflicts = 8;
 export interface AgentStatusReporterDeps {
   readonly serf: Serf;
   readonly loop: Pick<EventLoopMonitor, "delays">;
+  readonly starvation: Pick<StarvationDetector, "recent">;
   readonly history: Pick<EventHistory, "getLastRttSample" | "record" | "since">;
   /** Whether network coordinates are enabled. */
   readonly coordinates: boolean;
@@ -118,6 +120,7 @@ export class AgentStatusReporter implements AgentComponent {
   setup(): AgentDiagnosticInfo {
     const { addressMonitor, files, liveSettings, plan, listeners } = this.#context;
     const { settings } = liveSettings;
+    const starvation = this.#context.starvation.recent;
     const { loadBalancer: source } = plan.config.origins;
     const section =
       settings.loadBalancer !== undefined && source.kind === "file" ? source.name : undefined;
@@ -147,6 +150,7 @@ export class AgentStatusReporter implements AgentComponent {
       seeds: [...settings.startJoin, ...settings.retryJoin],
       lbFile: lbFile === undefined ? null : resolve(lbFile),
       configWarnings: liveSettings.reloadWarnings ?? plan.config.mistakes,
+      ...(starvation !== undefined && { starvation }),
       folder: process.cwd(),
       environment: Object.fromEntries(environment),
     };

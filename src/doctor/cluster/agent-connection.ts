@@ -1,7 +1,9 @@
 import { formatHostPort } from "../../base/cluster/address.js";
 import { OperatorError } from "../../base/errors.js";
+import { formatDuration } from "../../base/time/duration.js";
 import type { AgentDiagnosticInfo, ApplicationStatus } from "../../observe/agent-setup.js";
 import type { HandlerStatus } from "../../observe/handler-run.js";
+import { starvationSummary, suggestMoreCpu } from "../../observe/starvation.js";
 import type { RpcStats } from "../../rpc/api.js";
 import { RpcClient } from "../../rpc/client.js";
 import { type Finding, FindingCollector } from "../finding.js";
@@ -99,8 +101,22 @@ export function checkAgent(
       },
     );
   }
+  checkStarvation(connection, findings);
   if (setup !== undefined) checkRestartNeeded(options.agentConfig, setup, findings);
   return findings.all;
+}
+
+function checkStarvation(
+  { application, setup }: AgentConnection,
+  findings: FindingCollector,
+): void {
+  if (setup?.starvation === undefined) return;
+  const { ageMillis, longestStallMillis } = setup.starvation;
+  const age = formatDuration(Math.ceil(ageMillis / 1_000) * 1_000);
+  findings.forSubject("CPU time").warn(starvationSummary, {
+    cause: `the process did not run for up to ${formatDuration(longestStallMillis)} at a time, most recently ${age} ago`,
+    remedy: suggestMoreCpu(application !== undefined),
+  });
 }
 
 function reportUnreachable(
