@@ -38,6 +38,7 @@ import type { LogRouter } from "./log/log-router.js";
 import type { SyslogWriter } from "./log/syslog.js";
 import { formatErrorList } from "./net/seeds/join-targets.js";
 import { checkHandlersInBackground } from "./preflight/handler-checks.js";
+import { describeLowMemoryLimit } from "./preflight/memory-limit.js";
 import { resolveStartupConfig } from "./preflight/startup-config.js";
 import { reloadAgent } from "./reload.js";
 import { createResultWriter } from "./result-file.js";
@@ -163,6 +164,8 @@ class AgentRunner implements SignalReceiver {
     const { program } = this.#terminal;
     const title = program.slice(0, 1).toUpperCase() + program.slice(1);
     const config = await this.#loadConfigAndSelectOutput();
+    const memoryWarning = describeLowMemoryLimit(process.constrainedMemory());
+    if (memoryWarning !== undefined) this.#warn(memoryWarning);
     const logs = this.#output.createLogRouter(config.settings.logLevel);
     if (createApp !== undefined && isQuiet(config.settings))
       this.#output = omitProgress(this.#output);
