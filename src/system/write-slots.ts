@@ -6,6 +6,7 @@
 import { stat, statfs } from "node:fs/promises";
 import { dirname } from "node:path";
 import { setLruEntry } from "../base/collections.js";
+import { parseThreadPoolSize } from "./thread-pool.js";
 
 /** Identifies a file system (`st_dev`). */
 type DeviceId = number;
@@ -50,12 +51,8 @@ export class WriteSlots {
   }
 }
 
-const defaultThreadPoolSize = 4;
-
 /** The slots of this process. */
-export const writeSlots = new WriteSlots(
-  Number(process.env.UV_THREADPOOL_SIZE) || defaultThreadPoolSize,
-);
+export const writeSlots = new WriteSlots(parseThreadPoolSize(process.env.UV_THREADPOOL_SIZE));
 
 /** The type of a tmpfs in statfs(2). */
 const tmpfsMagic = 0x01021994;
