@@ -1,11 +1,24 @@
 import { formatHostPort } from "../base/cluster/address.js";
-import { OperatorError, withErrorPrefixAsync, wrapOperatorError } from "../base/errors.js";
+import {
+  asOperatorErrorOrRethrow,
+  OperatorError,
+  withErrorPrefixAsync,
+  wrapOperatorError,
+} from "../base/errors.js";
 import { stripQuotes } from "../base/text/shell-words.js";
+import type { Millis } from "../base/units.js";
 import { RpcClient } from "../rpc/client.js";
-import type { RpcTimeouts } from "../rpc/connection.js";
+import type { RpcConnectOptions, RpcTimeouts } from "../rpc/connection.js";
 import { parsePortOrService } from "../system/port-number.js";
 import { HintedError } from "./argv.js";
 import { defineFlags, type FlagSpec, type ParsedArgs, type Terminal } from "./command.js";
+
+interface AgentTimeouts extends Partial<RpcTimeouts> {
+  /** How long to retry a refused connection. By default, it is not retried. */
+  readonly agentStart?: Millis;
+}
+
+const connectRetryDelay: Millis = 100;
 
 const defaultAddress = "127.0.0.1:7373";
 
@@ -42,7 +55,7 @@ export async function withAgentConnection<T>(
   args: ParsedArgs,
   terminal: Terminal,
   use: (agent: RpcClient) => Promise<T>,
-  timeouts?: Partial<RpcTimeouts>,
+  timeouts?: AgentTimeouts,
 ): Promise<T> {
   const agent = await connectAgentFromFlags(args, terminal, timeouts);
   try {
@@ -59,13 +72,13 @@ export async function withAgentConnection<T>(
 export async function connectAgentFromFlags(
   args: ParsedArgs,
   { env, program }: Terminal,
-  timeouts: Partial<RpcTimeouts> = {},
+  { agentStart = 0, ...timeouts }: AgentTimeouts = {},
 ): Promise<RpcClient> {
   // An empty environment variable is treated as unset, but an empty flag is not.
   const authKey = args.string("rpc-auth") ?? (env.SERF_RPC_AUTH || env.GOSSIPD_RPC_AUTH || "");
   const { host, port } = resolveAgentAddress(args, env);
   try {
-    return await RpcClient.connect({ host, port, authKey, timeouts });
+    return await connectWithRetry({ host, port, authKey, timeouts }, agentStart);
   } catch (cause) {
     const error = wrapOperatorError(connectErrorPrefix, cause);
     if (error.code !== "GOSSIPD_ERR_CONNECTION_REFUSED") throw error;
@@ -80,9 +93,13 @@ export async function callAgent<T>(
   terminal: Terminal,
   errorPrefix: string,
   request: (agent: RpcClient) => Promise<T>,
+  timeouts?: AgentTimeouts,
 ): Promise<T> {
-  return await withAgentConnection(args, terminal, (agent) =>
-    withErrorPrefixAsync(errorPrefix, () => request(agent)),
+  return await withAgentConnection(
+    args,
+    terminal,
+    (agent) => withErrorPrefixAsync(errorPrefix, () => request(agent)),
+    timeouts,
   );
 }
 
@@ -101,6 +118,20 @@ export function runUntilInterrupted(
 ): Promise<number> {
   const stopped = waitForInterrupt(terminal).then(() => 1);
   return Promise.race([run(), stopped]);
+}
+
+/** Connects to an agent, and retries a refused connection for `timeout`. */
+async function connectWithRetry(target: RpcConnectOptions, timeout: Millis): Promise<RpcClient> {
+  const deadline = performance.now() + timeout;
+  for (;;) {
+    try {
+      return await RpcClient.connect(target);
+    } catch (error) {
+      const isRefused = asOperatorErrorOrRethrow(error).code === "GOSSIPD_ERR_CONNECTION_REFUSED";
+      if (!isRefused || performance.now() >= deadline) throw error;
+    }
+    await new Promise((resolve) => setTimeout(resolve, connectRetryDelay));
+  }
 }
 
 function resolveAgentAddress(

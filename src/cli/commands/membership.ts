@@ -1,5 +1,6 @@
 import { OperatorError } from "../../base/errors.js";
 import { describeIgnoredTagPairs, describeTagMistake } from "../../base/input/tag-mistakes.js";
+import { type Millis, seconds } from "../../base/units.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { parseTagPairs, UsageError } from "../argv.js";
 import type { CliCommand } from "../command.js";
@@ -7,11 +8,18 @@ import { escapeControlCharacters } from "../output.js";
 import { callAgent, defineFlagsWithRpc, rpcFlags } from "../rpc-options.js";
 import { fetchNodeName } from "../rpc-requests.js";
 
+/**
+ * How long `join` waits for an agent that a script has started beside it. Supervisors repeat only a
+ * command that fails quickly, so the wait must outlast the retries that it replaces: about 6 s for
+ * supervisord. Other commands do not wait, because stop hooks call them after the agent has exited.
+ */
+const agentStartTimeout: Millis = seconds(10);
+
 export const joinCommand: CliCommand = {
   name: "join",
   usage: "[options] ADDRESS...",
   description:
-    "Joins the agent to a cluster through one or more existing members. The command succeeds if at least one of them responds.",
+    "Joins the agent to a cluster through one or more existing members. The command succeeds if at least one of them responds. Unless standard error is a terminal, it waits up to 10s for the agent to start.",
   examples: { "Join a cluster through either of two members": "join 10.0.0.1 10.0.0.2:7946" },
   options: defineFlagsWithRpc({
     "-replay": "Replay user events that were sent before the agent started.",
@@ -21,8 +29,13 @@ export const joinCommand: CliCommand = {
       throw new UsageError("At least one address to join must be specified.");
     }
     const replay = args.isEnabled("replay");
-    const count = await callAgent(args, terminal, "Error joining the cluster", (agent) =>
-      agent.join(args.positionals, replay),
+    const isInteractive = terminal.stderrColumns !== undefined;
+    const count = await callAgent(
+      args,
+      terminal,
+      "Error joining the cluster",
+      (agent) => agent.join(args.positionals, replay),
+      { agentStart: isInteractive ? 0 : agentStartTimeout },
     );
     terminal.out(`Successfully joined cluster by contacting ${count} nodes.\n`);
     return 0;
