@@ -30,7 +30,8 @@ export interface AddressDiagnosis {
    * - `foreign`: the address does not belong to this host, although there is no NAT on the path.
    * - `forwarded`: the address may be right, but works only through port forwarding.
    * - `self`: the peer's address leads to this agent.
-   * - `unknown`: the peer does not report what it sees, so NAT cannot be ruled out.
+   * - `unknown`: the peer does not report what it sees, or the host cannot list its addresses, so NAT
+   *   cannot be ruled out.
    */
   readonly verdict:
     | "correct"

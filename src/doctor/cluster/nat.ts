@@ -1,6 +1,6 @@
 import { formatIp, normalizeIp } from "../../base/cluster/address.js";
 import type { Member } from "../../base/cluster/member.js";
-import { trySyscall } from "../../system/paths.js";
+import { runIgnoringOperatorError } from "../../base/errors.js";
 import { isRemoteHost } from "./loopback.js";
 
 export type ServiceMember = Pick<Member, "address" | "tags">;
@@ -17,7 +17,7 @@ export function getServiceIp({ address, tags }: ServiceMember): string {
  */
 export function isServiceBehindNat(member: ServiceMember): boolean {
   // A sandbox can forbid listing the interfaces.
-  return trySyscall(() => isRemoteHost(getServiceIp(member))) ?? false;
+  return runIgnoringOperatorError(() => isRemoteHost(getServiceIp(member))) ?? false;
 }
 
 /** Accompanies a firewall rule, which has no effect on a port that a container's host forwards. */

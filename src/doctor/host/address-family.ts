@@ -1,6 +1,7 @@
 import { isIPv6 } from "node:net";
 import { parseIp } from "../../base/cluster/address.js";
 import { isRoutableIp } from "../../base/cluster/ip-ranges.js";
+import { runIgnoringOperatorError } from "../../base/errors.js";
 import type { AddressFamily } from "../../observe/reachability.js";
 import { getPortListenStatus, type ListeningSocket } from "../../system/listening-sockets.js";
 import { listLocalIps } from "./ports.js";
@@ -11,7 +12,10 @@ export function getAddressFamily(ip: string): AddressFamily {
 
 /** Whether this host has an address of `family` that other hosts may be able to reach. */
 export function hasRoutableIp(family: AddressFamily): boolean {
-  const ips = listLocalIps().filter((ip) => getAddressFamily(ip) === family);
+  const localIps = runIgnoringOperatorError(listLocalIps);
+  // Such an address cannot be ruled out if a sandbox forbids listing the interfaces.
+  if (localIps === undefined) return true;
+  const ips = localIps.filter((ip) => getAddressFamily(ip) === family);
   return ips.flatMap((ip) => parseIp(ip) ?? []).some(isRoutableIp);
 }
 

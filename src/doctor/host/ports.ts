@@ -1,5 +1,4 @@
 import { createSocket } from "node:dgram";
-import { networkInterfaces } from "node:os";
 import { formatHostPort } from "../../base/cluster/address.js";
 import {
   filterListenersByIp,
@@ -7,6 +6,7 @@ import {
   readListeningSockets,
   tryListen,
 } from "../../system/listening-sockets.js";
+import { readInterfaces } from "../../system/network-interfaces.js";
 import { nodePath } from "../../system/private-runtime.js";
 import { type Finding, FindingCollector, quotePath } from "../finding.js";
 
@@ -84,8 +84,9 @@ async function describePortOwner(host: string, port: number): Promise<string | u
   return owner === undefined ? undefined : `${owner.name} (PID ${owner.pid})`;
 }
 
+/** Throws `OperatorError` if the interfaces cannot be listed. */
 export function listLocalIps(): readonly string[] {
-  const interfaces = Object.values(networkInterfaces());
+  const interfaces = Object.values(readInterfaces());
   return interfaces.flatMap((addresses = []) => addresses.map(({ address }) => address));
 }
 

@@ -1,4 +1,3 @@
-import { networkInterfaces } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 import {
   type IpRange,
@@ -9,6 +8,7 @@ import {
 import { OperatorError } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
+import { readInterfaces, tryReadInterfaces } from "../../system/network-interfaces.js";
 import { stripPrefixLength, type VirtualIpConfig } from "../config/config.js";
 import { type ProgramResult, runProgram } from "../drivers/shared/run-program.js";
 
@@ -75,6 +75,8 @@ export class InterfaceAddressManager {
 
   /** Adds the address to the interface. Rejects with OperatorError. */
   async add(): Promise<void> {
+    // If no lookup has succeeded, this throws the reason, for which `ip` would fail too.
+    if (this.#interfaces.length === 0) readInterfaces();
     const { interface: name } = this;
     if (name === undefined) {
       throw new OperatorError(
@@ -177,16 +179,12 @@ export class InterfaceAddressManager {
  * address. Returns none if the lookup fails, such as when file descriptors are exhausted.
  */
 function listRunningInterfaces(): readonly LocalInterface[] {
-  try {
-    return Object.entries(networkInterfaces()).map(([label, all = []]) => ({
-      // An address with a label such as "eth0:1" is listed under that label.
-      name: label.replace(/:.*/, ""),
-      isLinkUp: true,
-      addresses: all.flatMap(({ cidr }) => cidr ?? []),
-    }));
-  } catch {
-    return [];
-  }
+  return Object.entries(tryReadInterfaces()).map(([label, all = []]) => ({
+    // An address with a label such as "eth0:1" is listed under that label.
+    name: label.replace(/:.*/, ""),
+    isLinkUp: true,
+    addresses: all.flatMap(({ cidr }) => cidr ?? []),
+  }));
 }
 
 /** Returns all interfaces, or undefined if `ip` fails. */

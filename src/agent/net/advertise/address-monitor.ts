@@ -6,7 +6,11 @@ import {
   toIpv4MappedIp,
 } from "../../../base/cluster/address.js";
 import type { Member } from "../../../base/cluster/member.js";
-import { asOperatorErrorOrRethrow, OperatorError } from "../../../base/errors.js";
+import {
+  asOperatorErrorOrRethrow,
+  catchOperatorError,
+  OperatorError,
+} from "../../../base/errors.js";
 import type { StructuredLogger } from "../../../base/log.js";
 import type { Transitions } from "../../../base/transitions.js";
 import type { Bytes, Millis } from "../../../base/units.js";
@@ -149,9 +153,16 @@ export class AddressMonitor {
     return this.#state.name === "lost" ? this.#state.successor : undefined;
   }
 
-  /** Starts polling the host's addresses. */
+  /** Starts polling the host's addresses, unless they cannot be listed and the agent's are fixed. */
   start(): void {
-    if (this.#hostHasIp(this.advertised.ip)) this.#updateState({ kind: "find" });
+    const { log, plan } = this.#deps;
+    const isLocal = catchOperatorError(() => this.#hostHasIp(this.advertised.ip));
+    if (isLocal instanceof OperatorError) {
+      if (plan.autoSelectsAddress || plan.boundInterface !== undefined) throw isLocal;
+      log.info({ reason: isLocal.message }, "not watching the configured address for changes");
+      return;
+    }
+    if (isLocal) this.#updateState({ kind: "find" });
     this.#selector.start();
     this.#dispatch("start");
     this.#schedulePoll();

@@ -57,6 +57,8 @@ function judgeAdvertisedAddress(
 ): AddressDiagnosis["verdict"] {
   const { advertised, bound, subnets } = local;
   if (isOwnAddress(peer, local)) return "self";
+  // If the interfaces cannot be listed, every address would look like that of another host.
+  if (subnets.length === 0) return "unknown";
   if (seenAs !== undefined && !isHostIp(seenAs, local))
     return isSameIp(seenAs, advertised.ip) ? "forwarded" : "nat";
   if (!isHostIp(advertised.ip, local)) return seenAs === undefined ? "forwarded" : "foreign";

@@ -1,7 +1,7 @@
 import { createSocket, type RemoteInfo, type Socket } from "node:dgram";
 import { once } from "node:events";
 import { isIPv6 } from "node:net";
-import { networkInterfaces, platform } from "node:os";
+import { platform } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 import {
   type Address,
@@ -15,6 +15,7 @@ import { type Bytes, type Millis, seconds } from "../../../base/units.js";
 import { emptyQuestionSection, readDnsHeader, readDnsMessage } from "../../../dns/read-message.js";
 import type { DnsRecord } from "../../../dns/records.js";
 import { encodeQuestionSection, writeDnsMessage } from "../../../dns/write-message.js";
+import { readInterfaces, tryReadInterfaces } from "../../../system/network-interfaces.js";
 import { describeSystemError } from "../../../system/system-errors.js";
 import type { PeerDiscoveryFunction } from "./join-targets.js";
 import {
@@ -276,7 +277,9 @@ function buildResponse(
 
 function listLinks({ interface: name, ipv4, ipv6 }: DiscoveryOptions): MulticastLink[] {
   const links: MulticastLink[] = [];
-  const selected = Object.entries(networkInterfaces()).filter(
+  // IPv4 on the default interface works even if the interfaces cannot be listed.
+  const interfaces = ipv4 && name === "" ? tryReadInterfaces() : readInterfaces();
+  const selected = Object.entries(interfaces).filter(
     ([ifaceName]) => name === "" || ifaceName === name,
   );
   if (ipv4) {
@@ -294,11 +297,15 @@ function listLinks({ interface: name, ipv4, ipv6 }: DiscoveryOptions): Multicast
   return links;
 }
 
-/** Returns one IPv4 address per interface, because an interface can join a group only once. */
+/**
+ * Returns one IPv4 address per interface, because an interface can join a group only once. If none is
+ * listed, returns the wildcard address, for which the kernel chooses the interface.
+ */
 function firstIpv4PerInterface(): string[] {
-  return Object.values(networkInterfaces()).flatMap(
+  const ips = Object.values(tryReadInterfaces()).flatMap(
     (addresses) => addresses?.find(isIpv4)?.address ?? [],
   );
+  return ips.length > 0 ? ips : ["0.0.0.0"];
 }
 
 function isIpv4({ family }: { readonly family: string }): boolean {

@@ -1,4 +1,4 @@
-import { type NetworkInterfaceInfo, networkInterfaces } from "node:os";
+import type { NetworkInterfaceInfo } from "node:os";
 import { parseIp } from "../../../base/cluster/address.js";
 import {
   type IpRange,
@@ -6,8 +6,9 @@ import {
   isPrivateIp,
   isRoutableIp,
 } from "../../../base/cluster/ip-ranges.js";
-import { getErrorMessage, OperatorError, runIgnoringOperatorError } from "../../../base/errors.js";
+import { OperatorError } from "../../../base/errors.js";
 import type { Bytes } from "../../../base/units.js";
+import { readInterfaces, tryReadInterfaces } from "../../../system/network-interfaces.js";
 import { readProcFileSync } from "../../../system/processes.js";
 
 /** An address of this host, with its prefix length. */
@@ -64,7 +65,7 @@ export function getHostAddresses(): readonly Bytes[] {
  * list if the addresses cannot be read.
  */
 export function getHostSubnets(): readonly HostSubnet[] {
-  const interfaces = Object.entries(runIgnoringOperatorError(readInterfaces) ?? {});
+  const interfaces = Object.entries(tryReadInterfaces());
   return interfaces.flatMap(([label, infos = []]) =>
     infos.flatMap((info) =>
       parseInterfaceIps([info]).map((ip) => ({
@@ -80,16 +81,6 @@ export function getHostSubnets(): readonly HostSubnet[] {
 
 function parseInterfaceIps(infos: readonly NetworkInterfaceInfo[] = []): Bytes[] {
   return infos.flatMap(({ address }) => parseIp(address.replace(/%.*$/, "")) ?? []);
-}
-
-function readInterfaces(): ReturnType<typeof networkInterfaces> {
-  try {
-    return networkInterfaces();
-  } catch (error) {
-    // Listing interfaces needs a socket, so it fails if we ran out of file descriptors.
-    const reason = `cannot list this host's network addresses: ${getErrorMessage(error)}`;
-    throw new OperatorError(reason, { cause: error });
-  }
 }
 
 /**

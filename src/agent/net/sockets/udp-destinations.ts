@@ -1,7 +1,6 @@
-import { networkInterfaces } from "node:os";
 import { formatIp, unmapIpv4 } from "../../../base/cluster/address.js";
 import { isLoopbackIp } from "../../../base/cluster/ip-ranges.js";
-import { trySyscall } from "../../../system/paths.js";
+import { tryReadInterfaces } from "../../../system/network-interfaces.js";
 import { readProcFile } from "../../../system/processes.js";
 
 /** The conventional address of a local name server. It is not assigned to any interface. */
@@ -14,7 +13,7 @@ const stubResolverAddress = "127.0.0.53";
  */
 export async function listUdpDestinations(port: number): Promise<readonly string[]> {
   const tables = await Promise.all(["udp", "udp6"].map((name) => readProcFile(`self/net/${name}`)));
-  const interfaces = Object.entries(trySyscall(networkInterfaces) ?? {});
+  const interfaces = Object.entries(tryReadInterfaces());
   const assigned = interfaces.flatMap(([name, infos = []]) =>
     infos.map(({ address, scopeid }) => (scopeid ? `${address}%${name}` : address)),
   );

@@ -53,3 +53,10 @@ test.for<[string, string, Case]>([
   };
   expect(diagnoseAdvertisedAddress(path, local).verdict).toBe(verdict);
 });
+
+test("does not blame the address of a host that cannot list its interfaces", () => {
+  const own = parseAddress("10.0.0.2");
+  const path = { peer: parseAddress("10.0.0.1"), seenAs: own.ip, source: own.ip };
+  const local = { advertised: own, bound: own, subnets: [] };
+  expect(diagnoseAdvertisedAddress(path, local).verdict).toBe("unknown");
+});
