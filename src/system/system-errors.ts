@@ -1,13 +1,26 @@
+import { isAbsolute } from "node:path";
 import { getErrorMessage, OperatorError } from "../base/errors.js";
 import type { StructuredLogger } from "../base/log.js";
 import { getErrnoCode, getErrnoMessage } from "../base/system-errors.js";
+import { isWorkingDirectoryDeleted } from "./working-directory.js";
 
 /**
  * Describes a system error without the syscall and its arguments, using Go's wording where known.
  */
 export function describeSystemError(error: unknown): string {
   const code = getErrnoCode(error);
-  return code === undefined ? getErrorMessage(error) : (getErrnoMessage(code) ?? code);
+  if (code === undefined) return getErrorMessage(error);
+  const message = getErrnoMessage(code) ?? code;
+  return code === "ENOENT" && isAboutRelativePath(error) && isWorkingDirectoryDeleted()
+    ? `${message} (the working directory has been deleted; use an absolute path)`
+    : message;
+}
+
+function isAboutRelativePath(error: unknown): boolean {
+  const { path, syscall = "" } = error as NodeJS.ErrnoException;
+  if (path === undefined) return syscall === "uv_cwd";
+  const isPathLookup = syscall.startsWith("spawn") && !path.includes("/");
+  return !isPathLookup && !isAbsolute(path);
 }
 
 /** Runs `fn` and converts any error into an {@link OperatorError} of the form `prefix: reason`. */

@@ -5,6 +5,7 @@ import type { Stats } from "node:fs";
 import { lstat, readlink, stat } from "node:fs/promises";
 import { dirname, isAbsolute, join, resolve } from "node:path";
 import { readProcStatusBitmask } from "./processes.js";
+import { getWorkingDirectory } from "./working-directory.js";
 
 /** The identity with which a program runs. */
 export interface Credentials {
@@ -44,8 +45,9 @@ export async function isProtectedPath(
   path: string,
   owners: readonly number[] = [],
 ): Promise<boolean> {
+  const absolute = isAbsolute(path) ? path : `${getWorkingDirectory()}/${path}`;
   // With `link/..`, the path and its normalized form are different files. A caller may use either.
-  const forms = new Set([isAbsolute(path) ? path : `${process.cwd()}/${path}`, resolve(path)]);
+  const forms = new Set([absolute, resolve(absolute)]);
   for (const form of forms) if (!(await hasProtectedComponents(form, owners))) return false;
   return true;
 }

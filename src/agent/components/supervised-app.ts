@@ -11,6 +11,7 @@ import { initialSupervisorState, Supervisor } from "../../supervise/supervisor.j
 import { Watchdog } from "../../supervise/watchdog.js";
 import { startDefaultThreadPool } from "../../system/thread-pool.js";
 import { resolvesWithin, scheduleTimeout } from "../../system/timers.js";
+import { getWorkingDirectory } from "../../system/working-directory.js";
 import type { SupervisedApp } from "../component.js";
 import type { Settings } from "../config/settings.js";
 import { monotonicNow } from "../net/sockets/driver.js";
@@ -67,7 +68,7 @@ export function createSupervisedApp(
     get state() {
       return {
         command: [program, ...args],
-        folder: process.cwd(),
+        folder: getWorkingDirectory(),
         restart: restart.kind,
         checks: checks.map(({ kind, target }) => ({ kind, target })),
         ...(supervisor?.state ?? initialSupervisorState),

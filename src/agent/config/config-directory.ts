@@ -4,6 +4,7 @@ import type { WarningCallback } from "../../base/json/trailing-data.js";
 import { formatTruncatedList } from "../../base/text/format-text.js";
 import { getPathKind, trySyscall } from "../../system/paths.js";
 import { wrapSystemError } from "../../system/system-errors.js";
+import { getWorkingDirectory } from "../../system/working-directory.js";
 import type { PartialSettings, Settings } from "./settings.js";
 
 /** Matches the names of files that probably hold settings but are not loaded. */
@@ -74,5 +75,5 @@ function isDirectory(path: string): boolean {
 }
 
 function toRealPath(path: string): string {
-  return trySyscall(() => realpathSync(path)) ?? resolve(path);
+  return trySyscall(() => realpathSync(path)) ?? resolve(getWorkingDirectory(), path);
 }

@@ -1,8 +1,9 @@
-import { dirname, resolve } from "node:path";
+import { dirname } from "node:path";
 import { OperatorError } from "../../base/errors.js";
 import type { WarningCallback } from "../../base/json/trailing-data.js";
 import { lazyImport } from "../../base/lazy-import.js";
 import type { LbConfig } from "../../lb/config/config.js";
+import { toAbsolutePath } from "../../system/working-directory.js";
 import type { AgentConfig } from "./config.js";
 import { formatConfigSource } from "./merge.js";
 
@@ -36,7 +37,7 @@ export async function loadLbConfig(
     return decodeLbConfig(loadBalancer, "loadBalancer", undefined, warn);
   if (source.kind !== "file")
     return decodeLbConfig(loadBalancer, formatConfigSource(source), undefined, warn);
-  const directory = dirname(resolve(source.name));
+  const directory = dirname(toAbsolutePath(source.name));
   return decodeLbConfig(loadBalancer, `${source.name}: load_balancer`, directory, warn);
 }
 
@@ -64,7 +65,7 @@ export async function withHandlerPool(
     () => import("../../lb/config/handler-pool-config.js"),
   );
   const stateFile = snapshotPath || handlerJournal;
-  return addHandlerPool(lb, handlerPool, stateFile && resolve(`${stateFile}.pool`));
+  return addHandlerPool(lb, handlerPool, stateFile && toAbsolutePath(`${stateFile}.pool`));
 }
 
 async function warnAboutProxyFiles({ balancers }: LbConfig, warn: WarningCallback): Promise<void> {

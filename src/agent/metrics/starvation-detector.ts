@@ -1,6 +1,6 @@
 import type { StructuredLogger } from "../../base/log.js";
 import { formatDuration } from "../../base/time/duration.js";
-import { type Instant, type Millis, seconds } from "../../base/units.js";
+import { type Instant, type Millis, minutes, seconds } from "../../base/units.js";
 import type { ProcessStalledEvent } from "../../observe/agent-event.js";
 import { type Starvation, starvationSummary, suggestMoreCpu } from "../../observe/starvation.js";
 
@@ -13,10 +13,10 @@ const minStallGap: Millis = seconds(5);
 /** The agent is starved if it has this many stalls within {@link stallWindow}. */
 const minStalls = 3;
 
-const stallWindow: Millis = seconds(120);
+const stallWindow: Millis = minutes(2);
 
 /** Minimum interval between warnings, and how long the last starvation is reported. */
-const reportPeriod: Millis = seconds(600);
+const reportPeriod: Millis = minutes(10);
 
 interface StarvationDetectorDeps {
   readonly log: StructuredLogger;

@@ -9,6 +9,7 @@ import {
 } from "../../handlers/dispatch/handler-spec.js";
 import { defaultSearchPath } from "../../system/paths.js";
 import type { Environment } from "../../system/process-group.js";
+import { getWorkingDirectory } from "../../system/working-directory.js";
 
 /** The checks start shells, so they wait until the handlers have had the first events. */
 const checkDelay: Millis = seconds(1);
@@ -24,7 +25,7 @@ export async function findHandlerProblems(
   const scripts = listConfiguredScripts(handlers);
   if (scripts.length === 0) return [];
   const { checkHandler } = await lazyImport(() => import("../../doctor/handlers/handlers.js"));
-  const commandEnv = { cwd: process.cwd(), path: env.PATH ?? defaultSearchPath };
+  const commandEnv = { cwd: getWorkingDirectory(), path: env.PATH ?? defaultSearchPath };
   const findings: Finding[] = [];
   for (const script of scripts)
     findings.push(...(await checkHandler(script, commandEnv, { usesShellcheck: false })));

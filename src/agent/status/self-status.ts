@@ -1,4 +1,3 @@
-import { resolve } from "node:path";
 import { formatAddress } from "../../base/cluster/address.js";
 import { stateTagName } from "../../base/cluster/member.js";
 import type { EventHub } from "../../handlers/dispatch/event-hub.js";
@@ -7,6 +6,7 @@ import { type EventHistory, formatIsoTime } from "../../observe/event-history.js
 import type { AgentHealthInput } from "../../observe/health.js";
 import type { LocalAgentInfo } from "../../observe/member-info.js";
 import type { Serf } from "../../serf/serf.js";
+import { getWorkingDirectory, toAbsolutePath } from "../../system/working-directory.js";
 import type { AgentComponent } from "../component.js";
 import type { DnsComponent } from "../components/dns-component.js";
 import type { LbComponent } from "../components/lb-component.js";
@@ -148,10 +148,10 @@ export class AgentStatusReporter implements AgentComponent {
       handlerTimeoutMillis: settings.handlerTimeout,
       ...(settings.handlerPool !== "" && { handlerPool: settings.handlerPool }),
       seeds: [...settings.startJoin, ...settings.retryJoin],
-      lbFile: lbFile === undefined ? null : resolve(lbFile),
+      lbFile: lbFile === undefined ? null : toAbsolutePath(lbFile),
       configWarnings: liveSettings.reloadWarnings ?? plan.config.mistakes,
       ...(starvation !== undefined && { starvation }),
-      folder: process.cwd(),
+      folder: getWorkingDirectory(),
       environment: Object.fromEntries(environment),
     };
   }

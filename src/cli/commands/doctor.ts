@@ -34,6 +34,7 @@ import {
   parseAnyHandlerSpec,
 } from "../../handlers/dispatch/handler-spec.js";
 import { formatTrafficHeadline, type TrafficHeadline } from "../../lb/report/headlines.js";
+import { getWorkingDirectory } from "../../system/working-directory.js";
 import {
   type CliCommand,
   defineFlags,
@@ -110,7 +111,7 @@ export const doctorCommand: CliCommand = {
       target: { ...(isInvalidAddress ? defaultRpcAddress : rpc), authKey },
       addressError: isInvalidAddress ? rpc : undefined,
       env,
-      cwd: process.cwd(),
+      cwd: getWorkingDirectory(),
       proxyConfigs: args.strings("proxy-config"),
       keepalived: args.string("keepalived"),
       services: args.strings("service"),

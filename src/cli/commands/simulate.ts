@@ -5,6 +5,7 @@ import { runSimulationJob } from "../../sim/report/simulation.js";
 import { buildTables, formatTables } from "../../sim/report/tables.js";
 import { formatCount, formatPercent, formatSimTime } from "../../sim/report/units.js";
 import { findPackageRoot } from "../../system/package-root.js";
+import { isWorkingDirectoryDeleted, toAbsolutePath } from "../../system/working-directory.js";
 import { UsageError } from "../argv.js";
 import type { CliCommand, ParsedArgs } from "../command.js";
 import { createResultPrinter } from "../output.js";
@@ -44,6 +45,12 @@ export const simulateCommand: CliCommand = {
     const print = createResultPrinter(args, terminal);
     const job = parseSimulationJob(args);
     const path = args.string("html");
+    // A worker thread cannot start in a deleted directory.
+    if (isWorkingDirectoryDeleted()) {
+      // This rejects a relative path, which would otherwise lead into the root directory.
+      if (path !== undefined) toAbsolutePath(path);
+      process.chdir("/");
+    }
     const writeReport =
       path === undefined
         ? undefined

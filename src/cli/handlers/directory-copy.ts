@@ -1,5 +1,6 @@
 import {
   copyFileSync,
+  existsSync,
   lstatSync,
   mkdirSync,
   readdirSync,
@@ -29,7 +30,7 @@ import {
 export function createPrivateDirectoryCopy(source: string, root: string, excluded: string): string {
   const copy = join(root, source);
   mkdirSync(copy, { recursive: true });
-  copyEntries(source, copy, excluded);
+  if (existsSync(source)) copyEntries(source, copy, excluded);
   for (let path = source; path !== dirname(path); path = dirname(path)) {
     linkSiblings(path, root);
   }

@@ -1,10 +1,14 @@
 import { hostname } from "node:os";
-import { resolve } from "node:path";
 import { type Member, memberEventKinds } from "../../base/cluster/member.js";
 import { OperatorError } from "../../base/errors.js";
 import { compareByName } from "../../base/text/compare-strings.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { HandlerEvent } from "../../handlers/script/handler-input.js";
+import {
+  getWorkingDirectory,
+  isWorkingDirectoryDeleted,
+  toAbsolutePath,
+} from "../../system/working-directory.js";
 import { parseTagPairs, UsageError } from "../argv.js";
 import { type CliCommand, defineFlags, type ParsedArgs, type Terminal } from "../command.js";
 import { formatGoJson, outputFormatFlag, parseOutputFormat } from "../output.js";
@@ -104,16 +108,15 @@ async function parseTestOptions(args: ParsedArgs, terminal: Terminal): Promise<H
   const pool = selector
     ? new (await import("./simulated-pool.js")).SimulatedPool(selector)
     : undefined;
+  const watched = [...(isWorkingDirectoryDeleted() ? [] : ["."]), ...args.strings("watch-dir")];
   return {
     script,
     event: pool?.apply(event, members, warn) ?? event,
     pool,
     self,
     environment: terminal.env,
-    cwd: process.cwd(),
-    watchedDirectories: [
-      ...new Set([process.cwd(), ...args.strings("watch-dir").map((dir) => resolve(dir))]),
-    ],
+    cwd: getWorkingDirectory(),
+    watchedDirectories: [...new Set(watched.map((dir) => toAbsolutePath(dir)))],
     timeout,
     hostile: args.boolean("hostile") ?? true,
   };

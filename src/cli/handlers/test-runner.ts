@@ -14,6 +14,7 @@ import {
 import { getPathKind, isExecutable, listExecutableCandidates } from "../../system/paths.js";
 import { shellPath } from "../../system/private-runtime.js";
 import type { Environment } from "../../system/process-group.js";
+import { omitDeletedDirectory } from "../../system/working-directory.js";
 import { createPrivateDirectoryCopy } from "./directory-copy.js";
 import {
   type ChangedFile,
@@ -125,7 +126,12 @@ export async function runHandlerTest(options: HandlerTestOptions): Promise<Handl
   const { cwd, watchedDirectories, script, timeout } = options;
   const before = snapshotDirectories(watchedDirectories, { enforceLimit: true });
   const startedAt = Date.now();
-  const trial = await runScriptUnderTest({ script, cwd, timeout, ...buildScriptInput(options) });
+  const trial = await runScriptUnderTest({
+    script,
+    cwd: omitDeletedDirectory(cwd),
+    timeout,
+    ...buildScriptInput(options),
+  });
   const files = diffDirectorySnapshots(before, snapshotDirectories(watchedDirectories));
   const sources = readScriptSources(script, cwd);
   const hostile = options.hostile ? await runHostile(options, sources) : undefined;

@@ -1,6 +1,7 @@
-import { join, resolve } from "node:path";
+import { join } from "node:path";
 import { expandConfigPath } from "../../lb/drivers/haproxy/process/launch-discovery.js";
 import { getPathKind } from "../../system/paths.js";
+import { toAbsolutePath } from "../../system/working-directory.js";
 import { readTextHead } from "../host/paths.js";
 import type { ProxyCheckContext } from "./proxy-inspection.js";
 
@@ -15,7 +16,7 @@ export async function listConfigSources(
   managedFiles: readonly string[],
 ): Promise<readonly ConfigSource[]> {
   const files = await listFiles(path);
-  const unmanaged = files.filter((file) => !managedFiles.includes(resolve(file)));
+  const unmanaged = files.filter((file) => !managedFiles.includes(toAbsolutePath(file)));
   if (
     unmanaged.length < files.length ||
     getPathKind(path) !== "directory" ||
@@ -24,7 +25,7 @@ export async function listConfigSources(
     return unmanaged.map((file) => ({ file }));
   // The process is found through the addresses on which it listens.
   const main = files.find((file) => /^[ \t]*bind[ \t]/m.test(readTextHead(file)));
-  return [{ directory: resolve(path), file: main ?? files[0] }];
+  return [{ directory: toAbsolutePath(path), file: main ?? files[0] }];
 }
 
 /** Returns the files that a proxy loads from a directory, or else the path itself. */

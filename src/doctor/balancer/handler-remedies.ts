@@ -1,5 +1,6 @@
-import { dirname, isAbsolute, resolve } from "node:path";
+import { dirname, isAbsolute } from "node:path";
 import { getPathKind } from "../../system/paths.js";
+import { toAbsolutePath } from "../../system/working-directory.js";
 import { quotePath, type RemediationStep } from "../finding.js";
 import { readHandlerSources } from "../handlers/handlers.js";
 import type { ConfigSource } from "./config-sources.js";
@@ -40,7 +41,7 @@ function findReloadSocket(
 ): string | undefined {
   const [path] = scripts.flatMap((text) => reloadCallPattern.exec(text)?.[1] ?? []);
   if (path === undefined || isAbsolute(path)) return path;
-  const besideConfig = resolve(directory ?? dirname(file), path);
+  const besideConfig = toAbsolutePath(path, directory ?? dirname(file));
   return getPathKind(besideConfig) === "other" ? besideConfig : undefined;
 }
 

@@ -1,4 +1,4 @@
-import { dirname, resolve } from "node:path";
+import { dirname } from "node:path";
 import { asOperatorErrorOrRethrow, ignoreOperatorError } from "../../base/errors.js";
 import { findManagedBlocks } from "../../lb/blocks/marker.js";
 import { validateNginxConfig } from "../../lb/drivers/nginx/config-validation.js";
@@ -17,6 +17,7 @@ import {
   type UpstreamBody,
 } from "../../lb/drivers/nginx/upstreams.js";
 import { CachedFile } from "../../lb/file/disk.js";
+import { toAbsolutePath } from "../../system/working-directory.js";
 import { type Finding, FindingCollector } from "../finding.js";
 import type { ConfiguredPool, ProxyCheckContext, ProxyInspector } from "./proxy-inspection.js";
 
@@ -63,7 +64,9 @@ async function collectServers(
 ): Promise<ConfiguredPool["servers"] | undefined> {
   const all: ConfiguredPool["servers"][number][] = [...servers];
   const expand = async (patterns: readonly string[]): Promise<string[]> =>
-    (await Promise.all(patterns.map((pattern) => expandGlob(resolve(root, pattern))))).flat();
+    (
+      await Promise.all(patterns.map((pattern) => expandGlob(toAbsolutePath(pattern, root))))
+    ).flat();
   const files = new Set(await expand(includes));
   // The loop also visits the files that it adds.
   for (const file of files) {

@@ -31,7 +31,7 @@ export interface ScriptRunOptions extends Pick<SubprocessOptions, "keepUnreadInp
   readonly stdin: Bytes;
   readonly environment: Environment;
   /** The working directory. Defaults to that of the current process. */
-  readonly cwd?: string;
+  readonly cwd?: string | undefined;
   /** Maximum run time before the script is sent SIGTERM. 0 disables the timeout. */
   readonly timeout: Millis;
   /** Whether to collect the output of background processes until the caller detaches the child. */

@@ -18,6 +18,7 @@ import { lazyImport } from "../../base/lazy-import.js";
 import { formatTruncatedList } from "../../base/text/format-text.js";
 import { readRegularFile } from "../../system/read-text.js";
 import { isWorldWritable } from "../../system/trust.js";
+import { toAbsolutePath } from "../../system/working-directory.js";
 import type { DesiredPool, DesiredServer, DesiredState } from "../model/desired-state.js";
 import {
   filterSafeMemberTags,
@@ -134,7 +135,7 @@ async function createEngine(
   files: Map<string, string>,
 ) {
   const { Liquid, Value } = await lazyImport(() => import("liquidjs"));
-  const directory = dirname(resolve(template));
+  const directory = dirname(toAbsolutePath(template));
   const engine = new Liquid({
     root: [directory],
     fs: createTemplateFs(directory, files),

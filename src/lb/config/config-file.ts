@@ -1,4 +1,4 @@
-import { basename, dirname, resolve } from "node:path";
+import { basename, dirname } from "node:path";
 import { OperatorError, withErrorPrefix } from "../../base/errors.js";
 import { warnAboutIgnoredJson } from "../../base/json/ignored-json.js";
 import { getJsonField, isObject } from "../../base/json/json-object.js";
@@ -6,6 +6,7 @@ import { parseFirstJsonValue } from "../../base/json/json-value.js";
 import type { WarningCallback } from "../../base/json/trailing-data.js";
 import { pluralize } from "../../base/text/format-text.js";
 import { readTextFile } from "../../system/read-text.js";
+import { toAbsolutePath } from "../../system/working-directory.js";
 import { generationBlock, routesBlock, servicesBlock } from "../model/block-names.js";
 import type { BalancerConfig, LbConfig, PoolConfig, ProxyConfig, ProxyKind } from "./config.js";
 import {
@@ -68,7 +69,7 @@ export function readLbConfig(path: string, warn?: WarningCallback): LbConfig {
   const knownKeys = new Set([...listJsonKeyNames(lbConfigSchema), agentSectionKey]);
   warnAboutIgnoredJson({ path, text, knownKeys }, warn);
   const value = withErrorPrefix(path, () => parseFirstJsonValue(text));
-  const baseDir = dirname(resolve(path));
+  const baseDir = dirname(toAbsolutePath(path));
   const isAgentConfig = isObject(value) && getJsonField(value, "balancers") === undefined;
   const section = isAgentConfig ? getJsonField(value, agentSectionKey) : undefined;
   if (section !== undefined)
@@ -86,7 +87,7 @@ export function readLbConfig(path: string, warn?: WarningCallback): LbConfig {
 export function decodeLbConfig(
   value: unknown,
   source: string,
-  baseDir = process.cwd(),
+  baseDir = ".",
   warn?: WarningCallback,
 ): LbConfig {
   return runDecoder((location) => decodeTopLevel(value, location), source, baseDir, warn);
@@ -111,7 +112,7 @@ export function decodeFilelessConfig(
 function runDecoder(
   decode: (root: ConfigLocation) => DecodeResult<LbConfig>,
   source: string,
-  baseDir = process.cwd(),
+  baseDir = ".",
   warn?: WarningCallback,
 ): LbConfig {
   const errors: string[] = [];

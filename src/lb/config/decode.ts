@@ -1,6 +1,6 @@
-import { resolve } from "node:path";
 import { findClosestMatch } from "../../base/input/suggest.js";
 import { getJsonField, isObject } from "../../base/json/json-object.js";
+import { toAbsolutePath } from "../../system/working-directory.js";
 
 /** Sentinel that a decoder returns for an invalid value, after it has recorded the error. */
 export const invalidValue: unique symbol = Symbol("wrong");
@@ -39,7 +39,7 @@ export class ConfigLocation {
   }
 
   resolvePath(path: string): string {
-    return resolve(this.#context.baseDir, path);
+    return toAbsolutePath(path, this.#context.baseDir);
   }
 
   /** Records a one-line validation error at this location and returns `invalidValue`. */

@@ -4,6 +4,7 @@ import { ignoreMissingFile } from "../../../base/system-errors.js";
 import type { Instant } from "../../../base/units.js";
 import type { ProcessEntry } from "../../../system/processes.js";
 import { findUntrustedOwner, isProtectedPath } from "../../../system/trust.js";
+import { getWorkingDirectory } from "../../../system/working-directory.js";
 import { CachedFile, nodeFileSystem, resolveSymlinks, toFileSystemError } from "../../file/disk.js";
 import {
   findProxy,
@@ -188,7 +189,9 @@ async function resolveInstallation(
   const main = mainFile === file ? text : (await new CachedFile(mainFile).read())?.text;
   if (main === undefined) throw new OperatorError(`${mainFile} does not exist`);
   const directives = parseNginxConfig(`${launch.globals ?? ""}\n${main}`);
-  const prefix = launch.prefix ?? resolve(launch.cwd ?? "", build?.prefix ?? dirname(mainFile));
+  const prefix =
+    launch.prefix ??
+    resolve(launch.cwd ?? getWorkingDirectory(), build?.prefix ?? dirname(mainFile));
   const log = findArgument(directives, "error_log") ?? launch.errorLog ?? build?.errorLog;
   const isFile = log !== undefined && !/^(stderr$|syslog:|memory:|\/dev\/|\/proc\/)/.test(log);
   const options = { "-p": launch.prefix, "-e": launch.errorLog, "-g": launch.globals };

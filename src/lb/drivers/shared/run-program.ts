@@ -10,6 +10,7 @@ import type { Environment } from "../../../system/process-group.js";
 import { Subprocess, type SubprocessExit } from "../../../system/subprocess.js";
 import { raceTimeout } from "../../../system/timers.js";
 import type { Credentials } from "../../../system/trust.js";
+import { omitDeletedDirectory } from "../../../system/working-directory.js";
 import { sanitizeLine } from "../../model/validation.js";
 
 export interface RunProgramOptions {
@@ -85,7 +86,7 @@ export async function runProgram(
 ): Promise<ProgramResult> {
   const output = new CappedOutput();
   const PATH = buildSearchPath();
-  const launch = { cwd, env: { ...env, PATH } };
+  const launch = { cwd: omitDeletedDirectory(cwd), env: { ...env, PATH } };
   const [program = ""] = argv;
   const finish = (exit: SubprocessExit, timedOut = false): ProgramResult => {
     const result = {

@@ -8,6 +8,7 @@ import { readProcessEnvironment } from "../../../../system/processes.js";
 import { readTextAnyEncoding } from "../../../../system/read-text.js";
 import { parseSocketTable, readSocketTable, tcpStates } from "../../../../system/socket-table.js";
 import { isProtectedPath, isTrustedUser } from "../../../../system/trust.js";
+import { getWorkingDirectory } from "../../../../system/working-directory.js";
 import { CachedFile } from "../../../file/disk.js";
 import {
   acceptPath,
@@ -133,7 +134,7 @@ export function selectVariables(
 
 /** Returns the fallback launch details, which assume that HAProxy loads only `file`. */
 export function createDefaultLaunchInfo(file: string): HaproxyLaunchInfo {
-  const directory = process.cwd();
+  const directory = getWorkingDirectory();
   const variables = process.env;
   return { process: undefined, directory, configurations: [file], flags: [], variables };
 }
