@@ -24,18 +24,24 @@ export async function probeSocket<T>(
   timeouts: PhaseTimeouts,
   exchange: (socket: Socket, connectTime: Millis) => Promise<T>,
 ): Promise<T> {
+  // Given a signal that is already aborted, Node.js reports the error but connects anyway.
+  target.signal?.throwIfAborted();
   const socket = connect(target);
   const startedAt = performance.now();
   const cancel = scheduleAfterPoll(timeouts.connect, () =>
     socket.destroy(new Error(`not connected after ${formatDuration(timeouts.connect)}`)),
   );
-  await once(socket, "connect").finally(cancel);
-  const connectTime = Math.round(performance.now() - startedAt);
-  return await settleAndDestroy(
-    socket,
-    timeouts.exchange(connectTime),
-    exchange(socket, connectTime),
-  );
+  try {
+    await once(socket, "connect").finally(cancel);
+    const connectTime = Math.round(performance.now() - startedAt);
+    return await settleAndDestroy(
+      socket,
+      timeouts.exchange(connectTime),
+      exchange(socket, connectTime),
+    );
+  } finally {
+    socket.destroy();
+  }
 }
 
 /** Connects without sending data. Returns the error if the attempt fails or times out. */
