@@ -85,6 +85,8 @@ const flushInterval: Millis = 100;
  */
 class BatchingSink implements MetricSink {
   isClosed = false;
+  /** Ends a connection attempt, which could otherwise outlive the sink by minutes. */
+  cancelDial: (() => void) | undefined;
   readonly #maxBytes: number;
   #connection: ServerConnection | undefined;
   /**
@@ -125,10 +127,12 @@ class BatchingSink implements MetricSink {
   }
 
   close(): void {
+    if (this.isClosed) return;
     this.#flush();
     this.isClosed = true;
     clearTimeout(this.#retryTimer);
-    this.#connection?.close();
+    if (this.#connection === undefined) this.cancelDial?.();
+    else this.#connection.close();
     this.#connection = undefined;
   }
 
@@ -221,6 +225,7 @@ export function openStatsiteSink(
   let failures = 0;
   const dial = (): void => {
     const socket = connect({ host: ip ?? host, port, noDelay: true, lookup: lookupForSocket });
+    sink.cancelDial = () => socket.destroy();
     socket.on("connect", () => {
       sink.attach({
         send: (text) => writer.write(socket, text),

@@ -1,4 +1,5 @@
 import { createSocket } from "node:dgram";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
@@ -148,4 +149,13 @@ test("keeps statsd packets within max_packet_size", async () => {
   for (let index = 0; index < 100; index += 1) sink.write("line:10|c\n");
   await eventually("both packets have arrived", () => sizes.length === 2, { interval: 10 });
   expect(sizes).toEqual([600, 400]);
+});
+
+test("closing a statsite sink cancels its connection attempt", () => {
+  const sockets: Socket[] = [];
+  const record = ({ socket }) => sockets.push(socket);
+  subscribe("net.client.socket", record);
+  onTestFinished(() => void unsubscribe("net.client.socket", record));
+  openStatsiteSink(serverAt("127.0.0.1", closedPort), new RecordedLog()).close();
+  expect(sockets.map(({ destroyed }) => destroyed)).toEqual([true]);
 });
