@@ -93,8 +93,14 @@ export function createKeyringFromKey(text: string): Keyring | undefined {
 function readKeyringFile(path: string, warn?: WarningCallback): readonly string[] {
   const text = wrapSystemError(`open ${path}`, () => readTextFile(path));
   warnAboutIgnoredJson({ path, text }, warn);
-  const value = withErrorPrefix("Failed to decode keyring file", () => parseFirstJsonValue(text));
-  if (isStringArray(value)) return value;
+  try {
+    const value = parseFirstJsonValue(text);
+    if (isStringArray(value)) return value;
+  } catch (error) {
+    const { message } = wrapOperatorError("Failed to decode keyring file", error);
+    const hint = 'the file must contain a JSON array of keys, such as ["KEY"]';
+    throw new OperatorError(`${message}; ${hint}`, { cause: error });
+  }
   throw new OperatorError(
     "Failed to decode keyring file: expected a JSON array of base64-encoded keys",
   );

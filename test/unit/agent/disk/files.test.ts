@@ -134,6 +134,10 @@ describe("loadKeyring", () => {
       fault: /^Failed to decode keyring file: expected a JSON array of base64-encoded keys$/,
     },
     { text: "x", fault: /^Failed to decode keyring file: / },
+    ...["T9jncgl9mbLus+baTTa7qw==\n", "[T9jncgl9mbLus+baTTa7qw==]"].map((text) => ({
+      text,
+      fault: /^Failed to decode keyring file: invalid JSON [^=]*; .* such as \["KEY"\]$/,
+    })),
   ])("rejects a keyring file with the content $text", ({ text, fault }) => {
     const file = keyringFile(text);
     expect(() => loadKeyring({ encryptKey: "", keyringFile: file })).toThrow(fault);
