@@ -1,6 +1,7 @@
 import type { MemberFilter } from "../../rpc/api.js";
 import { parseTagPairs, UsageError } from "../argv.js";
 import { type CliCommand, defineFlags, type ParsedArgs, type Terminal } from "../command.js";
+import { listFilterHints } from "../members/filter-hints.js";
 import { fetchMemberListing, formatMembersJson, formatMembersText } from "../members/list.js";
 import { validateOutputFormat } from "../output.js";
 import { defineFlagsWithRpc, withAgentConnection } from "../rpc-options.js";
@@ -87,6 +88,9 @@ export const membersCommand: CliCommand = {
     // text format and use stderr for all others.
     if (args.string("role")) terminal[format === "text" ? "out" : "err"](roleWarning);
     const filter = parseMemberFilter(args);
+    // A script may parse stderr together with stdout, so only a terminal gets hints.
+    if (terminal.stderrColumns !== undefined)
+      for (const hint of listFilterHints(args)) terminal.err(`Warning: ${hint}.\n`);
     if (args.string("domain") !== undefined && validateOutputFormat(formats, format) !== "hosts") {
       throw new UsageError("-domain requires -format hosts.");
     }

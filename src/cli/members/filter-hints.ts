@@ -1,0 +1,32 @@
+import { memberStatuses } from "../../base/cluster/member.js";
+import type { ParsedArgs } from "../command.js";
+import { escapeControlCharacters } from "../output.js";
+
+/** Matches text without the operators of a regular expression, which can match only itself. */
+const literalPattern = /^[\w ,-]+$/;
+
+/**
+ * Describes the arguments of `members` that do not filter as the user probably intends. Serf accepts
+ * them, so they cannot be errors.
+ */
+export function listFilterHints(args: ParsedArgs): readonly string[] {
+  const hints = args.positionals.map(describeIgnoredArgument);
+  const status = args.string("status") ?? "";
+  if (literalPattern.test(status) && !isMemberStatus(status))
+    hints.push(`"${status}" is not a member status (expected alive, leaving, left or failed)`);
+  return hints;
+}
+
+function describeIgnoredArgument(argument: string): string {
+  const flag = guessFilterFlag(argument);
+  return `the argument "${escapeControlCharacters(argument)}" is ignored; to filter by ${flag}, use -${flag}`;
+}
+
+function guessFilterFlag(argument: string): "name" | "status" | "tag" {
+  if (argument.includes("=")) return "tag";
+  return isMemberStatus(argument) ? "status" : "name";
+}
+
+function isMemberStatus(text: string): boolean {
+  return memberStatuses.some((status) => status === text);
+}
