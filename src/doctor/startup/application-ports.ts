@@ -86,7 +86,10 @@ export async function checkListeningPorts(
       );
     } else if (listens === "loopback") {
       // A port that only a readiness check uses can be private.
-      if (tag === undefined || port === tag) reportLoopbackOnly([port], wildcard, findings);
+      const isServicePort = tag === undefined || port === tag;
+      // In a cluster on one machine, load balancers connect to the loopback address.
+      const isOnServiceIp = sockets.some((socket) => socket.port === port && socket.ip === ip);
+      if (isServicePort && !isOnServiceIp) reportLoopbackOnly([port], wildcard, findings);
     } else if (port === tag && member !== undefined && !isBehindNat) {
       await checkAddressFamily(member, port, sockets, findings);
     }

@@ -190,10 +190,20 @@ test("names the address of an application that a check on loopback cannot reach,
   expect(report).toContain(`use ${ip}:${port} in the readiness check`);
 });
 
+test.for([{ advertised: "127.0.0.1" }, { advertised: externalIp, lbAddr: "127.0.0.1" }])(
+  "with %j, accepts an application that listens only on 127.0.0.1",
+  async (addresses) => {
+    const { child, port } = await spawnListener("127.0.0.1");
+    const ready = { phase: "running", pid: child.pid, isReady: true };
+    expect(formatProblems(await runCheck(ready, port, addresses))).toBe("");
+  },
+);
+
 test("reports an application that listens only on 127.0.0.1 or on no port, also behind NAT", async () => {
   const { child, port } = await spawnListener("127.0.0.1");
   const running = { phase: "running" as const, pid: child.pid ?? null };
-  expect(formatProblems(await runCheck(running, port))).toContain("on loopback only");
+  const elsewhere = { advertised: "127.0.0.2" };
+  expect(formatProblems(await runCheck(running, port, elsewhere))).toContain("on loopback only");
   expect(formatProblems(await runCheck(running, closedPort, behindNat))).toContain(
     `port ${port} on loopback only`,
   );
@@ -252,6 +262,7 @@ test.runIf(hasIpv6Loopback).for([
   ["::", true, "127.0.0.1", /on IPv6 only, but .* IPv4 address 127.0.0.1\n.*to 0\.0\.0\.0/s],
   ["::", false, "127.0.0.1", /^$/],
   ["::", true, "::1", /^$/],
+  ["::1", false, "::1", /^$/],
   ["0.0.0.0", false, "2001:db8::77", /^$/],
   ["127.0.0.1", false, "::1", /loopback only.*bind the application to :: or/s],
   ["127.0.0.1", false, "2001:db8::77", /loopback only.*bind the application to :: or/s],
