@@ -5,12 +5,10 @@ import {
   listProcesses,
   listProcessTree,
   type ProcessEntry,
-  readProcStatusNumbers,
-  yieldIfDue,
 } from "./processes.js";
+import { findSocketHolder } from "./socket-holder.js";
 import {
   parseSocketTable,
-  readSocketInodes,
   readSocketTable,
   type SocketAddress,
   type SocketTableRow,
@@ -35,27 +33,10 @@ export async function findClientProcess(
   const row = await findClientSocket(socket);
   if (row === undefined) return undefined;
   const trees = likelyAncestors.map((pid) => listProcessTree(pid, listChildProcessesSync));
-  const { holder } = await findHolder(row, (await Promise.all(trees)).flat());
+  const { holder } = await findSocketHolder(row, (await Promise.all(trees)).flat());
   if (holder !== undefined) return holder;
-  const found = await findHolder(row, await listProcesses());
-  return found.holder ?? found.guess;
-}
-
-async function findHolder(
-  { inode, uid }: SocketTableRow,
-  processes: readonly ProcessEntry[],
-): Promise<{ readonly holder?: ProcessEntry; readonly guess?: ProcessEntry | undefined }> {
-  const newestFirst = processes.toSorted((a, b) => b.startTicks - a.startTicks || b.pid - a.pid);
-  let guess: ProcessEntry | undefined;
-  for (const entry of newestFirst) {
-    await yieldIfDue();
-    // A socket belongs to the file system UID of its creator, which is the last of the four UIDs.
-    if (readProcStatusNumbers(entry.pid, "Uid").at(-1) !== uid) continue;
-    const inodes = await readSocketInodes(entry.pid);
-    if (inodes?.has(inode)) return { holder: entry };
-    if (inodes === undefined) guess ??= entry;
-  }
-  return { guess };
+  const found = await findSocketHolder(row, await listProcesses());
+  return found.holder ?? found.candidates[0];
 }
 
 async function findClientSocket(socket: Socket): Promise<SocketTableRow | undefined> {

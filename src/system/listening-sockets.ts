@@ -1,6 +1,5 @@
 import { createServer, type ListenOptions } from "node:net";
-import { basename } from "node:path";
-import { listPids, listProcessTree, readProcessArgs, readProcFile } from "./processes.js";
+import { listPids, listProcessTree, readProcessName } from "./processes.js";
 import { parseSocketTable, readSocketInodes, readSocketTable, tcpStates } from "./socket-table.js";
 
 /** A TCP socket in the LISTEN state. */
@@ -89,12 +88,6 @@ export async function findSocketOwner({
     return { pid, name: await readProcessName(pid) };
   }
   return undefined;
-}
-
-async function readProcessName(pid: number): Promise<string> {
-  const name = (await readProcFile(`${pid}/comm`))?.trim() ?? "?";
-  // Node.js 24 replaces the name of the process with that of its main thread.
-  return name.endsWith("MainThread") ? basename((await readProcessArgs(pid))?.[0] ?? name) : name;
 }
 
 /**

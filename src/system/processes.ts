@@ -1,5 +1,6 @@
 import { closeSync, openSync, readdirSync, readFileSync, readSync } from "node:fs";
 import { readFile, readlink } from "node:fs/promises";
+import { basename } from "node:path";
 import { setImmediate as yieldToEventLoop } from "node:timers/promises";
 import type { Instant, Millis } from "../base/units.js";
 import { trySyscall } from "./paths.js";
@@ -162,6 +163,12 @@ export function listPids(): ReadonlySet<number> {
 export async function readProcessArgs(pid: number): Promise<readonly string[] | undefined> {
   const text = await readProcFile(`${pid}/cmdline`);
   return text ? text.replace(/\0+$/, "").split("\0") : undefined;
+}
+
+export async function readProcessName(pid: number): Promise<string> {
+  const name = (await readProcFile(`${pid}/comm`))?.trim() ?? "?";
+  // Node.js 24 replaces the name of the process with that of its main thread.
+  return name.endsWith("MainThread") ? basename((await readProcessArgs(pid))?.[0] ?? name) : name;
 }
 
 /**

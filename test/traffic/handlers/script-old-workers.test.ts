@@ -177,7 +177,9 @@ describe
     await eventually("the request arrives", () => requests.length === 1);
     await remove();
     expect((await workers.observe()).servers).toMatchObject([{ inUse: 1 }]);
-    expect((await workers.closeConnections(server, false)).failure).toContain("still connected");
+    expect((await workers.closeConnections(server, false)).failure).toMatch(
+      /^old \w+ worker \d+ is still connected/,
+    );
     requests[0]?.end();
     expect(String(await once(client, "data"))).toContain("200 OK");
   });

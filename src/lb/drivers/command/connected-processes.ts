@@ -3,6 +3,7 @@ import { OperatorError } from "../../../base/errors.js";
 import type { Instant } from "../../../base/units.js";
 import { hasListeningSocket } from "../../../system/listening-sockets.js";
 import { listProcesses, readProcessArgs, readProcessEntry } from "../../../system/processes.js";
+import { describeSocketHolder, type SocketHolder } from "../../../system/socket-holder.js";
 import { readSocketInodes, type SocketTableRow } from "../../../system/socket-table.js";
 import {
   filterConnectionsTo,
@@ -27,10 +28,15 @@ export function openConnectedProcesses(proxyPids?: readonly number[]): OldWorker
     | undefined;
   const listConnections = async (): Promise<readonly SocketTableRow[]> =>
     (proxyPids && (await listTcpConnections(proxyPids))) ?? (await listForeignConnections());
+  const identifyHolder = async (server: WorkerServer): Promise<SocketHolder | undefined> => {
+    const [connection] = filterConnectionsTo((await scan?.result) ?? [], server);
+    return connection && (await describeSocketHolder(connection));
+  };
   const no = (): boolean => false;
   return {
     id: "namespace",
     label: proxyPids ? "the proxy" : "a local process",
+    identifyHolder: proxyPids ? undefined : identifyHolder,
     async readActivity(since) {
       if (scan === undefined || scan.at < since)
         scan = { at: performance.now(), result: listConnections() };

@@ -10,7 +10,8 @@ import { formatHostPort } from "../../../base/cluster/address.js";
 import { ignoreOperatorError } from "../../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../../base/units.js";
 import { trySyscall } from "../../../system/paths.js";
-import { isStillRunning, type ProcessEntry } from "../../../system/processes.js";
+import { isKnownProxy, isStillRunning, type ProcessEntry } from "../../../system/processes.js";
+import type { SocketHolder } from "../../../system/socket-holder.js";
 import type { LiveServer } from "../../model/live-state.js";
 import type { CloseResult } from "../proxy-driver.js";
 import { waitUntilIdle } from "./master-signals.js";
@@ -45,6 +46,13 @@ export interface OldWorker {
   readonly id: string;
   /** Names the worker in messages, such as `old nginx worker 812`. */
   readonly label: string;
+  /**
+   * Names a program that was connected to the server in the last snapshot. Present only if the worker
+   * stands for processes that may not belong to the proxy.
+   */
+  readonly identifyHolder?:
+    | ((server: WorkerServer) => Promise<SocketHolder | undefined>)
+    | undefined;
   /** Returns the worker's activity. A snapshot that was started after `since` may be reused. */
   readActivity(since: Instant): Promise<WorkerActivity>;
   /**
@@ -120,8 +128,10 @@ export async function endDrain(
   const { closed, remaining } = await closeConnections(targets, scope);
   const [first] = remaining;
   if (first === undefined || scope === "connections") return { closed };
-  const failed = scope === "worker" ? first : remaining.find(holdsRequest);
-  if (failed !== undefined) return { closed, failure: `${describe(failed)}; ${remedies.requests}` };
+  const failures = scope === "worker" ? remaining : remaining.filter(holdsRequest);
+  // A known worker is reported first, because identifying any other process takes a search of /proc.
+  const failed = failures.find(({ worker }) => worker.identifyHolder === undefined) ?? failures[0];
+  if (failed !== undefined) return { closed, failure: await explainFailure(failed, remedies) };
   const remedy = `set ${remedies.idleTimeouts} below the drain timeout`;
   return { closed, warning: `${describe(first)}; ${remedy}` };
 }
@@ -196,13 +206,24 @@ function holdsRequest({ server, activity, connections }: Remainder): boolean {
   return connections.length > 0 || activity?.hasQueuedRequest(server.pool) === true;
 }
 
-function describe({ worker, server, activity, connections }: Remainder): string {
-  if (activity === undefined) return `cannot list the connections of ${worker.label}`;
+async function explainFailure(failed: Remainder, { requests }: DrainRemedies): Promise<string> {
+  const holder = await failed.worker.identifyHolder?.(failed.server).catch(ignoreOperatorError);
+  const problem = describe(failed, holder?.label);
+  if (holder === undefined || isKnownProxy(holder.program ?? "")) return `${problem}; ${requests}`;
+  // The program could be a metrics scraper, but also a second proxy.
+  return `${problem}; if it is not a proxy, make it close idle connections or use another port; otherwise, ${requests}`;
+}
+
+function describe(
+  { worker, server, activity, connections }: Remainder,
+  label: string = worker.label,
+): string {
+  if (activity === undefined) return `cannot list the connections of ${label}`;
   const address = server.isPortUnknown ? server.ip : formatHostPort(server.ip, server.port);
-  if (connections.length > 0) return `${worker.label} is still connected to ${address}`;
+  if (connections.length > 0) return `${label} is still connected to ${address}`;
   return activity.hasQueuedRequest(server.pool)
-    ? `${worker.label} has queued requests that it can send to ${address}`
-    : `${worker.label} has clients that can still send requests to ${address}`;
+    ? `${label} has queued requests that it can send to ${address}`
+    : `${label} has clients that can still send requests to ${address}`;
 }
 
 /** Returns false if the worker is serving, or if that cannot be determined. */

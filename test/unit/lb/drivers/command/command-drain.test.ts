@@ -67,12 +67,16 @@ function createHarness() {
 }
 
 /** Starts a server, and another process that is connected to it. */
-async function startConnection(beforeConnect?: (port: number) => Promise<void>) {
+async function startConnection(
+  beforeConnect?: (port: number) => Promise<void>,
+  program = "client",
+) {
   const listener = createServer((socket) => socket.on("error", () => {})).listen(0, "127.0.0.1");
   await once(listener, "listening");
   const { port } = listener.address() as AddressInfo;
   await beforeConnect?.(port);
-  const client = spawn(process.execPath, ["-e", `net.connect(${port}, "127.0.0.1")`]);
+  const script = `process.title = "${program}"; net.connect(${port}, "127.0.0.1")`;
+  const client = spawn(process.execPath, ["-e", script]);
   onTestFinished(() => {
     client.kill();
     listener.close();
@@ -170,6 +174,19 @@ describe("draining a server of a command balancer", () => {
       expect([socket.destroyed, (await driver.observe()).servers]).toEqual([false, []]);
     },
   );
+
+  test.runIf(process.platform === "linux").for([
+    ["prometheus", "if it is not a proxy, make it close idle connections or use another port"],
+    ["haproxy", "run the agent with CAP_NET_ADMIN"],
+  ])("names %s if it is connected at the deadline, and advises: %s", async ([program, remedy]) => {
+    const { addAndRemove, driver } = createHarness();
+    const { client, server } = await startConnection(undefined, program);
+    await addAndRemove(server);
+    const [live] = (await driver.observe()).servers;
+    expect((await driver.closeConnections(live as LiveServer)).failure).toContain(
+      `${program} (PID ${client.pid}) is still connected to 127.0.0.1:${server.port}; ${remedy}`,
+    );
+  });
 
   test("keeps every drain going while slow inspections have used up their share of the time", async () => {
     const { clock, workers } = createHarness();
