@@ -118,12 +118,21 @@ export class DrainCoordinator {
       );
     if (!done) {
       log.warn(
-        { balancer, member, state, inUse, ...(paused && { paused }), elapsedMs },
+        {
+          balancer,
+          member,
+          state,
+          inUse,
+          ...(paused && { paused }),
+          elapsedMs,
+          ...(warning && { reason: warning }),
+        },
         "load balancer did not finish draining this member",
       );
       this.warnings.push(
         `${balancer} on ${member} did not confirm the drain (${paused ? "paused" : (state ?? "no response")})`,
       );
+      if (warning !== undefined) this.warnings.push(`${balancer} on ${member}: ${warning}`);
       return;
     }
     log.info(

@@ -145,6 +145,7 @@ export class ConnectionCloser {
     const connections = result.closed ?? (drain.wasClosed ? 0 : live.inUse);
     if (error !== undefined && drain.error === undefined)
       host.log.warn({ ...fields, error }, "failed to close connections to removed server");
+    if (error !== undefined && node !== undefined) deadlines.recordFailure(node, error);
     if (warning !== undefined) {
       host.log.warn({ ...fields, reason: warning }, "removed server may still receive requests");
       if (node !== undefined) deadlines.recordWarning(node, warning);

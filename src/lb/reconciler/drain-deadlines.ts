@@ -4,6 +4,7 @@ import { getDrainLimit, type PoolConfig } from "../config/config.js";
 import type { DrainRequest } from "../host.js";
 import { type DesiredState, receivesTraffic } from "../model/desired-state.js";
 import type { ProxyObservation } from "../model/live-state.js";
+import type { TrafficState } from "../model/verdict.js";
 
 /**
  * Maximum number of nodes whose drain is remembered, because a peer can name any node in a request.
@@ -25,6 +26,8 @@ export class DrainDeadlines {
   readonly #closed = new Map<string, number>();
   /** Why an old worker may still send requests to each node whose drain has ended. */
   readonly #warnings = new Map<string, string>();
+  /** Why each node's drain could not be ended at its deadline. */
+  readonly #failures = new Map<string, string>();
 
   /** Sets the deadline of a node's drain. The latest request replaces any earlier one. */
   request(now: Instant, request: DrainRequest): void {
@@ -84,8 +87,14 @@ export class DrainDeadlines {
     setLruEntry(this.#warnings, node, warning, maxDrains);
   }
 
-  getWarning(node: string): string | undefined {
-    return this.#warnings.get(node);
+  recordFailure(node: string, failure: string): void {
+    setLruEntry(this.#failures, node, failure, maxDrains);
+  }
+
+  /** Describes what was left at the deadline of a node's drain, if that applies to its `state`. */
+  getWarning(node: string, state: TrafficState): string | undefined {
+    if (state === "draining") return this.#failures.get(node);
+    return state === "out" ? this.#warnings.get(node) : undefined;
   }
 
   /** Drops the warnings once an observation shows that no old worker is left. */
@@ -95,13 +104,12 @@ export class DrainDeadlines {
 
   /** Clears the drain records of the nodes that return to rotation between two desired states. */
   forgetReadmitted(before: DesiredState, after: DesiredState): void {
-    if (this.#requests.size + this.#closed.size + this.#warnings.size === 0) return;
+    const records = [this.#requests, this.#closed, this.#warnings, this.#failures];
+    if (records.every(({ size }) => size === 0)) return;
     const wasServing = listServingNodes(before);
     for (const node of listServingNodes(after)) {
       if (wasServing.has(node)) continue;
-      this.#requests.delete(node);
-      this.#closed.delete(node);
-      this.#warnings.delete(node);
+      for (const byNode of records) byNode.delete(node);
     }
   }
 }

@@ -296,7 +296,10 @@ export const drainResponseSchema = json.object({
   hasDeadline: json.boolean.orUndefined,
   /** Number of connections that were closed because they outlasted the drain, if any. */
   closed: json.count.orUndefined,
-  /** Set if the drain has ended at its deadline, but an old worker may still send the node a request. */
+  /**
+   * What was left at the drain's deadline: an old worker that may still send the node a request if the
+   * state is `out`, or whatever holds up the drain if it is `draining`.
+   */
   warning: json.string.orUndefined,
   /** The pools, or services of the handler pool, that have no server in rotation without the node. */
   emptied: json.lenientArray(json.string).orUndefined,

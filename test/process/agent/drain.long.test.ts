@@ -221,3 +221,14 @@ test("stays in maintenance across a restart if it has a snapshot, until ready is
   const ready = await restartAfter(inMaintenance, "ready");
   expect((await ready.members())[0]?.tags.state).toBeUndefined();
 });
+
+test("leave says why a balancer did not confirm the drain", async ({ cluster }) => {
+  const agent = await cluster.join(["-drain-timeout=5s"]);
+  cluster.setReportedState('draining","warning":"curl is still connected');
+  expect(await agent.cli(["leave"])).toMatchObject({
+    code: 0,
+    stderr:
+      "Warning: edge on lb did not confirm the drain (draining).\nWarning: edge on lb: curl is still connected.\n",
+  });
+  await waitForOutput(agent, 'reason="curl is still connected"');
+});

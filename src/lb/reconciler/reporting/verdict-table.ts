@@ -82,7 +82,7 @@ export class VerdictTable {
     const removedFrom = own.filter(({ isRemoved }) => isRemoved).map(({ pool }) => pool);
     const isDraining = removedFrom.length > 0 && (state === "serving" || state === "draining");
     const closed = deadlines.countClosed(node);
-    const warning = state === "out" ? deadlines.getWarning(node) : undefined;
+    const warning = deadlines.getWarning(node, state);
     const emptied = this.#inputs.effective.pools
       .filter(({ name, staticServers }) => removedFrom.includes(name) && !staticServers?.length)
       .flatMap((pool) => this.#describeEmptied(node, pool) ?? []);

@@ -96,6 +96,25 @@ describe.for([
     expect(await secondsUntilOut(harness)).toBeLessThanOrEqual(5);
   });
 
+  test("reports why connections are still open, until the drain ends", async () => {
+    const harness = await startDrain(seconds(1));
+    const getWarning = () => harness.balancer.drainStatus("web2").warning;
+    harness.proxy.failures.set("close", "permission denied");
+    await harness.host.advance(seconds(2));
+    expect(getWarning()).toBe("permission denied");
+    harness.proxy.failures.clear();
+    await secondsUntilOut(harness);
+    expect(getWarning()).toBeUndefined();
+
+    harness.setMember("web2", ready);
+    await harness.host.advance(seconds(10));
+    harness.proxy.server("web2").inUse = 1;
+    harness.setMember("web2", draining);
+    await harness.host.advance(500);
+    expect(harness.balancer.drainStatus("web2").state).toBe("draining");
+    expect(getWarning()).toBeUndefined();
+  });
+
   test("closes the old primary's connections immediately after a failover", async () => {
     const exclusive = { epochTag: "role_epoch", noPrimary: "refuse" } as const;
     const harness = await createSyncedBalancer(["web2"], withPool({ exclusive }), runtime);
