@@ -32,7 +32,7 @@ export async function buildBalancerImage(
   const page = "docs/tutorial.md";
   const files = {
     // Retries would hide lost requests.
-    "haproxy.cfg": readHereDocument(page, "haproxy.cfg").replace(/^defaults$/m, "$&\n  retries 0"),
+    "haproxy.cfg": readHereDocument(page, "haproxy.cfg").replace(/retries \d+/, "retries 0"),
     "update.sh": readHereDocument(page, "update.sh"),
     "reload-haproxy.sh": readDocPage("handlers/reload-haproxy.sh"),
   };
