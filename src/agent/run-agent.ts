@@ -13,8 +13,7 @@ import type { ReloadResult } from "../observe/introspection-methods.js";
 import type { LeaveKind } from "../serf/snapshot/snapshot-recorder.js";
 import { waitForBackgroundWriters } from "../system/background-writer.js";
 import { wasDebuggerOpenedBySignal } from "../system/debug-signals.js";
-import { exitAfterFlush, setExitHooks } from "../system/process-exit.js";
-import { isInTerminalForeground } from "../system/processes.js";
+import { setExitHooks } from "../system/process-exit.js";
 import { resumeReadingPipes, stopReadingPipes } from "../system/read-text.js";
 import { Agent } from "./agent.js";
 import { getBanner } from "./banner.js";
@@ -42,15 +41,8 @@ import { describeLowMemoryLimit } from "./preflight/memory-limit.js";
 import { resolveStartupConfig } from "./preflight/startup-config.js";
 import { reloadAgent } from "./reload.js";
 import { createResultWriter } from "./result-file.js";
-import {
-  type AgentSignal,
-  forwardedSignals,
-  getSignalAction,
-  listenForSignals,
-  possibleStopSignals,
-  type SignalReceiver,
-  signalNames,
-} from "./signals.js";
+import { SignalHandler, type SignalTarget } from "./signal-handler.js";
+import { listenForSignals } from "./signals.js";
 
 /**
  * How the agent exited: after a graceful leave, stopped by a signal without leaving, or with an
@@ -69,18 +61,6 @@ const keyringConflictHint =
   "To use the keyring file, unset GOSSIPD_ENCRYPT_KEY and remove the -encrypt flag and the encrypt_key setting.";
 
 /**
- * A second SIGINT within this window is treated as a forwarded duplicate of the first, because it
- * is too soon to be a second Ctrl-C.
- */
-const duplicateSigintWindow: Millis = 50;
-
-/**
- * If the application exits within this window after a forwarded signal, the exit is attributed to
- * that signal.
- */
-const signalExitWindow: Millis = seconds(10);
-
-/**
  * Runs an agent until it is asked to stop or the application created by `createApp` exits. Resolves
  * with the process exit code.
  *
@@ -93,7 +73,7 @@ export async function runAgent(
   createApp?: SupervisedAppFactory,
 ): Promise<number> {
   const runner = new AgentRunner(inputs, terminal);
-  const stopListening = listenForSignals(runner, createApp !== undefined);
+  const stopListening = listenForSignals(runner.signals, createApp !== undefined);
   setExitHooks(runner);
   const code = await runner.run(createApp);
   // Without its listener, a repeated signal would end the process before the log is written.
@@ -103,45 +83,30 @@ export async function runAgent(
   return code;
 }
 
-/**
- * Drives one agent from startup to shutdown, handles signals and prints progress to the terminal.
- */
-class AgentRunner implements SignalReceiver {
+/** Drives one agent from startup to shutdown, and prints its progress to the terminal. */
+class AgentRunner implements SignalTarget {
+  readonly signals: SignalHandler = new SignalHandler(this);
+  /** The terminal output, which uses the text format until the configuration has been loaded. */
+  output: AgentStatusPrinter;
+  agent: Agent | undefined;
+  app: SupervisedApp | undefined;
+  stopSignal: NodeJS.Signals | undefined;
+  hasBegunStart = false;
+  isExiting = false;
   readonly #inputs: ConfigInputs;
   readonly #terminal: AgentTerminal;
-  /** The terminal output, which uses the text format until the configuration has been loaded. */
-  #output: AgentStatusPrinter;
   /** Prints a warning directly instead of logging it, so that no log level can hide it. */
-  readonly #warn: WarningCallback = (warning) => this.#output.status("warn", warning);
+  readonly #warn: WarningCallback = (warning) => this.output.status("warn", warning);
   readonly #outcome = createDeferred<AgentOutcome>();
   readonly #writeResult = createResultWriter(process.env);
   /** Whether start-up, including the initial join, has succeeded. */
   #isUp = false;
-  /** Whether `Agent.start` has been called. From then on, the first stop signal causes a leave. */
-  #hasBegunStart = false;
-  /** Whether SIGHUP arrived before there was an agent to reload. */
-  #isReloadPending = false;
-  /** Whether the outcome has been decided and shutdown is in progress. */
-  #isExiting = false;
-  #interruptedAt = Number.NEGATIVE_INFINITY;
-  /**
-   * Whether a signal has started a graceful leave. A second signal then forces an immediate
-   * shutdown.
-   */
-  #isLeaveSignalled = false;
-  /** The first signal that has asked the agent to stop. */
-  #stoppedBy: AgentSignal | undefined;
-  #lastForwarded: { readonly signal: NodeJS.Signals; readonly at: number } | undefined;
-  #agent: Agent | undefined;
-  #app: SupervisedApp | undefined;
-  /** Set before the application starts, so that the signal also stops an agent that is starting. */
-  #stopSignal: NodeJS.Signals | undefined;
   #syslog: SyslogWriter | undefined;
 
   constructor(inputs: ConfigInputs, terminal: AgentTerminal) {
     this.#inputs = inputs;
     this.#terminal = terminal;
-    this.#output = createTextStatusPrinter(terminal);
+    this.output = createTextStatusPrinter(terminal);
   }
 
   /** Starts the agent, waits for the outcome, stops the agent, and resolves with the exit code. */
@@ -150,14 +115,14 @@ class AgentRunner implements SignalReceiver {
       this.#failStartup(asOperatorErrorOrRethrow(error)),
     );
     const outcome = await this.#outcome.promise;
-    const agent = this.#agent;
+    const agent = this.agent;
     await agent?.stop();
     resumeReadingPipes();
     this.#syslog?.close();
     // The status must not depend on whether the signal came just before or after the application.
-    if (createApp !== undefined && this.#app === undefined && this.#stoppedBy !== undefined)
-      return 128 + constants.signals[this.#stoppedBy];
-    return getExitCode(outcome, agent?.isLeaving === true, this.#app);
+    if (createApp !== undefined && this.app === undefined && this.signals.stoppedBy !== undefined)
+      return 128 + constants.signals[this.signals.stoppedBy];
+    return getExitCode(outcome, agent?.isLeaving === true, this.app);
   }
 
   async #start(createApp: SupervisedAppFactory | undefined): Promise<void> {
@@ -166,18 +131,18 @@ class AgentRunner implements SignalReceiver {
     const config = await this.#loadConfigAndSelectOutput();
     const memoryWarning = describeLowMemoryLimit(process.constrainedMemory());
     if (memoryWarning !== undefined) this.#warn(memoryWarning);
-    const logs = this.#output.createLogRouter(config.settings.logLevel);
+    const logs = this.output.createLogRouter(config.settings.logLevel);
     if (createApp !== undefined && isQuiet(config.settings))
-      this.#output = omitProgress(this.#output);
+      this.output = omitProgress(this.output);
     const app = createApp?.(config.settings);
-    this.#stopSignal = app?.stopSignal;
-    if (this.#stopSignal === "SIGUSR1" && (await wasDebuggerOpenedBySignal()))
-      this.handleSignal("SIGTERM");
+    this.stopSignal = app?.stopSignal;
+    if (this.stopSignal === "SIGUSR1" && (await wasDebuggerOpenedBySignal()))
+      this.signals.handleSignal("SIGTERM");
     if (config.settings.enableSyslog) await this.#openSyslog(config.settings, logs);
     const plan = await resolveStartupConfig(config, this.#warn);
-    if (this.#isExiting) return;
+    if (this.isExiting) return;
     for (const notice of plan.notices) {
-      this.#output.status(notice.startsWith("Warning: ") ? "warn" : "info", notice);
+      this.output.status(notice.startsWith("Warning: ") ? "warn" : "info", notice);
     }
     this.#printStatus(`Starting ${title} agent...`);
     const failedTo = (verb: string): string => `Failed to ${verb} the ${title} agent`;
@@ -186,31 +151,32 @@ class AgentRunner implements SignalReceiver {
     );
     const exit = (outcome: AgentOutcome): void => {
       logs.open();
-      this.#finish(outcome);
+      this.finish(outcome);
     };
     const onRpcListening = (): void => this.#printStatus(`Starting ${title} agent RPC...`);
     const reload = (context: AgentContext) => this.#reloadForClient(context);
     const host = { plan, files, logs, title, exit, reload, onRpcListening, app, ownsProcess: true };
-    this.#hasBegunStart = true;
+    this.hasBegunStart = true;
     const agent = await withErrorPrefixAsync(failedTo("start"), () => Agent.start(host));
-    this.#agent = agent;
-    const deferredSignal = this.#stoppedBy;
+    this.agent = agent;
+    const deferredSignal = this.signals.stoppedBy;
     // Honor a signal that arrived while the agent was still starting.
-    if (this.#isExiting) return await agent.stop();
+    if (this.isExiting) return await agent.stop();
     stopReadingPipes();
     await agent.listen();
-    if (deferredSignal !== undefined && !this.#isExiting) this.#applySignal(agent, deferredSignal);
+    if (deferredSignal !== undefined && !this.isExiting)
+      this.signals.applySignal(agent, deferredSignal);
     // Start-up may not have waited for anything so far. Handle pending signals before the
     // application starts, because it would get a stop signal before it is ready for one.
     if (app !== undefined) await setImmediate();
-    if (this.#isExiting) return;
-    this.#output.banner(`${title} agent running!`, getBanner(agent.context));
+    if (this.isExiting) return;
+    this.output.banner(`${title} agent running!`, getBanner(agent.context));
     // Do not start the application if a leave was requested during startup.
-    if (!agent.isLeaving) this.#app = app;
+    if (!agent.isLeaving) this.app = app;
     checkHandlersInBackground(config.handlers, agent.context.environment(), agent.context.log);
     await this.#join(agent, logs);
-    if (agent.isLeaving || this.#isExiting) return;
-    if (this.#isReloadPending) await this.#reload(agent);
+    if (agent.isLeaving || this.isExiting) return;
+    if (this.signals.isReloadPending) await this.reload(agent);
     this.#isUp = true;
     await this.#writeResult?.([]);
   }
@@ -221,14 +187,14 @@ class AgentRunner implements SignalReceiver {
     const outcome = await agent.startAndJoin(() => this.#onAppExit(agent));
     if (outcome?.contacted === 0) this.#printError(formatErrorList(outcome.failures));
     else if (outcome !== undefined)
-      this.#output.detail(`Join completed. Synced with ${outcome.contacted} initial agents`);
+      this.output.detail(`Join completed. Synced with ${outcome.contacted} initial agents`);
     // A leave or stop requested during the join takes precedence over the join's outcome.
-    if (agent.isLeaving || this.#isExiting) return;
+    if (agent.isLeaving || this.isExiting) return;
     if (outcome?.contacted !== 0) {
-      this.#output.detail("");
+      this.output.detail("");
       this.#printStatus("Log data will now stream in as it occurs:");
-      this.#output.detail("");
-    } else this.#finish("failed");
+      this.output.detail("");
+    } else this.finish("failed");
     logs.open();
   }
 
@@ -245,7 +211,7 @@ class AgentRunner implements SignalReceiver {
       (warning) => warnings.push(warning),
     );
     if (parseLogFormat(config.settings.logFormat) === "json") {
-      this.#output = await createJsonStatusPrinter(this.#terminal);
+      this.output = await createJsonStatusPrinter(this.#terminal);
     }
     for (const warning of warnings) this.#warn(warning);
     if (errors[0] !== undefined) throw errors[0];
@@ -264,25 +230,18 @@ class AgentRunner implements SignalReceiver {
     this.#printError(message);
     if (code === portInUseCode) this.#printError(portInUseHint);
     if (cause instanceof KeyringConflictError) this.#printError(keyringConflictHint);
-    if (this.#agent?.isLeaving !== true) this.#finish("failed");
+    if (this.agent?.isLeaving !== true) this.finish("failed");
   }
 
   #onAppExit(agent: Agent): void {
     agent.context.logs.open();
-    this.#leave(agent, "Application exited, leaving the cluster...", "restart");
-    // Warn if a forwarded signal probably caused the exit, because the drain was then skipped. The
-    // nginx and HAProxy images, for example, use a STOPSIGNAL that the agent only forwards.
-    const forwarded = this.#lastForwarded;
-    if (forwarded === undefined || performance.now() - forwarded.at > signalExitWindow) return;
-    const { signal } = forwarded;
-    this.#warn(
-      `Warning: the application exited after a forwarded ${signal}, so it was not drained from load balancers first. If this is the application's stop signal (the image's STOPSIGNAL), set -stop-signal ${signal.slice(3)}, or add this line to the Dockerfile: ENV GOSSIPD_STOP_SIGNAL=${signal.slice(3)}`,
-    );
+    this.leave(agent, "Application exited, leaving the cluster...", "restart");
+    this.signals.warnOfSkippedDrain();
   }
 
-  async #reload(agent: Agent): Promise<void> {
+  async reload(agent: Agent): Promise<void> {
     const requester = this.#writeResult === undefined ? "signal" : "service manager";
-    const { errors } = await reloadAgent(agent.context, this.#inputs, this.#output, requester);
+    const { errors } = await reloadAgent(agent.context, this.#inputs, this.output, requester);
     if (!this.#isUp) return;
     await this.#writeResult?.(errors).catch((error: unknown) =>
       this.#printError(asOperatorErrorOrRethrow(error).message),
@@ -291,103 +250,40 @@ class AgentRunner implements SignalReceiver {
 
   /** The result goes only to the client, because systemd may be waiting for that of another reload. */
   async #reloadForClient(context: AgentContext): Promise<ReloadResult> {
-    if (this.#isExiting || this.#agent?.isLeaving)
+    if (this.isExiting || this.agent?.isLeaving)
       throw new OperatorError("the agent is shutting down");
-    return await reloadAgent(context, this.#inputs, this.#output, "client");
-  }
-
-  /**
-   * Forwards one of {@link forwardedSignals} to the application, and ignores any other. The
-   * configured stop signal is handled like SIGTERM instead.
-   */
-  forwardSignal(signal: NodeJS.Signals): void {
-    if (signal === this.#stopSignal) {
-      if (signal !== "SIGHUP") this.handleSignal("SIGTERM");
-      return;
-    }
-    if (this.#app === undefined || !forwardedSignals.includes(signal)) return;
-    this.#app.signal(signal);
-    const isResize = signal === "SIGWINCH" && isInTerminalForeground();
-    if (possibleStopSignals.includes(signal) && !isResize)
-      this.#lastForwarded = { signal, at: performance.now() };
-  }
-
-  /** Prints the metrics, which are empty if the agent has not started. */
-  dumpMetrics(): void {
-    this.#output.metrics(this.#agent?.context.metrics.dump() ?? "");
-  }
-
-  handleSignal(signal: AgentSignal): void {
-    if (signal === "SIGINT" && this.#isDuplicateSigint()) return;
-    this.#printStatus(`Caught signal: ${signalNames[signal]}`);
-    const canDefer = this.#hasBegunStart && this.#stoppedBy === undefined;
-    if (signal !== "SIGHUP") this.#stoppedBy ??= signal;
-    if (this.#agent !== undefined) this.#applySignal(this.#agent, signal);
-    else if (signal === "SIGHUP") this.#isReloadPending = true;
-    else if (!canDefer) this.#finish("failed");
-  }
-
-  #applySignal(agent: Agent, signal: AgentSignal): void {
-    // Startup may still be in progress. Stop buffering the log so that the shutdown is visible.
-    agent.context.logs.open();
-    const action = getSignalAction(signal, agent.context.liveSettings.settings);
-    if (action === "reload") void this.#reload(agent);
-    // A signal during shutdown forces an immediate exit.
-    else if (this.#isExiting) exitAfterFlush(1);
-    else if (this.#isLeaveSignalled) {
-      this.#app?.kill();
-      this.#finish("failed");
-    } else if (action === "stop") this.#finish("stopped");
-    else {
-      this.#isLeaveSignalled = true;
-      // Service managers restart with SIGTERM, on which Serf keeps its snapshot too.
-      this.#leave(
-        agent,
-        "Gracefully shutting down agent...",
-        signal === "SIGTERM" ? "restart" : "permanent",
-      );
-    }
+    return await reloadAgent(context, this.#inputs, this.output, "client");
   }
 
   /** Makes the agent look dead to its peers, although the process has yet to flush its files. */
   halt(): void {
-    this.#app?.kill();
-    void this.#agent?.context.driver.stop();
+    this.app?.kill();
+    void this.agent?.context.driver.stop();
   }
 
   shutDown(): void {
-    this.#finish("failed");
-  }
-
-  /**
-   * Detects a duplicate SIGINT. Ctrl-C goes to every process in the foreground group, and an init
-   * process in that group forwards it again.
-   */
-  #isDuplicateSigint(): boolean {
-    const last = this.#interruptedAt;
-    this.#interruptedAt = performance.now();
-    return this.#interruptedAt - last < duplicateSigintWindow;
+    this.finish("failed");
   }
 
   /** Leaves the cluster and exits once the leave has been broadcast or has timed out. */
-  #leave(agent: Agent, message: string, kind: LeaveKind): void {
+  leave(agent: Agent, message: string, kind: LeaveKind): void {
     this.#printStatus(message);
     void agent
       .leave(leaveTimeout, kind)
-      .then((wasBroadcast) => this.#finish(wasBroadcast ? "left" : "failed"));
+      .then((wasBroadcast) => this.finish(wasBroadcast ? "left" : "failed"));
   }
 
-  #finish(outcome: AgentOutcome): void {
-    this.#isExiting = true;
+  finish(outcome: AgentOutcome): void {
+    this.isExiting = true;
     this.#outcome.resolve(outcome);
   }
 
   #printStatus(text: string): void {
-    this.#output.status("info", text);
+    this.output.status("info", text);
   }
 
   #printError(text: string): void {
-    this.#output.status("error", text);
+    this.output.status("error", text);
   }
 }
 
