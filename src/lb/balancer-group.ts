@@ -307,7 +307,7 @@ export class BalancerGroup {
   async stop({ isOneShot = false } = {}): Promise<void> {
     await Promise.all([this.#virtualIp, ...this.#balancers].map((component) => component?.stop()));
     await this.#statusFile?.stop(isOneShot);
-    await this.#audit?.flush();
+    await this.#audit?.close();
     await this.#trackFile?.flush();
     try {
       await this.#stateDir.close();

@@ -18,7 +18,7 @@ type BatchSink = (batch: WriteBatch) => Promise<void>;
 const openWriters = new Set<BackgroundWriter>();
 
 /**
- * The ordered, bounded queue through which the log, the snapshot and the handler journal are written.
+ * The ordered, bounded queue through which the logs, the snapshot and the handler journal are written.
  * The event loop is the failure detector, so it must not wait for a disk. One batch is in flight at a
  * time, and the lines that arrive meanwhile form the next.
  */

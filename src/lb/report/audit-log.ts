@@ -2,6 +2,7 @@ import { appendFile, rename, stat } from "node:fs/promises";
 import { getErrorMessage } from "../../base/errors.js";
 import type { StructuredLogger } from "../../base/log.js";
 import type { Millis } from "../../base/units.js";
+import { BackgroundWriter, type WriteBatch } from "../../system/background-writer.js";
 import { withWriteSlot } from "../../system/write-slots.js";
 import type { ReconcileSummary } from "./status.js";
 
@@ -24,16 +25,14 @@ export interface AuditEntry extends Pick<ReconcileSummary, "cause" | "way"> {
   readonly rollback: string | undefined;
 }
 
-/** Maximum number of lines to buffer while the disk is blocked. Further lines are dropped. */
-const maxPendingLines = 100;
+/** Maximum size of the lines that wait for the disk. Further lines are dropped. */
+const maxQueuedBytes = 1_048_576;
 
 /** Append-only log of the changes made to the proxies, one JSON object per line. */
 export class AuditLog {
   readonly #path: string;
   readonly #log: StructuredLogger;
-  /** Lines that have not been written yet, at most {@link maxPendingLines}. */
-  #pending: string[] = [];
-  #writing: Promise<void> | undefined;
+  readonly #writer = new BackgroundWriter(maxQueuedBytes, (batch) => this.#writeBatch(batch));
   #hasLoggedError = false;
 
   constructor(path: string, log: StructuredLogger) {
@@ -43,32 +42,28 @@ export class AuditLog {
 
   /** Queues an entry. Never throws. A write failure is logged once until writing succeeds again. */
   add(entry: AuditEntry): void {
-    if (this.#pending.length < maxPendingLines) this.#pending.push(`${JSON.stringify(entry)}\n`);
-    this.#writing ??= this.#write().finally(() => {
-      this.#writing = undefined;
-    });
+    this.#writer.append(Buffer.from(`${JSON.stringify(entry)}\n`));
+    void this.#writer.flush();
   }
 
-  async flush(): Promise<void> {
-    await this.#writing;
+  /** Writes the queued entries, and ignores any later ones. */
+  close(): Promise<void> {
+    return this.#writer.close();
   }
 
-  async #write(): Promise<void> {
-    while (this.#pending.length > 0) {
-      const lines = this.#pending.join("");
-      this.#pending = [];
-      try {
-        await withWriteSlot(this.#path, async () => {
-          const { size } = await stat(this.#path).catch(() => ({ size: 0 }));
-          if (size > rotateBytes) await rename(this.#path, `${this.#path}.1`);
-          await appendFile(this.#path, lines, { mode: 0o600 });
-        });
-        this.#hasLoggedError = false;
-      } catch (error) {
-        const fields = { file: this.#path, error: getErrorMessage(error) };
-        if (!this.#hasLoggedError) this.#log.warn(fields, "failed to write audit log");
-        this.#hasLoggedError = true;
-      }
+  async #writeBatch({ lines }: WriteBatch): Promise<void> {
+    if (lines.length === 0) return;
+    try {
+      await withWriteSlot(this.#path, async () => {
+        const { size } = await stat(this.#path).catch(() => ({ size: 0 }));
+        if (size > rotateBytes) await rename(this.#path, `${this.#path}.1`);
+        await appendFile(this.#path, Buffer.concat(lines), { mode: 0o600 });
+      });
+      this.#hasLoggedError = false;
+    } catch (error) {
+      const fields = { file: this.#path, error: getErrorMessage(error) };
+      if (!this.#hasLoggedError) this.#log.warn(fields, "failed to write audit log");
+      this.#hasLoggedError = true;
     }
   }
 }
