@@ -65,7 +65,10 @@ export function createAgentComponents(
     ...[health, context.idleGc].filter((component) => component !== undefined),
     // Listed after the listeners, so that running handlers can still query the agent during
     // shutdown.
-    { onMembersChanged: () => hub.onMembersChanged(), stop: () => hub.stop() },
+    {
+      onMembersChanged: () => hub.onMembersChanged(),
+      stop: () => hub.stop({ hasLeft: serf.state === "left" }),
+    },
     {
       start: () => lbComponent.start(),
       onMembersChanged: () => lbComponent.onMembersChanged(),

@@ -1,12 +1,12 @@
 import type { Member } from "../../base/cluster/member.js";
 import { OperatorError } from "../../base/errors.js";
-import type { Instant } from "../../base/units.js";
+import { type Instant, type Millis, seconds } from "../../base/units.js";
 import {
   type MemberEventDispatchedEvent,
   maxMemberNamesPerEvent,
 } from "../../observe/agent-event.js";
 import type { MemberEvent, SerfEvent } from "../../serf/events.js";
-import { scheduleTimeout, type TimeoutScheduler } from "../../system/timers.js";
+import { resolvesWithin, scheduleTimeout, type TimeoutScheduler } from "../../system/timers.js";
 import { HandlerJournal } from "../journal/handler-journal.js";
 import { type HandlerId, type RunRecord, rebuildEventForRerun } from "../journal/run-record.js";
 import type { DispatchContext } from "./context.js";
@@ -47,6 +47,9 @@ interface QueueStatus {
   readonly backoff: { readonly attempt: number; readonly until: Instant } | undefined;
   readonly followsPool: boolean;
 }
+
+/** Maximum time that a stop after a leave waits for queued user events to start. */
+const userEventGrace: Millis = seconds(1);
 
 /**
  * Dispatches cluster events to the log, event streams and handlers. A member change reaches a script
@@ -210,18 +213,32 @@ export class EventHub {
     return (await Promise.all(handlers.map(rerun)))[0];
   }
 
-  /** Drops queued events and waits briefly for running scripts. See {@link ScriptRunner.stop}. */
-  async stop(): Promise<void> {
+  /**
+   * Drops queued events and waits briefly for running scripts. See {@link ScriptRunner.stop}.
+   *
+   * The end of a leave releases the user events that were being coalesced. The snapshot already has
+   * them, so a restart does not deliver them again, and their handlers get time to start first.
+   */
+  async stop({ hasLeft = false }: { readonly hasLeft?: boolean } = {}): Promise<void> {
+    const { backlog, log } = this.#ctx;
+    const waited = hasLeft && backlog.user.hasQueued ? await this.#waitForUserEvents() : 0;
     this.#isStopped = true;
     this.#memberList.stop();
     this.#scheduler.stop();
-    const { backlog, log } = this.#ctx;
     const dropped = backlog.list().filter(isLostAtShutdown);
     for (const delivery of dropped) backlog.remove(delivery);
     if (dropped.length > 0)
       log.warn({ waiting: dropped.length }, "dropped queued handler events during shutdown");
-    await Promise.all([this.#runner.stop(), this.#streams.flush()]);
+    await Promise.all([this.#runner.stop(waited), this.#streams.flush()]);
     await this.journal.close();
+  }
+
+  /** Resolves with the time that it has waited. */
+  async #waitForUserEvents(): Promise<Millis> {
+    const { now, schedule } = this.#ctx;
+    const startedAt = now();
+    await resolvesWithin(userEventGrace, this.#scheduler.waitForUserEventsToStart(), schedule);
+    return now() - startedAt;
   }
 
   #findHandlers({ kind, script }: HandlerId): readonly Handler[] {

@@ -175,15 +175,16 @@ export class ScriptRunner {
   /**
    * Gives running scripts three seconds to finish, because a script may be
    * about to reload a proxy, and a container ends with its agent.
+   * `elapsed` is the part of that time that the caller has already spent waiting for them.
    *
    * As in Serf, the remaining scripts outlive the process, so that a handler can restart its own
    * agent. An embedded agent terminates them instead, so that it leaves nothing behind in its host.
    */
-  async stop(): Promise<void> {
+  async stop(elapsed: Millis = 0): Promise<void> {
     this.#isStopped = true;
     this.#stopped.resolve();
     if (this.#starting.size > 0) await Promise.all(this.#starting);
-    if (await this.#waitForRunning(stopGrace)) return;
+    if (await this.#waitForRunning(stopGrace - elapsed)) return;
     for (const run of this.#running) {
       if (this.#host.ownsProcess && run.detach()) {
         this.#host.log.info({ pid: run.child.pid }, "handler continues to run after shutdown");

@@ -26,6 +26,11 @@ export class MessageQueue {
   readonly #started = new Set<MessageDelivery>();
   #payloadBytes = 0;
 
+  /** Whether a handler has yet to start its first attempt at a message. */
+  get hasQueued(): boolean {
+    return this.list().some(({ state }) => state === "queued");
+  }
+
   list(): readonly MessageDelivery[] {
     return [...this.#all];
   }

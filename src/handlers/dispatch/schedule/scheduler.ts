@@ -63,6 +63,7 @@ export class Scheduler {
   /** The earliest future time for which the last search has found something waiting. */
   #wakeAt: Instant = blocked;
   #cancelTimer: () => void = () => {};
+  #onUserEventsStarted: (() => void) | undefined;
   #state: "idle" | "woken" | "stopped" = "idle";
 
   constructor(ctx: DispatchContext, runner: Runner) {
@@ -82,6 +83,13 @@ export class Scheduler {
     queueMicrotask(() => this.#step());
   }
 
+  /** Resolves after the next step that leaves no user event queued. Supports one caller at a time. */
+  waitForUserEventsToStart(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#onUserEventsStarted = resolve;
+    });
+  }
+
   /** Prevents further runs. Running scripts are not interrupted. */
   stop(): void {
     this.#state = "stopped";
@@ -89,7 +97,7 @@ export class Scheduler {
   }
 
   #step(): void {
-    const { now, runs, schedule } = this.#ctx;
+    const { backlog, now, runs, schedule } = this.#ctx;
     if (this.#state === "stopped") return;
     this.#state = "idle";
     this.#cancelTimer();
@@ -106,6 +114,8 @@ export class Scheduler {
     for (const run of runs) {
       if (this.#shouldAbort(run)) run.controller.abort();
     }
+    if (this.#onUserEventsStarted !== undefined && !backlog.user.hasQueued)
+      this.#onUserEventsStarted();
   }
 
   /** Returns a batch that can start now. The group with the oldest delivery is served first. */

@@ -548,6 +548,22 @@ describe("EventHub.stop", () => {
     expect(results()).toEqual(["stopped"]);
   });
 
+  test("counts the wait for a queued user event towards the grace period", async () => {
+    const { hub, advance, gate, results } = createTestHub([
+      'cd "$DIR"; read _ <started; read _ <resume',
+    ]);
+    const started = gate("started");
+    gate("resume");
+    hub.dispatch(userEvent("1"));
+    hub.dispatch(userEvent("2"));
+    await started();
+    const stopped = hub.stop({ hasLeft: true });
+    await advance(1_000);
+    await advance(2_000);
+    await stopped;
+    expect(results()).toEqual(["stopped"]);
+  });
+
   test("stops immediately and leaves no files when no script is running", async () => {
     const { hub, dir } = createTestHub(["true"]);
     await hub.stop();

@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import { describe, expect, onTestFinished, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { change, memberEvent, userEvent } from "../../../support/handlers/handler-events.js";
 import {
   atVersion,
@@ -188,6 +188,46 @@ describe("a shutdown", () => {
     await site.advance(1_000);
     for (const kind of ["event", "state"])
       expect(site.hub.getQueueStatus({ script: "same", kind }).waiting).toBe(0);
+  });
+});
+
+describe("a shutdown after a leave", () => {
+  function stop(site: VirtualHub) {
+    const onStopped = vi.fn();
+    void site.hub.stop({ hasLeft: true }).then(onStopped);
+    return onStopped;
+  }
+
+  test("waits until the last handler of a user event has started", async () => {
+    const site = createManualHub("user=fetch", "user=build", "user=activate");
+    site.hub.dispatch(userEvent("1"));
+    const onStopped = stop(site);
+    expect(await site.advance(999)).toEqual(["fetch user 1"]);
+    expect(await site.finish("fetch", "failed")).toEqual(["build user 1"]);
+    expect(onStopped).not.toHaveBeenCalled();
+    expect(await site.finish("build")).toEqual(["activate user 1"]);
+    expect(onStopped).toHaveBeenCalled();
+  });
+
+  test("drops a user event that is still queued after one second", async () => {
+    const site = createManualHub("user=fetch", "user=activate");
+    await site.send(userEvent("1"));
+    stop(site);
+    await site.advance(1_000);
+    expect(await site.finish("fetch")).toEqual([]);
+    expect(site.log.lines).toEqual([
+      'WARN dropped queued handler events during shutdown {"waiting":1}',
+    ]);
+  });
+
+  test("waits neither for a retry nor for a member event", async () => {
+    const site = createManualHub("retry:user=deploy", "member-join=add");
+    await site.send(userEvent("1"), change("join", "x"));
+    await site.finish("deploy", "failed");
+    await site.send(change("join", "y"));
+    const onStopped = stop(site);
+    await site.advance(0);
+    expect(onStopped).toHaveBeenCalled();
   });
 });
 
